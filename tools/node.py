@@ -382,6 +382,8 @@ class Node:
             "RABBITMQ_CONFIG_FILE": str(folder / "rabbitmq.conf"),
             "RABBITMQ_ADVANCED_CONFIG_FILE": str(folder / "advanced.config"),
             "RABBITMQ_CONF_ENV_FILE": str(folder / "not-there.conf"),
+            # Unbound: by default, all nodes of a machine crowd onto its first core.
+            "RABBITMQ_SCHEDULER_BIND_TYPE": "u",
             "ERL_EPMD_PORT": str(self._ports["epmd"]),
             "ERL_EPMD_ADDRESS": "127.0.0.1",
             "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS":
