@@ -118,6 +118,7 @@ def test_unroutable_is_returned_and_reaches_no_queue(kit):
     assert kit.depth("dead_letter_queue") == 0
 
 
+@pytest.mark.any_broker
 def test_malformed_is_an_unchanged_dead_letter_of_each_consumer(kit):
     kit.call_ok("simulate_fail_publisher.py", "--mode", "malformed")
     for script in ("email_consumer_simple.py", LOYALTY, "analytics_consumer.py"):

@@ -20,6 +20,7 @@ DEAD_LETTERS, REPLAYS = "dead_letter_consumer.py", 8
 DUPLICATE = "duplicado, ya procesado"
 
 
+@pytest.mark.any_broker
 @pytest.mark.parametrize("point", ["before_effect", "before_commit"])
 def test_consumers_killed_before_the_commit_apply_the_effect_after_a_restart(scene, point):
     ids = scene.publish_all(400)
@@ -39,6 +40,7 @@ def test_consumers_killed_between_commit_and_ack_apply_the_effect_once(scene):
     scene.balance()
 
 
+@pytest.mark.any_broker
 def test_consumers_killed_before_they_send_a_retry_copy_lose_no_event(scene):
     """Failed and done events alternate: the ack of one must not cover the other."""
     scene.kit.run_ok("setup_queues.py")
@@ -50,6 +52,7 @@ def test_consumers_killed_before_they_send_a_retry_copy_lose_no_event(scene):
     scene.balance()
 
 
+@pytest.mark.any_broker
 def test_consumers_killed_between_retry_confirm_and_ack_apply_the_effect_once(scene):
     assert scene.publish_failing("flaky", 50).end() == 0
     kill_all_at(scene, "before_ack")
