@@ -10,10 +10,10 @@ from terminal import cli, console
 from terminal.config import LOCAL_HOSTS, ROOT, KitError, Settings, endpoints
 from terminal.views.management import default_address
 from tools.broker import Broker, NoBroker, answers, configured_url, management_of, with_placeholder
-from tools.classroom import kept
 from tools.classroom.administrator import Administrator
 from tools.classroom.network import chosen_host
 from tools.node import free_port, host_and_port
+from tools.private_file import write_private
 
 LAST_BOARD = ROOT / ".state" / "board.json"
 NOT_OURS = ("Este broker no lo arrancó el kit, así que el tablero no lo para ni lo congela: hazlo"
@@ -45,7 +45,7 @@ class Other:
         return ""
 
     def make_room(self) -> None:
-        kept.write_private(LAST_BOARD, json.dumps({"port": self.port, "url": self.url}))
+        write_private(LAST_BOARD, json.dumps({"port": self.port, "url": self.url}))
 
     def take_port(self) -> None:
         console.print_line(f"En 127.0.0.1:{self.port} ya no escucha nadie: quita de .env y de las"

@@ -2,7 +2,6 @@
 
 import json
 import os
-import tempfile
 from contextlib import suppress
 from dataclasses import asdict, dataclass
 from pathlib import Path
@@ -11,6 +10,7 @@ from urllib.parse import urlsplit
 from terminal import console
 from terminal.config import CLASS_VHOST, ROOT, KitError
 from tools.classroom.accounts import Student
+from tools.private_file import write_private
 
 FOLDER = ROOT / ".state" / "classroom"
 FILE, SHEET = "class.json", "hoja.html"
@@ -86,22 +86,6 @@ def forget() -> None:
         (FOLDER / name).unlink(missing_ok=True)
     with suppress(OSError):
         FOLDER.rmdir()
-
-
-def write_private(file: Path, text: str) -> None:
-    """Write a file that only its owner reads, whole or not at all. Raises KitError."""
-    try:
-        file.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-        handle, unfinished = tempfile.mkstemp(dir=file.parent)  # 0600
-        try:
-            with open(handle, "w", encoding="utf-8") as opened:
-                opened.write(text)
-            os.replace(unfinished, file)
-        except BaseException:
-            os.unlink(unfinished)
-            raise
-    except OSError as error:
-        raise KitError(f"No se puede escribir {file}: {console.reason(error)}.") from None
 
 
 def who_else_reads() -> str:

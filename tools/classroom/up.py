@@ -20,6 +20,7 @@ from tools.classroom.passwords import new_password
 from tools.classroom.room import KeptNode, Other, prepare
 from tools.classroom.sheet import sheet
 from tools.node import known_faults
+from tools.private_file import write_private
 
 
 def main_up(names: Path | None, students: int | None, host: str | None, yes: bool,
@@ -45,7 +46,7 @@ def main_up(names: Path | None, students: int | None, host: str | None, yes: boo
     kept.save(replace(classroom, address=before.address) if before else classroom)
     administrator.ask("POST", "definitions", of_class(classroom, _full(administrator)))
     room.open(administrator)
-    kept.write_private(kept.FOLDER / kept.SHEET, sheet(classroom, enrolled))
+    write_private(kept.FOLDER / kept.SHEET, sheet(classroom, enrolled))
     kept.save(classroom)
     if console.json_mode:
         console.print_json(*({"name": student.name, "user": student.user,

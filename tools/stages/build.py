@@ -11,8 +11,8 @@ from terminal import cli, config, console
 from terminal.problems import describe
 from tools import grade
 from tools.broker import NoBroker
-from tools.classroom.kept import write_private
 from tools.grade import brokers, hand_in
+from tools.private_file import write_private
 from tools.stages.checks import STAGES
 from tools.stages.judging import judge
 from tools.stages.reasons import REASONS
