@@ -131,6 +131,20 @@ def test_malformed_is_an_unchanged_dead_letter_of_each_consumer(kit):
     assert {body for _, body in dead_letters} == {b'{"nombre": "Juan", esto no es JSON'}
 
 
+def test_the_broker_dead_letters_each_copy_once_however_often_its_event_is_retried(kit):
+    """Newer brokers drop a message after four such hops (docs/facts.md, broker 32)."""
+    kit = kit.using(delays="0.1,0.1,0.2,0.2,0.3,0.3")
+    kit.declare()
+    fail(kit, "transient")
+    for delay_s in kit.settings.retry_delays:
+        kit.call_ok(LOYALTY, "--limit", "1")
+        kit.wait_for_depth("loyalty_queue", 1)
+        with kit.channel() as channel:
+            _, properties, _ = channel.basic_get("loyalty_queue")
+        assert [(hop["queue"], hop["count"]) for hop in properties.headers["x-death"]] == [
+            (exchange.retry_queue("loyalty_queue", delay_s), 1)]
+
+
 # ---------------------------------------------------------------- other consumers
 
 
