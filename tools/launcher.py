@@ -18,7 +18,6 @@ from typing import Any
 LAUNCHER = Path(__file__).resolve()
 PAUSES_S = {"fast": 0, "slow": 1, "stuck": math.inf}  # before the work on an event, at each pace
 POLL_S = 0.05
-CONSUMERS = "email", "loyalty", "analytics"
 
 pause_s = 0.0
 
@@ -31,7 +30,9 @@ def main() -> None:
     print(os.getpid(), flush=True)
     threading.Thread(target=obey, args=[take_stdin()], daemon=True).start()
     sys.argv = [str(root / sys.argv[1]), *sys.argv[2:]]
-    if Path(sys.argv[0]).name.startswith(CONSUMERS):
+    from ecomarket import CONSUMERS  # late: sys.path has the kit only now
+
+    if Path(sys.argv[0]).name.startswith(tuple(CONSUMERS)):
         add_pauses()
     runpy.run_path(sys.argv[0], run_name="__main__")
 
