@@ -17,6 +17,8 @@ BOARD = """if True:
     node.KEPT_NODE = service.KEPT_NODE = Path(sys.argv.pop(1))
     from tools import broker
     broker.COMPOSE_MARK = Path("none")
+    from tools.brokers import other
+    other.LAST_BOARD = Path("board.json").absolute()
     service.compose_up = lambda: False  # it would take the ports of this machine's own broker
     # more
     kit.cli.run(kit.main)

@@ -200,3 +200,17 @@ def test_who_leaves_among_classic_queues_gets_the_usual_ones_back(reader):
     reader.kit.publish_event()
     reader.kit.run_ok("loyalty_consumer_simple.py", "--limit", "1")
     reader.kit.wait_for_depth("loyalty_queue", 0)
+
+
+@pytest.mark.any_broker
+@pytest.mark.parametrize("waiting", [0, 1])
+def test_a_board_that_ends_among_classic_queues_replaces_them_only_if_they_are_empty(kit, waiting):
+    kit = kit.using(management=kit.node.management_url)
+    board = Board(kit, folder=kit.state / "no node")
+    assert board.page.do(do="lesson", lesson="03-reinicio.ini")[0] == 200
+    for _ in range(waiting):
+        kit.publish_event()
+    assert board.process.interrupt() == 0
+    assert kit.depth("email_queue") == waiting
+    assert ("--reset --force" in board.process.text()) == bool(waiting)
+    assert kit.call("setup_queues.py", "--check").returncode == (1 if waiting else 0)

@@ -196,6 +196,7 @@ class Board:
         """Give the broker its port back, and end what the board has started. False: somebody was
         hurried, and cut off programs that went on."""
         self._scripts.end()
+        self.lessons.give_queues_back()
         try:
             if self.place:
                 self.place.leave()

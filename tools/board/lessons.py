@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Any
 
-from terminal import config
+from terminal import config, console
 from common.connection import connect
 from terminal.config import KitError, Settings
 from terminal.views import status
@@ -54,6 +54,18 @@ class Lessons:
             if self._playing and str(order.get("do")) in orders.BUTTONS:
                 return self._playing.pressed(order)
         return order
+
+    def give_queues_back(self) -> None:
+        """When the board ends. Nobody can be asked, so only empty queues are replaced."""
+        if not self._has_other_queues:
+            return
+        self._scripts.settings.update(QUEUE_TYPE=self._usual_type)
+        self._scripts.settings.pop("RETRY_DELAYS")
+        if (self._scene.broker != "up"
+                or self._scripts.start("setup_queues", "--reset", "--yes").wait(READY_S) != 0):
+            console.print_line(
+                f"La lección deja colas que no son {self._usual_type}. Para borrarlas, con sus"
+                " mensajes, y crear las de siempre: python setup_queues.py --reset --force.")
 
     # ------------------------------------------------------------ what the page is told
 
@@ -103,9 +115,8 @@ class Lessons:
         return ""
 
     def _leave(self, request: dict[str, Any]) -> str:
-        """The terminals' consumers need queues of their own QUEUE_TYPE again."""
         with self._change():
-            if self._scripts.settings.get("QUEUE_TYPE", self._usual_type) != self._usual_type:
+            if self._has_other_queues:
                 self._empty(self._broker(), self._usual_type, request)
             if self._playing:
                 self._scripts.end()
@@ -136,6 +147,11 @@ class Lessons:
     def _scene(self) -> Scene:
         assert self._log.scene
         return self._log.scene
+
+    @property
+    def _has_other_queues(self) -> bool:
+        """Of another QUEUE_TYPE than the terminals' consumers need."""
+        return self._scripts.settings.get("QUEUE_TYPE", self._usual_type) != self._usual_type
 
     def _empty(self, settings: Settings, queue_type: str, request: dict[str, Any],
                always_asks: bool = False) -> None:
