@@ -2,6 +2,7 @@
 
 import http.client
 import json
+import time
 from contextlib import suppress
 from typing import Any
 from urllib.parse import urlsplit
@@ -60,12 +61,12 @@ class Stream:
 
     def next(self) -> list[dict]:
         """The entries of the next message."""
-        fields = {}
-        while line := self._answer.readline().decode().rstrip("\n"):
-            name, _, value = line.partition(": ")
-            fields[name] = value
-        if "data" not in fields:
-            return self.next()
+        fields, ends_at = {}, time.monotonic() + TIMEOUT_S
+        while "data" not in fields:  # signs of life keep the socket from timing out
+            assert time.monotonic() < ends_at, f"nothing came after {self.entries[-3:]}"
+            while line := self._answer.readline().decode().rstrip("\n"):
+                name, _, value = line.partition(": ")
+                fields[name] = value
         new = json.loads(fields["data"])
         [last] = new[-1].values()
         assert int(fields["id"]) == last["n"]

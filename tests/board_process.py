@@ -2,9 +2,10 @@
 
 import re
 import sys
+import time
 from pathlib import Path
 
-from tests.board_client import Page
+from tests.board_client import TIMEOUT_S, Page
 from tests.conftest import ROOT, Kit, Running, wait_until
 
 BOARD = """if True:
@@ -35,8 +36,9 @@ class Board:
              "board", "--no-browser", "--yes", *arguments],
             kit.environment(PYTHONPATH=str(ROOT)), kit.state, together=True)
         kit.started.append(self.process)
-        wait_until(lambda: "\nhttp://" in self.process.text(), "the board's address",
-                   self.process.text, timeout=120)  # it may start a broker first
+        wait_until(lambda: "\nhttp://" in self.process.text() or self.process.process.poll(),
+                   "the board's address", self.process.text, timeout=120)  # it may start a broker
+        assert self.process.process.poll() is None, self.process.text()
         [address] = [line for line in self.process.out if line.startswith("http://")]
         assert re.fullmatch(r"http://127\.0\.0\.1:\d+/[\w-]{43}/", address)
         self.url, self.page = address, Page(address)
@@ -51,10 +53,11 @@ class Board:
         return self._first("step", lambda step: fields.items() <= step.items())
 
     def _first(self, kind: str, found) -> dict:
-        seen = 0
+        seen, ends_at = 0, time.monotonic() + TIMEOUT_S
         while True:
             for entry in self._stream.entries[seen:]:
                 if kind in entry and found(entry[kind]):
                     return entry[kind]
+            assert time.monotonic() < ends_at, f"no such {kind}: {self._stream.entries[-3:]}"
             seen = len(self._stream.entries)
             self._stream.next()

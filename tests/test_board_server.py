@@ -52,6 +52,15 @@ def test_a_log_begins_with_a_scene():
         written(entry) for entry in (scene(1), step(2))]
 
 
+def test_a_lasting_notice_of_the_scenes_hides_none_of_the_board():
+    kept = Log()
+    kept.add(replace(scene(1), notice="Sin página de gestión."))
+    kept.add_notice("email ha terminado.")
+    assert kept.scene.notice == "Sin página de gestión. email ha terminado."
+    kept.add_notice("")
+    assert kept.scene.notice == "Sin página de gestión."
+
+
 def test_a_full_log_still_draws_the_present(monkeypatch):
     """Copy a is in its queue from the start, b was moved on and on, c has left."""
     monkeypatch.setattr(log, "MOST_BYTES", 20_000)

@@ -34,7 +34,7 @@ class Log:
 
     def __init__(self) -> None:
         self.scene: Scene | None = None
-        self._notice = ""
+        self._notice = self._scenes_notice = ""
         self._changed = threading.Condition()
         self._entries: list[Noted] = []
         self._count = self._bytes = 0  # of all entries; of those that are here
@@ -44,17 +44,17 @@ class Log:
         self._kept: dict[str, Noted] = {}  # copy -> its last step, the oldest first
 
     def add_notice(self, notice: str) -> None:
-        """From now on, scenes without a notice of their own have this one; "" for none."""
+        """From now on, scenes have this notice after their own; "" for none."""
         with self._changed:
-            is_shown = self.scene is not None and self.scene.notice == self._notice
             self._notice = notice
-            if self.scene and is_shown:
-                self.add(replace(self.scene, at=time.time(), notice=""))
+            if self.scene:
+                self.add(replace(self.scene, at=time.time(), notice=self._scenes_notice))
 
     def add(self, entry: Entry) -> None:
         with self._changed:
-            if isinstance(entry, Scene) and not entry.notice:
-                entry = replace(entry, notice=self._notice)
+            if isinstance(entry, Scene):
+                self._scenes_notice = entry.notice
+                entry = replace(entry, notice=f"{entry.notice} {self._notice}".strip())
             copy = entry.copy if isinstance(entry, Step) else ""
             if copy and not self._count:
                 return  # a log begins with a scene
