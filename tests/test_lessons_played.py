@@ -5,6 +5,7 @@ KIT_PICTURES=FOLDER keeps a picture of each task; with --record, one of them is 
 
 import os
 import shlex
+import time
 
 import pytest
 
@@ -12,6 +13,7 @@ from tests.board_process import Board
 from tests.browser import expect
 from tests.conftest import ROOT, Kit, MailServer, wait_until
 from tools.lessons import reading
+from tools.lessons.playing import UNDER_WAY_S
 from tools.node import new_node
 
 LESSONS = {lesson.name: lesson for lesson in map(reading.read, reading.files())}
@@ -88,9 +90,20 @@ class Reader:
             self.page.locator(".pointed").click()
             if "Descartar" in instruction:
                 self.press("Sí, borrarlos")
+            if "quorum" in before[2] and "Publicar" in instruction:
+                self.press_again_if_asked(instruction)
         wait_until(lambda: (now := self.strip()) and (now[1] != instruction or (
             not instruction and now != before)), f"the end of {before}", self.text, timeout=TASK_S)
         return True
+
+    def press_again_if_asked(self, instruction):
+        """A quorum queue of 3.10 may lose what has no confirm (docs/facts.md, broker 25)."""
+        ends_at = time.monotonic() + UNDER_WAY_S
+        asked = self.page.locator("#lesson-task").filter(has_text=instruction)
+        wait_until(lambda: not asked.count() or time.monotonic() > ends_at,
+                   "the events, or the strip to point at the button again")
+        if asked.count() and "3.10." in self.kit.node.ctl("version"):
+            self.page.locator(".pointed").click()
 
     def type(self, command):
         if command.startswith("docker"):
