@@ -53,7 +53,7 @@ DELAYS = "0.3,0.6,0.9"
 
 def pytest_addoption(parser):
     parser.addoption("--faults", action="store_true",
-                     help="also tests/faults: some seven minutes more")
+                     help="also tests/faults: some ten minutes more")
     parser.addoption("--only-broker", action="store_true",
                      help="only the tests about the broker: to repeat them on another version")
     parser.addoption("--windows", action="store_true", help="only what CI runs on Windows")

@@ -167,6 +167,7 @@ def test_a_lesson_is_played_to_its_end_from_its_strip(reader, lesson, smtp_pytho
     assert lesson.name in (reader.kit.state / "lecciones.json").read_text()
 
 
+@pytest.mark.any_broker
 def test_who_fails_everybody_is_told_so_and_a_terminal_completes_the_step(reader):
     reader.open("05-reintento.ini")
     told = reader.page.get_by_text("Lo has publicado para todos; repítelo solo para email.")
@@ -179,6 +180,7 @@ def test_who_fails_everybody_is_told_so_and_a_terminal_completes_the_step(reader
     expect(told).to_be_hidden()
 
 
+@pytest.mark.any_broker
 def test_who_stops_instead_of_killing_is_told_so_and_can_repeat(reader):
     reader.open("09-sin-ack.ini")
     reader.do_task()
@@ -190,6 +192,7 @@ def test_who_stops_instead_of_killing_is_told_so_and_can_repeat(reader):
     assert reader.strip()[3] == "✓ hecho"
 
 
+@pytest.mark.any_broker
 def test_preparing_the_class_says_what_it_deletes_and_does_nothing_without_a_yes(reader):
     kit, page = reader.kit, reader.page
     reader.open("01-dos-consumidores.ini")

@@ -50,7 +50,7 @@ def parser() -> Parser:
                        help="no abre el navegador: la dirección se imprime")
     test = add("test", "las pruebas, en brokers privados; detrás de -- van opciones de pytest")
     test.add_argument("--faults", action="store_true",
-                      help="también los fallos de tests/faults: unos siete minutos más")
+                      help="también los fallos de tests/faults: unos diez minutos más")
     test.add_argument("--only-broker", action="store_true",
                       help="solo las del broker: para repetirlas con otra versión")
     test.add_argument("--rerun-failed", action="store_true",

@@ -17,8 +17,8 @@ LONGEST = ["test_grade_programs.py", "test_lessons_played.py", "test_cluster_fau
            "test_dead_letters.py", "test_build.py", "test_setup_queues.py", "test_board_place.py",
            "test_operators.py", "test_restarts.py", "test_board.py", "test_released.py",
            "test_board_class.py", "test_in_your_project.py", "test_package.py",
-           "test_pika_traps.py", "test_consumers.py", "test_retries.py", "test_grade.py",
-           "test_windows.py"]
+           "test_pika_traps.py", "test_consumers.py", "test_environment.py", "test_windows.py",
+           "test_retries.py", "test_grade.py"]
 own_files: set[Path] = set()  # that this pytest has taken
 
 

@@ -47,6 +47,7 @@ IDLE_S = "2"
 STOP_S = 26  # the broker closes a connection after two heartbeats and a bit
 DISK_ERRORS = ["database or disk is full", "disk I/O error"]
 CALLS, PAGES = 90, 30
+SAME_TO_THE_BROKER = ("email", "analytics", "resume")  # as loyalty, and as level 3
 BEFORE_THE_CONNECTION = ("terminal/cli.py", "terminal/config.py")
 
 # ---------------------------------------------------------------- the scenarios
@@ -252,7 +253,9 @@ def search(mortal_node, tmp_path, capsys):
     return in_parallel
 
 
-@pytest.mark.parametrize("name", SCENARIOS)
+@pytest.mark.parametrize("name", [
+    pytest.param(name, marks=pytest.mark.any_broker) if name in SAME_TO_THE_BROKER else name
+    for name in SCENARIOS])
 def test_a_script_killed_at_any_line_and_started_again_loses_and_doubles_nothing(
         search, lines_of, name):
     ends = search([name], lambda name, rng: deaths(lines_of(name), rng),
@@ -260,6 +263,7 @@ def test_a_script_killed_at_any_line_and_started_again_loses_and_doubles_nothing
     assert ends[-signal.SIGKILL] > ends.total() / 2
 
 
+@pytest.mark.any_broker
 def test_a_script_frozen_at_any_line_for_longer_than_the_heartbeat_loses_and_doubles_nothing(
         search, lines_of):
     search(["loyalty", "level 3"], lambda name, _: [

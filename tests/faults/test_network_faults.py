@@ -56,6 +56,7 @@ def test_repeated_connection_resets_lose_nothing(scene, proxy):
     scene.balance()
 
 
+@pytest.mark.any_broker
 def test_connections_cut_in_mid_frame_lose_nothing(scene, proxy):
     publisher, consumers = under_load(scene, proxy, ENDLESS, rate=100)
     start_failures(scene, consumers)
@@ -80,6 +81,7 @@ def test_a_black_hole_longer_than_two_heartbeats_loses_nothing(scene, proxy):
     scene.balance()
 
 
+@pytest.mark.any_broker
 def test_connections_that_go_silent_are_replaced(scene, proxy):
     publisher, consumers = under_load(scene, proxy, ENDLESS, rate=60)
     start_failures(scene, consumers)

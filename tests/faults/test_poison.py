@@ -72,6 +72,7 @@ def restart_until_dead_lettered(scene, consumers: dict[str, Running], start, exi
 # ---------------------------------------------------------------- poison among good events
 
 
+@pytest.mark.any_broker
 def test_poison_among_good_events_ends_in_the_dead_letter_queue_unchanged(scene):
     kit = scene.kit
     consumers = {name: kit.start_consumer(name, "--json") for name in CONSUMERS}

@@ -127,6 +127,7 @@ def max_returns(kit, queue: str) -> int:
                 for name in ("x-delivery-count", "x-acquired-count")), default=0)
 
 
+@pytest.mark.any_broker
 def test_a_replay_of_thousands_killed_at_any_moment_loses_and_doubles_nothing(scene):
     ids = bury(scene, 3000)
     view = scene.kit.start(DEAD_LETTERS, "--json")
