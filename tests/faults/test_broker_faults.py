@@ -90,6 +90,6 @@ def test_a_broker_frozen_for_a_minute_during_publishing_loses_nothing(scene):
         # The fault itself: longer than all timeouts of heartbeats and confirms.
         time.sleep(FROZEN_S)
         assert all(LOST in script.text() for script in (publisher, *scene.consumers))
-        assert "el broker no confirmó en 10 s" in publisher.text()
+        assert f"{LOST}: el broker no confirmó en 10 s" in publisher.text()
         scene.node.thaw()
     scene.balance()
