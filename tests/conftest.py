@@ -72,7 +72,7 @@ def pytest_ignore_collect(collection_path, config):
 
 
 def pytest_collection_modifyitems(config, items):
-    """With --only-broker, leave out the tests that another version of it cannot change."""
+    """With --only-broker, leave out the tests that need no second version of it."""
     if config.getoption("--only-broker"):
         items[:] = [item for item in items if {"server", "shared_node"} & {*item.fixturenames}
                     and not item.get_closest_marker("any_broker")]

@@ -47,7 +47,8 @@ IDLE_S = "2"
 STOP_S = 26  # the broker closes a connection after two heartbeats and a bit
 DISK_ERRORS = ["database or disk is full", "disk I/O error"]
 CALLS, PAGES = 90, 30
-SAME_TO_THE_BROKER = ("email", "analytics", "resume")  # as loyalty, and as level 3
+# To the broker, email and analytics look like loyalty, and resume like level 3.
+SAME_TO_THE_BROKER = ("email", "analytics", "resume")
 BEFORE_THE_CONNECTION = ("terminal/cli.py", "terminal/config.py")
 
 # ---------------------------------------------------------------- the scenarios

@@ -34,7 +34,8 @@ class Log:
 
     def __init__(self) -> None:
         self.scene: Scene | None = None
-        self._notice = self._scenes_notice = ""
+        self._notice = ""  # the board's
+        self._scenes_notice = ""  # the one that the last scene came with
         self._changed = threading.Condition()
         self._entries: list[Noted] = []
         self._count = self._bytes = 0  # of all entries; of those that are here
