@@ -1,6 +1,7 @@
 """Helpers for a service that uses RabbitMQ. They need pika 1.5.2 or newer, and nothing else.
 
     settings.py       where the broker is
+    urls.py           what its URL may say, and TLS
     exchange.py       the exchange, which copies each event to the queue of each consumer
     publishing.py     send an event, and learn that the broker has it
     subscribing.py    take events from a queue, and apply the effect of each once

@@ -184,10 +184,11 @@ def test_a_message_that_cannot_be_written_does_not_spoil_the_next(kit):
 @pytest.mark.parametrize("password, kind, code", [
     ("s3cret", BrokerRefuses, "login"), ("s3cret/x", ConfigError, "settings")])
 def test_no_error_and_no_repr_shows_the_password(kit, password, kind, code):
-    settings = Settings((kit.url.replace(":guest", f":{password}"),))
-    with pytest.raises(kind) as raised, connect(settings):
+    url = kit.url.replace(":guest", f":{password}")
+    with pytest.raises(kind) as raised, connect(Settings((url,))):
         pass
     assert raised.value.code == code
+    settings = Settings((kit.url.replace(":guest", ":s3cret"),))
     assert "s3cret" not in repr([settings, raised.value, raised.value.__cause__])
 
 

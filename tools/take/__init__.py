@@ -19,7 +19,7 @@ SERVICE = Path(__file__).with_name("service")
 # By name: a kit that was unpacked over an older one has more files in common/.
 HELPERS = ("__init__.py", "connection.py", "dead_letters.py", "delivery.py", "errors.py",
            "exchange.py", "pika_patches.py", "publishing.py", "retry.py", "settings.py",
-           "subscribing.py", "waiting.py")
+           "subscribing.py", "urls.py", "waiting.py")
 KIT_ONLY = re.compile(r"import importlib\n|from pathlib import Path\n|\n# In the kit only.*", re.S)
 # What a package beside the service must not hide, apart from the standard library
 IMPORTED = {"pika", "pytest", "py", "pip", "test", "flask", "fastapi", "psycopg"}
