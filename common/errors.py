@@ -1,5 +1,10 @@
 """The errors. `code` names the reason for a program; __cause__ is the error behind it."""
 
+from types import AsyncGeneratorType, CoroutineType, GeneratorType
+from typing import TypeVar
+
+Result = TypeVar("Result")
+
 
 class PermanentError(Exception):
     """No retry can help. If a handler raises it, its event becomes a dead letter at once."""
@@ -9,7 +14,13 @@ class FatalError(Exception):
     """The program cannot go on, and no event is to blame: a full disk, a wrong setting. What has no
     ack stays at the broker. A handler or a ledger may raise it, too.
 
-    Codes: "batch" (its commit failed), "no_verb" (the loop left a delivery without one)."""
+    code         what happened
+    batch        the commit of a batch failed, or an event was interrupted
+    no_verb      the loop left a delivery without a verb
+    not_run      a function is `async def` or has a yield, so its body never ran
+    call_order   once(), a verb or finish() was called where it could lose the event
+    two_loops    one Subscriber was used for two loops at a time
+    """
 
     exit_code = 1
     code = ""
@@ -17,6 +28,12 @@ class FatalError(Exception):
     def __init__(self, text: str = "", code: str = "") -> None:
         super().__init__(text)
         self.code = code
+
+
+class Stopped(FatalError):
+    """A stop was requested during the wait for a ledger. The Subscriber ends without an error."""
+
+    exit_code = 0
 
 
 class BrokerUnavailable(FatalError):
@@ -37,7 +54,8 @@ class ConfigError(FatalError):
 
 class BrokerRefuses(ConfigError):
     """A new connection would be refused, too: "login", "vhost", "certificate", "permission",
-    "exclusive" (another program has the queue), "arguments" (the queue exists with other ones)."""
+    "exclusive" (another program has the queue), "arguments" (the queue exists with other ones),
+    "exchange" (it does not exist, and the program does not declare it)."""
 
     def __init__(self, text: str = "", code: str = "", url: str = "") -> None:
         super().__init__(text, code)
@@ -48,9 +66,18 @@ class NotConfirmed(Exception):
     """No queue took the message ("return"), or no confirm came in time ("timeout"). After a timeout
     the broker may have it all the same: publish it again under the same id."""
 
+    exit_code = 3
+
     def __init__(self, text: str = "", code: str = "") -> None:
         super().__init__(text)
         self.code = code
+
+
+class MessageRefused(NotConfirmed):
+    """The broker refuses a message for good ("refused"): it is too large, or a property is wrong.
+    Publishing it again cannot help."""
+
+    exit_code = 65
 
 
 class ChannelLost(ConnectionError):
@@ -67,6 +94,16 @@ class ChannelLost(ConnectionError):
     def __init__(self, text: str = "", code: str = "", about: object = "") -> None:
         super().__init__(text)
         self.code, self.about = code, about
+
+
+def require_result(result: Result) -> Result:
+    """Return what a function of the program returned. Raise FatalError if its body never ran."""
+    if isinstance(result, (CoroutineType, GeneratorType, AsyncGeneratorType)):
+        if isinstance(result, CoroutineType):
+            result.close()  # or Python would warn that it was never awaited
+        raise FatalError(f"{result.__name__}() has not run: write a plain def without yield; it may"
+                         " call asyncio.run()", "not_run")
+    return result
 
 
 def root_cause(error: BaseException) -> BaseException:

@@ -21,7 +21,7 @@ def leave_out_deep_headers(properties_class: Any) -> None:
     dead-letter exchange, that deletes the message."""
     decode = properties_class.decode
 
-    def tolerant_decode(self, encoded: bytes, offset: int = 0):
+    def tolerant_decode(self: Any, encoded: bytes, offset: int = 0) -> Any:
         try:
             return decode(self, encoded, offset)
         except InvalidFrameError:

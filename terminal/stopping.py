@@ -5,15 +5,10 @@ import signal
 import threading
 
 from terminal import console
-from terminal.config import KitError
+from common.errors import Stopped as Stopped
 
 EXIT_OK, EXIT_INTERRUPTED = 0, 130
 SLOW_STOP_S = 1  # a stop that takes longer says so
-
-
-class Stopped(KitError):
-    """Ctrl-C, while another process has the file."""
-    exit_code = 0
 
 
 def stop_on_signals(runner, within_s: float | None = None) -> None:

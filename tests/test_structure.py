@@ -109,12 +109,13 @@ def test_imports_run_one_way(module):
 @pytest.mark.parametrize("name", [name for name in [*SHARED, *SCRIPTS] if "/released/" not in name])
 def test_imports_stand_at_the_top(name):
     """But for python-dotenv: kit.py reads the settings before it is installed. And for what only
-    Windows has."""
+    Windows has, or only a type checker reads."""
     tree = ast.parse(text_of(name))
     late = [ast.unparse(node) for node in ast.walk(tree)
             if isinstance(node, (ast.Import, ast.ImportFrom)) and node not in tree.body]
     assert [line for line in late if not line.startswith(
-        ("from dotenv", "import ctypes", "import msvcrt"))] == []
+        ("from dotenv", "import ctypes", "import msvcrt",
+         "from pika.adapters.thread_safe_connection import Channel"))] == []
 
 
 def modules_after(statement: str, *flags: str) -> set[str]:
