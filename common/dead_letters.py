@@ -13,11 +13,13 @@ import logging
 import time
 from collections.abc import Callable, Iterator
 from datetime import datetime
+from typing import TypeVar
 
 import pika
 from pika.exceptions import ChannelClosedByBroker
 
-from .connection import check, check_connection, open_channel
+from .connection import Channel, check, check_connection, open_channel
+from .errors import FatalError
 from .exchange import DEAD_LETTER_QUEUE, dead_letter_arguments
 from .publishing import ACK, ConfirmedChannel
 from .retry import attempt_of, copied_properties, now, replay_headers, replays_of
@@ -29,7 +31,8 @@ POLL_S = 0.05
 PATIENCE_S = 2  # for what another consumer holds: it may return
 ALONE_PATIENCE_S = 0.3  # when there is no other
 REPLAY_TIMEOUT_S = 10
-TURN = "dead_letter_queue.turn"  # exclusive: who declares it looks, the others wait
+TURN = f"{DEAD_LETTER_QUEUE}.turn"  # exclusive: who declares it looks, the others wait
+Self = TypeVar("Self", bound="DeadLetters")
 log = logging.getLogger(__name__)
 
 
@@ -38,6 +41,7 @@ class DeadLetter:
 
     def __init__(self, properties: pika.BasicProperties, body: bytes, tag: int = 0) -> None:
         self.properties, self.body, self.tag = properties, body, tag
+        self.channel: Channel | None = None  # the only one on which its tag is valid
         self.headers = properties.headers or {}
         self.message_id = str(properties.message_id or "")
         self.attempts, self.replays = attempt_of(self.headers), replays_of(self.headers)
@@ -72,21 +76,24 @@ class DeadLetters:
 
     def __init__(self, connection: pika.Connection, settings: Settings, wait: bool = True) -> None:
         self._connection, self._settings, self._wait, self.later = connection, settings, wait, 0
+        self._queue = settings.dead_letter_queue
+        self._turn = TURN.replace(DEAD_LETTER_QUEUE, self._queue)
         self.on_idle: Callable[[], object] = lambda: None
         self.stop_wanted = False  # raises KeyboardInterrupt, but not between a copy and its ack
         self._replays = ConfirmedChannel(settings, REPLAY_TIMEOUT_S, declare=lambda _: None)
         self._replayed: set[int] = set()
         self._inbox = Inbox()
-        self._received = self._held = 0  # held: those of them that have no ack
+        self._received = 0
+        self._held: set[int] = set()  # the tags of those that have no ack
         self._consumer_tags: list[str] = []
 
-    def __enter__(self):
+    def __enter__(self: Self) -> Self:
         """Take the turn, an exclusive queue: two programs would hide messages from each other. The
         broker deletes it with the connection; a refusal of it closes the channel."""
         for tries in itertools.count(1):
             self._channel = open_channel(self._connection)
             try:
-                self._channel.queue_declare(TURN, exclusive=True)
+                self._channel.queue_declare(self._turn, exclusive=True)
                 return self
             except ChannelClosedByBroker as refusal:
                 if refusal.reply_code != 405:  # RESOURCE_LOCKED
@@ -99,8 +106,9 @@ class DeadLetters:
             self._pause(0.2)
         raise AssertionError  # count() has no end
 
-    def __exit__(self, kind, *_) -> None:
+    def __exit__(self, kind: object, *_: object) -> None:
         try:
+            self._replays.give_all_up()  # the dead letter of a copy without a confirm stays
             self._replays.close()
             self._return_all()
         except Exception:
@@ -112,25 +120,38 @@ class DeadLetters:
             for tag in self._consumer_tags:
                 self._channel.basic_cancel(tag)
             self._channel.basic_nack(0, multiple=True, requeue=True)
-            self._channel.queue_delete(TURN)
+            self._channel.queue_delete(self._turn)
             self._channel.close()
 
     def basic_ack(self, found: DeadLetter) -> None:
-        """Remove it."""
-        self._channel.basic_ack(found.tag)
-        self._held -= 1
+        """Remove it, unless it is removed already."""
+        if self._holds(found):
+            self._channel.basic_ack(found.tag)
+            self._held.remove(found.tag)
 
     def replay(self, found: DeadLetter) -> bool:
         """Publish it to the queue that it came from, as a first attempt, and remove it when the
-        broker has confirmed that. False: the queue is gone or full, and the dead letter stays."""
-        self._replays.basic_publish(  # exchange "": straight to the queue of that name
+        broker has confirmed that. False: the queue is unknown, gone or full, and the dead letter
+        stays; or it is removed already. Raises BrokerRefuses, MessageRefused."""
+        is_name = 0 < len(found.source_queue.encode()) <= 255
+        if not self._holds(found) or not is_name or found.source_queue == self._queue:
+            return False
+        copy = self._replays.basic_publish(  # exchange "": straight to the queue of that name
             "", found.source_queue, found.body,
             copied_properties(found.properties, replay_headers(found.headers)), mandatory=True)
-        [(_, answer)] = self._replays.answers(0)
+        answer = dict(self._replays.answers(0))[copy]
         if answer == ACK:
             self.basic_ack(found)
             self._replayed.add(hash((found.source_queue, found.body, found.replays + 1)))
         return answer == ACK
+
+    def _holds(self, found: DeadLetter) -> bool:
+        """Whether it has no ack yet. On another channel, its tag would remove another message."""
+        if found.channel not in (None, self._channel):
+            raise FatalError("replay or remove a dead letter within the `with` block that found it",
+                             "call_order")
+        check(self._connection, self._channel)
+        return found.tag in self._held
 
     def _is_back(self, found: DeadLetter) -> bool:
         """Whether replay() sent it and it failed again. Its time may be of a wrong clock."""
@@ -149,10 +170,10 @@ class DeadLetters:
         at_start, quiet_since = self._look(), time.monotonic()
         self._channel.basic_qos(prefetch_count=WINDOW)
         while True:
-            if self._held >= WINDOW * len(self._consumer_tags):
+            if len(self._held) >= WINDOW * len(self._consumer_tags):
                 # the first, and one more when all have what they may hold
                 self._consumer_tags.append(self._channel.basic_consume(
-                    DEAD_LETTER_QUEUE, lambda *message: self._inbox.put(message)))
+                    self._queue, lambda *message: self._inbox.put(message)))
             found = self._receive()
             self._check_stop()
             if found and (started_at < found.failed_at <= now() or self._is_back(found)):
@@ -192,7 +213,7 @@ class DeadLetters:
 
     def _look(self) -> pika.spec.Queue.DeclareOk:
         """How many messages are ready, how many consumers there are."""
-        return self._channel.queue_declare(DEAD_LETTER_QUEUE, durable=True, arguments=(
+        return self._channel.queue_declare(self._queue, durable=True, arguments=(
             dead_letter_arguments(self._settings))).method
 
     def _receive(self) -> DeadLetter | None:
@@ -201,6 +222,8 @@ class DeadLetters:
         if not arrived:
             return None
         self._received += 1
-        self._held += 1
         _, method, properties, body = arrived
-        return self.kind(properties, body, method.delivery_tag)
+        self._held.add(method.delivery_tag)
+        found = self.kind(properties, body, method.delivery_tag)
+        found.channel = self._channel
+        return found

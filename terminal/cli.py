@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import NoReturn
 
 from terminal import config, console, gone, problems, windows
+from common.errors import NotConfirmed
 from terminal.argparse_spanish import argparse_in_spanish
 from terminal.listening import listen
 from terminal.stopping import (  # noqa: F401  scripts import the last from here
@@ -273,7 +274,7 @@ def run(main: Callable[[], int | None]) -> None:
         code = getattr(error, "exit_code", EXIT_OK)
         if code:
             console.print_error(str(error))
-    except config.KitError as error:
+    except (config.KitError, NotConfirmed) as error:
         (console.print_error if error.exit_code else console.print_notice)(
             problems.sentence(error))
         code = error.exit_code

@@ -5,7 +5,7 @@ import time
 from collections import Counter
 
 from terminal import console
-from common.errors import BrokerRefuses, BrokerUnavailable
+from common.errors import BrokerRefuses, BrokerUnavailable, MessageRefused
 from common.publishing import ACK, NACK, RETURN, TIMEOUT
 from terminal.class_vhost import in_class
 from terminal.cli import EXIT_NO_BROKER, EXIT_OK, EXIT_PARTLY, SETTINGS
@@ -59,7 +59,7 @@ class Tally:
         if self._progress:  # the account may go to a file
             print(" " * self._progress, end="\r", file=sys.stderr, flush=True)
         self._broke_off = kind is BrokerUnavailable and bool(self.counts)
-        if kind in (None, KeyboardInterrupt, BrokerRefuses) or self._broke_off:
+        if kind in (None, KeyboardInterrupt, BrokerRefuses, MessageRefused) or self._broke_off:
             self._print_account(ended=kind is None)
         if self._broke_off:
             console.print_error(f"{sentence(error)} De lo enviado puede haberse perdido algo, y"
