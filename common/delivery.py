@@ -7,12 +7,15 @@ from typing import Any, Protocol
 
 import pika
 
+from .connection import Channel
 from .errors import PermanentError
 
 
 class Ledger(Protocol):
     """Which events are done. It lives in the database of their effects, so that one transaction
-    writes both."""
+    writes both.
+
+    If it also has a method attach(queue, stop_wanted), that is called at the start of each loop."""
 
     def once(self, event: Any, handler: Callable[[Any, Any], Any]) -> Any:
         """Call handler(event, database) and note the event, both or neither. Return what it
@@ -30,7 +33,7 @@ class Delivery:
     """A message as it arrived, and what becomes of it. It belongs to its channel: once that is
     closed, its tag means nothing, and the broker delivers the message again."""
 
-    channel: Any
+    channel: Channel
     tag: int  # its number on the channel: 1, 2, 3 …
     redelivered: bool
     properties: pika.BasicProperties
@@ -41,10 +44,11 @@ class Delivery:
     line: str = ""  # what basic_ack() was given
     why: str = ""  # the error, as text
     copy: tuple[str, pika.BasicProperties] | None = None  # of a failed one: queue, properties
-    error: Exception | None = None  # for the traceback in the log
+    error: Exception | None = None  # what once() raised, or what a verb was given
     event: Any = None  # the body, decoded by once()
     has_verb: bool = False  # basic_ack(), retry() or dead_letter() was called for it
     waits_since: float = 0.0  # for the confirm of the copy, of time.monotonic()
+    routing_key: str = ""  # the publisher's, also after a retry or a replay
 
     def __str__(self) -> str:
         """For a log. It leaves out the body, which may be long or private."""

@@ -12,7 +12,7 @@ from common.errors import FatalError
 from common.subscribing import Delivery, Subscriber
 from ecomarket import crash_loop, simulation
 from ecomarket.database import problem
-from ecomarket.events import USER_CREATED, decode, id_of
+from ecomarket.events import USER_CREATED, InvalidUser, decode, id_of
 from ecomarket.ledger import Ledger
 from ecomarket.released import emails
 from terminal.cli import state_dir
@@ -71,8 +71,8 @@ class Consumer(Subscriber):
 
     # ------------------------------------------------------------ an event
 
-    def once(self, delivery: Delivery, handler: Callable, before: Callable | None = None) -> Any:
-        """As Subscriber.once(); returns the line to print. An event at which the process dies again
+    def _handle(self, delivery: Delivery, handler: Callable, before: Callable | None) -> Any:
+        """The work of once(); returns the line to print. An event at which the process dies again
         and again is a dead letter."""
         event = delivery.event = decode(delivery.body, delivery.properties)
         delivery.event_id = event.id
@@ -88,7 +88,11 @@ class Consumer(Subscriber):
         headers = delivery.properties.headers
         if headers and simulation.HEADER in headers:
             simulation.obey(headers, self.name, attempts=len(self.settings.retry_delays) + 1)
-        return super().once(delivery, handler, before)
+        return super()._handle(delivery, handler, before)
+
+    def _is_fatal(self, error: Exception) -> bool:
+        """A program may catch InvalidUser and go on: it is about one event."""
+        return super()._is_fatal(error) and not isinstance(error, InvalidUser)
 
     def retry(self, delivery: Delivery, error: Exception) -> None:
         if self._ephemeral and not isinstance(error, FatalError):  # it has no retry queues

@@ -6,6 +6,7 @@ from functools import partial
 from typing import Any
 
 from common import exchange, subscribing
+from common.errors import FatalError
 from common.subscribing import Delivery
 from ecomarket import consumer
 from ecomarket.released import is_early_program
@@ -37,6 +38,10 @@ class Consumer(consumer.Consumer):
     def dead_letter(self, delivery: Delivery, error: Exception) -> None:
         """Also for a KitError, as InvalidUser. The kit's ledger commits no batch that is lost."""
         self._fail(delivery, error, None)
+
+    def _is_fatal(self, error: Exception) -> bool:
+        """The verb decides, except for a handler that never ran."""
+        return isinstance(error, FatalError) and error.code == "not_run"
 
     def _declare_noted(self, channel, _settings: Settings) -> None:
         for declaration in self._declarations:
