@@ -27,3 +27,29 @@ def start(kit, folder, *command, **environment) -> Running:
     """Start a program in a folder of its own; it ends with the test."""
     kit.started.append(Running([*map(str, command)], kit.environment(**environment), folder))
     return kit.started[-1]
+
+
+class MemoryLedger:
+    """A ledger without any guard, as somebody else might write it. The handler gets a list."""
+
+    def __init__(self):
+        self.committed, self.pending = [], []
+
+    def once(self, event, handler):
+        if self.knows(event):
+            return None
+        result = handler(event, self.pending)
+        self.pending.append(event["id"])
+        return result
+
+    def knows(self, event) -> bool:
+        return event["id"] in self.committed + self.pending
+
+    def commit(self) -> None:
+        self.committed += self.pending
+        self.pending.clear()
+
+
+def ids_in(kit, queue: str) -> list[str]:
+    """Take all messages of a queue and return their ids, sorted."""
+    return sorted(found.message_id for found, _ in kit.messages(queue))

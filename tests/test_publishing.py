@@ -127,7 +127,9 @@ def declared() -> list:
 
 @pytest.fixture
 def channel(broker, declared):
-    return new_channel(declare=declared.append, give_up=broker.passes_time)
+    made = new_channel(declare=declared.append, give_up=broker.passes_time)
+    yield made
+    made.give_all_up()
 
 
 def new_channel(declare=lambda _: None, **more) -> ConfirmedChannel:
@@ -405,7 +407,7 @@ def test_an_answer_after_a_message_was_given_up_does_not_count(broker):
 
 def test_an_ack_that_comes_while_the_connection_closes_counts(broker, monkeypatch):
     monkeypatch.setattr(FakeConnection, "close", lambda *_: broker.answer(Ack, 1))
-    with new_channel(timeout_s=9) as channel:
+    with new_channel(timeout_s=0.1) as channel:
         publish(channel, 1)
     assert channel.left == {ACK: 1}
 

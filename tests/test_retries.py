@@ -185,7 +185,8 @@ def test_a_dead_letter_has_its_history_and_an_unchanged_body(kit):
     [(properties, found)] = kit.messages("dead_letter_queue")
     headers = properties.headers
     assert found == body
-    assert (properties.delivery_mode, properties.expiration, properties.reply_to) == (2, None, None)
+    assert (properties.delivery_mode, properties.expiration) == (2, None)
+    assert (properties.reply_to, properties.priority) == ("somebody", 3)
     assert (properties.message_id, properties.type) == (event.id, "UsuarioCreado")
     assert properties.content_type == "application/cloudevents+json"
     assert properties.content_encoding == "utf-8"

@@ -143,7 +143,8 @@ def test_a_copy_is_persistent_and_keeps_what_says_what_it_is_but_not_what_acts()
         user_id="u", priority=5, headers={"x": 1})
     assert retry.copied_properties(original, {"y": 2}) == pika.BasicProperties(
         content_type="a/b", content_encoding="c", message_id="7", type="t", app_id="shop",
-        correlation_id="8", timestamp=9, delivery_mode=2, headers={"y": 2})
+        correlation_id="8", timestamp=9, delivery_mode=2, reply_to="q", priority=5,
+        headers={"y": 2})
 
 
 def test_a_copy_of_a_message_without_an_id_gets_one():

@@ -4,10 +4,13 @@ import shutil
 import ssl
 import subprocess
 from pathlib import Path
+from urllib.parse import quote
 
 import pytest
 
-from common.connection import refusal
+from common.connection import connect, refusal
+from common.errors import BrokerRefuses
+from common.settings import Settings
 from terminal.problems import sentence
 from tests.conftest import Kit
 from tools.node import Node, free_port
@@ -38,7 +41,7 @@ def certificates(folder: Path, names: str) -> Path:
 def tls_node(server, tmp_path_factory):
     """Start a node whose certificate is for localhost and not for 127.0.0.1.
 
-    Return (port with TLS, port without TLS, path of the authority).
+    Return (port with TLS, port without TLS, path of the authority, node).
     """
     if not shutil.which("openssl"):
         pytest.skip("no openssl on this machine to make certificates with")
@@ -50,9 +53,11 @@ listeners.ssl.1 = 127.0.0.1:{port}
 ssl_options.cacertfile = {made}/ca.pem
 ssl_options.certfile = {made}/server.pem
 ssl_options.keyfile = {made}/server.key
+ssl_options.verify = verify_peer
+ssl_options.fail_if_no_peer_cert = false
 """) as node:
         node.start()
-        yield port, node.port, made / "ca.pem"
+        yield port, node.port, made / "ca.pem", node
 
 
 @pytest.fixture
@@ -125,3 +130,16 @@ def test_a_certificate_that_is_not_valid_today_is_reported(code):
     error = ssl.SSLCertVerificationError("certificate is not yet valid, or has expired")
     error.verify_code = code
     assert "ha caducado" in sentence(refusal(error, "amqps://guest:secreto@servidor:5671/%2F"))
+
+
+def test_a_client_certificate_in_the_url_is_sent_and_the_broker_is_still_verified(kit, tls_node):
+    *_, authority, node = tls_node
+    client = {"certfile": str(authority.with_name("server.pem")),
+              "keyfile": str(authority.with_name("server.key"))}
+    url = f"{kit.url}?ssl_options={quote(repr(client))}"
+    with connect(Settings((url,), ca_file=authority)):
+        assert "CN=broker" in node.ctl("list_connections", "peer_cert_subject")
+    other_name = url.replace("localhost", "127.0.0.1")
+    for settings in Settings((url,)), Settings((other_name,), ca_file=authority):
+        with pytest.raises(BrokerRefuses, match="certificate"), connect(settings):
+            pass
