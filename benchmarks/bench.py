@@ -287,8 +287,8 @@ def start_up(bench: Bench) -> dict:
 
 
 PARTS = {part.__name__: part for part in (
-    race.publish, race.apart, race.consume, race.outbox, race.work, race.flow,
-    letters, latency, board, scale, memory, ledger, retries, start_up)}
+    race.publish, race.apart, race.threads, race.distant, race.consume, race.outbox, race.work,
+    race.flow, letters, latency, board, scale, memory, ledger, retries, start_up)}
 
 
 def main(parts: list[str], rounds: int, quick: bool, out: Path, yes: bool) -> int:

@@ -17,9 +17,10 @@ from itertools import product
 from pathlib import Path
 
 from benchmarks import report
-from benchmarks.others import Peer
+from benchmarks.others import HERE, Peer
 from benchmarks.rig import (
     PUBLISHER,
+    QUEUE,
     SCRIPTS,
     TIMEOUT_S,
     Bench,
@@ -29,12 +30,13 @@ from benchmarks.rig import (
     wait_until,
 )
 from ecomarket import CONSUMERS
-from tools.node import Node
+from tools.node import Node, answers_amqp, free_port
 
 EACH, MULTIPLE = "each", "multiple"  # what the programs in peers/ call them
 SLOW_SHARE = 60  # what waits for the disk or the broker at each event gets this fraction of a round
 FLOW_SHARE = 6  # the flow, with its three consumers, gets this fraction of a round
 FLOW_PEERS = ("aio-pika", "kombu")
+ROUND_TRIP_MS = 20  # to a broker in another data centre
 AGAIN_S = 60  # what has not been done so long after a kill is lost
 KILL_TRIES = 5  # a consumer may end before it is killed
 
@@ -95,6 +97,38 @@ def cpu_us(node: Node) -> tuple[float, float]:
         broker_us = sum(map(int, ticks)) * 1e6 / os.sysconf("SC_CLK_TCK")
     times = os.times()
     return broker_us, 1e6 * (times.children_user + times.children_system)
+
+
+def threads(bench: Bench) -> dict:
+    """Confirmed events a second from 32 threads, each of which waits for its confirm."""
+    return caller_rates(bench, bench.node.url, bench.events // 2)
+
+
+def distant(bench: Bench) -> dict:
+    """The same, with a round trip of 20 ms to the broker."""
+    port = free_port()
+    proxy = bench.start(sys.executable, HERE / "distance.py", port, bench.node.port, ROUND_TRIP_MS)
+    try:
+        wait_until(lambda: answers_amqp("127.0.0.1", port))
+        url = bench.node.url.replace(f":{bench.node.port}/", f":{port}/")
+        return caller_rates(bench, url, bench.events // 4)
+    finally:
+        proxy.kill()
+
+
+def caller_rates(bench: Bench, url: str, count: int) -> dict:
+    """Publish with the kit's threads and with aio-pika's tasks, in turn."""
+    pythons = {report.KIT: sys.executable} | {
+        peer.name: peer.command[0] for peer in bench.peers if peer.name == "aio-pika"}
+    rates: dict[str, list[float]] = defaultdict(list)
+    for _ in range(bench.rounds):
+        for name, python in pythons.items():
+            bench.purge()
+            seconds = bench.output(name, python, HERE / "peers" / "callers.py", name, url, QUEUE,
+                                   count, bench.body)
+            bench.expect(count, name)
+            rates[name].append(count / float(seconds))
+    return compared(rates)
 
 
 def consume(bench: Bench) -> dict:

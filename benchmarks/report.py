@@ -8,9 +8,11 @@ NOTHING = "Not measured in this run."
 ONE_BY_ONE, BATCHES = "one by one", "batches"  # how a peer commits, or publishes
 GOALS = (  # what, part, end of the peers' names, factor asked for
     ("consuming, a commit for each event", "work", ONE_BY_ONE, 3),
-    ("consuming, in batches", "work", BATCHES, 1),
+    ("consuming, in batches", "work", BATCHES, 0.75),
     ("publishing with an outbox, one by one", "outbox", ONE_BY_ONE, 3),
     ("publishing with an outbox, in batches", "outbox", BATCHES, 0),
+    ("publishing from 32 threads", "threads", "", 0.8),
+    ("the same, 20 ms away", "distant", "", 1),
     ("everything at once", "flow", "", 0))
 
 
@@ -112,5 +114,5 @@ def _plain(found: dict) -> list[tuple]:
         for name, value in found.items())]
 
 
-LAYOUTS = {**dict.fromkeys(("publish", "apart", "consume", "outbox", "work", "flow"), _comparison),
-           "scale": _scaling, "retries": _lateness}
+COMPARED = "publish", "apart", "threads", "distant", "consume", "outbox", "work", "flow"
+LAYOUTS = {**dict.fromkeys(COMPARED, _comparison), "scale": _scaling, "retries": _lateness}

@@ -38,6 +38,12 @@ def test_publishing_and_consuming_are_measured_beside_a_peer(measured):
     measured.expect(0, "all of them")
 
 
+def test_threads_are_measured_nearby_and_at_a_distance(measured):
+    assert race.threads(measured)[report.KIT]["events_per_s"] > 0
+    assert race.distant(measured)[report.KIT]["events_per_s"] > 0
+    measured.expect(EVENTS // 4, report.KIT)
+
+
 def test_a_peer_that_publishes_less_than_it_reports_is_an_error(measured):
     measured.peers = [replace(PIKA, name="liar", command=[sys.executable, "-c", "print(0.1)"])]
     with pytest.raises(BenchError, match="Con liar quedan 0 eventos en loyalty_queue, y no 1"):

@@ -11,8 +11,8 @@ from typing import NoReturn
 from terminal import cli
 from terminal.config import ROOT
 
-BENCH_PARTS = ("publish, apart, consume, outbox, work, flow, letters, latency, board, scale,"
-               " memory, ledger, retries o start_up")
+BENCH_PARTS = ("publish, apart, threads, distant, consume, outbox, work, flow, letters, latency,"
+               " board, scale, memory, ledger, retries o start_up")
 MOST_STUDENTS = 200
 
 
