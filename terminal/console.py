@@ -136,8 +136,9 @@ def print_deliveries(consumer: str, deliveries: list) -> None:
             "outcome": delivery.outcome, "detail": delivery.line, "why": delivery.why}
             for delivery in deliveries))
     at, text = time.strftime("%H:%M:%S"), ""
+    colours = OUTCOME_COLOURS if _takes_colour(sys.stdout) else {}
     for delivery in deliveries:
-        line = paint(clean(delivery.line), OUTCOME_COLOURS.get(delivery.outcome), sys.stdout)
+        line = paint(clean(delivery.line), colours.get(delivery.outcome), sys.stdout)
         text += (f"{at} {line} · id"
                  f" {clean(delivery.event_id)[-SHORT_ID:] or '-'} · intento {delivery.attempt}\n")
         if delivery.why:
