@@ -6,6 +6,7 @@
     publishing.py     send an event, and learn that the broker has it
     subscribing.py    take events from a queue, and apply the effect of each once
     delivery.py       a message as it arrives, and what a ledger must do with its event
+    sqlite_ledger.py  note in SQLite which events are done, together with their effects
     retry.py          where an event goes that failed
     dead_letters.py   read, replay and delete those that failed for good
     connection.py     connect, and connect again

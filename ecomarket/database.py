@@ -11,10 +11,10 @@ from pathlib import Path
 
 from terminal import console
 from common.retry import PermanentError
+from common.sqlite_ledger import LOCK_POLL_S
 from terminal.config import KitError
 from terminal.stopping import Stopped
 
-LOCK_POLL_S = 0.1  # how soon a stop is noticed while another process writes
 COMFORT = "Lo que ya estaba en el broker o en STATE_DIR no se pierde."
 _ADVICE = {
     "disk is full": "el disco está lleno: libera espacio",

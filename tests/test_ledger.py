@@ -217,6 +217,16 @@ def test_rows_older_than_ninety_days_are_deleted(ledger, other_ledger):
     assert [other_ledger.is_done(event.id) for event in days_old] == [True, True, False, False]
 
 
+def test_one_row_dated_next_year_makes_the_ledger_forget_no_recent_event(ledger):
+    """The file is of a version that had no clock of its own."""
+    days_old = {new_event(): days for days in (-365, 0, 89, 91)}
+    for event, days in days_old.items():
+        ledger.db.execute("INSERT INTO done VALUES (?, ?)",
+                          (uuid.UUID(event.id).bytes, int(time.time()) - days * 86_400 + 0.5))
+    ledger.forget_old()
+    assert [ledger.is_done(event.id) for event in days_old] == [True, True, True, False]
+
+
 def test_an_sql_error_in_a_handler_is_an_ordinary_error(ledger):
     with pytest.raises(sqlite3.OperationalError):
         ledger.once(new_event(), lambda event, db: db.execute("INSERT INTO no_table VALUES (1)"))

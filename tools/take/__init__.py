@@ -19,10 +19,13 @@ SERVICE = Path(__file__).with_name("service")
 # By name: a kit that was unpacked over an older one has more files in common/.
 HELPERS = ("__init__.py", "connection.py", "dead_letters.py", "delivery.py", "errors.py",
            "exchange.py", "pika_patches.py", "publishing.py", "retry.py", "settings.py",
-           "subscribing.py", "urls.py", "waiting.py")
+           "sqlite_ledger.py", "subscribing.py", "urls.py", "waiting.py")
 KIT_ONLY = re.compile(r"import importlib\n|from pathlib import Path\n|\n# In the kit only.*", re.S)
+# The kit's pages are not copied, so the comments lose what cites them.
+CITATION = re.compile(r"(\s+#)?\s+\(docs/[^)]*\)|\n+The kit's page docs/.*")
 # What a package beside the service must not hide, apart from the standard library
-IMPORTED = {"pika", "pytest", "py", "pip", "test", "flask", "fastapi", "psycopg"}
+IMPORTED = {"pika", "pytest", "py", "pip", "test", "flask", "fastapi", "psycopg", "django",
+            "sqlalchemy"}
 
 
 def main(folder: Path) -> int:
@@ -30,7 +33,8 @@ def main(folder: Path) -> int:
     package = package_name(Path(os.path.abspath(folder)).name)
     write(folder, files(package))
     console.print_line(f"Tu servicio está en {os.path.abspath(folder)}, con common/ como el paquete"
-                       f" {package}. Su README.md dice cómo arrancarlo y qué cambiar.", "ok")
+                       f" {package}. Su README.md dice cómo arrancarlo y qué cambiar; hay más"
+                       " ejemplos en docs/en-tu-proyecto.md del kit.", "ok")
     return cli.EXIT_OK
 
 
@@ -45,7 +49,8 @@ def package_name(folder_name: str) -> str:
 
 def files(package: str) -> dict[str, str]:
     """The text of each file, by its path in the folder."""
-    texts = {f"{package}/{name}": _read(ROOT / "common" / name) for name in HELPERS}
+    texts = {f"{package}/{name}": CITATION.sub("", _read(ROOT / "common" / name))
+             for name in HELPERS}
     texts[f"{package}/__init__.py"] = KIT_ONLY.sub("", texts[f"{package}/__init__.py"])
     texts[f"{package}/LICENSE"] = _read(ROOT / "LICENSE")
     return texts | {file.name: _read(file).replace("common", package)
