@@ -1,44 +1,26 @@
 """Each example of docs/en-tu-proyecto.md, in a folder of `kit.py take`, on real servers."""
 
 import importlib.util
-import os
-import shutil
-import signal
+import json
 import subprocess
 import sys
-import tempfile
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
+from decimal import Decimal
 from http.client import HTTPConnection
 
 import pytest
 
 from common.connection import HEARTBEAT_S
 from common.settings import Settings
-from tests.conftest import ROOT, wait_until
+from tests.conftest import wait_until
+from tests.examples import COMMANDS, private_postgres, require, taken
 from tests.orders import billed, publish_orders, start
-from tests.test_lab import blocks, read
-from tools import take
 from tools.command import accepts
-from tools.install import find_postgres, has_apt
 from tools.node import free_port
 
 pytestmark = pytest.mark.any_broker
-BLOCKS = blocks(read(ROOT / "docs" / "en-tu-proyecto.md"))
-EXAMPLES = {body.split()[1]: body for language, body in BLOCKS if language == "python"}
-COMMANDS = {body.split()[0]: body for language, body in BLOCKS if language == "bash"}
 QUEUE = "facturas_queue"
-
-
-def require(found, name: str) -> None:
-    if not found:
-        (pytest.fail if os.environ.get("CI") and has_apt() else pytest.skip)(
-            f"no {name}: python kit.py test --yes installs it")
-
-
-def taken(folder):
-    take.write(folder, take.files("facturas") | EXAMPLES)
-    return folder
 
 
 @pytest.fixture
@@ -59,9 +41,9 @@ def test_a_web_application_answers_202_only_for_what_the_broker_has(own_kit, fol
     require(importlib.util.find_spec(program), program)
     kit, port = own_kit, free_port()
 
-    def put(number: int) -> int:
+    def put(number: int, total: str = "199999.99") -> int:
         with closing(HTTPConnection("127.0.0.1", port, timeout=60)) as http:
-            http.request("PUT", f"/orders/{number}?total=5")
+            http.request("PUT", f"/orders/{number}?total={total}")
             return http.getresponse().status
 
     command = COMMANDS[program].replace("8000", str(port)).split()
@@ -71,6 +53,7 @@ def test_a_web_application_answers_202_only_for_what_the_broker_has(own_kit, fol
         wait_until(lambda: put(0) == 202, "the queues to be declared", web.text)
         with ThreadPoolExecutor(8) as pool:
             assert set(pool.map(put, range(100))) == {202}
+        assert {put(200, total) for total in ("19,90", "nan", "")} <= {400, 422}
         vhost = kit.url.rpartition("/")[2]
         assert kit.node.ctl("list_connections", "vhost").count(vhost) in (1, 2)  # one a worker
         kit.node.kill()
@@ -83,7 +66,9 @@ def test_a_web_application_answers_202_only_for_what_the_broker_has(own_kit, fol
     assert "Traceback" not in web.text()
     wait_until(lambda: f"vhost: '{vhost}', user: 'guest'" in kit.node.log(), "its end in the log")
     assert f"vhost: '{vhost}', user: 'guest'):" not in kit.node.log()  # a reason follows the colon
-    assert {int(found.message_id) for found, _ in kit.messages(QUEUE)} == set(range(101))
+    assert {found.message_id: json.loads(body) for found, body in kit.messages(QUEUE)} == {
+        f"order-{one}-created": {"id": f"order-{one}-created", "order_id": one,
+                                 "total": "199999.99"} for one in range(101)}
 
 
 # ---------------------------------------------------------------- PostgreSQL
@@ -91,25 +76,8 @@ def test_a_web_application_answers_202_only_for_what_the_broker_has(own_kit, fol
 
 @pytest.fixture(scope="module")
 def postgres():
-    """Return the URL of a private server."""
-    programs, port = find_postgres(), free_port()
-    require(programs and importlib.util.find_spec("psycopg"), "PostgreSQL with psycopg")
-    with tempfile.TemporaryDirectory() as data:
-        how = {"cwd": data, "stdout": subprocess.DEVNULL, "stderr": subprocess.DEVNULL}
-        if os.name != "nt" and os.geteuid() == 0:  # PostgreSQL refuses root
-            shutil.chown(data, "nobody")
-            how["user"] = "nobody"
-        subprocess.run([programs / "initdb", "-NU", "kit", "-A", "trust", "-E", "UTF8", data],
-                       check=True, **how)
-        with subprocess.Popen([programs / "postgres", "-D", data, "-h", "127.0.0.1", "-p",
-                               str(port), "-k", ""], **how) as process:
-            try:
-                url = f"postgresql://kit@127.0.0.1:{port}/postgres"
-                wait_until(lambda: not subprocess.call([programs / "pg_isready", "-qd", url]),
-                           "PostgreSQL")
-                yield url
-            finally:
-                process.send_signal(signal.SIGINT)
+    with private_postgres() as url:
+        yield url
 
 
 @pytest.fixture
@@ -160,6 +128,19 @@ def test_without_its_database_the_consumer_ends_and_the_orders_stay_in_their_que
     start_host(kit, folder, postgres).wait_for("retry -> facturas_queue.retry.5s")
     wait_until(lambda: bills_in(database) == list(range(5)), "the bills")
     assert database.execute("SELECT count(*) FROM done").fetchone() == (5,)
+
+
+def test_money_comes_back_exact_and_a_table_without_digests_keeps_its_events(
+        kit, folder, postgres, database):
+    database.execute("CREATE TABLE done (consumer TEXT, id TEXT, PRIMARY KEY (consumer, id));"
+                     " INSERT INTO done VALUES ('facturas', '1')")  # as the page of 80d967d made it
+    order(kit, [1, 2], total=199999.99)
+    order(kit, ["order-2-refunded"], order_id=2, total="-199999.99")
+    host = start_host(kit, folder, postgres)
+    host.wait_for("order-2-refunded, attempt 1: done")
+    assert "1 is taken for a duplicate by its id alone" in host.text()
+    assert database.execute("SELECT * FROM bills ORDER BY total").fetchall() == [
+        ("2", Decimal("-199999.99")), ("2", Decimal("199999.99"))]
 
 
 # ---------------------------------------------------------------- the work

@@ -16,7 +16,8 @@ INSTALL_TIMEOUT_S = 1800
 EPMD_PORT = 4369
 BROWSERS = ("chromium", "chromium-browser", "google-chrome", "google-chrome-stable", "chrome")
 DRIVER = "playwright"  # a package, which drives a browser
-OF_EXAMPLES = ("fastapi", "uvicorn", "flask", "gunicorn", "psycopg", "psycopg_binary")
+OF_EXAMPLES = ("fastapi", "uvicorn", "flask", "gunicorn", "psycopg", "psycopg_binary", "django",
+               "sqlalchemy", "mypy")
 
 
 class InstallError(KitError):
@@ -88,7 +89,8 @@ def find_postgres() -> Path | None:
 
 
 def install_examples() -> None:
-    """What the examples of docs/en-tu-proyecto.md run on. It may fail, as install_browser()."""
+    """What the examples of docs/en-tu-proyecto.md run on, and mypy, which checks a folder of
+    `kit.py take`. It may fail, as install_browser()."""
     try:
         if not find_postgres() and has_apt():
             apt_install("postgresql")

@@ -2,16 +2,22 @@
 
 import logging
 import os
+import sys
 
+from common.errors import ConfigError
 from common.settings import LOCAL_URL, Settings
 
 QUEUE = "common_queue"
-SETTINGS = Settings(
-    urls=tuple(os.environ.get("RABBITMQ_URL", LOCAL_URL).split(",")),
-    retry_delays=(5, 30, 120),
-    exchange="common_events",
-    queues=(QUEUE,),  # the queue of each consumer
-)
+try:
+    SETTINGS = Settings(
+        urls=tuple(os.environ.get("RABBITMQ_URL", LOCAL_URL).split(",")),
+        retry_delays=(5, 30, 120),
+        exchange="common_events",
+        queues=(QUEUE,),  # the queue of each consumer
+    )
+except ConfigError as error:
+    print(f"Revisa RABBITMQ_URL y config.py ({error}).", file=sys.stderr)
+    sys.exit(error.exit_code)
 
 
 def log_to_terminal() -> None:

@@ -2,18 +2,22 @@
 
 import signal
 import sqlite3
+from decimal import Decimal
+from typing import Any
 
 from config import QUEUE, SETTINGS, log_to_terminal
 from ledger import Ledger
 
 from common.subscribing import Subscriber
 
-TABLES = "CREATE TABLE IF NOT EXISTS bills (order_id TEXT, total REAL NOT NULL);"
+TABLES = "CREATE TABLE IF NOT EXISTS bills (order_id TEXT, total TEXT NOT NULL);"
 
 
-def bill(order: dict, db: sqlite3.Connection) -> str:
-    db.execute("INSERT INTO bills VALUES (?, ?)", (order["id"], order["total"]))
-    return f"facturado: {order['total']}"
+def bill(event: dict[str, Any], db: sqlite3.Connection) -> str:
+    order_id = event.get("order_id", event["id"])
+    total = Decimal(str(event["total"]))  # stored as text: a float would round it
+    db.execute("INSERT INTO bills VALUES (?, ?)", (order_id, str(total)))
+    return f"facturado: {total}"
 
 
 if __name__ == "__main__":
