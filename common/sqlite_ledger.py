@@ -71,7 +71,7 @@ class SQLiteLedger(ABC):
         self.execute("SAVEPOINT kit_event")  # a failure undoes this event, not the batch
         try:
             if self.note(event):
-                result = self._handle(event, handler)
+                result = self.handle(event, handler)
         except BaseException as error:
             self._raise_if_undone(error)
             self.execute("ROLLBACK TO kit_event")
@@ -81,7 +81,8 @@ class SQLiteLedger(ABC):
         self.execute("RELEASE kit_event")
         return result
 
-    def _handle(self, event: Any, handler: Callable[[Any, sqlite3.Connection], Any]) -> Any:
+    def handle(self, event: Any, handler: Callable[[Any, sqlite3.Connection], Any]) -> Any:
+        """Call the handler, which may write but may not end the transaction."""
         self._in_handler = True
         try:
             return require_result(handler(event, self.db))

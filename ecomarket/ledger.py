@@ -37,15 +37,12 @@ class Ledger(SQLiteLedger):
         self._now, self._tick_at = 0, -1.0  # its own clock; when to advance it, of monotonic()
         super().__init__(path, TABLE + tables, stop_wanted)
 
-    def once(self, event: Event, handler: Callable[[Event, sqlite3.Connection], str]) -> str | None:
-        """Run handler(event, db) and write the row, both or neither; None if it was done before."""
-        if time.monotonic() > self._tick_at:
-            self.begin()
-            self._tick()
-        # A handler's None would say: done before.
-        return super().once(event, lambda event, db: handler(event, db) or "procesado")
+    def handle(self, event: Event, handler: Callable[[Event, sqlite3.Connection], str]) -> str:
+        return super().handle(event, handler) or "procesado"  # None would say: done before
 
     def note(self, event: Event) -> bool:
+        if time.monotonic() > self._tick_at:
+            self._tick()
         key = _row_key(event)
         if isinstance(key, str) and self._done_by_earlier_version(event):
             return False
@@ -102,8 +99,9 @@ class Ledger(SQLiteLedger):
         wait_longer(self.path, error, polls, self.stop_wanted())
 
 
-def _row_key(event: Event) -> bytes | str:
+def _row_key(event: Event) -> bytearray | str:
     """It begins with the id: events of one time are neighbours."""
     if event.source == SOURCE and UUID.fullmatch(event.id):
-        return bytes.fromhex(event.id.replace("-", ""))  # uuid.UUID().bytes is slow
+        # uuid.UUID().bytes is slow, and for bytes sqlite3 first looks for an adapter.
+        return bytearray.fromhex(event.id.replace("-", ""))
     return event.key
