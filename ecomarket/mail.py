@@ -48,6 +48,11 @@ class MailNotSent(Exception):
     """Not this time: a retry may help."""
 
 
+class ClientRefused(MailNotSent):
+    """A 5yz before the server knows of any message. It is no PermanentError, so a program that
+    calls send() itself retries the event."""
+
+
 class MailRefused(PermanentError):
     """A 5yz that may be about the account, this machine or the moment: mailer.py finds out."""
 
@@ -126,8 +131,10 @@ def _send(smtp_url: str, event: Event, smtp_from: str) -> None:
     except smtplib.SMTPSenderRefused as refused:
         raise _refusal(smtp_url, smtp_from, refused.smtp_code, refused.smtp_error,
                        of_sender=refused.smtp_code != 552) from None  # that is the size
-    except smtplib.SMTPResponseException as refused:  # of the greeting, of STARTTLS
-        raise MailNotSent(_words(refused.smtp_code, refused.smtp_error)) from None
+    except smtplib.SMTPResponseException as refused:  # of the greeting, EHLO, HELO or STARTTLS
+        is_of_server = isinstance(refused.smtp_error, bytes)  # smtplib calls a long line a 500
+        kind = ClientRefused if refused.smtp_code >= 500 and is_of_server else MailNotSent
+        raise kind(_words(refused.smtp_code, refused.smtp_error)) from None
     except ssl.SSLCertVerificationError as error:
         raise ConfigError(f"El certificado del servidor de correo ({masked(smtp_url)}) no vale"
                           f" ({error.verify_message}): usa en SMTP_URL el nombre para el que se"
@@ -180,13 +187,26 @@ def _shut_down_late(server: smtplib.SMTP, over: threading.Event) -> None:
         ended = over.wait(0.5)
 
 
+def _say_hello(server: smtplib.SMTP) -> None:
+    """Send EHLO, and HELO if that is refused. Unlike ehlo_or_helo_if_needed(), this keeps the
+    answer of a server that refuses EHLO and hangs up."""
+    code, words = server.ehlo()
+    if code // 100 != 2:
+        with suppress(smtplib.SMTPServerDisconnected):
+            second = server.helo()
+            if second[0] < 500 or code >= 500:  # a 4yz to either of them means "later"
+                code, words = second
+    if code // 100 != 2:
+        raise smtplib.SMTPHeloError(code, words)
+
+
 def _log_in(server: smtplib.SMTP, smtp_url: str, parts) -> None:
     """STARTTLS if offered, then log in. Never print the answer: it may quote the password."""
-    server.ehlo_or_helo_if_needed()
+    _say_hello(server)
     starttls = parts.scheme == "smtp" and server.has_extn("starttls")
     if starttls:
         server.starttls(context=ssl.create_default_context())
-        server.ehlo_or_helo_if_needed()  # a refusal now is not one of the account
+        _say_hello(server)  # a refusal now is not one of the account
     if not parts.username:
         return
     if parts.scheme == "smtp" and not starttls and parts.hostname not in LOCAL_HOSTS:

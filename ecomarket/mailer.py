@@ -2,7 +2,8 @@
 
 A server answers 5yz to too many messages a second, a daily limit or a blocked client, each in its
 own words. So the words are not read. The message is tried again after a pause, and then retried
-like any failed event. If several messages in a row end so, the consumer stops.
+like any failed event. If several messages in a row end so, the consumer stops. It stops at the
+first one if the server refuses before it knows of the message, which then cannot be to blame.
 """
 
 import time
@@ -25,9 +26,13 @@ class Mailer:
         self._has_warned = False
 
     def send(self, event: Event) -> None:
-        """Raises as mail.send(), but no MailRefused."""
+        """Raises as mail.send(), but neither ClientRefused nor MailRefused."""
         try:
             self._send_patiently(event)
+        except mail.ClientRefused as refused:
+            raise ConfigError(
+                f"No sale ningún correo ({refused}): revisa SMTP_URL y que ese servidor admita a"
+                f" este equipo, y arranca de nuevo. {COMFORT}") from None
         except mail.MailRefused as refused:
             self._refused |= {event.key} - self._suspects
             if len(self._refused) < MOST_IN_A_ROW:
@@ -43,7 +48,7 @@ class Mailer:
         for pause_s in PAUSES_S:
             try:
                 return mail.send(self._url, event, self._from)
-            except mail.MailRefused as refused:
+            except (mail.ClientRefused, mail.MailRefused) as refused:
                 if not self._has_warned:
                     console.print_line(f"{console.clock()} Se espera y se envía más despacio:"
                                        f" {console.clean(refused)}", "warn")

@@ -180,7 +180,7 @@ def server_replying(request):
     """Return start(**replies): it starts a server and returns its URL.
 
     `replies` maps a command, GREETING or DOT (the end of the data) to an unusual reply, or to an
-    iterator of replies.
+    iterator of replies. The server hangs up after a reply that ends with "adiós".
     """
     sockets = []
 
@@ -207,6 +207,8 @@ def serve_one(connection, replies: dict) -> None:
             line = replies.get(name, usual)
             line = line if isinstance(line, str) else next(line)
             connection.sendall(f"{line}\r\n".encode("utf-8", "surrogateescape"))
+            if line.endswith("adiós"):
+                connection.shutdown(socket.SHUT_RDWR)
 
         reply("GREETING", "220 hola")
         data = False
@@ -255,7 +257,9 @@ def test_only_replies_about_the_message_itself_are_permanent_errors(
 @pytest.mark.parametrize("replies", [
     {"RCPT": "554 5.7.1 Relay access denied"}, {"RCPT": "550 hoy no"},
     {"DATA": "554 Client host blocked"}, {"DOT": "554 Email address is not verified"},
-    {"DOT": "552 5.2.0 daily limit"}], ids=str)
+    {"DOT": "552 5.2.0 daily limit"}, {"GREETING": "554 5.7.1 blocked"},
+    {"HELO": "550 blocked", "EHLO": "502 no"}, {"EHLO": "554 adiós"},
+    {"STARTTLS": "554 blocked", "EHLO": "250-x\r\n250 STARTTLS"}], ids=str)
 def test_a_server_that_refuses_every_message_stops_the_consumer_and_all_events_stay(
         kit, server_replying, monkeypatch, replies):
     monkeypatch.setattr(mailer, "PAUSES_S", (0, 0))
@@ -265,6 +269,26 @@ def test_a_server_that_refuses_every_message_stops_the_consumer_and_all_events_s
     assert result.stdout.count("más despacio") == 1
     kit.wait_for_depth("email_queue", 5)
     assert kit.depth("dead_letter_queue") == 0
+
+
+@pytest.mark.parametrize("replies", [
+    {"GREETING": "421 luego"}, {"GREETING": LONG}, {"EHLO": "421 adiós"},
+    {"EHLO": "451 luego", "HELO": "503 no"}, {"EHLO": "502 no", "HELO": "451 luego"},
+    {"EHLO": "250-x\r\n250 STARTTLS", "STARTTLS": "454 luego"}], ids=lambda value: str(value)[:60])
+def test_a_server_that_defers_this_machine_stops_no_consumer(kit, server_replying, replies):
+    kit = kit.using(delays="60")
+    publish_to(kit, *"abcd")
+    kit.call_ok(EMAIL, "--limit", "4", "--smtp-url", server_replying(**replies))
+    kit.wait_for_depth("email_queue.retry.60s", 4)
+
+
+def test_a_server_that_refuses_one_connection_and_knows_only_helo_gets_the_mail(
+        kit, server_replying, monkeypatch):
+    monkeypatch.setattr(mailer, "PAUSES_S", (0, 0))
+    publish_to(kit, "zoe")
+    url = server_replying(GREETING=iter(["554 muy deprisa", "220 hola"]), EHLO="502 no")
+    kit.call_ok(EMAIL, "--limit", "1", "--smtp-url", url.replace(f"ana:{SECRET}@", ""))
+    assert kit.report(EMAIL) == {"emails": 1}
 
 
 def test_a_server_that_takes_few_at_a_time_gets_all_at_their_first_attempt(kit, server_replying):
