@@ -16,7 +16,7 @@ from typing import Any
 from ecomarket import CONSUMERS
 from ecomarket.formats.fields import BAD_NAME, NAME
 from simulate_fail_publisher import MODES
-from terminal.cli import EXIT_USAGE
+from terminal.cli import EXIT_BAD_CONFIG, EXIT_BAD_DATA, EXIT_USAGE
 from terminal.config import KitError
 from tools.board.log import Log
 from tools.board.programs import STOP_S, Script, Scripts
@@ -140,6 +140,8 @@ class Actions:
         ended = self._scripts.start(script, "--json", *arguments)
         code, outcomes = ended.wait(), ended.outcomes
         if code and outcomes.keys() == {"sent"}:  # the connection broke: nobody knows what arrived
+            raise KitError(ended.last_line)
+        if code in (EXIT_BAD_CONFIG, EXIT_BAD_DATA) and ended.last_line:  # it says what was refused
             raise KitError(ended.last_line)
         if not outcomes and (code or subject):
             raise KitError(ended.last_line or f"{script}.py terminó sin decir nada.")

@@ -6,7 +6,6 @@ on disk. A copy stays where it is until there is a proof: its next delivery, or 
 
 from collections import Counter
 
-from common.exchange import DEAD_LETTER_QUEUE
 from tools.story import sentences
 from tools.story.copies import Copy
 from tools.story.entries import GONE, LOST
@@ -150,7 +149,7 @@ class Counting:
     def comes_back(self, copy: Copy, at: float) -> None:
         """What was let go is in its queue again."""
         queue, program = copy.queue, copy.holder.name if copy.holder else ""
-        if queue == DEAD_LETTER_QUEUE and copy.let_go != "broker":
+        if self._picture.topology.holds_dead_letters(queue) and copy.let_go != "broker":
             self._picture.enter(copy, queue, sentences.only_looked_at(program, queue), at)
             return
         still_there = copy.holder and copy.holder.open  # with another connection

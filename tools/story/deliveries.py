@@ -1,6 +1,5 @@
 """Deliveries: from a queue to a program, and what the program answers."""
 
-from common.exchange import DEAD_LETTER_QUEUE
 from common.retry import attempt_of, replays_of
 from tools.story import sentences
 from tools.story.copies import Copy, Recent
@@ -36,7 +35,8 @@ class Deliveries:
                                       persistent=True)
             copy.queue = queue
         copy.attempt, copy.replays = attempt_of(headers), replays_of(headers)
-        copy.again = move.again and queue != DEAD_LETTER_QUEUE  # there it was only looked at
+        # A dead letter that comes again was only looked at.
+        copy.again = move.again and not picture.topology.holds_dead_letters(queue)
         failures = headers.get("x-delivery-count")  # of quorum queues
         copy.failures = failures if isinstance(failures, int) else 0
         if move.held:
@@ -61,7 +61,7 @@ class Deliveries:
             bool(copy.again or copy.let_go) == move.again))
 
     def _why_held(self, copy: Copy, process: Process) -> str:
-        if copy.queue == DEAD_LETTER_QUEUE:
+        if self._picture.topology.holds_dead_letters(copy.queue):
             return sentences.looked_at(process.name)
         if copy.again:
             before = copy.holder.name if copy.holder else ""
@@ -89,7 +89,7 @@ class Deliveries:
             return copy.end
         if self._picture.topology.is_stream(copy.queue):
             return DONE, sentences.done_in_stream(process.name, copy.queue)
-        if copy.queue == DEAD_LETTER_QUEUE:
+        if self._picture.topology.holds_dead_letters(copy.queue):
             return GONE, sentences.discarded(process.name)
         if not copy.subject.problem and self._done.has((copy.queue, copy.subject.id)):
             return DONE, sentences.done_twice(process.name)

@@ -17,9 +17,11 @@ POLICY = "effective_policy_definition"
 
 
 def topology_of(settings: Settings, asked_at: float, hidden: Collection[str] = (TURN,)) -> Topology:
-    """Without the hidden queues. Raises whatever urllib raises."""
-    policies = _policies(settings)
-    queues = sorted((_queue(found, policies) for found in _queues(settings)
+    """Without the hidden queues, and the turn of any dead letter queue. Raises whatever urllib
+    raises."""
+    policies, listed = _policies(settings), _queues(settings)
+    hidden = {*hidden, *(f"{found['name']}.turn" for found in listed)}
+    queues = sorted((_queue(found, policies) for found in listed
                      if found["name"] not in hidden), key=lambda queue: order(queue.name))
     exchanges = _ask(settings, "exchanges/{}?disable_stats=true")
     alternates = {found["name"]: other for found in exchanges

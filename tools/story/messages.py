@@ -5,7 +5,7 @@ from types import SimpleNamespace
 from typing import Any
 
 from terminal import console
-from common.exchange import DEAD_LETTER_QUEUE
+from common.exchange import retry_delay_s
 from common.retry import attempt_of, replays_of
 from ecomarket.events import decode, id_of
 from ecomarket.formats.cloudevents import attributes_in
@@ -84,7 +84,7 @@ def failure_in(message: Message) -> Failure | None:
         return None
     kind, text = (str(headers.get(name) or "") for name in ("x-error-type", "x-error-message"))
     error = text or kind if kind in PLAIN_ERRORS else f"{kind}: {text}"
-    attempts = attempt_of(headers) - (message.routing_key != DEAD_LETTER_QUEUE)
+    attempts = attempt_of(headers) - (retry_delay_s(message.routing_key) is not None)
     return Failure(shown(consumer, NAME_MOST), queue, shown(error, ERROR_MOST), attempts)
 
 

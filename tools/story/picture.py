@@ -58,7 +58,7 @@ class Picture:
         self.ready[queue] += 1
         copy.place, copy.since, copy.let_go, copy.due = f"queue:{queue}", at, "", 0.0
         copy.state = QUEUED
-        if queue == DEAD_LETTER_QUEUE:
+        if self.topology.holds_dead_letters(queue):
             copy.state = DEAD
         elif self.topology.delays(queue):
             if self._is_unused(queue):

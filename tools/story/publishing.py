@@ -6,8 +6,9 @@ that seems full, when it may be returned, and as a direct reply.
 
 from collections import deque
 
-from common.exchange import DEAD_LETTER_QUEUE
+from common.exchange import EXCHANGE
 from common.retry import attempt_of, replays_of
+from ecomarket import CONSUMERS
 from tools.story import sentences
 from tools.story.copies import Copy, Recent
 from tools.story.entries import FAILED, GONE, LEAVING, LOST, PUBLISHED
@@ -47,7 +48,7 @@ class Publishing:
         level = 3 if move.number else 2 if move.persistent else 1
         self._picture.publish(copy, sentences.published(
             self._publisher(move), move.message.exchange, copy.routing_key, level,
-            copy.subject.problem), move.at)
+            self._problem(move)), move.at)
 
     def published(self, move: Published, first: Copy | None = None,
                   proven: tuple[str, ...] = ()) -> None:
@@ -125,11 +126,17 @@ class Publishing:
     def _publisher(self, move: Published | Returned | Answered) -> str:
         return self._picture.processes.of(move.connection).name
 
+    def _problem(self, move: Published) -> str:
+        """Why it is no event, if it is sent to the kit. Other services have their own formats."""
+        message = move.message
+        is_for_kit = (message.exchange or message.routing_key) in (EXCHANGE, *CONSUMERS.values())
+        return self._picture.subjects.of(message).problem if is_for_kit else ""
+
     def _why(self, move: Published, queue: str, is_second: bool) -> str:
         """Why it is in that queue."""
         message, topology = move.message, self._picture.topology
         if failure := failure_in(message):
-            if queue == DEAD_LETTER_QUEUE:
+            if topology.holds_dead_letters(queue) or not topology.delay_s(queue):
                 return sentences.dead(failure)
             return sentences.waiting(failure, topology.delay_s(queue))
         if is_replay(message):
@@ -137,8 +144,7 @@ class Publishing:
         if is_second:
             return sentences.queued_twice(self._publisher(move), queue)
         if not message.exchange:
-            return sentences.queued_by_name(self._publisher(move), queue,
-                                            self._picture.subjects.of(message).problem)
+            return sentences.queued_by_name(self._publisher(move), queue, self._problem(move))
         return sentences.queued(message.exchange, queue,
                                 self._picture.processes.consumer_of(queue))
 
@@ -149,17 +155,16 @@ class Publishing:
         message, target = move.message, move.message.routing_key
         failure = failure_in(message)
         if failure:
-            queue = failure.queue
             end = FAILED, sentences.failed(failure, self._picture.topology.delay_s(target))
         elif is_replay(message):
-            queue = DEAD_LETTER_QUEUE
             end = GONE, sentences.replayed_from(self._publisher(move), target)
         else:
             return None
         process = self._picture.processes.of(move.connection)
         held = [copy for copy in self._picture.copies.of_message(
                     self._picture.subjects.of(message).id)
-                if copy.delivery and copy.queue == queue]
+                if copy.delivery and (copy.queue == failure.queue if failure else
+                                      self._picture.topology.holds_dead_letters(copy.queue))]
         original = min(held, default=None,
                        key=lambda copy: (copy.end is not None, copy.holder is not process))
         if original:

@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from common.exchange import DEAD_LETTER_QUEUE, EXCHANGE
+from common.exchange import DEAD_LETTER_DELIVERY_LIMIT, DEAD_LETTER_QUEUE, EXCHANGE
 from common.exchange import topology as topology_of_the_kit
 from ecomarket import CONSUMERS
 from terminal.config import Settings
@@ -154,6 +154,11 @@ class Topology:
         found = self.queues.get(queue)
         moves_it = found and found.arguments.get("x-overflow") == "reject-publish-dlx"
         return self.after(queue, routing_key) if moves_it else ""
+
+    def holds_dead_letters(self, queue: str) -> bool:
+        """A service's own dead letter queue is known by the limit that common/ gives it."""
+        return queue == DEAD_LETTER_QUEUE or (
+            queue in self.queues and self.queues[queue].limit == DEAD_LETTER_DELIVERY_LIMIT)
 
     def is_stream(self, queue: str) -> bool:
         return queue in self.queues and self.queues[queue].kind == "stream"
