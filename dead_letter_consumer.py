@@ -9,7 +9,8 @@
   python dead_letter_consumer.py --discard    los borra (pregunta)
 
 --consumer, --id, --error y --since eligen cuáles. --replay y --discard, con
---dry-run, solo dicen qué harían.
+--dry-run, solo dicen qué harían. Vale para cualquier servicio hecho con
+common/; si tiene su propia cola de mensajes fallidos, nómbrala con --queue.
 """
 
 import itertools
@@ -21,10 +22,8 @@ from pathlib import Path
 
 from terminal import cli, console
 from common.connection import connect
-from common.exchange import DEAD_LETTER_QUEUE
 from common.publishing import ACK, TIMEOUT, WINDOW, ConfirmedChannel
-from common.retry import EDITED, copied_properties, replay_headers
-from ecomarket import CONSUMERS
+from common.retry import EDITED, copied_properties, replay_headers, replays_of
 from ecomarket.dead_letters import DeadLetters
 from ecomarket.events import now
 from ecomarket.simulation import ALWAYS
@@ -33,6 +32,7 @@ from terminal.config import KitError
 from terminal.views import export as exported
 from terminal.views.dead_letters import HEADING
 from terminal.views.live import keep_looking
+from terminal.views.names import check_names
 from terminal.views.outcomes import Outcomes, came_later
 from terminal.views.watching import Watcher
 
@@ -62,10 +62,10 @@ def replay(dead_letters, options):
                 headers, body = replay_headers(found.headers), found.body
                 if edited is not None:
                     body = edited.pop(exported.key_of(found))
-                if trip(found, found.replays) in replayed:
+                if trip(found.source_queue, found.body,
+                        found.properties) in replayed:
                     dead_letters.later += 1
                     continue  # its replay failed already (a clock is late)
-                replayed.add(trip(found, found.replays + 1))
                 if body != found.body:
                     headers[EDITED] = now()
                 outcome = why_not(found, options)
@@ -76,10 +76,12 @@ def replay(dead_letters, options):
                     continue
                 properties = copied_properties(found.properties, headers)
                 copies[id(properties)] = found
+                replayed.add(trip(found.source_queue, body, properties))
                 channel.basic_publish(  # exchange "": to that queue alone
                     exchange="", routing_key=found.source_queue, body=body,
                     properties=properties, mandatory=True)
                 settle(0 if options.rate else WINDOW - 1)
+            settle(0)
         finally:
             while channel.unanswered:  # an output that is gone stops no ack
                 with suppress(console.OutputError):
@@ -94,9 +96,10 @@ def replay(dead_letters, options):
     return code
 
 
-def trip(found, replays):
-    """A number for a dead letter and how often it was replayed."""
-    return hash((found.id or found.body, found.source_queue, replays))
+def trip(queue, body, properties):
+    """A number that a replay keeps if it comes back as a dead letter."""
+    replays = replays_of(properties.headers)
+    return hash((queue, body, properties.message_id, replays))
 
 
 def why_not(found, options):
@@ -145,9 +148,9 @@ def chosen(dead_letters, options, keys=None, every=False):
 
 
 def wanted(found, options):
-    by_id = options.id in (None, found.id) or (
+    by_id = options.id in (None, found.id, found.message_id) or (
         len(options.id) >= console.SHORT_ID and found.id.endswith(options.id))
-    return (by_id and options.consumer in (None, found.consumer)
+    return (by_id and (not options.consumer or found.is_of(options.consumer))
             and (options.error or "").lower() in
             f"{found.error_type}: {found.error_message}".lower()
             and found.failed_at >= (options.since or ""))
@@ -157,7 +160,8 @@ def watch(options):
     """Show each once, as they come; wait for a broker that is away."""
     options.full = options.full or bool(options.id)
     watcher = Watcher(options, lambda found: wanted(found, options))
-    console.print_line(f"Mirando {DEAD_LETTER_QUEUE}. Ctrl-C para terminar."
+    queue = options.settings.dead_letter_queue
+    console.print_line(f"Mirando {queue}. Ctrl-C para terminar."
                        + HEADING * (not options.full))
     keep_looking(watcher)
     console.print_line(f"mensajes fallidos vistos: {watcher.shown}."
@@ -181,14 +185,16 @@ def summary(dead_letters, options):
 
 def export(dead_letters, options):
     number = exported.write(Path(options.export), chosen(dead_letters, options))
+    queue = options.settings.dead_letter_queue
     console.print_line(
         f"mensajes fallidos copiados en {options.export}: {number}; siguen en"
-        f" {DEAD_LETTER_QUEUE}{came_later(dead_letters.later)}.", "ok")
+        f" {queue}{came_later(dead_letters.later)}.", "ok")
 
 
 def main(argv=None):
-    options = cli.dead_letter_options(__doc__, argv, tuple(CONSUMERS))
+    options = cli.dead_letter_options(__doc__, argv)
     refuse_in_class(options.settings)  # there are none: each has their own
+    check_names(options)
     if options.live:
         return watch(options)
     if options.export is not None and os.path.lexists(Path(options.export)):

@@ -1,18 +1,35 @@
-"""A dead letter of one of the three consumers: common/dead_letters.py, and the event in it."""
+"""A dead letter as the scripts show it: common/dead_letters.py, whose it is, and its event."""
 
 import base64
 from collections.abc import Iterator
 from functools import cached_property
+from typing import cast
 
 from common import dead_letters
-from common.retry import journey_of
+from common.errors import ConfigError
+from common.exchange import DEAD_LETTER_QUEUE, retry_delay_s
+from common.retry import cut, journey_of
+from common.settings import Settings
 from ecomarket import CONSUMERS
 from ecomarket.events import Event, MalformedEvent, decode, id_of
+from terminal.config import NAME_BYTES
 
 REASONS = {"delivery_limit": "el broker lo entregó demasiadas veces sin ack",
            "rejected": "rechazado sin reintento", "expired": "caducó",
            "maxlen": "la cola estaba llena"}
+UNKNOWN = "desconocido"
+REPLY_TO = "amq.rabbitmq.reply-to"  # no queue: the broker may confirm a message and drop it
 _NAMES = {queue: name for name, queue in CONSUMERS.items()}
+
+
+class NoDeadLetterQueue(ConfigError):
+    """The settings name a queue that has another purpose."""
+
+    def __init__(self, settings: Settings) -> None:
+        super().__init__(
+            f"{settings.dead_letter_queue} no es una cola de mensajes fallidos de tipo"
+            f" {settings.queue_type}: pon en --queue el dead_letter_queue del servicio, y en"
+            " --queue-type su queue_type.")
 
 
 class DeadLetter(dead_letters.DeadLetter):
@@ -20,10 +37,25 @@ class DeadLetter(dead_letters.DeadLetter):
 
     def __init__(self, properties, body: bytes, tag: int = 0) -> None:
         super().__init__(properties, body, tag)
-        self.consumer = _NAMES.get(self.source_queue, "desconocido")
-        self.source_queue = self.source_queue if self.source_queue in _NAMES else ""
-        self.error_type = self.error_type or "desconocido"
+        if not _can_be_source(self.source_queue):
+            self.source_queue = ""
+        self.is_of_kit = self.source_queue in _NAMES
+        # A dead letter that the broker made has no x-consumer, so it is named after its queue.
+        self.consumer = (_NAMES.get(self.source_queue) or cut(self.consumer, NAME_BYTES)
+                         or self.source_queue.removesuffix("_queue") or UNKNOWN)
+        self.error_type = self.error_type or UNKNOWN
         self.error_message = REASONS.get(self.reason, self.error_message)
+
+    def is_of(self, name: str) -> bool:
+        """Whether this is the name of its consumer or of its queue."""
+        return name == self.consumer or self.source_queue in (name, f"{name}_queue")
+
+    def died_into(self, queue: str) -> bool:
+        """Whether a consumer or the broker gave up on it and put it into this queue."""
+        journey = journey_of(self.headers)
+        if self.reason:
+            return self.source_queue != queue and not retry_delay_s(self.source_queue)
+        return bool(journey) and journey[-1]["to"] == queue
 
     @cached_property
     def id(self) -> str:
@@ -35,13 +67,15 @@ class DeadLetter(dead_letters.DeadLetter):
         try:
             return decode(self.body, self.properties)
         except MalformedEvent:
-            return Event("", "evento inválido", "")
+            if self.is_of_kit or self.error_type == MalformedEvent.__name__:
+                return Event("", "evento inválido", "")
+            return Event("", str(self.properties.type or "mensaje"), "")  # of its own format
 
     @property
     def digest(self) -> int:
         """The same for one dead letter, however often the broker has delivered it."""
-        return hash((self.message_id, self.consumer, self.failed_at, self.error_type,
-                     self.error_message, self.attempts, self.replays, self.body))
+        return hash((self.message_id, self.consumer, self.source_queue, self.failed_at,
+                     self.error_type, self.error_message, self.attempts, self.replays, self.body))
 
     def as_json(self) -> dict:
         """body is text, or base64 under body_base64 when it is not UTF-8."""
@@ -60,4 +94,18 @@ class DeadLetters(dead_letters.DeadLetters):
     kind = DeadLetter
 
     def __iter__(self) -> Iterator[DeadLetter]:
-        return super().__iter__()  # type: ignore[return-value]  # of this kind
+        queue = self._settings.dead_letter_queue
+        # No argument tells a classic dead letter queue from a queue of work. Its messages do.
+        may_hold_work = queue != DEAD_LETTER_QUEUE and self._settings.queue_type == "classic"
+        for found in cast(Iterator[DeadLetter], super().__iter__()):
+            if may_hold_work and not found.died_into(queue):
+                raise NoDeadLetterQueue(self._settings)
+            if not _can_be_source(found.source_queue, queue):
+                found.source_queue = ""
+            yield found
+
+
+def _can_be_source(queue: str, dead_letter_queue: str = DEAD_LETTER_QUEUE) -> bool:
+    """Whether a replay may go there. The queue of the turn is deleted when the look ends."""
+    return (cut(queue, NAME_BYTES) == queue and not queue.startswith(REPLY_TO)
+            and queue not in (dead_letter_queue, f"{dead_letter_queue}.turn"))

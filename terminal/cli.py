@@ -7,6 +7,7 @@ import sys
 import time
 import unicodedata
 from collections.abc import Callable, Iterable, Iterator
+from dataclasses import replace
 from datetime import datetime, timedelta, timezone
 from functools import partial
 from pathlib import Path
@@ -177,15 +178,21 @@ def publisher_options(description: str, argv: list[str] | None) -> argparse.Name
 
 
 def dead_letter_options(description: str, argv: list[str] | None,
-                        consumers: tuple[str, ...]) -> argparse.Namespace:
-    """live, of what it returns: whether none of the script's actions was asked for."""
+                        consumers: tuple[str, ...] | None = None) -> argparse.Namespace:
+    """live, of what it returns: whether none of the script's actions was asked for.
+
+    Without `consumers`, the flags name any service, and the script calls check_names()."""
     parser = Parser(description)
     action = parser.add_mutually_exclusive_group()
     action.add_argument("--summary", action="store_true", help="cuántos por error y consumidor")
     action.add_argument("--export", metavar="ARCHIVO", help="los copia, un JSON por línea")
     action.add_argument("--replay", action="store_true", help="reenvía cada uno a su cola")
     action.add_argument("--discard", action="store_true", help="los borra; pregunta antes")
-    parser.add_argument("--consumer", choices=consumers, help="solo los de este consumidor")
+    if consumers is None:
+        parser.value("--queue", amqp_name, "COLA", "la cola de mensajes fallidos de otro servicio")
+        parser.value("--consumer", amqp_name, "NOMBRE", "solo los de este consumidor o esta cola")
+    else:
+        parser.add_argument("--consumer", choices=consumers, help="solo los de este consumidor")
     parser.value("--limit", whole(1, 10**9), "N", "N mensajes, como mucho")
     parser.value("--idle-timeout", seconds(0.1, 86_400), "S", "en vivo: acaba tras S s sin nuevos")
     parser.value("--id", str, "ID", "solo este evento; vale el final del id, como en pantalla")
@@ -216,7 +223,17 @@ def dead_letter_options(description: str, argv: list[str] | None,
         if not fit and any(vars(given)[flag] for flag in flags.split()):
             parser.error(words)
     given.max_replays = given.max_replays or 3
+    if consumers is None and given.queue:
+        given.settings = replace(given.settings, dead_letter_queue=given.queue)
     return given
+
+
+def amqp_name(text: str) -> str:
+    """An argparse type: what can be the name of a queue."""
+    if not text.isprintable() or not 0 < len(text.encode()) <= config.NAME_BYTES:
+        raise argparse.ArgumentTypeError(
+            f"escribe un nombre de 1 a {config.NAME_BYTES} bytes, sin caracteres de control")
+    return text
 
 
 def whole(least: int, most: int) -> Callable[[str], int]:

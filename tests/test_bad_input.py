@@ -95,7 +95,8 @@ def assert_refused(result, code: int, *words: str) -> str:
     (SIMULATOR, "--times 0", "--times:"), (SIMULATOR, "--seconds -1", "--seconds"),
     (SIMULATOR, "--mod slow", "no se conoce"), (DEAD, "--summary --replay", "no va junto con"),
     (DEAD, "--limit 0", "--limit:"), (DEAD, "--rate 0", "--rate:"),
-    (DEAD, "--consumer nadie", "elige entre"), (DEAD, "--repla", "no se conoce"),
+    (DEAD, "--consumer=", "escribe un nombre"), (DEAD, "--queue=", "escribe un nombre"),
+    (DEAD, f"--queue {'ñ' * 128}", "255 bytes"), (DEAD, "--repla", "no se conoce"),
 ])
 def test_a_wrong_flag_exits_with_2(offline_kit, script, flags, words):
     assert_refused(offline_kit.call(script, *flags.split()), 2, "Error de uso: ", words,

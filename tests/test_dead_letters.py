@@ -393,7 +393,7 @@ def test_a_dead_letter_of_unknown_origin_stays_and_is_reported(kit):
     kit.publish_event(queue=DLQ, headers={"x-source-queue": "somebody_elses_queue"})
     result = kit.call(SCRIPT, "--replay", "--json")
     assert result.returncode == 3
-    assert [one["outcome"] for one in objects(result)] == ["unknown_queue"] * 2
+    assert [one["outcome"] for one in objects(result)] == ["unknown_queue", "refused"]
     kit.wait_for_depth(DLQ, 2)
 
 

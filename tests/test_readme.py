@@ -225,7 +225,7 @@ def test_the_documented_defaults_and_choices_are_correct(page):
     required = ["--level", "1", "--nombre", "Juan", "--email", "juan@eco.com"]
     given = {"events_publisher_levels.py": cli.publisher_options("", required),
              "email_consumer_simple.py": cli.consumer_options("", []),
-             "dead_letter_consumer.py": cli.dead_letter_options("", [], ()),
+             "dead_letter_consumer.py": cli.dead_letter_options("", []),
              "simulate_fail_publisher.py": simulate_fail_publisher.parsed([])}
     checked = 0
     for script, options in given.items():

@@ -17,7 +17,8 @@ from typing import NamedTuple
 import pika
 
 from terminal import console, windows
-from ecomarket.dead_letters import DeadLetter
+from ecomarket import CONSUMERS
+from ecomarket.dead_letters import UNKNOWN, DeadLetter
 from ecomarket.events import MalformedEvent, decode
 from ecomarket.formats import cloudevents
 from ecomarket.formats.fields import as_uuid, shown
@@ -43,8 +44,7 @@ class Key(NamedTuple):
 
 
 def key_of(found: DeadLetter) -> Key:
-    body = _object_of(found)
-    return Key(found.id, found.consumer, found.failed_at, None if body is None else _checksum(body))
+    return Key(found.id, found.consumer, found.failed_at, _checksum_of(found, _object_of(found)))
 
 
 class Bodies:
@@ -72,10 +72,13 @@ class Bodies:
         return (key for key in self._by_key if key not in self._taken)
 
     def _written(self, key: Key) -> Key:
-        """As the file has it: earlier versions wrote no checksum."""
+        """As the file has it: earlier versions wrote no checksum, and named no other service."""
         if key.checksum is None:  # its body is no JSON object, so only the edit may have an id
             return next(filter(self._by_key.get, self._meant.get(key, ())), key)
-        return key if key in self._by_key else key._replace(checksum=None)
+        forms = [key] if key.consumer in CONSUMERS else [key, key._replace(consumer=UNKNOWN)]
+        if key.id or key.consumer in CONSUMERS:  # else only the checksum tells two apart
+            forms += [form._replace(checksum=None) for form in forms]
+        return next((form for form in forms if form in self._by_key), key)
 
 
 # ---------------------------------------------------------------- written
@@ -112,9 +115,18 @@ def _fields(found: DeadLetter) -> dict:
     if attributes := cloudevents.attributes_in(found.headers):
         fields["attributes"] = attributes
     body = _object_of(found)
+    if (checksum := _checksum_of(found, body)) is not None:
+        fields["body_checksum"] = checksum
     if body is not None:
-        fields |= {"body_checksum": _checksum(body), "body_json": body}
+        fields["body_json"] = body
     return fields
+
+
+def _checksum_of(found: DeadLetter, body: dict | None) -> int | None:
+    """body: as a JSON object, if it is one. Another service may send any bytes, and no id."""
+    if body is not None:
+        return _checksum(body)
+    return None if found.is_of_kit else zlib.crc32(found.body)
 
 
 def _object_of(found: DeadLetter) -> dict | None:
@@ -168,6 +180,10 @@ def _parsed(fields: dict) -> tuple[Key, bytes, Key]:
     """The key by the id of its event, the body, and the key as the line has it."""
     key = Key(fields["id"], fields["consumer"], fields["failed_at"], fields.get("body_checksum"))
     body = _body_in(fields)
+    if not _is_of_kit(fields):  # only its own service knows what a valid body is
+        if "body_json" in fields and _object_in(body.decode()) is None:
+            raise MalformedEvent("el cuerpo era un objeto JSON, y ya no lo es")
+        return key, body, key
     attributes = {f"cloudEvents:{name}": value
                   for name, value in fields.get("attributes", {}).items()}
     event = decode(body, pika.BasicProperties(
@@ -178,6 +194,11 @@ def _parsed(fields: dict) -> tuple[Key, bytes, Key]:
         raise MalformedEvent(f"el id del cuerpo no es el de la línea, {shown(key.id)}, y no se"
                              " cambia")
     return key, body, key
+
+
+def _is_of_kit(fields: dict) -> bool:
+    queue = CONSUMERS.get(fields["consumer"])
+    return queue is not None and fields.get("source_queue", queue) == queue
 
 
 def _is_made_up(line_id: str) -> bool:

@@ -18,27 +18,33 @@ OUTCOMES = {
     "unconfirmed": ("sigue aquí: el broker no confirmó su copia; repite la orden", "error"),
     "worn_out": ("sigue aquí: ya alcanzó --max-replays; con --force, otra vez", "error"),
     "gone": ("ya no está: otra terminal lo reenvió o lo borró", "error")}
+# setup_queues.py creates only the queues of the kit.
+REFUSED_ELSEWHERE = "sigue aquí: su cola falta (la crea su servicio) o está llena"
 
 
 class Outcomes:
     def __init__(self):
         self.counts = Counter[str]()
+        self._account = Counter[str]()  # by the words on the screen
 
     def add(self, found: DeadLetter | Key, outcome: str) -> None:
         self.counts[outcome] += 1
         number = self.counts[outcome]
+        words, colour = OUTCOMES[outcome]
+        if outcome == "refused" and isinstance(found, DeadLetter) and not found.is_of_kit:
+            words = REFUSED_ELSEWHERE
+        self._account[words.partition(";")[0]] += 1
         if console.json_mode:
             console.print_json({"id": found.id, "outcome": outcome,
                                 "consumer": found.consumer})
         elif number <= LINES_AT_MOST or number % EVERY == 0:
-            console.print_line(f"{console.paint(*OUTCOMES[outcome])} · {found.consumer}"
+            console.print_line(f"{console.paint(words, colour)} · {console.clean(found.consumer)}"
                                f" · id {console.short(found.id)}")
 
     def close(self, later: int) -> int:
         """Print the account; the exit code. later: how many came after the start."""
         console.print_line(f"mensajes fallidos: {self.counts.total()}" + "".join(
-            f" · {OUTCOMES[outcome][0].partition(';')[0]}: {number}"
-            for outcome, number in self.counts.items()) + came_later(later))
+            f" · {words}: {number}" for words, number in self._account.items()) + came_later(later))
         return EXIT_PARTLY if any(OUTCOMES[name][1] == "error" for name in self.counts) else EXIT_OK
 
 

@@ -6,7 +6,6 @@ import time
 from collections import Counter
 from collections.abc import Callable
 
-from common.exchange import DEAD_LETTER_QUEUE
 from ecomarket.dead_letters import DeadLetter, DeadLetters
 from terminal.views.dead_letters import show
 from terminal.views.status import depth
@@ -35,7 +34,7 @@ class Watcher:
                 or idle_s > (self._options.idle_timeout or math.inf))
 
     def look(self, connection) -> float:
-        ready, _ = depth(connection, DEAD_LETTER_QUEUE) or (0, 0)
+        ready, _ = depth(connection, self.settings.dead_letter_queue) or (0, 0)
         started_at = time.monotonic()
         if ready == self._depth and (not ready or started_at < self._look_at):
             return POLL_S
