@@ -37,6 +37,10 @@ class DeadLetter(dead_letters.DeadLetter):
 
     def __init__(self, properties, body: bytes, tag: int = 0) -> None:
         super().__init__(properties, body, tag)
+        died_in = self.headers["x-death"][0].get("queue") if self.reason in REASONS else None
+        if isinstance(died_in, str) and died_in != self.source_queue and not retry_delay_s(died_in):
+            # The broker knows the queue. The other headers may be forwarded from another service.
+            self.source_queue, self.consumer = died_in, ""
         if not _can_be_source(self.source_queue):
             self.source_queue = ""
         self.is_of_kit = self.source_queue in _NAMES

@@ -263,7 +263,7 @@ def test_hostile_headers_do_not_affect_events_that_succeed_or_fail(kit, sender, 
 
 def test_hostile_dead_letters_are_shown_exported_and_replayed(kit, sender, tmp_path):
     known = hostile_messages(**{"x-source-queue": "email_queue"})
-    unknown_origin = [(body, pika.BasicProperties(headers={"x-source-queue": "ajena"}))
+    unknown_origin = [(body, pika.BasicProperties(headers={"x-source-queue": "ninguna"}))
                       for body in MALFORMED.values()]
     sender(DEAD_LETTER_QUEUE, known + unknown_origin)
     bodies = sorted(body for body, _ in known + unknown_origin)

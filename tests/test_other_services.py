@@ -148,6 +148,16 @@ def test_a_dead_letter_whose_source_cannot_be_a_queue_of_work_stays(kit, queue):
     assert (bodies(kit, queue), bodies(kit, QUEUE)) == ([ORDER] * len(wrong), [ORDER])
 
 
+def test_the_headers_of_a_publisher_do_not_send_a_replay_to_another_service(kit):
+    service(kit)
+    service(kit, "orders.stock")
+    kit.publish(ORDER, queue=QUEUE, properties=pika.BasicProperties(
+        expiration="0", headers={"x-source-queue": "orders.stock", "x-consumer": "stock"}))
+    kit.wait_for_depth(DLQ, 1)
+    assert f"· {QUEUE} ·" in kit.call_ok(SCRIPT, "--replay").stdout
+    assert (bodies(kit, QUEUE), bodies(kit, "orders.stock")) == ([ORDER], [])
+
+
 @pytest.mark.any_broker
 def test_different_messages_with_one_id_are_all_replayed(kit):
     service(kit)
