@@ -1,16 +1,16 @@
 """Helpers for a service that uses RabbitMQ. They need pika 1.5.2 or newer, and nothing else.
 
     settings.py       where the broker is
-    urls.py           what its URL may say, and TLS
     exchange.py       the exchange, which copies each event to the queue of each consumer
     publishing.py     send an event, and learn that the broker has it
     subscribing.py    take events from a queue, and apply the effect of each once
-    delivery.py       a message as it arrives, and what a ledger must do with its event
     sqlite_ledger.py  note in SQLite which events are done, together with their effects
     retry.py          where an event goes that failed
     dead_letters.py   read, replay and delete those that failed for good
     connection.py     connect, and connect again
     errors.py         what they raise
+
+The other files are parts of these. Each says its job in its first line.
 
 Copy the folder into your project, under any name. It prints nothing. What happens goes to the
 logger of that name, and each record has a `code`.

@@ -65,36 +65,3 @@ class Inbox:
     def peek(self) -> Any:
         """The same, without taking it."""
         return self._items[0] if self._items else None
-
-
-class Turns:
-    """Threads that wait for answers on one channel. One of them serves the channel for all, and
-    hands that job to another when it has its own answer (the leader/followers pattern)."""
-
-    def __init__(self) -> None:
-        self.lock = threading.RLock()  # held by the thread that uses the channel
-        self._has_leader = False
-        self._waiting: list[threading.Event] = []
-
-    def wait(self, is_done: Callable[[], bool], serve: Callable[[], None],
-             wake: threading.Event) -> None:
-        """Until is_done(), call serve() again and again, or sleep while another thread does.
-        That thread sets `wake` when it has the answer for this one."""
-        self._waiting.append(wake)
-        try:
-            while not is_done():
-                if self.lock.acquire(blocking=False):
-                    try:
-                        self._has_leader = True
-                        while not is_done():
-                            serve()
-                    finally:
-                        self._has_leader = False
-                        self.lock.release()
-                elif wake.wait(POLL_S):
-                    wake.clear()
-        finally:
-            self._waiting.remove(wake)
-            if not self._has_leader:
-                for newest in self._waiting[-1:]:
-                    newest.set()

@@ -17,9 +17,10 @@ from terminal.config import ROOT, ConfigError, KitError
 
 SERVICE = Path(__file__).with_name("service")
 # By name: a kit that was unpacked over an older one has more files in common/.
-HELPERS = ("__init__.py", "connection.py", "dead_letters.py", "delivery.py", "errors.py",
-           "exchange.py", "pika_patches.py", "publishing.py", "retry.py", "settings.py",
-           "sqlite_ledger.py", "subscribing.py", "urls.py", "waiting.py")
+HELPERS = ("__init__.py", "connection.py", "copies.py", "dead_letters.py", "delivery.py",
+           "errors.py", "exchange.py", "message.py", "pika_patches.py", "publish_calls.py",
+           "publishing.py", "retry.py", "settings.py", "sqlite_ledger.py", "subscribing.py",
+           "urls.py", "waiting.py")
 KIT_ONLY = re.compile(r"import importlib\n|from pathlib import Path\n|\n# In the kit only.*", re.S)
 # The kit's pages are not copied, so the comments lose what cites them.
 CITATION = re.compile(r"(\s+#)?\s+\(docs/[^)]*\)|\n+The kit's page docs/.*")
