@@ -20,9 +20,9 @@ from pika.exceptions import ChannelClosedByBroker
 
 from .connection import Channel, check, check_connection, open_channel
 from .errors import FatalError
-from .exchange import DEAD_LETTER_QUEUE, dead_letter_arguments
+from .exchange import DEAD_LETTER_QUEUE, dead_letter_arguments, retry_delay_s
 from .publishing import ACK, ConfirmedChannel
-from .retry import attempt_of, copied_properties, now, replay_headers, replays_of
+from .retry import attempt_of, copied_properties, cut, now, replay_headers, replays_of
 from .settings import Settings
 from .waiting import Inbox
 
@@ -32,8 +32,16 @@ PATIENCE_S = 2  # for what another consumer holds: it may return
 ALONE_PATIENCE_S = 0.3  # when there is no other
 REPLAY_TIMEOUT_S = 10
 TURN = f"{DEAD_LETTER_QUEUE}.turn"  # exclusive: who declares it looks, the others wait
+DEATHS = "delivery_limit", "rejected", "expired", "maxlen"  # the reasons in x-death
+REPLY_TO = "amq.rabbitmq.reply-to"  # no queue: the broker may confirm a message and drop it
 Self = TypeVar("Self", bound="DeadLetters")
 log = logging.getLogger(__name__)
+
+
+def can_be_source(queue: str, dead_letter_queue: str = DEAD_LETTER_QUEUE) -> bool:
+    """Whether a replay may go there. The queue of the turn is deleted when the look ends."""
+    return (cut(queue, 255) == queue and not queue.startswith(REPLY_TO)
+            and queue not in ("", dead_letter_queue, f"{dead_letter_queue}.turn"))
 
 
 class DeadLetter:
@@ -51,6 +59,10 @@ class DeadLetter:
         self.reason = str(death.get("reason", ""))  # of the broker: rejected, delivery_limit, …
         self.source_queue = self.text("x-source-queue") or str(death.get("queue", ""))
         self.consumer = self.text("x-consumer")
+        died_in = death.get("queue") if self.reason in DEATHS else None
+        if isinstance(died_in, str) and died_in != self.source_queue and not retry_delay_s(died_in):
+            # The broker knows the queue. The other headers may be forwarded from another service.
+            self.source_queue, self.consumer = died_in, ""
         self.error_type = self.reason or self.text("x-error-type")
         self.error_message = "" if self.reason else self.text("x-error-message")
         at = death.get("time")
@@ -77,7 +89,7 @@ class DeadLetters:
     def __init__(self, connection: pika.Connection, settings: Settings, wait: bool = True) -> None:
         self._connection, self._settings, self._wait, self.later = connection, settings, wait, 0
         self._queue = settings.dead_letter_queue
-        self._turn = TURN.replace(DEAD_LETTER_QUEUE, self._queue)
+        self._turn = f"{self._queue}.turn"
         self.on_idle: Callable[[], object] = lambda: None
         self.stop_wanted = False  # raises KeyboardInterrupt, but not between a copy and its ack
         self._replays = ConfirmedChannel(settings, REPLAY_TIMEOUT_S, declare=lambda _: None)
@@ -133,8 +145,7 @@ class DeadLetters:
         """Publish it to the queue that it came from, as a first attempt, and remove it when the
         broker has confirmed that. False: the queue is unknown, gone or full, and the dead letter
         stays; or it is removed already. Raises BrokerRefuses, MessageRefused."""
-        is_name = 0 < len(found.source_queue.encode()) <= 255
-        if not self._holds(found) or not is_name or found.source_queue == self._queue:
+        if not self._holds(found) or not can_be_source(found.source_queue, self._queue):
             return False
         copy = self._replays.basic_publish(  # exchange "": straight to the queue of that name
             "", found.source_queue, found.body,

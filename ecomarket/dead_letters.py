@@ -18,7 +18,6 @@ REASONS = {"delivery_limit": "el broker lo entregó demasiadas veces sin ack",
            "rejected": "rechazado sin reintento", "expired": "caducó",
            "maxlen": "la cola estaba llena"}
 UNKNOWN = "desconocido"
-REPLY_TO = "amq.rabbitmq.reply-to"  # no queue: the broker may confirm a message and drop it
 _NAMES = {queue: name for name, queue in CONSUMERS.items()}
 
 
@@ -37,11 +36,7 @@ class DeadLetter(dead_letters.DeadLetter):
 
     def __init__(self, properties, body: bytes, tag: int = 0) -> None:
         super().__init__(properties, body, tag)
-        died_in = self.headers["x-death"][0].get("queue") if self.reason in REASONS else None
-        if isinstance(died_in, str) and died_in != self.source_queue and not retry_delay_s(died_in):
-            # The broker knows the queue. The other headers may be forwarded from another service.
-            self.source_queue, self.consumer = died_in, ""
-        if not _can_be_source(self.source_queue):
+        if not dead_letters.can_be_source(self.source_queue):
             self.source_queue = ""
         self.is_of_kit = self.source_queue in _NAMES
         # A dead letter that the broker made has no x-consumer, so it is named after its queue.
@@ -104,12 +99,6 @@ class DeadLetters(dead_letters.DeadLetters):
         for found in cast(Iterator[DeadLetter], super().__iter__()):
             if may_hold_work and not found.died_into(queue):
                 raise NoDeadLetterQueue(self._settings)
-            if not _can_be_source(found.source_queue, queue):
+            if not dead_letters.can_be_source(found.source_queue, queue):
                 found.source_queue = ""
             yield found
-
-
-def _can_be_source(queue: str, dead_letter_queue: str = DEAD_LETTER_QUEUE) -> bool:
-    """Whether a replay may go there. The queue of the turn is deleted when the look ends."""
-    return (cut(queue, NAME_BYTES) == queue and not queue.startswith(REPLY_TO)
-            and queue not in (dead_letter_queue, f"{dead_letter_queue}.turn"))

@@ -5,6 +5,7 @@ from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 
+import pika
 import pytest
 
 import loyalty_consumer_simple
@@ -212,3 +213,13 @@ def test_a_dead_letter_of_an_earlier_look_removes_no_other(kit, settings):
             with pytest.raises(FatalError, match="within the `with` block"):
                 second_look.basic_ack(stale)
     kit.wait_for_depth(DEAD, 2)
+
+
+@pytest.mark.parametrize("source", [DEAD, f"{DEAD}.turn", "amq.rabbitmq.reply-to.x", "q" * 300])
+def test_a_dead_letter_is_not_replayed_to_where_it_would_vanish(kit, settings, source):
+    publish_orders(settings, [1])
+    kit.publish(b"{}", queue=DEAD,
+                properties=pika.BasicProperties(headers={"x-source-queue": source}))
+    with connect(settings) as connection, DeadLetters(connection, settings) as dead_letters:
+        assert [dead_letters.replay(found) for found in dead_letters] == [False]
+    kit.wait_for_depth(DEAD, 1)
