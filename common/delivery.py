@@ -15,7 +15,7 @@ class Ledger(Protocol):
     """Which events are done. It lives in the database of their effects, so that one transaction
     writes both.
 
-    If it also has a method attach(queue, stop_wanted), that is called at the start of each loop."""
+    If it also has a method attach(queue, stop_wanted), that is called before each event."""
 
     def once(self, event: Any, handler: Callable[[Any, Any], Any]) -> Any:
         """Call handler(event, database) and note the event, both or neither. Return what it

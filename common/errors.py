@@ -16,6 +16,7 @@ class FatalError(Exception):
 
     code         what happened
     batch        the commit of a batch failed, or an event was interrupted
+    ledger       the file of the ledger failed, or a handler committed
     no_verb      the loop left a delivery without a verb
     not_run      a function is `async def` or has a yield, so its body never ran
     call_order   once(), a verb or finish() was called where it could lose the event

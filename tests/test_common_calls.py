@@ -16,6 +16,7 @@ from common.errors import ConfigError, FatalError
 from common.settings import Settings
 from common.subscribing import Subscriber
 from tests.orders import MemoryLedger, ids_in, publish_orders
+from tools.take.service.ledger import Ledger
 
 pytestmark = pytest.mark.any_broker
 QUEUE, RETRIES, DEAD = "billing_queue", "billing_queue.retry.600s", "dead_letter_queue"
@@ -186,6 +187,17 @@ def test_events_that_wait_behind_slow_failures_return_and_none_is_copied_twice(
         usual_loop(consumer, fail_slowly)
     assert any(redelivered)
     assert (ids_in(kit, RETRIES), ids_in(kit, QUEUE)) == (list("01234567"), [])
+
+
+def test_two_consumers_that_share_one_ledger_object_each_do_each_event(settings):
+    publish_orders(replace(settings, queues=("a", "b")), range(3))
+    ledger, lines = Ledger(":memory:"), []
+    with Subscriber("a", settings, ledger, limit=3) as a, Subscriber("b", settings, ledger) as b:
+        for deliveries in zip(a.basic_consume("a"), b.basic_consume("b")):
+            for consumer, delivery in zip((a, b), deliveries):
+                lines.append(consumer.once(delivery, bill))
+                consumer.basic_ack(delivery)
+    assert lines == ["billed"] * 6
 
 
 def bury(settings, count):

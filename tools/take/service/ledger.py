@@ -29,7 +29,7 @@ class Ledger(SQLiteLedger):
         self._has_bare_ids = columns == [("id",)]
 
     def attach(self, queue: str, stop_wanted: Callable[[], bool]) -> None:
-        """Subscriber.basic_consume() calls this."""
+        """Subscriber.once() calls this."""
         self.queue, self.stop_wanted = queue, stop_wanted
 
     def note(self, event: object) -> bool:
