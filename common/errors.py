@@ -4,6 +4,7 @@ from types import AsyncGeneratorType, CoroutineType, GeneratorType
 from typing import TypeVar
 
 Result = TypeVar("Result")
+_NOT_RUN = {CoroutineType, GeneratorType, AsyncGeneratorType}
 
 
 class PermanentError(Exception):
@@ -99,12 +100,13 @@ class ChannelLost(ConnectionError):
 
 def require_result(result: Result) -> Result:
     """Return what a function of the program returned. Raise FatalError if its body never ran."""
-    if isinstance(result, (CoroutineType, GeneratorType, AsyncGeneratorType)):
-        if isinstance(result, CoroutineType):
-            result.close()  # or Python would warn that it was never awaited
-        raise FatalError(f"{result.__name__}() has not run: write a plain def without yield; it may"
-                         " call asyncio.run()", "not_run")
-    return result
+    if type(result) not in _NOT_RUN:
+        return result
+    if isinstance(result, CoroutineType):
+        result.close()  # or Python would warn that it was never awaited
+    name = getattr(result, "__name__", "")
+    raise FatalError(f"{name}() has not run: write a plain def without yield; it may call"
+                     " asyncio.run()", "not_run")
 
 
 def root_cause(error: BaseException) -> BaseException:

@@ -15,10 +15,10 @@ NAME = re.compile(r"(?=.*\S)[^\0-\x1f\x7f-\x9f\ud800-\udfff\u2028\u2029]{1,200}"
 _LABEL = r"[A-Za-z0-9](?:[A-Za-z0-9-]{0,61}[A-Za-z0-9])?"
 EMAIL = re.compile(rf"(?=.{{3,254}}\Z)[A-Za-z0-9.!#$%&'*+/=?^_`{{|}}~-]{{1,64}}@{_LABEL}"
                    rf"(?:\.{_LABEL})+")
-UUID = re.compile(r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}", re.IGNORECASE)
+_GROUPS = [f"[0-9a-fA-F]{{{digits}}}" for digits in (8, 4, 4, 4, 12)]  # re.IGNORECASE is slower
+UUID = re.compile("-".join(_GROUPS))
 # Also without hyphens, in braces, or as a URN
-ANY_UUID = re.compile(r"(?:urn:uuid:)?\{?[0-9a-f]{8}(?:-?[0-9a-f]{4}){3}-?[0-9a-f]{12}\}?",
-                      re.IGNORECASE | re.ASCII)
+ANY_UUID = re.compile(r"(?i:urn:uuid:)?\{?" + "-?".join(_GROUPS) + r"\}?", re.ASCII)
 TEXT = re.compile(r"[^\0-\x1f\x7f-\x9f\ud800-\udfff]+")
 _TIME = re.compile(  # RFC 3339, 5.6; also with a space, as its note allows, and without seconds
     r"(?!0000|9999)[0-9]{4}-(?:0[1-9]|1[0-2])-(?:0[1-9]|[12][0-9]|3[01])[T ](?:[01][0-9]|2[0-3])"
