@@ -1,5 +1,6 @@
 """Ordinary mistakes in a consumer: a call does what was meant, or raises and the event stays."""
 
+import sys
 import time
 from contextlib import suppress
 from dataclasses import replace
@@ -171,6 +172,20 @@ def test_nothing_is_acked_after_a_fatal_error_that_the_program_catches(
             next(consumer.basic_consume(QUEUE))
     kit.wait_for_depth(QUEUE, 60 - len(ledger.committed))
     assert sorted(map(int, ledger.committed + ids_in(kit, QUEUE))) == list(range(60))
+
+
+@pytest.mark.parametrize("work, left", [(bill, ["1"]), (sys.exit, ["0", "1"])])
+def test_sys_exit_acks_the_event_only_if_its_work_has_ended(kit, settings, work, left):
+    publish_orders(settings, range(2))
+    with suppress(SystemExit), Subscriber("billing", settings) as consumer:
+        for delivery in consumer.basic_consume(QUEUE):
+            try:
+                work()
+            finally:
+                consumer.basic_ack(delivery)
+            sys.exit()
+    kit.wait_for_depth(QUEUE, len(left))
+    assert ids_in(kit, QUEUE) == left
 
 
 def test_events_that_wait_behind_slow_failures_return_and_none_is_copied_twice(
