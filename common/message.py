@@ -17,6 +17,17 @@ class Outbox(Protocol):
         """In one transaction, add messages, as (id, body), and remove the ids that have an ack."""
 
 
+class EncodedProperties(pika.BasicProperties):
+    """Properties as they were at the call. The caller may change its own object for the next
+    message before this one is sent."""
+
+    def __init__(self, properties: pika.BasicProperties) -> None:
+        self._encoded = b"".join(properties.encode())
+
+    def encode(self) -> list[bytes]:
+        return [self._encoded]
+
+
 @dataclass(slots=True, eq=False)
 class Message:
     id: str
@@ -30,11 +41,7 @@ class Message:
     failed: str = ""  # NACK or RETURN, until it is sent again
     refused_at: float = 0.0  # its first nack on this connection; 0: none
     abandoned: bool = False  # the caller no longer waits for it, so it is not sent again
-    # What is sent: the caller may change `properties` for its next message before this one leaves.
-    snapshot: pika.BasicProperties = field(init=False)
+    encoded: EncodedProperties = field(init=False, repr=False)
 
     def __post_init__(self) -> None:
-        self.snapshot = pika.BasicProperties()
-        vars(self.snapshot).update(vars(self.properties))
-        if self.properties.headers:
-            self.snapshot.headers = dict(self.properties.headers)
+        self.encoded = EncodedProperties(self.properties)  # raises for a wrong property

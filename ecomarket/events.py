@@ -10,7 +10,6 @@ Source: https://github.com/cloudevents/spec/blob/v1.0.2/cloudevents/spec.md
 import json
 import random
 import time
-import uuid
 from contextlib import suppress
 from typing import NamedTuple
 
@@ -61,7 +60,9 @@ def user_created(nombre: str, email: str) -> Event:
 def new_id() -> str:
     """A UUID of version 7 (RFC 9562, 5.7): ids of one time are neighbours in the ledger."""
     value = time.time_ns() // 1_000_000 << 80 | random.getrandbits(80)
-    return str(uuid.UUID(int=value & ~(0xF << 76 | 3 << 62) | 7 << 76 | 2 << 62))
+    value = value & ~(0xF << 76 | 3 << 62) | 7 << 76 | 2 << 62  # the version and the variant
+    digits = f"{value:032x}"
+    return f"{digits[:8]}-{digits[8:12]}-{digits[12:16]}-{digits[16:20]}-{digits[20:]}"
 
 
 def check_user(nombre: str, email: str) -> None:

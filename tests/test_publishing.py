@@ -99,7 +99,7 @@ class FakeConnection:
         assert (exchange, mandatory) == ("", True)
         if not self.is_open:
             raise StreamLostError("lost")
-        properties.encode()
+        pika.spec.Basic.Publish(routing_key=routing_key).encode()
         self.published.append(body)
         self.broker.on_publish()
 
@@ -329,7 +329,9 @@ def test_each_failure_in_a_row_makes_the_pause_longer(broker, channel, monkeypat
 
 def test_a_message_that_pika_cannot_write_is_the_error_of_its_caller_alone(broker, channel):
     """On pika's thread it would end the connection (docs/facts.md, pika 16)."""
-    channel.basic_publish("", "q", b"x", pika.BasicProperties(message_id="m" * 256), mandatory=True)
+    with pytest.raises(pika.exceptions.ShortStringTooLong):
+        channel.basic_publish("", "q", b"x", pika.BasicProperties(message_id="m" * 256), True)
+    publish(channel, 1, to="q" * 256)
     with pytest.raises(pika.exceptions.ShortStringTooLong):
         answers(channel, 0)
     assert [made.is_open for made in broker.connections] == [True]
