@@ -32,6 +32,7 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[2]
 FOLDER = str(ROOT) + os.sep
 PUBLISHER = "events_publisher_levels.py"
+TRACED = "common", "ecomarket", "terminal", "tools/take/service"
 HOUR_S = 3600
 sys.path[0] = str(ROOT)  # as for a script in the root folder
 
@@ -45,7 +46,7 @@ def thread() -> str:
 
 def listing(script: str):
     """Return a trace function that counts the lines of the script and of the kit's packages."""
-    files = tuple(FOLDER + name for name in ("common", "ecomarket", "terminal", script))
+    files = tuple(FOLDER + name for name in (*TRACED, script))
 
     def count_line(frame, event: str, _):
         if event == "line":
@@ -141,7 +142,7 @@ if __name__ == "__main__":
     trace = listing(sys.argv[0]) if "list" in order else deadly(order) if "at" in order else None
     if trace and ("list" in order or order["at"][-1]):
         set_trace(trace)
-    importlib.import_module(Path(sys.argv[0]).stem)
+    importlib.import_module(sys.argv[0].removesuffix(".py").replace("/", "."))
     on_import = False
     for kind, do in (("call", fail_disk), ("file_size", limit_files), ("signals", send_signals),
                      ("clock", move_clock)):

@@ -31,12 +31,14 @@ from ecomarket.events import encode, now, properties, user_created
 from ecomarket.outbox import Outbox
 from terminal.cli import EXIT_BAD_CONFIG, EXIT_NO_BROKER
 from tests.conftest import ROOT, Kit
-from tests.faults import account
+from tests.faults import account, service
 from tests.faults.scene import SCRIPTS, USER
+from tests.orders import billed, ids_in
 from tools.node import create_vhost, delete_vhost
 
 LINES = Path(__file__).with_name("lines.py")
 PUBLISHER, DEAD_LETTERS = "events_publisher_levels.py", "dead_letter_consumer.py"
+SERVICE = "tests/faults/service.py"
 IMPORTED_AT_ONCE = 25  # lines that run on import: so many deaths before one account
 AT_ONCE = 3  # deaths at other lines; MAX_STARTS in crash_loop.py allows no more
 WORKERS = 3 * (os.cpu_count() or 1)
@@ -47,8 +49,10 @@ IDLE_S = "2"
 STOP_S = 26  # the broker closes a connection after two heartbeats and a bit
 DISK_ERRORS = ["database or disk is full", "disk I/O error"]
 CALLS, PAGES = 90, 30
-# To the broker, email and analytics look like loyalty, and resume like level 3.
-SAME_TO_THE_BROKER = ("email", "analytics", "resume")
+# To the broker, email and analytics look like loyalty, and resume like level 3; a service looks
+# like the scripts.
+SAME_TO_THE_BROKER = ("email", "analytics", "resume", "service publishes", "service consumes",
+                      "service replays")
 BEFORE_THE_CONNECTION = ("terminal/cli.py", "terminal/config.py")
 
 # ---------------------------------------------------------------- the scenarios
@@ -108,8 +112,57 @@ def discard(kit, run) -> None:
     assert dead_letters(kit) == Counter(kept)
 
 
+def service_publishes(kit, run) -> None:
+    run(SERVICE, "publish")
+    assert run_one(kit, {}, SERVICE, "publish").returncode == 0
+    reported = set((kit.state / "confirmed.txt").read_text(encoding="utf-8").split())
+    arrived = Counter(ids_in(kit, service.QUEUE))
+    assert len(reported) >= 8 and reported <= set(arrived)
+    assert max(arrived.values()) <= 2  # what was under way with the refused one is sent again
+
+
+def service_consumes(kit, run) -> None:
+    orders = {"first": {"id": 1}, "fails": {"id": 2, "fails": True}, "duplicate": {"id": 1},
+              "other": {"id": 1, "refund": True}, "good": {"id": 3},
+              "commits": {"id": 4, "commits": True}}
+    with kit.channel() as channel:
+        declare(channel, service.settings_of(kit.url), service.QUEUE)
+        for name, order in orders.items():
+            channel.basic_publish("shop", service.KEY, json.dumps(order).encode(),
+                                  pika.BasicProperties(message_id=name), mandatory=True)
+    run(SERVICE, "consume")
+    (kit.state / "mended").touch()
+    drain_service(kit, [1, 3, 4], {"fails", "other"})
+
+
+def service_replays(kit, run) -> None:
+    _, copied = failed_copy(pika.BasicProperties(), OSError(), None, consumer="billing",
+                            source_queue=service.QUEUE, failed_at=now(), routing_key=service.KEY)
+    with kit.channel() as channel:
+        declare(channel, service.settings_of(kit.url), service.QUEUE)
+    for number in range(3):
+        kit.publish(json.dumps({"id": number}).encode(), queue=service.DEAD, properties=copied)
+    run(SERVICE, "replay")
+    assert run_one(kit, {}, SERVICE, "replay").returncode == 0
+    drain_service(kit, [0, 1, 2], set())
+
+
+def drain_service(kit, done: list[int], dead: set[str]) -> None:
+    found: Counter = Counter()
+    for _ in range(DRAINS_AT_MOST):
+        run_one(kit, {}, SERVICE, "consume")
+        found.update(ids_in(kit, service.DEAD))
+        if len(billed(kit.state / "bills.db")) >= len(done) and set(found) >= dead:
+            break
+    assert (billed(kit.state / "bills.db"), set(found)) == (done, dead)
+    assert max(found.values(), default=0) <= 2 ** len(kit.ends), found
+    kit.doubled = max(found.values(), default=0) > 1
+
+
 SCENARIOS = {**{name: partial(consumer, name=name) for name in ("loyalty", "email", "analytics")},
-             "level 3": level_3, "resume": resume, "replay": replay, "discard": discard}
+             "level 3": level_3, "resume": resume, "replay": replay, "discard": discard,
+             "service publishes": service_publishes, "service consumes": service_consumes,
+             "service replays": service_replays}
 
 
 def event():

@@ -1,0 +1,88 @@
+"""A service on common/ alone, with the ledger of `take`: python service.py publish|consume|replay
+
+It makes the calls that the seven scripts do not, so that their lines can be killed too.
+"""
+
+import json
+import os
+import sys
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from pathlib import Path
+
+import pika
+
+from common.connection import connect
+from common.dead_letters import DeadLetters
+from common.errors import FatalError, NotConfirmed
+from common.publishing import ConfirmedChannel
+from common.settings import Settings
+from common.subscribing import Subscriber
+from tools.take.service.ledger import Ledger
+
+QUEUE, DEAD, KEY = "orders", "orders.dead", "order.placed"
+TABLES = "CREATE TABLE IF NOT EXISTS bills (order_id TEXT);"
+
+
+def declare(channel):
+    channel.exchange_declare("shop", "topic", durable=True)
+    channel.queue_declare(QUEUE, durable=True)
+    channel.queue_bind(QUEUE, "shop", "order.*")
+
+
+def settings_of(url):
+    return Settings((f"{url}?heartbeat=20",), (0.1,), exchange="shop", declare=declare,
+                    dead_letter_queue=DEAD)
+
+
+def publish(settings, state):
+    """Write the id of each message that is reported as confirmed to a file."""
+    def report(*ids):
+        with open(state / "confirmed.txt", "a", encoding="utf-8") as file:
+            file.write("".join(f"{one}\n" for one in ids))
+
+    def publish_one(name):
+        with suppress(NotConfirmed):
+            channel.publish(b"{}", f"{os.getpid()}-{name}",
+                            routing_key="nowhere" if name == "returned" else KEY,
+                            expiration="soon" if name == "refused" else None)
+            report(f"{os.getpid()}-{name}")
+
+    batch = [f"{os.getpid()}-{number}" for number in range(5)]
+    with ConfirmedChannel(settings, timeout_s=60) as channel, ThreadPoolExecutor(4) as pool:
+        list(pool.map(publish_one, ["a", "refused", "b", "returned", "c"]))
+        for one in batch:
+            channel.basic_publish("shop", KEY, b"{}", pika.BasicProperties(message_id=one), True)
+    report(*batch)
+
+
+def consume(settings, state):
+    """Leave the loop after each event, give two verbs, and end with a handler that commits."""
+    def bill(event, db):
+        db.execute("INSERT INTO bills VALUES (?)", [event["id"]])
+        if event.get("commits") and not (state / "mended").exists():
+            db.commit()
+        if event.get("fails") or delivery.routing_key != KEY:
+            raise OSError("the bank does not answer")
+
+    ledger = Ledger(state / "bills.db", TABLES)
+    with Subscriber("billing", settings, ledger, idle_timeout=1) as consumer, suppress(FatalError):
+        while delivery := next(consumer.basic_consume(QUEUE), None):
+            try:
+                consumer.once(delivery, bill, before=json.dumps)
+            except OSError as error:
+                consumer.retry(delivery, error)
+            except Exception:
+                pass
+            consumer.basic_ack(delivery)
+
+
+def replay(settings, _):
+    with connect(settings) as connection, DeadLetters(connection, settings) as dead_letters:
+        for found in dead_letters:
+            dead_letters.replay(found)
+
+
+if __name__ == "__main__":
+    act = {"publish": publish, "consume": consume, "replay": replay}[sys.argv[1]]
+    act(settings_of(os.environ["RABBITMQ_URL"]), Path(os.environ["STATE_DIR"]))
