@@ -4,6 +4,7 @@ One of the waiting threads is the leader: it sends the messages of all, and wake
 answer has come. When it has its own answer, another takes over (the leader/followers pattern).
 """
 
+import math
 import threading
 import time
 from collections import deque
@@ -12,6 +13,8 @@ from typing import Protocol
 
 from .message import NACK, RETURN, TIMEOUT, Message
 from .waiting import POLL_S
+
+GAP_S = 0.0006  # between two messages to a distant broker
 
 
 class Sender(Protocol):
@@ -49,12 +52,15 @@ class PublishCalls:
         self._waiting: list[Call] = []  # all that have not returned
         self._new: deque[Call] = deque()
         self._under_way: list[Call] = []  # only the leader uses this list
+        self._round_trip_s = math.inf  # of the fastest call so far
+        self._next_start_at = 0.0  # of time.perf_counter()
 
     def publish(self, message: Message) -> str:
         """Return its final answer: ACK, RETURN or TIMEOUT."""
         call = Call(message)
         self._waiting.append(call)
         try:
+            self._pace()
             self._new.append(call)
             self._arrived.set()
             while not self._has_ended(call):
@@ -70,7 +76,18 @@ class PublishCalls:
                     newest.wake.set()
         if isinstance(call.result, Exception):
             raise call.result
+        self._round_trip_s = min(self._round_trip_s, time.monotonic() - call.started_at)
         return call.result or TIMEOUT
+
+    def _pace(self) -> None:
+        """Spread the calls over the round trip, if it is long enough for all. Threads that one
+        confirm wakes would otherwise stay one burst, in which each message waits for the others."""
+        if len(self._waiting) * GAP_S < self._round_trip_s:
+            now = time.perf_counter()
+            start_at = max(now, self._next_start_at)
+            self._next_start_at = start_at + GAP_S
+            if start_at > now:
+                time.sleep(start_at - now)
 
     def _has_ended(self, call: Call) -> bool:
         return bool(call.result) or self._channel.gives_up(call.started_at)

@@ -2,7 +2,7 @@
 
     python callers.py kit|aio-pika URL QUEUE COUNT BODY
 
-It prints the seconds from just before it connects.
+It prints the seconds from the first confirm to the last: an application connects only once.
 """
 
 import asyncio
@@ -24,11 +24,12 @@ def with_threads(url: str, queue: str, count: int, body: bytes) -> float:
         for number in range(first, count, CALLERS):
             channel.publish(body, str(number), routing_key=queue)
 
-    started_at = time.perf_counter()
     settings = Settings((url,), exchange="", declare=lambda _: None)
     with ConfirmedChannel(settings) as channel, ThreadPoolExecutor(CALLERS) as pool:
-        list(pool.map(caller, range(CALLERS)))
-    return time.perf_counter() - started_at
+        channel.publish(body, "0", routing_key=queue)
+        started_at = time.perf_counter()
+        list(pool.map(caller, range(1, CALLERS + 1)))
+        return time.perf_counter() - started_at
 
 
 async def with_tasks(url: str, queue: str, count: int, body: bytes) -> float:
@@ -39,11 +40,12 @@ async def with_tasks(url: str, queue: str, count: int, body: bytes) -> float:
             message = aio_pika.Message(body, message_id=str(number), delivery_mode=2)
             await channel.default_exchange.publish(message, queue, mandatory=True)
 
-    started_at = time.perf_counter()
     async with await aio_pika.connect(url) as connection:
         channel = await connection.channel(publisher_confirms=True, on_return_raises=True)
-        await asyncio.gather(*map(caller, range(CALLERS)))
-    return time.perf_counter() - started_at
+        await channel.default_exchange.publish(aio_pika.Message(body), queue)
+        started_at = time.perf_counter()
+        await asyncio.gather(*map(caller, range(1, CALLERS + 1)))
+        return time.perf_counter() - started_at
 
 
 if __name__ == "__main__":
