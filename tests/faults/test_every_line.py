@@ -3,12 +3,13 @@
 KIT_LINES=once kills at every line, at its first execution; KIT_LINES=all, also at a later one drawn
 at random; without it, a few of them are drawn. KIT_SEED repeats a draw. An account is drawn after
 some deaths at lines that follow each other; a death that an earlier one prevented gets an account
-of its own.
+of its own. KIT_SINCE=COMMIT leaves out the lines that have not changed since that commit.
 """
 
 import json
 import os
 import random
+import re
 import signal
 import subprocess
 import sys
@@ -240,6 +241,19 @@ def drain(kit, name: str, done: set[str], dead: set[str]) -> None:
 # ---------------------------------------------------------------- the search
 
 
+def is_wanted(line: list) -> bool:
+    since = os.environ.get("KIT_SINCE")
+    return not since or line[1] in changed_lines(line[0], since)
+
+
+@cache
+def changed_lines(file: str, since: str) -> set[int]:
+    diff = subprocess.check_output(["git", "diff", "-U0", since, "--", file], cwd=ROOT)
+    return {int(first) + offset
+            for first, count in re.findall(rb"(?m)^@@ \S+ \+(\d+),?(\d*)", diff)
+            for offset in range(int(count or 1))}
+
+
 @pytest.fixture(scope="module")
 def lines_of(mortal_node, tmp_path_factory):
     """Return a function of a scenario: its lines, and how often each is executed.
@@ -257,7 +271,7 @@ def lines_of(mortal_node, tmp_path_factory):
         repeated = [] if name == "loyalty" else [
             line for line, _ in executed("loyalty") if line[-1] or name in CONSUMERS]
         # Those of each thread as they were first executed.
-        return sorted(([line, n] for line, n in lines if line not in repeated),
+        return sorted(([line, n] for line, n in lines if line not in repeated and is_wanted(line)),
                       key=lambda found: found[0][2])
 
     return executed
@@ -312,6 +326,8 @@ def search(mortal_node, tmp_path, capsys):
     for name in SCENARIOS])
 def test_a_script_killed_at_any_line_and_started_again_loses_and_doubles_nothing(
         search, lines_of, name):
+    if os.environ.get("KIT_SINCE") and not lines_of(name):
+        pytest.skip("none of its own lines has changed")
     ends = search([name], lambda name, rng: deaths(lines_of(name), rng),
                   {0, 3, EXIT_NO_BROKER, -signal.SIGKILL}, sample=4)
     assert ends[-signal.SIGKILL] > ends.total() / 2
