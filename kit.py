@@ -24,7 +24,7 @@ if sys.version_info < (3, 10):
 from terminal import cli
 from terminal.config import ROOT, KitError
 from tools import environment
-from tools.arguments import parser
+from tools.commands.arguments import parser
 
 NEEDS = {"test": "tests", "bench": "benchmarks"}  # command -> a folder that is not installed
 
@@ -34,22 +34,22 @@ def main(argv=None):
     if arguments.command == "doctor":
         return run_doctor()
     if arguments.command == "take":
-        from tools import take
+        from tools.commands import take
         return take.main(arguments.folder)
     if arguments.command == "join":  # it makes .venv itself, once the URL is right
-        from tools import join
+        from tools.commands import join
         return join.main(" ".join(arguments.url), arguments.management_url, arguments.yes)
     check_folder(ROOT, arguments.command)
     environment.enter(arguments.yes)
     # From here on this process runs inside .venv: the modules imported below may import pika.
     if arguments.command == "demo":
-        from tools import demo
+        from tools.commands import demo
         return demo.main(arguments.yes, arguments.full)
     if arguments.command == "board":
-        from tools import board
+        from tools.commands import board
         return board.main(arguments.port, arguments.browser, arguments.yes)
     if arguments.command == "test":
-        from tools import run_tests
+        from tools.commands import test as run_tests
         options = ["--faults"] * arguments.faults + ["--only-broker"] * arguments.only_broker
         return run_tests.main(arguments.yes, options, arguments.rerun_failed, arguments.pytest)
     if arguments.command == "bench":
@@ -57,22 +57,23 @@ def main(argv=None):
         return bench.main(arguments.parts, arguments.rounds, arguments.quick, arguments.out,
                           arguments.yes)
     if arguments.command == "grade":
-        from tools import grade
+        from tools.commands import grade
         return grade.main(arguments.file, arguments.program, arguments.challenge, arguments.seed,
                           arguments.yes, arguments.csv)
     if arguments.command == "build":
-        from tools.stages import build
+        from tools.commands import build
         return build.main(arguments.file, arguments.program, arguments.hint, arguments.yes)
     if arguments.command == "classroom":
-        from tools.classroom import down, show, up
+        from tools.classroom import status
+        from tools.commands import classroom_down, classroom_up
         broker = arguments.url, arguments.management_url
         if arguments.action == "up":
-            return up.main_up(arguments.names, arguments.students, arguments.host,
+            return classroom_up.main_up(arguments.names, arguments.students, arguments.host,
                               arguments.yes, *broker)
         if arguments.action == "down":
-            return down.main_down(arguments.yes, *broker)
-        return show.main_show(*broker)
-    from tools import service
+            return classroom_down.main_down(arguments.yes, *broker)
+        return status.main_show(*broker)
+    from tools.brokers import service
     actions = {"up": service.up, "down": service.down, "status": service.status}
     return actions[arguments.action](arguments.yes)
 
@@ -89,7 +90,7 @@ def run_doctor():
     """Run inside .venv if it exists; doctor changes nothing, so it does not create it."""
     if environment.is_current(environment.VENV, environment.REQUIREMENTS):
         environment.enter(yes=False)
-    from tools import doctor
+    from tools.commands import doctor
     return doctor.main()
 
 

@@ -51,8 +51,8 @@ from ecomarket.outbox import Outbox
 from ecomarket.simulation import SimulatedFailure
 from events_publisher_levels import level_3_confirmed
 from terminal.config import ROOT, KitError
-from tools import broker
-from tools.node import Node, answers_amqp, ask_management
+from tools.brokers import discovery
+from tools.brokers.node import Node, answers_amqp, ask_management
 
 EVENTS = 30_000  # per round: a script's start-up takes at most a tenth of the time
 QUICK_EVENTS = 600
@@ -63,7 +63,8 @@ DEAD = "dead_letter_consumer.py"
 BOARD = """if True:
     import sys
     from pathlib import Path
-    from tools import board, node, service
+    from tools.brokers import node, service
+    from tools.commands import board
     node.KEPT_NODE = service.KEPT_NODE = Path(sys.argv[1])
     sys.exit(board.main(port=None, browser=False, yes=True))
 """
@@ -302,8 +303,8 @@ def main(parts: list[str], rounds: int, quick: bool, out: Path, yes: bool) -> in
         alone = ", ".join(part for part in PARTS if not hasattr(race, part))
         raise KitError("Las bibliotecas con las que se compara el kit piden Python 3.11 o más"
                        f" nuevo; sin ellas se mide {alone}.")
-    broker.stop_it_on_signals()
-    broker.require_server(yes)
+    discovery.stop_it_on_signals()
+    discovery.require_server(yes)
     with (
         tempfile.TemporaryDirectory(prefix="kit-bench-") as name,
         Node(Path(name) / "node") as node,

@@ -28,11 +28,12 @@ from common.exchange import EXCHANGE
 from ecomarket import CONSUMERS
 from ecomarket.events import encode, user_created
 from terminal.config import CLASS_VHOST, KitError
-from tools import node, service
-from tools.classroom import kept, up
+from tools.brokers import node, service
+from tools.brokers.node import Node, new_node
+from tools.classroom import store
 from tools.classroom.accounts import Student
-from tools.classroom.kept import Classroom
-from tools.node import Node, new_node
+from tools.classroom.store import Classroom
+from tools.commands import classroom_up
 
 EVENTS = 20  # of the teacher, one after the other
 TIMEOUT_S = 60
@@ -74,7 +75,7 @@ def main() -> int:
     with tempfile.TemporaryDirectory(prefix="kit-classroom-") as name:
         folder = Path(name)
         node.KEPT_NODE = service.KEPT_NODE = folder / "node"  # as if `kit.py broker up` had made it
-        kept.FOLDER = folder / "classroom"
+        store.FOLDER = folder / "classroom"
         with new_node(node.KEPT_NODE) as broker:
             os.environ["RABBITMQ_URL"] = broker.url
             measure(broker, students)
@@ -84,9 +85,9 @@ def main() -> int:
 def measure(broker: Node, students: int) -> None:
     empty_mb = memory_mb(broker)
     started_at = time.monotonic()
-    up.main_up(None, students, "127.0.0.1", yes=True)
+    classroom_up.main_up(None, students, "127.0.0.1", yes=True)
     made_s = time.monotonic() - started_at
-    classroom = kept.load()
+    classroom = store.load()
     assert classroom is not None  # main_up() made it
     listeners = Listeners(classroom)
     listeners.start()

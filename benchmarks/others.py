@@ -9,7 +9,7 @@ from pathlib import Path
 from terminal import console
 from terminal.config import ROOT
 from tools import environment
-from tools.command import failure_of
+from tools.system.shell import failure_of
 
 HERE = Path(__file__).resolve().parent
 VENV, REQUIREMENTS = ROOT / ".state" / "bench-venv", HERE / "requirements.txt"

@@ -30,7 +30,7 @@ from benchmarks.rig import (
     wait_until,
 )
 from ecomarket import CONSUMERS
-from tools.node import Node, answers_amqp, free_port
+from tools.brokers.node import Node, answers_amqp, free_port
 
 EACH, MULTIPLE = "each", "multiple"  # what the programs in peers/ call them
 SLOW_SHARE = 60  # what waits for the disk or the broker at each event gets this fraction of a round

@@ -24,7 +24,7 @@ from common.exchange import declare
 from common.publishing import WINDOW, ConfirmedChannel
 from ecomarket import CONSUMERS
 from ecomarket.events import encode, properties, user_created
-from tools.node import Node
+from tools.brokers.node import Node
 
 PUBLISHER = ("events_publisher_levels.py", "--level", 3, "--nombre", "Juan",
              "--email", "juan@eco.com", "--count")

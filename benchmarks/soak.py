@@ -36,8 +36,8 @@ from terminal.config import KitError
 from tests.conftest import Kit, Running
 from tests.faults import account
 from tests.faults.scene import SCRIPTS, USER, Scene, confirmed
-from tools.node import Node
-from tools.wire.faulty import Proxy
+from tests.support.fault_proxy import Proxy
+from tools.brokers.node import Node
 
 RATE = 100  # events per second
 SLICE = 5 * RATE  # events of one publisher; then the next one starts

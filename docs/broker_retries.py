@@ -26,7 +26,7 @@ from common.exchange import (
     dead_lettering,
 )
 from ecomarket import events
-from tools.node import ask_management
+from tools.brokers.node import ask_management
 
 QUEUE = "broker_retry_queue"
 LIMIT = 3  # retries; the next reject makes it a dead letter

@@ -21,7 +21,8 @@ sys.path.insert(0, str(Path(__file__).parent / "kit"))  # here `common` and kit.
 import kit
 from terminal import cli, console
 from rabbitmq_en_clase import init
-from tools import environment, take
+from tools import environment
+from tools.commands import take
 
 NAME = "rabbitmq-en-clase"
 MORE_HELP = (f"«{NAME} init» copia el kit a una carpeta tuya. Las órdenes de arriba se ejecutan en"

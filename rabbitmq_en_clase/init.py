@@ -13,7 +13,7 @@ from itertools import count
 from pathlib import Path
 
 from terminal import cli, config, console
-from tools.arguments import Parser
+from tools.commands.arguments import Parser
 
 KIT = Path(__file__).parent / "kit"
 FOLDER = "rabbitmq-en-clase"

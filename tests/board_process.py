@@ -13,12 +13,12 @@ BOARD = """if True:
     from pathlib import Path
 
     import kit
-    from tools import node, service
+    from tools.brokers import node, service
 
     node.KEPT_NODE = service.KEPT_NODE = Path(sys.argv.pop(1))
-    from tools import broker
+    from tools.brokers import discovery as broker
     broker.COMPOSE_MARK = Path("none")
-    from tools.brokers import other
+    from tools.brokers import external as other
     other.LAST_BOARD = Path("board.json").absolute()
     service.compose_up = lambda: False  # it would take the ports of this machine's own broker
     # more

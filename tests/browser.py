@@ -12,7 +12,7 @@ from contextlib import contextmanager
 import pytest
 
 from tests.conftest import wait_until
-from tools.install import DRIVER, find_browser, has_driver
+from tools.brokers.install import DRIVER, find_browser, has_driver
 
 PROJECTOR = {"width": 1280, "height": 720}
 PATIENCE_MS = 20_000

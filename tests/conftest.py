@@ -35,10 +35,11 @@ from terminal import cli, config, console
 from common import dead_letters, exchange, retry
 from ecomarket import CONSUMERS, events
 from tests.windows import choice
-from tools import processes, run_tests
-from tools.install import has_apt
-from tools.node import Node, create_vhost, delete_vhost, find_server, free_port, new_node
-from tools.sync_channel import SyncChannel
+from tools.brokers.install import has_apt
+from tools.brokers.node import Node, create_vhost, delete_vhost, find_server, free_port, new_node
+from tools.brokers.sync_channel import SyncChannel
+from tools.commands import test as run_tests
+from tools.system import processes
 from tools.wire.relay import Relay
 
 ROOT = Path(__file__).resolve().parent.parent

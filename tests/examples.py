@@ -12,9 +12,9 @@ import pytest
 
 from tests.conftest import ROOT, wait_until
 from tests.test_lab import blocks, read
-from tools import take
-from tools.install import find_postgres, has_apt
-from tools.node import free_port
+from tools.brokers.install import find_postgres, has_apt
+from tools.brokers.node import free_port
+from tools.commands import take
 
 BLOCKS = blocks(read(ROOT / "docs" / "en-tu-proyecto.md"))
 EXAMPLES = {body.split()[1]: body for language, body in BLOCKS if language == "python"}

@@ -14,7 +14,7 @@ from subprocess import CompletedProcess
 import pytest
 
 from tests.conftest import ROOT, Running
-from tools.node import find_server
+from tools.brokers.node import find_server
 
 TEACHER = "198.18.0.1"  # of a range for tests (RFC 2544); no other computer reaches it here
 NOT_COPIED = ".*", "tests", "benchmarks", "build", "__pycache__"

@@ -9,9 +9,10 @@ from pathlib import Path
 import pytest
 
 from tests.conftest import Kit
-from tools import environment, node, service
-from tools.classroom import kept, network
-from tools.node import new_node
+from tools import environment
+from tools.brokers import node, service
+from tools.brokers.node import new_node
+from tools.classroom import network, store
 
 ROOM = "127.0.0.2"
 
@@ -23,8 +24,8 @@ def teachers_computer(folder: Path) -> Iterator[Kit]:
     with pytest.MonkeyPatch.context() as patch, new_node(folder / "node") as own:
         for module in (service, node):
             patch.setattr(module, "KEPT_NODE", own.folder)
-        patch.setattr("tools.broker.COMPOSE_MARK", folder / "compose-up")
-        patch.setattr(kept, "FOLDER", folder / "classroom")
+        patch.setattr("tools.brokers.discovery.COMPOSE_MARK", folder / "compose-up")
+        patch.setattr(store, "FOLDER", folder / "classroom")
         patch.setattr(network, "own_addresses", lambda: [ROOM])
         patch.setattr(environment, "enter", lambda yes: None)
         yield Kit(own.url, folder / "state", node=own, management="")

@@ -16,7 +16,7 @@ import pytest
 
 from terminal import config, problems
 from tests.conftest import ROOT, STOP_S, Kit, copy_packages, wait_until
-from tools.node import free_port
+from tools.brokers.node import free_port
 
 PUBLISHER, SIMULATOR = "events_publisher_levels.py", "simulate_fail_publisher.py"
 SETUP, DEAD, EMAIL = "setup_queues.py", "dead_letter_consumer.py", "email_consumer_simple.py"

@@ -14,15 +14,15 @@ from terminal import cli
 from terminal.config import KitError
 from tests.board_process import BOARD, Board
 from tests.conftest import ROOT, Kit, Running, relayed, wait_until
-from tools.board import programs
+from tools.board import scripts as programs
 from tools.board.actions import Actions
 from tools.board.log import Log
-from tools.board.programs import Script, Scripts
-from tools.node import answers_amqp, new_node
-from tools.story.entries import Scene
-from tools.story.processes import Processes
-from tools.sync_channel import SyncChannel
-from tools.wire.moves import Counted, Move, Opened, Published
+from tools.board.scripts import Script, Scripts
+from tools.brokers.node import answers_amqp, new_node
+from tools.brokers.sync_channel import SyncChannel
+from tools.trace.clients import Processes
+from tools.trace.entries import Scene
+from tools.wire.events import Counted, Move, Opened, Published
 
 pytestmark = pytest.mark.any_broker
 

@@ -9,9 +9,9 @@ import pytest
 from common import exchange
 from tests.conftest import wait_until
 from tests.test_board_story import watched
-from tools.node import ask_management
-from tools.story import listing
-from tools.story.entries import DEAD, DONE, GONE, HELD, LOST, PUBLISHED, QUEUED, Scene
+from tools.brokers.node import ask_management
+from tools.trace import listing
+from tools.trace.entries import DEAD, DONE, GONE, HELD, LOST, PUBLISHED, QUEUED, Scene
 
 # As the tutorials do; it alone has transactions.
 pytestmark = pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")

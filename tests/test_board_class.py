@@ -15,7 +15,7 @@ from terminal.console import clean
 from tests.board_process import Board
 from tests.browser import EMAIL, PROJECTOR, box, comes_into, dot, expect, was_shown
 from tests.conftest import ROOT, Kit, wait_until
-from tools.node import new_node
+from tools.brokers.node import new_node
 
 pytestmark = pytest.mark.any_broker
 

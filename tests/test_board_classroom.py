@@ -13,12 +13,12 @@ from tests.conftest import succeeded, wait_until
 from tests.teacher import ROOM, teachers_computer
 from tests.test_board_page import SMALLEST_PX, UNREADABLE
 from tests.written_board import WrittenBoard, WrittenLog
-from tools import board
-from tools.board import classroom
-from tools.board.board import Board
-from tools.classroom import kept
-from tools.node import answers_amqp
-from tools.sync_channel import SyncChannel
+from tools.board.app import Board
+from tools.brokers.node import answers_amqp
+from tools.brokers.sync_channel import SyncChannel
+from tools.classroom import store
+from tools.commands import board
+from tools.commands.board import classroom
 
 pytestmark = pytest.mark.any_broker
 
@@ -32,9 +32,9 @@ def teacher(server, tmp_path_factory):
         patch.setenv("RABBITMQ_URL", kit.url)
         patch.setenv("STATE_DIR", str(kit.state))
         succeeded(kit.call("kit.py", "classroom", "up", "--names", str(folder / "alumnos.csv")))
-        made = kept.load()
+        made = store.load()
         assert made
-        kept.save(replace(made, students=[
+        store.save(replace(made, students=[
             *made.students[:2], replace(made.students[2], name="<b>Iván")]))
         yield kit
 
@@ -89,7 +89,7 @@ class Student:
     """A student's program, on another computer."""
 
     def __init__(self, user: str):
-        made = kept.load()
+        made = store.load()
         assert made
         [account] = [each for each in made.students if each.user == user]
         wanted = pika.URLParameters(made.url(account))
@@ -152,7 +152,7 @@ def test_without_a_class_the_board_is_as_it_was(front, students, tmp_path, monke
     assert front.page.do(do="watch", user="eva")[0] == 200
     students["eva"].publish("Luis")
     front.wait_for("Luis")
-    monkeypatch.setattr(kept, "FOLDER", tmp_path)
+    monkeypatch.setattr(store, "FOLDER", tmp_path)
     monkeypatch.setattr(classroom, "look", None)
     assert front.page.ask(name="class?look")[1] == b"null"
     assert front.told("step") == []

@@ -10,8 +10,8 @@ from ecomarket import CONSUMERS
 from tests.browser import EMAIL, PROJECTOR, box, comes_into, dot, expect, was_shown
 from tests.conftest import wait_until
 from tests.written_board import WrittenBoard, WrittenLog
-from tools.board.saved import saved_page
-from tools.story.entries import Queue, as_json
+from tools.board.export import saved_page
+from tools.trace.entries import Queue, as_json
 
 SMALLEST_PX = 14
 

@@ -14,15 +14,15 @@ import pytest
 from terminal import config
 from terminal.config import KitError
 from tests.conftest import ROOT, Kit, Running, own_vhost, wait_until
-from tools import broker, node, service
-from tools.board import place
-from tools.board.board import Board
-from tools.broker import Broker, NoBroker, answers
-from tools.brokers.other import Other
-from tools.command import accepts, failure_of
-from tools.node import answers_amqp, free_port, new_node
-from tools.sync_channel import SyncChannel
-from tools.wire.moves import BrokerBack, BrokerGone, Delivered, Opened, Published
+from tools.board import interception
+from tools.board.app import Board
+from tools.brokers import discovery, node, service
+from tools.brokers.discovery import Broker, NoBroker, answers
+from tools.brokers.external import Other
+from tools.brokers.node import answers_amqp, free_port, new_node
+from tools.brokers.sync_channel import SyncChannel
+from tools.system.shell import accepts, failure_of
+from tools.wire.events import BrokerBack, BrokerGone, Delivered, Opened, Published
 from tools.wire.relay import Relay
 
 PUBLISHER = "events_publisher_levels.py"
@@ -32,8 +32,8 @@ BACK_S = 2.0  # until the broker has its port, after the board
 STANDS = """if True:
     import sys, time
     from pathlib import Path
-    from tools import node, service
-    from tools.board import place
+    from tools.brokers import node, service
+    from tools.board import interception as place
     from tools.wire.relay import Relay
 
     node.KEPT_NODE = service.KEPT_NODE = Path(sys.argv[1])
@@ -55,7 +55,7 @@ def kept(module_node, monkeypatch, tmp_path):
     """Return a running node that `kit.py broker up` would have started."""
     for module in (service, node):
         monkeypatch.setattr(module, "KEPT_NODE", module_node.folder)
-    monkeypatch.setattr("tools.broker.COMPOSE_MARK", tmp_path / "compose-up")
+    monkeypatch.setattr("tools.brokers.discovery.COMPOSE_MARK", tmp_path / "compose-up")
     monkeypatch.setenv("RABBITMQ_URL", module_node.url)
     module_node.start()
     return module_node
@@ -73,7 +73,7 @@ def board():
     """Yield a place that stands in front of the broker, and what it has heard."""
     heard = []
     relay = Relay(heard.append)
-    standing = place.find(yes=True)
+    standing = interception.find(yes=True)
     try:
         standing.stand(relay, heard.append)
         yield standing, heard
@@ -219,7 +219,7 @@ def test_a_node_that_was_killed_together_with_its_board_starts_on_its_port(kept,
 
 def test_a_broker_that_a_terminal_starts_meanwhile_outlives_the_board(kept, monkeypatch):
     """The button is pressed before the board has seen it."""
-    monkeypatch.setattr("tools.board.board.SEEN_S", 0)
+    monkeypatch.setattr("tools.board.app.SEEN_S", 0)
     own = Board(yes=True)
     own.do({"do": "broker", "act": "start"})
     own.leave(lambda: False)
@@ -238,7 +238,7 @@ def test_a_second_board_does_not_push_the_first_one_away(kept):
     with board() as (_, heard):
         relay = Relay(lambda _: None)
         with pytest.raises(KitError, match=f"el puerto {kept.port}: quizá hay otro tablero"):
-            place.find(yes=True).stand(relay, lambda _: None)
+            interception.find(yes=True).stand(relay, lambda _: None)
         relay.close()
         assert not [move for move in heard if isinstance(move, BrokerGone)]
 
@@ -253,8 +253,8 @@ def foreign(shared_node, tmp_path, monkeypatch):
     """Return a Kit on such a broker, which is the one of RABBITMQ_URL."""
     for module in (service, node):
         monkeypatch.setattr(module, "KEPT_NODE", tmp_path / "broker")
-    monkeypatch.setattr("tools.broker.COMPOSE_MARK", tmp_path / "compose-up")
-    monkeypatch.setattr("tools.brokers.other.LAST_BOARD", tmp_path / "board.json")
+    monkeypatch.setattr("tools.brokers.discovery.COMPOSE_MARK", tmp_path / "compose-up")
+    monkeypatch.setattr("tools.brokers.external.LAST_BOARD", tmp_path / "board.json")
     monkeypatch.setenv("RABBITMQ_MANAGEMENT_URL", shared_node.management_url)
     with own_vhost(shared_node, tmp_path) as kit:
         monkeypatch.setenv("RABBITMQ_URL", kit.url)
@@ -290,13 +290,13 @@ def test_an_encrypted_broker_is_refused_in_one_sentence(foreign, monkeypatch):
     monkeypatch.setattr(service, "running_broker", lambda: Broker(
         "amqps://ana:s3cr3t0@school.example/x", "", "el de RABBITMQ_URL"))
     with pytest.raises(KitError, match="con amqps:// va cifrado"):
-        place.find(yes=True)
+        interception.find(yes=True)
 
 
 def test_without_a_broker_there_is_no_place(foreign, monkeypatch):
     monkeypatch.setenv("RABBITMQ_URL", f"amqp://127.0.0.1:{free_port()}/%2F")
     with pytest.raises(NoBroker):
-        place.find(yes=True)
+        interception.find(yes=True)
 
 
 # ---------------------------------------------------------------- a broker of docker compose
@@ -310,17 +310,17 @@ def compose(tmp_path, monkeypatch):
         pytest.skip("no Docker with the image of docker-compose.yml, or its ports are taken")
     for module in (service, node):
         monkeypatch.setattr(module, "KEPT_NODE", tmp_path / "broker")
-    monkeypatch.setattr("tools.broker.COMPOSE_MARK", tmp_path / "compose-up")
-    monkeypatch.setattr(broker, "COMPOSE_ROOM", tmp_path / "compose-port")
-    monkeypatch.setattr(broker, "AMQP_PORT", free_port())
-    monkeypatch.setenv("COMPOSE_PROJECT_NAME", f"kit-test-{broker.AMQP_PORT}")
-    monkeypatch.setenv("RABBITMQ_URL", f"amqp://guest:guest@127.0.0.1:{broker.AMQP_PORT}/%2F")
+    monkeypatch.setattr("tools.brokers.discovery.COMPOSE_MARK", tmp_path / "compose-up")
+    monkeypatch.setattr(discovery, "COMPOSE_ROOM", tmp_path / "compose-port")
+    monkeypatch.setattr(discovery, "AMQP_PORT", free_port())
+    monkeypatch.setenv("COMPOSE_PROJECT_NAME", f"kit-test-{discovery.AMQP_PORT}")
+    monkeypatch.setenv("RABBITMQ_URL", f"amqp://guest:guest@127.0.0.1:{discovery.AMQP_PORT}/%2F")
     monkeypatch.setenv("RABBITMQ_MANAGEMENT_URL", f"http://127.0.0.1:{config.MANAGEMENT_PORT}")
     try:
         assert service.up(yes=False) == 0
         yield Kit(os.environ["RABBITMQ_URL"], tmp_path / "state")
     finally:
-        broker.compose("down", "--volumes")
+        discovery.compose("down", "--volumes")
 
 
 def test_docker_publishes_its_broker_behind_the_board_and_then_on_its_port_again(compose):
@@ -330,11 +330,11 @@ def test_docker_publishes_its_broker_behind_the_board_and_then_on_its_port_again
         standing.freeze()
         standing.restart()
         standing.kill()
-        assert not accepts("127.0.0.1", broker.AMQP_PORT)
+        assert not accepts("127.0.0.1", discovery.AMQP_PORT)
         standing.start()
         assert compose.depth("email_queue") == 1
         told = [getattr(move, "frozen", "back") for move in heard
                 if isinstance(move, (BrokerGone, BrokerBack))]
         assert told[0] is True and told[-3:] == ["back", False, "back"]
-    wait_until(lambda: answers_amqp("127.0.0.1", broker.AMQP_PORT), "the broker on its port")
+    wait_until(lambda: answers_amqp("127.0.0.1", discovery.AMQP_PORT), "the broker on its port")
     assert compose.depth("email_queue") == 1

@@ -8,10 +8,10 @@ from dataclasses import replace
 import pytest
 
 from tests.board_client import Page
-from tools.board import log
 from tools.board.log import Log
 from tools.board.server import MOST_BODY, Server
-from tools.story.entries import DONE, HELD, QUEUED, Scene, Step, as_json
+from tools.commands.board import log
+from tools.trace.entries import DONE, HELD, QUEUED, Scene, Step, as_json
 
 pytestmark = pytest.mark.any_broker
 

@@ -18,8 +18,8 @@ from common.retry import PermanentError
 from ecomarket import CONSUMERS
 from tests.conftest import relayed, wait_until
 from tests.written_wire import WrittenWire, event_message, failed_copy
-from tools.story import copies, listing, processes, readings
-from tools.story.entries import (
+from tools.trace import clients, copies, listing, polling
+from tools.trace.entries import (
     DEAD,
     DONE,
     FAILED,
@@ -33,10 +33,10 @@ from tools.story.entries import (
     Scene,
     Step,
 )
-from tools.story.live import Story
-from tools.story.topology import Binding, BrokerQueue, Topology, UnknownRoute
-from tools.wire import moves
-from tools.wire.moves import BrokerBack, BrokerGone, Message
+from tools.trace.live import Story
+from tools.trace.topology import Binding, BrokerQueue, Topology, UnknownRoute
+from tools.wire import events
+from tools.wire.events import BrokerBack, BrokerGone, Message
 
 RETRY = "loyalty_queue.retry.5s"
 
@@ -105,7 +105,7 @@ def test_an_event_that_no_queue_takes_is_lost(wire):
     assert wire.steps[-1].why.endswith("lo borra, y aun así lo confirma.")
     message = event_message(queue="nowhere")
     wire.publish(publisher, message, level=3)
-    wire.hear(moves.Returned, publisher, 1, message, "NO_ROUTE")
+    wire.hear(events.Returned, publisher, 1, message, "NO_ROUTE")
     assert (wire.steps[-1].state, wire.steps[-1].why) == (
         LOST, "Ninguna cola lo recibe: el broker lo devuelve a events_publisher_levels.py, que así"
               " se entera.")
@@ -143,7 +143,7 @@ def test_a_first_event_waits_until_its_new_queues_are_read(wire):
     queues = wire.narrator.picture.topology
     wire.read(Topology([], {EXCHANGE: "fanout"}))
     publisher = wire.connect("publisher")
-    wire.hear(moves.TopologyChanged, publisher, "/")
+    wire.hear(events.TopologyChanged, publisher, "/")
     message = event_message()
     wire.publish(publisher, message)
     email = wire.consume("email")
@@ -157,7 +157,7 @@ def test_a_first_event_waits_until_its_new_queues_are_read(wire):
 def test_a_queue_that_lived_for_a_moment_had_its_message(wire):
     """It was deleted before the board could ask for it."""
     program, message = wire.connect("tool.py"), event_message(queue="short")
-    wire.hear(moves.TopologyChanged, program, "/")
+    wire.hear(events.TopologyChanged, program, "/")
     wire.publish(program, message)
     wire.settle(program, wire.deliver(program, "short", message))
     wire.read(wire.narrator.picture.topology)
@@ -353,7 +353,7 @@ def test_another_consumer_of_the_queue_gets_what_a_dead_one_held(wire):
 def test_a_consumer_that_ends_returns_what_it_had_not_begun(wire):
     loyalty = wire.consume("loyalty")
     tag = wire.deliver(loyalty, "loyalty_queue", event_message())
-    wire.hear(moves.Cancelled, loyalty, 1, "tag")
+    wire.hear(events.Cancelled, loyalty, 1, "tag")
     wire.settle(loyalty, tag, verb="nack", requeue=True)
     wire.count(loyalty_queue=1)
     assert wire.steps[-1].why == ("loyalty se cerró sin haberlo empezado: el broker lo devuelve a"
@@ -412,7 +412,7 @@ def test_on_a_slow_machine_the_counts_are_ahead_of_the_wire(wire):
     publisher = wire.connect("publisher")
     for _ in range(3):
         wire.publish(publisher, event_message())
-        wire.narrator.hear(moves.TopologyChanged(wire.at, publisher, "/"), wire.at + 5)
+        wire.narrator.hear(events.TopologyChanged(wire.at, publisher, "/"), wire.at + 5)
         wire.at += 5
         wire.count(email_queue=0, loyalty_queue=3, analytics_queue=3)
     assert {step.state for step in wire.steps} == {PUBLISHED, QUEUED}
@@ -478,7 +478,7 @@ def test_after_too_much_only_what_is_certain_stays(wire):
     tag = wire.deliver(email, "email_queue", message)
     later = event_message()
     wire.publish(publisher, later)
-    wire.hear(moves.Counted, 0, 500, 1000, 900)
+    wire.hear(events.Counted, 0, 500, 1000, 900)
     wire.count(email_queue=0, loyalty_queue=502, analytics_queue=502)
     assert wire.narrator.busy
     assert wire.narrator.rates() == {"published": 500, "delivered": 1000, "settled": 900}
@@ -589,10 +589,10 @@ def test_a_consumer_without_a_broker_is_not_dead(wire):
 
 
 def test_programs_that_come_and_go_are_forgotten(wire):
-    for pid in range(1, 3 * processes.CONNECTIONS_MOST):
+    for pid in range(1, 3 * clients.CONNECTIONS_MOST):
         wire.close(wire.connect("publisher", pid=pid % 500))
-    assert len(wire.processes._known) <= processes.KNOWN_MOST
-    assert len(wire.processes._of) <= processes.CONNECTIONS_MOST
+    assert len(wire.processes._known) <= clients.KNOWN_MOST
+    assert len(wire.processes._of) <= clients.CONNECTIONS_MOST
 
 
 def test_another_vhost_is_another_story(wire):
@@ -780,7 +780,7 @@ def test_a_management_api_that_is_silent_for_a_moment_is_no_news(board, kit, mon
     wait_until(lambda: len(asked) > 1, "two questions")
     assert board.scene().notice == ""
     assert len(board.scene().queues) == 4
-    monkeypatch.setattr(readings, "RECOVERS_S", 0)
+    monkeypatch.setattr(polling, "RECOVERS_S", 0)
     wait_until(lambda: board.scene().notice.startswith("La página de gestión del broker no"),
                "the notice")
 

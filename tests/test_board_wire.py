@@ -24,10 +24,10 @@ from pika.data import encode_table
 from pika.frame import Body, Header, Method, decode_frame
 
 from tests.conftest import ROOT, WAIT_S, Kit, relayed, succeeded, wait_until
-from tools import sync_channel
-from tools.command import accepts, own_group
-from tools.wire import relaying
-from tools.wire.moves import (
+from tools.brokers import sync_channel
+from tools.system.shell import accepts, own_group
+from tools.wire import relay_process
+from tools.wire.events import (
     Answered,
     Cancelled,
     ChannelClosed,
@@ -74,7 +74,7 @@ class Cable:
 def cable(request):
     """Its parameter, if it has one: the most connections."""
     moves, go, hear = slow_board()
-    relay = Relay(hear, getattr(request, "param", relaying.MOST_CONNECTIONS))
+    relay = Relay(hear, getattr(request, "param", relay_process.MOST_CONNECTIONS))
     with socket.create_server(("127.0.0.1", 0)) as server:
         server.settimeout(10)
         yield Cable(relay, moves, go, server, relay.listen(0, server.getsockname()))
@@ -148,7 +148,7 @@ def test_what_a_program_sent_before_it_was_gone_arrives(cable, reset):
     wait_until(lambda: not any(fcntl.ioctl(program, termios.TIOCOUTQ, bytes(4))), "all to be taken")
     broker.sendall(b"nobody reads this")
     if reset:
-        program.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, relaying.RESET_AT_CLOSE)
+        program.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, relay_process.RESET_AT_CLOSE)
     program.close()
     time.sleep(QUIET_S)
     assert read_all(broker, 0.001) == data
@@ -225,7 +225,7 @@ def test_a_released_port_is_free_and_its_connections_go_on_to_where_they_were(ca
 def test_a_class_of_forty_with_three_consumers_each_passes(cable):
     """A consumer has two connections once an event has failed."""
     count = 40 * 3 * 2
-    assert relaying.fitting(count) == count  # in this process, which has both ends
+    assert relay_process.fitting(count) == count  # in this process, which has both ends
     ends = [cable.connect() for _ in range(count)]
     for program, broker in ends:
         program.sendall(b"x")
@@ -257,15 +257,15 @@ def test_copies_that_the_board_does_not_take_are_bounded_and_hold_nothing_up(cab
     wait_until(lambda: cable.moves, "the board to be busy")
     program, broker = cable.connect()
     frame = Method(1, spec.Queue.Declare(queue="q", arguments={"long": "x" * 100_000})).marshal()
-    count = 4 * relaying.TOO_MANY_COPIES // len(frame)
+    count = 4 * relay_process.TOO_MANY_COPIES // len(frame)
     sender = threading.Thread(target=lambda: (
-        program.sendall(relaying.GREETING + frame * count), program.shutdown(socket.SHUT_WR)))
+        program.sendall(relay_process.GREETING + frame * count), program.shutdown(socket.SHUT_WR)))
     sender.start()
-    assert len(read_all(broker)) == len(relaying.GREETING) + len(frame) * count
+    assert len(read_all(broker)) == len(relay_process.GREETING) + len(frame) * count
     sender.join()
     if sys.platform == "linux":
         status = Path(f"/proc/{cable.relay.pid}/status").read_text(encoding="utf-8")
-        assert int(re.search(r"VmHWM:\s*(\d+) kB", status)[1]) * 1024 < 3 * relaying.TOO_MANY_COPIES
+        assert int(re.search(r"VmHWM:\s*(\d+) kB", status)[1]) * 1024 < 3 * relay_process.TOO_MANY_COPIES
     broker.close()
     cable.go.set()
     wait_until(lambda: len(cable.moves) == 3, "the moves", lambda: str(cable.moves))
@@ -389,7 +389,7 @@ class Raw:
         parts = pika.URLParameters(url)
         self.socket = socket.create_connection((parts.host, parts.port), WAIT_S)
         self._received = b""
-        self.socket.sendall(relaying.GREETING)
+        self.socket.sendall(relay_process.GREETING)
         self.read(spec.Connection.Start)
         self.send(0, spec.Connection.StartOk({"product": "raw"}, mechanism, response, "en_US"))
         self.read(spec.Connection.Tune)
@@ -457,7 +457,7 @@ def test_messages_that_no_queue_takes_come_back_and_a_large_one_is_cut_short(hea
     heard.wait_for(Closed)
     [returned], [delivered] = heard.told(Returned), heard.told(Delivered)
     assert (returned.reason, returned.message.routing_key) == ("NO_ROUTE", "nowhere")
-    assert returned.message.body == delivered.message.body == body[:relaying.BODY_BYTES]
+    assert returned.message.body == delivered.message.body == body[:relay_process.BODY_BYTES]
     assert returned.message.id == delivered.message.id != "" and not delivered.held
 
 

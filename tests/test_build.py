@@ -13,11 +13,11 @@ from tests.conftest import ROOT
 from tests.test_grade_folder import grade_all, laptop, rows  # noqa: F401  (a fixture)
 from tests.test_lab import blocks, read
 from tests.test_other_languages import class_path, node  # noqa: F401  (fixtures)
-from tools.grade.hand_in import command_for
-from tools.node import ask_management
-from tools.stages import build
-from tools.stages.judging import check, judge
-from tools.stages.reasons import REASONS
+from tools.brokers.node import ask_management
+from tools.commands import build
+from tools.judge.hints import REASONS
+from tools.judge.stage_grading import check, judge
+from tools.judge.submission import command_for
 
 SOLUTIONS = blocks(read(ROOT / "docs" / "soluciones.md").partition("## Las etapas")[2])
 SKELETON = read(build.SKELETONS / "consumer.py.txt")

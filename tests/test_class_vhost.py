@@ -9,9 +9,9 @@ from pika.exceptions import AMQPChannelError
 
 from tests.conftest import Kit
 from tests.test_released import FIRST, SECOND, Classroom
+from tools.brokers.node import ask_management, create_vhost, delete_vhost
+from tools.brokers.sync_channel import SyncChannel
 from tools.classroom.definitions import ALL, rights_in_class
-from tools.node import ask_management, create_vhost, delete_vhost
-from tools.sync_channel import SyncChannel
 
 
 class Class:

@@ -18,16 +18,20 @@ from terminal import config
 from tests.conftest import ROOT, Kit, succeeded, wait_until
 from tests.other_host import OtherHost
 from tests.teacher import ROOM, teachers_computer
-from tools import broker, command, dotenv_file, environment, node, service
+from tools import environment
 from tools.board.classroom import _titles
-from tools.brokers import compose
-from tools.brokers.kept_node import MOST_BYTES
-from tools.classroom import accounts, kept, names, network, passwords, room, show
+from tools.brokers import discovery as broker
+from tools.brokers import node, service
+from tools.brokers.local import MOST_BYTES
+from tools.brokers.node import ask_management, free_port
+from tools.brokers.protocols import compose
+from tools.brokers.sync_channel import SyncChannel
+from tools.brokers.vhosts import IsolationError, isolated_url
+from tools.classroom import access, accounts, network, passwords, roster, status, store
 from tools.classroom.definitions import MOST_CONNECTIONS, MOST_QUEUES
-from tools.command import accepts, failure_of
-from tools.isolation import IsolationError, isolated_url
-from tools.node import ask_management, free_port
-from tools.sync_channel import SyncChannel
+from tools.system import dotenv_file
+from tools.system import shell as command
+from tools.system.shell import accepts, failure_of
 
 # ---------------------------------------------------------------- the list of the school
 
@@ -81,7 +85,7 @@ LISTS = {
 def test_a_list_is_read_as_schools_export_it(content, tmp_path):
     file = tmp_path / "alumnos.csv"
     file.write_bytes(content)
-    people = names.read_names(file)
+    people = roster.read_names(file)
     assert [person.name for person in people] == ANA_AND_INIGO
     assert [person.short for person in people] == ["Ana López", "Íñigo Muñoz"]
 
@@ -102,31 +106,31 @@ def test_a_list_is_read_as_schools_export_it(content, tmp_path):
 def test_what_is_no_list_is_told_in_one_sentence(content, words, tmp_path):
     file = tmp_path / "alumnos.csv"
     file.write_bytes(content if isinstance(content, bytes) else content.encode())
-    with pytest.raises(names.WrongList) as told:
-        names.read_names(file)
+    with pytest.raises(roster.WrongList) as told:
+        roster.read_names(file)
     assert words in str(told.value) and "\n" not in str(told.value)
 
 
 def test_each_line_that_is_left_out_is_named(tmp_path, capsys):
-    names.read_names(names_file(tmp_path, TEAMS))
+    roster.read_names(names_file(tmp_path, TEAMS))
     assert re.findall("línea (\\d+) .*«(.*)»", capsys.readouterr().out) == [
         ("7", "iPhone 12"), ("8", "3. Actividades"), ("10", "Íñigo Muñoz")]
 
 
 def test_two_rows_of_one_name_are_one_person_only_with_one_address(tmp_path):
     rows = "Nombre;Correo", "Ana;a@eco.com", "Ana;b@eco.com", "Ana;A@eco.com", "Leo;", "Leo;"
-    assert [one.name for one in names.read_names(names_file(tmp_path, *rows))] == [
+    assert [one.name for one in roster.read_names(names_file(tmp_path, *rows))] == [
         "Ana", "Ana", "Leo", "Leo"]
 
 
 def test_a_first_student_called_lista_is_no_title(tmp_path):
     for first in "Alberto Lista", "Lista Gil, Alberto":
-        people = names.read_names(names_file(tmp_path, "Lista de clase", first, "Eva Gil"))
+        people = roster.read_names(names_file(tmp_path, "Lista de clase", first, "Eva Gil"))
         assert [person.name.split()[0] for person in people] == ["Alberto", "Eva"]
 
 
 def test_two_of_one_name_are_two_users_and_no_user_is_somebody_elses():
-    people = [names.Person(name, name) for name in (
+    people = [roster.Person(name, name) for name in (
         "Ana Gil", "Ana Gil", "Íñigo O'Brien", "王伟", "Profe", "Clase", "Eva")]
     students, left = accounts.enrol(people, [], {"eva"})
     assert [student.user for student in students] == [
@@ -137,7 +141,7 @@ def test_two_of_one_name_are_two_users_and_no_user_is_somebody_elses():
 
 @pytest.mark.parametrize("known, new", [("José Gil", "Jose Gil"), ("王伟", "李娜")])
 def test_who_is_new_gets_nobodys_account_also_above_them_in_the_list(known, new):
-    first, second = (names.Person(name, name) for name in (new, known))
+    first, second = (roster.Person(name, name) for name in (new, known))
     [before], _ = accounts.enrol([second], [], set())
     students, _ = accounts.enrol([first, second], [before], set())
     assert [student.name for student in students] == [new, known] and students[1] == before
@@ -173,7 +177,7 @@ def up(teacher: Kit, *arguments: str, **more) -> dict[str, str]:
 @pytest.fixture
 def students(teacher, tmp_path):
     """Return user -> URL of a class. Tests may add to it, or take it away."""
-    if classroom := kept.load():
+    if classroom := store.load():
         return {student.user: classroom.url(student) for student in classroom.students}
     return up(teacher, "--names", str(names_file(tmp_path, "Ana Gil", "Ana Gil", "Iñigo O'Brien")))
 
@@ -222,7 +226,7 @@ def test_the_firewall_of_a_mac_is_given_the_program_that_the_node_runs(students)
 
 
 def test_two_students_of_one_name_have_two_titles_on_the_board(students):
-    titles = _titles(kept.load())
+    titles = _titles(store.load())
     assert [titles[user] for user in ("ana-gil", "ana-gil-2")] == ["ana-gil", "ana-gil-2"]
     assert titles["inigo-obrien"].endswith("igo O'Brien")
 
@@ -230,8 +234,8 @@ def test_two_students_of_one_name_have_two_titles_on_the_board(students):
 @pytest.mark.parametrize("started", [True, False])
 def test_down_says_before_its_question_whether_it_stops_the_broker(teacher, students, monkeypatch,
                                                                    started):
-    made = replace(kept.load(), started=started)
-    monkeypatch.setattr(kept, "load", lambda: made)
+    made = replace(store.load(), started=started)
+    monkeypatch.setattr(store, "load", lambda: made)
     said, _ = classroom(teacher, "down", typed="n\n").stdout.split("¿Borrarlo todo?")
     assert ("se para el broker" in said) == started
 
@@ -277,7 +281,7 @@ def test_a_loop_in_a_students_program_meets_a_limit_that_others_do_not_feel(teac
 
 
 def test_an_event_of_the_teacher_reaches_every_student(teacher, students):
-    sheet = (kept.FOLDER / kept.SHEET).read_text(encoding="utf-8")
+    sheet = (store.FOLDER / store.SHEET).read_text(encoding="utf-8")
     [command] = re.findall(r">python (events_publisher.*?)</p>", sheet, re.DOTALL)
     listening = {}
     for user, url in students.items():
@@ -292,10 +296,10 @@ def test_an_event_of_the_teacher_reaches_every_student(teacher, students):
 
 
 def test_the_sheet_and_the_passwords_are_for_their_owner_only(students):
-    files = [kept.FOLDER, *kept.FOLDER.iterdir()]
-    assert {file.name for file in files[1:]} == {kept.FILE, kept.SHEET}
+    files = [store.FOLDER, *store.FOLDER.iterdir()]
+    assert {file.name for file in files[1:]} == {store.FILE, store.SHEET}
     assert os.name == "nt" or {file.stat().st_mode & 0o077 for file in files} == {0}
-    assert "<h2>Iñigo O&#x27;Brien</h2>" in (kept.FOLDER / kept.SHEET).read_text("utf-8")
+    assert "<h2>Iñigo O&#x27;Brien</h2>" in (store.FOLDER / store.SHEET).read_text("utf-8")
 
 
 def test_the_teacher_sees_who_is_connected_and_who_is_stuck(teacher, students):
@@ -320,7 +324,7 @@ def test_no_program_of_a_student_keeps_the_teacher_from_seeing_the_class():
         {"user": "ana", "client_properties": properties}
         for properties in ([], {"connection_name": "mine", "pid": {"a": 1}}, {"pid": [2]})]}
     administrator = SimpleNamespace(ask=lambda _, path: told[path.partition("?")[0]])
-    [state] = show.look(administrator, [ana])
+    [state] = status.look(administrator, [ana])
     assert state.programs == ["mine", "sin nombre (2)"]
 
 
@@ -375,7 +379,7 @@ def test_a_restart_of_the_broker_lets_the_class_in_again_and_its_end_nobody(teac
     ended = succeeded(classroom(teacher, "down", typed="s\n"))
     assert "los de la clase, y nada más" in ended.stdout
     assert not accepts(ROOM, teacher.node.port) and not accepts(ROOM, teacher.node.management_port)
-    assert not kept.FOLDER.exists()
+    assert not store.FOLDER.exists()
     left = ask_management("GET", teacher.node.management_url, "guest", "guest", "users")
     assert [user["name"] for user in left] == ["guest"]
     with channel(teacher.url) as own:
@@ -394,22 +398,22 @@ def test_a_class_whose_data_a_newer_rabbitmq_does_not_read_is_told_what_to_do(
         monkeypatch.setattr(module, "KEPT_NODE", tmp_path / "broker")
     monkeypatch.setattr(node.Node, "start", start)
     address = f"127.0.0.1:{node.Node(tmp_path / 'broker').port}"
-    before = kept.Classroom("node", address, f"amqp://{address}", "", True,
+    before = store.Classroom("node", address, f"amqp://{address}", "", True,
                             accounts.Student("Profesor", "profe", "luna-7"), [])
     with pytest.raises(broker.NoBroker, match="broker up --yes. Para leer esos datos hace falta"):
-        room.prepare(before, config.load(), False, None, yes=False)
+        access.prepare(before, config.load(), False, None, yes=False)
 
 
 def test_a_class_whose_broker_was_stopped_goes_on_with_the_kits_own(monkeypatch):
     """A service of this computer, for example. On another one, nobody can start it from here."""
-    monkeypatch.setattr(room, "_on_this_computer", lambda *_: "the kit's own")
+    monkeypatch.setattr(access, "_on_this_computer", lambda *_: "the kit's own")
     monkeypatch.setattr(service, "running_broker", lambda: None)
-    before = kept.Classroom("other", "127.0.0.1:5672", "amqp://127.0.0.2:5672", "", False,
+    before = store.Classroom("other", "127.0.0.1:5672", "amqp://127.0.0.2:5672", "", False,
                             accounts.Student("Profesor", "profe", "luna-7"), [])
 
     def prepared(host: str):
         settings = config.load({"RABBITMQ_URL": f"amqp://guest:guest@{host}:{free_port()}/%2F"})
-        return room.prepare(before, settings, False, None, yes=False)
+        return access.prepare(before, settings, False, None, yes=False)
 
     assert prepared("127.0.0.1") == ("the kit's own", True)
     with pytest.raises(broker.NoBroker, match="Ningún broker responde"):
@@ -437,7 +441,7 @@ def test_a_class_on_the_broker_of_the_school_leaves_it_as_it_was(teacher, school
     with channel(in_class(made["alumno-02"])):
         shown = classroom(school, "show", "--json").stdout.splitlines()
         assert [json.loads(line)["name"] for line in shown] == ["Alumno 01", "Alumno 02"]
-    assert f"RABBITMQ_MANAGEMENT_URL={school.management}" in (kept.FOLDER / kept.SHEET).read_text()
+    assert f"RABBITMQ_MANAGEMENT_URL={school.management}" in (store.FOLDER / store.SHEET).read_text()
     elsewhere = classroom(teacher, "down", "--yes")
     assert elsewhere.returncode == 1 and "RABBITMQ_URL nombra otro broker" in elsewhere.stderr
     succeeded(classroom(school, "down", "--yes"))
@@ -459,7 +463,7 @@ def test_a_broker_that_the_kit_did_not_start_may_get_another_address(
     with OtherHost(port, "127.0.0.3", port):
         moved = succeeded(classroom(own, "up"))
     assert f"El broker estaba antes en {ROOM}" in moved.stdout
-    assert "@127.0.0.3:" in (kept.FOLDER / kept.SHEET).read_text(encoding="utf-8")
+    assert "@127.0.0.3:" in (store.FOLDER / store.SHEET).read_text(encoding="utf-8")
     succeeded(classroom(own, "down", "--yes"))
 
 
@@ -482,7 +486,7 @@ def test_what_is_wrong_is_told_in_one_sentence_before_anything_changes(
     wrong = classroom(teacher if "aula" in given else school, "up", *given)
     assert (wrong.returncode, wrong.stdout) == (code, "")
     assert words in wrong.stderr and wrong.stderr.count("\n") == 1 and "luna" not in wrong.stderr
-    assert not kept.FOLDER.exists()
+    assert not store.FOLDER.exists()
 
 
 # ---------------------------------------------------------------- docker compose
@@ -519,7 +523,7 @@ def docker(tmp_path, monkeypatch):
         monkeypatch.setattr(module, name, tmp_path / name)
     monkeypatch.setattr(broker, "AMQP_PORT", port)
     monkeypatch.setattr(compose, "COMPOSE_PORTS", {port: "", port + 10_000: ""})
-    monkeypatch.setattr(kept, "FOLDER", tmp_path / "classroom")
+    monkeypatch.setattr(store, "FOLDER", tmp_path / "classroom")
     monkeypatch.setattr(network, "own_addresses", lambda: [ROOM])
     monkeypatch.setattr(environment, "enter", lambda yes: None)
     monkeypatch.delenv("RABBITMQ_URL", raising=False)

@@ -18,7 +18,7 @@ from common.settings import Settings
 from common.subscribing import Subscriber
 from tests.conftest import ROOT, succeeded, wait_until
 from tests.orders import billed, publish_orders, start
-from tools.take.service.ledger import Ledger
+from tools.templates.service.ledger import Ledger
 
 QUEUE = "billing_queue"
 BARE_PYTHON = sys.executable, "-S", "-E"  # no installed package, no PYTHONPATH

@@ -17,7 +17,7 @@ from common.errors import ConfigError, FatalError
 from common.settings import Settings
 from common.subscribing import Subscriber
 from tests.orders import MemoryLedger, ids_in, publish_orders
-from tools.take.service.ledger import Ledger
+from tools.templates.service.ledger import Ledger
 
 pytestmark = pytest.mark.any_broker
 QUEUE, RETRIES, DEAD = "billing_queue", "billing_queue.retry.600s", "dead_letter_queue"

@@ -14,7 +14,7 @@ from common.settings import Settings
 from common.subscribing import Subscriber
 from tests.conftest import wait_until
 from tests.orders import MemoryLedger, ids_in, publish_orders
-from tools.wire.faulty import Proxy
+from tests.support.fault_proxy import Proxy
 
 QUEUE, RETRIES, DEAD = "billing_queue", "billing_queue.retry.600s", "dead_letter_queue"
 FIRST_SEED = int(os.environ.get("KIT_SEED") or 0)

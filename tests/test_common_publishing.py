@@ -15,8 +15,8 @@ from common.errors import BrokerRefuses, MessageRefused, NotConfirmed
 from common.publishing import ACK, TIMEOUT, ConfirmedChannel
 from common.settings import Settings
 from tests.orders import ids_in
-from tools.node import ask_management
-from tools.wire.faulty import Proxy
+from tests.support.fault_proxy import Proxy
+from tools.brokers.node import ask_management
 
 QUEUE = "billing_queue"
 PUBLISHER = "events_publisher_levels.py", "--nombre", "Ana", "--email", "ana@eco.com", "--level"

@@ -14,7 +14,7 @@ from common.publishing import ConfirmedChannel
 from common.settings import Settings
 from common.subscribing import Subscriber
 from tests.orders import ids_in, publish_orders
-from tools.node import ask_management
+from tools.brokers.node import ask_management
 
 URL = "amqp://ana:s3cret@rabbit.example/shop"
 

@@ -11,7 +11,7 @@ from terminal import cli, config
 from ecomarket import events
 from terminal.config import DEFAULTS, ConfigError
 from terminal.views.management import default_address
-from tools import dotenv_file
+from tools.system import dotenv_file
 
 SECRET = "s3cr3t0"
 EVENT = events.user_created("Zoë Ñandú 🎉", "zoe@eco.com")

@@ -22,7 +22,7 @@ from terminal import cli, config
 from common import exchange
 from ecomarket import events
 from tests.conftest import wait_until
-from tools.wire.faulty import Proxy
+from tests.support.fault_proxy import Proxy
 
 EMAIL, LOYALTY = "email_consumer_simple.py", "loyalty_consumer_simple.py"
 ANALYTICS = "analytics_consumer.py"

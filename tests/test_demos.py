@@ -11,7 +11,7 @@ import pytest
 
 from ecomarket import events
 from tests.conftest import ROOT
-from tools.node import ask_management, free_port
+from tools.brokers.node import ask_management, free_port
 
 pytestmark = pytest.mark.any_broker  # CI plays the demo on docker compose, too
 PAUSE = "Enter: el acto siguiente"

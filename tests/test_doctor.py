@@ -14,9 +14,11 @@ import pytest
 
 from terminal import cli, config
 from tests.conftest import ROOT, Kit, copy_packages
-from tools import broker, command, doctor, node, service
-from tools.command import NO_COMPOSE
-from tools.node import Node, NodeError, PortTaken, answers_amqp, free_port, new_node
+from tools.brokers import discovery, node, service
+from tools.brokers.node import Node, NodeError, PortTaken, answers_amqp, free_port, new_node
+from tools.commands import doctor
+from tools.system import shell
+from tools.system.shell import NO_COMPOSE
 
 SECRET = "s3cr3t0"
 
@@ -81,27 +83,27 @@ def docker_without_compose(docker):
 def failing_docker(docker, monkeypatch):
     """Its `compose up` fails with two lines."""
     docker('case "$*" in *" up "*) echo one; echo two; exit 1;; esac')
-    monkeypatch.setattr(broker, "AMQP_PORT", free_port())
-    monkeypatch.setattr(command, "COMPOSE_PORTS", {free_port(): "AMQP"})
+    monkeypatch.setattr(discovery, "AMQP_PORT", free_port())
+    monkeypatch.setattr(shell, "COMPOSE_PORTS", {free_port(): "AMQP"})
 
 
 def test_what_docker_compose_says_is_shown_line_by_line(failing_docker, capsys):
-    assert broker.compose_up() is False
+    assert discovery.compose_up() is False
     assert "no funcionó:\n  one\n  two\n" in capsys.readouterr().err
 
 
 def test_ctrl_c_while_docker_starts_the_broker_stops_it_again(docker, tmp_path, monkeypatch):
     docker(f'echo "$*" >> {tmp_path / "calls"}')
-    monkeypatch.setattr(broker, "AMQP_PORT", free_port())
-    run = broker.docker_compose
+    monkeypatch.setattr(discovery, "AMQP_PORT", free_port())
+    run = discovery.docker_compose
 
     def interrupted(words, timeout_s):
         if "up" in words:
             raise KeyboardInterrupt
         return run(words, timeout_s)
-    monkeypatch.setattr(broker, "docker_compose", interrupted)
+    monkeypatch.setattr(discovery, "docker_compose", interrupted)
     with pytest.raises(KeyboardInterrupt):
-        broker.compose_up()
+        discovery.compose_up()
     assert (tmp_path / "calls").read_text().splitlines()[-1] == "compose down"
 
 
@@ -110,10 +112,10 @@ def test_docker_starts_the_broker_of_a_class_also_in_another_network(host, files
                                                                      monkeypatch):
     """It publishes no port at an address that this computer had yesterday."""
     commands = []
-    monkeypatch.setattr(broker, "docker_compose", lambda words, _: commands.append(words))
-    monkeypatch.setattr(broker, "COMPOSE_CLASS", tmp_path / "compose-class")
-    broker.COMPOSE_CLASS.write_text(host)
-    assert broker.compose("up") is None
+    monkeypatch.setattr(discovery, "docker_compose", lambda words, _: commands.append(words))
+    monkeypatch.setattr(discovery, "COMPOSE_CLASS", tmp_path / "compose-class")
+    discovery.COMPOSE_CLASS.write_text(host)
+    assert discovery.compose("up") is None
     assert commands[0].count("-f") == files
 
 
@@ -126,8 +128,8 @@ def test_a_taken_port_of_docker_compose_is_named_and_docker_no_longer_advised(
         failing_docker, monkeypatch, capsys):
     with socket.create_server(("127.0.0.1", 0)) as other:
         port = other.getsockname()[1]
-        monkeypatch.setattr(command, "COMPOSE_PORTS", {port: "página de gestión"})
-        assert broker.compose_up() is False
+        monkeypatch.setattr(shell, "COMPOSE_PORTS", {port: "página de gestión"})
+        assert discovery.compose_up() is False
         assert f"otro programa usa el puerto {port} (página de" in capsys.readouterr().err
         advice = doctor.how_to_start_a_broker.__wrapped__()
     assert f"otro programa usa el puerto {port} (página de gestión)" in advice
@@ -219,8 +221,8 @@ def own_state(tmp_path, monkeypatch):
     """Let `kit.py broker up` keep its node here, and regard no other broker as its own."""
     for module in (service, node):
         monkeypatch.setattr(module, "KEPT_NODE", tmp_path / "broker")
-    monkeypatch.setattr("tools.broker.COMPOSE_MARK", tmp_path / "compose-up")
-    monkeypatch.setattr(broker, "AMQP_PORT", free_port())
+    monkeypatch.setattr("tools.brokers.discovery.COMPOSE_MARK", tmp_path / "compose-up")
+    monkeypatch.setattr(discovery, "AMQP_PORT", free_port())
 
 
 def test_every_broker_of_the_kit_has_the_user_of_env_example_which_is_the_default():
@@ -288,7 +290,7 @@ def test_a_broker_that_rabbitmq_url_names_is_used_without_a_question(
 def test_the_user_of_docker_compose_is_read_as_the_other_settings_are(tmp_path, monkeypatch):
     monkeypatch.setattr(config, "ROOT", tmp_path)
     (tmp_path / ".env").write_text("RABBITMQ_USER=ana\nRABBITMQ_PASSWORD=x y\n", "utf-16")
-    assert broker.compose_broker().url.startswith("amqp://ana:x%20y@127.0.0.1:")
+    assert discovery.compose_broker().url.startswith("amqp://ana:x%20y@127.0.0.1:")
 
 
 def test_the_environment_changes_the_user_of_docker_compose_and_of_the_scripts(
@@ -298,7 +300,7 @@ def test_the_environment_changes_the_user_of_docker_compose_and_of_the_scripts(
     monkeypatch.delenv("RABBITMQ_URL", raising=False)
     monkeypatch.setenv("RABBITMQ_USER", "ana")
     monkeypatch.setenv("RABBITMQ_PASSWORD", "luna7")
-    assert config.load().urls == (broker.compose_broker().url,)
+    assert config.load().urls == (discovery.compose_broker().url,)
 
 
 def test_broker_up_sets_the_data_of_an_older_rabbitmq_aside_only_with_a_yes(
@@ -309,7 +311,7 @@ def test_broker_up_sets_the_data_of_an_older_rabbitmq_aside_only_with_a_yes(
     flags.write_text("[].\n")  # as RabbitMQ 3.10 leaves them
     monkeypatch.setattr(sys, "stdin", io.StringIO("no"))
     try:
-        with pytest.raises(broker.NoBroker, match="No se ha cambiado nada.*broker up --yes"):
+        with pytest.raises(discovery.NoBroker, match="No se ha cambiado nada.*broker up --yes"):
             service.up(yes=False) == 0 and pytest.skip("it reads the data of any older RabbitMQ")
         assert flags.exists() and "son de un RabbitMQ más antiguo" in capsys.readouterr().out
         assert service.up(yes=True) == 0
@@ -337,7 +339,7 @@ def test_a_node_whose_port_is_taken_names_the_port(server, tmp_path, port, use):
 def test_processes_at_the_same_time_choose_different_ports():
     program = """if True:
         import sys
-        from tools.node import PORTS_AT_ONCE, free_port
+        from tools.system.ports import PORTS_AT_ONCE, free_port
         print(*(free_port() for _ in range(PORTS_AT_ONCE + 50)), flush=True)
         sys.stdin.read()  # until all have chosen
     """

@@ -15,9 +15,9 @@ import pytest
 
 from tests.conftest import ROOT, wait_until
 from tests.grade.programs import FAKE, NUMBERS, STARTER_FAILS, solution, starter
-from tools.grade import grade, show
-from tools.grade.challenges import CHALLENGES
-from tools.grade.program import Program
+from tools.commands.grade import grade, show
+from tools.judge.challenges import CHALLENGES
+from tools.judge.program import Program
 
 PAGES = ["README.md", "README.en.md"]
 

@@ -10,9 +10,10 @@ import pytest
 from terminal import cli
 from terminal.config import ConfigError
 from tests.grade.programs import NUMBERS, changed, solution, starter
-from tools import broker, grade
-from tools.grade import brokers, folder, table
-from tools.node import ask_management
+from tools.brokers import discovery
+from tools.brokers.node import ask_management
+from tools.commands import grade
+from tools.judge import batch, brokers, table
 
 pytestmark = pytest.mark.any_broker
 
@@ -62,7 +63,7 @@ def test_each_program_of_a_folder_has_its_row_whatever_the_others_do(mortal_node
     falls, kills, _, nameless, same, in_it, no_python = (row["frase"] for row in found.values())
     assert "terminó con código 1" in falls and "JSONDecodeError" in falls
     assert "falló el broker del juez" in kills
-    assert nameless == folder.NO_NUMBER and same == folder.UNCHANGED
+    assert nameless == batch.NO_NUMBER and same == batch.UNCHANGED
     assert "lleva escrita la dirección de un broker" in in_it and "luna" not in in_it
     assert "SyntaxError" in no_python
     shown = capsys.readouterr().out
@@ -74,7 +75,7 @@ def test_each_program_of_a_folder_has_its_row_whatever_the_others_do(mortal_node
     ("reto3_ana.py", 3), ("Reto 1 - Ana.py", 1), ("reto-02/ana.py", 2), ("reto1/reto_7.py", 7),
     ("RETO4.PY", 4), ("reto12.py", None), ("secreto1.py", None), ("ana.py", None)])
 def test_the_name_tells_the_challenge(path, number):
-    assert folder.challenge_of(path) == number
+    assert batch.challenge_of(path) == number
 
 
 def test_of_a_whole_kit_only_the_programs_with_a_number_are_graded(tmp_path):
@@ -82,21 +83,21 @@ def test_of_a_whole_kit_only_the_programs_with_a_number_are_graded(tmp_path):
                  ".venv/lib/reto1.py", "__MACOSX/reto2_ana.py"):
         (tmp_path / "reto1" / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / "reto1" / name).write_text("print()")
-    found = folder.entries(tmp_path, None)
+    found = batch.entries(tmp_path, None)
     assert [(each.file.name, each.number) for each in found] == [("reto2_ana.py", 2)]
-    assert [each.number for each in folder.entries(tmp_path, [1, 4])] == [1, 4]
+    assert [each.number for each in batch.entries(tmp_path, [1, 4])] == [1, 4]
 
 
 def test_only_an_unchanged_starter_is_taken_for_one(tmp_path, monkeypatch):
     """In the kit's own folder, too, in which a student works: what is there may be changed."""
-    monkeypatch.setattr(folder, "ROOT", tmp_path, raising=False)
+    monkeypatch.setattr(batch, "ROOT", tmp_path, raising=False)
     (tmp_path / "retos").mkdir()
     for number in NUMBERS:
         shutil.copy(starter(number), tmp_path / "retos")
     changed_there = tmp_path / "retos" / starter(1).name
     changed_there.write_text(solution(1), encoding="utf-8")
-    found = folder.entries(tmp_path, None)
-    assert [each.why_not for each in found] == ["", *[folder.UNCHANGED] * 6]
+    found = batch.entries(tmp_path, None)
+    assert [each.why_not for each in found] == ["", *[batch.UNCHANGED] * 6]
 
 
 def test_a_table_that_a_spreadsheet_has_open_is_told_before_anything_is_graded(tmp_path,
@@ -133,11 +134,11 @@ def test_a_wrong_use_of_csv_is_one_sentence_and_writes_nothing(where, name, word
 @pytest.fixture
 def laptop(kit, monkeypatch):
     """A student's machine: no RabbitMQ on it, and a vhost of the class, with an event in it."""
-    for module in (brokers, broker):
+    for module in (brokers, discovery):
         monkeypatch.setattr(module, "find_server", lambda: None)
     for name in ("has_apt", "has_brew"):
-        monkeypatch.setattr(broker, name, lambda: False)
-    monkeypatch.setattr(broker, "stop_it_on_signals", lambda: None)  # of the tests
+        monkeypatch.setattr(discovery, name, lambda: False)
+    monkeypatch.setattr(discovery, "stop_it_on_signals", lambda: None)  # of the tests
     monkeypatch.setenv("RABBITMQ_URL", kit.url)
     kit.declare()
     kit.publish_event()
@@ -169,7 +170,7 @@ def test_a_challenge_that_kills_the_broker_needs_rabbitmq_and_says_so(laptop, ca
 
 
 def test_a_correct_program_with_its_url_in_it_is_told_so_at_once(tmp_path, monkeypatch, capsys):
-    monkeypatch.setattr(broker, "stop_it_on_signals", lambda: None)
+    monkeypatch.setattr(discovery, "stop_it_on_signals", lambda: None)
     monkeypatch.setattr(brokers, "new_node", lambda *_: pytest.fail("it starts a broker"))
     (tmp_path / "reto1.py").write_text(IN_IT, encoding="utf-8")
     assert grade.main(tmp_path / "reto1.py", None, None, 1, yes=False) == cli.EXIT_PARTLY

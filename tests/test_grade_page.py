@@ -8,9 +8,10 @@ import pytest
 from terminal import console
 from tests import test_board_page
 from tests.grade.programs import solution, starter
-from tools.grade import show, stage
-from tools.grade.challenges import CHALLENGES, Challenge, begin, kill_before_ack, settle
-from tools.grade.grading import grade
+from tools.commands.grade import show
+from tools.judge import challenge_harness as stage
+from tools.judge.challenges import CHALLENGES, Challenge, begin, kill_before_ack, settle
+from tools.judge.grading import grade
 
 pytestmark = pytest.mark.any_broker
 

@@ -9,8 +9,8 @@ import pytest
 from tests.conftest import Running
 from tests.grade.programs import solution, starter
 from tests.test_grade import judged
-from tools.grade import hand_in
-from tools.grade.grading import grade
+from tools.judge import submission
+from tools.judge.grading import grade
 
 pytestmark = pytest.mark.any_broker
 
@@ -26,7 +26,7 @@ def test_a_program_finds_the_file_beside_it_and_leaves_none_there(shared_node, t
 
 
 def test_a_right_and_slow_program_is_told_its_pace(shared_node, tmp_path, monkeypatch):
-    monkeypatch.setattr("tools.grade.stage.MOST_S", 15)
+    monkeypatch.setattr("tools.judge.challenge_harness.MOST_S", 15)
     (file := tmp_path / "lento.py").write_text(
         solution(1).replace("WORK_S = 0.02", "WORK_S = 1.2"), encoding="utf-8")
     assert "el programa tarda 1." in grade(shared_node, [sys.executable, str(file)], 1, 1)["reason"]
@@ -43,7 +43,7 @@ def test_what_keeps_a_program_from_working_is_one_sentence(shared_node, tmp_path
 @pytest.mark.parametrize("line", ["!pip install pika", "%pip install pika"])
 def test_the_command_of_a_notebook_is_named_by_its_line(tmp_path, line):
     (tmp_path / "reto1.py").write_text(f"import os\n{line}\n")
-    assert hand_in.why_not(tmp_path / "reto1.py").startswith("la línea 2 lleva órdenes de un")
+    assert submission.why_not(tmp_path / "reto1.py").startswith("la línea 2 lleva órdenes de un")
 
 
 def test_a_challenge_that_is_run_by_hand_finds_the_broker_of_its_env_file(kit, tmp_path):

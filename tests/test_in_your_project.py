@@ -16,8 +16,8 @@ from common.settings import Settings
 from tests.conftest import wait_until
 from tests.examples import COMMANDS, private_postgres, require, taken
 from tests.orders import billed, publish_orders, start
-from tools.command import accepts
-from tools.node import free_port
+from tools.brokers.node import free_port
+from tools.system.shell import accepts
 
 pytestmark = pytest.mark.any_broker
 QUEUE = "facturas_queue"

@@ -14,8 +14,10 @@ import kit as kit_script
 from terminal import config
 from tests.conftest import ROOT, WINDOWS, Kit, copy_packages
 from tests.other_host import OtherHost
-from tools import dotenv_file, environment, join, reach
-from tools.node import ask_management, create_vhost, delete_vhost, free_port
+from tools import environment
+from tools.brokers.node import ask_management, create_vhost, delete_vhost, free_port
+from tools.commands import join, reach
+from tools.system import dotenv_file
 
 pytestmark = [
     pytest.mark.any_broker,

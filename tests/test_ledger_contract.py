@@ -14,7 +14,7 @@ from ecomarket.events import Event
 from ecomarket.ledger import Ledger as ShopLedger
 from tests.conftest import wait_until
 from tests.examples import EXAMPLES, private_postgres
-from tools.take.service.ledger import Ledger as TakenLedger
+from tools.templates.service.ledger import Ledger as TakenLedger
 
 TABLES = "CREATE TABLE IF NOT EXISTS effects (n INTEGER NOT NULL);"
 every = pytest.mark.parametrize("kind", ["shop", "taken", "postgres"])

@@ -5,22 +5,22 @@ import re
 import pytest
 
 from terminal.config import ROOT, KitError
-from tools.lessons import page, reading
-from tools.lessons.playing import Playing
+from tools.lessons import page, parser
+from tools.lessons.player import Playing
 from tools.lessons.progress import Progress
-from tools.story.entries import DONE, QUEUED, Program, Scene, Step
+from tools.trace.entries import DONE, QUEUED, Program, Scene, Step
 
 [EXAMPLE] = re.findall(r"```ini\n(.*?)```", (ROOT / "docs/lecciones.md").read_text("utf-8"), re.S)
 
 
 def lesson_of(tmp_path, text, encoding="utf-8"):
     (tmp_path / "mía.ini").write_text(text, encoding=encoding)
-    return reading.read(tmp_path / "mía.ini")
+    return parser.read(tmp_path / "mía.ini")
 
 
 def playing(name, *consumers):
     programs = tuple(Program(who, who, "consumer", f"{who}_queue") for who in consumers)
-    return Playing(reading.read(reading.FOLDER / name), 0, Scene(0, 0, "up", "", (), programs))
+    return Playing(parser.read(parser.FOLDER / name), 0, Scene(0, 0, "up", "", (), programs))
 
 
 def test_the_laboratory_has_the_words_of_the_lessons():
@@ -72,7 +72,7 @@ def test_a_changed_field_is_named_until_it_is_done_right(changed, words):
 
 
 def test_progress_outlives_the_board_and_a_damaged_file(tmp_path):
-    lesson = reading.read(reading.FOLDER / "12-demasiados.ini")
+    lesson = parser.read(parser.FOLDER / "12-demasiados.ini")
     (tmp_path / "lecciones.json").write_text("[1")
     Progress(tmp_path).note(lesson, 1)
     assert Progress(tmp_path).of(lesson) == [False, True, False]

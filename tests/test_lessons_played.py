@@ -12,11 +12,11 @@ import pytest
 from tests.board_process import Board
 from tests.browser import expect
 from tests.conftest import ROOT, Kit, MailServer, wait_until
-from tools.lessons import reading
-from tools.lessons.playing import UNDER_WAY_S
-from tools.node import new_node
+from tools.brokers.node import new_node
+from tools.lessons import parser
+from tools.lessons.player import UNDER_WAY_S
 
-LESSONS = {lesson.name: lesson for lesson in map(reading.read, reading.files())}
+LESSONS = {lesson.name: lesson for lesson in map(parser.read, parser.files())}
 TASK_S = 120  # a broker restarts on a busy machine
 STRIP = """() => {
     const strip = byId("lesson");

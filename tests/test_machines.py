@@ -14,7 +14,8 @@ from terminal.problems import sentence
 from tests.conftest import ROOT, Kit, copy_packages
 from tests.test_bad_input import EMAIL, SETUP, assert_refused
 from tests.test_tls import certificates
-from tools import command, node
+from tools.brokers import node
+from tools.system import shell
 
 
 @pytest.fixture
@@ -68,13 +69,13 @@ def test_an_env_that_is_a_folder_is_said_to_be_one(run, tmp_path):
 @pytest.mark.parametrize("encoding, end", [("utf-16", b""), ("utf-8", b"\x1a"), ("utf-8", b"")])
 def test_docker_compose_gets_the_password_that_the_scripts_read(tmp_path, monkeypatch, encoding,
                                                                 end):
-    if command.failure_of(["docker", "compose", "version"], 60) is not None:
+    if shell.failure_of(["docker", "compose", "version"], 60) is not None:
         pytest.skip("no docker compose")
     shutil.copy(ROOT / "docker-compose.yml", tmp_path)
     (tmp_path / ".env").write_bytes("RABBITMQ_PASSWORD=pa$word\r\n".encode(encoding) + end)
-    for module in (config, command):
+    for module in (config, shell):
         monkeypatch.setattr(module, "ROOT", tmp_path)
-    assert command.docker_compose(["config", "--format", "json", "-o", "read.json"], 60) is None
+    assert shell.docker_compose(["config", "--format", "json", "-o", "read.json"], 60) is None
     read = json.loads((tmp_path / "read.json").read_bytes())["services"]["rabbitmq"]["environment"]
     assert read["RABBITMQ_DEFAULT_PASS"] == "pa$$word"  # so compose writes one $
 

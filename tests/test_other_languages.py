@@ -15,7 +15,7 @@ import pytest
 
 from tests.conftest import ROOT
 from tests.test_lab import blocks, read
-from tools.node import ask_management
+from tools.brokers.node import ask_management
 
 PROGRAMS = dict(blocks(read(ROOT / "docs" / "publicar-desde-fuera.md")))
 DEBIAN_JARS = "usr/share/java"

@@ -18,7 +18,7 @@ from tests.test_bad_input import assert_refused
 from tests.test_board import Desk
 from tests.test_board_story import watched
 from tests.test_dead_letters import DLQ, SCRIPT, dead_letter, objects
-from tools.story.entries import DEAD, GONE, QUEUED
+from tools.trace.entries import DEAD, GONE, QUEUED
 
 QUEUE, OWN = "orders.billing", "billing.dead"
 ORDER = b'{"id": 7, "total": 10}'

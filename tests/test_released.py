@@ -23,7 +23,7 @@ from ecomarket.ledger import Ledger
 from ecomarket.released import emails
 from tests.conftest import ROOT, copy_packages, succeeded
 from tests.test_package import new_environment
-from tools.packages import pip_install
+from tools.system.packages import pip_install
 
 pytestmark = pytest.mark.any_broker
 RELEASED = ROOT / "tests" / "released"

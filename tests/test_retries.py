@@ -12,8 +12,8 @@ import pytest
 from common import exchange
 from ecomarket import events
 from tests.conftest import wait_until
-from tools.node import ask_management
-from tools.sync_channel import Refused
+from tools.brokers.node import ask_management
+from tools.brokers.sync_channel import Refused
 
 LOYALTY = "loyalty_consumer_simple.py"
 NAMES = ("email", "loyalty", "analytics")

@@ -10,7 +10,8 @@ import pytest
 
 import kit as kit_py
 from tests.conftest import ROOT
-from tools import run_tests, sharing
+from tools import sharing
+from tools.commands import test as run_tests
 
 FIRST_TIME = """
 import os, time, pytest

@@ -9,7 +9,7 @@ import pytest
 
 from ecomarket.released import MOVED
 from tests.conftest import PACKAGES, ROOT
-from tools.take import HELPERS
+from tools.commands.take import HELPERS
 
 SCRIPTS = ["email_consumer_simple.py", "loyalty_consumer_simple.py", "analytics_consumer.py",
            "events_publisher_levels.py", "simulate_fail_publisher.py", "setup_queues.py",
@@ -129,8 +129,8 @@ def modules_after(statement: str, *flags: str) -> set[str]:
 
 @pytest.mark.parametrize("flags", [["-S"], []], ids=["no packages", "all packages"])
 def test_what_runs_before_the_packages_are_installed_imports_none_of_them(flags):
-    modules = modules_after("import kit, tools.environment, tools.doctor", *flags)
-    assert "tools.doctor" in modules
+    modules = modules_after("import kit, tools.environment, tools.commands.doctor", *flags)
+    assert "tools.commands.doctor" in modules
     assert modules & {"pika", "dotenv", "common.connection"} == set()
 
 

@@ -12,8 +12,8 @@ import pytest
 from tests.conftest import Kit
 from tests.examples import require
 from tests.orders import billed, start
-from tools import take
-from tools.node import free_port
+from tools.brokers.node import free_port
+from tools.commands import take
 
 pytestmark = pytest.mark.any_broker
 

@@ -9,8 +9,8 @@ from common.settings import Settings
 from common.subscribing import Subscriber
 from tests.conftest import ROOT
 from tests.orders import billed, publish_orders
-from tools.take.service import ledger as module
-from tools.take.service.ledger import Ledger
+from tools.templates.service import ledger as module
+from tools.templates.service.ledger import Ledger
 
 pytestmark = pytest.mark.any_broker
 RECORDED = ROOT / "tests" / "released" / "taken-80d967d.db"  # it has billed the orders 1 to 3

@@ -13,7 +13,7 @@ from common.errors import BrokerRefuses
 from common.settings import Settings
 from terminal.problems import sentence
 from tests.conftest import Kit
-from tools.node import Node, free_port
+from tools.brokers.node import Node, free_port
 
 PUBLISHER, EMAIL = "events_publisher_levels.py", "email_consumer_simple.py"
 USER = ("--nombre", "Juan", "--email", "juan@eco.com")

@@ -14,7 +14,7 @@ from ecomarket import CONSUMERS
 from terminal.config import KitError
 from tools.board.log import Log, Noted
 from tools.board.server import Server
-from tools.story.entries import LEAVING, Entry, Program, Queue, Scene, Step
+from tools.trace.entries import LEAVING, Entry, Program, Queue, Scene, Step
 
 DELAYS_S = (5.0, 30.0, 120.0)
 

@@ -4,12 +4,12 @@ from terminal import config
 from common.exchange import DEAD_LETTER_QUEUE, EXCHANGE
 from ecomarket import CONSUMERS, events
 from tests.conftest import failed_headers
-from tools.story.entries import Step
-from tools.story.narrator import Narrator
-from tools.story.readings import LISTED_S, Counts
-from tools.story.topology import Topology, supposed
-from tools.wire import moves
-from tools.wire.moves import Message
+from tools.trace.entries import Step
+from tools.trace.polling import LISTED_S, Counts
+from tools.trace.topology import Topology, supposed
+from tools.trace.tracker import Narrator
+from tools.wire import events as moves
+from tools.wire.events import Message
 
 MOMENT_S = 0.01  # between two moves
 SCRIPTS = {"email": "email_consumer_simple.py", "loyalty": "loyalty_consumer_simple.py",

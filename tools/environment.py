@@ -16,9 +16,9 @@ from typing import NoReturn
 
 from terminal import console
 from terminal.config import ROOT, KitError
-from tools.command import failure_of
-from tools.install import apt_install, has_apt
-from tools.packages import PIP_TIMEOUT_S, pip_install
+from tools.brokers.install import apt_install, has_apt
+from tools.system.packages import PIP_TIMEOUT_S, pip_install
+from tools.system.shell import failure_of
 
 VENV = ROOT / ".venv"
 REQUIREMENTS = ROOT / "requirements.txt"

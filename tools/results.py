@@ -1,4 +1,4 @@
-"""How the tests of a pytest ended: tools/run_tests.py starts it, and reads it here.
+"""How the tests of a pytest ended: tools/commands/test.py starts it, and reads it here.
 
 This module is also the plugin of that pytest which writes into a file what the closing line counts.
 A pytest that crashes writes none.

@@ -1,4 +1,4 @@
-"""A pytest plugin for tools/run_tests.py: several pytests share the test files.
+"""A pytest plugin for tools/commands/test.py: several pytests share the test files.
 
     python -m pytest -p tools.sharing --taken=FOLDER
 

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from common.exchange import DEAD_LETTER_QUEUE, topology
 from ecomarket import CONSUMERS
 from ecomarket.dead_letters import DeadLetter
-from tools.node import ask_management
+from tools.brokers.node import ask_management
 
 
 @dataclass(frozen=True)

@@ -8,7 +8,7 @@ import pika
 
 from tests.conftest import Kit, perhaps_relayed, wait_until
 from tests.faults.scene import Scene
-from tools.node import Node, ask_management, free_port
+from tools.brokers.node import Node, ask_management, free_port
 
 COOKIE = "three-nodes-of-one-test"
 TRANSFER_LEADERSHIP = (

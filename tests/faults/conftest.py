@@ -6,7 +6,7 @@ import os
 import pytest
 
 from tests.faults.scene import Scene
-from tools.wire.faulty import Proxy
+from tests.support.fault_proxy import Proxy
 
 collect_ignore_glob = ["test_*"] if os.name == "nt" else []  # Windows cannot freeze a process
 logging.getLogger("pika").setLevel(logging.CRITICAL)  # the log would hide the test's own messages

@@ -11,7 +11,7 @@ from ecomarket import CONSUMERS
 from tests.conftest import Kit, Running, wait_until
 from tests.faults import account
 from tests.faults.account import Account
-from tools.node import COUNTS_AT_MOST_MS
+from tools.brokers.node import COUNTS_AT_MOST_MS
 
 FAILPOINTS = Path(__file__).with_name("failpoints.py")
 SCRIPTS = {"email": "email_consumer_simple.py", "loyalty": "loyalty_consumer_simple.py",

@@ -18,7 +18,7 @@ from common.errors import FatalError, NotConfirmed
 from common.publishing import ConfirmedChannel
 from common.settings import Settings
 from common.subscribing import Subscriber
-from tools.take.service.ledger import Ledger
+from tools.templates.service.ledger import Ledger
 
 QUEUE, DEAD, KEY = "orders", "orders.dead", "order.placed"
 TABLES = "CREATE TABLE IF NOT EXISTS bills (order_id TEXT);"

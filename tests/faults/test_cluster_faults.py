@@ -10,7 +10,7 @@ from ecomarket import CONSUMERS
 from tests.conftest import wait_until
 from tests.faults.cluster import Cluster, make_leader, observe_from, queues, scene_on
 from tests.faults.scene import DRAIN_S, ENDLESS
-from tools.node import Node, create_vhost, delete_vhost
+from tools.brokers.node import Node, create_vhost, delete_vhost
 
 LOST, RECONNECTED = "Sin conexión con el broker", "Conectado de nuevo"
 SILENCE_S = 12  # longer than the publisher's timeout of 10 s

@@ -35,7 +35,7 @@ from tests.conftest import ROOT, Kit
 from tests.faults import account, service
 from tests.faults.scene import SCRIPTS, USER
 from tests.orders import billed, ids_in
-from tools.node import create_vhost, delete_vhost
+from tools.brokers.node import create_vhost, delete_vhost
 
 LINES = Path(__file__).with_name("lines.py")
 PUBLISHER, DEAD_LETTERS = "events_publisher_levels.py", "dead_letter_consumer.py"

@@ -22,8 +22,8 @@ from tests.grade.programs import (
     starter,
 )
 from tests.test_grade import judged, judged_file
-from tools.grade.program import Program
-from tools.grade.stage import Stage
+from tools.judge.challenge_harness import Stage
+from tools.judge.program import Program
 
 SEEDS = int(os.environ.get("KIT_SEEDS", "1"))
 by_seed = pytest.mark.parametrize("seed", range(1, SEEDS + 1))

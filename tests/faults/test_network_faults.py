@@ -10,7 +10,7 @@ import pytest
 from ecomarket import CONSUMERS
 from tests.conftest import Running, wait_until
 from tests.faults.scene import ENDLESS, Scene, confirmed
-from tools.wire.faulty import Proxy
+from tests.support.fault_proxy import Proxy
 
 LOST = "Sin conexión con el broker"
 RECONNECTED = "Conectado de nuevo"

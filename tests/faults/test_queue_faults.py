@@ -7,7 +7,7 @@ from common.exchange import DEAD_LETTER_QUEUE, EXCHANGE
 from ecomarket import CONSUMERS
 from tests.conftest import wait_until
 from tests.faults.scene import Scene
-from tools.node import ask_management
+from tools.brokers.node import ask_management
 
 
 def bound(scene: Scene, queue: str) -> bool:

@@ -23,7 +23,7 @@ import pika
 ROOT = Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(ROOT))
 
-from tools.node import new_node  # noqa: E402
+from tools.brokers.node import new_node  # noqa: E402
 
 SCRIPTS = ("email_consumer_simple.py", "loyalty_consumer_simple.py", "analytics_consumer.py",
            "events_publisher_levels.py", "simulate_fail_publisher.py", "setup_queues.py",

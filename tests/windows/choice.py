@@ -2,7 +2,7 @@
 
 import pytest
 
-from tools.node import find_server
+from tools.brokers.node import find_server
 
 # With --windows: all tests of these files, and every third test function of the sample
 WHOLE = {f"test_{name}" for name in (

@@ -17,11 +17,11 @@ ROOT = Path(__file__).resolve().parents[2]
 sys.path[0] = str(ROOT)
 
 from tools import environment  # noqa: E402
-from tools.node import new_node  # noqa: E402
+from tools.brokers.node import new_node  # noqa: E402
 
 
 def on_linux(python: str, *arguments: str) -> int:
-    from tools.run_tests import NODE, STARTED
+    from tools.commands.test import NODE, STARTED
 
     with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as folder:
         copy = shutil.copytree(ROOT, Path(folder, "mi código"), ignore=shutil.ignore_patterns(
@@ -36,7 +36,7 @@ def on_linux(python: str, *arguments: str) -> int:
 
 def on_windows(*arguments: str) -> int:
     environment.enter(yes=True)
-    from tools.run_tests import at_once
+    from tools.commands.test import at_once
 
     pytest = [sys.executable, "-m", "pytest"]
     if arguments:

@@ -10,9 +10,10 @@ import pytest
 
 from tests.conftest import ROOT, WINDOWS, Kit, wait_until
 from tests.test_bad_input import DEAD, EMAIL, SETUP, assert_refused
-from tools import broker, node, portable, processes
-from tools.board.programs import Script
-from tools.grade.program import Program
+from tools.board.scripts import Script
+from tools.brokers import discovery, node, portable
+from tools.judge.program import Program
+from tools.system import processes
 
 pytestmark = [pytest.mark.skipif(not WINDOWS, reason="needs Windows"), pytest.mark.any_broker]
 AS_INSTALLED = {"PYTHONUTF8": "0", "PYTHONIOENCODING": "", "MSYSTEM": ""}
@@ -134,7 +135,7 @@ def zips(tmp_path, monkeypatch):
 
 def test_two_zips_are_unpacked_and_the_start_script_of_one_finds_the_erlang_of_the_other(zips,
                                                                                         tmp_path):
-    broker.require_server(yes=False)
+    discovery.require_server(yes=False)
     with pytest.raises(node.NodeError, match="found erlang for kit-"):
         node.Node(tmp_path / "node").start()
 
@@ -142,7 +143,7 @@ def test_two_zips_are_unpacked_and_the_start_script_of_one_finds_the_erlang_of_t
 def test_a_zip_that_is_cut_or_missing_is_named(zips):
     zips[0].write_bytes(zips[0].read_bytes()[:50])
     with pytest.raises(portable.NotUnpacked, match="otp_win64_27.3.4.zip está cortado"):
-        broker.require_server(yes=False)
+        discovery.require_server(yes=False)
     zips[0].unlink()
     with pytest.raises(portable.NotUnpacked, match="falta otp_win64_"):
-        broker.require_server(yes=False)
+        discovery.require_server(yes=False)

@@ -19,9 +19,9 @@ from simulate_fail_publisher import MODES
 from terminal.cli import EXIT_BAD_CONFIG, EXIT_BAD_DATA, EXIT_USAGE
 from terminal.config import KitError
 from tools.board.log import Log
-from tools.board.programs import STOP_S, Script, Scripts
-from tools.launcher import PAUSES_S
-from tools.story.processes import Process
+from tools.board.scripts import STOP_S, Script, Scripts
+from tools.system.launcher import PAUSES_S
+from tools.trace.clients import Process
 
 DOUBLE_CLICK_S = 0.5  # what Windows takes for one
 START_S = 20  # until a consumer says something

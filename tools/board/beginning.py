@@ -7,7 +7,7 @@ from ecomarket import CONSUMERS
 from terminal.config import KitError, Settings
 from terminal.problems import sentence
 from terminal.views.status import depth
-from tools import service
+from tools.brokers import service
 
 
 def start_broker(yes: bool) -> None:

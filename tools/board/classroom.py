@@ -11,14 +11,14 @@ from urllib.parse import urlsplit
 
 from terminal import config
 from terminal.config import KitError, Settings, endpoints
+from tools.board.interception import Place
 from tools.board.log import Log
-from tools.board.place import Place
-from tools.classroom import kept
+from tools.brokers.health import NAME
+from tools.brokers.management import Administrator, NotThere
+from tools.classroom import store
 from tools.classroom.accounts import Student
-from tools.classroom.administrator import Administrator, NotThere
-from tools.classroom.kept import Classroom
-from tools.classroom.show import State, look, short
-from tools.wire.pulse import NAME
+from tools.classroom.status import State, look, short
+from tools.classroom.store import Classroom
 
 FRESH_S = 1.5  # several pages share one look
 UNSEEN = (" Los programas de la clase no pasan por el tablero: de sus mensajes se ve cuántos hay,"
@@ -41,7 +41,7 @@ class Students:
 
     def _find(self) -> tuple[Classroom, Place] | None:
         """The class, if it is on the broker that the board stands in front of. Raises KitError."""
-        classroom, place = kept.load(), self._place()
+        classroom, place = store.load(), self._place()
         if not classroom or not place:
             return None
         is_there = endpoints([place.programs_url if place.own else place.url]) == classroom.reached

@@ -17,13 +17,13 @@ from terminal.views import status
 from terminal.views.management import Management
 from tools.board.actions import SCRIPTS, Unsure, WrongRequest, consumer_command
 from tools.board.log import Log
-from tools.board.programs import Scripts
-from tools.lessons import orders, reading
-from tools.lessons.facts import owner
-from tools.lessons.playing import Playing
+from tools.board.scripts import Scripts
+from tools.lessons import actions, parser
+from tools.lessons.conditions import owner
+from tools.lessons.parser import Lesson, LessonStep
+from tools.lessons.player import Playing
 from tools.lessons.progress import Progress
-from tools.lessons.reading import Lesson, LessonStep
-from tools.story.entries import Entry, Scene
+from tools.trace.entries import Entry, Scene
 
 DELAYS = "1,2,4"
 READY_S = 30
@@ -49,9 +49,9 @@ class Lessons:
             if self._playing:
                 self._playing.hear(entry)
 
-    def pressed(self, order: orders.Order) -> orders.Order:
+    def pressed(self, order: actions.Order) -> actions.Order:
         with self._lock:
-            if self._playing and str(order.get("do")) in orders.BUTTONS:
+            if self._playing and str(order.get("do")) in actions.BUTTONS:
                 return self._playing.pressed(order)
         return order
 
@@ -81,9 +81,9 @@ class Lessons:
         return told | {"lessons": list(self._list())} if with_list else told
 
     def _list(self) -> Iterator[dict[str, Any]]:
-        for file in reading.files():
+        for file in parser.files():
             try:
-                lesson = reading.read(file)
+                lesson = parser.read(file)
                 yield {"name": file.name, "title": lesson.title, "done": self._progress.of(lesson)}
             except KitError as error:
                 yield {"problem": str(error)}
@@ -217,9 +217,9 @@ class Lessons:
 
 def _asked_for(request: dict[str, Any]) -> tuple[Lesson, int]:
     number = request.get("step", 0)
-    for file in reading.files():
+    for file in parser.files():
         if file.name == request.get("lesson"):
-            lesson = reading.read(file)
+            lesson = parser.read(file)
             if type(number) is int and 0 <= number < len(lesson.steps):
                 return lesson, number
     raise WrongRequest("Ese paso no está en la carpeta lecciones: elige otro en «Lecciones».")

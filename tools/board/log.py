@@ -10,7 +10,7 @@ import time
 from dataclasses import dataclass, replace
 
 from common.exchange import EXCHANGE
-from tools.story.entries import LEAVING, Entry, Scene, Step, as_json
+from tools.trace.entries import LEAVING, Entry, Scene, Step, as_json
 
 MOST_BYTES = 16_000_000  # of entries, as JSON; at 100 events a second, half a minute
 MOST_COPIES = 5_000  # whose last step is kept beyond that

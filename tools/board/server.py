@@ -18,8 +18,8 @@ from terminal.config import KitError
 from terminal.problems import sentence
 from terminal.windows import as_typed_here
 from tools.board.actions import Unsure
+from tools.board.export import PAGE, saved_page
 from tools.board.log import Log
-from tools.board.saved import PAGE, saved_page
 
 HOST = "127.0.0.1"
 TYPES = {".html": "text/html; charset=utf-8", ".css": "text/css; charset=utf-8",

@@ -9,13 +9,13 @@ from urllib.parse import urlsplit
 
 from terminal import config, console
 from terminal.config import KitError
-from tools import broker as kit
-from tools import dotenv_file
-from tools.broker import COMPOSE_CLASS, compose, compose_broker
-from tools.classroom.administrator import Administrator
+from tools.brokers import discovery
+from tools.brokers.discovery import COMPOSE_CLASS, compose, compose_broker
+from tools.brokers.management import Administrator
+from tools.brokers.node import POLL_S, START_TIMEOUT_S, answers_amqp, free_port
 from tools.classroom.passwords import new_password
-from tools.command import COMPOSE_PORTS
-from tools.node import POLL_S, START_TIMEOUT_S, answers_amqp, free_port
+from tools.system import dotenv_file
+from tools.system.shell import COMPOSE_PORTS
 
 SERVICE = "rabbitmq"  # in docker-compose.yml
 
@@ -30,14 +30,14 @@ class Compose:
         self._host = host
         self.url, self.management_url = broker.url, broker.management_url
         self.address, self.pages = f"amqp://{host}:{port}", f"http://{host}:{pages_port}"
-        self.broker, self.port = broker, kit.AMQP_PORT
-        published = kit.compose_port()  # another one if its last board was killed
+        self.broker, self.port = broker, discovery.AMQP_PORT
+        published = discovery.compose_port()  # another one if its last board was killed
         self.inner = "127.0.0.1", free_port() if published == self.port else published
 
     def shut_down(self) -> bool:
-        if not kit.compose_down():
+        if not discovery.compose_down():
             return False
-        kit.COMPOSE_MARK.unlink()
+        discovery.COMPOSE_MARK.unlink()
         console.print_line("Contenedor parado; sus datos siguen en el volumen"
                            " (docker compose down -v los borra).")
         return True
@@ -45,19 +45,19 @@ class Compose:
     # ------------------------------------------------------------ behind the board
 
     def has_port(self) -> bool:
-        return kit.COMPOSE_MARK.exists() and answers_amqp("127.0.0.1", self.port)
+        return discovery.COMPOSE_MARK.exists() and answers_amqp("127.0.0.1", self.port)
 
     def room(self) -> str:
         return ""  # Docker has the port there
 
     def make_room(self) -> None:
-        kit.COMPOSE_ROOM.write_text(str(self.inner[1]), encoding="utf-8")
+        discovery.COMPOSE_ROOM.write_text(str(self.inner[1]), encoding="utf-8")
         if not answers_amqp(*self.inner):
             console.print_line("Docker arranca el broker otra vez, detrás del tablero…")
             self.start()
 
     def take_port(self) -> None:
-        kit.COMPOSE_ROOM.unlink(missing_ok=True)
+        discovery.COMPOSE_ROOM.unlink(missing_ok=True)
         if answers_amqp(*self.inner):
             console.print_line("Docker arranca el broker otra vez, en su puerto…")
             self._compose("up", "-d")

@@ -4,7 +4,7 @@
 %% at each start of one.
 %%
 %% Administrator may connect from this computer only, as guest. Behind the board, the node listens on
-%% another port than Port until that has left: there, too (tools/port_keeper.erl).
+%% another port than Port until that has left: there, too (tools/brokers/port_keeper.erl).
 fun(Host, Port, ManagementPort, Administrator, MaxMessageBytes) ->
     Local = {127, 0, 0, 1},
     Pages = fun(Address) -> {classroom_pages, Address, ManagementPort} end,

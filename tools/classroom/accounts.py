@@ -6,8 +6,8 @@ from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 
 from terminal.config import CLASS_VHOST
-from tools.classroom.names import Person
 from tools.classroom.passwords import new_password
+from tools.classroom.roster import Person
 
 TEACHER = "profe"
 RESERVED = {TEACHER, CLASS_VHOST, "guest"}

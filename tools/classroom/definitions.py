@@ -16,7 +16,7 @@ from common.exchange import EXCHANGE, Queue
 from ecomarket import CONSUMERS
 from terminal.config import CLASS_VHOST
 from tools.classroom.accounts import Student
-from tools.classroom.kept import Classroom
+from tools.classroom.store import Classroom
 
 # What a loop in a student's program meets, far above what the scripts of the kit use at once.
 MOST_CONNECTIONS = 50

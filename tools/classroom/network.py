@@ -14,7 +14,7 @@ from pathlib import Path
 
 from terminal import cli
 from terminal.config import KitError
-from tools.node import kept_node
+from tools.brokers.node import kept_node
 
 # Interfaces that lead to a container, a virtual machine, a VPN or a telephone, or nowhere.
 VIRTUAL = re.compile(r"lo|docker|br-|bridge|veth|virbr|vmnet|vboxnet|utun|tun|tap|wg|tailscale|zt"

@@ -6,7 +6,7 @@ from terminal.config import CLASS_VHOST
 from terminal.views.management import default_address
 from terminal.windows import as_typed_here
 from tools.classroom.accounts import Student
-from tools.classroom.kept import Classroom
+from tools.classroom.store import Classroom
 
 PAGE = """<!doctype html>
 <html lang="es">

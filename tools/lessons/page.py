@@ -3,7 +3,7 @@
 import re
 
 from terminal.config import ROOT
-from tools.lessons import reading
+from tools.lessons import parser
 
 PAGE = ROOT / "docs" / "laboratorio.md"
 # What stands before each paragraph there
@@ -13,7 +13,7 @@ MARKS = {"predice": "**Predice.** ", "por qué": "**Por qué.** ", "pregunta": "
 
 def with_words(page: str) -> str:
     """An experiment is the section that has a lesson's title."""
-    words = {f"## {lesson.title}": lesson.words for lesson in map(reading.read, reading.files())}
+    words = {f"## {lesson.title}": lesson.words for lesson in map(parser.read, parser.files())}
     sections = re.split(r"^(?=## )", page, flags=re.MULTILINE)
     return "".join(_filled(part, words.get(part.partition("\n")[0], {})) for part in sections)
 

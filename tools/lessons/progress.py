@@ -6,8 +6,8 @@ from pathlib import Path
 
 from terminal import console
 from terminal.config import KitError
-from tools.lessons.reading import Lesson
-from tools.private_file import write_private
+from tools.lessons.parser import Lesson
+from tools.system.files import write_private
 
 
 class Progress:

@@ -17,7 +17,7 @@ from pika.spec import Basic, BasicProperties, Confirm, Exchange, Queue, Tx
 
 from common.pika_patches import without_deep_headers
 from ecomarket import events
-from tools.wire.moves import (
+from tools.wire.events import (
     Answered,
     Cancelled,
     Consuming,
@@ -29,7 +29,7 @@ from tools.wire.moves import (
     Settled,
     TopologyChanged,
 )
-from tools.wire.relaying import BODY_BYTES, HEADER
+from tools.wire.relay_process import BODY_BYTES, HEADER
 
 HASH_DIGITS = 8
 UNANSWERED_MOST = 100_000  # of one channel; then the oldest tenth is forgotten, with its answers

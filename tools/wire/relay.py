@@ -21,10 +21,10 @@ from contextlib import suppress
 from typing import Any
 
 from terminal.config import KitError
-from tools.command import own_group
-from tools.wire import relaying
-from tools.wire.frames import Reader
-from tools.wire.moves import Move
+from tools.system.shell import own_group
+from tools.wire import relay_process
+from tools.wire.decoder import Reader
+from tools.wire.events import Move
 
 START_S = 30  # on a busy machine
 ANSWER_S = 10
@@ -41,7 +41,7 @@ class Relay:
     Move, in one thread and in order. If the process dies, every method but close raises OSError.
     most: connections at once."""
 
-    def __init__(self, heard: Callable[[Move], None], most: int = relaying.MOST_CONNECTIONS
+    def __init__(self, heard: Callable[[Move], None], most: int = relay_process.MOST_CONNECTIONS
                  ) -> None:
         self._heard = heard
         self._asking = threading.Lock()
@@ -49,7 +49,7 @@ class Relay:
         with socket.create_server(("127.0.0.1", 0)) as server:
             server.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, BUFFER)
             self._process = subprocess.Popen(
-                [sys.executable, "-I", relaying.__file__], stdin=subprocess.PIPE,
+                [sys.executable, "-I", relay_process.__file__], stdin=subprocess.PIPE,
                 stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL,
                 **own_group(outlives_terminal=True))
             try:
@@ -134,8 +134,8 @@ class Relay:
         reader = Reader(self._tell)
         paid_at = 0.0  # when its share makes up for what it has used
         with copies, copies.makefile("rb", BUFFER) as stream, suppress(OSError):
-            while len(header := stream.read(relaying.COPY.size)) == relaying.COPY.size:
-                connection, what, at, length = relaying.COPY.unpack(header)
+            while len(header := stream.read(relay_process.COPY.size)) == relay_process.COPY.size:
+                connection, what, at, length = relay_process.COPY.unpack(header)
                 frames = stream.read(length)
                 started = time.thread_time()
                 reader.read(connection, what, at, frames)

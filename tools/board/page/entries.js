@@ -1,5 +1,5 @@
 "use strict";
-// What the page is told: steps and scenes (tools/story/entries.py). An entry that is not as it
+// What the page is told: steps and scenes (tools/trace/entries.py). An entry that is not as it
 // should be becomes one that can be shown, or null.
 
 /* exported STATE_WORDS, LEAVING, NOBODY_IS_HERE, readEntry */

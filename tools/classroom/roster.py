@@ -1,0 +1,294 @@
+"""The list of a class as schools export it: CSV or text, with the names in one column or in two."""
+
+import csv
+import io
+import re
+import unicodedata
+from collections.abc import Iterator
+from dataclasses import dataclass
+from pathlib import Path
+
+from terminal import cli, console
+from terminal.config import KitError
+from terminal.text_files import is_readable, read_text
+from tools.commands.arguments import MOST_STUDENTS
+
+MOST_LETTERS = 100  # of a name
+END = "\uffff"  # put behind the last line: a quote that is never closed swallows it
+SHOWN = 40  # letters of a value in a sentence
+NO_TEXT = {  # the first two bytes of other kinds of files, in lower case
+    b"pk": "un libro de Excel o de LibreOffice", b"\xd0\xcf": "un libro de Excel",
+    b"%p": "un PDF", b"<h": "una página web", b"<t": "una página web", b"<!": "una página web"}
+# What stands above a column, as _plain() writes it; also in the other languages of Spanish schools.
+GIVEN, SURNAMES, WHOLE = "given", "surnames", "whole"
+HEADERS = {
+    GIVEN: {"nombre", "nombres", "nombre s", "nombre de pila", "first name", "given name", "nom",
+            "nome", "izena", "firstname"},
+    SURNAMES: {"apellidos", "apellido s", "last name", "surname", "surnames", "cognoms", "apelidos",
+               "abizenak", "lastname", "family name"},
+    WHOLE: {"alumno", "alumna", "alumnos", "alumnas", "alumnado", "alumno a", "alumna o",
+            "estudiante", "estudiantes", "participante", "participantes", "nombre completo",
+            "nombre y apellidos", "apellidos y nombre", "apellidos nombre", "student", "name",
+            "full name", "cognoms i nom", "nom i cognoms", "alumne", "alumnat",
+            "nombres y apellidos", "apellidos y nombres", "nombre y apellido", "apellido y nombre",
+            "student name"}}
+KNOWN = {header: kind for kind, headers in HEADERS.items() for header in headers}
+# «Apellido 1», «1er apellido», «2.º apellido», «Segon cognom»
+ONE_SURNAME = re.compile(r"(\d ?(er|o|r|n) |primer |primeiro |segundo |segon )?"
+                         r"(apellido|cognom|apelido|abizena)( ?\d| paterno| materno)?")
+OF_THE_STUDENT = re.compile(r" (de |del |de la )?(alumn[oa]|estudiante)( [oa])?$")  # «Nombre del …»
+# A word of the title above the first name, where no header tells where the names begin. Lista is a
+# surname, too.
+TITLE = re.compile(r"^listas?( del? .*)?$|\b(\d[oa]|(19|20)\d\d|listado|relacion|curso|grupo|clase"
+                   r"|aula|asignatura|modulo|profesora?|centro|ies|colegio|instituto|escuela"
+                   r"|alumn\w*|estudiantes?)\b")
+# Rows of a gradebook that are no student
+NOBODY = re.compile(r"points( possible)?|puntos( posibles)?|date|fecha|(class|overall) average"
+                    r"|(media|promedio) (de la clase|general)|student test|test student"
+                    r"|(estudiante|alumno) (de )?prueba|(de )?prueba (estudiante|alumno)( de)?")
+# Headers of a meeting's attendance, which has a row for each time that somebody joined
+ATTENDANCE = re.compile(r"\b(join|leave|duration|user action|union|salida|duracion|accion del?)\b")
+REMARK = re.compile(r"\s*[(\[][^)\]]*[)\]]")  # «Leo Ruiz (Invitado)»
+LIST_MARK = re.compile(r"^(\d+\s*[.):ºª-]*|[-*•])\s+")  # «1. Ana», «- Ana»
+CODE = re.compile(r"\S*[\d@]\S*$")  # one word: an e-mail address, the number of a card
+SIGNS = " -'\u2019\u00b4.·"  # beside the letters of a name
+PARTICLES = {"de", "del", "la", "las", "los", "el", "y", "i", "e", "da", "do", "dos", "van", "von"}
+
+
+class WrongList(KitError):
+    """There is something in the list that the kit cannot read as names."""
+
+    exit_code = cli.EXIT_BAD_DATA
+
+
+@dataclass(frozen=True)
+class Person:
+    """name: Ana María López García; short: what the user is called after, Ana López."""
+
+    name: str
+    short: str
+
+
+@dataclass(frozen=True)
+class Line:
+    number: int
+    cells: list[str]
+
+
+def read_names(file: Path) -> list[Person]:
+    """The students of a list, in its order. Raises WrongList."""
+    text = _text(file)
+    delimiter = _delimiter(text)
+    lines = list(_lines(text, delimiter))
+    header = max(lines, key=_likeness_to_a_header, default=None)
+    if header and _known_headers(header):
+        if len(header.cells) == 1 and delimiter == ",":  # as Excel saves one column in Spanish:
+            lines = list(_lines(text, "\t"))  # the comma is that of «López García, Ana»
+        people = list(_below(_first_like(header, lines), lines))
+    else:
+        people = list(_without_header(lines, delimiter))
+    if not people:
+        raise WrongList(f"En {file} no hay ningún nombre: escribe uno en cada línea.")
+    if len(people) > MOST_STUDENTS:
+        raise WrongList(f"En {file} hay {len(people)} nombres, y una clase tiene {MOST_STUDENTS}"
+                       " como mucho: ¿es la lista de otra cosa?")
+    return people
+
+
+def numbered(count: int) -> list[Person]:
+    """A class without a list."""
+    return [Person(f"Alumno {number:02}", f"alumno {number:02}") for number in range(1, count + 1)]
+
+
+# ---------------------------------------------------------------- the file
+
+
+def _text(file: Path) -> str:
+    try:
+        start = file.read_bytes()[:2].lower()
+        if start in NO_TEXT:
+            raise WrongList(f"{file} es {NO_TEXT[start]}: ábrelo y guárdalo como CSV, mejor en"
+                            " UTF-8.")
+        text = read_text(file)
+    except OSError as error:
+        raise WrongList(f"No se puede leer {file}: {console.reason(error)}.") from None
+    except UnicodeError:
+        raise WrongList(f"{file} está cortado: expórtalo otra vez.") from None
+    text = text if is_readable(text) else _ansi(text)
+    return "".join(sign for sign in text if unicodedata.category(sign) != "Cf")  # invisible
+
+
+def _ansi(text: str) -> str:
+    """The letters of Windows in Western Europe. Those of an old Mac or of a terminal are signs
+    there: they become U+FFFD, which is in no name."""
+    western = text.encode("utf-8", "surrogateescape").decode("latin-1")
+    return re.sub("[\x80-\xa9\xab-\xb6\xb8\xb9\xbb-\xbf]", "\ufffd", western)
+
+
+def _delimiter(text: str) -> str:
+    """What most lines have; a semicolon before a comma, which may belong to «López García, Ana»."""
+    lines = [line for line in text.split("\n") if line.strip(' "\t;,')]
+    return next((sign for sign in "\t;," if sum(sign in line for line in lines) * 2 >= len(lines)),
+                "\t")
+
+
+def _lines(text: str, delimiter: str) -> Iterator[Line]:
+    """The lines that are not empty."""
+    rows = csv.reader(io.StringIO(f"{text}\n{END}"), delimiter=delimiter, skipinitialspace=True)
+    number = 1  # of the line in which the row begins
+    try:
+        for row in rows:
+            if row == [END]:
+                return
+            if row and row[-1].endswith(END):
+                raise csv.Error
+            cells = [" ".join(cell.split()) for cell in row]
+            if any(cells) and not cells[0].startswith("sep="):  # a note for Excel
+                yield Line(number, cells)
+            number = rows.line_num + 1
+    except csv.Error:
+        raise WrongList(f"La línea {number} de la lista no se entiende: mira si le sobra o"
+                        " le falta una comilla.") from None
+
+
+# ---------------------------------------------------------------- the columns
+
+
+def _kind(cell: str) -> str | None:
+    """What the column below this header has; None: something else."""
+    header = OF_THE_STUDENT.sub("", _plain(cell))
+    return SURNAMES if ONE_SURNAME.fullmatch(header) else KNOWN.get(header)
+
+
+def _known_headers(line: Line) -> int:
+    return sum(_kind(cell) is not None for cell in line.cells)
+
+
+def _likeness_to_a_header(line: Line) -> tuple[int, int]:
+    """The title may be a header's word, too: «Alumnos»."""
+    return _known_headers(line), sum(map(bool, line.cells))
+
+
+def _first_like(header: Line, lines: list[Line]) -> Line:
+    """A report of Teams has several tables, and the widest need not be the first."""
+    return next(line for line in lines if _is_like(header, line))
+
+
+def _is_like(header: Line, line: Line) -> bool:
+    return line.cells == header.cells or (
+        line.cells[0] == header.cells[0] and _known_headers(line) == _known_headers(header)
+        and _is_attendance(header) and sum(map(bool, line.cells)) > 2)
+
+
+def _is_attendance(header: Line) -> bool:
+    return bool(ATTENDANCE.search(_plain(" ".join(header.cells))))
+
+
+def _below(first: Line, lines: list[Line]) -> Iterator[Person]:
+    """Each person once. Prints the lines that are left out."""
+    header, attendance = first, _is_attendance(first)
+    seen: dict[str, set[str]] = {}  # name -> the e-mail addresses that it came with
+    for line in lines[lines.index(first) + 1:]:
+        if _is_like(first, line):  # on the next page, or above the next table
+            header = line
+            continue
+        name = _name_in(line, header)
+        name = REMARK.sub("", name) if attendance else name
+        address = next((cell.lower() for cell in line.cells if "@" in cell), "")
+        filled = [cell for cell in line.cells if cell]
+        is_heading = len(filled) == 1 < len(header.cells) and (
+            attendance or not (name or address) or TITLE.search(_plain(name)))
+        about_columns = not (name or seen or address or line.cells[0].isdecimal())
+        if is_heading or about_columns or NOBODY.fullmatch(_plain(name or filled[0])):
+            _leave_out(line, name or " ".join(filled), "no es un estudiante")
+        elif not name:
+            raise _unclear(line, " ".join(filled), "no tiene nombre: escríbelo o borra la línea")
+        elif attendance and not _is_name(name.replace(",", "", 1)):  # a guest types anything
+            _leave_out(line, name, "no parece un nombre")
+        elif _is_repeated(seen.setdefault(name.casefold(), set()), address, attendance):
+            _leave_out(line, name, "está repetida")
+        else:
+            yield _person(line, name)
+            seen[name.casefold()].add(address)
+
+
+def _name_in(line: Line, header: Line) -> str:
+    if any(outside := line.cells[len(header.cells):]):
+        raise _unclear(line, " ".join(outside), "sobra: la cabecera tiene menos columnas; si es"
+                       " parte de un nombre con coma, pon el nombre entre comillas")
+    found = dict.fromkeys(HEADERS, "")
+    for kind, cell in zip(map(_kind, header.cells), line.cells):
+        if kind:
+            found[kind] = f"{found[kind]} {cell}".strip()
+    if "name" in map(_plain, header.cells) and found[SURNAMES] not in found[WHOLE]:
+        found[GIVEN], found[WHOLE] = found[GIVEN] or found[WHOLE], ""  # «Name;Surname»
+    if found[WHOLE] or not (found[GIVEN] and found[SURNAMES]):
+        return found[WHOLE] or found[GIVEN] or found[SURNAMES]
+    return f"{found[SURNAMES]}, {found[GIVEN]}"
+
+
+def _is_repeated(earlier: set[str], address: str, attendance: bool) -> bool:
+    """Two rows of one name are two people, unless they have one address. In a meeting they are one
+    person, unless they have two."""
+    if attendance and earlier and (not address or "" in earlier):
+        return True
+    return bool(address) and address in earlier
+
+
+def _leave_out(line: Line, value: str, why: str) -> None:
+    console.print_line(console.clean(_unclear(line, value, f"{why}: no cuenta")))
+
+
+def _without_header(lines: list[Line], delimiter: str) -> Iterator[Person]:
+    """Each line has a name, and perhaps a number, an e-mail address or a code."""
+    started = False
+    for line in lines:
+        words = [cell for cell in line.cells
+                 if any(map(str.isalpha, cell)) and not CODE.match(cell)]
+        if not started and (not words or TITLE.search(_plain(" ".join(words)))):
+            continue
+        started = True
+        if len(words) > (2 if delimiter == "," else 1):
+            raise _unclear(line, delimiter.join(words), "no dice qué es el nombre y qué los"
+                           " apellidos: pon encima de todo una línea que lo diga, como"
+                           " Apellidos;Nombre")
+        yield _person(line, ", ".join(words) or " ".join(line.cells))
+
+
+# ---------------------------------------------------------------- a name
+
+
+def _person(line: Line, written: str) -> Person:
+    """Written as «López García, Ana María» or as «Ana María López García»."""
+    surnames, _, given = (part.strip() for part in LIST_MARK.sub("", written).partition(","))
+    name = f"{given} {surnames}".strip()
+    if not _is_name(name):
+        raise _unclear(line, written, "no parece un nombre: corrígelo o borra la línea; si le"
+                       " faltan las tildes, guarda el archivo en UTF-8")
+    return Person(name, _short(given, surnames))
+
+
+def _is_name(name: str) -> bool:
+    return any(map(str.isalpha, name)) and len(name) <= MOST_LETTERS and all(
+        letter.isalpha() or unicodedata.category(letter)[0] == "M" or letter in SIGNS
+        for letter in name)
+
+
+def _short(given: str, surnames: str) -> str:
+    """One given name and one surname. Of «Ana María López García», written so, the last but one is
+    the first surname."""
+    words = [word for word in surnames.split() if word.lower() not in PARTICLES] or [surnames]
+    if given:
+        return f"{given.split()[0]} {words[0]}"
+    return f"{words[0]} {words[-2 if len(words) > 2 else -1]}" if len(words) > 1 else words[0]
+
+
+def _plain(text: str) -> str:
+    """«Apellido(s)» -> «apellido s»."""
+    letters = unicodedata.normalize("NFKD", text.lower())
+    return " ".join(re.sub(r"[^a-z0-9]+", " ", re.sub(r"[\u0300-\u036f]", "", letters)).split())
+
+
+def _unclear(line: Line, value: str, why: str) -> WrongList:
+    shown = value if len(value) <= SHOWN else value[:SHOWN - 1] + "…"
+    return WrongList(f"La línea {line.number} de la lista, «{shown}», {why}.")

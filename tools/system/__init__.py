@@ -1,0 +1,1 @@
+"""Processes, ports, files and packages. Nothing here knows about RabbitMQ."""
