@@ -462,7 +462,7 @@ def wait_until(condition, what: str, more=lambda: "", timeout: float = WAIT_S) -
 @pytest.fixture(scope="module")
 def browser():
     """A Chromium for the tests of one file."""
-    from tests.browser import chromium
+    from tests.support.browser import chromium
 
     with chromium() as found:
         yield found
@@ -471,7 +471,7 @@ def browser():
 @pytest.fixture
 def page(browser):
     """Return an empty page on a projector."""
-    from tests.browser import projector
+    from tests.support.browser import projector
 
     with projector(browser) as empty:
         yield empty
@@ -482,7 +482,7 @@ def page(browser):
 
 @pytest.fixture(scope="session")
 def smtp_python():
-    """Return the path of a Python that can run tests/smtp_server.py."""
+    """Return the path of a Python that can run tests/support/smtp_server.py."""
     if not run_tests.has_smtp_server():
         reason = (f"no {run_tests.SMTP_PACKAGE} on this machine:"
                   " python kit.py test --yes installs it on Debian")
@@ -491,7 +491,7 @@ def smtp_python():
 
 
 class MailServer:
-    """tests/smtp_server.py as a process. A test may stop it and start it again on its port."""
+    """tests/support/smtp_server.py as a process. A test may stop it and start it again on its port."""
 
     def __init__(self, python: str, maildir: Path, certificate: tuple = (), scheme: str = "smtp"):
         self.python, self.maildir, self.scheme = python, maildir, scheme
@@ -504,7 +504,7 @@ class MailServer:
         return f"{self.scheme}://{account}localhost:{self.port}"
 
     def start(self) -> None:
-        self.process = subprocess.Popen([self.python, str(ROOT / "tests" / "smtp_server.py"),
+        self.process = subprocess.Popen([self.python, str(ROOT / "tests" / "support" / "smtp_server.py"),
                                          str(self.port), str(self.maildir), *self.certificate])
         wait_until(self._is_up, "the SMTP server")
 

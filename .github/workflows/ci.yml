@@ -64,12 +64,12 @@ jobs:
       # The files whose tests need no broker: the runner has none.
       - run: >-
           python -m pytest -k "not five_minute_demo"
-          tests/test_config_and_events.py
-          tests/test_console.py
-          tests/test_exchange.py
-          tests/test_ledger.py
-          tests/test_package.py
-          tests/test_retry.py
+          tests/terminal/test_config_and_events.py
+          tests/terminal/test_console.py
+          tests/common/test_exchange.py
+          tests/ecomarket/test_ledger.py
+          tests/commands/test_package.py
+          tests/common/test_retry.py
       - run: python -m pytest tests/windows
         env:
           CI: ""  # those that need a broker are skipped

@@ -8,8 +8,8 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from tests.conftest import Running, succeeded, wait_until
-from tests.grade.programs import solution
-from tests.laptops import TEACHER, Laptop, classroom
+from tests.support.laptops import TEACHER, Laptop, classroom
+from tests.support.student_programs import solution
 
 EMAIL, LOYALTY = "email_consumer_simple.py", "loyalty_consumer_simple.py"
 PUBLISHER = "events_publisher_levels.py"

@@ -34,7 +34,7 @@ from terminal.cli import EXIT_BAD_CONFIG, EXIT_NO_BROKER
 from tests.conftest import ROOT, Kit
 from tests.faults import account, service
 from tests.faults.scene import SCRIPTS, USER
-from tests.orders import billed, ids_in
+from tests.support.orders import billed, ids_in
 from tools.brokers.node import create_vhost, delete_vhost
 
 LINES = Path(__file__).with_name("lines.py")

@@ -8,7 +8,8 @@ from pathlib import Path
 import pytest
 
 from tests.conftest import ROOT
-from tests.grade.programs import (
+from tests.judge.test_grade import judged, judged_file
+from tests.support.student_programs import (
     COUNTS_A_MULTIPLE_ACK_ONCE,
     HOSTILE,
     NEVER_ASKS,
@@ -21,7 +22,6 @@ from tests.grade.programs import (
     solution,
     starter,
 )
-from tests.test_grade import judged, judged_file
 from tools.judge.challenge_harness import Stage
 from tools.judge.program import Program
 

@@ -19,7 +19,7 @@ from ecomarket.simulation import CRASH_CODE
 from tests.conftest import Running, wait_until
 from tests.faults import account, fuzz
 from tests.faults.scene import DRAIN_S, ENDLESS, SCRIPTS, confirmed
-from tests.test_hostile_messages import (
+from tests.scripts.test_hostile_messages import (
     MALFORMED,
     assert_clean_output,
     event_body,

@@ -1,4 +1,4 @@
-"""Make the files of a released version that tests/test_released.py opens, by running that version.
+"""Make the files of a released version that tests/released/test_released.py opens, by running that version.
 
   python tests/released/record.py cb83851 PYTHON     PYTHON has the packages of that version
 

@@ -9,7 +9,7 @@ import zipfile
 import pytest
 
 from tests.conftest import ROOT, WINDOWS, Kit, wait_until
-from tests.test_bad_input import DEAD, EMAIL, SETUP, assert_refused
+from tests.terminal.test_bad_input import DEAD, EMAIL, SETUP, assert_refused
 from tools.board.scripts import Script
 from tools.brokers import discovery, node, portable
 from tools.judge.program import Program

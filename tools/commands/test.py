@@ -112,5 +112,5 @@ def run_again(failures: dict[str, str], command: list[str], environment: dict[st
 
 
 def has_smtp_server() -> bool:
-    """Whether this machine can run tests/smtp_server.py."""
+    """Whether this machine can run tests/support/smtp_server.py."""
     return failure_of([SMTP_PYTHON, "-c", f"import {SMTP_MODULE}"], 60) is None

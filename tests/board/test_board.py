@@ -1,0 +1,333 @@
+"""The board: the real programs that its buttons start and break, and all of it as a process."""
+
+import json
+import re
+import signal
+import socket
+import sys
+import threading
+
+import pika
+import pytest
+
+from terminal import cli
+from terminal.config import KitError
+from tests.conftest import ROOT, Kit, Running, relayed, wait_until
+from tests.support.board_process import BOARD, Board
+from tools.board import scripts as programs
+from tools.board.actions import Actions
+from tools.board.log import Log
+from tools.board.scripts import Script, Scripts
+from tools.brokers.node import answers_amqp, new_node
+from tools.brokers.sync_channel import SyncChannel
+from tools.trace.clients import Processes
+from tools.trace.entries import Scene
+from tools.wire.events import Counted, Move, Opened, Published
+
+pytestmark = pytest.mark.any_broker
+
+HOSTILE = ["-x", "--level=1", "Ana \"la\" 'de' \\ $HOME `x` %PATH%", "<b>Ana</b>", "👩‍💻 Zoë",
+           "ñ" * 200, "a=b;c", "\u202eAna"]
+
+
+class Desk:
+    """The buttons, with real scripts on a real broker. What a relay would hear is told by hand."""
+
+    def __init__(self, kit):
+        self.ours, self.slow, self.cuts = set[int](), set[int](), list[int]()
+        self.died = list[Script]()
+        self.connections = Processes()
+        self.scripts = Scripts(self.ours, self.slow, {
+            name: value for name, value in kit.environment().items()
+            if name.startswith(("RABBITMQ_", "STATE_", "RETRY_", "QUEUE_"))}, self.died.append)
+        self.log = Log()
+        self.do = Actions(self.log, self.scripts, self.connections.get, self.cuts.append,
+                          [].append).do
+
+    def connect(self, number: int, pid: int, name: str = "x") -> str:
+        self.connections.opened(Opened(0.0, number, name, "/", "guest", pid))
+        return self.connections.of(number).id
+
+
+@pytest.fixture
+def desk(kit):
+    kit.declare()
+    own = Desk(kit)
+    yield own
+    own.scripts.end()
+    assert own.ours == set()
+
+
+def names_in(kit, queue: str) -> list[str]:
+    return [json.loads(body)["data"]["nombre"] for _, body in kit.messages(queue)]
+
+
+def test_a_name_arrives_as_typed(desk, kit):
+    for nombre in HOSTILE:
+        assert desk.do({"do": "publish", "level": 3, "count": 1, "nombre": nombre}) == (
+            "Un evento con el nivel 3: el broker lo confirmó.")
+    assert names_in(kit, "email_queue") == HOSTILE
+
+
+def test_without_a_broker_a_publish_is_answered_at_once(desk, kit):
+    desk.log.add(Scene(0, 0, "down", "user_events", (), ()))
+    with pytest.raises(Exception, match="El broker está parado. Arráncalo antes."):
+        desk.do({"do": "publish", "level": 3, "nombre": "Ana"})
+    assert kit.depth("email_queue") == 0
+
+
+def test_of_a_program_that_holds_nothing_no_message_is_said_to_return(desk):
+    desk.log.add(Scene(0, 0, "up", "user_events", (), ()))
+    assert desk.do({"do": "cut", "program": desk.connect(1, 0)}).endswith("no tenía nada sin ack.")
+
+
+def test_a_name_that_no_event_may_carry_is_one_sentence(desk):
+    for nombre in ("", "  ", "a\nb", "a\0b", "\ud800", "x" * 201, 7, None):
+        with pytest.raises(Exception, match="^El nombre no vale: .*[.]$"):
+            desk.do({"do": "publish", "level": 1, "count": 1, "nombre": nombre})
+
+
+def test_events_that_may_be_lost_on_their_way_are_not_called_sent(desk, shared_node):
+    heard: list[Move] = []
+    with relayed(shared_node, heard.append) as behind:
+        settings = desk.scripts.settings
+        settings["RABBITMQ_URL"] = settings["RABBITMQ_URL"].replace(
+            f":{shared_node.port}/", f":{behind.port}/")
+
+        def cut() -> None:
+            wait_until(lambda: {Published, Counted} & {*map(type, heard)}, "an event")
+            behind.relay.cut(1)
+
+        threading.Thread(target=cut).start()
+        with pytest.raises(KitError, match="De lo enviado puede haberse perdido algo"):
+            desk.do({"do": "publish", "level": 1, "nombre": "Ana", "count": 100_000})
+
+
+def test_a_double_click_counts_once_and_a_second_click_again(desk, kit):
+    answers: list[str] = []
+
+    def click() -> None:
+        answers.append(desk.do({"do": "start", "consumer": "email"}))
+
+    clicks = [threading.Thread(target=click) for _ in range(2)]
+    for thread in clicks:
+        thread.start()
+    for thread in clicks:
+        thread.join()
+    assert answers == ["email está en marcha."] * 2
+    assert len(desk.ours) == kit.consumers("email_queue") == 1
+    click()
+    assert len(desk.ours) == kit.consumers("email_queue") == 2
+
+
+def test_a_consumer_is_stopped_as_with_ctrl_c(desk, kit):
+    desk.do({"do": "start", "consumer": "loyalty"})
+    program = desk.connect(1, *desk.ours)
+    desk.do({"do": "publish", "level": 3, "nombre": "Ana"})
+    kit.wait_for_depth("loyalty_queue", 0)
+    line = desk.do({"do": "stop", "program": program})
+    assert line.endswith("ha terminado bien. loyalty: procesados 1.")
+    assert desk.ours == set()
+    assert kit.report("loyalty_consumer_simple.py")["accounts"] == 1
+
+
+def test_a_slow_consumer_holds_events_without_ack_and_a_killed_one_returns_them(desk, kit):
+    desk.do({"do": "start", "consumer": "loyalty"})
+    [pid] = desk.ours
+    program = desk.connect(1, pid)
+    desk.do({"do": "slow", "program": program})
+    assert desk.slow == {pid}
+    desk.do({"do": "publish", "level": 3, "nombre": "Ana", "count": 8})
+    wait_until(lambda: kit.depth("loyalty_queue") == 0, "the consumer to take all eight")
+    desk.do({"do": "kill", "program": program})
+    assert desk.ours == desk.slow == set()
+    wait_until(lambda: kit.depth("loyalty_queue") > 3, "what was held, in the queue again")
+
+
+def test_a_slow_consumer_can_be_fast_again(desk, kit):
+    desk.do({"do": "start", "consumer": "loyalty"})
+    program = desk.connect(1, *desk.ours)
+    for act in ("slow", "fast", "slow"):
+        desk.do({"do": act, "program": program})
+    desk.do({"do": "publish", "level": 3, "nombre": "Ana", "count": 100})
+    desk.do({"do": "fast", "program": program})
+    wait_until(lambda: kit.report("loyalty_consumer_simple.py")["accounts"] == 100,
+               "a hundred accounts", timeout=15)
+
+
+def test_a_consumer_that_cannot_start_says_why(desk, kit):
+    desk.scripts.settings["QUEUE_TYPE"] = "classic"  # the queues are there already
+    with pytest.raises(KitError, match="^email terminó nada más arrancar: .*QUEUE_TYPE"):
+        desk.do({"do": "start", "consumer": "email"})
+
+
+def test_a_consumer_that_its_first_event_kills_is_not_called_running(desk):
+    desk.do({"do": "fail", "mode": "crash", "consumer": "email"})
+    with pytest.raises(KitError, match="^email terminó nada más arrancar: fallo simulado: este"):
+        desk.do({"do": "start", "consumer": "email"})
+
+
+def test_a_class_may_print_what_it_likes_in_its_scripts(tmp_path):
+    script = tmp_path / "consumer.py"
+    script.write_text("print('{\"a\": 1}'); print({'b': 2}); print('fin')", encoding="utf-8")
+    running = Scripts(set(), set(), {}, lambda _: None).start(str(script.with_suffix("")))
+    assert (running.wait(10), running.last_line) == (0, "fin")
+
+
+def test_what_others_started_can_be_cut_off_and_not_killed(desk):
+    desk.connect(1, 4_000_000, "node")
+    program = desk.connect(2, 4_000_000, "node")
+    for act in ("kill", "stop", "slow"):
+        with pytest.raises(KitError, match="^node no lo arrancó el tablero"):
+            desk.do({"do": act, "program": program})
+    desk.do({"do": "cut", "program": program})
+    assert desk.cuts == [1, 2]
+
+
+def test_a_cut_hits_no_program_of_another_student_with_the_same_pid():
+    connections = Processes()
+    for number, user in enumerate(("ana", "teo"), 1):
+        connections.opened(Opened(0, number, "email_consumer_simple.py", user, user, pid=1234))
+    assert connections.get("p1").open == {1}
+
+
+def test_dead_letters_are_replayed_and_discarded(desk, kit):
+    assert desk.do({"do": "replay"}) == "No hay mensajes fallidos."
+    desk.do({"do": "start", "consumer": "email"})
+    assert desk.do({"do": "fail", "mode": "permanent", "count": 2, "consumer": "email"}) == (
+        "2 eventos con un fallo simulado: el broker los confirmó.")
+    kit.wait_for_depth("dead_letter_queue", 2)
+    assert desk.do({"do": "replay", "id": 2}) == (
+        "2 mensajes fallidos: su cola los tiene otra vez.")
+    kit.wait_for_depth("dead_letter_queue", 2)
+    assert desk.do({"do": "discard"}) == "2 mensajes fallidos: el broker los borró."
+    assert kit.depth("dead_letter_queue") == 0
+
+
+@pytest.mark.parametrize("request_", [
+    {}, {"do": None}, {"do": []}, {"do": "x"}, {"do": "publish"}, {"do": "publish", "level": True},
+    {"do": "publish", "level": 1, "nombre": "Ana", "count": 0}, {"do": "fail", "mode": "--help"},
+    {"do": "start", "consumer": "../x"}, {"do": "broker", "act": "close"},
+    {"do": "stop"}, {"do": "kill", "program": "p1"}, {"do": "cut", "program": {}}])
+def test_a_request_that_no_button_makes_starts_nothing(request_, monkeypatch):
+    monkeypatch.setattr(programs, "Script", None)
+    do = Actions(Log(), Scripts(set(), set(), {}, print), {}.get, [].append, [].append).do
+    with pytest.raises(KitError, match="[.]$"):
+        do(request_)
+
+
+# ---------------------------------------------------------------- kit.py board
+
+@pytest.fixture(scope="module")
+def module_node(server, tmp_path_factory):
+    with new_node(tmp_path_factory.mktemp("kept")) as kept:
+        yield kept
+
+
+@pytest.fixture
+def up(module_node, tmp_path):
+    """Return a Kit on a running node that `kit.py broker up` would have started."""
+    module_node.start()
+    own = Kit(module_node.url, tmp_path / "state", node=module_node)
+    own.declare()
+    yield own
+    own.close()
+
+
+def test_what_terminals_and_buttons_start_is_on_the_page(up):
+    board = Board(up)
+    up.start_consumer("email")
+    assert board.page.do(do="start", consumer="loyalty") == (200, "loyalty está en marcha.")
+    programs = board.scene(lambda scene: len(scene["programs"]) == 2)["programs"]
+    assert {(each["name"], each["ours"]) for each in programs} == {("email", False),
+                                                                  ("loyalty", True)}
+    up.run_ok("events_publisher_levels.py", "--level", "3", "--nombre", "Ana", "--email", "a@b.es")
+    for program in programs:
+        board.step(name="Ana", state="done", place=f"program:{program['id']}")
+    for program in programs:
+        status, line = board.page.do(do="kill", program=program["id"])
+        assert (status, line.startswith(f"{program['name']} ")) == (200 if program["ours"] else 409,
+                                                                    True)
+
+
+def test_ctrl_c_ends_what_the_board_started_and_lets_the_others_go_on(up):
+    board = Board(up)
+    email = up.start_consumer("email")
+    board.page.do(do="start", consumer="loyalty")
+    assert board.process.interrupt() == 0, board.process.text()
+    email.wait_for("Conectado de nuevo")
+    assert (up.consumers("email_queue"), up.consumers("loyalty_queue")) == (1, 0)
+    assert "Siguen conectados" not in board.process.text()
+
+
+def test_a_killed_board_leaves_none_of_its_programs_behind(up):
+    board = Board(up)
+    board.page.do(do="start", consumer="loyalty")
+    assert up.consumers("loyalty_queue") == 1
+    board.process.kill()
+    wait_until(lambda: answers_amqp("127.0.0.1", up.node.port), "the broker on its port")
+    wait_until(lambda: up.consumers("loyalty_queue") == 0, "the end of the consumer")
+
+
+def test_a_program_of_others_is_named_and_waited_for(up):
+    board = Board(up)
+    wanted = pika.URLParameters(up.url)
+    wanted.client_properties = {"connection_name": "almacén"}
+    with SyncChannel(wanted):
+        board.process.process.send_signal(signal.SIGINT)
+        board.process.wait_for("Siguen conectados a través del tablero: almacén.")
+        assert board.process.process.poll() is None
+    assert board.process.end() == 0
+
+    board = Board(up)
+    cut_off = SyncChannel(wanted)
+    board.process.process.send_signal(signal.SIGINT)
+    board.process.wait_for("Siguen conectados")
+    assert board.process.interrupt() == cli.EXIT_INTERRUPTED
+    wait_until(lambda: cut_off.is_closed, "the end of the connection")
+
+
+def test_the_board_may_start_before_the_broker(up):
+    """On a machine where it finds nothing to start one with."""
+    up.node.stop()
+    board = Board(up, more="broker.find_server = lambda: None; sys.argv.remove('--yes')")
+    assert board.scene(lambda scene: scene["notice"])["notice"].startswith("No hay ningún broker")
+    status, line = board.page.do(do="publish", level=1, nombre="Ana")
+    assert (status, "El broker está parado" in line) == (409, True)
+    up.node.start()
+    board.process.wait_for("Broker: nodo privado")
+    assert board.page.do(do="publish", level=3, nombre="Ana")[0] == 200
+    board.step(name="Ana", state="queued", place="queue:email_queue")
+
+
+def test_a_class_may_begin_with_nothing_and_leave_nothing_running(up):
+    """The board starts a broker, which ends with it."""
+    up.node.stop()
+    board = Board(up)
+    assert up.node.running
+    assert board.page.do(do="start", consumer="email")[0] == 200
+    board.scene(lambda scene: len(scene["programs"]) == 1)
+    assert board.process.interrupt() == 0
+    assert not up.node.running
+
+
+def test_the_board_may_stand_beside_a_broker_of_others(kit, tmp_path):
+    kit.declare()
+    board = Board(kit, folder=tmp_path)
+    notice = board.scene(lambda scene: "RABBITMQ_URL=" in scene["notice"])["notice"]
+    kit.using(url=re.search(r"RABBITMQ_URL=(\S+)", notice)[1]).start_consumer("email")
+    assert board.page.do(do="publish", level=3, nombre="Ana")[0] == 200
+    board.step(name="Ana", state="done")
+    status, line = board.page.do(do="broker", act="kill")
+    assert (status, line.startswith("Este broker no lo arrancó el kit")) == (409, True)
+
+
+def test_a_port_that_is_taken_is_one_sentence(kit, tmp_path):
+    with socket.create_server(("127.0.0.1", 0)) as taken:
+        port = str(taken.getsockname()[1])
+        ended = Running([sys.executable, "-c", BOARD, str(tmp_path), "board", "--port", port],
+                        kit.environment(PYTHONPATH=str(ROOT)), tmp_path)
+        assert ended.end() == cli.EXIT_BAD_CONFIG
+    assert ended.out == []
+    assert ended.err == [f"Otro programa usa el puerto {port}: elige otro con --port, o quita la"
+                         " opción y el tablero busca uno libre."]

@@ -1,0 +1,183 @@
+"""The board as a class uses it: a teacher presses the buttons of the page, in a real Chromium, and
+real programs and a real broker do the rest.
+
+With --record, the same run makes the pictures of the pages: docs/tablero.png and
+docs/tablero-reintento.png.
+"""
+
+import math
+import os
+import statistics
+
+import pytest
+
+from terminal.console import clean
+from tests.conftest import ROOT, Kit, wait_until
+from tests.support.board_process import Board
+from tests.support.browser import EMAIL, PROJECTOR, box, comes_into, dot, expect, was_shown
+from tools.brokers.node import new_node
+
+pytestmark = pytest.mark.any_broker
+
+DELAYS = "1,2,4"  # as in the README
+EVENTS, RATE = 400, 100  # a second
+NEAR_MS, ROUNDS = 100, 3
+BUSY = 5  # programs for each processor: more than the tests themselves need
+HOSTILE = ["<b>Ana</b>", "\"Ana\" & 'Eva'</script>", "\u200fשלום\u200e", "👩‍🚀 Zoë", "ñ" * 200]
+
+# As soon as there is a dot with each of these words in its name, all dots stand still.
+HOLD = """words => {
+    const found = words.every((each) => document.querySelector(`.dot[aria-label*="${each}"]`));
+    if (found) {
+        dots._moveAll = () => {};
+    }
+    return found;
+}"""
+
+
+@pytest.fixture(scope="module")
+def classroom(server, tmp_path_factory):
+    """Return a Kit and the Board in front of its broker, where nobody has declared anything."""
+    folder = tmp_path_factory.mktemp("class")
+    with new_node(folder / "node") as node:
+        kit = Kit(node.url, folder / "state", DELAYS, node=node)
+        board = Board(kit)
+        board.page.do(do="leave")  # «Tablero libre»
+        yield kit, board
+        kit.close()
+
+
+@pytest.fixture
+def wall(page, classroom):
+    """Return the page of the board; at the end, no consumer and no message is left."""
+    kit, board = classroom
+    page.goto(board.url)
+    expect(page.get_by_role("heading", name="user_events")).to_be_visible()
+    yield page
+    for program in page.evaluate("log.latest.scene.programs"):
+        board.page.do(do="kill", program=program["id"])
+    queues = page.evaluate("log.latest.scene.queues.flatMap((each) => [each, ...each.retries])")
+
+    def is_empty() -> bool:
+        for queue in queues:  # again and again: what waits for a retry moves on
+            channel.queue_purge(queue["name"])
+        return not page.evaluate("log.latest.copies.size")
+
+    with kit.channel() as channel:
+        wait_until(is_empty, "an empty page")
+
+
+@pytest.fixture
+def picture(wall, request):
+    """Return a function that, with --record, writes a picture of the page once it has dots with
+    these words in their names."""
+    def take(name: str, *words: str) -> None:
+        if request.config.getoption("--record"):
+            wall.wait_for_function(HOLD, arg=words)
+            wall.wait_for_timeout(600)  # what is on its way arrives
+            wall.screenshot(path=ROOT / "docs" / name)
+            wall.evaluate("delete dots._moveAll; dots._drawSoon()")
+
+    return take
+
+
+def press(page, name: str, answer: str = "") -> None:
+    """answer: to the question that the page asks before."""
+    page.get_by_role("button", name=name, exact=True).click()
+    if answer:
+        page.get_by_role("dialog").get_by_role("button", name=answer).click()
+
+
+def fail(page, mode: str, consumer: str, answer: str) -> None:
+    page.get_by_label("Fallo simulado").select_option(mode)
+    page.get_by_label("Falla en").select_option(consumer)
+    press(page, "Simular fallo", answer)
+
+
+def test_the_demo_of_five_minutes(wall, picture):
+    for consumer in ("email", "loyalty"):
+        press(wall, f"Arrancar {consumer}")
+        expect(wall.get_by_text(f"{consumer} está en marcha.")).to_be_visible()
+    press(wall, "Publicar")
+    picture("tablero.png", "sin ack en email", "sin ack en loyalty")
+    for consumer in ("email", "loyalty"):
+        was_shown(wall, f"Juan, .*, sin ack en {consumer}", f"Juan, .*, ack en {consumer}")
+    expect(dot(wall, "Juan")).to_have_count(1)
+    comes_into(wall, "Juan", "analytics_queue")  # where nobody listens
+
+
+def test_what_a_killed_consumer_had_is_in_its_queue_again_and_the_page_says_why(wall):
+    press(wall, "Arrancar email")
+    expect(box(wall, EMAIL)).to_contain_text("email")
+    fail(wall, "slow", "email", "En email, sin ack.")
+    was_shown(wall, "Así es. En email, sin ack.Por qué: email lo tiene, sin ack: hasta el ack,")
+    comes_into(wall, "sin ack en email", EMAIL)
+    press(wall, "Matar email", "Se pierde.")
+    comes_into(wall, "listo en email_queue, reentregado", "email_queue")
+    expect(wall.locator("#prediction")).to_contain_text(
+        "No: ha pasado otra cosa. Vuelve a email_queue, y se entrega otra vez.")
+    expect(wall.locator("#prediction")).to_contain_text(
+        "Por qué: email murió antes del ack: el broker lo devuelve a email_queue.")
+    press(wall, "Arrancar email")
+    comes_into(wall, "sin ack en email, reentregado", EMAIL)
+    was_shown(wall, "email lo recibe otra vez .reentregado., porque el proceso anterior murió")
+
+
+def test_a_message_that_fails_waits_dies_and_is_replayed(wall, picture):
+    press(wall, "Arrancar email")
+    expect(box(wall, EMAIL)).to_contain_text("email")
+    fail(wall, "permanent", "email", "Lo aparta sin más intentos en dead_letter_queue.")
+    comes_into(wall, "mensaje fallido", "dead_letter_queue")
+    fail(wall, "transient", "email", "Lo deja esperar en una cola de reintento.")
+    was_shown(wall, "Así es. Lo deja esperar")
+    press(wall, "Cerrar")
+    picture("tablero-reintento.png", "espera en email_queue.retry.4s", "mensaje fallido en")
+    was_shown(wall, *(rf"espera en email_queue.retry.{delay}s" for delay in DELAYS.split(",")),
+              "email falló 4 veces: falla siempre. No hay más reintentos")
+    expect(dot(wall, "mensaje fallido")).to_have_count(2)
+    press(wall, "Reenviar mensajes fallidos")
+    was_shown(wall, "sin ack en email, reenviado", "lo reenvía a email_queue")
+
+
+def test_names_stay_text(wall):
+    for name in HOSTILE:
+        wall.get_by_label("Nombre").fill(name)
+        press(wall, "Publicar")
+        shown = clean(name)  # without what would reorder the text around it
+        expect(wall.locator("#dots").get_by_text(shown, exact=True)).to_have_count(3)
+        expect(wall.locator("#news")).to_contain_text(shown)
+    assert wall.locator("#dots :is(b, script), #news :is(b, script)").count() == 0
+    assert wall.evaluate("document.body.scrollWidth") <= PROJECTOR["width"]
+
+
+def test_from_the_wire_to_the_screen_it_takes_less_than_100_ms(wall, classroom):
+    """Of each copy of an event, from when its publisher sent it to the frame that shows it. Others
+    may use the machine, too: one round that is fast enough counts."""
+    kit, board = classroom
+    for consumer in ("email", "loyalty", "analytics"):
+        board.page.do(do="start", consumer=consumer)
+    wall.evaluate("""() => {
+        noting.disconnect();
+        window.delays = [];
+        const go = dots.go.bind(dots);
+        dots.go = (step) => {
+            go(step);
+            if (step.state === "published") {
+                requestAnimationFrame(() => setTimeout(
+                    () => delays.push(Date.now() - step.at * 1000)));
+            }
+        };
+    }""")
+    medians: list[float] = []
+    while len(medians) < ROUNDS and min(medians, default=math.inf) > NEAR_MS:
+        wall.evaluate("delays = []")
+        kit.run_ok("events_publisher_levels.py", "--level", "3", "--count", str(EVENTS), "--rate",
+                   str(RATE), "--nombre", "Juan", "--email", "juan@eco.com")
+        try:
+            wait_until(lambda: wall.evaluate("delays.length") >= 3 * EVENTS, "all", timeout=10)
+            medians.append(statistics.median(wall.evaluate("delays")))
+        except pytest.fail.Exception:  # some came so late that the page drew them as already there
+            medians.append(math.inf)
+    if min(medians) > NEAR_MS and os.getloadavg()[0] > BUSY * (os.cpu_count() or 1):
+        pytest.skip(f"this machine has too much else to do: {medians} ms")
+    assert min(medians) <= NEAR_MS, medians

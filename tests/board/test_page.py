@@ -1,0 +1,607 @@
+"""The page of the board in a real Chromium, told by logs that are written here."""
+
+import re
+import threading
+import time
+
+import pytest
+
+from ecomarket import CONSUMERS
+from tests.conftest import wait_until
+from tests.support.browser import EMAIL, PROJECTOR, box, comes_into, dot, expect, was_shown
+from tests.support.written_board import WrittenBoard, WrittenLog
+from tools.board.export import saved_page
+from tools.trace.entries import Queue, as_json
+
+SMALLEST_PX = 14
+
+
+@pytest.fixture
+def shown(page):
+    """Open the page of a log; everything stands still there when this returns."""
+    boards = []
+
+    def show(log: WrittenLog) -> WrittenBoard:
+        log.scene()
+        boards.append(WrittenBoard(log))
+        page.goto(boards[-1].url)
+        expect(page.get_by_role("heading", name="user_events")).to_be_visible()
+        return boards[-1]
+
+    yield show
+    for board in boards:
+        board.shutdown()
+
+
+# ---------------------------------------------------------------- what moves
+
+
+def test_a_published_message_goes_to_each_queue_and_waits_where_nobody_listens(page, shown):
+    log = WrittenLog()
+    email = log.start("email")
+    board = shown(log)
+    copies = log.publish("Juan")
+    log.deliver(copies["email"], email)
+    log.scene()
+    board.tell()
+    for place in (EMAIL, "loyalty_queue", "analytics_queue"):
+        comes_into(page, "Juan", place)
+    expect(box(page, "analytics_queue")).to_contain_text("1 listo")
+    expect(box(page, EMAIL)).to_contain_text("1 sin ack")
+    log.ack(copies["email"])
+    board.tell()
+    expect(dot(page, "Juan")).to_have_count(2)
+
+
+def test_a_message_whose_consumer_dies_is_back_in_its_queue_and_marked(page, shown):
+    log = WrittenLog()
+    email, copies = log.start("email"), log.publish("Ana")
+    log.deliver(copies["email"], email)
+    board = shown(log)
+    log.end(email)
+    board.tell()
+    comes_into(page, "Ana.*reentregado", "email_queue")
+    expect(page.get_by_label("Qué pasa")).to_contain_text("murió antes del ack")
+    log.deliver(copies["email"], log.start("email"), again=True)
+    board.tell()
+    comes_into(page, "Ana.*reentregado", EMAIL)
+
+
+def test_a_retry_counts_down_and_its_life_goes_on_until_it_is_a_dead_letter(page, shown):
+    log = WrittenLog(delays=(5.0, 30.0))
+    loyalty, copies = log.start("loyalty"), log.publish("Teo")
+    log.deliver(copies["loyalty"], loyalty)
+    board = shown(log)
+    dot(page, "Teo.*sin ack").click()
+    log.at = time.time()
+    waiting = log.fail(copies["loyalty"])
+    board.tell()
+    ring = dot(page, "Teo.*espera").locator(".seconds")
+    expect(ring).to_have_text(re.compile("[345]"))
+    before = int(ring.inner_text())
+    wait_until(lambda: int(ring.inner_text()) < before, "the countdown")
+    for _ in range(2):
+        log.back(waiting, "loyalty")
+        log.deliver(waiting, loyalty)
+        waiting = log.fail(waiting)
+    board.tell()
+    life = page.locator("#life")
+    expect(life).to_contain_text("falló 3 veces", timeout=20_000)  # when the dot is there
+    assert [name.split(",")[0] for name in life.locator(".what").all_inner_texts()] == [
+        "publicado", "listo", "sin ack", "falló", "espera", "listo", "sin ack", "falló", "espera",
+        "listo", "sin ack", "falló", "mensaje fallido"]
+    comes_into(page, "Teo.*mensaje fallido", "dead_letter_queue")
+
+
+def test_a_wait_that_is_over_before_its_dot_has_come_still_counts_down(page, shown):
+    log = WrittenLog(delays=(1.5,))
+    email = log.start("email")
+    board = shown(log)
+    log.at = time.time()
+    copy = log.publish("Pol")["email"]
+    log.deliver(copy, email)
+    log.back(log.fail(copy), "email")
+    board.tell()
+    was_shown(page, r"Pol.*espera.*, 2 s\n", r"Pol.*espera.*, 1 s\n", "Pol.*intento 2")
+
+
+def test_a_consumer_that_dies_at_once_is_seen_with_its_message(page, shown):
+    log = WrittenLog()
+    board = shown(log)
+    log.at = time.time()
+    email, copy = log.start("email"), log.publish("Ana")["email"]
+    log.deliver(copy, email)
+    log.end(email, "murió")
+    board.tell()
+    was_shown(page, "Ana.*sin ack en email", "email✕ murió", "Ana.*reentregado")
+    expect(page.get_by_role("button", name="Matar email")).to_be_disabled()
+
+
+def test_the_usual_queues_can_be_started_also_when_the_broker_has_none(page, shown):
+    log = WrittenLog()
+    board = shown(log)
+    log.scene(queues=())
+    board.tell()
+    for consumer in CONSUMERS:
+        expect(box(page, f"{consumer}_queue")).to_contain_text("todavía no existe")
+        page.get_by_role("button", name=f"Arrancar {consumer}").click()
+    wait_until(lambda: len(board.orders) == 3, "the orders")
+    assert board.orders == [{"do": "start", "consumer": consumer} for consumer in CONSUMERS]
+
+
+def test_of_many_messages_the_first_are_drawn_and_the_others_counted(page, shown):
+    log = WrittenLog()
+    for number in range(60):
+        log.publish(f"Alumno {number}")
+    shown(log)
+    queue = box(page, "email_queue")
+    expect(queue).to_contain_text("60 listos")
+    comes_into(page, "Alumno 5,", "email_queue")
+    expect(page.get_by_text("+54", exact=True)).to_have_count(3)
+
+
+def test_when_too_much_passes_numbers_take_the_place_of_dots(page, shown):
+    log = WrittenLog()
+    log.publish("Juan")
+    board = shown(log)
+    log.scene(busy=True, rates={"published": 2000.0, "delivered": 5990.0, "settled": 5800.0})
+    board.tell()
+    expect(page.get_by_text("2000 publicados, 5990 entregados, 5800 con ack")).to_be_visible()
+    expect(dot(page, "Juan")).to_have_count(0)
+    log.scene()
+    board.tell()
+    expect(dot(page, "Juan")).to_have_count(3)
+
+
+@pytest.mark.parametrize("broker, words", [("down", "parado"), ("frozen", "congelado")])
+def test_a_broker_that_does_not_answer_is_unmistakable(page, shown, broker, words):
+    log = WrittenLog()
+    board = shown(log)
+    log.broker = broker
+    log.scene()
+    board.tell()
+    expect(page.locator("#broker-state")).to_contain_text(words)
+    expect(page.get_by_label("Qué pasa")).to_contain_text(f"El broker está {words}")
+
+
+# ---------------------------------------------------------------- buttons
+
+
+def test_each_button_says_what_it_does_and_sends_it(page, shown):
+    log = WrittenLog()
+    loyalty = log.start("loyalty")
+    email = log.start("email", ours=False)
+    board = shown(log)
+    page.get_by_role("button", name="Preguntar antes").click()
+    for name, order in {
+            "Publicar": {"do": "publish", "level": 3, "count": 1, "nombre": "Juan"},
+            "Simular fallo": {"do": "fail", "mode": "transient", "count": 1, "consumer": "all"},
+            "Arrancar analytics": {"do": "start", "consumer": "analytics"},
+            "Parar loyalty": {"do": "stop", "program": loyalty.id},
+            "Matar loyalty": {"do": "kill", "program": loyalty.id},
+            "Frenar loyalty": {"do": "slow", "program": loyalty.id},
+            "Cortar email": {"do": "cut", "program": email.id},
+            "Reiniciar broker": {"do": "broker", "act": "restart"},
+            "Congelar broker": {"do": "broker", "act": "freeze"},
+            "Matar broker": {"do": "broker", "act": "kill"}}.items():
+        page.get_by_role("button", name=name, exact=True).click()
+        wait_until(lambda: order in board.orders, name)
+    expect(page.get_by_text("Hecho.")).to_be_visible()
+    board.error = "El broker no es del kit: no se puede matar."
+    page.get_by_role("button", name="Matar broker").click()
+    expect(page.get_by_role("status").get_by_text(board.error)).to_be_visible()
+
+
+def test_orders_without_an_answer_hold_no_other_up(page, shown):
+    """As those to publish while the broker is frozen."""
+    board, thawed = shown(WrittenLog()), threading.Event()
+    note = board.do
+    board.do = lambda order: note(order) if order["do"] == "broker" else str(thawed.wait())
+    for _ in range(6):
+        page.get_by_role("button", name="Publicar").click()
+    page.get_by_role("button", name="Congelar broker").click()
+    try:
+        wait_until(lambda: board.orders, "the order", timeout=5)
+    finally:
+        thawed.set()
+
+
+def test_what_is_new_takes_the_place_of_an_older_answer(page, shown):
+    log = WrittenLog()
+    board = shown(log)
+    board.answer = "email está en marcha."
+    page.get_by_role("button", name="Arrancar email").click()
+    expect(page.get_by_role("status").get_by_text(board.answer)).to_be_visible()
+    log.notice = "email ha terminado."
+    log.scene()
+    board.tell()
+    expect(page.get_by_role("status").get_by_text(log.notice)).to_be_visible()
+
+
+def test_a_button_that_does_not_apply_says_why(page, shown):
+    log = WrittenLog()
+    log.start("email", ours=False)
+    board = shown(log)
+    kill = page.get_by_role("button", name="Matar email")
+    expect(kill).to_be_disabled()
+    kill.click(force=True)
+    expect(page.get_by_text("se arrancó en una terminal")).to_be_visible()
+    page.get_by_role("button", name="Descartar mensajes fallidos").click(force=True)
+    expect(page.get_by_text("No hay mensajes fallidos.")).to_be_visible()
+    assert board.orders == []
+
+
+def test_a_failure_is_only_offered_for_consumers_that_can_simulate_it(page, shown):
+    log = WrittenLog()
+    board = shown(log)
+    log.scene(queues=(Queue("coupons"),))
+    board.tell()
+    expect(box(page, "coupons")).to_be_visible()
+    offered = page.get_by_label("Falla en").locator("option").all_inner_texts()
+    assert offered == ["todos", *CONSUMERS]
+
+
+def test_every_button_has_a_key_of_its_own_that_rests_while_one_types(page, shown):
+    log = WrittenLog()
+    log.start("email")
+    board = shown(log)
+    keys = page.eval_on_selector_all("[data-key]", "all => all.map((each) => each.dataset.key)")
+    assert len(keys) == len(set(keys)) == page.locator("main button, nav button, header button,"
+                                                       " header a, #lesson-acts button").count()
+    page.get_by_role("textbox", name="Nombre").fill("Ana")
+    page.keyboard.type("px")
+    assert page.get_by_role("textbox", name="Nombre").input_value() == "Anapx"
+    page.keyboard.press("Escape")
+    page.keyboard.press("p")
+    wait_until(lambda: board.orders, "the order")
+    assert board.orders == [{"do": "publish", "level": 3, "count": 1, "nombre": "Anapx"}]
+
+
+@pytest.mark.parametrize("name", ["Lucía", "pablo gil"])
+def test_a_name_typed_beside_its_field_does_nothing_and_a_letter_with_enter_acts(page, shown, name):
+    board = shown(WrittenLog())
+    page.clock.install()
+    page.clock.pause_at(time.time() + 60)  # a busy machine must not make pauses between the keys
+    page.keyboard.type(f"{name}\n")
+    page.clock.run_for(2000)
+    expect(page.locator("#line")).to_contain_text("pulsa antes en su casilla")
+    page.keyboard.press("k")
+    expect(page.locator("#line")).to_have_text("Enter: Congelar broker.")
+    page.keyboard.press("Enter")
+    wait_until(lambda: board.orders, "the order")
+    assert board.orders == [{"do": "broker", "act": "freeze"}]
+
+
+def test_the_big_sentence_is_about_the_queue_whose_consumer_was_stopped(page, shown):
+    log = WrittenLog()
+    loyalty = log.start("loyalty")
+    log.end(log.start("email"))
+    board = shown(log)
+    log.at = time.time() + 60  # news, however late the page gets it
+    for _ in range(3):
+        copy = log.publish()["loyalty"]
+        log.deliver(copy, loyalty)
+        log.ack(copy)
+    board.tell()
+    was_shown(page, "ack en loyalty")
+    expect(dot(page, "loyalty")).to_have_count(0)
+    wait_until(lambda: page.evaluate("news._next === null"), "the last sentence")
+    expect(page.locator("#news")).to_contain_text("en email_queue")
+
+
+def test_no_name_is_cut_off_in_the_font_of_a_linux_without_arial(page, shown):
+    shown(class_in_full_swing())
+    page.evaluate("document.documentElement.style.fontFamily = '\"Narrowed DejaVu\", Arial'")
+    page.evaluate("document.fonts.ready.then(() => true)")
+    assert page.eval_on_selector_all(".waiting-line h3, .verb", """all => all.filter(
+        (each) => each.scrollWidth > each.clientWidth + 1).map((each) => each.textContent)""") == []
+
+
+def test_what_came_while_the_page_was_hidden_has_its_buttons(page, shown):
+    page.add_init_script("Object.defineProperty(document, 'hidden', {get: () => window.isHidden})")
+    log = WrittenLog()
+    board = shown(log)
+    page.evaluate("isHidden = true")
+    for _ in range(2):
+        log.start("email")
+    board.tell()
+    wait_until(lambda: page.evaluate("log.latest.scene.programs.length") == 2, "the consumers")
+    page.evaluate("isHidden = false; document.dispatchEvent(new Event('visibilitychange'))")
+    page.get_by_role("button", name="email 2", exact=True).click()
+    expect(page.get_by_role("button", name="Parar email 2")).to_be_visible()
+
+
+def test_dead_letters_are_only_discarded_after_a_question(page, shown):
+    log = WrittenLog(delays=())
+    email, copies = log.start("email"), log.publish("Sol")
+    log.deliver(copies["email"], email)
+    log.fail(copies["email"])
+    board = shown(log)
+    discard = page.get_by_role("button", name="Descartar mensajes fallidos")
+    discard.click()
+    page.get_by_role("button", name="Cancelar").click()
+    discard.click()
+    page.get_by_role("button", name="Sí, borrarlos").click()
+    wait_until(lambda: board.orders, "the order")
+    assert board.orders == [{"do": "discard"}]
+
+
+# ---------------------------------------------------------------- predictions
+
+
+@pytest.mark.parametrize("said, verdict", [("Se pierde", "No"), ("Vuelve a email_queue", "Así es")])
+def test_the_log_tells_whether_a_prediction_was_right(page, shown, said, verdict):
+    log = WrittenLog()
+    email, copies = log.start("email"), log.publish("Noa")
+    log.deliver(copies["email"], email)
+    board = shown(log)
+    page.get_by_role("button", name="Matar email").click()
+    expect(page.get_by_role("dialog")).to_contain_text("Noa")
+    assert board.orders == []
+    page.get_by_role("dialog").get_by_role("button", name=said).click()
+    wait_until(lambda: board.orders, "the order")
+    log.end(email)
+    board.tell()
+    found = page.locator("#prediction")
+    expect(found).to_contain_text(verdict)
+    expect(found).to_contain_text("email murió antes del ack: el broker lo devuelve a email_queue.")
+
+
+def test_a_message_that_is_done_before_the_class_answers_is_not_waited_for(page, shown):
+    log = WrittenLog()
+    email, copies = log.start("email"), log.publish("Noa")
+    log.deliver(copies["email"], email)
+    board = shown(log)
+    page.get_by_role("button", name="Matar email").click()
+    log.ack(copies["email"])
+    board.tell()
+    wait_until(lambda: page.evaluate("log.latest.copies.size") == 2, "the ack")
+    page.get_by_role("dialog").get_by_role("button", name="Se pierde").click()
+    expect(page.get_by_text("Hecho.")).to_be_visible()
+    expect(page.locator("#prediction")).to_contain_text("El mensaje terminó mientras votabais")
+    expect(page.locator("#prediction")).to_contain_text("Por qué: Da el ack")
+
+
+@pytest.mark.parametrize("key", "12")
+def test_an_answer_that_is_pressed_twice_switches_nothing(page, shown, key):
+    log = WrittenLog()
+    log.start("email")
+    board = shown(log)
+    page.get_by_role("button", name="Simular fallo").click()
+    # It ends there after all: no vote for that may be called wrong.
+    expect(page.get_by_role("dialog")).not_to_contain_text("dead_letter_queue")
+    page.keyboard.type(key * 2)
+    wait_until(lambda: board.orders, "the order")
+    assert page.evaluate("localStorage.length") == 0
+
+
+def test_a_prediction_ends_also_when_the_message_fails_more_often_than_asked(page, shown):
+    log = WrittenLog(delays=(1.0, 2.0))
+    email = log.start("email")
+    board = shown(log)
+    page.get_by_label("Fallo simulado").select_option("flaky")
+    page.get_by_role("button", name="Simular fallo").click()
+    page.get_by_role("dialog").get_by_role("button", name="el segundo intento sale bien").click()
+    copy = log.publish("Sol")["email"]
+    for _ in range(3):
+        log.deliver(copy, email)
+        copy = log.fail(copy)
+        if log.copies[copy].state == "waiting":
+            log.back(copy, "email")
+    board.tell()
+    expect(page.locator("#prediction")).to_contain_text(
+        "No: ha pasado otra cosa. Acaba en dead_letter_queue.Por qué: email falló 3 veces")
+
+
+def test_the_page_remembers_that_it_should_not_ask(page, shown):
+    log = WrittenLog()
+    email, copies = log.start("email"), log.publish("Noa")
+    log.deliver(copies["email"], email)
+    board = shown(log)
+    page.get_by_role("button", name="Preguntar antes").click()
+    page.reload()
+    expect(page.locator("#line")).to_contain_text("Las preguntas están desactivadas")
+    page.get_by_role("button", name="Matar email").click()
+    wait_until(lambda: board.orders, "the order")
+
+
+# ---------------------------------------------------------------- time
+
+
+def test_a_pause_shows_any_moment_while_the_log_goes_on(page, shown):
+    log = WrittenLog()
+    log.publish("Eva")
+    board = shown(log)
+    page.get_by_role("button", name="Pausa").click()
+    log.publish("Leo")
+    log.scene()
+    board.tell()
+    for _ in range(2):
+        page.get_by_role("button", name="Paso atrás").click()
+    expect(dot(page, "Eva")).to_have_count(2)
+    page.get_by_role("button", name="Paso adelante").click()
+    page.get_by_role("button", name="Paso adelante").click()
+    expect(dot(page, "Eva")).to_have_count(3)
+    expect(dot(page, "Leo")).to_have_count(0)
+    page.get_by_role("slider", name="Momento").press("Home")
+    expect(dot(page, "Eva")).to_have_count(0)
+    expect(page.locator("#news")).not_to_contain_text("Eva")
+    page.get_by_role("button", name="En vivo").click()
+    expect(dot(page, "Leo")).to_have_count(3)
+
+
+def test_a_lost_connection_is_told_and_comes_back_without_doubled_dots(page, shown):
+    log = WrittenLog()
+    log.publish("Pol")
+    board = shown(log)
+    board.hang_up(True)
+    expect(page.get_by_text("Sin conexión con el tablero")).to_be_visible()
+    log.publish("Luz")
+    log.scene()
+    board.tell()
+    board.hang_up(False)
+    expect(dot(page, "Luz")).to_have_count(3)
+    expect(dot(page, "Pol")).to_have_count(3)
+    expect(page.get_by_text("Sin conexión con el tablero")).to_have_count(0)
+
+
+def test_a_wrong_or_lost_entry_breaks_nothing(page, shown):
+    log = WrittenLog()
+    shown(log)
+    log.publish("Eva")
+    log.scene()
+    right = [as_json(entry) for entry in log.entries]
+    wrong = [None, 7, {}, {"step": None}, {"step": {"n": 900, "copy": "x"}}, {"scene": {"n": 1}},
+             {"step": {**right[2]["step"], "n": "?", "state": "?"}},
+             {"scene": {**right[0]["scene"], "n": 901, "queues": [None, {}, 3], "programs": [{}]}},
+             {"scene": {**right[-1]["scene"], "n": 902}}]
+    page.evaluate("entries => receive(entries)", [*right[:4], *right[5:], *wrong])
+    expect(dot(page, "Eva").first).to_be_visible()
+
+
+# ---------------------------------------------------------------- what an event carries
+
+
+HOSTILE = ["<b>Ana</b>", "<img src=x onerror=alert(1)>", "\"'&amp;</script><!--\u2028",
+           "\u202eanA\u202d", "שלום", "👩‍🚀🐇", "x" * 200, "Z̶̡a̸̢l̷g̵o̴" * 20, "\x07\x00"]
+
+
+def test_what_an_event_carries_stays_text_also_in_a_saved_file(page, shown, tmp_path):
+    log = WrittenLog()
+    email = log.start("email")
+    for name in HOSTILE:
+        log.deliver(log.publish(name)["email"], email)
+    board = shown(log)
+    file = tmp_path / "tablero.html"
+    file.write_text(saved_page(log.entries), encoding="utf-8")
+    for address in (board.url, file.as_uri()):
+        page.goto(address)
+        for name in HOSTILE[:5]:
+            queue = box(page, "loyalty_queue")
+            expect(page.locator("bdi.name").get_by_text(name).first).to_be_visible()
+            assert queue.locator("b, img, script").count() == 0
+            page.get_by_role("button", name="Paso atrás").click()
+        assert page.evaluate("document.body.scrollWidth") <= PROJECTOR["width"]
+
+
+def test_a_saved_file_opens_anywhere_plays_again_and_has_no_buttons_that_act(page, tmp_path):
+    log = WrittenLog()
+    copies = log.publish("Juan")
+    log.publish("Eva")
+    log.scene()
+    file = tmp_path / "tablero.html"
+    file.write_text(saved_page(log.entries, title="Se perdió un evento.",
+                               message=log.copies[copies["email"]].message), encoding="utf-8")
+    page.goto(file.as_uri())
+    expect(page.get_by_text("Se perdió un evento.")).to_be_visible()
+    expect(page.locator("#life")).to_contain_text("Juan")
+    expect(page.get_by_role("button", name=re.compile("Publicar|Matar|Arrancar"))).to_have_count(0)
+    page.get_by_role("slider", name="Momento").press("Home")
+    expect(dot(page, "Juan")).to_have_count(0)
+    expect(page.get_by_text("Se perdió un evento.")).to_be_visible()
+    page.get_by_role("button", name="Seguir").click()
+    expect(dot(page, "Eva")).to_have_count(3)
+
+
+def test_the_end_of_a_saved_file_is_as_it_was_also_much_later(page, tmp_path):
+    log = WrittenLog(time.time() - 3600)
+    email, copies = log.start("email"), log.publish("Juan")
+    log.deliver(copies["email"], email)
+    log.fail(copies["email"])
+    log.scene()
+    file = tmp_path / "tablero.html"
+    file.write_text(saved_page(log.entries), encoding="utf-8")
+    page.goto(file.as_uri())
+    page.get_by_role("button", name="Al final").click()
+    expect(dot(page, "espera").locator(".seconds")).to_have_text("5")
+
+
+# ---------------------------------------------------------------- for the last row
+
+
+def class_in_full_swing() -> WrittenLog:
+    """A bit of everything, some minutes ago."""
+    log = WrittenLog(time.time() - 300)
+    email, loyalty = log.start("email"), log.start("loyalty")
+    log.start("email", ours=False)
+    log.end(log.start("analytics"), "se desconectó")
+    for name in ("Ana", "María José", "Zoë", "Juan", "Iván", "Sol"):
+        copies = log.publish(name)
+        log.deliver(copies["email"], email, again=name == "Ana")
+        log.deliver(copies["loyalty"], loyalty)
+    log.fail(copies["email"])
+    copy = copies["loyalty"]
+    for _ in log.delays:
+        waiting = log.fail(copy)
+        log.back(waiting, "loyalty")
+        log.deliver(waiting, loyalty)
+        copy = waiting
+    log.fail(copy)
+    return log
+
+
+# Every visible text that is too small, or too close in colour to what is behind it.
+UNREADABLE = """smallest => {
+    const parts = (colour) => colour.match(/[\\d.]+/g).map(Number);
+    const light = (colour) => parts(colour).slice(0, 3).map((part) => part / 255)
+        .map((part) => part <= 0.04045 ? part / 12.92 : ((part + 0.055) / 1.055) ** 2.4)
+        .reduce((sum, part, index) => sum + part * [0.2126, 0.7152, 0.0722][index], 0);
+    const behind = (element) => {
+        const colour = getComputedStyle(element).backgroundColor;
+        return (parts(colour)[3] ?? 1) > 0 ? colour : behind(element.parentElement);
+    };
+    const found = [];
+    const texts = document.createTreeWalker(document.body, NodeFilter.SHOW_TEXT);
+    while (texts.nextNode()) {
+        const element = texts.currentNode.parentElement;
+        const style = getComputedStyle(element);
+        if (!texts.currentNode.data.trim() || !element.checkVisibility() || !element.offsetWidth
+            || element.closest("script, style, option")) {
+            continue;
+        }
+        const [dark, bright] = [light(style.color), light(behind(element))].sort((a, b) => a - b);
+        const contrast = (bright + 0.05) / (dark + 0.05);
+        if (parseFloat(style.fontSize) < smallest || contrast < 4.5) {
+            found.push([texts.currentNode.data, style.fontSize, contrast]);
+        }
+    }
+    return found;
+}"""
+
+
+@pytest.mark.parametrize("broker", ["up", "down", "frozen"])
+@pytest.mark.parametrize("scheme", ["light", "dark"])
+def test_all_can_be_read_and_fits_on_a_projector(page, shown, scheme, broker):
+    page.emulate_media(color_scheme=scheme)
+    log = class_in_full_swing()
+    log.broker = broker
+    shown(log)
+    expect(dot(page, "mensaje fallido")).to_be_visible()
+    assert page.evaluate(UNREADABLE, SMALLEST_PX) == []
+    for selector in ("body", "#diagram"):
+        assert page.eval_on_selector(selector, "each => each.scrollHeight <= each.clientHeight + 1"
+                                               " && each.scrollWidth <= each.clientWidth + 1")
+
+
+def test_a_long_notice_can_be_read_to_its_end(page, shown):
+    log = WrittenLog()
+    log.notice = ("Estos programas se conectaron antes que el tablero y no se ven en él:"
+                  " almacén.py, analytics_consumer.py, events_publisher_levels.py, cupones.py."
+                  " Arráncalos otra vez para verlos.")
+    shown(log)
+    expect(page.locator("#line")).to_have_text(log.notice)
+    line, diagram = (page.locator(name).bounding_box() for name in ("#line", "#diagram"))
+    assert -1 < line["y"] < line["y"] + line["height"] < diagram["y"] + 1
+
+
+def test_a_message_can_be_chosen_with_the_keyboard(page, shown):
+    log = WrittenLog(time.time() - 300)
+    log.publish("Eva")
+    log.publish("Leo")
+    shown(log)
+    dot(page, "Eva").first.focus()
+    page.keyboard.press("ArrowLeft")
+    page.keyboard.press("Enter")
+    expect(page.locator("#life")).to_contain_text("Leo")
+    page.keyboard.press("Escape")
+    expect(page.locator("#life")).to_be_hidden()

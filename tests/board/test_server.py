@@ -1,0 +1,219 @@
+"""The board's log and its web server: who gets what, and who gets nothing."""
+
+import json
+import threading
+import time
+from dataclasses import replace
+
+import pytest
+
+from tests.support.board_client import Page
+from tools.board.log import Log
+from tools.board.server import MOST_BODY, Server
+from tools.commands.board import log
+from tools.trace.entries import DONE, HELD, QUEUED, Scene, Step, as_json
+
+pytestmark = pytest.mark.any_broker
+
+
+def scene(n: int) -> Scene:
+    return Scene(n, float(n), "up", "user_events", (), ())
+
+
+def step(n: int, copy: str = "a", state: str = QUEUED) -> Step:
+    return Step(n, float(n), copy, copy, copy, "Ana", state, "queue:email_queue", "Así.")
+
+
+# ---------------------------------------------------------------- the log
+
+
+def numbers(found) -> list[int]:
+    return [noted.n for noted in found]
+
+
+def written(entry: Scene | Step) -> dict:
+    return json.loads(json.dumps(as_json(entry)))
+
+
+def test_a_page_that_comes_back_gets_what_it_missed():
+    kept = Log()
+    for entry in (scene(1), step(2), step(3), scene(4)):
+        kept.add(entry)
+    assert numbers(kept.read()) == [1, 2, 3, 4]
+    assert numbers(kept.read(after=2)) == [3, 4]
+    assert kept.read(after=4) == []
+
+
+def test_a_log_begins_with_a_scene():
+    kept = Log()
+    for entry in (step(1), scene(1), step(2)):
+        kept.add(entry)
+    assert [json.loads(noted.text) for noted in kept.read()] == [
+        written(entry) for entry in (scene(1), step(2))]
+
+
+def test_a_lasting_notice_of_the_scenes_hides_none_of_the_board():
+    kept = Log()
+    kept.add(replace(scene(1), notice="Sin página de gestión."))
+    kept.add_notice("email ha terminado.")
+    assert kept.scene.notice == "Sin página de gestión. email ha terminado."
+    kept.add_notice("")
+    assert kept.scene.notice == "Sin página de gestión."
+
+
+def test_a_full_log_still_draws_the_present(monkeypatch):
+    """Copy a is in its queue from the start, b was moved on and on, c has left."""
+    monkeypatch.setattr(log, "MOST_BYTES", 20_000)
+    kept = Log()
+    for entry in (scene(1), step(2, "a"), step(3, "b"), step(4, "c"), scene(5),
+                  step(6, "c", DONE)):
+        kept.add(entry)
+    for n in range(7, 1000):
+        kept.add(step(n, "b", HELD))
+    found = [json.loads(noted.text) for noted in kept.read()]
+    assert found[0] == written(replace(scene(5), n=0, at=2.0))
+    assert found[1] == written(step(2, "a"))
+    assert {entry["step"]["copy"] for entry in found[2:]} == {"b"}
+    assert sum(len(noted.text) for noted in kept.whole()) < 21_000
+    assert numbers(kept.read(after=998)) == [999]
+    anew = kept.read(after=500)  # what comes next is no longer there
+    assert anew[1:] == kept.read()[1:]
+    assert anew[0].at > 999
+
+
+def test_of_too_many_copies_the_oldest_are_forgotten(monkeypatch):
+    monkeypatch.setattr(log, "MOST_BYTES", 20_000)
+    monkeypatch.setattr(log, "MOST_COPIES", 10)
+    kept = Log()
+    kept.add(scene(1))
+    for n in range(2, 1000):
+        kept.add(step(n, f"copy-{n}"))
+    found = numbers(kept.whole())
+    assert found[0] == 0
+    assert found[1:] == list(range(found[1], 1000))
+
+
+# ---------------------------------------------------------------- the server
+
+
+@pytest.fixture
+def web():
+    """Return a running server whose buttons only repeat what was asked."""
+    own = Server(0, Log(), lambda request: f"Hecho: {request['do']}.")
+    threading.Thread(target=own.serve_forever, args=[0.05], daemon=True).start()
+    yield own
+    own.shutdown()
+    own.server_close()
+
+
+@pytest.fixture
+def page(web):
+    return Page(web.url)
+
+
+def test_who_knows_the_address_gets_an_answer(web, page):
+    assert page.ask("POST", "do", {"do": "x"})[:2] == (200, b'{"line": "Hecho: x."}')
+    local = f"localhost:{web.server_port}"
+    assert page.ask("POST", "do", {"do": "x"}, Host=local, Origin=f"http://{local}")[0] == 200
+
+
+@pytest.mark.parametrize("path", ["/", "/x/", "/x/do", "//", "/../do", "/%00/", "x"])
+def test_without_the_token_there_is_nothing(web, page, path):
+    status, body, _ = page.ask(path=path)
+    assert (status, web.token.encode() in body) == (404, False)
+
+
+@pytest.mark.parametrize("host", ["evil.example", "evil.example:{}", "127.0.0.1", "[::1]:{}", "",
+                                  None])
+def test_another_host_name_gets_nothing(web, page, host):
+    wrong = host and host.format(web.server_port)
+    assert page.ask(Host=wrong)[:2] == (403, b"")
+    assert page.ask("POST", "do", {"do": "x"}, Host=wrong)[:2] == (403, b"")
+
+
+@pytest.mark.parametrize("origin", ["http://evil.example", "null", "https://127.0.0.1:{}", None])
+def test_another_page_cannot_press_a_button(web, page, origin):
+    wrong = origin and origin.format(web.server_port)
+    assert page.ask("POST", "do", {"do": "x"}, Origin=wrong)[:2] == (403, b"")
+
+
+@pytest.mark.parametrize("method, name, body, headers, status", [
+    ("POST", "do", b"{" * 5000, {}, 400),
+    ("POST", "do", b"[1]", {}, 400),
+    ("POST", "do", b"\xff", {}, 400),
+    ("POST", "do", b"", {}, 400),
+    ("POST", "do", b"{}", {"Content_Type": "text/plain"}, 415),
+    ("POST", "do", b"{}", {"Content_Length": None}, 411),
+    ("POST", "do", b"{}", {"Content_Length": "-2"}, 411),
+    ("POST", "do", b"x" * (MOST_BODY + 1), {}, 413),
+    ("POST", "", b"{}", {}, 404),
+    ("GET", "do", b"", {}, 404),
+    ("GET", "../server.py", b"", {}, 404),
+    ("GET", "%2e%2e/server.py", b"", {}, 404),
+    ("PUT", "do", b"", {}, 405),
+    ("DELETE", "", b"", {}, 405),
+    ("OPTIONS", "do", b"", {}, 405)])
+def test_a_wrong_request_is_refused_and_the_server_goes_on(page, capfd, method, name, body, headers,
+                                                           status):
+    found, answer, _ = page.ask(method, name, body, **headers)
+    assert found == status
+    assert b"Traceback" not in answer
+    assert page.do(do="x") == (200, "Hecho: x.")
+    assert capfd.readouterr() == ("", "")
+
+
+def test_a_bug_behind_a_button_is_one_sentence(page, capfd):
+    status, line = page.do()
+    assert (status, line) == (500, "Falló el tablero (KeyError: 'do').")
+    assert capfd.readouterr().err == line + "\n"
+
+
+def test_every_answer_forbids_other_pages_to_use_it(page):
+    for name in ("", "saved.html", "nothing"):
+        headers = page.ask(name=name)[2]
+        assert "default-src 'self'" in headers["Content-Security-Policy"]
+        assert "frame-ancestors 'none'" in headers["Content-Security-Policy"]
+        assert headers["X-Content-Type-Options"] == "nosniff"
+        assert headers["Referrer-Policy"] == "no-referrer"
+        assert headers["Cache-Control"] == "no-store"
+        assert "Server" not in headers
+
+
+def test_several_pages_follow_the_log_each_from_where_it_was(web, page):
+    told = web.log
+    for entry in (scene(1), step(2), step(3)):
+        told.add(entry)
+    pages = [page.listen(), page.listen(after=2), page.listen(Last_Event_ID="x"),
+             page.listen(after=1, **{"Last-Event-ID": "2"})]
+    told.add(step(4))
+    assert [each.until(4) for each in pages] == [[1, 2, 3, 4], [3, 4], [1, 2, 3, 4], [3, 4]]
+    for each in pages:
+        each.close()
+
+
+def test_a_page_that_reads_nothing_holds_no_other_up(web, page):
+    told = web.log
+    told.add(scene(1))
+    dead, alive = page.listen(), page.listen()
+    started_at = time.monotonic()
+    for n in range(2, 60_000):  # more than the buffers of a connection take
+        told.add(step(n))
+    assert alive.until(59_999)[-1] == 59_999
+    assert time.monotonic() - started_at < 30
+    dead.close()
+    alive.close()
+
+
+def test_an_entry_is_on_the_page_within_a_moment(web, page):
+    web.log.add(scene(1))
+    stream, waits = page.listen(), []
+    stream.until(1)
+    for n in range(2, 32):
+        added_at = time.monotonic()
+        web.log.add(step(n))
+        stream.until(n)
+        waits.append(time.monotonic() - added_at)
+    assert sorted(waits)[15] < 0.05
+    stream.close()
+
+

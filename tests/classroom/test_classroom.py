@@ -1,0 +1,547 @@
+"""`kit.py classroom`: a class made from the school's list, on one broker, and taken away again."""
+
+import json
+import os
+import re
+import shutil
+from dataclasses import replace
+from html import unescape
+from pathlib import Path
+from types import SimpleNamespace
+from urllib.parse import urlsplit
+
+import pika
+import pytest
+from pika.exceptions import AMQPChannelError, AMQPError
+
+from terminal import config
+from tests.conftest import ROOT, Kit, succeeded, wait_until
+from tests.support.other_host import OtherHost
+from tests.support.teacher import ROOM, teachers_computer
+from tools import environment
+from tools.board.classroom import _titles
+from tools.brokers import discovery as broker
+from tools.brokers import node, service
+from tools.brokers.local import MOST_BYTES
+from tools.brokers.node import ask_management, free_port
+from tools.brokers.protocols import compose
+from tools.brokers.sync_channel import SyncChannel
+from tools.brokers.vhosts import IsolationError, isolated_url
+from tools.classroom import access, accounts, network, passwords, roster, status, store
+from tools.classroom.definitions import MOST_CONNECTIONS, MOST_QUEUES
+from tools.system import dotenv_file
+from tools.system import shell as command
+from tools.system.shell import accepts, failure_of
+
+# ---------------------------------------------------------------- the list of the school
+
+ANA_AND_INIGO = ["Ana María López García", "Íñigo Muñoz"]
+TWO_COLUMNS = "Apellidos;Nombre;DNI\nLópez García;Ana María;1234\n;;\nMuñoz;Íñigo;\n\n"
+TEAMS = """1. Resumen
+Título de la reunión;Tema 3
+2. Participantes
+Nombre;Primera unión;Correo
+Ana María López García;9:00;ana@eco.com
+Íñigo Muñoz (Invitado);9:01;
+iPhone 12;9:02;
+3. Actividades
+Nombre;Hora de unión;Hora de salida;Correo
+Íñigo Muñoz (Invitado);9:21;9:50;
+""".replace(";", "\t")
+LISTS = {
+    "with ; in UTF-8": TWO_COLUMNS.encode(),
+    "of Excel, in ANSI": TWO_COLUMNS.replace("\n", "\r\n").encode("cp1252"),
+    "of Excel, in Unicode, with tabs": TWO_COLUMNS.replace(";", "\t").encode("utf-16"),
+    "of Moodle": '\ufeffNombre,"Apellido(s)"\n"Ana María","López García"\nÍñigo,Muñoz\n'.encode(),
+    "of a form": ("Marca temporal,Nombre del alumno/a,Apellidos del alumno/a\n"
+                  "2026/12/01 9:00:00,Ana María,López García\n"
+                  "2026/12/01 9:01:00,Íñigo,Muñoz\n").encode(),
+    "with a title above": f"IES Cervantes;;\nAlumnos de 2º DAM;;\n\n{TWO_COLUMNS}".encode(),
+    "with each surname in a column": ("Nº;Apellido 1;Apellido 2;Nombre\n1;López;García;Ana María\n"
+                                      "2;Muñoz;;Íñigo\n28\n").encode(),
+    "with an ordinal for each surname": ("Nombre(s);1.º Apellido;2º Apellido\n"
+                                         "Ana María;López;García\nÍñigo;Muñoz;\n").encode(),
+    "with names in quotes": ('Alumno/a;Unidad\n"López García, Ana María";2A\n"Muñoz, Íñigo";2A\n'
+                             ).encode(),
+    "of Excel, in one column": "Alumno/a\r\nLópez García, Ana María\r\nMuñoz, Íñigo\r\n".encode(),
+    "of Canvas": ('Student,ID,Tema 1\n,,Manual Posting\n    Points Possible,,10\n"López García,'
+                  ' Ana María",1,9\n"Muñoz, Íñigo",2,7\n"Student, Test",3,\n').encode(),
+    "of Google Classroom": ("Apellidos,Nombre,Correo,Tema 1\nFecha,,,1 dic\n,,Puntos,100\nLópez"
+                            " García,Ana María,a@eco.com,8\nMuñoz,Íñigo,i@eco.com,9\n").encode(),
+    "of Teams": TEAMS.encode("utf-16"),
+    "with a heading for each group": TWO_COLUMNS.replace(";;", "Grupo B;;").encode(),
+    "with invisible signs": TWO_COLUMNS.replace("z;", "z\u200b;\u202a").encode(),
+    # https://github.com/KAMRONBEK/talim-ai/issues/48, github.com/ls1intum/Artemis/issues/4939
+    "for an upload": "firstname,lastname\nAna María,López García\nÍñigo,Muñoz\n".encode(),
+    "in English": "Name,Surname\nAna María,López García\nÍñigo,Muñoz\n".encode(),
+    "of Mexico": ("Apellido paterno;Apellido materno;Nombre\nLópez;García;Ana María\n"
+                  "Muñoz;;Íñigo\n").encode(),
+    "without a header": "López García, Ana María\nMuñoz, Íñigo\n".encode(),
+    "typed in Notepad": "Clase de 2º\n\n1. Ana María López García\n2. Íñigo Muñoz\n".encode(),
+}
+
+
+@pytest.mark.parametrize("content", LISTS.values(), ids=LISTS)
+def test_a_list_is_read_as_schools_export_it(content, tmp_path):
+    file = tmp_path / "alumnos.csv"
+    file.write_bytes(content)
+    people = roster.read_names(file)
+    assert [person.name for person in people] == ANA_AND_INIGO
+    assert [person.short for person in people] == ["Ana López", "Íñigo Muñoz"]
+
+
+@pytest.mark.parametrize("content, words", [
+    (b"PK\x03\x04\x14\0\x08", "es un libro de Excel o de LibreOffice: ábrelo y guárdalo como CSV"),
+    (b"\xd0\xcf\x11\xe0\xa1", "es un libro de Excel: ábrelo"),
+    (b"<HTML><table>", "es una página web: ábrelo"),
+    (b"", "no hay ningún nombre"),
+    ("López;Ana\n".encode(), "«López;Ana», no dice qué es el nombre y qué los apellidos"),
+    (b"Nombre\n<b>Ana</b>\n", "línea 2 de la lista, «<b>Ana</b>», no parece un nombre"),
+    ("Nombre\nMuñoz\n".encode("cp850"), "no parece un nombre"),  # of a terminal, not of Windows
+    (b"Apellidos;Nombre\n;;\n\nGil;Eva;Ana\n", "línea 4 de la lista, «Ana», sobra"),
+    # https://github.com/osiegmar/FastCSV/issues/173
+    (b'Nombre;Notas\nAna;"repite\nLuis;\n', "línea 2 de la lista no se entiende"),
+    (b"Nombre;Correo\n;ana@eco.com\n", "«ana@eco.com», no tiene nombre"),
+    ("Ana\n" * 201, "hay 201 nombres")])
+def test_what_is_no_list_is_told_in_one_sentence(content, words, tmp_path):
+    file = tmp_path / "alumnos.csv"
+    file.write_bytes(content if isinstance(content, bytes) else content.encode())
+    with pytest.raises(roster.WrongList) as told:
+        roster.read_names(file)
+    assert words in str(told.value) and "\n" not in str(told.value)
+
+
+def test_each_line_that_is_left_out_is_named(tmp_path, capsys):
+    roster.read_names(names_file(tmp_path, TEAMS))
+    assert re.findall("línea (\\d+) .*«(.*)»", capsys.readouterr().out) == [
+        ("7", "iPhone 12"), ("8", "3. Actividades"), ("10", "Íñigo Muñoz")]
+
+
+def test_two_rows_of_one_name_are_one_person_only_with_one_address(tmp_path):
+    rows = "Nombre;Correo", "Ana;a@eco.com", "Ana;b@eco.com", "Ana;A@eco.com", "Leo;", "Leo;"
+    assert [one.name for one in roster.read_names(names_file(tmp_path, *rows))] == [
+        "Ana", "Ana", "Leo", "Leo"]
+
+
+def test_a_first_student_called_lista_is_no_title(tmp_path):
+    for first in "Alberto Lista", "Lista Gil, Alberto":
+        people = roster.read_names(names_file(tmp_path, "Lista de clase", first, "Eva Gil"))
+        assert [person.name.split()[0] for person in people] == ["Alberto", "Eva"]
+
+
+def test_two_of_one_name_are_two_users_and_no_user_is_somebody_elses():
+    people = [roster.Person(name, name) for name in (
+        "Ana Gil", "Ana Gil", "Íñigo O'Brien", "王伟", "Profe", "Clase", "Eva")]
+    students, left = accounts.enrol(people, [], {"eva"})
+    assert [student.user for student in students] == [
+        "ana-gil", "ana-gil-2", "inigo-obrien", "alumno", "profe-2", "clase-2", "eva-2"]
+    again, left = accounts.enrol(people[1:], students, set())
+    assert again == [students[0], *students[2:]] and left == [students[1]]
+
+
+@pytest.mark.parametrize("known, new", [("José Gil", "Jose Gil"), ("王伟", "李娜")])
+def test_who_is_new_gets_nobodys_account_also_above_them_in_the_list(known, new):
+    first, second = (roster.Person(name, name) for name in (new, known))
+    [before], _ = accounts.enrol([second], [], set())
+    students, _ = accounts.enrol([first, second], [before], set())
+    assert [student.name for student in students] == [new, known] and students[1] == before
+
+
+def test_no_two_words_of_a_password_sound_or_look_alike():
+    words = passwords.WORDS.split()
+    assert [word for word in words if re.search("[bvzjyhxkwñ]|ll|[cg][ei]", word)] == []
+    with_a_gap = [{word[:at] + "." + word[at + 1:] for at in range(len(word))} for word in words]
+    assert len(set().union(*with_a_gap)) == sum(map(len, with_a_gap))
+    assert re.fullmatch(r"[a-z]+-[a-z]+-[2-9]{3}", passwords.new_password())
+
+
+# ---------------------------------------------------------------- the teacher's computer
+
+
+@pytest.fixture(scope="module")
+def teacher(server, tmp_path_factory):
+    with teachers_computer(tmp_path_factory.mktemp("teacher")) as kit:
+        yield kit
+
+
+def classroom(teacher: Kit, *arguments: str, **more):
+    return teacher.call("kit.py", "classroom", *arguments, **more)
+
+
+def up(teacher: Kit, *arguments: str, **more) -> dict[str, str]:
+    """Make the class, or add to it; return user -> URL."""
+    made = succeeded(classroom(teacher, "up", "--json", *arguments, **more))
+    return {each["user"]: each["url"] for each in map(json.loads, made.stdout.splitlines())}
+
+
+@pytest.fixture
+def students(teacher, tmp_path):
+    """Return user -> URL of a class. Tests may add to it, or take it away."""
+    if classroom := store.load():
+        return {student.user: classroom.url(student) for student in classroom.students}
+    return up(teacher, "--names", str(names_file(tmp_path, "Ana Gil", "Ana Gil", "Iñigo O'Brien")))
+
+
+def names_file(folder: Path, *people: str) -> Path:
+    file = folder / "alumnos.csv"
+    file.write_text("\n".join(people), encoding="utf-8")
+    return file
+
+
+def in_class(url: str) -> str:
+    """The same user in the vhost of all."""
+    return url.rpartition("/")[0] + "/clase"
+
+
+def channel(url: str) -> SyncChannel:
+    return SyncChannel(pika.URLParameters(url))
+
+
+def test_the_same_list_again_changes_nothing_and_a_new_name_is_added(teacher, students, tmp_path):
+    assert [*students][:3] == ["ana-gil", "ana-gil-2", "inigo-obrien"]
+    with channel(students["ana-gil"]) as own:
+        own.basic_publish("user_events", "", b"it waits", mandatory=True)
+    teacher.using(url=students["ana-gil-2"], queue_type="classic").call_ok(
+        "setup_queues.py", "--reset", "--yes", "--force")
+    file = names_file(tmp_path, "GIL, ANA", "Ana Gil", "Íñigo O'Brien")
+    assert up(teacher, "--names", str(file)) == students
+    assert teacher.using(url=students["ana-gil"]).depth("email_queue") == 1
+    file = names_file(tmp_path, "Ana Gil", "Luis Pérez", "Íñigo O'Brien")
+    made = succeeded(classroom(teacher, "up", "--names", str(file)))
+    assert "4 alumnos, 1 de ellos nuevo." in made.stdout
+    assert "siguen en la clase: Ana Gil." in made.stdout
+    assert up(teacher).items() > students.items()
+
+
+def test_the_teacher_is_told_of_a_broker_with_known_faults(teacher, students):
+    version = node.kept_node().ctl("version").strip()
+    said = succeeded(classroom(teacher, "up")).stdout
+    assert (f"RabbitMQ {version} es anterior" in said) == bool(node.known_faults(version))
+
+
+@pytest.mark.any_broker
+@pytest.mark.skipif(not Path("/proc/self/exe").exists(), reason="only Linux shows it there")
+def test_the_firewall_of_a_mac_is_given_the_program_that_the_node_runs(students):
+    assert Path(network.broker_program()).samefile(f"/proc/{node.kept_node().pid}/exe")
+
+
+def test_two_students_of_one_name_have_two_titles_on_the_board(students):
+    titles = _titles(store.load())
+    assert [titles[user] for user in ("ana-gil", "ana-gil-2")] == ["ana-gil", "ana-gil-2"]
+    assert titles["inigo-obrien"].endswith("igo O'Brien")
+
+
+@pytest.mark.parametrize("started", [True, False])
+def test_down_says_before_its_question_whether_it_stops_the_broker(teacher, students, monkeypatch,
+                                                                   started):
+    made = replace(store.load(), started=started)
+    monkeypatch.setattr(store, "load", lambda: made)
+    said, _ = classroom(teacher, "down", typed="n\n").stdout.split("¿Borrarlo todo?")
+    assert ("se para el broker" in said) == started
+
+
+def test_a_student_reaches_the_own_vhost_and_that_of_the_class(students):
+    url = students["ana-gil"]
+    server = url.rpartition("/")[0]
+    assert url == f"{server}/ana-gil"
+    for vhost in ("ana-gil", "clase"):
+        channel(f"{server}/{vhost}").close()
+    for vhost in ("ana-gil-2", "profe", "%2F"):
+        with pytest.raises(AMQPError, match="access to vhost"):
+            channel(f"{server}/{vhost}")
+
+
+def times_until_refused(act, most: int) -> tuple[int, str]:
+    """How often the broker lets a program do it, and what it answers then."""
+    for count in range(most + 1):
+        try:
+            act(count)
+        except AMQPError as refused:
+            return count, repr(refused)
+    return most + 1, "never refused"
+
+
+def test_a_loop_in_a_students_program_meets_a_limit_that_others_do_not_feel(teacher, students):
+    opened = []
+    count, why = times_until_refused(lambda _: opened.append(channel(students["ana-gil"])),
+                                     MOST_CONNECTIONS)
+    assert count == MOST_CONNECTIONS and "connection limit" in why
+    with channel(students["inigo-obrien"]) as other:
+        other.queue_declare("another", exclusive=True)
+        other.basic_publish("", "another", bytes(MOST_BYTES), mandatory=True)
+        with pytest.raises(AMQPChannelError):
+            other.basic_publish("", "another", bytes(MOST_BYTES + 1), mandatory=True)
+    opened[0].queue_delete("email_queue")
+    count, why = times_until_refused(
+        lambda number: opened[0].queue_declare(f"loop-{number}", exclusive=True), MOST_QUEUES)
+    assert count > MOST_QUEUES / 2 and "queue limit" in why
+    assert up(teacher) == students
+    for each in opened:
+        each.close()
+
+
+def test_an_event_of_the_teacher_reaches_every_student(teacher, students):
+    sheet = (store.FOLDER / store.SHEET).read_text(encoding="utf-8")
+    [command] = re.findall(r">python (events_publisher.*?)</p>", sheet, re.DOTALL)
+    listening = {}
+    for user, url in students.items():
+        assert f"py kit.py join {url}<" in sheet and f"--url {in_class(url)}<" in sheet
+        listening[user] = channel(in_class(url))
+        listening[user].queue_declare(f"email_queue.{user}", exclusive=True)
+        listening[user].queue_bind(f"email_queue.{user}", "user_events")
+    succeeded(teacher.call(*unescape(re.sub("<.*?>", "", command)).split()))
+    for user, own in listening.items():
+        assert b"juan@eco.com" in own.basic_get(f"email_queue.{user}", auto_ack=True)[2], user
+        own.close()
+
+
+def test_the_sheet_and_the_passwords_are_for_their_owner_only(students):
+    files = [store.FOLDER, *store.FOLDER.iterdir()]
+    assert {file.name for file in files[1:]} == {store.FILE, store.SHEET}
+    assert os.name == "nt" or {file.stat().st_mode & 0o077 for file in files} == {0}
+    assert "<h2>Iñigo O&#x27;Brien</h2>" in (store.FOLDER / store.SHEET).read_text("utf-8")
+
+
+def test_the_teacher_sees_who_is_connected_and_who_is_stuck(teacher, students):
+    inigo = teacher.using(url=students["inigo-obrien"], state=teacher.state.with_name("inigo"))
+
+    def row() -> str:
+        shown = succeeded(classroom(teacher, "show")).stdout
+        return next(" ".join(line.split()) for line in shown.splitlines() if "O'Brien" in line)
+
+    inigo.publish_event()
+    alone = "Iñigo O'Brien - 3 0 0 sin consumidor: analytics, email, loyalty"
+    wait_until(lambda: row() == alone, "three events that nobody takes", row)
+    consumer = inigo.start_consumer("loyalty")
+    wait_until(lambda: row() == "Iñigo O'Brien loyalty 2 0 0", "the consumer", row)
+    assert consumer.interrupt() == 0
+
+
+def test_no_program_of_a_student_keeps_the_teacher_from_seeing_the_class():
+    """It tells the broker whatever it likes of itself."""
+    ana = accounts.Student("Ana", "ana", "luna-7")
+    told = {"queues": [], "connections": [
+        {"user": "ana", "client_properties": properties}
+        for properties in ([], {"connection_name": "mine", "pid": {"a": 1}}, {"pid": [2]})]}
+    administrator = SimpleNamespace(ask=lambda _, path: told[path.partition("?")[0]])
+    [state] = status.look(administrator, [ana])
+    assert state.programs == ["mine", "sin nombre (2)"]
+
+
+def test_the_demo_plays_in_an_empty_vhost_of_a_student_and_leaves_its_queues(teacher, students):
+    url = students["ana-gil-2"]
+    own = teacher.using(url=url)
+    own.call_ok("setup_queues.py", "--reset", "--yes", "--force")
+    with isolated_url(url, "", "1,2") as given:
+        assert given == url
+        with pytest.raises(AMQPChannelError):  # nothing is there, as in a new vhost
+            own.publish_event()
+    own.publish_event()
+    assert own.depth("loyalty_queue") == 1
+    with pytest.raises(IsolationError, match="En tu vhost, email_queue tiene eventos"):
+        isolated_url(url, "", "1,2").__enter__()
+
+
+def test_the_demo_deletes_no_queue_that_is_too_busy_to_say_what_it_has(teacher, students):
+    own = teacher.using(url=students["ana-gil-2"])
+    own.call_ok("setup_queues.py", "--reset", "--yes", "--force")
+    own.publish_event(queue="loyalty_queue")
+    own.keep_busy("loyalty_queue", 2)
+    with pytest.raises(IsolationError, match="En tu vhost, loyalty_queue tiene eventos"):
+        isolated_url(own.url, "", "1,2").__enter__()
+    own.wait_for_depth("loyalty_queue", 1)
+
+
+def test_a_notice_about_env_is_not_repeated_for_each_student(teacher, students, monkeypatch):
+    monkeypatch.setattr(config, "dotenv", lambda: {"EDITOR": "vi"})
+    made = succeeded(classroom(teacher, "up"))
+    assert 0 < made.stderr.count("EDITOR, en .env, no es un ajuste") < len(students)
+
+
+def test_new_cards_are_announced_also_after_an_up_that_failed(teacher, students):
+    another = "up", "--host", "127.0.0.3"
+    with OtherHost(teacher.node.port, "127.0.0.3", teacher.node.port):
+        assert "Otro programa usa en 127.0.0.3" in classroom(teacher, *another).stderr
+    assert f"El broker estaba antes en {ROOM}" in succeeded(classroom(teacher, *another)).stdout
+    assert "estaba antes" not in succeeded(classroom(teacher, *another)).stdout
+    assert up(teacher, "--host", ROOM) == students
+
+
+def test_a_restart_of_the_broker_lets_the_class_in_again_and_its_end_nobody(teacher, students):
+    assert classroom(teacher, "down", typed="n\n").returncode == 1
+    assert classroom(teacher, "down").returncode == 1  # nobody can answer
+    teacher.node.make_room()  # as for the board, whose button restarts it
+    teacher.node.stop()
+    teacher.node.start()
+    wait_until(lambda: accepts(ROOM, teacher.node.port), "the port of the class")
+    with channel(teacher.url) as own:
+        own.queue_declare("the teacher's", durable=True)
+    ended = succeeded(classroom(teacher, "down", typed="s\n"))
+    assert "los de la clase, y nada más" in ended.stdout
+    assert not accepts(ROOM, teacher.node.port) and not accepts(ROOM, teacher.node.management_port)
+    assert not store.FOLDER.exists()
+    left = ask_management("GET", teacher.node.management_url, "guest", "guest", "users")
+    assert [user["name"] for user in left] == ["guest"]
+    with channel(teacher.url) as own:
+        own.queue_delete("the teacher's")
+    assert "No hay ninguna clase" in succeeded(classroom(teacher, "down")).stdout
+    assert "No hay ninguna clase" in succeeded(classroom(teacher, "show")).stdout
+
+
+def test_a_class_whose_data_a_newer_rabbitmq_does_not_read_is_told_what_to_do(
+        tmp_path, monkeypatch):
+    """That broker up then sets them aside is tested with a broker (test_doctor.py)."""
+    def start(_):
+        raise node.OldData("required feature flag not enabled")
+
+    for module in (service, node):
+        monkeypatch.setattr(module, "KEPT_NODE", tmp_path / "broker")
+    monkeypatch.setattr(node.Node, "start", start)
+    address = f"127.0.0.1:{node.Node(tmp_path / 'broker').port}"
+    before = store.Classroom("node", address, f"amqp://{address}", "", True,
+                            accounts.Student("Profesor", "profe", "luna-7"), [])
+    with pytest.raises(broker.NoBroker, match="broker up --yes. Para leer esos datos hace falta"):
+        access.prepare(before, config.load(), False, None, yes=False)
+
+
+def test_a_class_whose_broker_was_stopped_goes_on_with_the_kits_own(monkeypatch):
+    """A service of this computer, for example. On another one, nobody can start it from here."""
+    monkeypatch.setattr(access, "_on_this_computer", lambda *_: "the kit's own")
+    monkeypatch.setattr(service, "running_broker", lambda: None)
+    before = store.Classroom("other", "127.0.0.1:5672", "amqp://127.0.0.2:5672", "", False,
+                            accounts.Student("Profesor", "profe", "luna-7"), [])
+
+    def prepared(host: str):
+        settings = config.load({"RABBITMQ_URL": f"amqp://guest:guest@{host}:{free_port()}/%2F"})
+        return access.prepare(before, settings, False, None, yes=False)
+
+    assert prepared("127.0.0.1") == ("the kit's own", True)
+    with pytest.raises(broker.NoBroker, match="Ningún broker responde"):
+        prepared("127.0.0.2")
+
+
+# ---------------------------------------------------------------- the broker of the school
+
+
+@pytest.fixture
+def school(teacher):
+    """Return the Kit of a teacher with the URL of `jefa`, administrator of a broker elsewhere."""
+    succeeded(classroom(teacher, "down", "--yes"))
+    manage = ("users/jefa", teacher.node.management_url, "guest", "guest")
+    ask_management("PUT", *manage[1:], manage[0], {"password": "luna-7", "tags": "administrator"})
+    with OtherHost(teacher.node.port) as broker, OtherHost(teacher.node.management_port) as pages:
+        yield teacher.using(url=f"amqp://jefa:luna-7@{ROOM}:{broker.port}/%2F",
+                            management=f"http://{ROOM}:{pages.port}")
+    ask_management("DELETE", *manage[1:], manage[0])
+
+
+def test_a_class_on_the_broker_of_the_school_leaves_it_as_it_was(teacher, school):
+    made = up(school, "--students", "2")
+    assert [*made] == ["alumno-01", "alumno-02"]
+    with channel(in_class(made["alumno-02"])):
+        shown = classroom(school, "show", "--json").stdout.splitlines()
+        assert [json.loads(line)["name"] for line in shown] == ["Alumno 01", "Alumno 02"]
+    assert f"RABBITMQ_MANAGEMENT_URL={school.management}" in (store.FOLDER / store.SHEET).read_text()
+    elsewhere = classroom(teacher, "down", "--yes")
+    assert elsewhere.returncode == 1 and "RABBITMQ_URL nombra otro broker" in elsewhere.stderr
+    succeeded(classroom(school, "down", "--yes"))
+    left = ask_management("GET", teacher.node.management_url, "guest", "guest", "users")
+    assert {user["name"] for user in left} == {"guest", "jefa"}
+    assert teacher.node.running
+
+
+def test_a_broker_that_the_kit_did_not_start_may_get_another_address(
+        teacher, tmp_path, monkeypatch):
+    """The service of RabbitMQ on a teacher's Windows, the next day."""
+    succeeded(classroom(teacher, "down", "--yes"))
+    for module in (service, node):
+        monkeypatch.setattr(module, "KEPT_NODE", tmp_path / "none")
+    port, own = teacher.node.port, teacher.using(management=teacher.node.management_url)
+    with OtherHost(port, port=port):
+        assert ROOM in up(own, "--students", "1")["alumno-01"]
+    monkeypatch.setattr(network, "own_addresses", lambda: ["127.0.0.3"])
+    with OtherHost(port, "127.0.0.3", port):
+        moved = succeeded(classroom(own, "up"))
+    assert f"El broker estaba antes en {ROOM}" in moved.stdout
+    assert "@127.0.0.3:" in (store.FOLDER / store.SHEET).read_text(encoding="utf-8")
+    succeeded(classroom(own, "down", "--yes"))
+
+
+@pytest.mark.parametrize("arguments, code, words", [
+    (["--students", "0"], 2, "de 1 a 200"),
+    (["--students", "2", "--names", "alumnos.csv"], 2, "da solo uno de los dos"),
+    ([], 2, "falta quién está en la clase"),
+    (["--students", "2", "--host", "aula"], 2, "aula no es una dirección de este equipo"),
+    (["--names", "missing.csv"], 65, "No se puede leer missing.csv: no existe."),
+    (["--students", "2", "--url", "amqp://jefa:luna-7@127.0.0.2:{free}/%2F"], 69,
+     "Ningún broker responde"),
+    (["--students", "2", "--url", "amqp://jefa:luna-8@127.0.0.2:{port}/%2F"], 78,
+     "jefa no es administrador"),
+    (["--students", "2", "--management-url", "http://127.0.0.2:{free}"], 69,
+     "no responde la página de gestión")])
+def test_what_is_wrong_is_told_in_one_sentence_before_anything_changes(
+        arguments, code, words, teacher, school):
+    ports = {"free": free_port(), "port": urlsplit(school.url).port}
+    given = [argument.format(**ports) for argument in arguments]
+    wrong = classroom(teacher if "aula" in given else school, "up", *given)
+    assert (wrong.returncode, wrong.stdout) == (code, "")
+    assert words in wrong.stderr and wrong.stderr.count("\n") == 1 and "luna" not in wrong.stderr
+    assert not store.FOLDER.exists()
+
+
+# ---------------------------------------------------------------- docker compose
+
+
+def test_guest_gets_no_password_that_cannot_be_written_down(monkeypatch):
+    def refuse(*_):
+        raise config.ConfigError("No se puede escribir el archivo .env")
+
+    monkeypatch.setattr(dotenv_file, "write", refuse)
+    administrator = SimpleNamespace(ask=lambda *_: pytest.fail("it is changed on the broker"))
+    with pytest.raises(config.ConfigError):
+        compose._change_guests_password(administrator)
+
+
+@pytest.fixture
+def docker(tmp_path, monkeypatch):
+    """Return the Kit of a teacher who has Docker with its image, and no broker that runs. Its
+    folder has docker-compose.yml with other ports."""
+    if not shutil.which("docker") or failure_of(
+            ["docker", "image", "inspect", "rabbitmq:4.3-management"], 20):
+        pytest.skip("no Docker with the image of docker-compose.yml")
+    port = next(port for port in iter(free_port, None) if free_port(port + 10_000) == port + 10_000)
+    ports = {"5672": port, "15672": port + 10_000}
+    for file in ROOT.glob("docker-compose*.yml"):
+        (tmp_path / file.name).write_text(re.sub(
+            r":(1?5672):", lambda found: f":{ports[found[1]]}:", file.read_text("utf-8")), "utf-8")
+    for module in (command, config):
+        monkeypatch.setattr(module, "ROOT", tmp_path)
+    for module in (service, node):
+        monkeypatch.setattr(module, "KEPT_NODE", tmp_path / "node")
+    for module, name in ((broker, "COMPOSE_MARK"), (broker, "COMPOSE_ROOM"),
+                         (broker, "COMPOSE_CLASS"), (compose, "COMPOSE_CLASS")):
+        monkeypatch.setattr(module, name, tmp_path / name)
+    monkeypatch.setattr(broker, "AMQP_PORT", port)
+    monkeypatch.setattr(compose, "COMPOSE_PORTS", {port: "", port + 10_000: ""})
+    monkeypatch.setattr(store, "FOLDER", tmp_path / "classroom")
+    monkeypatch.setattr(network, "own_addresses", lambda: [ROOM])
+    monkeypatch.setattr(environment, "enter", lambda yes: None)
+    monkeypatch.delenv("RABBITMQ_URL", raising=False)
+    monkeypatch.setenv("COMPOSE_PROJECT_NAME", f"kit-test-{port}")
+    url = f"amqp://guest:guest@127.0.0.1:{port}/%2F"
+    monkeypatch.setitem(config.DEFAULTS, "RABBITMQ_URL", url)
+    yield Kit("", tmp_path / "state", management="")  # it has the settings of .env
+    assert broker.compose("down", "--volumes") is None
+
+
+def test_a_class_on_docker_compose_leaves_guest_on_this_computer(docker):
+    students = up(docker, "--students", "2", timeout=300)  # Docker starts the broker twice
+    port = urlsplit(students["alumno-01"]).port
+    channel(students["alumno-01"]).close()
+    with pytest.raises(AMQPError, match="403"):
+        channel(f"amqp://guest:guest@{ROOM}:{port}/%2F")
+    assert config.load().urls[0].startswith("amqp://guest:")
+    succeeded(docker.call("setup_queues.py"))
+    assert up(docker, timeout=300) == students
+    succeeded(classroom(docker, "down", "--yes", timeout=300))
+    assert not accepts(ROOM, port)

@@ -1,0 +1,147 @@
+"""`kit.py take`: a folder with a service of one's own."""
+
+import importlib.util
+import json
+import re
+import sqlite3
+import sys
+from contextlib import closing
+
+import pytest
+
+from tests.conftest import Kit
+from tests.support.examples import require
+from tests.support.orders import billed, start
+from tools.brokers.node import free_port
+from tools.commands import take
+
+pytestmark = pytest.mark.any_broker
+
+
+@pytest.fixture
+def offline(tmp_path):
+    return Kit("", tmp_path / "state")
+
+
+@pytest.fixture
+def folder(tmp_path):
+    take.write(tmp_path / "billing", take.files("billing"))
+    return tmp_path / "billing"
+
+
+def test_the_service_runs_as_its_page_says(kit, tmp_path):
+    kit.run_ok("kit.py", "take", "Mi facturación")
+    folder = tmp_path / "Mi facturación"
+    assert start(kit, folder, sys.executable, "-m", "pytest").end(60) == 0
+    for _ in range(2):
+        assert start(kit, folder, sys.executable, "publisher.py", "19.90", "--id", "7").end() == 0
+    for body in (b"no JSON", b"[]"):
+        kit.publish(body, queue="mi_facturacion_queue")
+    consumer = start(kit, folder, sys.executable, "consumer.py")
+    consumer.wait_for("done facturado: 19.9")
+    consumer.wait_for("duplicate")
+    kit.wait_for_depth("dead_letter_queue", 2)
+    assert consumer.interrupt() == 0
+    assert (billed(folder / "mi_facturacion.db"), kit.depth("mi_facturacion_queue")) == ([7], 0)
+
+
+def test_its_scripts_are_short_and_nothing_in_it_names_the_packages_of_the_kit():
+    files = take.files("billing")
+    assert all(20 <= files[name].count("\n") <= 40 for name in ("consumer.py", "publisher.py"))
+    assert [name for name, text in files.items() if "common" in text or "ecomarket" in text] == []
+
+
+@pytest.mark.parametrize("name, package", [
+    ("mi-servicio", "mi_servicio"), ("email", "rabbit_email"), ("2026", "rabbit_2026"),
+    ("Ledger", "rabbit_ledger"), ("class", "rabbit_class"), ("pika", "rabbit_pika"),
+    ("🐇", "rabbit")])
+def test_the_package_has_a_name_that_can_be_imported_and_hides_nothing(name, package):
+    assert take.package_name(name) == package
+
+
+@pytest.mark.parametrize("mine, code", [("publisher.py", 1), ("tienda", 78)])
+def test_with_one_file_in_the_way_nothing_is_written(offline, tmp_path, mine, code):
+    file = tmp_path / "tienda" / mine
+    file.parent.mkdir()
+    file.write_text("mine")
+    result = offline.call("kit.py", "take", "tienda")
+    assert result.returncode == code and result.stderr.strip().endswith("elige otra carpeta.")
+    assert list(file.parent.iterdir()) == [file] and file.read_text() == "mine"
+
+
+def test_the_folder_cites_no_page_that_it_lacks():
+    files = take.files("billing")
+    cited = {page for text in files.values() for page in re.findall(r"[\w/.-]+\.md\b", text)}
+    assert cited <= set(files)
+
+
+@pytest.mark.not_on_windows("mypy is not installed there")
+def test_the_folder_passes_strict_mypy_and_a_misspelt_verb_does_not(offline, folder):
+    require(importlib.util.find_spec("mypy"), "mypy")
+    text = (folder / "consumer.py").read_text(encoding="utf-8")
+    (folder / "misspelt.py").write_text(text.replace("basic_ack", "basic_akc"), encoding="utf-8")
+    mypy = start(offline, folder, sys.executable, "-m", "mypy", "--strict", ".")
+    mypy.end(180)
+    errors = [line for line in mypy.out if ": error:" in line]
+    assert len(errors) == 1 and re.match('misspelt.py.*"basic_akc"', errors[0]), mypy.text()
+
+
+def test_two_events_of_one_order_are_both_billed_to_the_cent(kit, folder):
+    totals = ["12345678901234567.89", "-0.10"]
+    codes = [start(kit, folder, sys.executable, "publisher.py", total, "--order", "7").end()
+             for total in (*totals, "19,90")]
+    assert codes == [0, 0, 2]
+    start(kit, folder, sys.executable, "consumer.py").wait_for("done facturado", count=2)
+    with closing(sqlite3.connect(folder / "billing.db")) as db:
+        assert db.execute("SELECT * FROM bills").fetchall() == [("7", total) for total in totals]
+
+
+def test_from_another_folder_it_skips_a_duplicate_and_keeps_another_event_of_that_id(
+        kit, folder, tmp_path):
+    first = start(kit, folder, sys.executable, "consumer.py")
+    first.wait_for("consuming from")
+    kit.publish(b'{"id": 7, "total": 20}', queue="billing_queue")
+    first.wait_for("done facturado")
+    assert first.interrupt() == 0
+    for body in (b'{"total":20,\n"id":7}', b'{"id": 7, "total": -20}'):
+        kit.publish(body, queue="billing_queue")
+    second = start(kit, tmp_path / "elsewhere", sys.executable, folder / "consumer.py")
+    second.wait_for("duplicate")
+    kit.wait_for_depth("dead_letter_queue", 1)
+    assert [json.loads(body)["total"] for _, body in kit.messages("dead_letter_queue")] == [-20]
+    assert billed(folder / "billing.db") == [7]
+
+
+def test_ctrl_c_ends_a_wait_for_the_lock_and_the_event_stays_in_its_queue(kit, folder):
+    consumer = start(kit, folder, sys.executable, "consumer.py")
+    consumer.wait_for("consuming from")
+    with closing(sqlite3.connect(folder / "billing.db")) as other:
+        other.execute("BEGIN IMMEDIATE")
+        kit.publish(b'{"id": 7, "total": 20}', queue="billing_queue")
+        consumer.wait_for("waiting for another process")
+        assert consumer.interrupt() == 0
+    kit.wait_for_depth("billing_queue", 1)
+
+
+@pytest.mark.parametrize("script", ["consumer.py", "publisher.py"])
+@pytest.mark.parametrize("url", ["", '"amqp://ana:s3cret@127.0.0.1:9"'])
+def test_an_empty_or_quoted_url_is_one_sentence(offline, folder, script, url):
+    running = start(offline, folder, sys.executable, script, RABBITMQ_URL=url)
+    assert running.end() == 78
+    [sentence] = running.err
+    assert "RABBITMQ_URL" in sentence and "s3cret" not in sentence
+
+
+def test_the_publisher_tells_a_refusal_from_a_timeout(kit, folder):
+    def last_words(old: str, new: str, url: str) -> str:
+        text = (folder / "publisher.py").read_text(encoding="utf-8")
+        (folder / "changed.py").write_text(text.replace(old, new), encoding="utf-8")
+        running = start(kit, folder, sys.executable, "changed.py", RABBITMQ_URL=url)
+        assert running.end() == 1 and "Traceback" not in running.text()
+        return running.err[-1]
+
+    refused = last_words('event["id"])', 'event["id"], expiration="soon")', kit.url)
+    assert refused.startswith("Rechazado") and "expiration" in refused
+    assert kit.depth("billing_queue") == 0
+    silent = last_words("(SETTINGS)", "(SETTINGS, timeout_s=1)", f"amqp://127.0.0.1:{free_port()}")
+    assert silent.startswith("Sin confirmar (timeout)") and "--id" in silent

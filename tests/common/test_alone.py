@@ -1,0 +1,199 @@
+"""common/ outside the kit: under another name, with pika and nothing else."""
+
+import logging
+import shutil
+import sqlite3
+import subprocess
+import sys
+from pathlib import Path
+
+import pika
+import pytest
+
+from common import subscribing
+from common.connection import connect
+from common.errors import BrokerRefuses, ConfigError, FatalError, NotConfirmed
+from common.publishing import ConfirmedChannel
+from common.settings import Settings
+from common.subscribing import Subscriber
+from tests.conftest import ROOT, succeeded, wait_until
+from tests.support.orders import billed, publish_orders, start
+from tools.templates.service.ledger import Ledger
+
+QUEUE = "billing_queue"
+BARE_PYTHON = sys.executable, "-S", "-E"  # no installed package, no PYTHONPATH
+IMPORT_ALL = """
+import argparse, importlib, logging, pika, pkgutil, signal, sys, threading
+
+def state():
+    return (sys.excepthook, argparse._, signal.getsignal(signal.SIGINT), logging.root.handlers[:],
+            logging.getLogger("pika").level, pika.BasicProperties.decode, pika.Connection.__init__,
+            threading.active_count(), sys.path[:])
+
+before, modules = state(), set(sys.modules)
+for module in pkgutil.iter_modules([sys.argv[1]]):
+    importlib.import_module(f"{sys.argv[1]}.{module.name}")
+assert state() == before
+print(*sorted(name for name in set(sys.modules) - modules
+              if name.split(".")[0] not in {*sys.stdlib_module_names, "pika", sys.argv[1]}))
+"""
+
+
+@pytest.fixture
+def service(tmp_path):
+    """Return a folder with pika, common/ as `rabbit`, and a service of somebody else's."""
+    shutil.copytree(ROOT / "common", tmp_path / "rabbit")
+    shutil.copytree(Path(pika.__file__).parent, tmp_path / "pika")
+    shutil.copy(ROOT / "tests" / "support" / "outside" / "billing.py", tmp_path)
+    return tmp_path
+
+
+def settings_of(kit) -> Settings:
+    return Settings((kit.url,), retry_delays=(0.2, 0.4), queues=(QUEUE,))
+
+
+def printed(folder, *command) -> str:
+    result = succeeded(subprocess.run(command, cwd=folder, capture_output=True, text=True))
+    return (result.stdout + result.stderr).strip()
+
+
+@pytest.mark.parametrize("name", ["rabbit", "common"])
+def test_importing_a_copy_changes_nothing_in_the_program(service, name):
+    (service / "rabbit").rename(service / name)
+    assert printed(service, *BARE_PYTHON, "-c", IMPORT_ALL, name) == ""
+
+
+def test_in_the_kit_an_import_adds_only_the_list_of_earlier_names():
+    assert printed(ROOT, sys.executable, "-c", IMPORT_ALL, "common") == (
+        "ecomarket ecomarket.released")
+
+
+def test_without_a_broker_it_prints_nothing_and_its_error_has_a_code_and_a_cause(service):
+    assert printed(service, *BARE_PYTHON, "-c", """
+from rabbit.settings import Settings
+from rabbit.subscribing import Subscriber
+try:
+    with Subscriber("a", Settings(("amqp://127.0.0.1:9",)), None, idle_timeout=0.3) as consumer:
+        list(consumer.basic_consume("a"))
+except Exception as error:
+    print(error.code, type(error.__cause__).__module__)
+""").startswith("unreachable pika.")
+
+
+def test_a_service_bills_each_order_once_while_it_and_the_broker_are_killed(own_kit, service):
+    kit, orders = own_kit, range(3000)
+    publish_orders(settings_of(kit), ["without total"])
+    for part in range(3):
+        publish_orders(settings_of(kit), [*orders[part::3], *orders[:100]], total=5)
+        running = start(kit, service, *BARE_PYTHON, "billing.py", kit.url, "bills.db")
+        running.wait_for("billed")
+        if part == 0:
+            running.wait_for("dead_letter_queue")  # a retry may be late after the broker's start
+            publish_orders(settings_of(kit), orders[:1000], total=5)
+        if part < 2:
+            running.kill()
+    kit.node.kill()
+    kit.node.start()
+    running.wait_for("connected again", timeout=60)
+    wait_until(lambda: len(billed(service / "bills.db")) >= len(orders), "all bills", running.text)
+    kit.wait_for_depth(QUEUE, 0)
+    assert billed(service / "bills.db") == list(orders)
+    assert {found.message_id for found, _ in kit.messages("dead_letter_queue")} == {"without total"}
+    assert running.out == []
+
+
+def test_a_commit_that_fails_ends_the_loop_before_a_later_ack_can_cover_its_batch(kit, monkeypatch):
+    class FailsOnce(Ledger):
+        def commit(self):
+            self.db.rollback()
+            self.commit = self.db.commit
+            raise sqlite3.OperationalError("gone")
+
+    def consume():
+        with Subscriber("billing", settings_of(kit), FailsOnce(":memory:"), limit=20) as consumer:
+            for delivery in consumer.basic_consume(QUEUE):
+                try:
+                    consumer.once(delivery, lambda *_: None, before=lambda _: None)
+                except Exception as error:
+                    consumer.retry(delivery, error)
+                else:
+                    consumer.basic_ack(delivery)
+
+    monkeypatch.setattr(subscribing, "BATCH_S", 60)
+    publish_orders(settings_of(kit), range(20))
+    with pytest.raises(FatalError) as raised:
+        consume()
+    assert (raised.value.code, str(raised.value.__cause__)) == ("batch", "gone")
+    kit.wait_for_depth(QUEUE, 20)
+
+
+def test_a_handler_that_returns_nothing_is_not_logged_as_a_duplicate(kit, caplog, monkeypatch):
+    monkeypatch.setattr(subscribing.log, "handlers", [caplog.handler])
+    monkeypatch.setattr(subscribing.log, "propagate", False)
+    caplog.set_level(logging.INFO, subscribing.log.name)
+    publish_orders(settings_of(kit), [1, 1])
+    with Subscriber("billing", settings_of(kit), Ledger(":memory:"), limit=2) as consumer:
+        for delivery in consumer.basic_consume(QUEUE):
+            consumer.basic_ack(delivery, consumer.once(delivery, lambda *_: None))
+    assert [record.code for record in caplog.records] == ["consuming", "done", "duplicate"]
+
+
+def test_a_loop_that_is_left_with_a_break_keeps_what_it_has_done(kit):
+    publish_orders(settings_of(kit), range(5))
+    ledger = Ledger(":memory:")
+    with Subscriber("billing", settings_of(kit), ledger) as consumer:
+        for delivery in consumer.basic_consume(QUEUE):
+            consumer.basic_ack(delivery, consumer.once(delivery, lambda *_: None))
+            break
+    assert ledger.knows({"id": 0}) and not ledger.db.in_transaction
+    kit.wait_for_depth(QUEUE, 4)
+
+
+@pytest.mark.parametrize("verb", [Subscriber.retry, Subscriber.dead_letter])
+def test_no_verb_blames_an_event_for_a_transaction_that_is_lost(kit, verb):
+    publish_orders(settings_of(kit), range(5))
+    with Subscriber("billing", settings_of(kit), Ledger(":memory:")) as consumer:
+        delivery = next(consumer.basic_consume(QUEUE))
+        with pytest.raises(FatalError) as lost:
+            consumer.once(delivery, lambda _, db: db.rollback())
+        with pytest.raises(FatalError):
+            verb(consumer, delivery, lost.value)
+    kit.wait_for_depth(QUEUE, 5)
+
+
+def test_publish_declares_a_deleted_queue_again_and_raises_if_there_is_none(kit):
+    with ConfirmedChannel(Settings((kit.url,))) as channel, pytest.raises(NotConfirmed) as raised:
+        channel.publish(b"nobody's", "0")
+    assert raised.value.code == "return"
+    with ConfirmedChannel(settings_of(kit)) as channel, kit.channel() as operator:
+        channel.publish(b"first", "1")
+        operator.queue_delete(QUEUE)
+        channel.publish(b"second", "2", content_type="text/plain")
+    [(properties, body)] = kit.messages(QUEUE)
+    assert (body, properties.delivery_mode, properties.content_type) == (b"second", 2, "text/plain")
+
+
+def test_a_message_that_cannot_be_written_does_not_spoil_the_next(kit):
+    with ConfirmedChannel(settings_of(kit)) as channel:
+        with pytest.raises(pika.exceptions.ShortStringTooLong):
+            channel.publish(b"first", "1" * 300)
+        channel.publish(b"second", "2")
+    assert [body for _, body in kit.messages(QUEUE)] == [b"second"]
+
+
+@pytest.mark.parametrize("password, kind, code", [
+    ("s3cret", BrokerRefuses, "login"), ("s3cret/x", ConfigError, "settings")])
+def test_no_error_and_no_repr_shows_the_password(kit, password, kind, code):
+    url = kit.url.replace(":guest", f":{password}")
+    with pytest.raises(kind) as raised, connect(Settings((url,))):
+        pass
+    assert raised.value.code == code
+    settings = Settings((kit.url.replace(":guest", ":s3cret"),))
+    assert "s3cret" not in repr([settings, raised.value, raised.value.__cause__])
+
+
+@pytest.mark.parametrize("wrong", [
+    {"urls": "amqp://127.0.0.1"}, {"urls": ()}, {"queues": "a"}, {"queue_type": "Classic"}])
+def test_a_wrong_setting_is_named_at_once(wrong):
+    with pytest.raises(ConfigError, match=next(iter(wrong))):
+        Settings(**wrong)

@@ -1,0 +1,219 @@
+"""ConfirmedChannel in other people's code: its end, its threads, and what the broker refuses."""
+
+import gc
+from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing, suppress
+from dataclasses import replace
+from urllib.parse import urlsplit
+
+import pika
+import pytest
+
+from common.connection import connect
+from common.errors import BrokerRefuses, MessageRefused, NotConfirmed
+from common.publishing import ACK, TIMEOUT, ConfirmedChannel
+from common.settings import Settings
+from tests.support.fault_proxy import Proxy
+from tests.support.orders import ids_in
+from tools.brokers.node import ask_management
+
+QUEUE = "billing_queue"
+PUBLISHER = "events_publisher_levels.py", "--nombre", "Ana", "--email", "ana@eco.com", "--level"
+NO_BROKER = Settings(("amqp://127.0.0.1:9",))
+IDS = [f"{number:02}" for number in range(100)]
+
+
+@pytest.fixture
+def settings(kit):
+    return Settings((kit.url,), retry_delays=(), queues=(QUEUE,))
+
+
+def send(channel, ids, queue=QUEUE, **more):
+    """Publish as with pika, with one object for the properties of all messages."""
+    properties = pika.BasicProperties(**more)
+    for one in ids:
+        properties.message_id = one
+        channel.basic_publish("", queue, b"{}", properties, mandatory=True)
+
+
+# ---------------------------------------------------------------- the end of the block
+
+
+@pytest.mark.any_broker
+@pytest.mark.parametrize("error", [None, SystemExit, ValueError])
+def test_the_end_of_the_block_sends_and_confirms_what_is_left(kit, settings, error):
+    with suppress(SystemExit, ValueError), ConfirmedChannel(settings) as channel:
+        send(channel, IDS)
+        if error:
+            raise error
+    assert (ids_in(kit, QUEUE), channel.left) == (IDS, {ACK: 100})
+
+
+def test_close_raises_once_for_what_has_no_confirm():
+    channel = ConfirmedChannel(NO_BROKER, timeout_s=0.2)
+    send(channel, IDS)
+    with pytest.raises(NotConfirmed, match="message 00 and 99 more"):
+        channel.close()
+    channel.close()
+    assert channel.left == {TIMEOUT: 100}
+
+
+def test_close_does_not_raise_for_answers_that_were_taken_or_given_up():
+    with ConfirmedChannel(NO_BROKER, timeout_s=0.2) as channel:
+        send(channel, ["taken"])
+        assert [answer for _, answer in channel.answers(0)] == [TIMEOUT]
+        send(channel, ["given up"])
+        channel.give_all_up()
+    assert channel.left == {TIMEOUT: 1}
+
+
+def test_a_channel_that_is_never_closed_warns():
+    channels = [ConfirmedChannel(NO_BROKER)]
+    send(channels[0], IDS)
+    with pytest.warns(RuntimeWarning, match="never closed"):
+        channels.clear() or gc.collect()
+
+
+@pytest.mark.any_broker
+def test_publish_does_not_swallow_the_return_of_another_message(kit, settings):
+    channel = ConfirmedChannel(settings)
+    send(channel, ["lost"], queue="misspelt")
+    channel.publish(b"{}", "good")
+    with pytest.raises(NotConfirmed, match="no queue takes message lost"):
+        channel.close()
+    assert ids_in(kit, QUEUE) == ["good"]
+
+
+# ---------------------------------------------------------------- threads
+
+
+@pytest.mark.any_broker
+def test_threads_wait_for_their_confirms_together_and_none_returns_before_its_own(kit, settings):
+    with closing(Proxy(kit.node.port)) as proxy, ThreadPoolExecutor(32) as pool:
+        url = kit.url.replace(f":{kit.node.port}/", f":{proxy.port}/")
+        with ConfirmedChannel(replace(settings, urls=(url,)), timeout_s=60) as channel:
+            channel.publish(b"{}", IDS[0])
+            proxy.held = {"down"}
+            calls = [pool.submit(channel.publish, b"{}", one) for one in IDS[1:]]
+            kit.wait_for_depth(QUEUE, 33)
+            assert not any(call.done() for call in calls)
+            proxy.held = set()
+            assert not any(call.exception() for call in calls)
+    assert ids_in(kit, QUEUE) == IDS
+
+
+def test_without_a_broker_each_thread_gets_its_timeout():
+    with ConfirmedChannel(NO_BROKER, timeout_s=0.3) as channel, ThreadPoolExecutor(50) as pool:
+        calls = [pool.submit(channel.publish, b"{}", one) for one in IDS]
+    assert {call.exception().code for call in calls} == {TIMEOUT}
+
+
+@pytest.mark.any_broker
+def test_threads_that_share_basic_publish_lose_nothing(kit, settings):
+    with ConfirmedChannel(settings) as channel, ThreadPoolExecutor(8) as pool:
+        list(pool.map(lambda one: send(channel, [one]), IDS))
+    assert ids_in(kit, QUEUE) == IDS
+
+
+# ---------------------------------------------------------------- refusals
+
+
+@pytest.mark.parametrize("wrong, reason", [
+    ({"expiration": "60s"}, "invalid expiration"), ({"user_id": "ana"}, "user_id property"),
+    ({"headers": {"note": "x" * 200_000}}, "frame_too_large")],
+    ids=["expiration", "user", "headers"])
+def test_a_refused_message_raises_the_reason_and_the_next_one_arrives(kit, settings, wrong, reason):
+    with ConfirmedChannel(settings, timeout_s=60) as channel:
+        with pytest.raises(MessageRefused, match=reason):
+            channel.publish(b"{}", "wrong", **wrong)
+        channel.publish(b"{}", "next")
+    assert ids_in(kit, QUEUE) == ["next"]
+
+
+def test_a_refused_message_in_a_batch_multiplies_no_other(kit, settings):
+    def publish_batch():
+        with channel:
+            send(channel, IDS[:25])
+            send(channel, ["wrong"], expiration="60s")
+            send(channel, IDS[25:50])
+
+    channel = ConfirmedChannel(settings, timeout_s=60)
+    with pytest.raises(MessageRefused):
+        publish_batch()
+    arrived = ids_in(kit, QUEUE)
+    assert len(arrived) == len(set(arrived))
+    assert {one.id for one in channel.unanswered if one.answer == ACK} <= set(arrived)
+
+
+def test_only_the_thread_whose_message_is_refused_gets_the_error(kit, settings):
+    with ConfirmedChannel(settings, timeout_s=60) as channel, ThreadPoolExecutor(16) as pool:
+        calls = {one: pool.submit(channel.publish, b"{}", one,
+                                  expiration="60s" if one == "40" else None) for one in IDS}
+    assert {one: type(call.exception()) for one, call in calls.items() if call.exception()} == {
+        "40": MessageRefused}
+    arrived = Counter(ids_in(kit, QUEUE))
+    assert set(arrived) == set(IDS) - {"40"} and max(arrived.values()) <= 2
+
+
+def test_an_exchange_that_nobody_declares_is_named(settings):
+    misspelt = replace(settings, exchange="ordres", declare=lambda _: None)
+    with ConfirmedChannel(misspelt) as channel, pytest.raises(BrokerRefuses, match="ordres"):
+        channel.publish(b"{}", "1")
+
+
+def test_a_refusal_of_the_last_message_without_confirms_is_raised(settings):
+    with pytest.raises(MessageRefused, match="expiration"), connect(settings) as connection:
+        send(connection.channel(), ["1"], expiration="60s")
+
+
+def forbid_writing(kit, exchange):
+    ask_management("PUT", kit.node.management_url, "guest", "guest",
+                   f"permissions{urlsplit(kit.url).path}/guest",
+                   {"configure": ".*", "read": ".*", "write": f"^(?!{exchange}$)"})
+
+
+@pytest.mark.parametrize("level", "123")
+def test_a_publisher_without_write_permission_names_the_exchange_and_exits_with_78(kit, level):
+    forbid_writing(kit, "user_events")
+    result = kit.call(*PUBLISHER, level)
+    assert result.returncode == 78 and "exchange 'user_events'" in result.stderr
+    assert "Conectado de nuevo" not in result.stdout
+
+
+def test_a_retry_without_write_permission_exits_with_78_and_the_event_stays(kit):
+    kit.call_ok("simulate_fail_publisher.py")
+    forbid_writing(kit, "amq.default")
+    result = kit.call("loyalty_consumer_simple.py")
+    assert result.returncode == 78 and "exchange 'amq.default'" in result.stderr
+    kit.wait_for_depth("loyalty_queue", 1)
+
+
+def test_an_event_that_is_too_large_for_the_broker_exits_with_65_and_stays_in_the_outbox(own_kit):
+    def set_limit(size):
+        own_kit.node.ctl("eval", f"application:set_env(rabbit, max_message_size, {size}),"
+                                 f" persistent_term:put(max_message_size, {size}).")
+
+    usual = own_kit.node.ctl("eval", "application:get_env(rabbit, max_message_size, 0).").strip()
+    set_limit(100)
+    try:
+        result = own_kit.call(*PUBLISHER, "3")
+    finally:
+        set_limit(usual)
+    assert result.returncode == 65 and "max size 100" in result.stderr
+    own_kit.call_ok(PUBLISHER[0], "--resume")
+    own_kit.wait_for_depth("loyalty_queue", 1)
+
+
+@pytest.mark.any_broker
+def test_a_message_of_70_mb_takes_no_other_event_to_the_dead_letters(own_kit):
+    try:
+        with ConfirmedChannel(replace(own_kit.settings, exchange=""), 60,
+                              declare=lambda _: own_kit.declare()) as channel:
+            channel.publish(b"x" * 70_000_000, "large", routing_key="loyalty_queue")
+    except MessageRefused:
+        pytest.skip("RabbitMQ 4 accepts no message over 16 MiB")
+    own_kit.call_ok(*PUBLISHER, "3", "--count", "20")
+    own_kit.call_ok("loyalty_consumer_simple.py", "--limit", "21")
+    assert own_kit.report("loyalty_consumer_simple.py")["accounts"] == 20
+    own_kit.wait_for_depth("dead_letter_queue", 1)

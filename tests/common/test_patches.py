@@ -1,0 +1,206 @@
+"""Each patch of a library is still needed, and no other file uses private names.
+
+Other people's code runs here as it is: unpatched, in a fresh process where this one has patched it.
+"""
+
+import ast
+import re
+import socket
+import subprocess
+import sys
+import threading
+
+import pika
+import pytest
+from pika.adapters.thread_safe_connection import Channel
+
+from common import waiting
+from common.waiting import breakable
+from tests.conftest import PACKAGES, ROOT
+from tests.scripts.test_hostile_messages import nested, raw_values
+
+PATCHES = {"terminal/argparse_spanish.py": {"_"}, "ecomarket/smtplib_host.py": {"_host"},
+           "common/pika_patches.py": {"_channel", "_closing_reason"},
+           "ecomarket/released/channels.py": {"_channel", "_blocking_rpc"}}  # their private names
+OLDEST_PYTHON = tuple(map(int, re.search(
+    r"sys\.version_info < \((\d+), (\d+)\)", (ROOT / "kit.py").read_text()).groups()))
+
+
+def run_unpatched(program: str, **environment) -> str:
+    """Run a program, which need not import the kit. Return what it prints."""
+    result = subprocess.run(
+        [sys.executable, "-c", program], capture_output=True, text=True, encoding="utf-8",
+        env={"PYTHONUTF8": "1"} | environment, timeout=60, check=True)
+    return result.stdout
+
+
+def test_the_channel_of_pika_has_no_transactions_and_tells_no_reason_for_its_end():
+    assert not {"tx_select", "add_on_close_callback", "closing_reason"} & set(dir(Channel))
+
+
+# ---------------------------------------------------------------- argparse
+
+
+def test_argparse_itself_prints_no_spanish():
+    help_text = run_unpatched(
+        "import argparse; argparse.ArgumentParser(prog='x').print_help()",
+        LANG="es_ES.UTF-8", LC_ALL="es_ES.UTF-8", LANGUAGE="es")
+    assert help_text.startswith("usage: x") and "show this help message" in help_text
+
+
+# ---------------------------------------------------------------- pika's decoder
+
+
+def test_pika_itself_deletes_a_message_with_deep_headers(kit):
+    """If it delivers it one day, leave_out_deep_headers() can go."""
+    queue = "dead_letter_queue"
+    kit.declare()
+    with raw_values():
+        kit.publish(b"x", queue=queue, properties=pika.BasicProperties(headers={"d": nested(33)}))
+    program = f"""
+import pika, time
+connection = pika.Connection(pika.URLParameters({kit.url!r}))
+channel = connection.channel()
+channel.basic_consume({queue!r}, lambda *_: print("delivered"))
+while channel.queue_declare({queue!r}, passive=True).method.message_count:
+    time.sleep(0.05)
+connection.close()
+"""
+    assert run_unpatched(program) == ""
+    assert kit.depth(queue) == 0
+
+
+# ---------------------------------------------------------------- pika's first look
+
+CUT_OFF = """
+import socket
+import pika
+
+def getpeername(connection):
+    raise OSError("as if the other side had just sent a RST")
+
+socket.socket.getpeername = getpeername
+with socket.create_server(("127.0.0.1", 0)) as server:
+    url = f"amqp://127.0.0.1:{server.getsockname()[1]}"
+    try:
+        pika.Connection(pika.URLParameters(url))
+    except Exception as error:
+        print(type(error).__name__)
+"""
+
+
+def test_a_connection_that_is_cut_off_at_once_is_lost_and_for_pika_itself_a_wrong_value():
+    assert run_unpatched(CUT_OFF) == "ValueError\n"
+    with_kit = CUT_OFF.replace("pika.Connection(pika.URLParameters(url))",
+                               "open_connection(url, None)")
+    assert run_unpatched(f"from common.connection import open_connection\n{with_kit}",
+                         PYTHONPATH=str(ROOT)) == "ConnectionResetError\n"
+
+
+# ---------------------------------------------------------------- pika's waits
+
+
+def test_the_main_thread_waits_for_no_broker_longer_than_a_moment_at_a_time(monkeypatch):
+    """On Windows no Ctrl-C ends a wait for a lock, such as those of pika: it is heard after it."""
+    waits: list[float | None] = []
+    wait = waiting.wait
+
+    def note(futures, seconds=None):
+        waits.append(seconds)
+        return wait(futures, seconds)
+
+    answer = threading.Event()
+    monkeypatch.setattr(waiting, "wait", note)
+    with pytest.raises(TimeoutError):
+        breakable(lambda: answer.wait(60), give_up=lambda: len(waits) == 3)
+    answer.set()
+    assert waits and max(waits) <= 0.2
+
+
+# ---------------------------------------------------------------- smtplib
+
+
+@pytest.fixture
+def smtp_port():
+    """Return the port of a server that offers STARTTLS, and hangs up instead of doing it."""
+    def serve():
+        connection, _ = listening.accept()
+        with connection, connection.makefile("rb") as lines:
+            connection.sendall(b"220 hello\r\n")
+            for answer in (b"250-hello\r\n250 STARTTLS\r\n", b"220 go\r\n"):
+                lines.readline()
+                connection.sendall(answer)
+
+    with socket.create_server(("127.0.0.1", 0)) as listening:
+        thread = threading.Thread(target=serve, daemon=True)
+        thread.start()
+        yield listening.getsockname()[1]
+        thread.join(10)
+
+
+STARTTLS = """
+import smtplib, ssl
+server = smtplib.SMTP(timeout=10)
+{patch}
+server.connect("localhost", {port})
+try:
+    server.starttls(context=ssl.create_default_context())
+except Exception as error:
+    print(type(error).__name__)
+"""
+
+
+def test_smtplib_itself_forgets_the_host_that_connect_got(smtp_port):
+    """Python after 3.13 remembers it: the patch is for the older ones that kit.py accepts."""
+    problem = run_unpatched(STARTTLS.format(patch="", port=smtp_port)).strip()
+    if sys.version_info[:2] == OLDEST_PYTHON or problem == "ValueError":
+        assert problem == "ValueError"  # an empty server_hostname
+    else:
+        pytest.skip(f"this Python remembers it, but {OLDEST_PYTHON} may not")
+
+
+def test_with_its_host_smtplib_gets_as_far_as_the_handshake(smtp_port):
+    patch = (f"import sys; sys.path.insert(0, {str(ROOT)!r})\n"
+             "from ecomarket.smtplib_host import keep_host; keep_host(server, 'localhost')")
+    problem = run_unpatched(STARTTLS.format(patch=patch, port=smtp_port)).strip()
+    assert problem.startswith(("SSL", "Connection")), problem
+
+
+# ---------------------------------------------------------------- private names
+
+DOCUMENTED = {"os._exit", "sys._getframe", "_replace", "_fields"}  # public all the same
+OWN = "self", "cls", "super()"
+SOURCES = [path for pattern in ("*.py", *(f"{name}/**/*.py" for name in (*PACKAGES, "tools")))
+           for path in sorted(ROOT.glob(pattern))
+           if path.relative_to(ROOT).as_posix() not in PATCHES]
+
+
+def private_names(path) -> list[str]:
+    """Return each use of a private name that is not the object's own, with its line."""
+    found = []
+    for node in ast.walk(ast.parse(path.read_text(encoding="utf-8"))):
+        names = []
+        if isinstance(node, ast.Attribute) and ast.unparse(node.value) not in OWN:
+            names = [node.attr]
+        elif isinstance(node, ast.ImportFrom):
+            names = [part for alias in node.names
+                     for part in (alias.name, *str(node.module).split("."))]
+        elif isinstance(node, ast.Import):
+            names = [part for alias in node.names for part in alias.name.split(".")]
+        elif isinstance(node, ast.Call) and ast.unparse(node.func) in ("getattr", "setattr"):
+            names = [argument.value for argument in node.args[1:2]
+                     if isinstance(argument, ast.Constant)]
+        found += [f"{path.name}:{node.lineno} {name}" for name in names
+                  if name.startswith("_") and not name.startswith("__")
+                  and not DOCUMENTED & {name, ast.unparse(node)}]
+    return found
+
+
+@pytest.mark.parametrize("path", SOURCES, ids=lambda path: str(path.relative_to(ROOT)))
+def test_only_patches_uses_the_private_names_of_others(path):
+    assert private_names(path) == []
+
+
+def test_patches_use_no_more_private_names_than_they_explain():
+    assert {name: {line.split()[-1] for line in private_names(ROOT / name)}
+            for name in PATCHES} == PATCHES

@@ -1,0 +1,179 @@
+"""`kit.py grade FOLDER --csv FILE`, and a student's laptop, on which there is no RabbitMQ."""
+
+import csv
+import os
+import shutil
+from contextlib import nullcontext
+
+import pytest
+
+from terminal import cli
+from terminal.config import ConfigError
+from tests.support.student_programs import NUMBERS, changed, solution, starter
+from tools.brokers import discovery
+from tools.brokers.node import ask_management
+from tools.commands import grade
+from tools.judge import batch, brokers, table
+
+pytestmark = pytest.mark.any_broker
+
+URL = 'URL = ENV.get("RABBITMQ_URL", "amqp://guest:guest@127.0.0.1:5672/%2F")'
+IN_IT = solution(1).replace(URL, 'URL = "amqp://ana:luna-7@192.168.1.20:5672/ana"')
+FALLS = changed(starter(4).read_text("utf-8"), (("except (ValueError,", "except (IndexError,"),))
+
+
+def grade_all(where, path) -> int:
+    return grade.main(where, None, None, 1, yes=False, table=path)
+
+
+def rows(path) -> dict[str, dict]:
+    """The rows by file, as a spreadsheet reads them."""
+    with path.open(encoding="utf-8-sig", newline="") as stream:
+        found = list(csv.DictReader(stream, delimiter=";"))
+    by_file = {row["archivo"]: row for row in found}
+    assert len(by_file) == len(found)
+    return by_file
+
+
+def test_each_program_of_a_folder_has_its_row_whatever_the_others_do(mortal_node, tmp_path,
+                                                                     monkeypatch, capsys):
+    mortal_node.start()
+    monkeypatch.setattr(brokers, "opened", lambda *_: nullcontext(mortal_node))
+    kill_the_broker = f"import os, time\nos.kill({mortal_node.pid}, 9)\ntime.sleep(100)"
+    given = {  # in the order in which they are graded
+        "=1+1 reto4.py": FALLS,
+        "Abad, Luis/reto4.py": kill_the_broker,
+        "Muñoz, Óscar/Reto 4 - Óscar.py": solution(4),
+        "consumidor.py": solution(4),
+        "reto1_igual.py": starter(1).read_text("utf-8"),
+        "reto1_url.py": IN_IT,
+        "reto4_no_es_python.py.txt": "def on_event(:"}
+    for name, text in given.items():
+        (tmp_path / "entregas" / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / "entregas" / name).write_text(text, encoding="utf-8")
+    notes = tmp_path / "notas.csv"
+    notes.write_text("the table of an earlier grading", encoding="utf-8")
+    assert grade_all(tmp_path / "entregas", notes) == cli.EXIT_OK
+
+    found = rows(notes)
+    assert [*found] == ["'=1+1 reto4.py", *map(os.path.normpath, [*given][1:])]
+    assert [(row["reto"], row["veredicto"]) for row in found.values()] == [
+        ("4", "NO VÁLIDO"), ("4", "DESCONOCIDO"), ("4", "VÁLIDO"), ("", "SIN CALIFICAR"),
+        ("1", "SIN CALIFICAR"), ("1", "SIN CALIFICAR"), ("4", "DESCONOCIDO")]
+    falls, kills, _, nameless, same, in_it, no_python = (row["frase"] for row in found.values())
+    assert "terminó con código 1" in falls and "JSONDecodeError" in falls
+    assert "falló el broker del juez" in kills
+    assert nameless == batch.NO_NUMBER and same == batch.UNCHANGED
+    assert "lleva escrita la dirección de un broker" in in_it and "luna" not in in_it
+    assert "SyntaxError" in no_python
+    shown = capsys.readouterr().out
+    assert "7 de 7: reto4_no_es_python.py.txt" in shown
+    assert "DESCONOCIDO: 2, NO VÁLIDO: 1, SIN CALIFICAR: 3, VÁLIDO: 1." in shown
+
+
+@pytest.mark.parametrize("path, number", [
+    ("reto3_ana.py", 3), ("Reto 1 - Ana.py", 1), ("reto-02/ana.py", 2), ("reto1/reto_7.py", 7),
+    ("RETO4.PY", 4), ("reto12.py", None), ("secreto1.py", None), ("ana.py", None)])
+def test_the_name_tells_the_challenge(path, number):
+    assert batch.challenge_of(path) == number
+
+
+def test_of_a_whole_kit_only_the_programs_with_a_number_are_graded(tmp_path):
+    for name in ("kit.py", "ecomarket/events.py", "retos/reto2_ana.py", "retos/._reto2_ana.py",
+                 ".venv/lib/reto1.py", "__MACOSX/reto2_ana.py"):
+        (tmp_path / "reto1" / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / "reto1" / name).write_text("print()")
+    found = batch.entries(tmp_path, None)
+    assert [(each.file.name, each.number) for each in found] == [("reto2_ana.py", 2)]
+    assert [each.number for each in batch.entries(tmp_path, [1, 4])] == [1, 4]
+
+
+def test_only_an_unchanged_starter_is_taken_for_one(tmp_path, monkeypatch):
+    """In the kit's own folder, too, in which a student works: what is there may be changed."""
+    monkeypatch.setattr(batch, "ROOT", tmp_path, raising=False)
+    (tmp_path / "retos").mkdir()
+    for number in NUMBERS:
+        shutil.copy(starter(number), tmp_path / "retos")
+    changed_there = tmp_path / "retos" / starter(1).name
+    changed_there.write_text(solution(1), encoding="utf-8")
+    found = batch.entries(tmp_path, None)
+    assert [each.why_not for each in found] == ["", *[batch.UNCHANGED] * 6]
+
+
+def test_a_table_that_a_spreadsheet_has_open_is_told_before_anything_is_graded(tmp_path,
+                                                                              monkeypatch):
+    def refuse(*_):  # as Windows does
+        raise PermissionError(13, "Permission denied")
+
+    (tmp_path / "reto1.py").write_text("print()")
+    monkeypatch.setattr(brokers, "opened", lambda *_: pytest.fail("it starts a broker"))
+    monkeypatch.setattr(table, "open", refuse, raising=False)
+    with pytest.raises(ConfigError, match="si está abierto en la hoja de cálculo, ciérralo"):
+        grade_all(tmp_path, tmp_path / "notas.csv")
+
+
+@pytest.mark.parametrize("where, name, words", [
+    ("reto1.py", "notas.csv", "--csv va con una carpeta"),
+    ("", "reto1.py", "tiene que acabar en .csv"),
+    ("empty", "notas.csv", "no hay ningún programa .py")])
+def test_a_wrong_use_of_csv_is_one_sentence_and_writes_nothing(where, name, words, tmp_path,
+                                                               capsys):
+    (tmp_path / "empty").mkdir()
+    (tmp_path / "reto1.py").write_text("print()")
+    with pytest.raises(SystemExit) as end:
+        grade_all(tmp_path / where, tmp_path / name)
+    shown = capsys.readouterr()
+    assert (end.value.code, shown.out) == (2, "") and words in shown.err
+    assert (tmp_path / "reto1.py").read_text() == "print()"
+    assert not (tmp_path / "notas.csv").exists()
+
+
+# ---------------------------------------------------------------- without RabbitMQ
+
+
+@pytest.fixture
+def laptop(kit, monkeypatch):
+    """A student's machine: no RabbitMQ on it, and a vhost of the class, with an event in it."""
+    for module in (brokers, discovery):
+        monkeypatch.setattr(module, "find_server", lambda: None)
+    for name in ("has_apt", "has_brew"):
+        monkeypatch.setattr(discovery, name, lambda: False)
+    monkeypatch.setattr(discovery, "stop_it_on_signals", lambda: None)  # of the tests
+    monkeypatch.setenv("RABBITMQ_URL", kit.url)
+    kit.declare()
+    kit.publish_event()
+    return kit
+
+
+def test_the_judge_works_in_the_students_vhost_and_leaves_it_as_it_was(laptop, tmp_path, capsys):
+    def there() -> tuple:
+        vhost, manage = laptop.url.rpartition("/")[2], laptop.node.management_url
+        names = ({each["name"] for each in ask_management("GET", manage, "guest", "guest",
+                                                          f"{kind}/{vhost}?columns=name")}
+                 for kind in ("queues", "exchanges"))
+        return *names, laptop.depth("loyalty_queue"), laptop.depth("dead_letter_queue")
+
+    before = there()
+    file = tmp_path / "reto4.py"
+    file.write_text(solution(4), encoding="utf-8")
+    assert grade.main(file, None, [4, 5], 1, yes=False) == cli.EXIT_PARTLY
+    shown = capsys.readouterr().out
+    assert "el juez trabaja en tu vhost" in shown
+    assert "Veredicto del reto 4: VÁLIDO" in shown
+    assert "Veredicto del reto 5: SIN CALIFICAR: este reto mata al broker" in shown
+    assert there() == before and before[2:] == (1, 0)
+
+
+def test_a_challenge_that_kills_the_broker_needs_rabbitmq_and_says_so(laptop, capsys):
+    assert grade.main(starter(5), None, None, 1, yes=False) == cli.EXIT_PARTLY
+    assert "instala RabbitMQ en este equipo" in capsys.readouterr().out
+
+
+def test_a_correct_program_with_its_url_in_it_is_told_so_at_once(tmp_path, monkeypatch, capsys):
+    monkeypatch.setattr(discovery, "stop_it_on_signals", lambda: None)
+    monkeypatch.setattr(brokers, "new_node", lambda *_: pytest.fail("it starts a broker"))
+    (tmp_path / "reto1.py").write_text(IN_IT, encoding="utf-8")
+    assert grade.main(tmp_path / "reto1.py", None, None, 1, yes=False) == cli.EXIT_PARTLY
+    [verdict] = (line for line in capsys.readouterr().out.splitlines() if "Veredicto" in line)
+    assert "SIN CALIFICAR: la línea 12 lleva escrita la dirección de un broker, y" in verdict
+    assert 'os.environ["RABBITMQ_URL"]' in verdict and "luna" not in verdict

@@ -1,0 +1,64 @@
+"""The page that `kit.py grade` leaves of the first event that broke a rule, in a real Chromium."""
+
+import sys
+from pathlib import Path
+
+import pytest
+
+from terminal import console
+from tests.board import test_page as test_board_page
+from tests.support.student_programs import solution, starter
+from tools.commands.grade import show
+from tools.judge import challenge_harness as stage
+from tools.judge.challenges import CHALLENGES, Challenge, begin, kill_before_ack, settle
+from tools.judge.grading import grade
+
+pytestmark = pytest.mark.any_broker
+
+HOSTILE = test_board_page.HOSTILE[:2]
+
+
+@pytest.fixture
+def graded(shared_node, tmp_path, monkeypatch):
+    """Grade a program that is killed once, between its commit and its ack."""
+    def acts(stage):
+        begin(stage)
+        kill_before_ack(stage)
+        settle(stage)
+
+    monkeypatch.setattr(stage, "NAMES", HOSTILE)
+    monkeypatch.setitem(CHALLENGES, 2, Challenge("muere una vez", acts, ("queue", "doubled")))
+
+    def judged(text: str) -> dict:
+        file = tmp_path / "program.py"
+        file.write_text(text, encoding="utf-8")
+        return grade(shared_node, [sys.executable, str(file)], 2, 1,
+                     picture=tmp_path / ".state" / "reto2.html")
+
+    return judged
+
+
+def test_a_broken_rule_leaves_a_page_of_its_first_event_and_a_valid_program_none(
+        graded, page, tmp_path, capsys, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    file = Path(".state") / "reto2.html"
+    result = graded(starter(2).read_text("utf-8"))
+    assert (result["verdict"], result["page"]) == ("invalid", str(file))
+    show(result)
+    assert f"abre en el navegador: {file}\n" in capsys.readouterr().out
+
+    page.goto(file.absolute().as_uri())
+    page.get_by_text("No se cumple «ningún efecto ocurre dos veces»").wait_for()
+    life = page.locator("#life")
+    [event] = result["broken"]["doubled"]["events"][:1]
+    assert life.locator(".id").inner_text() == console.short(event)
+    assert any(name in life.locator(".news-line").inner_text() for name in HOSTILE)
+    assert life.locator(".what").all_inner_texts() == [
+        "publicado", "listo", "sin ack", "efecto", "listo, reentregado", "sin ack, reentregado",
+        "efecto"]
+    assert "Efecto: la cuenta tiene 200 puntos." in life.inner_text()
+    assert page.locator("main b, main img, #life img, #life b").count() == 0
+
+    result = graded(solution(2))
+    assert (result["verdict"], result["page"]) == ("valid", "")
+    assert not file.exists()

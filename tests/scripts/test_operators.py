@@ -1,0 +1,293 @@
+"""What the operator of a broker does to the kit: limits, connections closed by hand, timeouts."""
+
+import threading
+from http.server import BaseHTTPRequestHandler, HTTPServer
+
+import pytest
+from pika.exceptions import ConnectionClosedByBroker
+
+from common import subscribing
+from common.connection import refusal
+from terminal.problems import describe
+from terminal.views.management import ask
+from tests.conftest import wait_until
+from tests.terminal.test_bad_input import DEAD, EMAIL, PUBLISHER, SETUP, USER, assert_refused
+from tools.brokers.node import broker_property
+
+NO_MORE = '{"max-connections": 0}'
+
+
+@pytest.fixture
+def operated(kit, shared_node):
+    """Return a Kit whose vhost has a user of its own, of the same name; and that name."""
+    name = kit.url.rpartition("/")[2]
+    shared_node.ctl("add_user", name, "x")
+    shared_node.ctl("set_permissions", "-p", name, name, ".*", ".*", ".*")
+    yield kit.using(url=kit.url.replace("guest:guest", f"{name}:x")), name
+    kit.close()
+    shared_node.ctl("delete_user", name)
+
+
+def limits(name: str) -> dict:
+    """Return, for each kind of limit, how to set it, how to clear it, and whose it is."""
+    return {"vhost": (("set_vhost_limits", "-p", name), ("clear_vhost_limits", "-p", name),
+                      f"el vhost {name}"),
+            "user": (("set_user_limits", name), ("clear_user_limits", name, "all"),
+                     f"el usuario {name}")}
+
+
+@pytest.mark.parametrize("kind", ["vhost", "user"])
+def test_a_consumer_waits_while_a_connection_limit_is_reached_and_names_it(
+        operated, shared_node, kind):
+    kit, name = operated
+    set_limit, clear_limit, whose = limits(name)[kind]
+    shared_node.ctl(*set_limit, NO_MORE)
+    consumer = kit.start(EMAIL)
+    [line] = consumer.wait_for("Sin conexión con el broker")
+    assert f"{whose} ya tiene las conexiones que admite (0). Cierra otros programas" in line
+    shared_node.ctl(*clear_limit)
+    consumer.wait_for("escucha")
+    # As after a cut of the network, while the broker still counts the dead connection.
+    shared_node.ctl(*set_limit, NO_MORE)
+    shared_node.ctl("close_all_connections", "-p", name, "una prueba")
+    consumer.wait_for(f"{whose} ya tiene las conexiones que admite (0). Se reintenta.")
+    shared_node.ctl(*clear_limit)
+    consumer.wait_for("Conectado de nuevo")
+    kit.publish_event()
+    consumer.wait_for("correo enviado")
+    assert consumer.interrupt() == 0
+
+
+def test_a_consumer_says_why_it_cannot_connect_for_its_copies(operated, shared_node):
+    kit, name = operated
+    kit.declare()
+    kit.publish(b"no event", queue="email_queue")
+    shared_node.ctl("set_vhost_limits", "-p", name, '{"max-connections": 1}')
+    consumer = kit.start_consumer("email")
+    consumer.wait_for(f"el vhost {name} ya tiene las conexiones que admite (1). Cierra otros")
+    shared_node.ctl("clear_vhost_limits", "-p", name)
+    consumer.wait_for("Conectado de nuevo")
+    consumer.wait_for("falló → dead_letter_queue")
+
+
+@pytest.mark.parametrize("script, flags", [
+    (PUBLISHER, ("--level", "1", *USER)), (DEAD, ("--summary",)), (SETUP, ()),
+    (EMAIL, ("--idle-timeout", "1"))])
+def test_a_script_that_does_not_wait_names_the_limit_and_exits_with_69(
+        operated, shared_node, script, flags):
+    kit, name = operated
+    shared_node.ctl("set_vhost_limits", "-p", name, NO_MORE)
+    assert_refused(kit.call(script, *flags), 69, "no admite otra conexión: el vhost",
+                   "ya tiene las conexiones que admite (0)")
+
+
+def test_a_consumer_waits_while_the_node_has_all_the_channels_that_it_allows(own_kit):
+    node = own_kit.node
+    if broker_property("127.0.0.1", node.port, "version").startswith("3."):
+        pytest.skip("channel_max_per_node is tested on RabbitMQ 4")
+    node.ctl("eval", "application:set_env(rabbit, channel_max_per_node, 0).")
+    try:
+        consumer = own_kit.start(EMAIL)
+        consumer.wait_for("el broker ya tiene los canales que admite (0)")
+    finally:
+        node.ctl("eval", "application:set_env(rabbit, channel_max_per_node, infinity).")
+    consumer.wait_for("escucha")
+
+
+def test_a_limit_that_the_broker_could_not_look_up_is_no_wrong_vhost():
+    """Its words in rabbit_reader.erl."""
+    error = ConnectionClosedByBroker(530, "NOT_ALLOWED - access to vhost 'a' refused for user 'b':"
+                                          " connection limit cannot be queried, timeout")
+    assert refusal(error, "amqp://127.0.0.1") is None and "no pudo consultar" in describe(error)
+
+
+def test_a_vhost_that_is_down_is_named_and_waited_for(own_kit):
+    """https://github.com/swirlai/swirl-search/issues/56"""
+    vhost = own_kit.url.rpartition("/")[2]
+    own_kit.node.ctl("eval", f'{{ok, P}} = rabbit_vhost_sup_sup:get_vhost_sup(<<"{vhost}">>),'
+                             " supervisor:terminate_child(rabbit_vhost_sup_sup, hd(proplists:"
+                             "get_value('$ancestors', element(2, process_info(P, dictionary))))).")
+    assert_refused(own_kit.call(SETUP), 69, "el vhost está parado", "restart_vhost")
+    consumer = own_kit.start(EMAIL)
+    consumer.wait_for("el vhost está parado")
+    own_kit.node.ctl("restart_vhost", "-p", vhost)
+    consumer.wait_for("escucha")
+
+
+def test_a_limit_of_queues_is_named(operated, shared_node):
+    kit, name = operated
+    shared_node.ctl("set_vhost_limits", "-p", name, '{"max-queues": 3}')
+    assert_refused(kit.call(SETUP), 69, f"el vhost {name} ya tiene las colas que admite (3)")
+
+
+def test_a_connection_closed_by_hand_is_said_to_be_with_the_reason_that_was_given(
+        operated, shared_node):
+    kit, name = operated
+    consumer = kit.start_consumer("email")
+    shared_node.ctl("close_all_connections", "-p", name, "vuelve a las 12")
+    consumer.wait_for("alguien cerró la conexión desde el broker («vuelve a las 12»)."
+                      " Se reintenta.")
+    consumer.wait_for("Conectado de nuevo")
+
+
+# ---------------------------------------------------------------- events that take long
+
+
+@pytest.fixture
+def impatient(own_kit):
+    """Return a Kit on a node that waits 3 s for an ack; by default it is 30 minutes."""
+    def wait_at_most(acks_ms: int, looks_ms: int) -> None:
+        values = {"consumer_timeout": acks_ms, "channel_tick_interval": looks_ms}
+        own_kit.node.ctl("eval", ", ".join(f"application:set_env(rabbit, {name}, {value})"
+                                           for name, value in values.items()) + ".")
+    wait_at_most(3000, 500)
+    yield own_kit
+    wait_at_most(1_800_000, 60_000)
+
+
+def publish_slow(kit, count: int, seconds: float) -> None:
+    kit.call_ok("simulate_fail_publisher.py", "--mode", "slow", "--seconds", str(seconds),
+                "--count", str(count), "--consumer", "email")
+
+
+def test_an_event_that_takes_longer_than_the_broker_waits_names_the_prefetch(impatient):
+    consumer = impatient.start_consumer("email")
+    publish_slow(impatient, count=1, seconds=5)
+    [line] = consumer.wait_for("Sin conexión con el broker")
+    assert "sin ack" in line and "--prefetch menor" in line
+    consumer.wait_for("Conectado de nuevo")
+
+
+def test_many_slow_events_never_keep_one_waiting_for_longer_than_the_broker_does(
+        impatient, monkeypatch):
+    monkeypatch.setattr(subscribing, "WAITS_AT_MOST_S", 1)
+    publish_slow(impatient, count=12, seconds=0.4)
+    result = impatient.call_ok(EMAIL, "--limit", "12")
+    assert "Desde ahora, como mucho 3 a la vez." in result.stdout
+    assert "Sin conexión" not in result.stdout + result.stderr
+    assert result.stdout.count("correo enviado") == 12
+    assert impatient.depth("email_queue") == impatient.depth("dead_letter_queue") == 0
+
+
+# ---------------------------------------------------------------- the management API
+
+
+class StrictProxy(BaseHTTPRequestHandler):
+    """Answers a GET or a DELETE that has a body as some proxies do: 400."""
+
+    def do_GET(self):
+        self.send_response(400 if self.headers["Content-Length"] else 200)
+        self.end_headers()
+
+    do_DELETE = do_GET
+
+    def log_message(self, *_):
+        pass
+
+
+def test_a_user_without_the_tag_of_the_management_api_is_told_so(operated, shared_node):
+    kit, name = operated
+    shown = kit.using(management=shared_node.management_url).call_ok(SETUP).stdout
+    assert f"da 401 (¿tiene {name} la etiqueta management?" in shown.splitlines()[-1]
+
+
+def test_check_names_a_policy_that_deletes_messages(kit, shared_node):
+    """One for all queues also reaches dead_letter_queue, whose messages then go nowhere."""
+    shared_node.ctl("set_policy", "-p", kit.url.rpartition("/")[2], "all", "^(dead|email)[a-z_]+$",
+                    '{"message-ttl": 60000}')
+    kit = kit.using(management=shared_node.management_url)
+    kit.declare()
+    checked: list[str] = []
+
+    def names_it() -> bool:  # the management API is some seconds late
+        checked[:] = kit.call(SETUP, "--check").stdout.splitlines()
+        return checked[0].startswith("✘")
+
+    wait_until(names_it, "the policy")
+    assert checked == ["✘ una política del broker pone message-ttl = 60000 en dead_letter_queue,"
+                       " email_queue: puede borrar mensajes; rabbitmqctl list_policies dice cuál"]
+
+
+def test_a_proxy_that_refuses_a_get_with_a_body_is_passed():
+    with HTTPServer(("127.0.0.1", 0), StrictProxy) as proxy:
+        threading.Thread(target=proxy.serve_forever, daemon=True).start()
+        address = f"http://127.0.0.1:{proxy.server_port}"
+        assert [ask(method, address, "guest", "guest", "queues") for method in ("GET", "DELETE")
+                ] == [None, None]
+        proxy.shutdown()
+
+
+# ---------------------------------------------------------------- the same consumer twice
+
+
+def test_both_processes_of_a_consumer_say_that_they_share_the_events(kit):
+    first = kit.start_consumer("email")
+    second = kit.start_consumer("email")
+    shared = "email_queue tiene 2 consumidores: cada evento llega solo a uno de ellos."
+    second.wait_for(shared)
+    first.wait_for(shared)
+    assert second.interrupt() == 0
+    alone = kit.start_consumer("loyalty")
+    kit.publish_event()
+    alone.wait_for("lealtad activada")
+    assert "consumidores" not in alone.text()
+
+
+# ---------------------------------------------------------------- how the broker was set up
+
+
+def test_queues_of_a_definitions_file_are_those_of_the_kit(kit, shared_node):
+    """As the management page exports and imports them: JSON has one kind of number, AMQP many."""
+    guest, path = ("guest", "guest"), f"definitions/{kit.url.rpartition('/')[2]}"
+    kit.declare()
+    definitions = ask("GET", shared_node.management_url, *guest, path)
+    with kit.channel() as channel:
+        for queue in definitions["queues"]:
+            channel.queue_delete(queue["name"])
+    ask("POST", shared_node.management_url, *guest, path, definitions)
+    kit.call_ok(SETUP, "--check")
+
+
+def test_a_vhost_whose_queues_are_quorum_by_default_has_room_for_exclusive_ones(kit, shared_node):
+    """Those of a look at the dead letters, and of --ephemeral."""
+    ask("PUT", shared_node.management_url, "guest", "guest",
+        f"vhosts/{kit.url.rpartition('/')[2]}", {"default_queue_type": "quorum"})
+    kit.call_ok(DEAD, "--summary")
+    kit.call_ok(EMAIL, "--ephemeral", "--idle-timeout", "0.2")
+
+
+def test_a_full_queue_of_another_program_is_thought_of_when_no_confirm_comes(kit):
+    """It refuses its copy, so the broker refuses the event, which the other queues have."""
+    kit.declare()
+    with kit.channel() as channel:
+        channel.queue_declare("tutorial", durable=True, arguments={
+            "x-max-length": 1, "x-overflow": "reject-publish"})
+        channel.queue_bind("tutorial", "user_events")
+    refused = kit.call(PUBLISHER, "--level", "3", *USER, "--count", "3", "--timeout", "1")
+    assert refused.returncode == 3 and "mira si hay colas llenas" in refused.stderr
+    assert "Eventos sin confirmar: 2" in refused.stderr
+    assert kit.depth("email_queue") >= 3
+
+
+# ---------------------------------------------------------------- other programs on the same queue
+
+
+def test_an_exclusive_consumer_of_another_program_is_no_lack_of_permission(kit):
+    kit = kit.using(queue_type="classic")  # quorum queues let others in
+    kit.declare()
+    kit.publish_event(queue="email_queue")
+    with kit.channel() as channel:
+        channel.basic_consume("email_queue", lambda *_: None, exclusive=True)
+        assert_refused(kit.call(EMAIL), 78, "Otro programa tiene email_queue en exclusiva")
+    kit.call_ok(EMAIL, "--limit", "1")
+
+
+@pytest.mark.parametrize("script, flags", [
+    (EMAIL, ()), (SETUP, ()), (PUBLISHER, ("--level", "3", *USER))])
+def test_an_exclusive_queue_of_another_program_is_named(kit, script, flags):
+    with kit.channel() as channel:
+        channel.queue_declare("email_queue", exclusive=True)
+        refused = kit.call(script, *flags)
+        assert refused.returncode == 78
+        assert "Otro programa tiene email_queue en exclusiva" in refused.stderr
+    kit.call_ok(SETUP)

@@ -1,0 +1,63 @@
+"""`kit.py board` as a process, in front of a private node."""
+
+import re
+import sys
+import time
+from pathlib import Path
+
+from tests.conftest import ROOT, Kit, Running, wait_until
+from tests.support.board_client import TIMEOUT_S, Page
+
+BOARD = """if True:
+    import sys
+    from pathlib import Path
+
+    import kit
+    from tools.brokers import node, service
+
+    node.KEPT_NODE = service.KEPT_NODE = Path(sys.argv.pop(1))
+    from tools.brokers import discovery as broker
+    broker.COMPOSE_MARK = Path("none")
+    from tools.brokers import external as other
+    other.LAST_BOARD = Path("board.json").absolute()
+    service.compose_up = lambda: False  # it would take the ports of this machine's own broker
+    # more
+    kit.cli.run(kit.main)
+"""
+
+
+class Board:
+    """`kit.py board` as a process, and a page that listens to it. folder: of the kept node. more:
+    a line of Python that runs before it."""
+
+    def __init__(self, kit: Kit, *arguments: str, folder: Path | None = None, more: str = ""):
+        self.process = Running(
+            [sys.executable, "-c", BOARD.replace("# more", more), str(folder or kit.node.folder),
+             "board", "--no-browser", "--yes", *arguments],
+            kit.environment(PYTHONPATH=str(ROOT)), kit.state, together=True)
+        kit.started.append(self.process)
+        wait_until(lambda: "\nhttp://" in self.process.text() or self.process.process.poll(),
+                   "the board's address", self.process.text, timeout=120)  # it may start a broker
+        assert self.process.process.poll() is None, self.process.text()
+        [address] = [line for line in self.process.out if line.startswith("http://")]
+        assert re.fullmatch(r"http://127\.0\.0\.1:\d+/[\w-]{43}/", address)
+        self.url, self.page = address, Page(address)
+        self._stream = self.page.listen()
+
+    def scene(self, found) -> dict:
+        """Return the first scene of which found(scene) is true."""
+        return self._first("scene", found)
+
+    def step(self, **fields: object) -> dict:
+        """Return the first step with these fields."""
+        return self._first("step", lambda step: fields.items() <= step.items())
+
+    def _first(self, kind: str, found) -> dict:
+        seen, ends_at = 0, time.monotonic() + TIMEOUT_S
+        while True:
+            for entry in self._stream.entries[seen:]:
+                if kind in entry and found(entry[kind]):
+                    return entry[kind]
+            assert time.monotonic() < ends_at, f"no such {kind}: {self._stream.entries[-3:]}"
+            seen = len(self._stream.entries)
+            self._stream.next()

@@ -1,0 +1,55 @@
+"""The examples of docs/en-tu-proyecto.md, and the PostgreSQL server that some of them need."""
+
+import importlib.util
+import os
+import shutil
+import signal
+import subprocess
+import tempfile
+from contextlib import contextmanager
+
+import pytest
+
+from tests.conftest import ROOT, wait_until
+from tests.docs.test_lab import blocks, read
+from tools.brokers.install import find_postgres, has_apt
+from tools.brokers.node import free_port
+from tools.commands import take
+
+BLOCKS = blocks(read(ROOT / "docs" / "en-tu-proyecto.md"))
+EXAMPLES = {body.split()[1]: body for language, body in BLOCKS if language == "python"}
+COMMANDS = {body.split()[0]: body for language, body in BLOCKS if language == "bash"}
+
+
+def require(found, name: str) -> None:
+    if not found:
+        (pytest.fail if os.environ.get("CI") and has_apt() else pytest.skip)(
+            f"no {name}: python kit.py test --yes installs it")
+
+
+def taken(folder):
+    take.write(folder, take.files("facturas") | EXAMPLES)
+    return folder
+
+
+@contextmanager
+def private_postgres():
+    """Yield the URL of a private server."""
+    programs, port = find_postgres(), free_port()
+    require(programs and importlib.util.find_spec("psycopg"), "PostgreSQL with psycopg")
+    with tempfile.TemporaryDirectory() as data:
+        how = {"cwd": data, "stdout": subprocess.DEVNULL, "stderr": subprocess.DEVNULL}
+        if os.name != "nt" and os.geteuid() == 0:  # PostgreSQL refuses root
+            shutil.chown(data, "nobody")
+            how["user"] = "nobody"
+        subprocess.run([programs / "initdb", "-NU", "kit", "-A", "trust", "-E", "UTF8", data],
+                       check=True, **how)
+        with subprocess.Popen([programs / "postgres", "-D", data, "-h", "127.0.0.1", "-p",
+                               str(port), "-k", ""], **how) as process:
+            try:
+                url = f"postgresql://kit@127.0.0.1:{port}/postgres"
+                wait_until(lambda: not subprocess.call([programs / "pg_isready", "-qd", url]),
+                           "PostgreSQL")
+                yield url
+            finally:
+                process.send_signal(signal.SIGINT)

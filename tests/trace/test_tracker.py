@@ -1,0 +1,807 @@
+"""The board's story: where each copy of a message is, and why.
+
+The first part writes out what passes on the wire. In the second, the kit's scripts work with a real
+broker, behind the relay.
+"""
+
+import json
+import time
+from contextlib import contextmanager
+from dataclasses import replace
+from urllib.error import URLError
+
+import pika
+import pytest
+
+from common.exchange import DEAD_LETTER_QUEUE, EXCHANGE
+from common.retry import PermanentError
+from ecomarket import CONSUMERS
+from tests.conftest import relayed, wait_until
+from tests.support.written_wire import WrittenWire, event_message, failed_copy
+from tools.trace import clients, copies, listing, polling
+from tools.trace.entries import (
+    DEAD,
+    DONE,
+    FAILED,
+    GONE,
+    HELD,
+    LEAVING,
+    LOST,
+    PUBLISHED,
+    QUEUED,
+    WAITING,
+    Scene,
+    Step,
+)
+from tools.trace.live import Story
+from tools.trace.topology import Binding, BrokerQueue, Topology, UnknownRoute
+from tools.wire import events
+from tools.wire.events import BrokerBack, BrokerGone, Message
+
+RETRY = "loyalty_queue.retry.5s"
+
+
+@pytest.fixture
+def wire():
+    return WrittenWire()
+
+
+def last_queue(wire: WrittenWire, **arguments) -> str:
+    """Let the wire have one more queue, "coupons", with these arguments."""
+    named = {f"x-{name.replace('_', '-')}": value for name, value in arguments.items()}
+    known = wire.narrator.picture.topology.queues.values()
+    wire.read(Topology([*known, BrokerQueue("coupons", named)], {EXCHANGE: "fanout"}))
+    return "coupons"
+
+
+# ---------------------------------------------------------------- from a publisher to the queues
+
+
+def test_each_bound_queue_has_its_own_copy_of_an_event(wire):
+    publisher, loyalty = wire.connect("publisher"), wire.consume("loyalty")
+    message = event_message("Juan")
+    wire.publish(publisher, message)
+    assert [(step.state, step.place) for step in wire.steps] == [
+        (state, place) for queue in CONSUMERS.values()
+        for state, place in ((PUBLISHED, "exchange"), (QUEUED, f"queue:{queue}"))]
+    assert len({step.copy for step in wire.steps}) == 3
+    assert {(step.message, step.short, step.name) for step in wire.steps} == {
+        (message.id, message.id[-8:], "Juan")}
+    wire.settle(loyalty, wire.deliver(loyalty, "loyalty_queue", message))
+    assert wire.life(wire.last("loyalty_queue").copy) == [PUBLISHED, QUEUED, HELD, DONE]
+    assert wire.life(wire.last("email_queue").copy) == [PUBLISHED, QUEUED]
+
+
+@pytest.mark.parametrize("level, words", [
+    (1, "sin pedir que se guarde en disco (nivel 1)"),
+    (2, "pide que se guarde en disco (nivel 2)"),
+    (3, "espera la confirmación del broker (nivel 3)")])
+def test_a_publish_says_what_its_level_asks_for(wire, level, words):
+    wire.publish(wire.connect("publisher"), event_message(), level=level)
+    assert words in wire.last("exchange").why
+
+
+def test_a_confirm_is_told_where_the_copy_is_then(wire):
+    publisher, loyalty = wire.connect("publisher"), wire.consume("loyalty")
+    message = event_message()
+    number = wire.publish(publisher, message, level=3)
+    wire.deliver(loyalty, "loyalty_queue", message)
+    wire.answer(publisher, number)
+    assert wire.last("email_queue").why == (
+        "El broker confirma a events_publisher_levels.py que lo ha guardado; está en email_queue.")
+    assert wire.steps[-2].state == HELD
+    assert "; loyalty ya lo tiene, sin ack." in wire.steps[-2].why
+
+
+def test_an_event_that_no_queue_takes_is_lost(wire):
+    wire.read(Topology([], {EXCHANGE: "fanout"}))
+    publisher = wire.connect("publisher")
+    wire.publish(publisher, event_message(), level=1)
+    assert (wire.steps[-1].state, wire.steps[-1].place) == (LOST, "exchange")
+    assert wire.steps[-1].why.startswith("Ninguna cola lo recibe: ")
+    number = wire.publish(publisher, event_message(), level=3)
+    assert wire.steps[-1].state == PUBLISHED
+    wire.answer(publisher, number)
+    assert wire.steps[-1].why.endswith("lo borra, y aun así lo confirma.")
+    message = event_message(queue="nowhere")
+    wire.publish(publisher, message, level=3)
+    wire.hear(events.Returned, publisher, 1, message, "NO_ROUTE")
+    assert (wire.steps[-1].state, wire.steps[-1].why) == (
+        LOST, "Ninguna cola lo recibe: el broker lo devuelve a events_publisher_levels.py, que así"
+              " se entera.")
+
+
+def test_an_event_that_is_published_again_is_there_twice(wire):
+    publisher, message = wire.connect("publisher"), event_message()
+    wire.publish(publisher, message, level=3)
+    wire.close(publisher)
+    assert "sin la confirmación del broker: no sabe si llegó" in wire.last("email_queue").why
+    wire.publish(wire.connect("publisher"), message, level=3)
+    assert "otra vez el mismo evento, con el mismo id" in wire.last("email_queue").why
+    email = wire.consume("email")
+    for _ in range(2):
+        wire.settle(email, wire.deliver(email, "email_queue", message))
+    assert wire.steps[-1].state == DONE
+    assert "Era otra copia de un evento" in wire.steps[-1].why
+    assert wire.steps[-1].copy != wire.steps[-3].copy
+
+
+def test_two_messages_with_the_same_text_are_two(wire):
+    """As in the first program of every tutorial, which gives them no id."""
+    queue = last_queue(wire)
+    program = wire.consume("hola.py", queue)
+    message = Message("315f5bdb", "", queue, {}, b"Hello World!")
+    for _ in range(2):
+        wire.publish(program, message)
+        wire.settle(program, wire.deliver(program, queue, message))
+    assert [step.why for step in wire.steps[:3]] == [step.why for step in wire.steps[3:]]
+    assert wire.steps[-1].why.startswith("hola.py da el ack: trabajo hecho")
+
+
+def test_a_first_event_waits_until_its_new_queues_are_read(wire):
+    """The program declares and publishes at once."""
+    queues = wire.narrator.picture.topology
+    wire.read(Topology([], {EXCHANGE: "fanout"}))
+    publisher = wire.connect("publisher")
+    wire.hear(events.TopologyChanged, publisher, "/")
+    message = event_message()
+    wire.publish(publisher, message)
+    email = wire.consume("email")
+    wire.settle(email, wire.deliver(email, "email_queue", message))
+    assert [step.state for step in wire.steps] == [PUBLISHED]
+    wire.read(queues)
+    assert [wire.life(copy) for copy in dict.fromkeys(step.copy for step in wire.steps)] == [
+        [PUBLISHED, QUEUED, HELD, DONE], [PUBLISHED, QUEUED], [PUBLISHED, QUEUED]]
+
+
+def test_a_queue_that_lived_for_a_moment_had_its_message(wire):
+    """It was deleted before the board could ask for it."""
+    program, message = wire.connect("tool.py"), event_message(queue="short")
+    wire.hear(events.TopologyChanged, program, "/")
+    wire.publish(program, message)
+    wire.settle(program, wire.deliver(program, "short", message))
+    wire.read(wire.narrator.picture.topology)
+    assert [step.state for step in wire.steps] == [PUBLISHED, QUEUED, HELD, DONE]
+
+
+@pytest.mark.parametrize("kind, bound_by, key, takes", [
+    ("direct", "a", "a", True), ("direct", "a", "b", False), ("fanout", "a", "b", True),
+    ("topic", "user.*", "user.new", True), ("topic", "user.*", "user.new.es", False),
+    ("topic", "user.#", "user", True), ("topic", "#.es", "user.new.es", True),
+    ("topic", "#.new.#.es", "new.new.x.es", True), ("topic", "*", "", False),
+    ("topic", "#", "", True), ("topic", "", "", True)])
+def test_an_exchange_routes_as_the_broker_does(kit, kind, bound_by, key, takes):
+    """The broker routes the same message to the same queue."""
+    topology = Topology([BrokerQueue("q")], {"x": kind}, [Binding("x", bound_by, "q")])
+    assert bool(topology.route("x", key)) == takes
+    with kit.channel() as channel:
+        channel.exchange_declare("x", kind, auto_delete=True)
+        channel.queue_declare("q", exclusive=True)
+        channel.queue_bind("q", "x", bound_by)
+        channel.basic_publish("x", key, b"")
+        assert channel.queue_declare("q", passive=True).method.message_count == takes
+
+
+def test_exchanges_may_be_bound_in_a_circle():
+    topology = Topology([BrokerQueue("q")], {"a": "fanout", "b": "fanout"}, [
+        Binding("a", "", "b", to_exchange=True), Binding("b", "", "a", to_exchange=True),
+        Binding("b", "", "q")])
+    assert topology.route("a", "") == ("q",)
+
+
+def test_what_no_queue_takes_goes_to_the_alternate_exchange():
+    topology = Topology([BrokerQueue("q"), BrokerQueue("rest")], {"x": "direct", "y": "fanout"}, [
+        Binding("x", "a", "q"), Binding("y", "", "rest")], {"x": "y"})
+    assert (topology.route("x", "a"), topology.route("x", "b")) == (("q",), ("rest",))
+
+
+def test_a_way_that_the_board_cannot_know_is_not_guessed(wire):
+    wire.read(Topology([BrokerQueue("q")], {"x": "x-random"}, [Binding("x", "", "q")]))
+    with pytest.raises(UnknownRoute):
+        wire.narrator.picture.topology.route("x", "")
+    wire.publish(wire.connect("publisher"), replace(event_message(), exchange="x"))
+    assert wire.steps[-1].why.startswith("x es un exchange de tipo x-random: el tablero no sabe")
+
+
+# ---------------------------------------------------------------- what a consumer answers
+
+
+def test_a_failed_try_leaves_a_copy_that_waits(wire):
+    loyalty, copies_of = wire.consume("loyalty", pid=7), wire.connect("loyalty", pid=7)
+    message = event_message()
+    wire.publish(wire.connect("publisher"), message)
+    tag = wire.deliver(loyalty, "loyalty_queue", message)
+    first = wire.steps[-1].copy
+    copy = failed_copy(message, ValueError("sin red"), 5, RETRY)
+    wire.publish(copies_of, copy, level=3)
+    waiting = wire.steps[-1]
+    assert (waiting.state, waiting.origin, waiting.attempt) == (WAITING, first, 2)
+    assert waiting.due == pytest.approx(wire.at + 5)
+    assert waiting.why == ("loyalty falló: ValueError: sin red. Espera aquí 5 s, y el broker lo"
+                           " devuelve a loyalty_queue.")
+    wire.settle(loyalty, tag)
+    assert (wire.steps[-1].copy, wire.steps[-1].state) == (first, FAILED)
+    assert wire.steps[-1].why.endswith("Lo intentará otra vez dentro de 5 s.")
+    wire.at += 5
+    wire.deliver(loyalty, "loyalty_queue", replace(copy, routing_key="loyalty_queue"))
+    assert wire.life(waiting.copy) == [WAITING, QUEUED, HELD]
+    assert wire.steps[-2].why == ("Ya esperó 5 s: el broker lo devuelve a loyalty_queue, para el"
+                                  " intento 2.")
+
+
+def test_a_waiting_copy_moves_when_the_broker_has_moved_it(wire):
+    """No consumer is there whose delivery would prove it."""
+    wire.publish(wire.connect("loyalty"), failed_copy(event_message(), OSError(), 5, RETRY))
+    wire.count(after_s=5.2, **{RETRY: 1, "loyalty_queue": 0})
+    assert wire.steps[-1].state == WAITING
+    wire.count(**{RETRY: 0, "loyalty_queue": 1})
+    assert (wire.steps[-1].state, wire.steps[-1].place) == (QUEUED, "queue:loyalty_queue")
+
+
+def test_what_waits_while_the_computer_sleeps_waits_longer(wire):
+    """The clock goes on, the broker's timers do not."""
+    wire.publish(wire.connect("loyalty"), failed_copy(event_message(), OSError(), 5, RETRY))
+    wire.count(after_s=600, **{RETRY: 1, "loyalty_queue": 0})
+    assert wire.steps[-1].state == WAITING
+
+
+def test_after_the_last_try_it_is_a_dead_letter_that_can_be_replayed(wire):
+    loyalty, message = wire.consume("loyalty"), event_message()
+    tag = wire.deliver(loyalty, "loyalty_queue", message)
+    letter = failed_copy(message, PermanentError("sin arreglo"), None, DEAD_LETTER_QUEUE)
+    wire.publish(loyalty, letter, level=3)
+    wire.settle(loyalty, tag)
+    assert [step.state for step in wire.steps[-2:]] == [DEAD, FAILED]
+    dead = wire.steps[-2]
+    assert dead.why.startswith("loyalty falló: sin arreglo. No hay más reintentos")
+    viewer = wire.consume("viewer", pid=9)
+    tag = wire.deliver(viewer, DEAD_LETTER_QUEUE, letter)
+    assert wire.steps[-1].why.startswith("dead_letter_consumer.py lo mira.")
+    replay = replace(message, exchange="", routing_key="loyalty_queue",
+                     headers={"x-attempt": 1, "x-replays": 1})
+    wire.publish(wire.connect("viewer", pid=9), replay, level=3)
+    assert (wire.steps[-1].state, wire.steps[-1].replays, wire.steps[-1].origin) == (
+        QUEUED, 1, dead.copy)
+    wire.settle(viewer, tag)
+    assert (wire.steps[-1].copy, wire.steps[-1].state) == (dead.copy, GONE)
+    assert "lo ha reenviado a loyalty_queue" in wire.steps[-1].why
+
+
+def test_a_look_at_the_dead_letters_changes_nothing_and_a_discard_says_so(wire):
+    letter = failed_copy(event_message(), PermanentError(), None, DEAD_LETTER_QUEUE)
+    wire.publish(wire.connect("loyalty"), letter)
+    viewer = wire.consume("viewer")
+    wire.settle(viewer, wire.deliver(viewer, DEAD_LETTER_QUEUE, letter), verb="nack", requeue=True)
+    wire.count(dead_letter_queue=1)
+    assert (wire.steps[-1].state, wire.steps[-1].again) == (DEAD, False)
+    assert "solo lo miró" in wire.steps[-1].why
+    wire.settle(viewer, wire.deliver(viewer, DEAD_LETTER_QUEUE, letter, again=True))
+    assert (wire.steps[-1].state, wire.steps[-1].why) == (
+        GONE, "dead_letter_consumer.py lo borra con un ack, sin reenviarlo: nadie lo procesará.")
+
+
+def test_a_rejected_message_goes_where_the_queue_says(wire):
+    loyalty, message = wire.consume("loyalty"), event_message()
+    wire.settle(loyalty, wire.deliver(loyalty, "loyalty_queue", message), verb="reject")
+    assert (wire.steps[-1].state, wire.steps[-1].place) == (DEAD, "queue:dead_letter_queue")
+    queue = last_queue(wire)
+    other = wire.consume("coupons.py", queue)
+    wire.settle(other, wire.deliver(other, queue, message), verb="nack")
+    assert wire.steps[-1].state == GONE
+    assert "coupons no lo pasa a otra cola: se borra" in wire.steps[-1].why
+
+
+def test_a_consumer_without_acks_has_done_with_it_at_once(wire):
+    node = wire.consume("amqplib", "email_queue")
+    wire.deliver(node, "email_queue", event_message(), held=False)
+    assert wire.steps[-1].state == DONE
+    assert wire.steps[-1].why.startswith("Node (email_queue) lo recibe sin usar acks")
+
+
+# ---------------------------------------------------------------- why a message comes back
+
+
+@pytest.mark.parametrize("how, has_other, back, reason", [
+    ("", False, "loyalty murió antes del ack: el broker lo devuelve a loyalty_queue.",
+     "el proceso anterior murió antes del ack"),
+    ("", True, "loyalty perdió la conexión antes del ack: el broker lo devuelve a loyalty_queue.",
+     "perdió la conexión antes del ack"),
+    ("cut", True,
+     "Se cortó la conexión de loyalty antes del ack: el broker lo devuelve a loyalty_queue.",
+     "se cortó la conexión antes del ack"),
+    ("closed", False,
+     "loyalty se desconectó sin dar el ack: el broker lo devuelve a loyalty_queue.",
+     "el proceso anterior se desconectó sin dar el ack")])
+def test_the_end_of_a_connection_returns_what_it_held(wire, how, has_other, back, reason):
+    loyalty, message = wire.consume("loyalty", pid=7), event_message()
+    if has_other:
+        wire.connect("loyalty", pid=7)
+    wire.deliver(loyalty, "loyalty_queue", message)
+    wire.close(loyalty, how)
+    assert wire.steps[-1].state == HELD
+    wire.count(loyalty_queue=0)  # the broker has not noticed yet
+    assert wire.steps[-1].state == HELD
+    wire.count(loyalty_queue=1)
+    assert (wire.steps[-1].state, wire.steps[-1].again, wire.steps[-1].why) == (QUEUED, True, back)
+    wire.deliver(wire.consume("loyalty", pid=7 if has_other else 8), "loyalty_queue", message,
+                 again=True)
+    assert wire.steps[-1].again
+    assert wire.steps[-1].why == f"loyalty lo recibe otra vez (reentregado), porque {reason}."
+
+
+def test_who_connects_again_did_not_die(wire):
+    loyalty, message = wire.consume("loyalty", pid=7), event_message()
+    wire.deliver(loyalty, "loyalty_queue", message)
+    wire.close(loyalty)
+    wire.count(loyalty_queue=1)
+    wire.deliver(wire.consume("loyalty", pid=7), "loyalty_queue", message, again=True)
+    assert wire.steps[-1].why.endswith("porque perdió la conexión antes del ack.")
+
+
+def test_another_consumer_of_the_queue_gets_what_a_dead_one_held(wire):
+    """Its delivery proves the return before any count does."""
+    first, second = wire.consume("loyalty", pid=7), wire.consume("loyalty", pid=8)
+    message = event_message()
+    wire.deliver(first, "loyalty_queue", message)
+    wire.close(first)
+    wire.deliver(second, "loyalty_queue", message, again=True)
+    assert wire.life(wire.steps[-1].copy) == [HELD, QUEUED, HELD]
+    assert wire.steps[-1].why == ("loyalty 2 lo recibe otra vez (reentregado), porque loyalty murió"
+                                  " antes del ack.")
+
+
+def test_a_consumer_that_ends_returns_what_it_had_not_begun(wire):
+    loyalty = wire.consume("loyalty")
+    tag = wire.deliver(loyalty, "loyalty_queue", event_message())
+    wire.hear(events.Cancelled, loyalty, 1, "tag")
+    wire.settle(loyalty, tag, verb="nack", requeue=True)
+    wire.count(loyalty_queue=1)
+    assert wire.steps[-1].why == ("loyalty se cerró sin haberlo empezado: el broker lo devuelve a"
+                                  " loyalty_queue.")
+
+
+def test_too_many_failed_deliveries_end_in_the_dead_letters(wire):
+    queue = last_queue(wire, delivery_limit=1, dead_letter_exchange="",
+                       dead_letter_routing_key=DEAD_LETTER_QUEUE)
+    message = event_message(**{"x-delivery-count": 1})
+    worker = wire.consume("coupons.py", queue)
+    wire.deliver(worker, queue, message, again=True)
+    wire.close(worker)
+    wire.count(after_s=0.2, coupons=0)
+    assert wire.steps[-1].state == DEAD
+    assert "coupons solo lo permite una vez" in wire.steps[-1].why
+
+
+# ---------------------------------------------------------------- the broker's counts win
+
+
+def test_a_message_that_the_broker_no_longer_counts_is_gone(wire):
+    wire.publish(wire.connect("publisher"), event_message())
+    counts = {"email_queue": 0, "loyalty_queue": 1, "analytics_queue": 1}
+    wire.count(**counts)
+    assert wire.steps[-1].state == QUEUED  # the count may be late
+    wire.count(after_s=1.1, consumers={"email_queue": 0}, **counts)
+    assert (wire.steps[-1].state, wire.steps[-1].why) == (
+        GONE, "Ya no está en email_queue, y el tablero no sabe por qué: no lo ha visto salir.")
+    counts["loyalty_queue"] = 0
+    for _ in range(2):
+        wire.count(after_s=1.1, consumers={"loyalty_queue": 1}, **counts)
+    assert wire.steps[-1].why == (
+        "Lo ha tomado de loyalty_queue un programa que no pasa por el tablero.")
+
+
+def test_a_private_queue_is_counted_later(wire):
+    """That of a consumer with --ephemeral."""
+    wire.read(Topology([BrokerQueue("amq.gen-x", private=True)], {EXCHANGE: "fanout"}))
+    wire.publish(wire.connect("publisher"), event_message(queue="amq.gen-x"))
+    for _ in range(6):
+        wire.count(after_s=1.1, **{"amq.gen-x": 0})
+    assert wire.steps[-1].state == QUEUED
+
+
+def test_what_is_on_its_way_to_a_queue_makes_no_older_message_disappear(wire):
+    publisher = wire.connect("publisher")
+    for sent in range(30):
+        wire.publish(publisher, event_message())
+        wire.count(after_s=0.1, **dict.fromkeys(CONSUMERS.values(), sent))
+    assert GONE not in {step.state for step in wire.steps}
+
+
+def test_on_a_slow_machine_the_counts_are_ahead_of_the_wire(wire):
+    """What the broker no longer counts was delivered: it has only not been heard yet."""
+    publisher = wire.connect("publisher")
+    for _ in range(3):
+        wire.publish(publisher, event_message())
+        wire.narrator.hear(events.TopologyChanged(wire.at, publisher, "/"), wire.at + 5)
+        wire.at += 5
+        wire.count(email_queue=0, loyalty_queue=3, analytics_queue=3)
+    assert {step.state for step in wire.steps} == {PUBLISHED, QUEUED}
+
+
+@pytest.mark.parametrize("arguments, words", [
+    ({"message_ttl": 1000}, "Caducó en coupons, donde nada espera más de 1 s: el broker lo borra."),
+    ({"max_length": 1}, "coupons está llena (x-max-length: 1): el broker quita el más antiguo y lo"
+                        " borra.")])
+def test_the_arguments_of_a_queue_explain_what_left_it(wire, arguments, words):
+    queue = last_queue(wire, **arguments)
+    for _ in range(2):
+        wire.publish(wire.connect("publisher"), event_message(queue=queue))
+    for _ in range(2):
+        wire.count(after_s=1.1, coupons=1)
+    assert (wire.steps[-1].state, wire.steps[-1].why) == (GONE, words)
+
+
+def test_a_message_may_say_how_long_it_waits(board):
+    kit = board.kit
+    kit.declare()
+    kit.publish(b"prisa", queue="email_queue", properties=pika.BasicProperties(expiration="400"))
+    [dead] = board.wait_for(state=DEAD)
+    assert dead.why == ("Caducó en email_queue: se publicó para esperar 0,4 s como mucho, y el"
+                        " broker lo pasa a dead_letter_queue.")
+    kit.call_ok("dead_letter_consumer.py", "--discard", "--yes")
+    assert "lo borra con un ack" in board.wait_for(state=GONE)[0].why
+
+
+def test_a_deleted_queue_takes_its_messages_along(wire):
+    queues = wire.narrator.picture.topology.queues
+    wire.publish(wire.connect("publisher"), event_message())
+    wire.read(Topology([queue for name, queue in queues.items() if name != "email_queue"],
+                       {EXCHANGE: "fanout"}))
+    assert (wire.steps[-1].state, wire.steps[-1].why) == (
+        GONE, "Alguien borró la cola email_queue, con lo que tenía.")
+
+
+def test_a_message_that_waited_before_the_board_is_known_once_it_is_delivered(wire):
+    wire.count(email_queue=3)
+    email = wire.consume("email")
+    wire.deliver(email, "email_queue", event_message("Ana"))
+    assert (wire.steps[-1].state, wire.steps[-1].name) == (HELD, "Ana")
+    assert wire.narrator.picture.ready["email_queue"] == 2
+
+
+def test_a_hundred_thousand_waiting_messages_are_a_number(wire):
+    publisher, message = wire.connect("publisher"), event_message()
+    for _ in range(5000):
+        wire.publish(publisher, message)
+    assert wire.narrator.picture.ready["email_queue"] == 5000
+    assert len(wire.steps) == 2 * 3 * copies.IN_A_QUEUE_MOST
+    held = wire.consume("email")
+    for _ in range(copies.COPIES_MOST):
+        wire.deliver(held, "email_queue", event_message())
+    assert len(wire.narrator.picture.copies.all()) == copies.COPIES_MOST
+
+
+def test_after_too_much_only_what_is_certain_stays(wire):
+    email = wire.consume("email")
+    publisher, message = wire.connect("publisher"), event_message()
+    wire.publish(publisher, message)
+    tag = wire.deliver(email, "email_queue", message)
+    later = event_message()
+    wire.publish(publisher, later)
+    wire.hear(events.Counted, 0, 500, 1000, 900)
+    wire.count(email_queue=0, loyalty_queue=502, analytics_queue=502)
+    assert wire.narrator.busy
+    assert wire.narrator.rates() == {"published": 500, "delivered": 1000, "settled": 900}
+    wire.narrator.tick(wire.at + 2)
+    assert not wire.narrator.busy
+    [gone] = [step for step in wire.steps if step.state == GONE]
+    assert (gone.place, gone.message) == ("queue:email_queue", later.id)
+    wire.settle(email, tag)
+    assert wire.steps[-1].state == DONE
+
+
+# ---------------------------------------------------------------- a broker that stops
+
+
+def test_a_frozen_broker_reads_nothing_until_it_is_thawed(wire):
+    publisher, email = wire.connect("publisher"), wire.consume("email")
+    tag = wire.deliver(email, "email_queue", event_message())
+    wire.hear(BrokerGone, 0, frozen=True)
+    wire.publish(publisher, event_message())
+    wire.settle(email, tag)
+    assert wire.steps[-1].state == PUBLISHED
+    wire.hear(BrokerBack, 0)
+    wire.read(wire.narrator.picture.topology)
+    assert [step.state for step in wire.steps[-2:]] == [QUEUED, DONE]
+
+
+def test_a_broker_that_stops_is_the_reason_and_not_the_consumer(wire):
+    """The connections end first."""
+    email, message = wire.consume("email"), event_message()
+    wire.deliver(email, "email_queue", message)
+    wire.close(email)
+    wire.hear(BrokerGone, 0)
+    assert wire.steps[-1].state == QUEUED
+    assert wire.steps[-1].why == ("El broker se paró antes del ack: sigue en email_queue, y se"
+                                  " entregará otra vez.")
+
+
+def test_a_frozen_broker_that_is_killed_has_not_read_what_was_sent(wire):
+    publisher, email, message = wire.connect("publisher"), wire.consume("email"), event_message()
+    tag = wire.deliver(email, "email_queue", message)
+    wire.hear(BrokerGone, 0, frozen=True)
+    wire.publish(publisher, event_message())
+    wire.settle(email, tag)
+    wire.hear(BrokerGone, 0)
+    lost, returned = wire.steps[-2:]
+    assert lost.state == LOST
+    assert lost.why.startswith("El broker murió antes de leer")
+    assert (returned.state, returned.message, returned.again) == (QUEUED, message.id, True)
+
+
+# ---------------------------------------------------------------- programs
+
+
+def test_a_process_is_one_program_with_all_its_connections(wire):
+    for pid in (7, 8):
+        wire.consume("loyalty", pid=pid)
+        wire.connect("loyalty", pid=pid)
+    wire.connect("publisher", pid=9)
+    found = wire.processes.programs(wire.at, ours={8}, slow=set())
+    assert [(each.id, each.name, each.role, each.queue, each.ours) for each in found] == [
+        ("p1", "loyalty", "consumer", "loyalty_queue", False),
+        ("p3", "loyalty 2", "consumer", "loyalty_queue", True),
+        ("p5", "events_publisher_levels.py", "other", "", False)]
+
+
+def test_a_program_that_connects_again_is_still_the_same(wire):
+    for connection in (wire.consume("loyalty", pid=7), wire.connect("loyalty", pid=7)):
+        wire.close(connection)
+    assert gone_from(wire) == {"p1": "murió"}
+    wire.consume("loyalty", pid=7)
+    assert gone_from(wire) == {"p1": ""}
+
+
+@pytest.mark.parametrize("name, shown", [
+    ("amqplib", "Node (tasks)"), ("RabbitMQ", "Java o .NET (tasks)"), ("", "Un programa (tasks)"),
+    ("mi_consumidor.py", "mi_consumidor.py"), ("x\u202ey\n", "x\ufffdy\ufffd")])
+def test_every_program_has_a_name_that_a_sentence_can_use(wire, name, shown):
+    wire.consume(name, "tasks")
+    [program] = wire.processes.programs(wire.at, (), ())
+    assert program.name == shown
+
+
+def gone_from(wire: WrittenWire, later_s: float = 0, ours=()) -> dict[str, str]:
+    """How each program that is shown is gone, by its id."""
+    return {each.id: each.gone for each in wire.processes.programs(wire.at + later_s, ours, ())}
+
+
+def test_a_program_is_seen_for_a_moment_after_its_end(wire):
+    publisher = wire.connect("publisher", pid=7)
+    wire.publish(publisher, event_message())
+    wire.close(publisher)
+    wire.close(wire.consume("loyalty", pid=8), "closed")
+    assert gone_from(wire, 1) == {"p1": "murió", "p2": "se desconectó"}
+    assert gone_from(wire, 4) == {}
+
+
+def test_a_consumer_without_a_broker_is_not_dead(wire):
+    loyalty = wire.consume("loyalty", pid=7)
+    wire.close(wire.consume("email", pid=8))
+    assert gone_from(wire, 60, ours={8}) == {"p1": "", "p2": "sin conexión"}
+    wire.close(loyalty)
+    wire.hear(BrokerGone, 0)
+    assert gone_from(wire, 60) == {"p1": "sin conexión", "p2": "sin conexión"}
+    wire.at += 60
+    wire.hear(BrokerBack, 0)
+    assert gone_from(wire, 1) == {"p1": "sin conexión", "p2": "sin conexión"}
+    assert gone_from(wire, 4) == {}
+
+
+def test_programs_that_come_and_go_are_forgotten(wire):
+    for pid in range(1, 3 * clients.CONNECTIONS_MOST):
+        wire.close(wire.connect("publisher", pid=pid % 500))
+    assert len(wire.processes._known) <= clients.KNOWN_MOST
+    assert len(wire.processes._of) <= clients.CONNECTIONS_MOST
+
+
+def test_another_vhost_is_another_story(wire):
+    elsewhere = wire.connect("publisher", vhost="other")
+    wire.publish(elsewhere, event_message())
+    assert wire.steps == []
+    assert wire.processes.programs(wire.at, (), ()) == ()
+
+
+# ---------------------------------------------------------------- what a message is called
+
+
+@pytest.mark.parametrize("name", ["<b>Ana</b>", "👩‍💻 Zoë", "ñ" * 200, 'a"b\\'])
+def test_a_name_stays_text(wire, name):
+    wire.publish(wire.connect("publisher"), event_message(name))
+    assert wire.steps[-1].name == name
+
+
+def test_what_is_no_event_says_so(wire):
+    wire.publish(wire.connect("publisher"), Message("a-1", EXCHANGE, "", {}, b'{"nombre": "Juan",'))
+    assert (wire.steps[0].name, wire.steps[0].short) == ("", "a-1")
+    assert "algo que no es un evento: el cuerpo no es JSON" in wire.steps[0].why
+
+
+def test_an_event_in_its_headers_has_its_name_and_id(wire):
+    event = json.loads(event_message("Zoë").body)
+    data = event.pop("data")
+    headers = {f"cloudEvents:{name}": value for name, value in event.items()}
+    wire.publish(wire.connect("publisher"),
+                 Message("other", EXCHANGE, "", headers, json.dumps(data).encode()))
+    assert (wire.steps[-1].name, wire.steps[-1].message) == ("Zoë", event["id"])
+
+
+# ---------------------------------------------------------------- a real broker
+
+
+class Board:
+    """What is told of a kit behind a relay. kit: with the relay's address."""
+
+    def __init__(self, kit):
+        self.told: list[Step | Scene] = []
+        self.kit = kit
+        self.story = Story(replace(kit.settings, management_url=kit.node.management_url),
+                           self.told.append)
+
+    def steps(self, **wanted) -> list[Step]:
+        return [entry for entry in list(self.told) if isinstance(entry, Step) and all(
+            getattr(entry, name) == value for name, value in wanted.items())]
+
+    def scene(self) -> Scene:
+        return [entry for entry in list(self.told) if isinstance(entry, Scene)][-1]
+
+    def wait_for(self, count: int = 1, **wanted) -> list[Step]:
+        """Steps with these fields."""
+        wait_until(lambda: len(self.steps(**wanted)) >= count, f"{count} × {wanted}", self.text)
+        return self.steps(**wanted)
+
+    def text(self) -> str:
+        return "\n".join(f"{step.copy} {step.state} {step.place} {step.why}"
+                         for step in self.steps())
+
+    def life(self, copy: str) -> list[str]:
+        return [step.state for step in self.steps(copy=copy)]
+
+    def agrees(self) -> bool:
+        """Whether the last scene and the copies have as many messages as the broker."""
+        last = {step.copy: step for step in self.steps()}
+        waiting = [step.place for step in last.values() if step.state not in LEAVING]
+        queues = [queue for found in self.scene().queues for queue in (found, *found.retries)]
+        return bool(queues) and all(
+            self.kit.depth(queue.name) == queue.ready == waiting.count(f"queue:{queue.name}")
+            for queue in queues)
+
+
+@contextmanager
+def watched(kit):
+    board = Board(kit)
+    with relayed(kit.node, board.story.heard) as behind:
+        board.kit = kit.using(url=kit.url.replace(f":{kit.node.port}/", f":{behind.port}/"))
+        yield board
+    board.story.close()
+
+
+@pytest.fixture
+def board(kit):
+    """Return a Board on the shared node."""
+    with watched(kit) as own:
+        yield own
+
+
+@pytest.fixture
+def mortal_board(own_kit):
+    """Return a Board on a node that the test may kill."""
+    with watched(own_kit) as own:
+        yield own
+
+
+def test_the_first_events_of_a_class(board):
+    """From the first declaration on, in five minutes: publish, consume, consume later."""
+    kit = board.kit
+    kit.run_ok("events_publisher_levels.py", "--level", "3", "--nombre", "Juan",
+               "--email", "juan@eco.com")
+    board.wait_for(3, state=QUEUED, name="Juan")
+    kit.start_consumer("email")
+    [done] = board.wait_for(state=DONE)
+    assert [state for state in board.life(done.copy) if state != QUEUED] == [PUBLISHED, HELD, DONE]
+    assert ("email", "consumer") in [
+        (each.name, each.role) for each in board.scene().programs]
+    kit.start_consumer("loyalty")
+    kit.start_consumer("analytics")
+    board.wait_for(3, state=DONE)
+    wait_until(board.agrees, "the counts to agree", board.text)
+    assert [(queue.name, queue.bound) for queue in board.scene().queues] == [
+        *((queue, True) for queue in CONSUMERS.values()), (DEAD_LETTER_QUEUE, False)]
+    assert [retry.delay_s for retry in board.scene().queues[0].retries] == [0.3, 0.6, 0.9]
+
+
+def test_a_failing_event_from_its_first_try_to_its_replay(board):
+    kit = board.kit
+    kit.declare()
+    kit.start_consumer("loyalty")
+    wait_until(lambda: sum(queue.bound for queue in board.scene().queues) == 3, "the queues")
+    kit.run_ok("simulate_fail_publisher.py", "--consumer", "loyalty")
+    [dead] = board.wait_for(state=DEAD)
+    board.wait_for(4, state=FAILED)
+    line = [dead]
+    while line[0].origin:
+        line.insert(0, board.steps(copy=line[0].origin)[0])
+    assert [step.attempt for step in line] == [1, 2, 3, 4, 4]
+    assert [board.life(step.copy) for step in line[1:4]] == [[WAITING, QUEUED, HELD, FAILED]] * 3
+    for waiting in board.steps(state=WAITING):
+        [back] = board.steps(copy=waiting.copy, state=QUEUED)
+        assert back.at == pytest.approx(waiting.due, abs=0.25)
+    kit.call_ok("dead_letter_consumer.py", "--replay")
+    [replayed] = board.wait_for(state=QUEUED, replays=1, attempt=1)
+    assert replayed.origin == dead.copy
+    assert board.wait_for(state=GONE)[0].copy == dead.copy
+    board.wait_for(state=DEAD, replays=1)
+    kit.call_ok("dead_letter_consumer.py", "--discard", "--yes")
+    board.wait_for(2, state=GONE)
+    wait_until(board.agrees, "the counts to agree", board.text)
+
+
+def test_a_killed_consumer_returns_its_event_and_the_next_one_says_why(board):
+    kit = board.kit
+    loyalty = kit.start_consumer("loyalty")
+    kit.run_ok("simulate_fail_publisher.py", "--consumer", "loyalty", "--mode", "slow",
+               "--seconds", "3")
+    [held] = {step.copy for step in board.wait_for(state=HELD)}
+    loyalty.kill()
+    [back] = board.wait_for(copy=held, again=True)
+    assert (back.state, back.place) == (QUEUED, "queue:loyalty_queue")
+    assert back.why == "loyalty murió antes del ack: el broker lo devuelve a loyalty_queue."
+    kit.start_consumer("loyalty")
+    again = board.wait_for(copy=held, state=HELD, again=True)[0]
+    assert again.why == ("loyalty lo recibe otra vez (reentregado), porque el proceso anterior"
+                         " murió antes del ack.")
+    board.wait_for(copy=held, state=DONE)
+
+
+def test_a_purge_and_a_deleted_queue_are_noticed(board, kit):
+    board.kit.declare()
+    wait_until(lambda: len(board.scene().queues) == 4, "the queues")
+    board.kit.publish_event()
+    board.wait_for(3, state=QUEUED)
+    with kit.channel() as channel:  # past the relay, as the management page does
+        channel.queue_purge("email_queue")
+        channel.queue_delete("analytics_queue")
+    assert {step.why for step in board.wait_for(2, state=GONE)} == {
+        "Ya no está en email_queue, y el tablero no sabe por qué: no lo ha visto salir.",
+        "Alguien borró la cola analytics_queue, con lo que tenía."}
+
+
+def test_a_management_api_that_is_silent_for_a_moment_is_no_news(board, kit, monkeypatch):
+    """As it is when the broker stops or starts."""
+    kit.declare()
+    wait_until(lambda: len(board.scene().queues) == 4, "the queues")
+    asked = []
+
+    def silent(*_, **__):
+        asked.append(1)
+        raise URLError("refused")
+
+    monkeypatch.setattr(listing, "ask", silent)
+    wait_until(lambda: len(asked) > 1, "two questions")
+    assert board.scene().notice == ""
+    assert len(board.scene().queues) == 4
+    monkeypatch.setattr(polling, "RECOVERS_S", 0)
+    wait_until(lambda: board.scene().notice.startswith("La página de gestión del broker no"),
+               "the notice")
+
+
+@pytest.mark.parametrize("kind, lost", [("classic", 3), ("quorum", 0)])
+def test_a_restarted_broker_has_what_was_on_its_disk(mortal_board, kind, lost):
+    """Level 1 differs from level 2 on classic queues alone."""
+    board, node = mortal_board, mortal_board.kit.node
+    kit = board.kit.using(queue_type=kind)
+    kit.declare()
+    for level in "12":
+        kit.run_ok("events_publisher_levels.py", "--level", level, "--nombre", f"Nivel {level}",
+                   "--email", "a@eco.com")
+    board.wait_for(6, state=QUEUED)
+    node.stop()
+    board.story.heard(BrokerGone(time.time(), 0))
+    wait_until(lambda: board.scene().broker == "down", "the scene of a broker that is down")
+    node.start()
+    board.story.heard(BrokerBack(time.time(), 0))
+    stays = "El broker ha vuelto: el mensaje estaba en disco"
+    wait_until(lambda: sum(step.why.startswith(stays) for step in board.steps()) == 6 - lost,
+               "the messages that survived", board.text)
+    assert [step.name for step in board.steps(state=LOST)] == ["Nivel 1"] * lost
+    wait_until(board.agrees, "the counts to agree", board.text)
