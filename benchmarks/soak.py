@@ -33,10 +33,11 @@ from ecomarket import CONSUMERS
 from ecomarket.outbox import Outbox
 from ecomarket.simulation import CRASH_CODE
 from terminal.config import KitError
-from tests.conftest import Kit, Running
 from tests.faults import account
 from tests.faults.scene import SCRIPTS, USER, Scene, confirmed
 from tests.support.fault_proxy import Proxy
+from tests.support.kit import Kit
+from tests.support.running import Running
 from tools.brokers.node import Node
 
 RATE = 100  # events per second

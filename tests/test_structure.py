@@ -8,7 +8,7 @@ from importlib.util import resolve_name
 import pytest
 
 from ecomarket.released import MOVED
-from tests.conftest import PACKAGES, ROOT
+from tests.support.paths import PACKAGES, ROOT
 from tools.commands.take import HELPERS
 
 SCRIPTS = ["email_consumer_simple.py", "loyalty_consumer_simple.py", "analytics_consumer.py",

@@ -12,12 +12,17 @@ import pytest
 
 from terminal import cli
 from terminal.config import KitError
-from tests.conftest import ROOT, Kit, Running, relayed, wait_until
 from tests.support.board_process import BOARD, Board
+from tests.support.desk import Desk
+from tests.support.kit import Kit
+from tests.support.nodes import relayed
+from tests.support.paths import ROOT
+from tests.support.running import Running
+from tests.support.waiting import wait_until
 from tools.board import scripts as programs
 from tools.board.actions import Actions
 from tools.board.log import Log
-from tools.board.scripts import Script, Scripts
+from tools.board.scripts import Scripts
 from tools.brokers.node import answers_amqp, new_node
 from tools.brokers.sync_channel import SyncChannel
 from tools.trace.clients import Processes
@@ -28,25 +33,6 @@ pytestmark = pytest.mark.any_broker
 
 HOSTILE = ["-x", "--level=1", "Ana \"la\" 'de' \\ $HOME `x` %PATH%", "<b>Ana</b>", "👩‍💻 Zoë",
            "ñ" * 200, "a=b;c", "\u202eAna"]
-
-
-class Desk:
-    """The buttons, with real scripts on a real broker. What a relay would hear is told by hand."""
-
-    def __init__(self, kit):
-        self.ours, self.slow, self.cuts = set[int](), set[int](), list[int]()
-        self.died = list[Script]()
-        self.connections = Processes()
-        self.scripts = Scripts(self.ours, self.slow, {
-            name: value for name, value in kit.environment().items()
-            if name.startswith(("RABBITMQ_", "STATE_", "RETRY_", "QUEUE_"))}, self.died.append)
-        self.log = Log()
-        self.do = Actions(self.log, self.scripts, self.connections.get, self.cuts.append,
-                          [].append).do
-
-    def connect(self, number: int, pid: int, name: str = "x") -> str:
-        self.connections.opened(Opened(0.0, number, name, "/", "guest", pid))
-        return self.connections.of(number).id
 
 
 @pytest.fixture

@@ -12,9 +12,11 @@ import statistics
 import pytest
 
 from terminal.console import clean
-from tests.conftest import ROOT, Kit, wait_until
 from tests.support.board_process import Board
 from tests.support.browser import EMAIL, PROJECTOR, box, comes_into, dot, expect, was_shown
+from tests.support.kit import Kit
+from tests.support.paths import ROOT
+from tests.support.waiting import wait_until
 from tools.brokers.node import new_node
 
 pytestmark = pytest.mark.any_broker

@@ -7,11 +7,11 @@ import pika
 import pytest
 
 from ecomarket import events
-from tests.board.test_page import SMALLEST_PX, UNREADABLE
-from tests.conftest import succeeded, wait_until
 from tests.support.board_client import Page
-from tests.support.browser import dot, expect
+from tests.support.browser import SMALLEST_PX, UNREADABLE, dot, expect
+from tests.support.kit import succeeded
 from tests.support.teacher import ROOM, teachers_computer
+from tests.support.waiting import wait_until
 from tests.support.written_board import WrittenBoard, WrittenLog
 from tools.board.app import Board
 from tools.brokers.node import answers_amqp

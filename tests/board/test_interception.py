@@ -13,7 +13,10 @@ import pytest
 
 from terminal import config
 from terminal.config import KitError
-from tests.conftest import ROOT, Kit, Running, own_vhost, wait_until
+from tests.support.kit import Kit, own_vhost
+from tests.support.paths import ROOT
+from tests.support.running import Running
+from tests.support.waiting import wait_until
 from tools.board import interception
 from tools.board.app import Board
 from tools.brokers import discovery, node, service

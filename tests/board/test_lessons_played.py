@@ -9,9 +9,12 @@ import time
 
 import pytest
 
-from tests.conftest import ROOT, Kit, MailServer, wait_until
 from tests.support.board_process import Board
 from tests.support.browser import expect
+from tests.support.kit import Kit
+from tests.support.mail_server import MailServer
+from tests.support.paths import ROOT
+from tests.support.waiting import wait_until
 from tools.brokers.node import new_node
 from tools.lessons import parser
 from tools.lessons.player import UNDER_WAY_S

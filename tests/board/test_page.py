@@ -7,13 +7,22 @@ import time
 import pytest
 
 from ecomarket import CONSUMERS
-from tests.conftest import wait_until
-from tests.support.browser import EMAIL, PROJECTOR, box, comes_into, dot, expect, was_shown
+from tests.support.browser import (
+    EMAIL,
+    HOSTILE,
+    PROJECTOR,
+    SMALLEST_PX,
+    UNREADABLE,
+    box,
+    comes_into,
+    dot,
+    expect,
+    was_shown,
+)
+from tests.support.waiting import wait_until
 from tests.support.written_board import WrittenBoard, WrittenLog
 from tools.board.export import saved_page
 from tools.trace.entries import Queue, as_json
-
-SMALLEST_PX = 14
 
 
 @pytest.fixture
@@ -462,8 +471,6 @@ def test_a_wrong_or_lost_entry_breaks_nothing(page, shown):
 # ---------------------------------------------------------------- what an event carries
 
 
-HOSTILE = ["<b>Ana</b>", "<img src=x onerror=alert(1)>", "\"'&amp;</script><!--\u2028",
-           "\u202eanA\u202d", "שלום", "👩‍🚀🐇", "x" * 200, "Z̶̡a̸̢l̷g̵o̴" * 20, "\x07\x00"]
 
 
 def test_what_an_event_carries_stays_text_also_in_a_saved_file(page, shown, tmp_path):
@@ -540,33 +547,6 @@ def class_in_full_swing() -> WrittenLog:
     return log
 
 
-# Every visible text that is too small, or too close in colour to what is behind it.
-UNREADABLE = """smallest => {
-    const parts = (colour) => colour.match(/[\\d.]+/g).map(Number);
-    const light = (colour) => parts(colour).slice(0, 3).map((part) => part / 255)
-        .map((part) => part <= 0.04045 ? part / 12.92 : ((part + 0.055) / 1.055) ** 2.4)
-        .reduce((sum, part, index) => sum + part * [0.2126, 0.7152, 0.0722][index], 0);
-    const behind = (element) => {
-        const colour = getComputedStyle(element).backgroundColor;
-        return (parts(colour)[3] ?? 1) > 0 ? colour : behind(element.parentElement);
-    };
-    const found = [];
-    const texts = document.createTreeWalker(document.body, NodeFilter.SHOW_TEXT);
-    while (texts.nextNode()) {
-        const element = texts.currentNode.parentElement;
-        const style = getComputedStyle(element);
-        if (!texts.currentNode.data.trim() || !element.checkVisibility() || !element.offsetWidth
-            || element.closest("script, style, option")) {
-            continue;
-        }
-        const [dark, bright] = [light(style.color), light(behind(element))].sort((a, b) => a - b);
-        const contrast = (bright + 0.05) / (dark + 0.05);
-        if (parseFloat(style.fontSize) < smallest || contrast < 4.5) {
-            found.push([texts.currentNode.data, style.fontSize, contrast]);
-        }
-    }
-    return found;
-}"""
 
 
 @pytest.mark.parametrize("broker", ["up", "down", "frozen"])

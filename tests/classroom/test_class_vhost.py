@@ -7,8 +7,8 @@ import pika
 import pytest
 from pika.exceptions import AMQPChannelError
 
-from tests.conftest import Kit
-from tests.released.test_released import FIRST, SECOND, Classroom
+from tests.support.kit import Kit
+from tests.support.releases import FIRST, SECOND, Classroom
 from tools.brokers.node import ask_management, create_vhost, delete_vhost
 from tools.brokers.sync_channel import SyncChannel
 from tools.classroom.definitions import ALL, rights_in_class

@@ -15,9 +15,11 @@ import pytest
 from pika.exceptions import AMQPChannelError, AMQPError
 
 from terminal import config
-from tests.conftest import ROOT, Kit, succeeded, wait_until
+from tests.support.kit import Kit, succeeded
 from tests.support.other_host import OtherHost
+from tests.support.paths import ROOT
 from tests.support.teacher import ROOM, teachers_computer
+from tests.support.waiting import wait_until
 from tools import environment
 from tools.board.classroom import _titles
 from tools.brokers import discovery as broker

@@ -9,7 +9,7 @@ import pytest
 from benchmarks import bench, race, report
 from benchmarks.others import HERE, Peer
 from benchmarks.rig import Bench, BenchError
-from tests.conftest import ROOT
+from tests.support.paths import ROOT
 
 pytestmark = pytest.mark.any_broker
 

@@ -10,7 +10,7 @@ import time
 import pytest
 
 from ecomarket import events
-from tests.conftest import ROOT
+from tests.support.paths import ROOT
 from tools.brokers.node import ask_management, free_port
 
 pytestmark = pytest.mark.any_broker  # CI plays the demo on docker compose, too

@@ -13,7 +13,8 @@ from contextlib import ExitStack
 import pytest
 
 from terminal import cli, config
-from tests.conftest import ROOT, Kit, copy_packages
+from tests.support.kit import Kit
+from tests.support.paths import ROOT, copy_packages
 from tools.brokers import discovery, node, service
 from tools.brokers.node import Node, NodeError, PortTaken, answers_amqp, free_port, new_node
 from tools.commands import doctor

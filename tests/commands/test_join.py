@@ -12,8 +12,9 @@ import pytest
 
 import kit as kit_script
 from terminal import config
-from tests.conftest import ROOT, WINDOWS, Kit, copy_packages
+from tests.support.kit import Kit
 from tests.support.other_host import OtherHost
+from tests.support.paths import ROOT, WINDOWS, copy_packages
 from tools import environment
 from tools.brokers.node import ask_management, create_vhost, delete_vhost, free_port
 from tools.commands import join, reach

@@ -3,7 +3,6 @@
 import os
 import re
 import shutil
-import subprocess
 import sys
 import zipfile
 from pathlib import Path
@@ -11,25 +10,15 @@ from pathlib import Path
 import pytest
 
 from terminal import cli
-from tests.conftest import ROOT, succeeded
-from tests.docs.test_lab import Lab, parts, read
+from tests.support.environments import PYTHON, new_environment, run
+from tests.support.kit import succeeded
+from tests.support.lab import Lab
+from tests.support.pages import parts, read
+from tests.support.paths import ROOT
 
-PYTHON = "Scripts/python.exe" if os.name == "nt" else "bin/python"
 COMMAND = "Scripts/rabbitmq-en-clase.exe" if os.name == "nt" else "bin/rabbitmq-en-clase"
 MOST_BYTES = 1_200_000
 CHANGED = "loyalty_consumer_simple.py"
-
-
-def run(*command, folder: Path, **more) -> subprocess.CompletedProcess:
-    environment = os.environ | {"PYTHONUTF8": "1", "PIP_DISABLE_PIP_VERSION_CHECK": "1"}
-    return subprocess.run([*map(str, command)], cwd=folder, text=True, encoding="utf-8",
-                          capture_output=True, stdin=subprocess.DEVNULL, timeout=300,
-                          **{"env": environment} | more)
-
-
-def new_environment(folder: Path) -> Path:
-    succeeded(run(sys.executable, "-m", "venv", folder, folder=ROOT))
-    return folder / PYTHON
 
 
 @pytest.fixture(scope="session")

@@ -9,7 +9,7 @@ from contextlib import nullcontext
 import pytest
 
 import kit as kit_py
-from tests.conftest import ROOT
+from tests.support.paths import ROOT
 from tools import sharing
 from tools.commands import test as run_tests
 

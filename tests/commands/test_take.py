@@ -9,8 +9,8 @@ from contextlib import closing
 
 import pytest
 
-from tests.conftest import Kit
 from tests.support.examples import require
+from tests.support.kit import Kit
 from tests.support.orders import billed, start
 from tools.brokers.node import free_port
 from tools.commands import take

@@ -7,8 +7,8 @@ import pytest
 from common.errors import ConfigError, FatalError
 from common.settings import Settings
 from common.subscribing import Subscriber
-from tests.conftest import ROOT
 from tests.support.orders import billed, publish_orders
+from tests.support.paths import ROOT
 from tools.templates.service import ledger as module
 from tools.templates.service.ledger import Ledger
 

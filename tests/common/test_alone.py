@@ -16,8 +16,10 @@ from common.errors import BrokerRefuses, ConfigError, FatalError, NotConfirmed
 from common.publishing import ConfirmedChannel
 from common.settings import Settings
 from common.subscribing import Subscriber
-from tests.conftest import ROOT, succeeded, wait_until
+from tests.support.kit import succeeded
 from tests.support.orders import billed, publish_orders, start
+from tests.support.paths import ROOT
+from tests.support.waiting import wait_until
 from tools.templates.service.ledger import Ledger
 
 QUEUE = "billing_queue"

@@ -12,9 +12,9 @@ import pytest
 from common.errors import FatalError, PermanentError
 from common.settings import Settings
 from common.subscribing import Subscriber
-from tests.conftest import wait_until
 from tests.support.fault_proxy import Proxy
 from tests.support.orders import MemoryLedger, ids_in, publish_orders
+from tests.support.waiting import wait_until
 
 QUEUE, RETRIES, DEAD = "billing_queue", "billing_queue.retry.600s", "dead_letter_queue"
 FIRST_SEED = int(os.environ.get("KIT_SEED") or 0)

@@ -16,8 +16,8 @@ from pika.adapters.thread_safe_connection import Channel
 
 from common import waiting
 from common.waiting import breakable
-from tests.conftest import PACKAGES, ROOT
-from tests.scripts.test_hostile_messages import nested, raw_values
+from tests.support.hostile_messages import nested, raw_values
+from tests.support.paths import PACKAGES, ROOT
 
 PATCHES = {"terminal/argparse_spanish.py": {"_"}, "ecomarket/smtplib_host.py": {"_host"},
            "common/pika_patches.py": {"_channel", "_closing_reason"},

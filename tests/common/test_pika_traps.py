@@ -14,8 +14,9 @@ from common import subscribing
 from common.exchange import DEAD_LETTER_QUEUE, EXCHANGE
 from common.publishing import ACK, ConfirmedChannel
 from ecomarket import CONSUMERS, events
-from tests.conftest import ROOT, wait_until
 from tests.support.fault_proxy import Proxy
+from tests.support.paths import ROOT
+from tests.support.waiting import wait_until
 from tools.brokers.sync_channel import Returned
 
 PUBLISHER, LOYALTY = "events_publisher_levels.py", "loyalty_consumer_simple.py"

@@ -19,7 +19,7 @@ from common import connection, publishing
 from common.publishing import ACK, NACK, RETURN, TIMEOUT, ConfirmedChannel
 from ecomarket.outbox import Outbox
 from terminal.listening import listen
-from tests.conftest import wait_until
+from tests.support.waiting import wait_until
 
 Ack, Nack = pika.spec.Basic.Ack, pika.spec.Basic.Nack
 Blocked, Unblocked = pika.spec.Connection.Blocked, pika.spec.Connection.Unblocked

@@ -8,7 +8,7 @@ import pytest
 from common import retry
 from common.retry import PermanentError
 from ecomarket.events import MalformedEvent
-from tests.conftest import failed_headers
+from tests.support.kit import failed_headers
 
 DELAYS = (5.0, 30.0, 120.0)
 NO_NETWORK = OSError("sin red")

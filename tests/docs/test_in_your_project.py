@@ -13,9 +13,9 @@ import pytest
 
 from common.connection import HEARTBEAT_S
 from common.settings import Settings
-from tests.conftest import wait_until
 from tests.support.examples import COMMANDS, private_postgres, require, taken
 from tests.support.orders import billed, publish_orders, start
+from tests.support.waiting import wait_until
 from tools.brokers.node import free_port
 from tools.system.shell import accepts
 

@@ -11,8 +11,9 @@ import pytest
 import simulate_fail_publisher
 from terminal import cli, config
 from common import exchange
-from tests.conftest import ROOT, Kit
-from tests.docs.test_lab import blocks, pattern, read
+from tests.support.kit import Kit
+from tests.support.pages import blocks, pattern, read
+from tests.support.paths import ROOT
 from tools import pictures
 
 PAGES = {path.relative_to(ROOT).as_posix(): read(path) for path in sorted(

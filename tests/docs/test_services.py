@@ -13,10 +13,11 @@ from functools import partial
 import pika
 import pytest
 
-from tests.conftest import ROOT, wait_until
 from tests.support.examples import require, taken
 from tests.support.orders import start
+from tests.support.paths import ROOT
 from tests.support.services.trouble import FAILING, KILLING
+from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.any_broker, pytest.mark.not_on_windows("it has no SIGKILL")]
 VALUES = range(100)

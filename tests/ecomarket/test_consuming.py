@@ -18,7 +18,7 @@ from ecomarket.consumer import Consumer
 from terminal.config import KitError
 from terminal.listening import listen
 from terminal.problems import sentence
-from tests.conftest import wait_until
+from tests.support.waiting import wait_until
 
 QUEUE, EVENTS = "loyalty_queue", 50
 

@@ -13,7 +13,7 @@ from ecomarket import crash_loop, database, events
 from ecomarket.crash_loop import MAX_STARTS, CrashLoop
 from ecomarket.database import StateError, Stopped
 from ecomarket.ledger import Ledger
-from tests.conftest import ROOT
+from tests.support.paths import ROOT
 
 TABLES = crash_loop.TABLE + "CREATE TABLE IF NOT EXISTS points (event_id TEXT, points INTEGER);"
 

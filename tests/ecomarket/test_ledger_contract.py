@@ -12,8 +12,8 @@ from common import sqlite_ledger
 from common.errors import FatalError, PermanentError, Stopped
 from ecomarket.events import Event
 from ecomarket.ledger import Ledger as ShopLedger
-from tests.conftest import wait_until
 from tests.support.examples import EXAMPLES, private_postgres
+from tests.support.waiting import wait_until
 from tools.templates.service.ledger import Ledger as TakenLedger
 
 TABLES = "CREATE TABLE IF NOT EXISTS effects (n INTEGER NOT NULL);"

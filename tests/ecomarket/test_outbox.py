@@ -14,7 +14,7 @@ from ecomarket import CONSUMERS, events
 from ecomarket.events import encode, user_created
 from ecomarket.outbox import Outbox
 from terminal.views.tally import Tally
-from tests.conftest import wait_until
+from tests.support.waiting import wait_until
 from tools.brokers.node import free_port
 
 PUBLISHER = "events_publisher_levels.py"

@@ -16,9 +16,10 @@ from common.retry import PermanentError
 from ecomarket import events, mail, mailer
 from ecomarket.crash_loop import MAX_STARTS
 from terminal.config import ConfigError
-from tests.conftest import MailServer, wait_until
-from tests.scripts.test_tls import certificates
-from tests.terminal.test_bad_input import assert_refused
+from tests.support.certificates import certificates
+from tests.support.mail_server import MailServer
+from tests.support.refusals import assert_refused
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.any_broker
 EMAIL = "email_consumer_simple.py"

@@ -6,8 +6,10 @@ from pathlib import Path
 
 import pika
 
-from tests.conftest import Kit, perhaps_relayed, wait_until
 from tests.faults.scene import Scene
+from tests.support.kit import Kit
+from tests.support.nodes import perhaps_relayed
+from tests.support.waiting import wait_until
 from tools.brokers.node import Node, ask_management, free_port
 
 COOKIE = "three-nodes-of-one-test"

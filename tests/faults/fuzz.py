@@ -10,7 +10,7 @@ import pika
 
 from common.exchange import DEAD_LETTER_QUEUE
 from ecomarket import events
-from tests.scripts.test_hostile_messages import ESCAPES, Raw, nested
+from tests.support.hostile_messages import ESCAPES, Raw, nested
 
 ODD = ["", " ", "\x00", ESCAPES, "ñ" * 127, "m" * 255, "漢😀", "\u202e", b"\xff\xfe",
        b"\xc0\x80" * 127, "0", "-1", "guest", "email_queue", "../../etc", "UsuarioCreado",

@@ -8,9 +8,11 @@ from pathlib import Path
 
 from common.exchange import DEAD_LETTER_QUEUE, topology
 from ecomarket import CONSUMERS
-from tests.conftest import Kit, Running, wait_until
 from tests.faults import account
 from tests.faults.account import Account
+from tests.support.kit import Kit
+from tests.support.running import Running
+from tests.support.waiting import wait_until
 from tools.brokers.node import COUNTS_AT_MOST_MS
 
 FAILPOINTS = Path(__file__).with_name("failpoints.py")

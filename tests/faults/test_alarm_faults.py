@@ -5,9 +5,9 @@ from contextlib import contextmanager
 
 from common.publishing import CONFIRM_TIMEOUT_S
 from ecomarket import CONSUMERS
-from tests.conftest import STOP_S, wait_until
 from tests.faults.account import totals
 from tests.faults.scene import ENDLESS, confirmed
+from tests.support.waiting import STOP_S, wait_until
 
 FAILING = 20
 LOST = "Sin conexión con el broker"

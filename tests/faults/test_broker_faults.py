@@ -5,8 +5,9 @@ from contextlib import contextmanager
 
 from common.exchange import retry_queue
 from ecomarket import CONSUMERS
-from tests.conftest import Running, wait_until
 from tests.faults.scene import DRAIN_S, ENDLESS, confirmed
+from tests.support.running import Running
+from tests.support.waiting import wait_until
 
 FROZEN_S = 60
 LOST, RECONNECTED = "Sin conexión con el broker", "Conectado de nuevo"

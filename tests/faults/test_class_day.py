@@ -7,9 +7,11 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from tests.conftest import Running, succeeded, wait_until
+from tests.support.kit import succeeded
 from tests.support.laptops import TEACHER, Laptop, classroom
+from tests.support.running import Running
 from tests.support.student_programs import solution
+from tests.support.waiting import wait_until
 
 EMAIL, LOYALTY = "email_consumer_simple.py", "loyalty_consumer_simple.py"
 PUBLISHER = "events_publisher_levels.py"

@@ -7,9 +7,9 @@ import pytest
 
 from common.exchange import retry_queue
 from ecomarket import CONSUMERS
-from tests.conftest import wait_until
 from tests.faults.cluster import Cluster, make_leader, observe_from, queues, scene_on
 from tests.faults.scene import DRAIN_S, ENDLESS
+from tests.support.waiting import wait_until
 from tools.brokers.node import Node, create_vhost, delete_vhost
 
 LOST, RECONNECTED = "Sin conexión con el broker", "Conectado de nuevo"

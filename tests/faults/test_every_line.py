@@ -31,10 +31,11 @@ from ecomarket import CONSUMERS
 from ecomarket.events import encode, now, properties, user_created
 from ecomarket.outbox import Outbox
 from terminal.cli import EXIT_BAD_CONFIG, EXIT_NO_BROKER
-from tests.conftest import ROOT, Kit
 from tests.faults import account, service
 from tests.faults.scene import SCRIPTS, USER
+from tests.support.kit import Kit
 from tests.support.orders import billed, ids_in
+from tests.support.paths import ROOT
 from tools.brokers.node import create_vhost, delete_vhost
 
 LINES = Path(__file__).with_name("lines.py")

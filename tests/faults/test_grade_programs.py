@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.conftest import ROOT
-from tests.judge.test_grade import judged, judged_file
+from tests.support.grading import judged, judged_file
+from tests.support.paths import ROOT
 from tests.support.student_programs import (
     COUNTS_A_MULTIPLE_ACK_ONCE,
     HOSTILE,

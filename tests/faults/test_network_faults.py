@@ -8,9 +8,10 @@ from pathlib import Path
 import pytest
 
 from ecomarket import CONSUMERS
-from tests.conftest import Running, wait_until
 from tests.faults.scene import ENDLESS, Scene, confirmed
 from tests.support.fault_proxy import Proxy
+from tests.support.running import Running
+from tests.support.waiting import wait_until
 
 LOST = "Sin conexión con el broker"
 RECONNECTED = "Conectado de nuevo"

@@ -16,16 +16,17 @@ from common.exchange import DEAD_LETTER_QUEUE, EXCHANGE, retry_queue
 from common.publishing import ACK, WINDOW, ConfirmedChannel
 from ecomarket import CONSUMERS, events
 from ecomarket.simulation import CRASH_CODE
-from tests.conftest import Running, wait_until
 from tests.faults import account, fuzz
 from tests.faults.scene import DRAIN_S, ENDLESS, SCRIPTS, confirmed
-from tests.scripts.test_hostile_messages import (
+from tests.support.hostile_messages import (
     MALFORMED,
     assert_clean_output,
     event_body,
     hostile_messages,
     raw_values,
 )
+from tests.support.running import Running
+from tests.support.waiting import wait_until
 
 DEADLY = Path(__file__).with_name("deadly.py")
 RETRIES = [("retry", 1), ("retry", 2), ("retry", 3)]

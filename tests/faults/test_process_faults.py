@@ -10,9 +10,9 @@ from common.exchange import DEAD_LETTER_QUEUE
 from common.retry import failed_copy
 from ecomarket import CONSUMERS
 from ecomarket.events import encode, now, properties, user_created
-from tests.conftest import wait_until
 from tests.faults import account
 from tests.faults.scene import ENDLESS, SCRIPTS, confirmed
+from tests.support.waiting import wait_until
 
 STOPS = 12
 STOPS_OF_A_KIND = int(os.environ.get("KIT_STOPS", 8))  # 100 by hand

@@ -5,8 +5,8 @@ import pytest
 
 from common.exchange import DEAD_LETTER_QUEUE, EXCHANGE
 from ecomarket import CONSUMERS
-from tests.conftest import wait_until
 from tests.faults.scene import Scene
+from tests.support.waiting import wait_until
 from tools.brokers.node import ask_management
 
 

@@ -9,10 +9,10 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from tests.conftest import ROOT
-from tests.docs.test_lab import blocks, read
-from tests.docs.test_other_languages import class_path, node  # noqa: F401  (fixtures)
-from tests.judge.test_grade_folder import grade_all, laptop, rows  # noqa: F401  (a fixture)
+from tests.support.grading import grade_all, laptop, rows  # noqa: F401  (a fixture)
+from tests.support.other_languages import class_path, node  # noqa: F401  (fixtures)
+from tests.support.pages import blocks, read
+from tests.support.paths import ROOT
 from tools.brokers.node import ask_management
 from tools.commands import build
 from tools.judge.hints import REASONS

@@ -13,29 +13,15 @@ from pathlib import Path
 
 import pytest
 
-from tests.conftest import ROOT, wait_until
+from tests.support.grading import judged
+from tests.support.paths import ROOT
 from tests.support.student_programs import FAKE, NUMBERS, STARTER_FAILS, solution, starter
-from tools.commands.grade import grade, show
+from tests.support.waiting import wait_until
+from tools.commands.grade import show
 from tools.judge.challenges import CHALLENGES
 from tools.judge.program import Program
 
 PAGES = ["README.md", "README.en.md"]
-
-
-def judged(node, text: str, number: int, folder: Path, seed: int = 1) -> dict:
-    """Grade a program, given as text."""
-    file = folder / "program.py"
-    file.write_text(text, encoding="utf-8")
-    return judged_file(node, file, number, seed)
-
-
-def judged_file(node, file: Path, number: int, seed: int = 1) -> dict:
-    """Grade it; on a busy machine, as the judge asks for, again."""
-    for _ in range(3):
-        result = grade(node, [sys.executable, str(file)], number, seed)
-        if not result["reason"].startswith("no dio tiempo"):
-            break
-    return result
 
 
 def run_grade(*arguments: str, cwd: Path = ROOT, timeout: float = 120):

@@ -1,6 +1,5 @@
 """`kit.py grade FOLDER --csv FILE`, and a student's laptop, on which there is no RabbitMQ."""
 
-import csv
 import os
 import shutil
 from contextlib import nullcontext
@@ -9,6 +8,7 @@ import pytest
 
 from terminal import cli
 from terminal.config import ConfigError
+from tests.support.grading import grade_all, rows
 from tests.support.student_programs import NUMBERS, changed, solution, starter
 from tools.brokers import discovery
 from tools.brokers.node import ask_management
@@ -20,19 +20,6 @@ pytestmark = pytest.mark.any_broker
 URL = 'URL = ENV.get("RABBITMQ_URL", "amqp://guest:guest@127.0.0.1:5672/%2F")'
 IN_IT = solution(1).replace(URL, 'URL = "amqp://ana:luna-7@192.168.1.20:5672/ana"')
 FALLS = changed(starter(4).read_text("utf-8"), (("except (ValueError,", "except (IndexError,"),))
-
-
-def grade_all(where, path) -> int:
-    return grade.main(where, None, None, 1, yes=False, table=path)
-
-
-def rows(path) -> dict[str, dict]:
-    """The rows by file, as a spreadsheet reads them."""
-    with path.open(encoding="utf-8-sig", newline="") as stream:
-        found = list(csv.DictReader(stream, delimiter=";"))
-    by_file = {row["archivo"]: row for row in found}
-    assert len(by_file) == len(found)
-    return by_file
 
 
 def test_each_program_of_a_folder_has_its_row_whatever_the_others_do(mortal_node, tmp_path,
@@ -129,20 +116,6 @@ def test_a_wrong_use_of_csv_is_one_sentence_and_writes_nothing(where, name, word
 
 
 # ---------------------------------------------------------------- without RabbitMQ
-
-
-@pytest.fixture
-def laptop(kit, monkeypatch):
-    """A student's machine: no RabbitMQ on it, and a vhost of the class, with an event in it."""
-    for module in (brokers, discovery):
-        monkeypatch.setattr(module, "find_server", lambda: None)
-    for name in ("has_apt", "has_brew"):
-        monkeypatch.setattr(discovery, name, lambda: False)
-    monkeypatch.setattr(discovery, "stop_it_on_signals", lambda: None)  # of the tests
-    monkeypatch.setenv("RABBITMQ_URL", kit.url)
-    kit.declare()
-    kit.publish_event()
-    return kit
 
 
 def test_the_judge_works_in_the_students_vhost_and_leaves_it_as_it_was(laptop, tmp_path, capsys):

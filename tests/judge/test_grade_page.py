@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from terminal import console
-from tests.board import test_page as test_board_page
+from tests.support.browser import HOSTILE as HOSTILE_NAMES
 from tests.support.student_programs import solution, starter
 from tools.commands.grade import show
 from tools.judge import challenge_harness as stage
@@ -15,7 +15,7 @@ from tools.judge.grading import grade
 
 pytestmark = pytest.mark.any_broker
 
-HOSTILE = test_board_page.HOSTILE[:2]
+HOSTILE = HOSTILE_NAMES[:2]
 
 
 @pytest.fixture

@@ -6,8 +6,8 @@ import sys
 
 import pytest
 
-from tests.conftest import Running
-from tests.judge.test_grade import judged
+from tests.support.grading import judged
+from tests.support.running import Running
 from tests.support.student_programs import solution, starter
 from tools.judge import submission
 from tools.judge.grading import grade

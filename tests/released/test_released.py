@@ -21,13 +21,13 @@ import pytest
 
 from ecomarket.ledger import Ledger
 from ecomarket.released import emails
-from tests.conftest import ROOT, copy_packages, succeeded
-from tests.commands.test_package import new_environment
+from tests.support.environments import new_environment
+from tests.support.kit import succeeded
+from tests.support.paths import ROOT
+from tests.support.releases import FIRST, FOURTH, RELEASED, SECOND, THIRD, Classroom
 from tools.system.packages import pip_install
 
 pytestmark = pytest.mark.any_broker
-RELEASED = ROOT / "tests" / "released"
-FIRST, SECOND, THIRD, FOURTH = "cb83851", "ba267de", "8c6b579", "710ba27"
 EMAIL, LOYALTY, ANALYTICS = CONSUMERS = (
     "email_consumer_simple.py", "loyalty_consumer_simple.py", "analytics_consumer.py")
 PUBLISHER, SIMULATOR, SETUP, DEAD = (
@@ -232,25 +232,6 @@ def test_an_email_that_cannot_be_read_gets_one_sentence_and_is_taken_in_later(tm
 
 
 # ---------------------------------------------------------------- programs
-
-
-class Classroom:
-    """The scripts of a released version beside today's common/, and a broker."""
-
-    def __init__(self, kit, folder: Path, version: str):
-        self.kit, self.folder = kit, folder
-        copy_packages(folder)
-        for script in (RELEASED / version).glob("*.py"):
-            shutil.copy(script, folder)
-
-    def run(self, script: str, *arguments: str, **more):
-        return self.kit.run(str(self.folder / script), *arguments, **more)
-
-    def run_ok(self, script: str, *arguments: str) -> str:
-        result = self.run(script, *arguments)
-        assert result.returncode == 0, result.stdout + result.stderr
-        assert "Warning" not in result.stderr
-        return result.stdout
 
 
 @pytest.fixture

@@ -21,8 +21,8 @@ import analytics_consumer
 from terminal import cli, config
 from common import exchange
 from ecomarket import events
-from tests.conftest import wait_until
 from tests.support.fault_proxy import Proxy
+from tests.support.waiting import wait_until
 
 EMAIL, LOYALTY = "email_consumer_simple.py", "loyalty_consumer_simple.py"
 ANALYTICS = "analytics_consumer.py"

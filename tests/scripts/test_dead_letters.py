@@ -24,12 +24,12 @@ from ecomarket.dead_letters import DeadLetter
 from terminal.views import export, live, watching
 from terminal.views.dead_letters import lines as lines_of
 from terminal.views.dead_letters import one_line
-from tests.conftest import ROOT, WAIT_S, failed_headers, wait_until
+from tests.support.dead_letters import DLQ, NO_NETWORK, SCRIPT, dead_letter, objects
+from tests.support.kit import failed_headers
+from tests.support.paths import ROOT
+from tests.support.waiting import WAIT_S, wait_until
 
-SCRIPT = "dead_letter_consumer.py"
-DLQ = "dead_letter_queue"
 MAIN = ("email_queue", "loyalty_queue", "analytics_queue")
-NO_NETWORK = OSError("sin red")
 ALWAYS_FAILS = simulation.SimulatedFailure(simulation.ALWAYS)
 
 
@@ -38,22 +38,6 @@ def kit(kit):
     """Return a Kit whose topology is declared."""
     kit.declare()
     return kit
-
-
-def dead_letter(kit, consumer: str = "email", error: Exception = NO_NETWORK, headers=None,
-                body=None) -> str:
-    """Publish a dead letter as a consumer of the kit does. Return its event id."""
-    event = events.user_created("Zoë Ñandú", "zoe@eco.com")
-    first = failed_headers(headers, error, 0.3, consumer)
-    last = failed_headers(first, error, None, consumer)
-    kit.publish(body or events.encode(event), queue=DLQ,
-                properties=events.properties(event, 2, last))
-    return event.id
-
-
-def objects(result) -> list[dict]:
-    lines = result.out if hasattr(result, "out") else result.stdout.splitlines()
-    return [json.loads(line) for line in lines]
 
 
 def ids(result) -> list[str]:

@@ -9,7 +9,7 @@ import pytest
 from common.publishing import BATCH, WINDOW
 from ecomarket import events
 from ecomarket.outbox import Outbox
-from tests.conftest import wait_until
+from tests.support.waiting import wait_until
 
 CONSUMER, QUEUE = "tests/support/scripted_consumer.py", "loyalty_queue"
 ENDS_THE_TRANSACTION = ("commit", "rollback", "with", "executescript", "end")

@@ -6,7 +6,7 @@ import pytest
 from common.connection import connect
 from common.errors import BrokerUnavailable
 from terminal.problems import sentence
-from tests.conftest import own_vhost
+from tests.support.kit import own_vhost
 from tools.brokers.node import broker_property, new_node
 
 REFUSES = "deprecated_features.permit.transient_nonexcl_queues = false\n"

@@ -10,8 +10,8 @@ from common import subscribing
 from common.connection import refusal
 from terminal.problems import describe
 from terminal.views.management import ask
-from tests.conftest import wait_until
-from tests.terminal.test_bad_input import DEAD, EMAIL, PUBLISHER, SETUP, USER, assert_refused
+from tests.support.refusals import DEAD, EMAIL, PUBLISHER, SETUP, USER, assert_refused
+from tests.support.waiting import wait_until
 from tools.brokers.node import broker_property
 
 NO_MORE = '{"max-connections": 0}'

@@ -13,11 +13,11 @@ from common.settings import Settings
 from common.subscribing import Subscriber
 from terminal.config import KitError
 from terminal.views.management import ask
-from tests.board.test_board import Desk
-from tests.conftest import wait_until
-from tests.scripts.test_dead_letters import DLQ, SCRIPT, dead_letter, objects
-from tests.terminal.test_bad_input import assert_refused
-from tests.trace.test_tracker import watched
+from tests.support.dead_letters import DLQ, SCRIPT, dead_letter, objects
+from tests.support.desk import Desk
+from tests.support.refusals import assert_refused
+from tests.support.waiting import wait_until
+from tests.support.watched_broker import watched
 from tools.trace.entries import DEAD, GONE, QUEUED
 
 QUEUE, OWN = "orders.billing", "billing.dead"

@@ -14,7 +14,8 @@ from common.errors import BrokerUnavailable
 from common.exchange import DEAD_LETTER_QUEUE, retry_queue
 from ecomarket import CONSUMERS
 from terminal.problems import sentence
-from tests.conftest import STOP_S, Kit, wait_until
+from tests.support.kit import Kit
+from tests.support.waiting import STOP_S, wait_until
 from tools.brokers.node import create_vhost
 from tools.brokers.vhosts import isolated_url
 from tools.commands import demo, demo_runner

@@ -11,7 +11,7 @@ import pytest
 
 from common import exchange
 from ecomarket import events
-from tests.conftest import wait_until
+from tests.support.waiting import wait_until
 from tools.brokers.node import ask_management
 from tools.brokers.sync_channel import Refused
 

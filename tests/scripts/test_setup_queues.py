@@ -10,7 +10,7 @@ import pytest
 
 from terminal import cli
 from common import connection, exchange
-from tests.conftest import wait_until
+from tests.support.waiting import wait_until
 
 SETUP = "setup_queues.py"
 MAIN = ("email_queue", "loyalty_queue", "analytics_queue")

@@ -5,8 +5,11 @@ import sys
 import time
 from pathlib import Path
 
-from tests.conftest import ROOT, Kit, Running, wait_until
 from tests.support.board_client import TIMEOUT_S, Page
+from tests.support.kit import Kit
+from tests.support.paths import ROOT
+from tests.support.running import Running
+from tests.support.waiting import wait_until
 
 BOARD = """if True:
     import sys

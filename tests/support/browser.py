@@ -11,7 +11,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from tests.conftest import wait_until
+from tests.support.waiting import wait_until
 from tools.brokers.install import DRIVER, find_browser, has_driver
 
 PROJECTOR = {"width": 1280, "height": 720}
@@ -31,6 +31,36 @@ window.noting = new MutationObserver(() => {
 });
 noting.observe(document, {subtree: true, childList: true, characterData: true, attributes: true});
 """
+SMALLEST_PX = 14
+# Every visible text that is too small, or too close in colour to what is behind it.
+UNREADABLE = """smallest => {
+    const parts = (colour) => colour.match(/[\\d.]+/g).map(Number);
+    const light = (colour) => parts(colour).slice(0, 3).map((part) => part / 255)
+        .map((part) => part <= 0.04045 ? part / 12.92 : ((part + 0.055) / 1.055) ** 2.4)
+        .reduce((sum, part, index) => sum + part * [0.2126, 0.7152, 0.0722][index], 0);
+    const behind = (element) => {
+        const colour = getComputedStyle(element).backgroundColor;
+        return (parts(colour)[3] ?? 1) > 0 ? colour : behind(element.parentElement);
+    };
+    const found = [];
+    const texts = document.createTreeWalker(document.body, NodeFilter.SHOW_TEXT);
+    while (texts.nextNode()) {
+        const element = texts.currentNode.parentElement;
+        const style = getComputedStyle(element);
+        if (!texts.currentNode.data.trim() || !element.checkVisibility() || !element.offsetWidth
+            || element.closest("script, style, option")) {
+            continue;
+        }
+        const [dark, bright] = [light(style.color), light(behind(element))].sort((a, b) => a - b);
+        const contrast = (bright + 0.05) / (dark + 0.05);
+        if (parseFloat(style.fontSize) < smallest || contrast < 4.5) {
+            found.push([texts.currentNode.data, style.fontSize, contrast]);
+        }
+    }
+    return found;
+}"""
+HOSTILE = ["<b>Ana</b>", "<img src=x onerror=alert(1)>", "\"'&amp;</script><!--\u2028",
+           "\u202eanA\u202d", "שלום", "👩‍🚀🐇", "x" * 200, "Z̶̡a̸̢l̷g̵o̴" * 20, "\x07\x00"]
 
 
 def expect(found):

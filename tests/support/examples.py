@@ -10,8 +10,9 @@ from contextlib import contextmanager
 
 import pytest
 
-from tests.conftest import ROOT, wait_until
-from tests.docs.test_lab import blocks, read
+from tests.support.pages import blocks, read
+from tests.support.paths import ROOT
+from tests.support.waiting import wait_until
 from tools.brokers.install import find_postgres, has_apt
 from tools.brokers.node import free_port
 from tools.commands import take

@@ -13,7 +13,8 @@ from subprocess import CompletedProcess
 
 import pytest
 
-from tests.conftest import ROOT, Running
+from tests.support.paths import ROOT
+from tests.support.running import Running
 from tools.brokers.node import find_server
 
 TEACHER = "198.18.0.1"  # of a range for tests (RFC 2544); no other computer reaches it here

@@ -7,7 +7,7 @@ from contextlib import closing
 import pika
 
 from common.publishing import ACK, ConfirmedChannel
-from tests.conftest import Running
+from tests.support.running import Running
 
 
 def publish_orders(settings, ids, **fields) -> None:

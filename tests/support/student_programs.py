@@ -8,7 +8,7 @@ student would do.
 import re
 from pathlib import Path
 
-from tests.conftest import ROOT
+from tests.support.paths import ROOT
 
 NUMBERS = range(1, 8)
 Changes = tuple[tuple[str, str], ...]

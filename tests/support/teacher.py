@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.conftest import Kit
+from tests.support.kit import Kit
 from tools import environment
 from tools.brokers import node, service
 from tools.brokers.node import new_node

@@ -3,7 +3,7 @@
 from terminal import config
 from common.exchange import DEAD_LETTER_QUEUE, EXCHANGE
 from ecomarket import CONSUMERS, events
-from tests.conftest import failed_headers
+from tests.support.kit import failed_headers
 from tools.trace.entries import Step
 from tools.trace.polling import LISTED_S, Counts
 from tools.trace.topology import Topology, supposed

@@ -15,15 +15,23 @@ import pika
 import pytest
 
 from terminal import config, problems
-from tests.conftest import ROOT, STOP_S, Kit, copy_packages, wait_until
+from tests.support.kit import Kit
+from tests.support.paths import ROOT, copy_packages
+from tests.support.refusals import (
+    DEAD,
+    EMAIL,
+    PUBLISHER,
+    SECRET,
+    SETUP,
+    SIMULATOR,
+    USER,
+    assert_refused,
+)
+from tests.support.waiting import STOP_S, wait_until
 from tools.brokers.node import free_port
 
-PUBLISHER, SIMULATOR = "events_publisher_levels.py", "simulate_fail_publisher.py"
-SETUP, DEAD, EMAIL = "setup_queues.py", "dead_letter_consumer.py", "email_consumer_simple.py"
 CONSUMERS = [EMAIL, "loyalty_consumer_simple.py", "analytics_consumer.py"]
 SCRIPTS = [PUBLISHER, SIMULATOR, SETUP, DEAD, *CONSUMERS]
-USER = ("--nombre", "Juan", "--email", "juan@eco.com")
-SECRET = "s3cr3t0"
 
 
 def one_shot(patience_s: int) -> dict:
@@ -37,20 +45,6 @@ def one_shot(patience_s: int) -> dict:
 def offline_kit(tmp_path):
     """Return a Kit whose URL points to a closed port."""
     return Kit(f"amqp://guest:{SECRET}@127.0.0.1:{free_port()}/%2F", tmp_path / "state")
-
-
-def assert_refused(result, code: int, *words: str) -> str:
-    """Assert that the script exited with the code and one Spanish sentence. Return it."""
-    both = (result.stdout or "") + result.stderr
-    assert result.returncode == code, both
-    [_] = [line for line in result.stderr.splitlines()
-           if not line.startswith("Eventos sin confirmar")]
-    # The sentence ends with a full stop, with "--help" or with "%2F".
-    assert result.stderr[0].isupper() and result.stderr.rstrip("\n")[-1] in ".sp", result.stderr
-    assert SECRET not in both and "Traceback" not in both and "\x1b" not in both
-    for word in words:
-        assert word in result.stderr
-    return result.stderr
 
 
 # ---------------------------------------------------------------- flags

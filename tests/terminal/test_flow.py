@@ -17,7 +17,8 @@ from common import exchange
 from terminal.config import load
 from terminal.views import flow, live
 from terminal.views.status import Found
-from tests.conftest import ROOT, wait_until
+from tests.support.paths import ROOT
+from tests.support.waiting import wait_until
 
 SETUP = "setup_queues.py"
 

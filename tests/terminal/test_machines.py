@@ -11,9 +11,10 @@ import pytest
 from terminal import config
 from common.connection import refusal
 from terminal.problems import sentence
-from tests.conftest import ROOT, Kit, copy_packages
-from tests.scripts.test_tls import certificates
-from tests.terminal.test_bad_input import EMAIL, SETUP, assert_refused
+from tests.support.certificates import certificates
+from tests.support.kit import Kit
+from tests.support.paths import ROOT, copy_packages
+from tests.support.refusals import EMAIL, SETUP, assert_refused
 from tools.brokers import node
 from tools.system import shell
 

@@ -7,8 +7,8 @@ import pika
 import pytest
 
 from common import exchange
-from tests.conftest import wait_until
-from tests.trace.test_tracker import watched
+from tests.support.waiting import wait_until
+from tests.support.watched_broker import watched
 from tools.brokers.node import ask_management
 from tools.trace import listing
 from tools.trace.entries import DEAD, DONE, GONE, HELD, LOST, PUBLISHED, QUEUED, Scene

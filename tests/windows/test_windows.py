@@ -8,8 +8,10 @@ import zipfile
 
 import pytest
 
-from tests.conftest import ROOT, WINDOWS, Kit, wait_until
-from tests.terminal.test_bad_input import DEAD, EMAIL, SETUP, assert_refused
+from tests.support.kit import Kit
+from tests.support.paths import ROOT, WINDOWS
+from tests.support.refusals import DEAD, EMAIL, SETUP, assert_refused
+from tests.support.waiting import wait_until
 from tools.board.scripts import Script
 from tools.brokers import discovery, node, portable
 from tools.judge.program import Program

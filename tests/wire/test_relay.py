@@ -23,7 +23,10 @@ from pika import spec
 from pika.data import encode_table
 from pika.frame import Body, Header, Method, decode_frame
 
-from tests.conftest import ROOT, WAIT_S, Kit, relayed, succeeded, wait_until
+from tests.support.kit import Kit, succeeded
+from tests.support.nodes import relayed
+from tests.support.paths import ROOT
+from tests.support.waiting import WAIT_S, wait_until
 from tools.brokers import sync_channel
 from tools.system.shell import accepts, own_group
 from tools.wire import relay_process
