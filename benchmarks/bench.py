@@ -52,7 +52,8 @@ from ecomarket.simulation import SimulatedFailure
 from events_publisher_levels import level_3_confirmed
 from terminal.config import ROOT, KitError
 from tools.brokers import discovery
-from tools.brokers.node import Node, answers_amqp, ask_management
+from tools.brokers.node import Node
+from tools.brokers.probes import answers_amqp
 
 EVENTS = 30_000  # per round: a script's start-up takes at most a tenth of the time
 QUICK_EVENTS = 600
@@ -353,6 +354,6 @@ def machine() -> str:
 
 
 def versions(node: Node, peers: list[Peer]) -> dict[str, str]:
-    overview = ask_management("GET", node.management_url, "guest", "guest", "overview")
+    overview = node.management.request("GET", "overview")
     return {"RabbitMQ": overview["rabbitmq_version"],
             **{peer.name: peer.version for peer in peers}}

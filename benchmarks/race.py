@@ -30,7 +30,9 @@ from benchmarks.rig import (
     wait_until,
 )
 from ecomarket import CONSUMERS
-from tools.brokers.node import Node, answers_amqp, free_port
+from tools.brokers.node import Node
+from tools.brokers.probes import answers_amqp
+from tools.system.ports import free_port
 
 EACH, MULTIPLE = "each", "multiple"  # what the programs in peers/ call them
 SLOW_SHARE = 60  # what waits for the disk or the broker at each event gets this fraction of a round

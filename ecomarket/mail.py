@@ -27,8 +27,9 @@ from ecomarket.events import EMAIL, Event
 from ecomarket.formats.fields import UUID
 from ecomarket.formats.times import clock_seconds
 from ecomarket.smtplib_host import keep_host
-from terminal.config import LOCAL_HOSTS, SMTP_PORTS, ConfigError, masked
+from terminal.config import SMTP_PORTS, ConfigError, masked
 from terminal.problems import describe
+from terminal.urls import LOCAL_HOSTS
 
 SENDER = "bienvenida@ecomarket.example"
 # What servers say of the sender where they refuse it after MAIL FROM: Postfix at the recipient,

@@ -19,9 +19,9 @@ from tests.support.nodes import SharedNode, perhaps_relayed
 from tests.support.paths import WINDOWS
 from tests.support.waiting import wait_until
 from tests.windows import choice
-from tools.brokers.install import has_apt
 from tools.brokers.node import find_server, new_node
 from tools.commands import test as run_tests
+from tools.system.packages import has_apt
 
 
 def pytest_addoption(parser):

@@ -16,8 +16,7 @@ from typing import NoReturn
 
 from terminal import console
 from terminal.config import ROOT, KitError
-from tools.brokers.install import apt_install, has_apt
-from tools.system.packages import PIP_TIMEOUT_S, pip_install
+from tools.system.packages import PIP_TIMEOUT_S, apt_install, has_apt, pip_install
 from tools.system.shell import failure_of
 
 VENV = ROOT / ".venv"

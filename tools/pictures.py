@@ -20,7 +20,7 @@ from xml.sax.saxutils import escape
 from terminal import cli, console
 from terminal.config import DEFAULTS, ROOT
 from tools.brokers.node import Node
-from tools.system.shell import own_group
+from tools.system.processes import own_group
 
 COLUMNS, ROWS = 84, 24
 CHARACTER, LINE, MARGIN, TITLE = 9, 20, 14, 30  # in units of the picture

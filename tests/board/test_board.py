@@ -23,7 +23,8 @@ from tools.board import scripts as programs
 from tools.board.actions import Actions
 from tools.board.log import Log
 from tools.board.scripts import Scripts
-from tools.brokers.node import answers_amqp, new_node
+from tools.brokers.node import new_node
+from tools.brokers.probes import answers_amqp
 from tools.brokers.sync_channel import SyncChannel
 from tools.trace.clients import Processes
 from tools.trace.entries import Scene

@@ -22,9 +22,11 @@ from tools.board.app import Board
 from tools.brokers import discovery, node, service
 from tools.brokers.discovery import Broker, NoBroker, answers
 from tools.brokers.external import Other
-from tools.brokers.node import answers_amqp, free_port, new_node
+from tools.brokers.node import new_node
+from tools.brokers.probes import answers_amqp
 from tools.brokers.sync_channel import SyncChannel
-from tools.system.shell import accepts, failure_of
+from tools.system.ports import accepts, free_port
+from tools.system.shell import failure_of
 from tools.wire.events import BrokerBack, BrokerGone, Delivered, Opened, Published
 from tools.wire.relay import Relay
 

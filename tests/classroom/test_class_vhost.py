@@ -7,9 +7,9 @@ import pika
 import pytest
 from pika.exceptions import AMQPChannelError
 
+from terminal.management import ManagementClient
 from tests.support.kit import Kit
 from tests.support.releases import FIRST, SECOND, Classroom
-from tools.brokers.node import ask_management, create_vhost, delete_vhost
 from tools.brokers.sync_channel import SyncChannel
 from tools.classroom.definitions import ALL, rights_in_class
 
@@ -19,7 +19,7 @@ class Class:
 
     def __init__(self, node):
         self.node, self._vhosts, self._kits = node, ["clase"], []
-        create_vhost(node.management_url, "guest", "guest", "clase")
+        node.management.create_vhost("clase")
         self._manage("PUT", "exchanges/clase/user_events", {"type": "fanout", "durable": True})
 
     def teacher(self, folder: Path) -> Kit:
@@ -31,7 +31,7 @@ class Class:
         """Add a student; return the URL of `clase` for them."""
         self._manage("PUT", f"users/{user}", {"password": "luna-7", "tags": "management"})
         self._manage("PUT", f"permissions/clase/{user}", rights_in_class(user))
-        create_vhost(self.node.management_url, "guest", "guest", user)
+        self.node.management.create_vhost(user)
         self._vhosts.append(user)
         self._manage("PUT", f"permissions/{user}/{user}", ALL)
         return self.url(f"{user}:luna-7")
@@ -48,12 +48,12 @@ class Class:
         for kit in self._kits:
             kit.close()
         for vhost in self._vhosts:
-            delete_vhost(self.node.management_url, "guest", "guest", vhost)
+            self.node.management.delete_vhost(vhost)
         for user in self._vhosts[1:]:
             self._manage("DELETE", f"users/{user}")
 
     def _manage(self, method: str, path: str, body: dict | None = None):
-        return ask_management(method, self.node.management_url, "guest", "guest", path, body)
+        return self.node.management.request(method, path, body)
 
 
 @pytest.fixture
@@ -125,7 +125,7 @@ def test_nor_with_the_page_of_the_broker(school):
             teacher.basic_publish("user_events", "", b"the teacher's", mandatory=True)
         for method, path, body in THROUGH_THE_MANAGEMENT_PAGE:
             with pytest.raises(HTTPError) as refused:
-                ask_management(method, school.node.management_url, "ben", "luna-7", path, body)
+                ManagementClient(school.node.management_url, "ben", "luna-7", timeout_s=30).request(method, path, body)
             assert refused.value.code in (400, 401, 403, 404), path
         method, _, body = ana.basic_get(ANAS)
         assert (method.message_count, body) == (0, b"the teacher's")
@@ -161,7 +161,7 @@ def test_each_student_has_a_copy_of_each_event_and_the_failures_of_nobody_else(s
         assert "total: 1" in shown.stdout
     for each in running:
         assert each.interrupt() == 0
-    left = ask_management("GET", school.node.management_url, "guest", "guest", "queues/clase")
+    left = school.node.management.request("GET", "queues/clase")
     assert left == []
 
 

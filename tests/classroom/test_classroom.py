@@ -25,7 +25,7 @@ from tools.board.classroom import _titles
 from tools.brokers import discovery as broker
 from tools.brokers import node, service
 from tools.brokers.local import MOST_BYTES
-from tools.brokers.node import ask_management, free_port
+from tools.brokers.probes import known_faults
 from tools.brokers.protocols import compose
 from tools.brokers.sync_channel import SyncChannel
 from tools.brokers.vhosts import IsolationError, isolated_url
@@ -33,7 +33,8 @@ from tools.classroom import access, accounts, network, passwords, roster, status
 from tools.classroom.definitions import MOST_CONNECTIONS, MOST_QUEUES
 from tools.system import dotenv_file
 from tools.system import shell as command
-from tools.system.shell import accepts, failure_of
+from tools.system.ports import accepts, free_port
+from tools.system.shell import failure_of
 
 # ---------------------------------------------------------------- the list of the school
 
@@ -218,7 +219,7 @@ def test_the_same_list_again_changes_nothing_and_a_new_name_is_added(teacher, st
 def test_the_teacher_is_told_of_a_broker_with_known_faults(teacher, students):
     version = node.kept_node().ctl("version").strip()
     said = succeeded(classroom(teacher, "up")).stdout
-    assert (f"RabbitMQ {version} es anterior" in said) == bool(node.known_faults(version))
+    assert (f"RabbitMQ {version} es anterior" in said) == bool(known_faults(version))
 
 
 @pytest.mark.any_broker
@@ -382,7 +383,7 @@ def test_a_restart_of_the_broker_lets_the_class_in_again_and_its_end_nobody(teac
     assert "los de la clase, y nada más" in ended.stdout
     assert not accepts(ROOM, teacher.node.port) and not accepts(ROOM, teacher.node.management_port)
     assert not store.FOLDER.exists()
-    left = ask_management("GET", teacher.node.management_url, "guest", "guest", "users")
+    left = teacher.node.management.request("GET", "users")
     assert [user["name"] for user in left] == ["guest"]
     with channel(teacher.url) as own:
         own.queue_delete("the teacher's")
@@ -429,12 +430,11 @@ def test_a_class_whose_broker_was_stopped_goes_on_with_the_kits_own(monkeypatch)
 def school(teacher):
     """Return the Kit of a teacher with the URL of `jefa`, administrator of a broker elsewhere."""
     succeeded(classroom(teacher, "down", "--yes"))
-    manage = ("users/jefa", teacher.node.management_url, "guest", "guest")
-    ask_management("PUT", *manage[1:], manage[0], {"password": "luna-7", "tags": "administrator"})
+    teacher.node.management.request("PUT", "users/jefa", {"password": "luna-7", "tags": "administrator"})
     with OtherHost(teacher.node.port) as broker, OtherHost(teacher.node.management_port) as pages:
         yield teacher.using(url=f"amqp://jefa:luna-7@{ROOM}:{broker.port}/%2F",
                             management=f"http://{ROOM}:{pages.port}")
-    ask_management("DELETE", *manage[1:], manage[0])
+    teacher.node.management.request("DELETE", "users/jefa")
 
 
 def test_a_class_on_the_broker_of_the_school_leaves_it_as_it_was(teacher, school):
@@ -447,7 +447,7 @@ def test_a_class_on_the_broker_of_the_school_leaves_it_as_it_was(teacher, school
     elsewhere = classroom(teacher, "down", "--yes")
     assert elsewhere.returncode == 1 and "RABBITMQ_URL nombra otro broker" in elsewhere.stderr
     succeeded(classroom(school, "down", "--yes"))
-    left = ask_management("GET", teacher.node.management_url, "guest", "guest", "users")
+    left = teacher.node.management.request("GET", "users")
     assert {user["name"] for user in left} == {"guest", "jefa"}
     assert teacher.node.running
 

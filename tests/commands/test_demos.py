@@ -11,7 +11,7 @@ import pytest
 
 from ecomarket import events
 from tests.support.paths import ROOT
-from tools.brokers.node import ask_management, free_port
+from tools.system.ports import free_port
 
 pytestmark = pytest.mark.any_broker  # CI plays the demo on docker compose, too
 PAUSE = "Enter: el acto siguiente"
@@ -54,7 +54,7 @@ def demo(kit, shared_node, tmp_path):
 
     yield play
     assert list(leftovers.iterdir()) == []
-    vhosts = ask_management("GET", shared_node.management_url, "guest", "guest", "vhosts")
+    vhosts = shared_node.management.request("GET", "vhosts")
     assert [vhost for vhost in vhosts if "demo" in vhost["name"]] == []
 
 

@@ -16,9 +16,11 @@ from terminal import cli, config
 from tests.support.kit import Kit
 from tests.support.paths import ROOT, copy_packages
 from tools.brokers import discovery, node, service
-from tools.brokers.node import Node, NodeError, PortTaken, answers_amqp, free_port, new_node
+from tools.brokers.node import Node, NodeError, PortTaken, new_node
+from tools.brokers.probes import answers_amqp
 from tools.commands import doctor
 from tools.system import shell
+from tools.system.ports import PORTS_AT_ONCE, free_port, is_free
 from tools.system.shell import NO_COMPOSE
 
 SECRET = "s3cr3t0"
@@ -244,7 +246,7 @@ def test_broker_up_without_compose_starts_a_node_that_the_scripts_find(
     login = "espa%C3%B1ol:contrase%C3%B1a%23%20%22"
     # Its management port is 10,000 higher. Other tests choose neither.
     port = next(port for port in random.sample(range(6_000, 9_000), 100)
-                if node._is_free(port) and node._is_free(port + 10_000))
+                if is_free(port) and is_free(port + 10_000))
     kit = Kit(f"amqp://{login}@127.0.0.1:{port}/%2F", tmp_path / "state")
     monkeypatch.setenv("RABBITMQ_URL", kit.url)
     try:
@@ -351,7 +353,7 @@ def test_processes_at_the_same_time_choose_different_ports():
         chosen = [port for process in processes for port in process.stdout.readline().split()]
         for process in processes:
             process.stdin.close()
-    assert len(set(chosen)) == len(chosen) == 5 * (node.PORTS_AT_ONCE + 50)
+    assert len(set(chosen)) == len(chosen) == 5 * (PORTS_AT_ONCE + 50)
 
 
 @pytest.mark.any_broker

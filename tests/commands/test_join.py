@@ -16,9 +16,9 @@ from tests.support.kit import Kit
 from tests.support.other_host import OtherHost
 from tests.support.paths import ROOT, WINDOWS, copy_packages
 from tools import environment
-from tools.brokers.node import ask_management, create_vhost, delete_vhost, free_port
 from tools.commands import join, reach
 from tools.system import dotenv_file
+from tools.system.ports import free_port
 
 pytestmark = [
     pytest.mark.any_broker,
@@ -140,17 +140,17 @@ def laptop(tmp_path, monkeypatch):
 @pytest.fixture
 def broker(shared_node):
     """Return the address of a broker on which `ana` has a vhost of that name."""
-    manage = (shared_node.management_url, "guest", "guest")
-    ask_management("PUT", *manage, "users/ana", {"password": "luna-7", "tags": "management"})
-    create_vhost(*manage, "ana")
-    ask_management("PUT", *manage, "permissions/ana/ana",
+    management = shared_node.management
+    management.request("PUT", "users/ana", {"password": "luna-7", "tags": "management"})
+    management.create_vhost("ana")
+    management.request("PUT", "permissions/ana/ana",
                    {"configure": ".*", "write": ".*", "read": ".*"})
     port = free_port()
     page = port + 10_000  # where the kit looks for it
     with OtherHost(shared_node.port, port=port), OtherHost(shared_node.management_port, port=page):
         yield f"127.0.0.2:{port}"
-    delete_vhost(*manage, "ana")
-    ask_management("DELETE", *manage, "users/ana")
+    management.delete_vhost("ana")
+    management.request("DELETE", "users/ana")
 
 
 def test_it_writes_env_once_and_says_what_to_type_next(laptop, broker, capsys):

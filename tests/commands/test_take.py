@@ -12,8 +12,8 @@ import pytest
 from tests.support.examples import require
 from tests.support.kit import Kit
 from tests.support.orders import billed, start
-from tools.brokers.node import free_port
 from tools.commands import take
+from tools.system.ports import free_port
 
 pytestmark = pytest.mark.any_broker
 

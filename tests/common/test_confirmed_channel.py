@@ -16,7 +16,6 @@ from common.publishing import ACK, TIMEOUT, ConfirmedChannel
 from common.settings import Settings
 from tests.support.fault_proxy import Proxy
 from tests.support.orders import ids_in
-from tools.brokers.node import ask_management
 
 QUEUE = "billing_queue"
 PUBLISHER = "events_publisher_levels.py", "--nombre", "Ana", "--email", "ana@eco.com", "--level"
@@ -168,8 +167,7 @@ def test_a_refusal_of_the_last_message_without_confirms_is_raised(settings):
 
 
 def forbid_writing(kit, exchange):
-    ask_management("PUT", kit.node.management_url, "guest", "guest",
-                   f"permissions{urlsplit(kit.url).path}/guest",
+    kit.node.management.request("PUT", f"permissions{urlsplit(kit.url).path}/guest",
                    {"configure": ".*", "read": ".*", "write": f"^(?!{exchange}$)"})
 
 

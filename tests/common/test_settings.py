@@ -14,7 +14,6 @@ from common.publishing import ConfirmedChannel
 from common.settings import Settings
 from common.subscribing import Subscriber
 from tests.support.orders import ids_in, publish_orders
-from tools.brokers.node import ask_management
 
 URL = "amqp://ana:s3cret@rabbit.example/shop"
 
@@ -83,8 +82,7 @@ def test_routing_key_reply_to_and_priority_survive_a_retry_and_a_replay(kit, top
     seen += fail_all(topic, "readings", 2)
     assert [(one.attempt, one.routing_key, one.properties.reply_to, one.properties.priority)
             for one in seen] == [(attempt, key, "answers", 7) for attempt in (1, 2, 1, 2)]
-    queues = ask_management("GET", kit.node.management_url, "guest", "guest",
-                            f"queues{urlsplit(kit.url).path}")
+    queues = kit.node.management.request("GET", f"queues{urlsplit(kit.url).path}")
     assert {one["name"] for one in queues} == {"readings", "readings.retry.50ms", "sensors.dead"}
 
 

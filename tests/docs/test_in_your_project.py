@@ -16,8 +16,7 @@ from common.settings import Settings
 from tests.support.examples import COMMANDS, private_postgres, require, taken
 from tests.support.orders import billed, publish_orders, start
 from tests.support.waiting import wait_until
-from tools.brokers.node import free_port
-from tools.system.shell import accepts
+from tools.system.ports import accepts, free_port
 
 pytestmark = pytest.mark.any_broker
 QUEUE = "facturas_queue"

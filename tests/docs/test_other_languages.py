@@ -7,7 +7,6 @@ import json
 from pathlib import Path
 
 from tests.support.other_languages import PROGRAMS, run
-from tools.brokers.node import ask_management
 
 
 def publish(kit, folder: Path, program: str, *arguments: str) -> str:
@@ -41,9 +40,7 @@ def test_an_event_from_the_management_page_is_done_once(kit):
     """That page sends its form to this address of the HTTP API."""
     kit.declare()
     for outcome in ("done", "duplicate"):
-        answer = ask_management(
-            "POST", kit.node.management_url, "guest", "guest",
-            f"exchanges/{kit.url.rpartition('/')[2]}/user_events/publish",
+        answer = kit.node.management.request("POST", f"exchanges/{kit.url.rpartition('/')[2]}/user_events/publish",
             {"routing_key": "", "payload": PROGRAMS["json"], "payload_encoding": "string",
              "properties": {"delivery_mode": 1, "headers": {}}})
         assert answer == {"routed": True}

@@ -15,7 +15,7 @@ from ecomarket.events import encode, user_created
 from ecomarket.outbox import Outbox
 from terminal.views.tally import Tally
 from tests.support.waiting import wait_until
-from tools.brokers.node import free_port
+from tools.system.ports import free_port
 
 PUBLISHER = "events_publisher_levels.py"
 USER = ("--level", "3", "--nombre", "Juan", "--email", "juan@eco.com")

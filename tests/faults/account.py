@@ -9,7 +9,6 @@ from dataclasses import dataclass
 from common.exchange import DEAD_LETTER_QUEUE, topology
 from ecomarket import CONSUMERS
 from ecomarket.dead_letters import DeadLetter
-from tools.brokers.node import ask_management
 
 
 @dataclass(frozen=True)
@@ -96,6 +95,4 @@ def totals(kit) -> dict[str, int]:
     The number includes unacked messages, and expired ones that are not dead-lettered yet.
     """
     vhost = kit.url.rpartition("/")[2]
-    return {queue["name"]: queue.get("messages", 0) for queue in ask_management(
-        "GET", kit.node.management_url, "guest", "guest",
-        f"queues/{vhost}?disable_stats=true&enable_queue_totals=true")}
+    return {queue["name"]: queue.get("messages", 0) for queue in kit.node.management.request("GET", f"queues/{vhost}?disable_stats=true&enable_queue_totals=true")}

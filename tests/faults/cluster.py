@@ -10,7 +10,8 @@ from tests.faults.scene import Scene
 from tests.support.kit import Kit
 from tests.support.nodes import perhaps_relayed
 from tests.support.waiting import wait_until
-from tools.brokers.node import Node, ask_management, free_port
+from tools.brokers.node import Node
+from tools.system.ports import free_port
 
 COOKIE = "three-nodes-of-one-test"
 TRANSFER_LEADERSHIP = (
@@ -105,8 +106,7 @@ def observe_from(scene: Scene, node: Node) -> None:
 
 def queues(scene: Scene) -> list[dict]:
     """Return the name, leader and message counts of each queue."""
-    return ask_management("GET", scene.node.management_url, "guest", "guest",
-                          f"queues/{vhost_of(scene)}?disable_stats=true&enable_queue_totals=true")
+    return scene.node.management.request("GET", f"queues/{vhost_of(scene)}?disable_stats=true&enable_queue_totals=true")
 
 
 def make_leader(scene: Scene, node: Node, *names: str) -> None:

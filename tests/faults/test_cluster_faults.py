@@ -10,7 +10,7 @@ from ecomarket import CONSUMERS
 from tests.faults.cluster import Cluster, make_leader, observe_from, queues, scene_on
 from tests.faults.scene import DRAIN_S, ENDLESS
 from tests.support.waiting import wait_until
-from tools.brokers.node import Node, create_vhost, delete_vhost
+from tools.brokers.node import Node
 
 LOST, RECONNECTED = "Sin conexión con el broker", "Conectado de nuevo"
 SILENCE_S = 12  # longer than the publisher's timeout of 10 s
@@ -35,13 +35,13 @@ def scene(cluster, tmp_path):
     """Return a Scene in its own vhost on three nodes. The test itself uses one of them."""
     vhost = f"fault-{uuid.uuid4().hex[:8]}"
     first = cluster.nodes[0]
-    create_vhost(first.management_url, "guest", "guest", vhost)
+    first.management.create_vhost(vhost)
     own = scene_on(cluster, vhost, tmp_path)
     yield own
     own.kit.close()
     cluster.start()
     assert not any("Falling back" in node.log() for node in cluster.nodes)
-    delete_vhost(first.management_url, "guest", "guest", vhost)
+    first.management.delete_vhost(vhost)
 
 
 def set_up(scene) -> None:

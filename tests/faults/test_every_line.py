@@ -36,7 +36,6 @@ from tests.faults.scene import SCRIPTS, USER
 from tests.support.kit import Kit
 from tests.support.orders import billed, ids_in
 from tests.support.paths import ROOT
-from tools.brokers.node import create_vhost, delete_vhost
 
 LINES = Path(__file__).with_name("lines.py")
 PUBLISHER, DEAD_LETTERS = "events_publisher_levels.py", "dead_letter_consumer.py"
@@ -372,12 +371,12 @@ class OneChannel(Kit):
     @contextmanager
     def new(cls, node, folder: Path, idle: str = IDLE_S):
         vhost = f"line-{uuid.uuid4().hex[:8]}"
-        create_vhost(node.management_url, "guest", "guest", vhost)
+        node.management.create_vhost(vhost)
         kit = cls(node.url.replace("%2F", vhost), folder / "state", "0.1,0.2", idle=idle)
         kit.state.mkdir(parents=True)
         with Kit.channel(kit) as kit.shared:
             yield kit
-        delete_vhost(node.management_url, "guest", "guest", vhost)
+        node.management.delete_vhost(vhost)
 
     def channel(self):
         return nullcontext(self.shared)

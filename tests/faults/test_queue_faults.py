@@ -7,13 +7,11 @@ from common.exchange import DEAD_LETTER_QUEUE, EXCHANGE
 from ecomarket import CONSUMERS
 from tests.faults.scene import Scene
 from tests.support.waiting import wait_until
-from tools.brokers.node import ask_management
 
 
 def bound(scene: Scene, queue: str) -> bool:
     vhost = scene.kit.url.rpartition("/")[2]
-    return bool(ask_management("GET", scene.node.management_url, "guest", "guest",
-                               f"bindings/{vhost}/e/{EXCHANGE}/q/{queue}"))
+    return bool(scene.node.management.request("GET", f"bindings/{vhost}/e/{EXCHANGE}/q/{queue}"))
 
 
 def test_a_binding_removed_during_consumption_is_restored(scene):

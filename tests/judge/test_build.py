@@ -13,7 +13,6 @@ from tests.support.grading import grade_all, laptop, rows  # noqa: F401  (a fixt
 from tests.support.other_languages import class_path, node  # noqa: F401  (fixtures)
 from tests.support.pages import blocks, read
 from tests.support.paths import ROOT
-from tools.brokers.node import ask_management
 from tools.commands import build
 from tools.judge.hints import REASONS
 from tools.judge.stage_grading import check, judge
@@ -108,9 +107,7 @@ def test_the_same_service_on_common_passes_all(kit, tmp_path):
 def test_in_a_students_vhost_a_queue_of_the_same_name_keeps_its_messages(
         laptop, tmp_path, monkeypatch, capsys):  # noqa: F811
     def names():
-        return [{each["name"] for each in ask_management(
-            "GET", laptop.node.management_url, "guest", "guest",
-            f"{kind}/{laptop.url.rpartition('/')[2]}?columns=name")}
+        return [{each["name"] for each in laptop.node.management.request("GET", f"{kind}/{laptop.url.rpartition('/')[2]}?columns=name")}
             for kind in ("queues", "exchanges")]
 
     monkeypatch.setenv("STATE_DIR", str(laptop.state))

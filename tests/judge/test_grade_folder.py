@@ -11,7 +11,6 @@ from terminal.config import ConfigError
 from tests.support.grading import grade_all, rows
 from tests.support.student_programs import NUMBERS, changed, solution, starter
 from tools.brokers import discovery
-from tools.brokers.node import ask_management
 from tools.commands import grade
 from tools.judge import batch, brokers, table
 
@@ -120,9 +119,8 @@ def test_a_wrong_use_of_csv_is_one_sentence_and_writes_nothing(where, name, word
 
 def test_the_judge_works_in_the_students_vhost_and_leaves_it_as_it_was(laptop, tmp_path, capsys):
     def there() -> tuple:
-        vhost, manage = laptop.url.rpartition("/")[2], laptop.node.management_url
-        names = ({each["name"] for each in ask_management("GET", manage, "guest", "guest",
-                                                          f"{kind}/{vhost}?columns=name")}
+        vhost = laptop.url.rpartition("/")[2]
+        names = ({each["name"] for each in laptop.node.management.request("GET", f"{kind}/{vhost}?columns=name")}
                  for kind in ("queues", "exchanges"))
         return *names, laptop.depth("loyalty_queue"), laptop.depth("dead_letter_queue")
 

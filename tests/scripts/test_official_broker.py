@@ -7,7 +7,8 @@ from common.connection import connect
 from common.errors import BrokerUnavailable
 from terminal.problems import sentence
 from tests.support.kit import own_vhost
-from tools.brokers.node import broker_property, new_node
+from tools.brokers.node import new_node
+from tools.brokers.probes import broker_property
 
 REFUSES = "deprecated_features.permit.transient_nonexcl_queues = false\n"
 

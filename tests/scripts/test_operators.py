@@ -12,7 +12,7 @@ from terminal.problems import describe
 from terminal.views.management import ask
 from tests.support.refusals import DEAD, EMAIL, PUBLISHER, SETUP, USER, assert_refused
 from tests.support.waiting import wait_until
-from tools.brokers.node import broker_property
+from tools.brokers.probes import broker_property
 
 NO_MORE = '{"max-connections": 0}'
 
@@ -238,20 +238,18 @@ def test_both_processes_of_a_consumer_say_that_they_share_the_events(kit):
 
 def test_queues_of_a_definitions_file_are_those_of_the_kit(kit, shared_node):
     """As the management page exports and imports them: JSON has one kind of number, AMQP many."""
-    guest, path = ("guest", "guest"), f"definitions/{kit.url.rpartition('/')[2]}"
     kit.declare()
-    definitions = ask("GET", shared_node.management_url, *guest, path)
+    definitions = shared_node.management.request("GET", path)
     with kit.channel() as channel:
         for queue in definitions["queues"]:
             channel.queue_delete(queue["name"])
-    ask("POST", shared_node.management_url, *guest, path, definitions)
+    shared_node.management.request("POST", path, definitions)
     kit.call_ok(SETUP, "--check")
 
 
 def test_a_vhost_whose_queues_are_quorum_by_default_has_room_for_exclusive_ones(kit, shared_node):
     """Those of a look at the dead letters, and of --ephemeral."""
-    ask("PUT", shared_node.management_url, "guest", "guest",
-        f"vhosts/{kit.url.rpartition('/')[2]}", {"default_queue_type": "quorum"})
+    shared_node.management.request("PUT", f"vhosts/{kit.url.rpartition('/')[2]}", {"default_queue_type": "quorum"})
     kit.call_ok(DEAD, "--summary")
     kit.call_ok(EMAIL, "--ephemeral", "--idle-timeout", "0.2")
 

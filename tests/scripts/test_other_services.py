@@ -12,7 +12,6 @@ from common.errors import PermanentError
 from common.settings import Settings
 from common.subscribing import Subscriber
 from terminal.config import KitError
-from terminal.views.management import ask
 from tests.support.dead_letters import DLQ, SCRIPT, dead_letter, objects
 from tests.support.desk import Desk
 from tests.support.refusals import assert_refused
@@ -195,8 +194,7 @@ def test_a_replay_without_write_permission_ends_at_once_and_keeps_the_dead_lette
     service(kit)
     for _ in range(3):
         bury(kit)
-    ask("PUT", kit.node.management_url, "guest", "guest",
-        f"permissions/{kit.url.rpartition('/')[2]}/guest",
+    kit.node.management.request("PUT", f"permissions/{kit.url.rpartition('/')[2]}/guest",
         {"configure": ".*", "write": "^orders", "read": ".*"})
     result = kit.call(SCRIPT, "--replay", timeout=8)  # before it would give up on a confirm
     assert result.returncode == 78 and "amq.default" in result.stderr
@@ -206,7 +204,7 @@ def test_a_replay_without_write_permission_ends_at_once_and_keeps_the_dead_lette
 
 
 def test_a_dead_letter_of_70_mb_does_not_hide_those_behind_it(kit):
-    overview = ask("GET", kit.node.management_url, "guest", "guest", "overview")
+    overview = kit.node.management.request("GET", "overview")
     if not overview["rabbitmq_version"].startswith("3."):
         pytest.skip("RabbitMQ 4 refuses a message over 16 MiB")
     service(kit)

@@ -16,7 +16,6 @@ from ecomarket import CONSUMERS
 from terminal.problems import sentence
 from tests.support.kit import Kit
 from tests.support.waiting import STOP_S, wait_until
-from tools.brokers.node import create_vhost
 from tools.brokers.vhosts import isolated_url
 from tools.commands import demo, demo_runner
 
@@ -65,7 +64,7 @@ def test_classic_queues_keep_level_2_and_quorum_queues_both_levels_after_a_crash
     sent = {}
     for kind, kit in kits.items():
         kit.state.mkdir(parents=True)
-        create_vhost(own_kit.node.management_url, "guest", "guest", kind)
+        own_kit.node.management.create_vhost(kind)
         kit.declare()
         # The last event is confirmed: then a classic queue has written all earlier ones, too.
         for level in (1, 2, 3):

@@ -12,7 +12,8 @@ from common.settings import Settings
 from terminal.problems import sentence
 from tests.support.certificates import certificates
 from tests.support.kit import Kit
-from tools.brokers.node import Node, free_port
+from tools.brokers.node import Node
+from tools.system.ports import free_port
 
 PUBLISHER, EMAIL = "events_publisher_levels.py", "email_consumer_simple.py"
 USER = ("--nombre", "Juan", "--email", "juan@eco.com")

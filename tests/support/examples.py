@@ -13,9 +13,10 @@ import pytest
 from tests.support.pages import blocks, read
 from tests.support.paths import ROOT
 from tests.support.waiting import wait_until
-from tools.brokers.install import find_postgres, has_apt
-from tools.brokers.node import free_port
+from tools.brokers.install import find_postgres
 from tools.commands import take
+from tools.system.packages import has_apt
+from tools.system.ports import free_port
 
 BLOCKS = blocks(read(ROOT / "docs" / "en-tu-proyecto.md"))
 EXAMPLES = {body.split()[1]: body for language, body in BLOCKS if language == "python"}

@@ -24,7 +24,7 @@ from ecomarket import CONSUMERS, events
 from tests.support.paths import ROOT
 from tests.support.running import Running
 from tests.support.waiting import WAIT_S, wait_until
-from tools.brokers.node import Node, create_vhost, delete_vhost
+from tools.brokers.node import Node
 from tools.brokers.sync_channel import SyncChannel
 
 PATIENCE_S = 0.2
@@ -44,12 +44,12 @@ def failed_headers(headers: dict | None, error: Exception, delay_s: float | None
 def own_vhost(node, folder: Path):
     """Yield a Kit with a vhost of its own, which is deleted if the node is still alive."""
     vhost = f"test-{uuid.uuid4().hex[:8]}"
-    create_vhost(node.management_url, "guest", "guest", vhost)
+    node.management.create_vhost(vhost)
     kit = Kit(node.url.replace("%2F", vhost), folder / "state", node=node)
     yield kit
     kit.close()
     if node.running:
-        delete_vhost(node.management_url, "guest", "guest", vhost)
+        node.management.delete_vhost(vhost)
 
 
 @dataclass

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from tests.support.paths import ROOT
 from tests.support.waiting import wait_until
-from tools.brokers.node import free_port
+from tools.system.ports import free_port
 
 
 class MailServer:

@@ -28,7 +28,7 @@ from tests.support.refusals import (
     assert_refused,
 )
 from tests.support.waiting import STOP_S, wait_until
-from tools.brokers.node import free_port
+from tools.system.ports import free_port
 
 CONSUMERS = [EMAIL, "loyalty_consumer_simple.py", "analytics_consumer.py"]
 SCRIPTS = [PUBLISHER, SIMULATOR, SETUP, DEAD, *CONSUMERS]

@@ -10,7 +10,7 @@ import pytest
 from terminal import cli, config
 from ecomarket import events
 from terminal.config import DEFAULTS, ConfigError
-from terminal.views.management import default_address
+from terminal.management import default_address
 from tools.system import dotenv_file
 
 SECRET = "s3cr3t0"

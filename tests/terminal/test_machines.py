@@ -16,7 +16,9 @@ from tests.support.kit import Kit
 from tests.support.paths import ROOT, copy_packages
 from tests.support.refusals import EMAIL, SETUP, assert_refused
 from tools.brokers import node
+from tools.brokers.probes import known_faults
 from tools.system import shell
+from tools.system.ports import free_port
 
 
 @pytest.fixture
@@ -25,7 +27,7 @@ def run(tmp_path):
     copy_packages(tmp_path, "tools")
     for file in [*ROOT.glob("*.py"), ROOT / "requirements.txt"]:
         shutil.copy(file, tmp_path)
-    kit = Kit(f"amqp://127.0.0.1:{node.free_port()}", tmp_path / "state")
+    kit = Kit(f"amqp://127.0.0.1:{free_port()}", tmp_path / "state")
     return lambda script, *flags, **more: kit.run(str(tmp_path / script), *flags, **more)
 
 
@@ -122,11 +124,11 @@ def test_a_node_starts_after_a_chmod_of_the_whole_folder(own_kit):
 
 def test_versions_before_the_fixes_are_named_and_later_ones_are_not():
     versions = "3.10.8", "4.3.7", "4.3.8", "4.3.10", "4.4.0", "4.4.1", "5.0.0", ""
-    assert [one for one in versions if node.known_faults(one)] == ["3.10.8", "4.3.7", "4.4.0"]
+    assert [one for one in versions if known_faults(one)] == ["3.10.8", "4.3.7", "4.4.0"]
 
 
 @pytest.mark.not_on_windows("it needs rabbitmqctl")
 def test_the_doctor_names_a_broker_with_known_faults(kit):
     version = kit.node.ctl("version").strip()
     said = kit.run_ok("kit.py", "doctor").stdout
-    assert (f"RabbitMQ {version} es anterior" in said) == bool(node.known_faults(version))
+    assert (f"RabbitMQ {version} es anterior" in said) == bool(known_faults(version))

@@ -9,7 +9,6 @@ import pytest
 from common import exchange
 from tests.support.waiting import wait_until
 from tests.support.watched_broker import watched
-from tools.brokers.node import ask_management
 from tools.trace import listing
 from tools.trace.entries import DEAD, DONE, GONE, HELD, LOST, PUBLISHED, QUEUED, Scene
 
@@ -49,8 +48,7 @@ def send(channel, name: str, key: str = "q", exchange: str = "", mandatory=False
 
 
 def set_policy(kit, pattern: str, **definition) -> None:
-    ask_management("PUT", kit.node.management_url, "guest", "guest",
-                   f"policies/{kit.url.rpartition('/')[2]}/p", {"pattern": pattern, "definition": {
+    kit.node.management.request("PUT", f"policies/{kit.url.rpartition('/')[2]}/p", {"pattern": pattern, "definition": {
                        name.replace("_", "-"): value for name, value in definition.items()}})
 
 

@@ -16,6 +16,7 @@ from tools.board.scripts import Script
 from tools.brokers import discovery, node, portable
 from tools.judge.program import Program
 from tools.system import processes
+from tools.system.ports import free_port
 
 pytestmark = [pytest.mark.skipif(not WINDOWS, reason="needs Windows"), pytest.mark.any_broker]
 AS_INSTALLED = {"PYTHONUTF8": "0", "PYTHONIOENCODING": "", "MSYSTEM": ""}
@@ -23,7 +24,7 @@ AS_INSTALLED = {"PYTHONUTF8": "0", "PYTHONIOENCODING": "", "MSYSTEM": ""}
 
 @pytest.fixture
 def offline(tmp_path):
-    return Kit(f"amqp://127.0.0.1:{node.free_port()}", tmp_path / "state")
+    return Kit(f"amqp://127.0.0.1:{free_port()}", tmp_path / "state")
 
 
 # ---------------------------------------------------------------- output

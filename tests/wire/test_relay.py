@@ -28,7 +28,8 @@ from tests.support.nodes import relayed
 from tests.support.paths import ROOT
 from tests.support.waiting import WAIT_S, wait_until
 from tools.brokers import sync_channel
-from tools.system.shell import accepts, own_group
+from tools.system.ports import accepts
+from tools.system.processes import own_group
 from tools.wire import relay_process
 from tools.wire.events import (
     Answered,

@@ -12,11 +12,11 @@ from contextlib import suppress
 from http.client import HTTPException
 from urllib.parse import urlsplit
 
-from terminal.config import LOCAL_HOSTS, KitError
+from terminal.config import KitError
+from terminal.urls import LOCAL_HOSTS, BrokerUrl
 from tools.brokers import service
 from tools.brokers.discovery import configured_url
 from tools.brokers.health import Health, Pulse
-from tools.brokers.node import host_and_port
 from tools.brokers.protocols import Behind
 from tools.wire.events import BrokerBack, BrokerGone, Move
 from tools.wire.relay import Relay
@@ -208,7 +208,7 @@ def _moved(url: str, port: int) -> str:
 def _with_vhost(url: str) -> str:
     """With the vhost that the scripts use, if they use this broker."""
     configured = configured_url()
-    host, port = host_and_port(configured)
-    if host not in LOCAL_HOSTS or port != host_and_port(url)[1]:
+    host, port = BrokerUrl(configured).address
+    if host not in LOCAL_HOSTS or port != BrokerUrl(url).port:
         return url
     return urlsplit(url)._replace(path=urlsplit(configured).path or "/%2F").geturl()

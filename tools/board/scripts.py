@@ -16,7 +16,7 @@ from terminal.config import ROOT
 from tools.commands.demo_runner import CLOCK
 from tools.system import processes
 from tools.system.launcher import LAUNCHER
-from tools.system.shell import own_group
+from tools.system.processes import own_group
 
 POLL_S = 0.05
 STOP_S = 10  # what a clean end may take

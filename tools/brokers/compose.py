@@ -12,9 +12,11 @@ from terminal.config import KitError
 from tools.brokers import discovery
 from tools.brokers.discovery import COMPOSE_CLASS, compose, compose_broker
 from tools.brokers.management import Administrator
-from tools.brokers.node import POLL_S, START_TIMEOUT_S, answers_amqp, free_port
+from tools.brokers.node import POLL_S, START_TIMEOUT_S
+from tools.brokers.probes import answers_amqp
 from tools.classroom.passwords import new_password
 from tools.system import dotenv_file
+from tools.system.ports import free_port
 from tools.system.shell import COMPOSE_PORTS
 
 SERVICE = "rabbitmq"  # in docker-compose.yml

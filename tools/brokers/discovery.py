@@ -21,12 +21,15 @@ from urllib.parse import quote, urlsplit
 
 from terminal import cli, config, console
 from common import connection
+from terminal.management import default_address
 from terminal.problems import sentence
-from terminal.views.management import default_address
+from terminal.urls import BrokerUrl
 from tools.brokers import portable
-from tools.brokers.install import has_apt, has_brew, install_rabbitmq
-from tools.brokers.node import POLL_S, answers_amqp, find_server, host_and_port, new_node
+from tools.brokers.install import install_rabbitmq
+from tools.brokers.node import POLL_S, find_server, new_node
+from tools.brokers.probes import answers_amqp
 from tools.brokers.vhosts import isolated_url
+from tools.system.packages import has_apt, has_brew
 from tools.system.shell import NO_COMPOSE, docker_compose, docker_problem, taken_compose_port
 
 AMQP_PORT = config.AMQP_PORTS["amqp"]
@@ -145,7 +148,7 @@ def answers(url: str) -> bool:
     """Whether an AMQP broker answers there; with amqps, whether it accepts a connection."""
     if urlsplit(url).scheme == "amqps":
         return _connects(url)
-    return answers_amqp(*host_and_port(url))
+    return answers_amqp(*BrokerUrl(url).address)
 
 
 def _connects(url: str) -> bool:

@@ -7,8 +7,9 @@ from typing import Any
 from urllib.parse import urlsplit
 
 from terminal import cli, console
-from terminal.config import LOCAL_HOSTS, ROOT, KitError, Settings, endpoints
-from terminal.views.management import default_address
+from terminal.config import ROOT, KitError, Settings, endpoints
+from terminal.management import default_address
+from terminal.urls import LOCAL_HOSTS, BrokerUrl
 from tools.brokers.discovery import (
     Broker,
     NoBroker,
@@ -18,9 +19,9 @@ from tools.brokers.discovery import (
     with_placeholder,
 )
 from tools.brokers.management import Administrator
-from tools.brokers.node import free_port, host_and_port
 from tools.classroom.network import chosen_host
 from tools.system.files import write_private
+from tools.system.ports import free_port
 
 LAST_BOARD = ROOT / ".state" / "board.json"
 NOT_OURS = ("Este broker no lo arrancó el kit, así que el tablero no lo para ni lo congela: hazlo"
@@ -33,7 +34,7 @@ class Other:
     where, own = "other", False
 
     def __init__(self, broker: Broker, host: str = "") -> None:
-        self.broker, self.inner = broker, host_and_port(broker.url)
+        self.broker, self.inner = broker, BrokerUrl(broker.url).address
         self.url, self.management_url = broker.url, broker.management_url
         self.port = free_port(_last_board().get("port"))  # the same each time: .env may lead there
         shown = f"[{host}]" if ":" in host else host
@@ -82,7 +83,7 @@ def for_class(settings: Settings, host: str | None) -> Other:
     if not url:
         raise NoBroker(f"Ningún broker responde en {endpoints(settings.urls)}: revisa"
                        " RABBITMQ_URL, o quítala para que el kit arranque uno en este equipo.")
-    own, _ = host_and_port(url)
+    own, _ = BrokerUrl(url).address
     host = host or (chosen_host(None) if own in LOCAL_HOSTS else own)
     if not re.fullmatch(r"[\w.-]+|[\da-fA-F:]+", host):
         cli.wrong_usage(f"--host {host} no vale: escribe el nombre o la dirección del broker")
@@ -93,7 +94,7 @@ def for_class(settings: Settings, host: str | None) -> Other:
 def behind_the_last_board() -> Broker | None:
     """The broker that a RABBITMQ_URL means which still leads to a board that has left."""
     last = _last_board()
-    if last and host_and_port(configured_url()) == ("127.0.0.1", last["port"]):
+    if last and BrokerUrl(configured_url()).address == ("127.0.0.1", last["port"]):
         url = last["url"]
         if answers(url):
             return Broker(url, management_of(url), "el que estaba detrás del último tablero")

@@ -4,6 +4,7 @@ The board asks on one connection of its own, several times a second: a new one f
 would fill the broker's log.
 """
 
+import os
 import socket
 import time
 from enum import Enum
@@ -12,10 +13,11 @@ from urllib.parse import unquote, urlsplit
 from pika import frame, spec
 from pika.amqp_object import Method
 
-from tools.brokers.node import AMQP_HEADER, WINDOWS, host_and_port
+from terminal.urls import BrokerUrl
+from tools.brokers.probes import AMQP_HEADER
 
 ANSWER_S = 0.7  # a broker that takes longer is frozen
-CONNECT_S = 0.5 if WINDOWS else ANSWER_S  # Windows takes two seconds to refuse a connection
+CONNECT_S = 0.5 if os.name == "nt" else ANSWER_S  # Windows takes two seconds to refuse a connection
 FRAME_BYTES = 128 * 1024
 NAME = "kit.py board"
 
@@ -31,7 +33,7 @@ class Pulse:
 
     def __init__(self, url: str) -> None:
         parts = urlsplit(url)
-        self._address = host_and_port(url)
+        self._address = BrokerUrl(url).address
         user, password = unquote(parts.username or "guest"), unquote(parts.password or "guest")
         self._login = f"\0{user}\0{password}"
         self._vhost = unquote(parts.path[1:]) or "/"
@@ -65,7 +67,7 @@ class Pulse:
         try:
             connection = socket.create_connection(self._address, CONNECT_S)
         except TimeoutError:
-            if WINDOWS:
+            if os.name == "nt":
                 raise ConnectionRefusedError from None
             raise
         self._socket = connection

@@ -1,42 +1,28 @@
 """Install what the machine lacks, with apt-get, Homebrew or pip. Standard library only."""
 
 import importlib.util
-import os
 import shutil
 import sys
 from pathlib import Path
 
 from terminal import console
-from terminal.config import ROOT, KitError
+from terminal.config import ROOT
 from tools.brokers.node import kill_epmd
-from tools.system.packages import pip_install
-from tools.system.shell import failure_of
+from tools.system.packages import (
+    InstallError,
+    _run,
+    _sudo,
+    apt_install,
+    has_apt,
+    has_brew,
+    pip_install,
+)
 
-INSTALL_TIMEOUT_S = 1800
 EPMD_PORT = 4369
 BROWSERS = ("chromium", "chromium-browser", "google-chrome", "google-chrome-stable", "chrome")
 DRIVER = "playwright"  # a package, which drives a browser
 OF_EXAMPLES = ("fastapi", "uvicorn", "flask", "gunicorn", "psycopg", "psycopg_binary", "django",
                "sqlalchemy", "mypy")
-
-
-class InstallError(KitError):
-    """A package could not be installed."""
-
-
-def has_apt() -> bool:
-    return shutil.which("apt-get") is not None
-
-
-def has_brew() -> bool:
-    return shutil.which("brew") is not None
-
-
-def apt_install(package: str) -> None:
-    console.print_line(f"Instalando {package} con apt-get…")
-    _run([*_sudo(), "apt-get", "-q", "update"], may_fail=True)
-    _run([*_sudo(), "env", "DEBIAN_FRONTEND=noninteractive", "apt-get", "-q", "install", "-y",
-          "--no-install-recommends", package])
 
 
 def install_rabbitmq() -> None:
@@ -105,13 +91,3 @@ def _pip_install(*packages: str) -> None:
     failure = pip_install(Path(sys.executable), "-c", str(ROOT / "requirements-dev.txt"), *packages)
     if failure is not None:
         raise InstallError(f"pip no pudo instalarlo:\n{failure}")
-
-
-def _sudo() -> list[str]:
-    return [] if os.geteuid() == 0 else ["sudo"]
-
-
-def _run(command: list[str], may_fail: bool = False) -> None:
-    failure = failure_of(command, INSTALL_TIMEOUT_S, may_ask=command[0] == "sudo")
-    if failure is not None and not may_fail:
-        raise InstallError(f"No funcionó {' '.join(command)}:\n{failure}")

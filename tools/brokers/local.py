@@ -11,7 +11,8 @@ from terminal.config import KitError
 from tools.board.earlier_connections import Earlier
 from tools.brokers.discovery import Broker
 from tools.brokers.management import Administrator
-from tools.brokers.node import Node, PortTaken, answers_amqp
+from tools.brokers.node import Node, PortTaken
+from tools.brokers.probes import answers_amqp
 from tools.classroom import store
 
 ROOM_PORT = Path(__file__).with_name("room_port.erl")

@@ -6,12 +6,11 @@ from contextlib import suppress
 from http.client import HTTPException
 from typing import Any
 from urllib.error import HTTPError
-from urllib.parse import unquote, urlsplit
 
 from terminal import cli, console
 from common.waiting import breakable
 from terminal.config import ConfigError, KitError, Settings
-from terminal.views.management import ask
+from terminal.management import ManagementClient
 
 TIMEOUT_S = 120  # to import or to delete a large class on a busy machine
 START_S = 30  # a node answers AMQP before its management pages
@@ -31,17 +30,13 @@ class NotThere(KitError):
 class Administrator:
     def __init__(self, url: str, address: str, settings: Settings) -> None:
         """url: AMQP, with the login; address: the management pages."""
-        parts = urlsplit(url)
-        self.user = unquote(parts.username or "guest")
-        self.address = address
-        self._password = unquote(parts.password or "guest")
-        self._ca_file = settings.ca_file
+        self._client = ManagementClient.for_url(url, address, settings.ca_file, TIMEOUT_S)
+        self.user, self.address = self._client.user, address
 
     def ask(self, method: str, path: str, body: dict | None = None) -> Any:
         """The answer's JSON. Raises KitError."""
         try:
-            return breakable(lambda: ask(method, self.address, self.user, self._password, path,
-                                         body, self._ca_file, TIMEOUT_S))
+            return breakable(lambda: self._client.request(method, path, body))
         except HTTPError as error:
             if error.code == 401:
                 raise self._no_rights() from None

@@ -12,26 +12,31 @@ It works with any `rabbitmq-server` from 3.10 to 4.3. Standard library only.
 
 import json
 import os
-import random
 import re
 import shutil
 import signal
 import socket
-import ssl
 import subprocess
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
-from functools import partial
 from pathlib import Path
-from urllib.parse import quote, urlsplit
+from urllib.parse import quote
 
 from terminal.cli import EXIT_NO_BROKER
-from terminal.config import AMQP_PORTS, LOCAL_HOSTS, ROOT, KitError
-from terminal.views.management import ask
+from terminal.config import ROOT, KitError
+from terminal.management import ManagementClient
 from tools.brokers import portable
+from tools.brokers.probes import (
+    answers_amqp,
+)
 from tools.system import processes
-from tools.system.shell import accepts, own_group
+from tools.system.ports import (
+    accepts,
+    free_port,
+    is_free,
+)
+from tools.system.processes import own_group
 
 START_TIMEOUT_S = 90
 STOP_TIMEOUT_S = 60
@@ -39,17 +44,11 @@ EPMD_TIMEOUT_S = 5
 POLL_S = 0.1
 HTTP_TIMEOUT_S = 30
 COUNTS_AT_MOST_MS = 1000  # age of the message counts with disable_stats and enable_queue_totals
-AMQP_HEADER = b"AMQP\x00\x00\x09\x01"
-METHOD_FRAME = 1
 EPMD_KILL_REQUEST, EPMD_NAMES_REQUEST = b"\x00\x01k", b"\x00\x01n"
 PORT_USES = {"port": "AMQP", "management": "página de gestión", "distribution": "entre nodos",
              "epmd": "epmd, los nombres de los nodos"}
 OTHER_PORTS = 3  # how often a new node chooses again
 ERROR_MARK = re.compile(r"^.*\[error\] (<[\d.]+> )?")
-# Below the range that operating systems use for outgoing connections: no other process takes the
-# node's port between a kill and the next start.
-PORTS = range(20_000, 32_000)
-PORTS_AT_ONCE = 250  # that a process owns
 WINDOWS = os.name == "nt"
 PORT_KEEPER = Path(__file__).with_name("port_keeper.erl")
 KEPT_NODE = ROOT / ".state" / "broker"  # of `kit.py broker up`
@@ -77,49 +76,6 @@ def _start_error(text: str) -> type[NodeError]:
 
 
 # ---------------------------------------------------------------- finding a broker
-
-
-def answers_amqp(host: str, port: int, timeout: float = 2.0) -> bool:
-    """Whether a broker at host:port answers the first step of an AMQP handshake."""
-    try:
-        # Windows takes two seconds to refuse a connection to this machine.
-        wait_s = min(timeout, 0.5) if WINDOWS and host in LOCAL_HOSTS else timeout
-        with socket.create_connection((host, port), timeout=wait_s) as connection:
-            connection.settimeout(timeout)
-            connection.sendall(AMQP_HEADER)
-            return connection.recv(1) == bytes([METHOD_FRAME])
-    except OSError:
-        return False
-
-
-def known_faults(version: str) -> str:
-    """A sentence for a RabbitMQ that should not be opened to a class; else ""."""
-    numbers = tuple(map(int, re.findall(r"\d+", version)[:3]))
-    if not numbers or numbers >= (4, 4, 1) or (4, 3, 8) <= numbers < (4, 4):
-        return ""
-    return (f"RabbitMQ {'.'.join(map(str, numbers))} es anterior a los arreglos de 4.3.8 y 4.4.1,"
-            " de fallos que cualquier usuario del broker puede aprovechar: para una clase,"
-            " actualízalo (docker compose pull, brew upgrade rabbitmq) o úsalo solo en el aula.")
-
-
-def broker_property(host: str, port: int, name: str, tls: ssl.SSLContext | None = None) -> str:
-    """What the broker there says of itself, as its version; "" if it does not say."""
-    try:
-        with (socket.create_connection((host, port), timeout=2) as plain,
-              tls.wrap_socket(plain, server_hostname=host) if tls else plain as connection):
-            connection.sendall(AMQP_HEADER)
-            greeting = connection.recv(4096)
-    except OSError:
-        return ""
-    found = re.search(name.encode() + rb"S\0\0\0(.)", greeting, re.DOTALL)  # and its length
-    return greeting[found.end():][:found[1][0]].decode(errors="replace") if found else ""
-
-
-def host_and_port(url: str) -> tuple[str, int]:
-    """The host and port of an AMQP URL; without a port, the scheme's default."""
-    parts = urlsplit(url)
-    assert parts.hostname is not None  # config.load() rejects a URL without one
-    return parts.hostname, parts.port or AMQP_PORTS[parts.scheme]
 
 
 def find_server() -> Path | None:
@@ -187,6 +143,7 @@ class Node:
         login = f"{quote(self._user, safe='')}:{quote(self._password, safe='')}"
         self.url = f"amqp://{login}@127.0.0.1:{self.port}/%2F"
         self.management_url = f"http://127.0.0.1:{self.management_port}"
+        self.management = ManagementClient.for_url(self.url, self.management_url, timeout_s=HTTP_TIMEOUT_S)
         self._process: subprocess.Popen | None = None
 
     def __enter__(self) -> "Node":
@@ -272,7 +229,7 @@ class Node:
         """Raise PortTaken if the stopped node could not start, for another program has a port."""
         for name, use in PORT_USES.items():
             port = self._ports[name]
-            if not _is_free(port) and not (name == "epmd" and _is_epmd(port)):
+            if not is_free(port) and not (name == "epmd" and _is_epmd(port)):
                 raise PortTaken(
                     f"Otro programa usa el puerto {port} ({use}) del nodo privado de RabbitMQ:"
                     f" cierra ese programa y repite la orden, o borra la carpeta {self.folder}, con"
@@ -285,7 +242,7 @@ class Node:
             return
         processes.kill(pid)
         deadline = time.monotonic() + STOP_TIMEOUT_S  # its ports are freed a moment after its pid
-        while not _is_free(self._ports["distribution"]) and time.monotonic() < deadline:
+        while not is_free(self._ports["distribution"]) and time.monotonic() < deadline:
             time.sleep(POLL_S)
         self._wait_for_exit(STOP_TIMEOUT_S)
 
@@ -457,43 +414,6 @@ def kill_epmd(port: int) -> None:
         time.sleep(POLL_S)
 
 
-def free_port(wanted: int | None = None) -> int:
-    """A free TCP port on 127.0.0.1: the wanted one if possible, or one that no other call returns
-    while this process runs: its server may start later."""
-    if wanted and _is_free(wanted):
-        return wanted
-    for port in _own_ports:
-        if _is_free(port):
-            return port
-    raise NodeError("No hay puertos libres en 127.0.0.1.")
-
-
-def _ports_of_this_process() -> Iterator[int]:
-    """Each port once, PORTS_AT_ONCE at a time: who has bound the first of them owns the others."""
-    blocks, bound = PORTS[::PORTS_AT_ONCE], []
-    for first in random.sample(blocks, len(blocks)):
-        bound.append(socket.socket())  # until the process ends
-        try:
-            bound[-1].bind(("127.0.0.1", first))
-        except OSError:  # another process has
-            continue
-        yield from range(first + 1, first + PORTS_AT_ONCE)
-
-
-_own_ports = _ports_of_this_process()
-
-
-def _is_free(port: int) -> bool:
-    with socket.socket() as probe:
-        if not WINDOWS:  # on Windows the option lets two processes bind one port
-            probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        try:
-            probe.bind(("127.0.0.1", port))
-            return True
-        except OSError:
-            return False
-
-
 def _is_epmd(port: int) -> bool:
     """An epmd that an earlier node or the rest of a cluster runs serves this node too."""
     try:
@@ -520,22 +440,3 @@ def _read(path: Path) -> str:
     with suppress(FileNotFoundError):
         return path.read_text(encoding="utf-8", errors="replace")
     return ""
-
-
-# ---------------------------------------------------------------- the management API
-
-
-ask_management = partial(ask, timeout_s=HTTP_TIMEOUT_S)
-
-
-def create_vhost(management_url: str, user: str, password: str, name: str) -> None:
-    """Create a virtual host with all permissions for `user`. Raises OSError (from urllib)."""
-    ask_management("PUT", management_url, user, password, f"vhosts/{quote(name, safe='')}")
-    ask_management("PUT", management_url, user, password,
-                   f"permissions/{quote(name, safe='')}/{quote(user, safe='')}",
-                   {"configure": ".*", "write": ".*", "read": ".*"})
-
-
-def delete_vhost(management_url: str, user: str, password: str, name: str) -> None:
-    """Delete a virtual host and all that is in it. Raises OSError (from urllib)."""
-    ask_management("DELETE", management_url, user, password, f"vhosts/{quote(name, safe='')}")

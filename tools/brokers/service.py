@@ -5,6 +5,7 @@ import time
 from urllib.parse import unquote, urlsplit
 
 from terminal import cli, config, console
+from terminal.urls import BrokerUrl
 from tools.brokers import discovery
 from tools.brokers.compose import Compose
 from tools.brokers.discovery import (
@@ -25,17 +26,10 @@ from tools.brokers.discovery import (
 )
 from tools.brokers.external import Other, behind_the_last_board
 from tools.brokers.local import KeptNode
-from tools.brokers.node import (
-    KEPT_NODE,
-    Node,
-    OldData,
-    answers_amqp,
-    broker_property,
-    free_port,
-    host_and_port,
-    kept_node,
-)
+from tools.brokers.node import KEPT_NODE, Node, OldData, kept_node
+from tools.brokers.probes import answers_amqp, broker_property
 from tools.brokers.protocols import Behind
+from tools.system.ports import free_port
 
 FOREIGN = "uno que el kit no arrancó"
 THAW_S = 10
@@ -80,7 +74,7 @@ def start(node: Node, url: str, yes: bool) -> Node:
 
 def may_use(broker: Broker, yes: bool) -> bool:
     """Say whose the broker may be that was found; at a terminal, ask."""
-    host, port = host_and_port(broker.url)
+    host, port = BrokerUrl(broker.url).address
     name = broker_property(host, port, "cluster_name")
     console.print_line(f"En {host}:{port} hay un broker que este kit no arrancó"
                        f"{f', {console.clean(name)}' * bool(name)}. Puede ser un servicio de este"
@@ -161,13 +155,13 @@ def for_board(yes: bool) -> Behind:
 
 def _scripts_use_another(node: Node) -> bool:
     url = configured_url()
-    return host_and_port(url)[1] != node.port and is_required(url) and answers(url)
+    return BrokerUrl(url).port != node.port and is_required(url) and answers(url)
 
 
 def _new_kept_node(configured: str) -> Node:
     """With the user, and if it is free the port, that the scripts use anyway."""
     parts = urlsplit(configured)
-    wanted = host_and_port(configured)[1] if parts.scheme == "amqp" else AMQP_PORT
+    wanted = BrokerUrl(configured).port if parts.scheme == "amqp" else AMQP_PORT
     port = free_port(wanted)
     return Node(KEPT_NODE, port, free_port(port + 10_000),  # where setup_queues.py looks for it
                 user=unquote(parts.username or "guest"),
@@ -223,7 +217,7 @@ def _account(url: str) -> str:
 
 def _login(url: str) -> tuple:
     """What the scripts have to know of a broker; two URLs may say the same."""
-    parts, (host, port) = urlsplit(url), host_and_port(url)
+    parts, (host, port) = urlsplit(url), BrokerUrl(url).address
     return (parts.scheme, "127.0.0.1" if host in config.LOCAL_HOSTS else host, port,
             unquote(parts.username or "guest"), unquote(parts.password or "guest"),
             unquote(parts.path[1:]) or "/")

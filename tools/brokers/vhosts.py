@@ -9,15 +9,17 @@ there again.
 import secrets
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
-from urllib.parse import quote, unquote, urlsplit
+from urllib.parse import urlsplit
 
 from terminal import config, console
 from common import connection, exchange
 from terminal.class_vhost import is_students_own
 from terminal.cli import EXIT_NO_BROKER
 from terminal.config import KitError, Settings, masked
+from terminal.management import ManagementClient
+from terminal.urls import BrokerUrl
 from terminal.views import status
-from tools.brokers.node import create_vhost, delete_vhost
+from tools.brokers.node import HTTP_TIMEOUT_S
 
 
 class IsolationError(KitError):
@@ -30,15 +32,14 @@ class IsolationError(KitError):
 def isolated_url(url: str, management_url: str, delays: str) -> Iterator[str]:
     """Yield a URL where the demo may declare, publish and delete. Raises IsolationError first."""
     vhost = f"kit-demo-{secrets.token_hex(4)}"
-    parts = urlsplit(url)
-    user, password = (unquote(part or "guest") for part in (parts.username, parts.password))
-    vhost_url = parts._replace(path="/" + quote(vhost, safe="")).geturl()
-    if _create(vhost_url, management_url, user, password, vhost):
+    management = ManagementClient.for_url(url, management_url, timeout_s=HTTP_TIMEOUT_S)
+    vhost_url = BrokerUrl(url).with_vhost(vhost)
+    if _create(vhost_url, management, vhost):
         try:
             yield vhost_url
         finally:
             try:
-                delete_vhost(management_url, user, password, vhost)
+                management.delete_vhost(vhost)
             except Exception:  # the broker is gone, too
                 console.print_notice(f"Quizá queda el vhost {vhost}: bórralo en su página de"
                                      " gestión.")
@@ -57,18 +58,18 @@ def isolated_url(url: str, management_url: str, delays: str) -> Iterator[str]:
                 exchange.declare(opened.channel(), config.load({"RABBITMQ_URL": url}))
 
 
-def _create(vhost_url: str, management_url: str, user: str, password: str, vhost: str) -> bool:
+def _create(vhost_url: str, management: ManagementClient, vhost: str) -> bool:
     """Create the virtual host and connect to it; return whether both worked."""
     if urlsplit(vhost_url).scheme != "amqp":  # create_vhost() passes no RABBITMQ_CA_FILE
         return False
     try:
-        create_vhost(management_url, user, password, vhost)
+        management.create_vhost(vhost)
         # Connecting proves that the management API belongs to the same broker.
         with connection.connect(config.load({"RABBITMQ_URL": vhost_url})):
             return True
     except Exception:  # no management plugin, no administrator, or another program answers there
         with suppress(Exception):
-            delete_vhost(management_url, user, password, vhost)
+            management.delete_vhost(vhost)
         return False
 
 

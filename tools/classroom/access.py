@@ -4,17 +4,18 @@ computer; else that of `kit.py broker up`, which is started if nothing runs."""
 import sys
 from urllib.parse import urlsplit
 
-from terminal.config import LOCAL_HOSTS, KitError, Settings, endpoints
+from terminal.config import KitError, Settings, endpoints
+from terminal.urls import LOCAL_HOSTS, BrokerUrl
 from tools.brokers import discovery, service
 from tools.brokers.compose import Compose
 from tools.brokers.discovery import NoBroker, answers
 from tools.brokers.external import Other, for_class
 from tools.brokers.local import KeptNode, allow_many_connections
-from tools.brokers.node import host_and_port, kept_node
+from tools.brokers.node import kept_node
 from tools.brokers.protocols import Room
 from tools.classroom.network import chosen_host
 from tools.classroom.store import Classroom
-from tools.system.shell import accepts
+from tools.system.ports import accepts
 
 
 def prepare(kept: Classroom | None, settings: Settings, named: bool, host: str | None, yes: bool
@@ -37,8 +38,8 @@ def prepare(kept: Classroom | None, settings: Settings, named: bool, host: str |
 def _of_today(kept: Classroom, settings: Settings, host: str | None) -> Other:
     """At another address, if the network has given this computer another one."""
     room = _of_class(kept, settings, host)
-    if (not host and host_and_port(room.url)[0] in LOCAL_HOSTS
-            and not accepts(*host_and_port(room.address))):
+    if (not host and BrokerUrl(room.url).host in LOCAL_HOSTS
+            and not accepts(*BrokerUrl(room.address).address)):
         return _of_class(kept, settings, chosen_host(None))
     return room
 
@@ -66,7 +67,7 @@ def _on_this_computer(kept: Classroom | None, settings: Settings, host: str | No
 
 def _reachable(room: Other) -> Other:
     """Raise KitError if the students would meet a closed port."""
-    host, port = host_and_port(room.address)
+    host, port = BrokerUrl(room.address).address
     if not accepts(host, port):
         raise KitError(f"El broker no escucha en {host}:{port}, adonde irán los alumnos: ábrelo a"
                        " la red (listeners.tcp.default en rabbitmq.conf, y el cortafuegos), o"

@@ -3,7 +3,7 @@
 from html import escape
 
 from terminal.config import CLASS_VHOST
-from terminal.views.management import default_address
+from terminal.management import default_address
 from terminal.windows import as_typed_here
 from tools.classroom.accounts import Student
 from tools.classroom.store import Classroom

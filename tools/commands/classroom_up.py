@@ -10,7 +10,7 @@ from common.exchange import DEAD_LETTER_QUEUE
 from ecomarket import CONSUMERS
 from terminal.config import CLASS_VHOST, KitError, endpoints
 from tools.brokers.management import Administrator
-from tools.brokers.node import known_faults
+from tools.brokers.probes import known_faults
 from tools.classroom import store
 from tools.classroom.access import KeptNode, Other, prepare
 from tools.classroom.accounts import TEACHER, Student, enrol

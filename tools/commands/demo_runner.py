@@ -14,7 +14,7 @@ from terminal import console
 from terminal.config import ROOT
 from tools.system import processes
 from tools.system.launcher import LAUNCHER
-from tools.system.shell import own_group
+from tools.system.processes import own_group
 
 RUN_TIMEOUT_S = 60
 EXIT_TIMEOUT_S = 15

@@ -11,19 +11,14 @@ from collections.abc import Iterator
 from urllib.parse import urlsplit
 
 from terminal import cli, config, console
+from terminal.urls import BrokerUrl
 from tools import environment
 from tools.brokers import portable
-from tools.brokers.install import has_apt, has_brew
-from tools.brokers.node import (
-    PortTaken,
-    answers_amqp,
-    broker_property,
-    find_server,
-    host_and_port,
-    kept_node,
-    known_faults,
-)
-from tools.system.shell import NO_COMPOSE, accepts, docker_problem, taken_compose_port
+from tools.brokers.node import PortTaken, find_server, kept_node
+from tools.brokers.probes import answers_amqp, broker_property, known_faults
+from tools.system.packages import has_apt, has_brew
+from tools.system.ports import accepts
+from tools.system.shell import NO_COMPOSE, docker_problem, taken_compose_port
 
 OLDEST_SQLITE = (3, 24)  # ON CONFLICT … DO UPDATE (https://www.sqlite.org/lang_upsert.html)
 COLUMNS = 80  # the width of the scripts' tables and event lines
@@ -105,7 +100,7 @@ def state_dir(loaded: config.Settings) -> Iterator[Finding]:
 
 def broker(loaded: config.Settings) -> Iterator[Finding]:
     for url in loaded.urls:
-        host, port = host_and_port(url)
+        host, port = BrokerUrl(url).address
         if not accepts(host, port):
             advice = ("arráncalo en ese equipo, o corrige RABBITMQ_URL"
                       if host not in config.LOCAL_HOSTS else how_to_start_a_broker())

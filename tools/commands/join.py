@@ -13,7 +13,7 @@ from urllib.parse import unquote, urlsplit
 from terminal import cli, config, console
 from common.waiting import breakable
 from terminal.config import CLASS_VHOST
-from terminal.views.management import default_address
+from terminal.management import default_address
 from tools import environment
 from tools.commands.reach import Unreachable, check_network, typing_error
 from tools.system import dotenv_file

@@ -11,7 +11,8 @@ from contextlib import suppress
 from urllib.parse import urlsplit
 
 from terminal import cli, config, console
-from tools.brokers.node import answers_amqp, host_and_port
+from terminal.urls import BrokerUrl
+from tools.brokers.probes import answers_amqp
 
 CONNECT_TIMEOUT_S = 5
 
@@ -61,7 +62,7 @@ def _server_error(server: str) -> str:
 
 def check_network(url: str) -> None:
     """Raises Unreachable."""
-    host, port = host_and_port(url)
+    host, port = BrokerUrl(url).address
     try:
         socket.create_connection((host, port), CONNECT_TIMEOUT_S).close()
     except (OSError, UnicodeError) as error:

@@ -20,9 +20,10 @@ from pathlib import Path
 from terminal.cli import EXIT_INTERRUPTED
 from terminal.config import ROOT
 from tools.brokers import discovery
-from tools.brokers.install import apt_install, has_apt, install_browser, install_examples
+from tools.brokers.install import install_browser, install_examples
 from tools.brokers.node import NodeError, new_node
 from tools.results import Run, run_pytest, together
+from tools.system.packages import apt_install, has_apt
 from tools.system.shell import failure_of
 
 SMTP_PYTHON = "/usr/bin/python3"  # Debian's packages are for Debian's Python

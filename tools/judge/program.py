@@ -17,7 +17,7 @@ from pathlib import Path
 
 from terminal.config import ROOT
 from tools.system import processes
-from tools.system.shell import own_group
+from tools.system.processes import own_group
 
 TAIL_BYTES = 4096
 TAIL_LINES = 8

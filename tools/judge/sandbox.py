@@ -19,7 +19,8 @@ from common import exchange
 from common.connection import parameters
 from ecomarket import CONSUMERS
 from terminal.config import Settings
-from tools.brokers.node import Node, ask_management, create_vhost, delete_vhost, host_and_port
+from terminal.urls import BrokerUrl
+from tools.brokers.node import Node
 from tools.brokers.sync_channel import SyncChannel
 from tools.wire.events import Delivered, Move, Published
 from tools.wire.proxy import Wire
@@ -96,7 +97,7 @@ class PrivateVhost:
         return f"amqp://{USER}:{PASSWORD}@127.0.0.1:{port}/{self._vhost}"
 
     def watch(self, witness: Witness) -> None:
-        create_vhost(self.node.management_url, "guest", "guest", self._vhost)
+        self.node.management.create_vhost(self._vhost)
         self._manage("PUT", f"users/{USER}", {"password": PASSWORD, "tags": ""})
         self._manage("PUT", f"permissions/{self._vhost}/{USER}",
                      {"configure": ".*", "write": ".*", "read": ".*"})
@@ -131,10 +132,10 @@ class PrivateVhost:
             self._watcher.join(START_S)
         if self.node.running:
             with suppress(OSError):
-                delete_vhost(self.node.management_url, "guest", "guest", self._vhost)
+                self.node.management.delete_vhost(self._vhost)
 
     def _manage(self, method: str, path: str, body: dict | None = None) -> Any:
-        return ask_management(method, self.node.management_url, "guest", "guest", path, body)
+        return self.node.management.request(method, path, body)
 
     def _follow(self) -> None:
         """A thread: the firehose, which is off after each start of the broker."""
@@ -174,7 +175,7 @@ class StudentVhost:
     def __init__(self, url: str, settings: Settings) -> None:
         parts = urlsplit(url)
         login = parts.netloc.rpartition("@")[0] or "guest:guest"
-        self._address, self._url = host_and_port(url), f"amqp://{login}@127.0.0.1:PORT{parts.path}"
+        self._address, self._url = BrokerUrl(url).address, f"amqp://{login}@127.0.0.1:PORT{parts.path}"
         mangled = f"juez{uuid.uuid4().hex}"[:MANGLED]
         self._names = {name.encode(): (mangled + name[MANGLED:]).encode() for name in (
             exchange.EXCHANGE, exchange.DEAD_LETTER_QUEUE, *CONSUMERS.values())}

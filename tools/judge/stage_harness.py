@@ -15,7 +15,7 @@ from pika.exceptions import AMQPChannelError, AMQPError
 from common.connection import parameters
 from common.exchange import EXCHANGE
 from ecomarket import events
-from tools.brokers.node import host_and_port
+from terminal.urls import BrokerUrl
 from tools.brokers.sync_channel import Refused, SyncChannel
 from tools.judge.challenge_harness import MOST_ENTRIES, RETRY_DELAYS, Entry
 from tools.judge.history import Recording
@@ -51,7 +51,7 @@ class Trial:
         self._reading = threading.Lock()
         self._user = events.user_created("Ana", "ana@eco.com").user_id
         self._channel = SyncChannel(parameters(url, None))
-        self.wire = Apart(host_and_port(url), self._heard, self._passes)
+        self.wire = Apart(BrokerUrl(url).address, self._heard, self._passes)
         self._exchange = self.wire.at_broker(EXCHANGE)
         self._channel.exchange_declare(self._exchange, "fanout", durable=True)
         parts = urlsplit(url)

@@ -5,9 +5,11 @@ On Windows os.kill() ends the process, whatever the signal.
 
 import os
 import signal
+import subprocess
 import sys
 from contextlib import suppress
 from pathlib import Path
+from typing import Any
 
 if sys.platform == "win32":
     import ctypes
@@ -100,3 +102,14 @@ else:
     def kill(pid: int) -> None:
         with suppress(ProcessLookupError, PermissionError):  # macOS: it has just died
             os.killpg(pid, signal.SIGKILL)
+
+
+def own_group(outlives_terminal: bool = False) -> dict[str, Any]:
+    """Popen arguments for an own process group, which the terminal's Ctrl-C does not reach.
+
+    outlives_terminal: on Windows a closed window ends what shares its console.
+    """
+    if sys.platform == "win32":
+        own_console = subprocess.CREATE_NO_WINDOW if outlives_terminal else 0
+        return {"creationflags": subprocess.CREATE_NEW_PROCESS_GROUP | own_console}
+    return {"start_new_session": True}

@@ -2,17 +2,15 @@
 
 import os
 import shutil
-import socket
 import subprocess
-import sys
-from typing import Any
 
-from terminal.config import AMQP_PORTS, MANAGEMENT_PORT, ROOT, dotenv
+from terminal.config import MANAGEMENT_PORT, ROOT, dotenv
+from terminal.urls import AMQP_PORTS
+from tools.system.ports import accepts
 
 EMPTY_ENV = ROOT / "tools" / "brokers" / "empty.env"
 TAIL_LINES = 5
 DOCKER_TIMEOUT_S = 20
-CONNECT_TIMEOUT_S = 3
 COMPOSE_PORTS = {AMQP_PORTS["amqp"]: "AMQP", MANAGEMENT_PORT: "página de gestión"}
 NO_COMPOSE = ("Docker está en marcha y le falta el plugin compose: instálalo"
               " (https://docs.docker.com/compose/install/)")
@@ -67,23 +65,3 @@ def taken_compose_port() -> str | None:
         if accepts("127.0.0.1", port):
             return f"otro programa usa el puerto {port} ({use}), que docker compose necesita"
     return None
-
-
-def accepts(host: str, port: int) -> bool:
-    """Whether a TCP connection to host:port succeeds."""
-    try:
-        socket.create_connection((host, port), CONNECT_TIMEOUT_S).close()
-        return True
-    except (OSError, UnicodeError):
-        return False
-
-
-def own_group(outlives_terminal: bool = False) -> dict[str, Any]:
-    """Popen arguments for an own process group, which the terminal's Ctrl-C does not reach.
-
-    outlives_terminal: on Windows a closed window ends what shares its console.
-    """
-    if sys.platform == "win32":
-        own_console = subprocess.CREATE_NO_WINDOW if outlives_terminal else 0
-        return {"creationflags": subprocess.CREATE_NEW_PROCESS_GROUP | own_console}
-    return {"start_new_session": True}

@@ -5,11 +5,11 @@ from collections.abc import Collection
 from contextlib import suppress
 from typing import Any
 from urllib.error import HTTPError
-from urllib.parse import quote, unquote, urlsplit
 
 from common.dead_letters import TURN
 from terminal.config import Settings
-from terminal.views.management import ask, default_address
+from terminal.management import ManagementClient, segment
+from terminal.urls import BrokerUrl
 from tools.trace.topology import UNKNOWN, Binding, BrokerQueue, Topology, order
 
 QUEUES_MOST = 60  # on the page; those of the kit first
@@ -40,12 +40,8 @@ def topology_of(settings: Settings, asked_at: float, hidden: Collection[str] = (
 
 def _ask(settings: Settings, path: str) -> Any:
     """{} in the path is the vhost."""
-    url = settings.urls[0]
-    parts = urlsplit(url)
-    return ask("GET", settings.management_url or default_address(url),
-               unquote(parts.username or "guest"), unquote(parts.password or "guest"),
-               path.format(quote(unquote(parts.path[1:]) or "/", safe="")),
-               ca_file=settings.ca_file)
+    vhost = segment(BrokerUrl(settings.urls[0]).vhost)
+    return ManagementClient.for_settings(settings).request("GET", path.format(vhost))
 
 
 def _has_alarm(settings: Settings) -> bool:

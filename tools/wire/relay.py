@@ -21,7 +21,7 @@ from contextlib import suppress
 from typing import Any
 
 from terminal.config import KitError
-from tools.system.shell import own_group
+from tools.system.processes import own_group
 from tools.wire import relay_process
 from tools.wire.decoder import Reader
 from tools.wire.events import Move

@@ -1,0 +1,47 @@
+"""Ask a broker simple questions over a plain socket. Standard library only."""
+
+import os
+import re
+import socket
+import ssl
+
+from terminal.urls import LOCAL_HOSTS
+
+AMQP_HEADER = b"AMQP\x00\x00\x09\x01"
+METHOD_FRAME = 1
+
+
+def answers_amqp(host: str, port: int, timeout: float = 2.0) -> bool:
+    """Whether a broker at host:port answers the first step of an AMQP handshake."""
+    try:
+        # Windows takes two seconds to refuse a connection to this machine.
+        wait_s = min(timeout, 0.5) if os.name == "nt" and host in LOCAL_HOSTS else timeout
+        with socket.create_connection((host, port), timeout=wait_s) as connection:
+            connection.settimeout(timeout)
+            connection.sendall(AMQP_HEADER)
+            return connection.recv(1) == bytes([METHOD_FRAME])
+    except OSError:
+        return False
+
+
+def known_faults(version: str) -> str:
+    """A sentence for a RabbitMQ that should not be opened to a class; else ""."""
+    numbers = tuple(map(int, re.findall(r"\d+", version)[:3]))
+    if not numbers or numbers >= (4, 4, 1) or (4, 3, 8) <= numbers < (4, 4):
+        return ""
+    return (f"RabbitMQ {'.'.join(map(str, numbers))} es anterior a los arreglos de 4.3.8 y 4.4.1,"
+            " de fallos que cualquier usuario del broker puede aprovechar: para una clase,"
+            " actualízalo (docker compose pull, brew upgrade rabbitmq) o úsalo solo en el aula.")
+
+
+def broker_property(host: str, port: int, name: str, tls: ssl.SSLContext | None = None) -> str:
+    """What the broker there says of itself, as its version; "" if it does not say."""
+    try:
+        with (socket.create_connection((host, port), timeout=2) as plain,
+              tls.wrap_socket(plain, server_hostname=host) if tls else plain as connection):
+            connection.sendall(AMQP_HEADER)
+            greeting = connection.recv(4096)
+    except OSError:
+        return ""
+    found = re.search(name.encode() + rb"S\0\0\0(.)", greeting, re.DOTALL)  # and its length
+    return greeting[found.end():][:found[1][0]].decode(errors="replace") if found else ""
