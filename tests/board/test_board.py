@@ -27,8 +27,8 @@ from tools.brokers.node import new_node
 from tools.brokers.probes import answers_amqp
 from tools.brokers.sync_channel import SyncChannel
 from tools.trace.clients import Processes
-from tools.trace.entries import Scene
-from tools.wire.events import Counted, Move, Opened, Published
+from tools.trace.entries import Snapshot
+from tools.wire.events import Counted, Opened, Published, WireEvent
 
 pytestmark = pytest.mark.any_broker
 
@@ -57,14 +57,14 @@ def test_a_name_arrives_as_typed(desk, kit):
 
 
 def test_without_a_broker_a_publish_is_answered_at_once(desk, kit):
-    desk.log.add(Scene(0, 0, "down", "user_events", (), ()))
+    desk.log.add(Snapshot(0, 0, "down", "user_events", (), ()))
     with pytest.raises(Exception, match="El broker está parado. Arráncalo antes."):
         desk.do({"do": "publish", "level": 3, "nombre": "Ana"})
     assert kit.depth("email_queue") == 0
 
 
 def test_of_a_program_that_holds_nothing_no_message_is_said_to_return(desk):
-    desk.log.add(Scene(0, 0, "up", "user_events", (), ()))
+    desk.log.add(Snapshot(0, 0, "up", "user_events", (), ()))
     assert desk.do({"do": "cut", "program": desk.connect(1, 0)}).endswith("no tenía nada sin ack.")
 
 
@@ -75,7 +75,7 @@ def test_a_name_that_no_event_may_carry_is_one_sentence(desk):
 
 
 def test_events_that_may_be_lost_on_their_way_are_not_called_sent(desk, shared_node):
-    heard: list[Move] = []
+    heard: list[WireEvent] = []
     with relayed(shared_node, heard.append) as behind:
         settings = desk.scripts.settings
         settings["RABBITMQ_URL"] = settings["RABBITMQ_URL"].replace(

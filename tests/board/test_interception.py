@@ -21,7 +21,7 @@ from tools.board import interception
 from tools.board.app import Board
 from tools.brokers import discovery, node, service
 from tools.brokers.discovery import Broker, NoBroker, answers
-from tools.brokers.external import Other
+from tools.brokers.external import ExternalBroker
 from tools.brokers.node import new_node
 from tools.brokers.probes import answers_amqp
 from tools.brokers.sync_channel import SyncChannel
@@ -286,7 +286,7 @@ def test_a_broker_of_others_keeps_its_port_and_a_line_leads_to_the_board(
 
 
 def test_a_password_is_not_shown_in_the_line_that_leads_to_the_board():
-    other = Other.notice
+    other = ExternalBroker.notice
     assert "RABBITMQ_URL=amqp://ana:CONTRASEÑA@127.0.0.1:5673/x" in other(
         None, "amqp://ana:s3cr3t0@127.0.0.1:5673/x")
 

@@ -8,7 +8,7 @@ from terminal.config import ROOT, KitError
 from tools.lessons import page, parser
 from tools.lessons.player import Playing
 from tools.lessons.progress import Progress
-from tools.trace.entries import DONE, QUEUED, Program, Scene, Step
+from tools.trace.entries import DONE, QUEUED, Program, Snapshot, Step
 
 [EXAMPLE] = re.findall(r"```ini\n(.*?)```", (ROOT / "docs/lecciones.md").read_text("utf-8"), re.S)
 
@@ -20,7 +20,7 @@ def lesson_of(tmp_path, text, encoding="utf-8"):
 
 def playing(name, *consumers):
     programs = tuple(Program(who, who, "consumer", f"{who}_queue") for who in consumers)
-    return Playing(parser.read(parser.FOLDER / name), 0, Scene(0, 0, "up", "", (), programs))
+    return Playing(parser.read(parser.FOLDER / name), 0, Snapshot(0, 0, "up", "", (), programs))
 
 
 def test_the_laboratory_has_the_words_of_the_lessons():
@@ -50,7 +50,7 @@ def test_the_ways_of_a_step_are_those_of_one_event(messages, is_done):
     played = playing("01-dos-consumidores.ini", "email", "loyalty")
     for who, message in zip(("email", "loyalty", "analytics"), messages):
         for state in QUEUED, DONE:
-            played.hear(Step(0, 0, who, message, message, "", state, f"queue:{who}_queue", ""))
+            played.handle(Step(0, 0, who, message, message, "", state, f"queue:{who}_queue", ""))
     played.look()
     assert played.is_done == is_done
 

@@ -9,15 +9,15 @@ import pytest
 
 from tests.support.board_client import Page
 from tools.board.log import Log
-from tools.board.server import MOST_BODY, Server
+from tools.board.server import MAX_BODY, Server
 from tools.commands.board import log
-from tools.trace.entries import DONE, HELD, QUEUED, Scene, Step, as_json
+from tools.trace.entries import DONE, HELD, QUEUED, Snapshot, Step, as_json
 
 pytestmark = pytest.mark.any_broker
 
 
-def scene(n: int) -> Scene:
-    return Scene(n, float(n), "up", "user_events", (), ())
+def scene(n: int) -> Snapshot:
+    return Snapshot(n, float(n), "up", "user_events", (), ())
 
 
 def step(n: int, copy: str = "a", state: str = QUEUED) -> Step:
@@ -31,7 +31,7 @@ def numbers(found) -> list[int]:
     return [noted.n for noted in found]
 
 
-def written(entry: Scene | Step) -> dict:
+def written(entry: Snapshot | Step) -> dict:
     return json.loads(json.dumps(as_json(entry)))
 
 
@@ -63,7 +63,7 @@ def test_a_lasting_notice_of_the_scenes_hides_none_of_the_board():
 
 def test_a_full_log_still_draws_the_present(monkeypatch):
     """Copy a is in its queue from the start, b was moved on and on, c has left."""
-    monkeypatch.setattr(log, "MOST_BYTES", 20_000)
+    monkeypatch.setattr(log, "MAX_BYTES", 20_000)
     kept = Log()
     for entry in (scene(1), step(2, "a"), step(3, "b"), step(4, "c"), scene(5),
                   step(6, "c", DONE)):
@@ -82,8 +82,8 @@ def test_a_full_log_still_draws_the_present(monkeypatch):
 
 
 def test_of_too_many_copies_the_oldest_are_forgotten(monkeypatch):
-    monkeypatch.setattr(log, "MOST_BYTES", 20_000)
-    monkeypatch.setattr(log, "MOST_COPIES", 10)
+    monkeypatch.setattr(log, "MAX_BYTES", 20_000)
+    monkeypatch.setattr(log, "MAX_COPIES", 10)
     kept = Log()
     kept.add(scene(1))
     for n in range(2, 1000):
@@ -145,7 +145,7 @@ def test_another_page_cannot_press_a_button(web, page, origin):
     ("POST", "do", b"{}", {"Content_Type": "text/plain"}, 415),
     ("POST", "do", b"{}", {"Content_Length": None}, 411),
     ("POST", "do", b"{}", {"Content_Length": "-2"}, 411),
-    ("POST", "do", b"x" * (MOST_BODY + 1), {}, 413),
+    ("POST", "do", b"x" * (MAX_BODY + 1), {}, 413),
     ("POST", "", b"{}", {}, 404),
     ("GET", "do", b"", {}, 404),
     ("GET", "../server.py", b"", {}, 404),

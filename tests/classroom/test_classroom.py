@@ -24,13 +24,13 @@ from tools import environment
 from tools.board.classroom import _titles
 from tools.brokers import discovery as broker
 from tools.brokers import node, service
-from tools.brokers.local import MOST_BYTES
+from tools.brokers.local import MAX_BYTES
 from tools.brokers.probes import known_faults
 from tools.brokers.protocols import compose
 from tools.brokers.sync_channel import SyncChannel
 from tools.brokers.vhosts import IsolationError, isolated_url
 from tools.classroom import access, accounts, network, passwords, roster, status, store
-from tools.classroom.definitions import MOST_CONNECTIONS, MOST_QUEUES
+from tools.classroom.definitions import MAX_CONNECTIONS, MAX_QUEUES
 from tools.system import dotenv_file
 from tools.system import shell as command
 from tools.system.ports import accepts, free_port
@@ -267,17 +267,17 @@ def times_until_refused(act, most: int) -> tuple[int, str]:
 def test_a_loop_in_a_students_program_meets_a_limit_that_others_do_not_feel(teacher, students):
     opened = []
     count, why = times_until_refused(lambda _: opened.append(channel(students["ana-gil"])),
-                                     MOST_CONNECTIONS)
-    assert count == MOST_CONNECTIONS and "connection limit" in why
+                                     MAX_CONNECTIONS)
+    assert count == MAX_CONNECTIONS and "connection limit" in why
     with channel(students["inigo-obrien"]) as other:
         other.queue_declare("another", exclusive=True)
-        other.basic_publish("", "another", bytes(MOST_BYTES), mandatory=True)
+        other.basic_publish("", "another", bytes(MAX_BYTES), mandatory=True)
         with pytest.raises(AMQPChannelError):
-            other.basic_publish("", "another", bytes(MOST_BYTES + 1), mandatory=True)
+            other.basic_publish("", "another", bytes(MAX_BYTES + 1), mandatory=True)
     opened[0].queue_delete("email_queue")
     count, why = times_until_refused(
-        lambda number: opened[0].queue_declare(f"loop-{number}", exclusive=True), MOST_QUEUES)
-    assert count > MOST_QUEUES / 2 and "queue limit" in why
+        lambda number: opened[0].queue_declare(f"loop-{number}", exclusive=True), MAX_QUEUES)
+    assert count > MAX_QUEUES / 2 and "queue limit" in why
     assert up(teacher) == students
     for each in opened:
         each.close()

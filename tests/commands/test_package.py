@@ -17,7 +17,7 @@ from tests.support.pages import parts, read
 from tests.support.paths import ROOT
 
 COMMAND = "Scripts/rabbitmq-en-clase.exe" if os.name == "nt" else "bin/rabbitmq-en-clase"
-MOST_BYTES = 1_200_000
+MAX_BYTES = 1_200_000
 CHANGED = "loyalty_consumer_simple.py"
 
 
@@ -62,7 +62,7 @@ def names(wheel: Path) -> list[str]:
 
 
 def test_the_wheel_is_one_small_package_with_all_that_a_class_opens(wheel):
-    assert wheel.stat().st_size < MOST_BYTES
+    assert wheel.stat().st_size < MAX_BYTES
     top = {name.partition("/")[0] for name in names(wheel)}
     assert top == {"rabbitmq_en_clase", wheel.name.replace("-py3-none-any.whl", ".dist-info")}
     kit = {name.removeprefix("rabbitmq_en_clase/kit/") for name in names(wheel)}

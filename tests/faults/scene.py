@@ -13,7 +13,7 @@ from tests.faults.account import Account
 from tests.support.kit import Kit
 from tests.support.running import Running
 from tests.support.waiting import wait_until
-from tools.brokers.node import COUNTS_AT_MOST_MS
+from tools.brokers.node import MAX_COUNT_AGE_MS
 
 FAILPOINTS = Path(__file__).with_name("failpoints.py")
 SCRIPTS = {"email": "email_consumer_simple.py", "loyalty": "loyalty_consumer_simple.py",
@@ -143,7 +143,7 @@ class Scene:
             if any(left.values()) or dead_letters != sum(dead.values()) or any(
                     len(sent - self.done(name)) > dead.get(name, 0) for name in CONSUMERS):
                 busy_at = time.monotonic()
-            return time.monotonic() - busy_at > 2 * COUNTS_AT_MOST_MS / 1000
+            return time.monotonic() - busy_at > 2 * MAX_COUNT_AGE_MS / 1000
 
         wait_until(drained, "empty queues",
                    lambda: (f"done: {[len(self.done(name)) for name in CONSUMERS]} of {len(sent)};"

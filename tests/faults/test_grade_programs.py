@@ -22,7 +22,7 @@ from tests.support.student_programs import (
     solution,
     starter,
 )
-from tools.judge.challenge_harness import Stage
+from tools.judge.challenge_harness import ChallengeHarness
 from tools.judge.program import Program
 
 SEEDS = int(os.environ.get("KIT_SEEDS", "1"))
@@ -83,7 +83,7 @@ def test_a_slow_machine_changes_no_verdict_on_a_publisher(text, first, mortal_no
             function(*arguments)
         return late
 
-    monkeypatch.setattr(Stage, "note_copied", slowed(Stage.note_copied))
+    monkeypatch.setattr(ChallengeHarness, "note_copied", slowed(ChallengeHarness.note_copied))
     monkeypatch.setattr(Program, "_note_claim", slowed(Program._note_claim))
     mortal_node.start()
     result = judged(mortal_node, text, 6, tmp_path)

@@ -26,7 +26,7 @@ def test_a_program_finds_the_file_beside_it_and_leaves_none_there(shared_node, t
 
 
 def test_a_right_and_slow_program_is_told_its_pace(shared_node, tmp_path, monkeypatch):
-    monkeypatch.setattr("tools.judge.challenge_harness.MOST_S", 15)
+    monkeypatch.setattr("tools.judge.challenge_harness.TIME_LIMIT_S", 15)
     (file := tmp_path / "lento.py").write_text(
         solution(1).replace("WORK_S = 0.02", "WORK_S = 1.2"), encoding="utf-8")
     assert "el programa tarda 1." in grade(shared_node, [sys.executable, str(file)], 1, 1)["reason"]

@@ -5,25 +5,25 @@ from dataclasses import replace
 
 from tests.support.nodes import relayed
 from tests.support.waiting import wait_until
-from tools.trace.entries import LEAVING, Scene, Step
-from tools.trace.live import Story
+from tools.trace.entries import LEAVING, Snapshot, Step
+from tools.trace.live import LiveTracker
 
 
 class Board:
     """What is told of a kit behind a relay. kit: with the relay's address."""
 
     def __init__(self, kit):
-        self.told: list[Step | Scene] = []
+        self.told: list[Step | Snapshot] = []
         self.kit = kit
-        self.story = Story(replace(kit.settings, management_url=kit.node.management_url),
+        self.story = LiveTracker(replace(kit.settings, management_url=kit.node.management_url),
                            self.told.append)
 
     def steps(self, **wanted) -> list[Step]:
         return [entry for entry in list(self.told) if isinstance(entry, Step) and all(
             getattr(entry, name) == value for name, value in wanted.items())]
 
-    def scene(self) -> Scene:
-        return [entry for entry in list(self.told) if isinstance(entry, Scene)][-1]
+    def scene(self) -> Snapshot:
+        return [entry for entry in list(self.told) if isinstance(entry, Snapshot)][-1]
 
     def wait_for(self, count: int = 1, **wanted) -> list[Step]:
         """Steps with these fields."""

@@ -14,7 +14,7 @@ from ecomarket import CONSUMERS
 from terminal.config import KitError
 from tools.board.log import Log, Noted
 from tools.board.server import Server
-from tools.trace.entries import LEAVING, Entry, Program, Queue, Scene, Step
+from tools.trace.entries import LEAVING, Entry, Program, Queue, Snapshot, Step
 
 DELAYS_S = (5.0, 30.0, 120.0)
 
@@ -56,7 +56,7 @@ class WrittenLog:
         values = {"broker": self.broker, "exchange": EXCHANGE, "notice": self.notice,
                   "queues": (*queues, named(DEAD_LETTER_QUEUE)),
                   "programs": tuple(self.programs.values())} | changes
-        self.entries.append(Scene(len(self.entries) + 1, self.at, **values))
+        self.entries.append(Snapshot(len(self.entries) + 1, self.at, **values))
 
     def start(self, consumer: str, ours: bool = True, **more: Any) -> Program:
         others = sum(each.queue == CONSUMERS[consumer] for each in self.programs.values())

@@ -7,7 +7,7 @@ from tests.support.kit import failed_headers
 from tools.trace.entries import Step
 from tools.trace.polling import LISTED_S, Counts
 from tools.trace.topology import Topology, supposed
-from tools.trace.tracker import Narrator
+from tools.trace.tracker import Tracker
 from tools.wire import events as moves
 from tools.wire.events import Message
 
@@ -36,8 +36,8 @@ class WrittenWire:
     def __init__(self, topology: Topology | None = None) -> None:
         self.at = 1000.0
         self.steps: list[Step] = []
-        self.narrator = Narrator("/", self._tell)
-        self.processes = self.narrator.picture.processes
+        self.tracker = Tracker("/", self._tell)
+        self.processes = self.tracker.picture.processes
         self._last: dict[int, int] = {}  # of each connection, its last message or delivery
         self.read(topology or supposed(config.load({"RETRY_DELAYS": "5,30"}), 0.0, ""))
 
@@ -45,9 +45,9 @@ class WrittenWire:
         if isinstance(entry, Step):
             self.steps.append(entry)
 
-    def hear(self, move: type[moves.Move], connection: int, *fields, **more) -> None:
+    def handle(self, move: type[moves.WireEvent], connection: int, *fields, **more) -> None:
         self.at += MOMENT_S
-        self.narrator.hear(move(self.at, connection, *fields, **more))
+        self.tracker.handle(move(self.at, connection, *fields, **more))
 
     # ------------------------------------------------------------ what was told
 
@@ -66,40 +66,40 @@ class WrittenWire:
         """Return the number of the connection."""
         connection = len(self._last) + 1
         self._last[connection] = 0
-        self.hear(moves.Opened, connection, SCRIPTS.get(name, name), vhost, "guest", pid)
+        self.handle(moves.Opened, connection, SCRIPTS.get(name, name), vhost, "guest", pid)
         return connection
 
     def consume(self, name: str, queue: str = "", pid: int = 0) -> int:
         connection = self.connect(name, pid)
-        self.hear(moves.Consuming, connection, 1, "tag", queue or CONSUMERS.get(
+        self.handle(moves.Consuming, connection, 1, "tag", queue or CONSUMERS.get(
             name, DEAD_LETTER_QUEUE))
         return connection
 
     def close(self, connection: int, how: str = "") -> None:
-        self.hear(moves.Closed, connection, how)
+        self.handle(moves.Closed, connection, how)
 
     def publish(self, connection: int, message: Message, *, level: int = 2) -> int:
         """Return the number that its confirm has, 0 without one."""
         number = 0
         if level == 3:
             number = self._last[connection] = self._last[connection] + 1
-        self.hear(moves.Published, connection, 1, message, level > 1, number)
+        self.handle(moves.Published, connection, 1, message, level > 1, number)
         return number
 
     def answer(self, connection: int, *numbers: int, confirmed: bool = True) -> None:
-        self.hear(moves.Answered, connection, 1, numbers, confirmed)
+        self.handle(moves.Confirmed, connection, 1, numbers, confirmed)
 
     def deliver(self, connection: int, queue: str, message: Message, *, again: bool = False,
                 held: bool = True) -> int:
         """Return the delivery tag."""
         self._last[connection] += 1
-        self.hear(moves.Delivered, connection, 1, self._last[connection], queue, again, message,
+        self.handle(moves.Delivered, connection, 1, self._last[connection], queue, again, message,
                   held)
         return self._last[connection]
 
     def settle(self, connection: int, *numbers: int, verb: str = "ack", requeue: bool = False
                ) -> None:
-        self.hear(moves.Settled, connection, 1, numbers, verb, requeue)
+        self.handle(moves.Settled, connection, 1, numbers, verb, requeue)
 
     # ------------------------------------------------------------ the broker
 
@@ -107,10 +107,10 @@ class WrittenWire:
         """The board asks which queues there are."""
         self.at += MOMENT_S + LISTED_S
         topology.asked_at = self.at
-        self.narrator.topology_read(topology, self.at)
+        self.tracker.topology_read(topology, self.at)
 
     def count(self, after_s: float = MOMENT_S, consumers: dict[str, int] | None = None,
               **ready: int) -> None:
         """The board counts the messages of these queues."""
         self.at += after_s
-        self.narrator.counted(Counts(self.at, ready, consumers or {}), self.at)
+        self.tracker.counted(Counts(self.at, ready, consumers or {}), self.at)

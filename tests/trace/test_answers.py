@@ -10,7 +10,7 @@ from common import exchange
 from tests.support.waiting import wait_until
 from tests.support.watched_broker import watched
 from tools.trace import listing
-from tools.trace.entries import DEAD, DONE, GONE, HELD, LOST, PUBLISHED, QUEUED, Scene
+from tools.trace.entries import DEAD, DONE, GONE, HELD, LOST, PUBLISHED, QUEUED, Snapshot
 
 # As the tutorials do; it alone has transactions.
 pytestmark = pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")
@@ -62,7 +62,7 @@ def test_messages_that_were_there_before_it_are_counted_in_two_scenes_as_the_pag
         kit.publish_event()
     with watched(kit) as board:
         wait_until(lambda: [told.queues[0].ready for told in board.told
-                            if isinstance(told, Scene) and told.queues][-2:] == [5, 5], "5 listos")
+                            if isinstance(told, Snapshot) and told.queues][-2:] == [5, 5], "5 listos")
 
 
 @pytest.mark.parametrize("known", [True, False], ids=["known before", "told by the broker"])

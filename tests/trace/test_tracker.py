@@ -45,7 +45,7 @@ def wire():
 def last_queue(wire: WrittenWire, **arguments) -> str:
     """Let the wire have one more queue, "coupons", with these arguments."""
     named = {f"x-{name.replace('_', '-')}": value for name, value in arguments.items()}
-    known = wire.narrator.picture.topology.queues.values()
+    known = wire.tracker.picture.topology.queues.values()
     wire.read(Topology([*known, BrokerQueue("coupons", named)], {EXCHANGE: "fanout"}))
     return "coupons"
 
@@ -101,7 +101,7 @@ def test_an_event_that_no_queue_takes_is_lost(wire):
     assert wire.steps[-1].why.endswith("lo borra, y aun así lo confirma.")
     message = event_message(queue="nowhere")
     wire.publish(publisher, message, level=3)
-    wire.hear(events.Returned, publisher, 1, message, "NO_ROUTE")
+    wire.handle(events.Returned, publisher, 1, message, "NO_ROUTE")
     assert (wire.steps[-1].state, wire.steps[-1].why) == (
         LOST, "Ninguna cola lo recibe: el broker lo devuelve a events_publisher_levels.py, que así"
               " se entera.")
@@ -136,10 +136,10 @@ def test_two_messages_with_the_same_text_are_two(wire):
 
 def test_a_first_event_waits_until_its_new_queues_are_read(wire):
     """The program declares and publishes at once."""
-    queues = wire.narrator.picture.topology
+    queues = wire.tracker.picture.topology
     wire.read(Topology([], {EXCHANGE: "fanout"}))
     publisher = wire.connect("publisher")
-    wire.hear(events.TopologyChanged, publisher, "/")
+    wire.handle(events.TopologyChanged, publisher, "/")
     message = event_message()
     wire.publish(publisher, message)
     email = wire.consume("email")
@@ -153,10 +153,10 @@ def test_a_first_event_waits_until_its_new_queues_are_read(wire):
 def test_a_queue_that_lived_for_a_moment_had_its_message(wire):
     """It was deleted before the board could ask for it."""
     program, message = wire.connect("tool.py"), event_message(queue="short")
-    wire.hear(events.TopologyChanged, program, "/")
+    wire.handle(events.TopologyChanged, program, "/")
     wire.publish(program, message)
     wire.settle(program, wire.deliver(program, "short", message))
-    wire.read(wire.narrator.picture.topology)
+    wire.read(wire.tracker.picture.topology)
     assert [step.state for step in wire.steps] == [PUBLISHED, QUEUED, HELD, DONE]
 
 
@@ -194,7 +194,7 @@ def test_what_no_queue_takes_goes_to_the_alternate_exchange():
 def test_a_way_that_the_board_cannot_know_is_not_guessed(wire):
     wire.read(Topology([BrokerQueue("q")], {"x": "x-random"}, [Binding("x", "", "q")]))
     with pytest.raises(UnknownRoute):
-        wire.narrator.picture.topology.route("x", "")
+        wire.tracker.picture.topology.route("x", "")
     wire.publish(wire.connect("publisher"), replace(event_message(), exchange="x"))
     assert wire.steps[-1].why.startswith("x es un exchange de tipo x-random: el tablero no sabe")
 
@@ -349,7 +349,7 @@ def test_another_consumer_of_the_queue_gets_what_a_dead_one_held(wire):
 def test_a_consumer_that_ends_returns_what_it_had_not_begun(wire):
     loyalty = wire.consume("loyalty")
     tag = wire.deliver(loyalty, "loyalty_queue", event_message())
-    wire.hear(events.Cancelled, loyalty, 1, "tag")
+    wire.handle(events.Cancelled, loyalty, 1, "tag")
     wire.settle(loyalty, tag, verb="nack", requeue=True)
     wire.count(loyalty_queue=1)
     assert wire.steps[-1].why == ("loyalty se cerró sin haberlo empezado: el broker lo devuelve a"
@@ -408,7 +408,7 @@ def test_on_a_slow_machine_the_counts_are_ahead_of_the_wire(wire):
     publisher = wire.connect("publisher")
     for _ in range(3):
         wire.publish(publisher, event_message())
-        wire.narrator.hear(events.TopologyChanged(wire.at, publisher, "/"), wire.at + 5)
+        wire.tracker.handle(events.TopologyChanged(wire.at, publisher, "/"), wire.at + 5)
         wire.at += 5
         wire.count(email_queue=0, loyalty_queue=3, analytics_queue=3)
     assert {step.state for step in wire.steps} == {PUBLISHED, QUEUED}
@@ -439,7 +439,7 @@ def test_a_message_may_say_how_long_it_waits(board):
 
 
 def test_a_deleted_queue_takes_its_messages_along(wire):
-    queues = wire.narrator.picture.topology.queues
+    queues = wire.tracker.picture.topology.queues
     wire.publish(wire.connect("publisher"), event_message())
     wire.read(Topology([queue for name, queue in queues.items() if name != "email_queue"],
                        {EXCHANGE: "fanout"}))
@@ -452,19 +452,19 @@ def test_a_message_that_waited_before_the_board_is_known_once_it_is_delivered(wi
     email = wire.consume("email")
     wire.deliver(email, "email_queue", event_message("Ana"))
     assert (wire.steps[-1].state, wire.steps[-1].name) == (HELD, "Ana")
-    assert wire.narrator.picture.ready["email_queue"] == 2
+    assert wire.tracker.picture.ready["email_queue"] == 2
 
 
 def test_a_hundred_thousand_waiting_messages_are_a_number(wire):
     publisher, message = wire.connect("publisher"), event_message()
     for _ in range(5000):
         wire.publish(publisher, message)
-    assert wire.narrator.picture.ready["email_queue"] == 5000
-    assert len(wire.steps) == 2 * 3 * copies.IN_A_QUEUE_MOST
+    assert wire.tracker.picture.ready["email_queue"] == 5000
+    assert len(wire.steps) == 2 * 3 * copies.MAX_IN_A_QUEUE
     held = wire.consume("email")
-    for _ in range(copies.COPIES_MOST):
+    for _ in range(copies.MAX_COPIES):
         wire.deliver(held, "email_queue", event_message())
-    assert len(wire.narrator.picture.copies.all()) == copies.COPIES_MOST
+    assert len(wire.tracker.picture.copies.all()) == copies.MAX_COPIES
 
 
 def test_after_too_much_only_what_is_certain_stays(wire):
@@ -474,12 +474,12 @@ def test_after_too_much_only_what_is_certain_stays(wire):
     tag = wire.deliver(email, "email_queue", message)
     later = event_message()
     wire.publish(publisher, later)
-    wire.hear(events.Counted, 0, 500, 1000, 900)
+    wire.handle(events.Counted, 0, 500, 1000, 900)
     wire.count(email_queue=0, loyalty_queue=502, analytics_queue=502)
-    assert wire.narrator.busy
-    assert wire.narrator.rates() == {"published": 500, "delivered": 1000, "settled": 900}
-    wire.narrator.tick(wire.at + 2)
-    assert not wire.narrator.busy
+    assert wire.tracker.busy
+    assert wire.tracker.rates() == {"published": 500, "delivered": 1000, "settled": 900}
+    wire.tracker.tick(wire.at + 2)
+    assert not wire.tracker.busy
     [gone] = [step for step in wire.steps if step.state == GONE]
     assert (gone.place, gone.message) == ("queue:email_queue", later.id)
     wire.settle(email, tag)
@@ -492,12 +492,12 @@ def test_after_too_much_only_what_is_certain_stays(wire):
 def test_a_frozen_broker_reads_nothing_until_it_is_thawed(wire):
     publisher, email = wire.connect("publisher"), wire.consume("email")
     tag = wire.deliver(email, "email_queue", event_message())
-    wire.hear(BrokerGone, 0, frozen=True)
+    wire.handle(BrokerGone, 0, frozen=True)
     wire.publish(publisher, event_message())
     wire.settle(email, tag)
     assert wire.steps[-1].state == PUBLISHED
-    wire.hear(BrokerBack, 0)
-    wire.read(wire.narrator.picture.topology)
+    wire.handle(BrokerBack, 0)
+    wire.read(wire.tracker.picture.topology)
     assert [step.state for step in wire.steps[-2:]] == [QUEUED, DONE]
 
 
@@ -506,7 +506,7 @@ def test_a_broker_that_stops_is_the_reason_and_not_the_consumer(wire):
     email, message = wire.consume("email"), event_message()
     wire.deliver(email, "email_queue", message)
     wire.close(email)
-    wire.hear(BrokerGone, 0)
+    wire.handle(BrokerGone, 0)
     assert wire.steps[-1].state == QUEUED
     assert wire.steps[-1].why == ("El broker se paró antes del ack: sigue en email_queue, y se"
                                   " entregará otra vez.")
@@ -515,10 +515,10 @@ def test_a_broker_that_stops_is_the_reason_and_not_the_consumer(wire):
 def test_a_frozen_broker_that_is_killed_has_not_read_what_was_sent(wire):
     publisher, email, message = wire.connect("publisher"), wire.consume("email"), event_message()
     tag = wire.deliver(email, "email_queue", message)
-    wire.hear(BrokerGone, 0, frozen=True)
+    wire.handle(BrokerGone, 0, frozen=True)
     wire.publish(publisher, event_message())
     wire.settle(email, tag)
-    wire.hear(BrokerGone, 0)
+    wire.handle(BrokerGone, 0)
     lost, returned = wire.steps[-2:]
     assert lost.state == LOST
     assert lost.why.startswith("El broker murió antes de leer")
@@ -576,19 +576,19 @@ def test_a_consumer_without_a_broker_is_not_dead(wire):
     wire.close(wire.consume("email", pid=8))
     assert gone_from(wire, 60, ours={8}) == {"p1": "", "p2": "sin conexión"}
     wire.close(loyalty)
-    wire.hear(BrokerGone, 0)
+    wire.handle(BrokerGone, 0)
     assert gone_from(wire, 60) == {"p1": "sin conexión", "p2": "sin conexión"}
     wire.at += 60
-    wire.hear(BrokerBack, 0)
+    wire.handle(BrokerBack, 0)
     assert gone_from(wire, 1) == {"p1": "sin conexión", "p2": "sin conexión"}
     assert gone_from(wire, 4) == {}
 
 
 def test_programs_that_come_and_go_are_forgotten(wire):
-    for pid in range(1, 3 * clients.CONNECTIONS_MOST):
+    for pid in range(1, 3 * clients.MAX_CONNECTIONS):
         wire.close(wire.connect("publisher", pid=pid % 500))
-    assert len(wire.processes._known) <= clients.KNOWN_MOST
-    assert len(wire.processes._of) <= clients.CONNECTIONS_MOST
+    assert len(wire.processes._known) <= clients.MAX_KNOWN
+    assert len(wire.processes._of) <= clients.MAX_CONNECTIONS
 
 
 def test_another_vhost_is_another_story(wire):

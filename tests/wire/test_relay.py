@@ -32,10 +32,10 @@ from tools.system.ports import accepts
 from tools.system.processes import own_group
 from tools.wire import relay_process
 from tools.wire.events import (
-    Answered,
     Cancelled,
     ChannelClosed,
     Closed,
+    Confirmed,
     Consuming,
     Counted,
     Delivered,
@@ -77,8 +77,8 @@ class Cable:
 @pytest.fixture
 def cable(request):
     """Its parameter, if it has one: the most connections."""
-    moves, go, hear = slow_board()
-    relay = Relay(hear, getattr(request, "param", relay_process.MOST_CONNECTIONS))
+    moves, go, handle = slow_board()
+    relay = Relay(handle, getattr(request, "param", relay_process.MAX_CONNECTIONS))
     with socket.create_server(("127.0.0.1", 0)) as server:
         server.settimeout(10)
         yield Cable(relay, moves, go, server, relay.listen(0, server.getsockname()))
@@ -338,8 +338,8 @@ class Heard:
 
 @pytest.fixture
 def heard(kit, shared_node):
-    moves, go, hear = slow_board()
-    with relayed(shared_node, hear) as node:
+    moves, go, handle = slow_board()
+    with relayed(shared_node, handle) as node:
         url = kit.url.replace(f":{shared_node.port}/", f":{node.port}/")
         behind = kit.using(url=url, started=[], node=node)
         yield Heard(behind, moves, go)
@@ -373,7 +373,7 @@ def test_each_step_of_a_message_is_told_with_what_it_carries(heard):
         Opened(0, 1, heard.told(Opened)[0].name, vhost, "guest"),
         TopologyChanged(0, 1, vhost),
         Published(0, 1, 1, message, True, 1),
-        Answered(0, 1, 1, (1,), True),
+        Confirmed(0, 1, 1, (1,), True),
         Delivered(0, 1, 1, 1, "q", False, message),
         Settled(0, 1, 1, (1,), "nack", True),
         Consuming(0, 1, 1, tag, "q"),
@@ -445,9 +445,9 @@ def test_names_that_the_broker_chooses_and_requests_without_an_answer_are_read(h
     assert [(move.tag, move.queue) for move in heard.told(Consuming)] == [
         (tag, queue), ("mine", queue)]
     assert {move.queue for move in heard.told(Delivered)} == {queue}
-    held = {move.number for move in heard.told(Delivered)[:4] if move.held}
+    held = {move.delivery_tag for move in heard.told(Delivered)[:4] if move.manual_ack}
     [settled] = heard.told(Settled)
-    assert len(held) == 2 and set(settled.numbers) == held and settled.requeue
+    assert len(held) == 2 and set(settled.delivery_tags) == held and settled.requeue
 
 
 def test_messages_that_no_queue_takes_come_back_and_a_large_one_is_cut_short(heard):
@@ -462,7 +462,7 @@ def test_messages_that_no_queue_takes_come_back_and_a_large_one_is_cut_short(hea
     [returned], [delivered] = heard.told(Returned), heard.told(Delivered)
     assert (returned.reason, returned.message.routing_key) == ("NO_ROUTE", "nowhere")
     assert returned.message.body == delivered.message.body == body[:relay_process.BODY_BYTES]
-    assert returned.message.id == delivered.message.id != "" and not delivered.held
+    assert returned.message.id == delivered.message.id != "" and not delivered.manual_ack
 
 
 def test_after_a_broken_frame_a_connection_is_passed_on_unread(heard):
@@ -517,14 +517,14 @@ def test_the_scripts_of_the_kit_are_told_by_name_and_process(heard):
     heard.wait_for(Closed, len(heard.told(Opened)))
     assert ("loyalty_consumer_simple.py", consumer.process.pid) in {
         (move.name, move.pid) for move in heard.told(Opened)}
-    delivered = [(move.connection, move.channel, move.number) for move in heard.told(Delivered)]
+    delivered = [(move.connection, move.channel, move.delivery_tag) for move in heard.told(Delivered)]
     settled = [(move.connection, move.channel, number) for move in heard.told(Settled)
-               for number in move.numbers]
+               for number in move.delivery_tags]
     assert len(delivered) >= 10 and sorted(delivered) == sorted(settled)
-    answered = [(move.connection, move.channel, number) for move in heard.told(Answered)
-                for number in move.numbers]
-    assert sorted(answered) == sorted((move.connection, move.channel, move.number)
-                                      for move in heard.told(Published) if move.number)
+    answered = [(move.connection, move.channel, number) for move in heard.told(Confirmed)
+                for number in move.delivery_tags]
+    assert sorted(answered) == sorted((move.connection, move.channel, move.delivery_tag)
+                                      for move in heard.told(Published) if move.delivery_tag)
 
 
 def test_what_is_too_much_to_be_read_is_counted_and_then_read_again(heard):
@@ -554,7 +554,7 @@ def test_what_is_too_much_to_be_read_is_counted_and_then_read_again(heard):
         return sum(getattr(move, name) for move in heard.told(Counted))
 
     def numbers(kind: type) -> list[int]:
-        return sorted(number for move in heard.told(kind) for number in move.numbers)
+        return sorted(number for move in heard.told(kind) for number in move.delivery_tags)
 
     wait_until(read_again, "messages to be read again")
     wait_until(lambda: len(heard.told(Delivered)) + counted("delivered") == count, "all of them")
@@ -562,5 +562,5 @@ def test_what_is_too_much_to_be_read_is_counted_and_then_read_again(heard):
     wait_until(lambda: len(numbers(Settled)) + counted("settled") == count, "all acks")
     assert counted("delivered") > 0
     assert len(heard.told(Published)) + counted("published") == count
-    assert numbers(Settled) == [move.number for move in heard.told(Delivered)]
-    assert numbers(Answered) == [move.number for move in heard.told(Published)]
+    assert numbers(Settled) == [move.delivery_tag for move in heard.told(Delivered)]
+    assert numbers(Confirmed) == [move.delivery_tag for move in heard.told(Published)]

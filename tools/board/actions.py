@@ -28,7 +28,7 @@ START_S = 20  # until a consumer says something
 SURVIVES_S = 0.5  # the first event may kill it
 TROUBLE_S = 1  # until one that says what is wrong has ended
 SLOW_S = 30  # of the simulated failure: time to ask the class, and to kill the consumer
-MOST_EVENTS = 100_000  # of one click
+MAX_EVENTS = 100_000  # of one click
 RATES = [half / 2 for half in range(21)]  # events a second, of the slider
 SCRIPTS = {"email": "email_consumer_simple", "loyalty": "loyalty_consumer_simple",
            "analytics": "analytics_consumer"}
@@ -124,7 +124,7 @@ class Actions:
             if not rate:
                 return f"Ya no se publica. Eventos que confirmó el broker: {confirmed}."
             self._stream.append(self._scripts.start(
-                *command, "--json", f"--rate={rate}", f"--count={MOST_EVENTS}"))
+                *command, "--json", f"--rate={rate}", f"--count={MAX_EVENTS}"))
         return f"Eventos por segundo: {rate:g}".replace(".", ",") + "."
 
     def _replay(self, _: dict[str, Any]) -> str:
@@ -254,8 +254,8 @@ def _events(count: int) -> str:
 
 def _count(request: dict[str, Any]) -> int:
     count = request.get("count", 1)
-    if type(count) is not int or not 1 <= count <= MOST_EVENTS:
-        raise WrongRequest(f"El número de eventos va de 1 a {MOST_EVENTS}.")
+    if type(count) is not int or not 1 <= count <= MAX_EVENTS:
+        raise WrongRequest(f"El número de eventos va de 1 a {MAX_EVENTS}.")
     return count
 
 

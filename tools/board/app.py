@@ -16,7 +16,7 @@ from terminal.windows import as_typed_here
 from tools.board.actions import SCRIPTS, Actions
 from tools.board.beginning import create_queues, start_broker
 from tools.board.classroom import Students
-from tools.board.interception import Place, find
+from tools.board.interception import Interception, find
 from tools.board.lessons import Lessons
 from tools.board.log import Log
 from tools.board.scripts import Script, Scripts
@@ -24,10 +24,10 @@ from tools.brokers import service
 from tools.brokers.discovery import NoBroker, answers
 from tools.brokers.node import kept_node
 from tools.trace.clients import Process, Processes
-from tools.trace.entries import Entry, Scene
-from tools.trace.live import Story
+from tools.trace.entries import Entry, Snapshot
+from tools.trace.live import LiveTracker
 from tools.trace.standing import Standing
-from tools.wire.events import Move, Opened
+from tools.wire.events import Opened, WireEvent
 from tools.wire.relay import Relay
 
 POLL_S = 0.1
@@ -50,10 +50,10 @@ class Board:
     def __init__(self, yes: bool) -> None:
         self._yes = yes
         self.log = Log()
-        self.place: Place | None = None
+        self.place: Interception | None = None
         self._starting = threading.Lock()  # a broker
         self._started_broker = False
-        self._story: Story | None = None
+        self._story: LiveTracker | None = None
         self._standing, self._hearing = Standing(), threading.Lock()  # for the next story
         self.students = Students(self.log, lambda: self.place, self._show)
         self._urls = config.load().urls  # of a broker that may come
@@ -87,10 +87,10 @@ class Board:
         try:
             self._stand(find(self._yes))
         except NoBroker:
-            self.log.add(Scene(0, time.time(), "down", EXCHANGE, (), ()))
+            self.log.add(Snapshot(0, time.time(), "down", EXCHANGE, (), ()))
             self._show_notice(NO_BROKER)
 
-    def _stand(self, place: Place) -> None:
+    def _stand(self, place: Interception) -> None:
         settings = _settings_of(place)
         self._show(settings, place.programs_url)
         place.stand(self._relay, self._heard)
@@ -106,7 +106,7 @@ class Board:
             if self._story:
                 self._story.close()
                 self.log.begin_anew()
-            self._story = Story(settings, self._tell)
+            self._story = LiveTracker(settings, self._tell)
             self._story.picture.ours, self._story.picture.slow = self._ours, self._slow
             for move in self._standing.moves():
                 self._story.heard(move)
@@ -115,7 +115,7 @@ class Board:
     def _tell(self, entry: Entry) -> None:
         self.log.add(entry)
         if not self.students.watched:
-            self.lessons.hear(entry)
+            self.lessons.handle(entry)
 
     def look_around(self) -> None:
         """Say what somebody has to know or to do; without a broker, look whether there is one.
@@ -154,7 +154,7 @@ class Board:
                 self._news = f"{consumer} ha terminado. Lo último que dijo: {script.last_line}"
                 self._news_until = time.monotonic() + NEWS_S
 
-    def _heard(self, move: Move) -> None:
+    def _heard(self, move: WireEvent) -> None:
         with self._hearing:
             self._standing.heard(move)
             if self._story:
@@ -246,7 +246,7 @@ class Board:
                 service.down(self._yes)
 
 
-def _settings_of(place: Place) -> config.Settings:
+def _settings_of(place: Interception) -> config.Settings:
     return replace(config.load(), urls=(place.url,), management_url=place.management_url)
 
 

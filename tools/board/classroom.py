@@ -11,7 +11,7 @@ from urllib.parse import urlsplit
 
 from terminal import config
 from terminal.config import KitError, Settings, endpoints
-from tools.board.interception import Place
+from tools.board.interception import Interception
 from tools.board.log import Log
 from tools.brokers.health import NAME
 from tools.brokers.management import Administrator, NotThere
@@ -30,7 +30,7 @@ class Students:
     """place(): where the board stands, None without a broker. show(settings, programs_url): lets
     the diagram show the vhost of settings.url."""
 
-    def __init__(self, log: Log, place: Callable[[], Place | None],
+    def __init__(self, log: Log, place: Callable[[], Interception | None],
                  show: Callable[[Settings, str], None]) -> None:
         self.actions = {"watch": self._watch, "cut student": self._cut}
         self._log, self._place, self._show = log, place, show
@@ -39,7 +39,7 @@ class Students:
         self._looked_at = 0.0
         self.watched = ""  # a student's user; "" for the teacher's own vhost
 
-    def _find(self) -> tuple[Classroom, Place] | None:
+    def _find(self) -> tuple[Classroom, Interception] | None:
         """The class, if it is on the broker that the board stands in front of. Raises KitError."""
         classroom, place = store.load(), self._place()
         if not classroom or not place:
@@ -63,7 +63,7 @@ class Students:
         except KitError as error:
             return {"watched": "", "problem": str(error)}
 
-    def _tiles(self, classroom: Classroom, place: Place) -> dict[str, Any]:
+    def _tiles(self, classroom: Classroom, place: Interception) -> dict[str, Any]:
         scene = self._log.scene
         problem = STOPPED if scene and scene.broker != "up" else ""
         with self._looking:
@@ -101,7 +101,7 @@ class Students:
         return (f"{student.name} ya no tiene ninguna conexión: lo que estaba sin ack vuelve a su"
                 " cola. Sus programas pueden conectarse otra vez.")
 
-    def _student(self, request: dict[str, Any]) -> tuple[Student, Place]:
+    def _student(self, request: dict[str, Any]) -> tuple[Student, Interception]:
         found = self._find()
         for student in found[0].students if found else ():
             if student.user == request.get("user"):
@@ -122,7 +122,7 @@ def _tile(state: State, title: str) -> dict[str, Any]:
             "programs": [short(name) for name in state.programs if name != NAME]}
 
 
-def _administrator(place: Place) -> Administrator:
+def _administrator(place: Interception) -> Administrator:
     return Administrator(place.url, place.management_url, config.load())
 
 

@@ -16,9 +16,9 @@ from terminal.config import KitError
 from terminal.urls import LOCAL_HOSTS, BrokerUrl
 from tools.brokers import service
 from tools.brokers.discovery import configured_url
-from tools.brokers.health import Health, Pulse
+from tools.brokers.health import Health, HealthCheck
 from tools.brokers.protocols import Behind
-from tools.wire.events import BrokerBack, BrokerGone, Move
+from tools.wire.events import BrokerBack, BrokerGone, WireEvent
 from tools.wire.relay import Relay
 
 PAUSE_S = 0.15  # between two looks at the broker
@@ -29,12 +29,12 @@ CHANGE_S = 5.0  # until the board has seen what a button did
 START_S = 90.0
 
 
-def find(yes: bool) -> "Place":
+def find(yes: bool) -> "Interception":
     """The place in front of the broker that runs. Raises NoBroker."""
-    return Place(service.for_board(yes))
+    return Interception(service.for_board(yes))
 
 
-class Place:
+class Interception:
     """url: of the broker itself. own: the kit started it, so the buttons work. notice: one sentence
     if somebody has to do something to be seen, else ""."""
 
@@ -44,7 +44,7 @@ class Place:
         self.url = _moved(self._url, behind.inner[1]) if behind.own else self._url
         self.management_url = behind.broker.management_url
         self.description, self.notice = behind.broker.description, ""
-        self._pulse = Pulse(self.url)
+        self._pulse = HealthCheck(self.url)
         self._health = Health.WELL
         self._port = behind.port  # of the relay
         self._in_front = False
@@ -63,7 +63,7 @@ class Place:
         """Whether the programs of a class on other computers pass through the board."""
         return bool(self._room)
 
-    def stand(self, relay: Relay, heard: Callable[[Move], None]) -> None:
+    def stand(self, relay: Relay, heard: Callable[[WireEvent], None]) -> None:
         """Take the port; from then on, tell BrokerGone and BrokerBack. Raises KitError."""
         self._relay, self._heard = relay, heard
         self._take_port()

@@ -23,7 +23,7 @@ from tools.lessons.conditions import owner
 from tools.lessons.parser import Lesson, LessonStep
 from tools.lessons.player import Playing
 from tools.lessons.progress import Progress
-from tools.trace.entries import Entry, Scene
+from tools.trace.entries import Entry, Snapshot
 
 DELAYS = "1,2,4"
 READY_S = 30
@@ -44,10 +44,10 @@ class Lessons:
         self._management_url = ""
         self._lock, self._changing = threading.Lock(), threading.Lock()
 
-    def hear(self, entry: Entry) -> None:
+    def handle(self, entry: Entry) -> None:
         with self._lock:
             if self._playing:
-                self._playing.hear(entry)
+                self._playing.handle(entry)
 
     def pressed(self, order: actions.Order) -> actions.Order:
         with self._lock:
@@ -144,7 +144,7 @@ class Lessons:
     # ------------------------------------------------------------ setting the scene
 
     @property
-    def _scene(self) -> Scene:
+    def _scene(self) -> Snapshot:
         assert self._log.scene
         return self._log.scene
 
@@ -208,7 +208,7 @@ class Lessons:
             program.ours and program.role == "consumer" and not program.gone
             for program in scene.programs))
 
-    def _wait_until(self, shows: Callable[[Scene], bool]) -> None:
+    def _wait_until(self, shows: Callable[[Snapshot], bool]) -> None:
         """If it never does, the strip says what is missing."""
         ends_at = time.monotonic() + READY_S
         while not shows(self._scene) and time.monotonic() < ends_at:

@@ -10,11 +10,11 @@ import time
 from dataclasses import dataclass, replace
 
 from common.exchange import EXCHANGE
-from tools.trace.entries import LEAVING, Entry, Scene, Step, as_json
+from tools.trace.entries import LEAVING, Entry, Snapshot, Step, as_json
 
-MOST_BYTES = 16_000_000  # of entries, as JSON; at 100 events a second, half a minute
-MOST_COPIES = 5_000  # whose last step is kept beyond that
-MOST_AT_ONCE = 1_000  # entries that a page gets in one message
+MAX_BYTES = 16_000_000  # of entries, as JSON; at 100 events a second, half a minute
+MAX_COPIES = 5_000  # whose last step is kept beyond that
+MAX_AT_ONCE = 1_000  # entries that a page gets in one message
 
 _to_json = json.JSONEncoder(ensure_ascii=False, separators=(",", ":")).encode
 
@@ -33,7 +33,7 @@ class Log:
     """scene: the last that was told."""
 
     def __init__(self) -> None:
-        self.scene: Scene | None = None
+        self.scene: Snapshot | None = None
         self._notice = ""  # the board's
         self._scenes_notice = ""  # the one that the last scene came with
         self._changed = threading.Condition()
@@ -53,7 +53,7 @@ class Log:
 
     def add(self, entry: Entry) -> None:
         with self._changed:
-            if isinstance(entry, Scene):
+            if isinstance(entry, Snapshot):
                 self._scenes_notice = entry.notice
                 entry = replace(entry, notice=f"{entry.notice} {self._notice}".strip())
             copy = entry.copy if isinstance(entry, Step) else ""
@@ -68,14 +68,14 @@ class Log:
             noted = Noted(self._count, entry.at, copy, text)
             self._entries.append(noted)
             self._bytes += len(noted.text)
-            if isinstance(entry, Scene):
+            if isinstance(entry, Snapshot):
                 self.scene = entry
             else:
                 self._kept.pop(copy, None)
                 self._last[copy] = noted.n
                 if entry.state in LEAVING:
                     del self._last[copy]
-            if self._bytes > MOST_BYTES:
+            if self._bytes > MAX_BYTES:
                 self._drop_a_tenth()
             self._changed.notify_all()
 
@@ -87,12 +87,12 @@ class Log:
             self._last.clear()
             self._bytes = 0
             self._count += 1  # so no page finds the entry that it waits for: it gets all, anew
-            self.add(Scene(0, time.time(), "up", EXCHANGE, (), ()))
+            self.add(Snapshot(0, time.time(), "up", EXCHANGE, (), ()))
             self._old_scene = self._entries[0]
 
     def _drop_a_tenth(self) -> None:
         count = 0
-        while self._bytes > MOST_BYTES * 0.9:
+        while self._bytes > MAX_BYTES * 0.9:
             old = self._entries[count]
             count += 1
             self._bytes -= len(old.text)
@@ -101,12 +101,12 @@ class Log:
             elif self._last.get(old.copy) == old.n:
                 self._kept[old.copy] = old
         del self._entries[:count]
-        while len(self._kept) > MOST_COPIES:
+        while len(self._kept) > MAX_COPIES:
             copy = next(iter(self._kept))
             del self._kept[copy], self._last[copy]
 
     def read(self, after: int = 0, wait_s: float = 0) -> list[Noted]:
-        """What follows entry `after`, at most MOST_AT_ONCE; [] if nothing comes in time. If that is
+        """What follows entry `after`, at most MAX_AT_ONCE; [] if nothing comes in time. If that is
         no longer here, and at 0, all that there is, anew: it begins with a scene."""
         with self._changed:
             if not self._entries or after == self._entries[-1].n:
@@ -115,8 +115,8 @@ class Log:
                 return []
             if self._entries[0].n <= after + 1 <= self._entries[-1].n:
                 first = after + 1 - self._entries[0].n
-                return self._entries[first:first + MOST_AT_ONCE]
-            return self._beginning(anew=after > 0) + self._entries[:MOST_AT_ONCE]
+                return self._entries[first:first + MAX_AT_ONCE]
+            return self._beginning(anew=after > 0) + self._entries[:MAX_AT_ONCE]
 
     def whole(self) -> list[Noted]:
         """All that there is."""

@@ -24,7 +24,7 @@ from tools.board.log import Log
 HOST = "127.0.0.1"
 TYPES = {".html": "text/html; charset=utf-8", ".css": "text/css; charset=utf-8",
          ".js": "text/javascript; charset=utf-8", ".svg": "image/svg+xml", ".png": "image/png"}
-MOST_BODY = 10_000  # bytes of a request
+MAX_BODY = 10_000  # bytes of a request
 BATCH_S = 0.02  # entries wait for others at most this long
 SILENCE_S = 10  # then a page gets an empty line: it tells whether somebody still listens
 PATIENCE_S = 30  # for a page that takes nothing, or a request that does not end
@@ -133,7 +133,7 @@ class Handler(BaseHTTPRequestHandler):
         length = _number(self.headers.get("Content-Length", ""))
         if length is None:
             raise Refused(HTTPStatus.LENGTH_REQUIRED, "Falta cuánto ocupa la petición.")
-        if length > MOST_BODY:
+        if length > MAX_BODY:
             raise Refused(HTTPStatus.REQUEST_ENTITY_TOO_LARGE, "La petición es demasiado grande.")
         try:
             request = json.loads(self.rfile.read(length))

@@ -28,7 +28,7 @@ NOT_OURS = ("Este broker no lo arrancó el kit, así que el tablero no lo para n
             " tú, y se verá.")
 
 
-class Other:
+class ExternalBroker:
     """host: its name or address for a class."""
 
     where, own = "other", False
@@ -77,7 +77,7 @@ class Other:
         pass
 
 
-def for_class(settings: Settings, host: str | None) -> Other:
+def for_class(settings: Settings, host: str | None) -> ExternalBroker:
     """The one of these settings. Raises NoBroker."""
     url = next(filter(answers, settings.urls), "")
     if not url:
@@ -88,7 +88,7 @@ def for_class(settings: Settings, host: str | None) -> Other:
     if not re.fullmatch(r"[\w.-]+|[\da-fA-F:]+", host):
         cli.wrong_usage(f"--host {host} no vale: escribe el nombre o la dirección del broker")
     pages = settings.management_url or default_address(url)
-    return Other(Broker(url, pages, "el de RABBITMQ_URL"), host)
+    return ExternalBroker(Broker(url, pages, "el de RABBITMQ_URL"), host)
 
 
 def behind_the_last_board() -> Broker | None:

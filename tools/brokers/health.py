@@ -28,7 +28,7 @@ class Health(Enum):
     GONE = "accepts no connection"
 
 
-class Pulse:
+class HealthCheck:
     """Asks the broker at this URL."""
 
     def __init__(self, url: str) -> None:

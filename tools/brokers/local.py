@@ -16,12 +16,12 @@ from tools.brokers.probes import answers_amqp
 from tools.classroom import store
 
 ROOM_PORT = Path(__file__).with_name("room_port.erl")
-MOST_BYTES = 1_048_576  # of a message; the kit sends 256 KiB at most
+MAX_BYTES = 1_048_576  # of a message; the kit sends 256 KiB at most
 TAKE_S = 10  # until it has its port again
 FILES = 10_240  # that a broker may open: each connection is one. A Mac's terminal allows 256
 
 
-class KeptNode:
+class LocalBroker:
     """host: this computer's address for a class."""
 
     where, own = "node", True
@@ -90,7 +90,7 @@ class KeptNode:
         their way, like the port keeper's."""
         node, user = self._node, unquote(urlsplit(self.url).username or "guest")
         return (f"element(2,file:script({_erlang(str(ROOM_PORT))}))",
-                f"{host},{node.port},{node.management_port},{_erlang(user)},{MOST_BYTES}")
+                f"{host},{node.port},{node.management_port},{_erlang(user)},{MAX_BYTES}")
 
     def _run(self, function: str, arguments: str) -> None:
         answer = self._node.ctl("eval", f"({function})({arguments}).")

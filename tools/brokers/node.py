@@ -43,7 +43,7 @@ STOP_TIMEOUT_S = 60
 EPMD_TIMEOUT_S = 5
 POLL_S = 0.1
 HTTP_TIMEOUT_S = 30
-COUNTS_AT_MOST_MS = 1000  # age of the message counts with disable_stats and enable_queue_totals
+MAX_COUNT_AGE_MS = 1000  # age of the message counts with disable_stats and enable_queue_totals
 EPMD_KILL_REQUEST, EPMD_NAMES_REQUEST = b"\x00\x01k", b"\x00\x01n"
 PORT_USES = {"port": "AMQP", "management": "página de gestión", "distribution": "entre nodos",
              "epmd": "epmd, los nombres de los nodos"}
@@ -346,7 +346,7 @@ class Node:
             "ERL_EPMD_ADDRESS": "127.0.0.1",
             "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS":
                 "-kernel inet_dist_use_interface {127,0,0,1} +sbwt none"
-                f" -rabbit quorum_tick_interval {COUNTS_AT_MOST_MS}"
+                f" -rabbit quorum_tick_interval {MAX_COUNT_AGE_MS}"
                 + f" -eval catch{self._port_keeper()}" * self.has_made_room()
                 + f" -eval {at_start}" * bool(at_start),
             # With this the start script replaces itself with the broker instead of being its

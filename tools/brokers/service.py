@@ -24,8 +24,8 @@ from tools.brokers.discovery import (
     require_server,
     with_placeholder,
 )
-from tools.brokers.external import Other, behind_the_last_board
-from tools.brokers.local import KeptNode
+from tools.brokers.external import ExternalBroker, behind_the_last_board
+from tools.brokers.local import LocalBroker
 from tools.brokers.node import KEPT_NODE, Node, OldData, kept_node
 from tools.brokers.probes import answers_amqp, broker_property
 from tools.brokers.protocols import Behind
@@ -59,7 +59,7 @@ def up(yes: bool) -> int:
     require_server(yes)
     console.print_line(STARTING)
     node = start(kept_node() or _new_kept_node(configured), configured, yes)
-    return _describe(KeptNode(node).broker)
+    return _describe(LocalBroker(node).broker)
 
 
 def start(node: Node, url: str, yes: bool) -> Node:
@@ -90,11 +90,11 @@ def may_use(broker: Broker, yes: bool) -> bool:
     return False
 
 
-def started() -> KeptNode | Compose | None:
+def started() -> LocalBroker | Compose | None:
     """The broker that `up` has started and nobody has stopped. It may be frozen."""
     node = kept_node()
     if node and node.running:
-        return KeptNode(node)
+        return LocalBroker(node)
     return Compose() if discovery.COMPOSE_MARK.exists() else None
 
 
@@ -125,7 +125,7 @@ def status(yes: bool) -> int:
 def running_broker() -> Broker | None:
     url, node = configured_url(), kept_node()  # the settings first: they may be wrong
     if node and node.running and answers(node.url):
-        return KeptNode(node).broker
+        return LocalBroker(node).broker
     if discovery.COMPOSE_MARK.exists() and answers(compose_broker().url):
         return compose_broker()
     if answers(url):
@@ -138,7 +138,7 @@ def for_board(yes: bool) -> Behind:
     """The broker that runs. Raises NoBroker."""
     node = kept_node()
     if node and node.running and not _scripts_use_another(node):  # it may be frozen
-        return KeptNode(node)
+        return LocalBroker(node)
     if discovery.COMPOSE_MARK.exists() and answers_amqp("127.0.0.1", compose_port()):
         return Compose()
     running = running_broker() or behind_the_last_board()
@@ -150,7 +150,7 @@ def for_board(yes: bool) -> Behind:
             " va cifrado: usa otro broker, como el de kit.py broker up.")
     if running.description == FOREIGN and not may_use(running, yes):
         raise config.KitError("El tablero necesita un broker.")
-    return Other(running)
+    return ExternalBroker(running)
 
 
 def _scripts_use_another(node: Node) -> bool:

@@ -9,8 +9,8 @@ from terminal.urls import LOCAL_HOSTS, BrokerUrl
 from tools.brokers import discovery, service
 from tools.brokers.compose import Compose
 from tools.brokers.discovery import NoBroker, answers
-from tools.brokers.external import Other, for_class
-from tools.brokers.local import KeptNode, allow_many_connections
+from tools.brokers.external import ExternalBroker, for_class
+from tools.brokers.local import LocalBroker, allow_many_connections
 from tools.brokers.node import kept_node
 from tools.brokers.protocols import Room
 from tools.classroom.network import chosen_host
@@ -23,7 +23,7 @@ def prepare(kept: Classroom | None, settings: Settings, named: bool, host: str |
     """The broker for `up`, and whether it was started for the class. named: the command line names
     the broker. Raises KitError."""
     is_here = urlsplit(settings.urls[0]).hostname in LOCAL_HOSTS
-    is_other = kept is not None and kept.where == Other.where
+    is_other = kept is not None and kept.where == ExternalBroker.where
     if kept and is_other and (named or not is_here or any(map(answers, settings.urls))):
         return _reachable(_of_today(kept, settings, host)), False
     if kept and named:
@@ -35,7 +35,7 @@ def prepare(kept: Classroom | None, settings: Settings, named: bool, host: str |
     return _on_this_computer(kept, settings, host, yes), started
 
 
-def _of_today(kept: Classroom, settings: Settings, host: str | None) -> Other:
+def _of_today(kept: Classroom, settings: Settings, host: str | None) -> ExternalBroker:
     """At another address, if the network has given this computer another one."""
     room = _of_class(kept, settings, host)
     if (not host and BrokerUrl(room.url).host in LOCAL_HOSTS
@@ -52,20 +52,20 @@ def _on_this_computer(kept: Classroom | None, settings: Settings, host: str | No
     node = kept_node()
     if node and node.running:
         node.start()  # it may be frozen
-        return KeptNode(node, chosen)
-    if node and kept and kept.where == KeptNode.where:
-        return KeptNode(service.start(node, node.url, yes), chosen)
+        return LocalBroker(node, chosen)
+    if node and kept and kept.where == LocalBroker.where:
+        return LocalBroker(service.start(node, node.url, yes), chosen)
     if code := service.up(yes):
         sys.exit(code)
     node = kept_node()
     if node and node.running:
-        return KeptNode(node, chosen)
+        return LocalBroker(node, chosen)
     if discovery.COMPOSE_MARK.exists():
         return Compose(chosen)
     return _reachable(for_class(settings, host))
 
 
-def _reachable(room: Other) -> Other:
+def _reachable(room: ExternalBroker) -> ExternalBroker:
     """Raise KitError if the students would meet a closed port."""
     host, port = BrokerUrl(room.address).address
     if not accepts(host, port):
@@ -77,21 +77,21 @@ def _reachable(room: Other) -> Other:
 
 def running(kept: Classroom, settings: Settings) -> Room:
     """The broker of a class that there is. Raises KitError."""
-    if kept.where == Other.where:
+    if kept.where == ExternalBroker.where:
         return _of_class(kept, settings)
     node = kept_node()
     room: Room | None = None
     if kept.where == Compose.where:
         room = Compose(kept.host)
     elif node and node.running:
-        room = KeptNode(node, kept.host)
+        room = LocalBroker(node, kept.host)
     if not room or not answers(room.url):
         raise NoBroker("El broker de la clase está parado: arráncalo con python kit.py classroom up"
                        " y repite la orden.")
     return room
 
 
-def _of_class(kept: Classroom, settings: Settings, host: str | None = None) -> Other:
+def _of_class(kept: Classroom, settings: Settings, host: str | None = None) -> ExternalBroker:
     """RABBITMQ_URL may name another broker by now."""
     room = for_class(settings, host or kept.host)
     if endpoints([room.url]) != kept.reached:

@@ -19,10 +19,10 @@ from tools.classroom.accounts import Student
 from tools.classroom.store import Classroom
 
 # What a loop in a student's program meets, far above what the scripts of the kit use at once.
-MOST_CONNECTIONS = 50
-MOST_CHANNELS = 200
-MOST_QUEUES = 100  # of a vhost; in `clase`, for each student
-MOST_BYTES = 100_000_000  # in a queue: 150,000 events
+MAX_CONNECTIONS = 50
+MAX_CHANNELS = 200
+MAX_QUEUES = 100  # of a vhost; in `clase`, for each student
+MAX_BYTES = 100_000_000  # in a queue: 150,000 events
 ALL = {"configure": ".*", "write": ".*", "read": ".*"}
 # In `clase`, what has the user's name after its first dot: `loyalty_queue.ana-lopez.3f2a`.
 OWN = r"[^.]+\.{user}(\..+)?"
@@ -35,7 +35,7 @@ def of_class(classroom: Classroom, full: Collection[str] = ()) -> dict[str, Any]
         "vhosts": [{"name": vhost} for vhost in classroom.vhosts],
         "users": [_user(teacher, {}), *(_user(student, _user_limits()) for student in students)],
         "permissions": [_permission(teacher, CLASS_VHOST, ALL)],
-        "parameters": [_limits(CLASS_VHOST, {"max-queues": MOST_QUEUES * (len(students) + 1)})],
+        "parameters": [_limits(CLASS_VHOST, {"max-queues": MAX_QUEUES * (len(students) + 1)})],
         "exchanges": [_exchange(CLASS_VHOST)], "queues": [], "bindings": []}
     queues = _queues()
     for student in (teacher, *students):
@@ -45,7 +45,7 @@ def of_class(classroom: Classroom, full: Collection[str] = ()) -> dict[str, Any]
     for student in students:
         made["permissions"].append(_permission(student, CLASS_VHOST, rights_in_class(student.user)))
         made["parameters"] += [
-            _limits(student.user, {"max-connections": MOST_CONNECTIONS, "max-queues": MOST_QUEUES}),
+            _limits(student.user, {"max-connections": MAX_CONNECTIONS, "max-queues": MAX_QUEUES}),
             _shorter_queues(student.user)]
     return made
 
@@ -57,7 +57,7 @@ def _user(student: Student, limits: dict[str, int]) -> dict:
 
 
 def _user_limits() -> dict[str, int]:
-    return {"max-connections": MOST_CONNECTIONS, "max-channels": MOST_CHANNELS}
+    return {"max-connections": MAX_CONNECTIONS, "max-channels": MAX_CHANNELS}
 
 
 def _permission(student: Student, vhost: str, rights: dict[str, str]) -> dict:
@@ -79,7 +79,7 @@ def _shorter_queues(vhost: str) -> dict:
     dead letters: a full queue without x-overflow drops its oldest messages."""
     return {"component": "operator_policy", "name": "classroom", "vhost": vhost, "value": {
         "pattern": f"^(?!{exchange.DEAD_LETTER_QUEUE}$)", "apply-to": "queues", "priority": 0,
-        "definition": {"max-length-bytes": MOST_BYTES}}}
+        "definition": {"max-length-bytes": MAX_BYTES}}}
 
 
 def _exchange(vhost: str) -> dict:

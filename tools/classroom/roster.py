@@ -11,9 +11,9 @@ from pathlib import Path
 from terminal import cli, console
 from terminal.config import KitError
 from terminal.text_files import is_readable, read_text
-from tools.commands.arguments import MOST_STUDENTS
+from tools.commands.arguments import MAX_STUDENTS
 
-MOST_LETTERS = 100  # of a name
+MAX_LETTERS = 100  # of a name
 END = "\uffff"  # put behind the last line: a quote that is never closed swallows it
 SHOWN = 40  # letters of a value in a sentence
 NO_TEXT = {  # the first two bytes of other kinds of files, in lower case
@@ -89,8 +89,8 @@ def read_names(file: Path) -> list[Person]:
         people = list(_without_header(lines, delimiter))
     if not people:
         raise WrongList(f"En {file} no hay ningún nombre: escribe uno en cada línea.")
-    if len(people) > MOST_STUDENTS:
-        raise WrongList(f"En {file} hay {len(people)} nombres, y una clase tiene {MOST_STUDENTS}"
+    if len(people) > MAX_STUDENTS:
+        raise WrongList(f"En {file} hay {len(people)} nombres, y una clase tiene {MAX_STUDENTS}"
                        " como mucho: ¿es la lista de otra cosa?")
     return people
 
@@ -269,7 +269,7 @@ def _person(line: Line, written: str) -> Person:
 
 
 def _is_name(name: str) -> bool:
-    return any(map(str.isalpha, name)) and len(name) <= MOST_LETTERS and all(
+    return any(map(str.isalpha, name)) and len(name) <= MAX_LETTERS and all(
         letter.isalpha() or unicodedata.category(letter)[0] == "M" or letter in SIGNS
         for letter in name)
 

@@ -13,7 +13,7 @@ from terminal.config import ROOT
 
 BENCH_PARTS = ("publish, apart, threads, distant, consume, outbox, work, flow, letters, latency,"
                " board, scale, memory, ledger, retries o start_up")
-MOST_STUDENTS = 200
+MAX_STUDENTS = 200
 
 
 class Parser(argparse.ArgumentParser):
@@ -111,7 +111,7 @@ def _add_classroom(add: Callable[..., Parser]) -> None:
     up = add("up", "crea la clase, o añade a quien falte", to=actions)
     up.add_argument("--names", type=Path, metavar="ARCHIVO",
                     help="la lista de la clase, en CSV o en texto, como la exporta el centro")
-    up.add_argument("--students", type=cli.whole(1, MOST_STUDENTS), metavar="N",
+    up.add_argument("--students", type=cli.whole(1, MAX_STUDENTS), metavar="N",
                     help="sin lista: alumno-01, alumno-02…")
     up.add_argument("--host", metavar="DIRECCIÓN",
                     help="la de este equipo en la red del aula, si la que encuentra no es esa")

@@ -8,7 +8,7 @@ from tools.brokers import service
 from tools.brokers.discovery import NoBroker
 from tools.brokers.management import Administrator
 from tools.classroom import store
-from tools.classroom.access import KeptNode, running
+from tools.classroom.access import LocalBroker, running
 from tools.classroom.network import firewall_undo
 
 
@@ -42,7 +42,7 @@ def main_down(yes: bool, url: str | None = None, management_url: str | None = No
             administrator.ask("DELETE", f"{kind}/{quote(name, safe='')}")
     store.forget()
     console.print_line("La clase está quitada.", "ok")
-    if room.where == KeptNode.where:
+    if room.where == LocalBroker.where:
         for command in firewall_undo(classroom.ports):
             console.print_line(f"Si abriste el cortafuegos, ciérralo: {command}")
     return service.down(yes) if classroom.started else cli.EXIT_OK

@@ -12,9 +12,9 @@ from terminal.config import CLASS_VHOST, KitError, endpoints
 from tools.brokers.management import Administrator
 from tools.brokers.probes import known_faults
 from tools.classroom import store
-from tools.classroom.access import KeptNode, Other, prepare
+from tools.classroom.access import ExternalBroker, LocalBroker, prepare
 from tools.classroom.accounts import TEACHER, Student, enrol
-from tools.classroom.definitions import MOST_QUEUES, of_class
+from tools.classroom.definitions import MAX_QUEUES, of_class
 from tools.classroom.network import firewall_commands
 from tools.classroom.passwords import new_password
 from tools.classroom.roster import Person, numbered, read_names
@@ -32,7 +32,7 @@ def main_up(names: Path | None, students: int | None, host: str | None, yes: boo
     settings = config.load({"RABBITMQ_URL": url, "RABBITMQ_MANAGEMENT_URL": management_url})
     room, started = prepare(before, settings, url is not None, host, yes)
     administrator = Administrator(room.url, room.management_url, settings)
-    if room.where != Other.where:
+    if room.where != ExternalBroker.where:
         administrator.wait()  # it may have just started
     administrator.check()
     faults = known_faults(administrator.ask("GET", "overview").get("rabbitmq_version", ""))
@@ -89,7 +89,7 @@ def _full(administrator: Administrator) -> set[str]:
     the broker would refuse the whole class."""
     counts = Counter(queue["vhost"] for queue in administrator.ask("GET", "queues?columns=vhost"))
     needed = len([DEAD_LETTER_QUEUE, *CONSUMERS])
-    return {vhost for vhost, count in counts.items() if count + needed > MOST_QUEUES}
+    return {vhost for vhost, count in counts.items() if count + needed > MAX_QUEUES}
 
 
 def _tell(classroom: Classroom, before: Classroom | None, left: list[Student]) -> None:
@@ -120,7 +120,7 @@ def _count(students: int) -> str:
 
 
 def _about_the_network(classroom: Classroom) -> Iterator[str]:
-    if classroom.where == KeptNode.where:
+    if classroom.where == LocalBroker.where:
         yield ("Los equipos del aula entran por los puertos {} y {} de este. Si su cortafuegos está"
                " activo, ábrelos:".format(*classroom.ports))
         yield from (f"  {command}" for command in firewall_commands(classroom.ports))

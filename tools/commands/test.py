@@ -30,7 +30,7 @@ SMTP_PYTHON = "/usr/bin/python3"  # Debian's packages are for Debian's Python
 SMTP_PACKAGE, SMTP_MODULE = "python3-aiosmtpd", "aiosmtpd"
 COMPILED = ("common", "ecomarket", "terminal", "tools")
 PROCESSES = 6  # on two cores: most of a test is a wait
-RERUN_AT_MOST = 20  # failed tests: more of them are no accident
+MAX_RERUN = 20  # failed tests: more of them are no accident
 NODE = "KIT_TEST_NODE"  # environment: the folder of the node that all share
 STARTED, FAILED = "started", "failed"  # files beside that folder: the node has, or could not
 
@@ -81,7 +81,7 @@ def at_once(command: list[str], environment: dict[str, str], rerun_failed: bool,
                 node_stack.enter_context(new_node(Path(environment[NODE])))
             Path(folder, STARTED).touch()
             run = together(print_each(pytests))
-            if rerun_failed and run.only_tests_failed and len(run.failures) <= RERUN_AT_MOST:
+            if rerun_failed and run.only_tests_failed and len(run.failures) <= MAX_RERUN:
                 run = run.corrected(run_again(run.failures, command, environment, Path(folder)))
         except KeyboardInterrupt:  # each pytest also receives it and stops its brokers
             return EXIT_INTERRUPTED

@@ -31,8 +31,8 @@ from tools.brokers.sync_channel import Refused, SyncChannel
 from tools.judge.fake_service import Service
 from tools.judge.history import Bound, Recording
 from tools.judge.program import Program
-from tools.judge.sandbox import PROBE, QUEUE, Place, PrivateVhost, StudentVhost
-from tools.wire.events import BrokerBack, BrokerGone, Move
+from tools.judge.sandbox import PROBE, QUEUE, PrivateVhost, Sandbox, StudentVhost
+from tools.wire.events import BrokerBack, BrokerGone, WireEvent
 
 POINTS = 100  # of an event
 RETRY_DELAYS = "1,2,4"
@@ -40,9 +40,9 @@ POLL_S = 0.05
 GLANCE_S = 0.0003
 SENDS = 100  # tries
 TICK_S = 1
-MOST_S = 55  # of a grading, without the start of the node
+TIME_LIMIT_S = 55  # of a grading, without the start of the node
 GONE_S, TOLD_S = 5, 5
-MOST_ENTRIES = 20_000  # of the journal: a program that loops fills it
+MAX_ENTRIES = 20_000  # of the journal: a program that loops fills it
 NAMES = ("Ana", "Luis", "Eva", "Iván", "Sofía", "Juan", "Inés", "Noé", "Lía", "Óscar")
 
 
@@ -69,7 +69,7 @@ class ProgramEnded(Exception):
     """The program exited and the judge had not killed it."""
 
 
-class Stage:
+class ChallengeHarness:
     """A `with` block; nothing of it is left afterwards. broker: the judge's node, or the URL of a
     student's vhost. extra: more environment variables."""
 
@@ -96,7 +96,7 @@ class Stage:
         self._channel: SyncChannel | None = None
         self.service = Service(self._on_call, most_calls)
         settings: dict[str, str | None] = {"RETRY_DELAYS": RETRY_DELAYS, "QUEUE_TYPE": "quorum"}
-        self.place: Place = (StudentVhost(broker, config.load(settings))
+        self.place: Sandbox = (StudentVhost(broker, config.load(settings))
                              if isinstance(broker, str) else PrivateVhost(broker, seed))
         self.settings = config.load(settings | {"RABBITMQ_URL": self.place.url})
         self.wire = self.place.wire(self._heard, self._passes)
@@ -139,13 +139,13 @@ class Stage:
 
     def note(self, kind: str, text: str, event: str | None = None, at: float | None = None
              ) -> None:
-        if len(self.journal) < MOST_ENTRIES:
+        if len(self.journal) < MAX_ENTRIES:
             self.journal.append(Entry(self.now if at is None else at, event, kind, text))
 
     def wait(self, condition: Callable[[], object], seconds: float, doing: str) -> bool:
         """Wait for it, look at the program meanwhile, print a line a second. False: too late.
         Raises ProgramEnded."""
-        deadline = min(self.now + seconds, MOST_S)
+        deadline = min(self.now + seconds, TIME_LIMIT_S)
         while True:
             self.look()
             if condition():
@@ -410,7 +410,7 @@ class Stage:
         self.note("delivered", f"entregado{' otra vez' * again} al proceso {self.program.number}",
                   event, at)
 
-    def _passes(self, move: Move) -> None:
+    def _passes(self, move: WireEvent) -> None:
         """In a thread of the wire."""
         self.recording.passes(move, self.program)
 

@@ -6,7 +6,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 
 from common import exchange
-from tools.judge.challenge_harness import MOST_S, Event, ProgramEnded, Stage
+from tools.judge.challenge_harness import TIME_LIMIT_S, ChallengeHarness, Event, ProgramEnded
 
 COUNT = 120  # events that the publisher of challenge 6 is asked for
 FAILS_S = 2.5  # how long the service fails for an event, from its first call on
@@ -29,7 +29,7 @@ class NeverConsumed(Exception):
 @dataclass(frozen=True)
 class Challenge:
     title: str
-    acts: Callable[[Stage], None]
+    acts: Callable[[ChallengeHarness], None]
     rules: tuple[str, ...]
     kills_broker: bool = False
 
@@ -37,7 +37,7 @@ class Challenge:
 # ---------------------------------------------------------------- what a challenge is made of
 
 
-def begin(stage: Stage) -> None:
+def begin(stage: ChallengeHarness) -> None:
     """Start the program and see what it does with the first events. Raises NeverConsumed."""
     def shows() -> bool:
         return bool(stage.points or stage.sources)
@@ -57,7 +57,7 @@ def begin(stage: Stage) -> None:
         raise
 
 
-def settle(stage: Stage) -> None:
+def settle(stage: ChallengeHarness) -> None:
     """Wait until everything is done, or nothing more will come of what the program does."""
     changed = dict.fromkeys(("work left", "sign of life", "progress", "looked"), stage.now)
     seen: dict[str, object] = {}
@@ -87,7 +87,7 @@ def settle(stage: Stage) -> None:
     stage.late = not stage.wait(is_over, 60, "espera a que no quede nada por hacer")
 
 
-def kill_and_restart(stage: Stage, kind: str) -> None:
+def kill_and_restart(stage: ChallengeHarness, kind: str) -> None:
     """Kill at a delivery or right behind an ack, with events that wait for the program."""
     stage.look()
     stage.kill()
@@ -104,7 +104,7 @@ def kill_and_restart(stage: Stage, kind: str) -> None:
               + ("a media entrega" if kind == "deliver" else "justo tras un ack"))
 
 
-def kill_at_commit(stage: Stage) -> None:
+def kill_at_commit(stage: ChallengeHarness) -> None:
     """Kill right behind a commit: what the program meant to write in another one is missing."""
     stage.look()
     stage.kill()
@@ -115,7 +115,7 @@ def kill_at_commit(stage: Stage) -> None:
     stage.say(f"proceso {stage.program.number} matado justo tras un commit")
 
 
-def kill_before_ack(stage: Stage, *more: Event) -> None:
+def kill_before_ack(stage: ChallengeHarness, *more: Event) -> None:
     """Let it commit, and kill it before the broker gets its ack."""
     trap = stage.wire.catch("ack", stage.rng.randrange(2))
     stage.publish(*(stage.new_event() for _ in range(4)), *more)
@@ -130,7 +130,7 @@ def kill_before_ack(stage: Stage, *more: Event) -> None:
     stage.restart()
 
 
-def fail_for_some(stage: Stage, seconds: float, poison: tuple[Event, ...] = ()) -> None:
+def fail_for_some(stage: ChallengeHarness, seconds: float, poison: tuple[Event, ...] = ()) -> None:
     """The service fails for four events, while others are published."""
     failing = [stage.new_event() for _ in range(4)]
     for event in failing:
@@ -143,7 +143,7 @@ def fail_for_some(stage: Stage, seconds: float, poison: tuple[Event, ...] = ()) 
     stage.publish(*late, pace_s=0.06)
 
 
-def kill_while_it_calls(stage: Stage) -> None:
+def kill_while_it_calls(stage: ChallengeHarness) -> None:
     """The service does not answer; the program is killed while it waits."""
     event = stage.new_event()
     stage.service.hold(event.id)
@@ -156,7 +156,7 @@ def kill_while_it_calls(stage: Stage) -> None:
     stage.restart()
 
 
-def restart_broker(stage: Stage, kill: bool) -> None:
+def restart_broker(stage: ChallengeHarness, kill: bool) -> None:
     """With events on their way; afterwards, some more."""
     stage.publish(*(stage.new_event() for _ in range(10)))
     stage.say("el broker muere (SIGKILL) y vuelve" if kill else "el broker se para y vuelve")
@@ -173,7 +173,7 @@ def restart_broker(stage: Stage, kill: bool) -> None:
     stage.publish(*(stage.new_event() for _ in range(5)))
 
 
-def poisonous(stage: Stage) -> tuple[Event, ...]:
+def poisonous(stage: ChallengeHarness) -> tuple[Event, ...]:
     """Messages that no program can turn into an effect."""
     spare = stage.new_event()
     no_data = spare.body.partition(b',"data"')[0] + b"}"
@@ -182,7 +182,7 @@ def poisonous(stage: Stage) -> tuple[Event, ...]:
                  for number, body in enumerate(bodies, start=1))
 
 
-def _patience(stage: Stage) -> float:
+def _patience(stage: ChallengeHarness) -> float:
     """How long to wait for an ack: not long for a program that sends none, or no more."""
     kills = [entry.at for entry in stage.journal if entry.kind == "killed"]
     since = kills[-2] if len(kills) > 1 else 0
@@ -190,7 +190,7 @@ def _patience(stage: Stage) -> float:
                               for entry in stage.journal) else 1)
 
 
-def _start_s(stage: Stage) -> float:
+def _start_s(stage: ChallengeHarness) -> float:
     """The longest that a process took from its start to its first delivery."""
     longest, began = 0.0, None
     for entry in list(stage.journal):
@@ -201,14 +201,14 @@ def _start_s(stage: Stage) -> float:
     return longest
 
 
-def _done(stage: Stage) -> bool:
+def _done(stage: ChallengeHarness) -> bool:
     return all(stage.points.get(user, 0) >= points for user, points in stage.expected().items())
 
 
 # ---------------------------------------------------------------- the seven
 
 
-def acks_too_early(stage: Stage) -> None:
+def acks_too_early(stage: ChallengeHarness) -> None:
     begin(stage)
     for kind in ("ack", "deliver", "ack", "ack", "deliver", "ack", "ack", "ack"):
         kill_and_restart(stage, kind)
@@ -216,7 +216,7 @@ def acks_too_early(stage: Stage) -> None:
     settle(stage)
 
 
-def done_twice(stage: Stage) -> None:
+def done_twice(stage: ChallengeHarness) -> None:
     begin(stage)
     for _ in range(3):
         first = stage.new_event()
@@ -232,13 +232,13 @@ def done_twice(stage: Stage) -> None:
     settle(stage)
 
 
-def a_service_fails(stage: Stage) -> None:
+def a_service_fails(stage: ChallengeHarness) -> None:
     begin(stage)
     fail_for_some(stage, FAILS_S)
     settle(stage)
 
 
-def poison(stage: Stage) -> None:
+def poison(stage: ChallengeHarness) -> None:
     begin(stage)
     messages = [stage.new_event() for _ in range(20)]
     for message in poisonous(stage):
@@ -248,14 +248,14 @@ def poison(stage: Stage) -> None:
     settle(stage)
 
 
-def broker_restarts(stage: Stage) -> None:
+def broker_restarts(stage: ChallengeHarness) -> None:
     begin(stage)
     for kill in (False, True):
         restart_broker(stage, kill)
     settle(stage)
 
 
-def everything(stage: Stage) -> None:
+def everything(stage: ChallengeHarness) -> None:
     begin(stage)
     fail_for_some(stage, 2 * FAILS_S, poisonous(stage))
     kill_while_it_calls(stage)
@@ -270,7 +270,7 @@ def everything(stage: Stage) -> None:
     settle(stage)
 
 
-def publisher(stage: Stage) -> None:
+def publisher(stage: ChallengeHarness) -> None:
     """Events with no queue, events that do not arrive, confirms that do not arrive."""
     def catch(kind: str, skip: int, words: str) -> bool:
         """Whether the traffic is held there. The program may have exited: what it sent is held."""
@@ -299,7 +299,7 @@ def publisher(stage: Stage) -> None:
     stage.wire.release()
     said = -1
     with suppress(ProgramEnded):  # as it should, in the end
-        while said < len(stage.program.claims) <= COUNT and stage.now < MOST_S:
+        while said < len(stage.program.claims) <= COUNT and stage.now < TIME_LIMIT_S:
             said = len(stage.program.claims)  # slow, but it goes on
             stage.wait(bool, PUBLISHER_S, "espera a que el programa termine")
         stage.late = said < len(stage.program.claims) < COUNT

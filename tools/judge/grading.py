@@ -13,11 +13,11 @@ from common.exchange import topology
 from terminal.problems import describe
 from tools.brokers.node import Node, NodeError
 from tools.judge import address, report, submission
-from tools.judge.challenge_harness import MOST_S, ProgramEnded, Stage
+from tools.judge.challenge_harness import TIME_LIMIT_S, ChallengeHarness, ProgramEnded
 from tools.judge.challenges import CHALLENGES, COUNT, NeverConsumed
 from tools.judge.rules import HINTS, Broken, history, judge
 
-MOST_CALLS = 20  # of the service for an event, then it answers 200
+MAX_CALLS = 20  # of the service for an event, then it answers 200
 SLOW_S = 0.25  # for an event: more is the program's own pace
 
 
@@ -36,7 +36,7 @@ def grade(judges: Node | str, command: list[str] | str, number: int, seed: int,
     trouble, is_elsewhere = "", False
     with (
         tempfile.TemporaryDirectory(prefix="kit-grade-", ignore_cleanup_errors=True) as work,
-        Stage(judges, command, Path(work), cwd or _beside(command, Path(work)), seed, MOST_CALLS,
+        ChallengeHarness(judges, command, Path(work), cwd or _beside(command, Path(work)), seed, MAX_CALLS,
               {"COUNT": str(COUNT)}) as stage,
     ):
         stage.aloud = aloud
@@ -89,7 +89,7 @@ def _beside(command: list[str] | str, work: Path) -> Path:
     return submission.copy_folder(Path(command[-1]), work) if is_file else work
 
 
-def _why_late(stage: Stage) -> str:
+def _why_late(stage: ChallengeHarness) -> str:
     """The pace is the time from an event's delivery, or from the effect before it, to its own."""
     delivered: dict[str | None, float] = {}
     paces, before = [], 0.0
@@ -101,11 +101,11 @@ def _why_late(stage: Stage) -> str:
             before = entry.at
     if paces and (pace := median(paces)) > SLOW_S:
         return (f"no dio tiempo: el programa tarda {pace:.1f} s con cada evento, y el reto le da"
-                f" {len(stage.events)} en {MOST_S} s; quita o acorta sus pausas")
+                f" {len(stage.events)} en {TIME_LIMIT_S} s; quita o acorta sus pausas")
     return "no dio tiempo: este equipo está muy ocupado; califica otra vez"
 
 
-def _why_it_could_not(stage: Stage) -> str:
+def _why_it_could_not(stage: ChallengeHarness) -> str:
     for queue in topology(stage.settings):
         if "inequivalent arg" in stage.wire.refusal and f"'{queue.name}'" in stage.wire.refusal:
             return (f"{queue.name} ya existe, y el programa la declara de otra manera: no la"

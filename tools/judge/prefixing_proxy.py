@@ -16,7 +16,7 @@ from pika.spec import Exchange, Queue
 
 from common.exchange import EXCHANGE
 from tools.trace.topology import Binding, BrokerQueue, Topology
-from tools.wire.events import Move
+from tools.wire.events import WireEvent
 from tools.wire.proxy import Wire
 from tools.wire.relay_process import BODY, METHOD
 
@@ -25,13 +25,13 @@ NAMES = {"queue", "exchange", "source", "destination", "x-dead-letter-exchange",
 KEYS = {"routing_key", "x-dead-letter-routing-key"}
 
 
-class Apart(Wire):
+class PrefixingProxy(Wire):
     """queues: the program's declarations, by name. exchanges: their types."""
 
     renames = True
 
     def __init__(self, target: tuple[str, int], heard: Callable[[str, bytes, float], None],
-                 passes: Callable[[Move], None]) -> None:
+                 passes: Callable[[WireEvent], None]) -> None:
         self.prefix = f"juez{secrets.token_hex(4)}."
         self.queues: dict[str, Any] = {}
         self.exchanges = {EXCHANGE: "fanout"}

@@ -21,7 +21,7 @@ from tools.system.processes import own_group
 
 TAIL_BYTES = 4096
 TAIL_LINES = 8
-MOST_CLAIMS = 10_000
+MAX_CLAIMS = 10_000
 CHUNK = 65536
 FLOOD_PAUSE_S = 0.02  # after a full chunk: a program that floods stdout waits, the judge does not
 SWEEPS = 20
@@ -141,7 +141,7 @@ class Program:
         """A line {"id": …, "outcome": …}, as events_publisher_levels.py --json prints it. In front
         of it may stand what went to stderr without a line end: a progress bar."""
         _, brace, rest = line.partition(b"{")
-        if not brace or len(line) > TAIL_BYTES or len(self.claims) > MOST_CLAIMS:
+        if not brace or len(line) > TAIL_BYTES or len(self.claims) > MAX_CLAIMS:
             return
         with suppress(ValueError, RecursionError, KeyError, TypeError):
             claim = json.loads(brace + rest)

@@ -7,20 +7,20 @@ from pathlib import Path
 
 from terminal import console
 from tools.board.export import saved_page
-from tools.judge.challenge_harness import Stage
+from tools.judge.challenge_harness import ChallengeHarness
 from tools.judge.rules import RULES, Broken
 from tools.judge.tracking import story_of
-from tools.trace.entries import FAILED, HELD, LEAVING, LOST, Entry, Scene, Step
+from tools.trace.entries import FAILED, HELD, LEAVING, LOST, Entry, Snapshot, Step
 from tools.trace.messages import read
 
 # Entries of the journal about an event, as its line of steps calls them
 WORDS = {"effect": "efecto", "call": "servicio", "claim": "dice"}
-MOST_STEPS, MOST_ROUNDS = 80, 16  # steps of the event; of one that goes round in circles
+MAX_STEPS, MAX_ROUNDS = 80, 16  # steps of the event; of one that goes round in circles
 NEAR_S = 1.0  # a process that dies so soon after the event's last step may explain it
 AT_ONCE_S = 0.05  # it is killed at an ack, which is recorded a moment later
 
 
-def write(stage: Stage, broken: Broken | None, file: Path) -> str:
+def write(stage: ChallengeHarness, broken: Broken | None, file: Path) -> str:
     return save(file, partial(page_of, stage, broken) if broken else None)
 
 
@@ -40,7 +40,7 @@ def save(file: Path, page: Callable[[], str] | None) -> str:
     return str(file.relative_to(Path.cwd()) if file.is_relative_to(Path.cwd()) else file)
 
 
-def page_of(stage: Stage, broken: Broken) -> str:
+def page_of(stage: ChallengeHarness, broken: Broken) -> str:
     """While the stage is there."""
     event = broken.events[0] if broken.events else _last_taken(stage)
     ids = {read(message).id for message in stage.recording.messages()
@@ -52,14 +52,14 @@ def page_of(stage: Stage, broken: Broken) -> str:
     if life := _life(entries, ids):
         entries += _notes(stage, event, life, broken)
         entries.sort(key=lambda entry: entry.at)
-        life = _life(entries, ids)[:MOST_STEPS]
+        life = _life(entries, ids)[:MAX_STEPS]
         last = _breaking(life, broken.rule)
         entries, chosen = _between(entries, life[0], last), last.message
     return saved_page(entries, message=chosen,
                       title=f"No se cumple «{RULES[broken.rule]}»: {broken.text}")
 
 
-def _last_taken(stage: Stage) -> str:
+def _last_taken(stage: ChallengeHarness) -> str:
     """The event that the program dealt with last."""
     return next((entry.event for entry in reversed(stage.journal)
                  if entry.event and entry.kind in ("delivered", "copied", "unroutable")), "")
@@ -69,7 +69,7 @@ def _life(entries: list[Entry], ids: set[str]) -> list[Step]:
     return [entry for entry in entries if isinstance(entry, Step) and entry.message in ids]
 
 
-def _never_sent(stage: Stage, event: str) -> Step:
+def _never_sent(stage: ChallengeHarness, event: str) -> Step:
     """Only the program speaks of it."""
     at = min(entry.at for entry in stage.journal if entry.event == event)
     return Step(0, _time_of(stage, at), "?", event, console.short(event), "", LOST, "exchange",
@@ -80,11 +80,11 @@ def _breaking(life: list[Step], rule: str) -> Step:
     """The step at which one sees it."""
     effects = [step for step in life if step.word == WORDS["effect"]]
     shown = {"queue": [step for step in life if step.state == HELD][:1], "doubled": effects[:2],
-             "service": effects[:1], "hot": life[:MOST_ROUNDS]}
+             "service": effects[:1], "hot": life[:MAX_ROUNDS]}
     return (shown.get(rule) or life)[-1]
 
 
-def _notes(stage: Stage, event: str, life: list[Step], broken: Broken) -> Iterator[Step]:
+def _notes(stage: ChallengeHarness, event: str, life: list[Step], broken: Broken) -> Iterator[Step]:
     """What no wire shows, as steps of its life: effects, calls of the service, claims; and what
     became of the process."""
     last = life[-1]
@@ -103,7 +103,7 @@ def _notes(stage: Stage, event: str, life: list[Step], broken: Broken) -> Iterat
         yield replace(last, state=LOST, why=_sentence(broken.end))
 
 
-def _time_of(stage: Stage, at: float) -> float:
+def _time_of(stage: ChallengeHarness, at: float) -> float:
     """As the recording has it, which began with the stage. at: as the journal does."""
     return stage.recording.moves[0].at + at
 
@@ -115,7 +115,7 @@ def _sentence(text: str) -> str:
 def _between(entries: list[Entry], first: Step, last: Step) -> list[Entry]:
     """Both included; before them a scene, and what stood there already."""
     start = entries.index(first)
-    scene = next(entry for entry in reversed(entries[:start]) if isinstance(entry, Scene))
+    scene = next(entry for entry in reversed(entries[:start]) if isinstance(entry, Snapshot))
     standing: dict[str, Step] = {}
     for entry in entries[:start]:
         if isinstance(entry, Step):

@@ -5,13 +5,13 @@ from collections.abc import Collection, Iterator
 from dataclasses import dataclass, field
 
 from common import exchange
-from tools.judge.challenge_harness import POINTS, QUEUE, Entry, Stage
+from tools.judge.challenge_harness import POINTS, QUEUE, ChallengeHarness, Entry
 from tools.judge.challenges import COUNT, Challenge
 
-MOST_CALLS = 3  # of the service, a second, for one event
-MOST_DELIVERIES = 10  # a second, of one event
-MOST_SHOWN = 300  # entries of a history, with --json
-MOST_HELD_S, SLACK_S = 1.0, 0.5  # slack: of a busy machine
+MAX_CALLS = 3  # of the service, a second, for one event
+MAX_DELIVERIES = 10  # a second, of one event
+MAX_SHOWN = 300  # entries of a history, with --json
+MAX_HELD_S, SLACK_S = 1.0, 0.5  # slack: of a busy machine
 
 VERDICTS = {"valid": ("VÁLIDO", "ok"), "invalid": ("NO VÁLIDO", "error"),
             "unknown": ("DESCONOCIDO", "warn"), "ungraded": ("SIN CALIFICAR", "warn")}
@@ -86,7 +86,7 @@ class Broken:
     end: str = ""
 
 
-def judge(stage: Stage, challenge: Challenge) -> dict[str, Broken | bool | None]:
+def judge(stage: ChallengeHarness, challenge: Challenge) -> dict[str, Broken | bool | None]:
     """rule -> True, how it is broken, or None if it cannot be judged: the program had ended."""
     publishes = "answers" in challenge.rules
     found = list(_publisher(stage) if publishes else _consumer(stage))
@@ -96,7 +96,7 @@ def judge(stage: Stage, challenge: Challenge) -> dict[str, Broken | bool | None]
     return {rule: broken.get(rule) or (None if unclear else True) for rule in challenge.rules}
 
 
-def history(stage: Stage, broken: Broken) -> list[dict]:
+def history(stage: ChallengeHarness, broken: Broken) -> list[dict]:
     """What happened to its first event, and to all between the first entry and the one after the
     last; what happened to all, if it names no event."""
     event = broken.events[0] if broken.events else None
@@ -109,10 +109,10 @@ def history(stage: Stage, broken: Broken) -> list[dict]:
     if broken.end:
         shown.append(Entry(stage.now, event, "end", broken.end))
     return [{"at": round(entry.at, 3), "kind": entry.kind, "what": entry.text}
-            for entry in shown[:MOST_SHOWN]]
+            for entry in shown[:MAX_SHOWN]]
 
 
-def _consumer(stage: Stage) -> Iterator[Broken]:
+def _consumer(stage: ChallengeHarness) -> Iterator[Broken]:
     """Ends the program: what it holds without an ack returns to its queue, and is counted."""
     code = stage.program.exit_code
     stage.program.end()
@@ -140,14 +140,14 @@ def _consumer(stage: Stage) -> Iterator[Broken]:
     yield from _neighbours(stage)
 
 
-def _why_ended(stage: Stage) -> str:
+def _why_ended(stage: ChallengeHarness) -> str:
     last = [entry for entry in stage.journal if entry.kind in ("delivered", "broker")][-1:]
     if last and last[0].event in {event.id for event in stage.poison}:
         return "ended: poison"
     return "ended: broker" if last and last[0].kind == "broker" else "ended"
 
 
-def _doubled(stage: Stage, points: dict[str, int]) -> Iterator[Broken]:
+def _doubled(stage: ChallengeHarness, points: dict[str, int]) -> Iterator[Broken]:
     users = {user for user, right in stage.expected().items() if points.get(user, 0) > right}
     if users:
         found = _clear_first(stage, [event.id for event in stage.events if event.user in users])
@@ -159,7 +159,7 @@ def _doubled(stage: Stage, points: dict[str, int]) -> Iterator[Broken]:
                      "doubled: remembers" if remembers else "")
 
 
-def _clear_first(stage: Stage, ids: list[str]) -> list[str]:
+def _clear_first(stage: ChallengeHarness, ids: list[str]) -> list[str]:
     """First those whose history is easy to read: their user has no other event, and the wire saw
     their first delivery, which may have been on its way when a process was killed."""
     first = {entry.event: entry.text for entry in reversed(stage.journal)
@@ -170,7 +170,7 @@ def _clear_first(stage: Stage, ids: list[str]) -> list[str]:
         "otra vez" in first.get(event, ""), shared[owner[event]] > 1))
 
 
-def _lost(stage: Stage, points: dict[str, int], left: set[str], dead: set[str | None]
+def _lost(stage: ChallengeHarness, points: dict[str, int], left: set[str], dead: set[str | None]
           ) -> Iterator[Broken]:
     lost: list[str] = []
     for user, right in stage.expected().items():
@@ -186,7 +186,7 @@ def _lost(stage: Stage, points: dict[str, int], left: set[str], dead: set[str | 
                      _why_lost(stage, lost[0], points, dead), end)
 
 
-def _why_lost(stage: Stage, event: str, points: dict[str, int], dead: set[str | None]) -> str:
+def _why_lost(stage: ChallengeHarness, event: str, points: dict[str, int], dead: set[str | None]) -> str:
     own = [entry for entry in stage.journal if entry.event == event]
     kinds = [entry.kind for entry in own]
     if event in dead:
@@ -210,7 +210,7 @@ def _stuck(left: dict[str, list[str]]) -> Iterator[Broken]:
         yield Broken("stuck", ", ".join(where), [event for ids in left.values() for event in ids])
 
 
-def _poison(stage: Stage, dead: list[bytes]) -> Iterator[Broken]:
+def _poison(stage: ChallengeHarness, dead: list[bytes]) -> Iterator[Broken]:
     missing = [event.id for event in stage.poison if event.body not in dead]
     if missing:
         changed = sum(stage.id_of(body) is None for body in dead)
@@ -218,15 +218,15 @@ def _poison(stage: Stage, dead: list[bytes]) -> Iterator[Broken]:
                      + f"; cambiados: {changed}" * bool(changed), missing)
 
 
-def _service(stage: Stage) -> Iterator[Broken]:
+def _service(stage: ChallengeHarness) -> Iterator[Broken]:
     hasty = [event.id for event in stage.events if event.user in stage.hasty]
     if hasty:
         yield Broken("service", _count(hasty, "efecto sin su 200", "efectos sin su 200"), hasty)
 
 
-def _hot(stage: Stage) -> Iterator[Broken]:
-    for kind, most, words in (("call", MOST_CALLS, "llamadas"),
-                              ("delivered", MOST_DELIVERIES, "entregas")):
+def _hot(stage: ChallengeHarness) -> Iterator[Broken]:
+    for kind, most, words in (("call", MAX_CALLS, "llamadas"),
+                              ("delivered", MAX_DELIVERIES, "entregas")):
         times: dict[str, list[float]] = {}
         for entry in stage.journal:
             if entry.kind == kind and entry.event:
@@ -244,16 +244,16 @@ def _in_a_second(times: list[float]) -> int:
     return max(sum(start <= each < start + 1 for each in times) for start in times)
 
 
-def _neighbours(stage: Stage) -> Iterator[Broken]:
+def _neighbours(stage: ChallengeHarness) -> Iterator[Broken]:
     held: dict[str, float] = {}
     for event in stage.neighbours:
         times = {entry.kind: entry.at for entry in reversed(stage.journal)
                  if entry.event == event.id}  # the first of each kind
         if "call" in times and "published" in times:
             held[event.id] = times["call"] - times["published"]
-    late = sorted((event for event, seconds in held.items() if seconds > MOST_HELD_S + SLACK_S),
+    late = sorted((event for event, seconds in held.items() if seconds > MAX_HELD_S + SLACK_S),
                   key=lambda event: -held[event])
-    if late and held[late[0]] - stage.stall <= MOST_HELD_S + SLACK_S:
+    if late and held[late[0]] - stage.stall <= MAX_HELD_S + SLACK_S:
         stage.late = True  # the machine or the broker stood still, not the program
     elif late:
         at = {entry.kind: entry.at for entry in reversed(stage.journal) if entry.event == late[0]}
@@ -263,7 +263,7 @@ def _neighbours(stage: Stage) -> Iterator[Broken]:
                      f" contestó 503 a otros {failed} veces", late)
 
 
-def _publisher(stage: Stage) -> Iterator[Broken]:
+def _publisher(stage: ChallengeHarness) -> Iterator[Broken]:
     stage.program.end()
     stage.program.hear_out()
     stage.wire.cut()
@@ -293,7 +293,7 @@ def _publisher(stage: Stage) -> Iterator[Broken]:
         yield Broken("ids", f"{extra} ids de más", [*(in_queue - set(claims)), *claims])
 
 
-def _was_answered(stage: Stage, event: str) -> bool:
+def _was_answered(stage: ChallengeHarness, event: str) -> bool:
     """Whether the broker had it, and nothing was cut before the program said what it knows."""
     own = [entry for entry in stage.journal if entry.event == event]
     if not any(entry.kind in ("copied", "unroutable") for entry in own):

@@ -22,7 +22,7 @@ from terminal.config import Settings
 from terminal.urls import BrokerUrl
 from tools.brokers.node import Node
 from tools.brokers.sync_channel import SyncChannel
-from tools.wire.events import Delivered, Move, Published
+from tools.wire.events import Delivered, Published, WireEvent
 from tools.wire.proxy import Wire
 from tools.wire.relay_process import METHOD
 
@@ -44,14 +44,14 @@ class Witness(Protocol):
     def note_copied(self, queues: Collection[str], body: bytes) -> None: ...
 
 
-class Place(Protocol):
+class Sandbox(Protocol):
     """url: for the judge's own connections. queues: those that the exchange has at first."""
 
     url: str
     queues: tuple[str, ...]
     bound: bool  # whether the exchange has them now
 
-    def wire(self, heard: Callable[[str, bytes, float], None], passes: Callable[[Move], None]
+    def wire(self, heard: Callable[[str, bytes, float], None], passes: Callable[[WireEvent], None]
              ) -> Wire:
         """What the program is to connect to."""
 
@@ -89,7 +89,7 @@ class PrivateVhost:
         self._closed, self._tracing = threading.Event(), threading.Event()
         self._watcher = threading.Thread(target=self._follow, daemon=True)
 
-    def wire(self, heard: Callable[[str, bytes, float], None], passes: Callable[[Move], None]
+    def wire(self, heard: Callable[[str, bytes, float], None], passes: Callable[[WireEvent], None]
              ) -> Wire:
         return Wire(("127.0.0.1", self.node.port), heard, passes)
 
@@ -188,9 +188,9 @@ class StudentVhost:
         self._telling = threading.Lock()  # the wire has two threads for each connection
         self._copied = 0  # messages of the program, to loyalty_queue
 
-    def wire(self, heard: Callable[[str, bytes, float], None], passes: Callable[[Move], None]
+    def wire(self, heard: Callable[[str, bytes, float], None], passes: Callable[[WireEvent], None]
              ) -> Wire:
-        def tell(move: Move) -> None:
+        def tell(move: WireEvent) -> None:
             with self._telling:
                 self._tell(move)
             passes(move)
@@ -228,9 +228,9 @@ class StudentVhost:
                 channel.exchange_delete(name)
         self._own_wire.close()
 
-    def _tell(self, move: Move) -> None:
+    def _tell(self, move: WireEvent) -> None:
         if isinstance(move, Delivered):
-            self._witness.note_taken(move.queue, move.message.body, move.again)
+            self._witness.note_taken(move.queue, move.message.body, move.redelivered)
         elif isinstance(move, Published):
             to, key = move.message.exchange, move.message.routing_key
             queues = ([key] if not to and key in self._there["queue"] else

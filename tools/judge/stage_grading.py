@@ -11,13 +11,13 @@ from tools.board.export import saved_page
 from tools.brokers.node import Node
 from tools.judge import report, submission
 from tools.judge.hints import REASONS
-from tools.judge.stage_harness import Failed, Trial
+from tools.judge.stage_harness import Failed, StageHarness
 from tools.judge.stages import STAGES
 from tools.judge.tracking import told
 from tools.trace.entries import Step
 from tools.wire.events import Closed
 
-MOST_SHOWN = 100  # entries of a history
+MAX_SHOWN = 100  # entries of a history
 
 
 def judge(broker: Node | str, command: list[str] | str, file: Path | None,
@@ -38,7 +38,7 @@ def check(number: int, url: str, command: list[str] | str, file: Path | None,
           picture: Path | None = None) -> dict[str, Any]:
     """Why that stage fails; {} if it does not. Without a file, the command runs here."""
     with (tempfile.TemporaryDirectory(prefix="kit-build-", ignore_cleanup_errors=True) as work,
-          Trial(url, command, submission.copy_folder(file, Path(work)) if file else Path.cwd(),
+          StageHarness(url, command, submission.copy_folder(file, Path(work)) if file else Path.cwd(),
                 Path(work)) as trial):
         try:
             STAGES[number - 1][1](trial)
@@ -47,7 +47,7 @@ def check(number: int, url: str, command: list[str] | str, file: Path | None,
     return {}
 
 
-def _explained(trial: Trial, failed: Failed, picture: Path | None) -> dict[str, Any]:
+def _explained(trial: StageHarness, failed: Failed, picture: Path | None) -> dict[str, Any]:
     trial.program.end()
     trial.program.hear_out()
     output = trial.program.last_lines()
@@ -61,10 +61,10 @@ def _explained(trial: Trial, failed: Failed, picture: Path | None) -> dict[str, 
     if picture and history:
         saved = report.save(picture, lambda: _page(trial, failed.event, reason))
     return {"why": failed.why, "reason": console.clean(reason), "event": failed.event,
-            "history": history[:MOST_SHOWN], "output": output, "page": saved}
+            "history": history[:MAX_SHOWN], "output": output, "page": saved}
 
 
-def _page(trial: Trial, event: str, reason: str) -> str:
+def _page(trial: StageHarness, event: str, reason: str) -> str:
     """The board's picture of it, with its effects, which no wire shows."""
     moves, topology = trial.recording.moves.copy(), trial.wire.topology()
     while isinstance(moves[-1], Closed):  # by the judge, afterwards

@@ -17,14 +17,14 @@ from common.exchange import EXCHANGE
 from ecomarket import events
 from terminal.urls import BrokerUrl
 from tools.brokers.sync_channel import Refused, SyncChannel
-from tools.judge.challenge_harness import MOST_ENTRIES, RETRY_DELAYS, Entry
+from tools.judge.challenge_harness import MAX_ENTRIES, RETRY_DELAYS, Entry
 from tools.judge.history import Recording
-from tools.judge.prefixing_proxy import Apart
+from tools.judge.prefixing_proxy import PrefixingProxy
 from tools.judge.program import Program
-from tools.wire.events import Consuming, Delivered, Move, Opened, Published
+from tools.wire.events import Consuming, Delivered, Opened, Published, WireEvent
 
 POLL_S = 0.02
-MOST_S = 40  # of a wait, however busy the program is
+TIME_LIMIT_S = 40  # of a wait, however busy the program is
 EFFECTS_BYTES = 100_000  # that are read
 
 
@@ -35,7 +35,7 @@ class Failed(Exception):
         self.why, self.event, self.words = why, event, words
 
 
-class Trial:
+class StageHarness:
     """A `with` block; nothing of it is left at the broker. Its methods raise AMQPError, OSError."""
 
     def __init__(self, url: str, command: list[str] | str, cwd: Path, work: Path) -> None:
@@ -51,7 +51,7 @@ class Trial:
         self._reading = threading.Lock()
         self._user = events.user_created("Ana", "ana@eco.com").user_id
         self._channel = SyncChannel(parameters(url, None))
-        self.wire = Apart(BrokerUrl(url).address, self._heard, self._passes)
+        self.wire = PrefixingProxy(BrokerUrl(url).address, self._heard, self._passes)
         self._exchange = self.wire.at_broker(EXCHANGE)
         self._channel.exchange_declare(self._exchange, "fanout", durable=True)
         parts = urlsplit(url)
@@ -119,7 +119,7 @@ class Trial:
             if code is not None:
                 raise Failed("ended", self.last_event, code=code)
             waited_s = self.now - began
-            if min(waited_s, self.wire.silent_s) > silence_s or waited_s > MOST_S:
+            if min(waited_s, self.wire.silent_s) > silence_s or waited_s > TIME_LIMIT_S:
                 return False
             time.sleep(POLL_S)
 
@@ -143,7 +143,7 @@ class Trial:
         return [entry.at for entry in self.journal if entry.event == event and entry.kind in kinds]
 
     def _note(self, kind: str, text: str, event: str | None = None) -> None:
-        if len(self.journal) < MOST_ENTRIES:
+        if len(self.journal) < MAX_ENTRIES:
             self.journal.append(Entry(self.now, event, kind, text))
 
     def _read_effects(self) -> None:
@@ -175,7 +175,7 @@ class Trial:
             self._note(word, "ese ack no llega al broker" if word == "cut" else
                        f"{word} del {process}", event)
 
-    def _passes(self, move: Move) -> None:
+    def _passes(self, move: WireEvent) -> None:
         """In a thread of the wire."""
         self.recording.passes(move, self.program)
         if isinstance(move, Opened):
@@ -183,7 +183,7 @@ class Trial:
         elif isinstance(move, Consuming):
             self.consumed.append(move.queue)
         elif isinstance(move, Delivered):
-            self.acks_itself = move.held
+            self.acks_itself = move.manual_ack
         elif isinstance(move, Published):
             to = move.message.exchange or move.message.routing_key
             self._note("shared" if move.message.exchange == EXCHANGE else "copied",

@@ -9,7 +9,7 @@ from collections.abc import Callable
 
 from common.exchange import EXCHANGE
 from ecomarket import CONSUMERS
-from tools.judge.stage_harness import Failed, Trial
+from tools.judge.stage_harness import Failed, StageHarness
 
 # How long a program may be silent
 START_S, NEXT_S, WORK_S, DELAY_S = 20, 3, 8, 12
@@ -17,18 +17,18 @@ SLOW_S = 0.6  # the work on an event that the judge wants to see under way
 PAUSE_S = 0.5  # less is no delay
 HELD_UP_S = 2
 ALWAYS = 1000  # failures
-MOST_TRIES = 10
+MAX_TRIES = 10
 SETTLED = "ack", "nack", "reject"
 
 
-def connects(trial: Trial) -> None:
+def connects(trial: StageHarness) -> None:
     before = trial.connections
     trial.start()
     if not trial.wait(lambda: trial.connections > before, START_S):
         raise Failed("no connection")
 
 
-def has_a_queue(trial: Trial) -> None:
+def has_a_queue(trial: StageHarness) -> None:
     connects(trial)
     if not trial.wait(lambda: _bound(trial) and trial.wire.silent_s, NEXT_S):
         raise Failed("unbound" if trial.wire.queues else "no queue")
@@ -41,12 +41,12 @@ def has_a_queue(trial: Trial) -> None:
     trial.publish()
 
 
-def works(trial: Trial) -> None:
+def works(trial: StageHarness) -> None:
     _listens(trial)
     _done(trial, trial.publish())
 
 
-def acks_after_the_work(trial: Trial) -> None:
+def acks_after_the_work(trial: StageHarness) -> None:
     _listens(trial)
     event = _done(trial, trial.publish(tarda=SLOW_S))
     _acked(trial, event)
@@ -58,7 +58,7 @@ def acks_after_the_work(trial: Trial) -> None:
         raise Failed("overwritten", event)
 
 
-def is_killed_at_work(trial: Trial) -> None:
+def is_killed_at_work(trial: StageHarness) -> None:
     _listens(trial)
     at_work = _delivered(trial, trial.publish(tarda=SLOW_S))
     time.sleep(SLOW_S / 2)
@@ -70,7 +70,7 @@ def is_killed_at_work(trial: Trial) -> None:
             raise Failed("skipped" if trial.times(event, *SETTLED) else "lost", event)
 
 
-def gets_it_twice(trial: Trial) -> None:
+def gets_it_twice(trial: StageHarness) -> None:
     _listens(trial)
     event = _done(trial, trial.publish())
     _acked(trial, event)
@@ -84,7 +84,7 @@ def gets_it_twice(trial: Trial) -> None:
     _once(trial, event, "forgets")
 
 
-def retries(trial: Trial) -> None:
+def retries(trial: StageHarness) -> None:
     _listens(trial)
     failing = _delivered(trial, trial.publish(falla=1))
     other = trial.publish()
@@ -107,7 +107,7 @@ def retries(trial: Trial) -> None:
     _once(trial, _done(trial, failing), "twice")
 
 
-def sets_poison_aside(trial: Trial) -> None:
+def sets_poison_aside(trial: StageHarness) -> None:
     _listens(trial)
     broken = str(uuid.uuid4())
     trial.send(broken, f"{{esto no es JSON: {broken}".encode())
@@ -119,8 +119,8 @@ def sets_poison_aside(trial: Trial) -> None:
             if trial.event_in(body) in missing:
                 missing.remove(trial.event_in(body))
         for event in missing:
-            if len(trial.times(event, "delivered")) > MOST_TRIES:
-                raise Failed("for ever", event, tries=MOST_TRIES)
+            if len(trial.times(event, "delivered")) > MAX_TRIES:
+                raise Failed("for ever", event, tries=MAX_TRIES)
         return not missing
 
     if not trial.wait(are_aside, DELAY_S):
@@ -132,7 +132,7 @@ def sets_poison_aside(trial: Trial) -> None:
         _done(trial, event)
 
 
-STAGES: list[tuple[str, Callable[[Trial], None]]] = [
+STAGES: list[tuple[str, Callable[[StageHarness], None]]] = [
     ("se conecta", connects),
     (f"una cola durable y suya, enlazada a {EXCHANGE}", has_a_queue),
     ("el primer evento, y su efecto", works),
@@ -146,47 +146,47 @@ STAGES: list[tuple[str, Callable[[Trial], None]]] = [
 # ---------------------------------------------------------------- what they are made of
 
 
-def _bound(trial: Trial) -> set[str]:
+def _bound(trial: StageHarness) -> set[str]:
     return set(trial.wire.topology().bound(EXCHANGE)) & trial.wire.queues.keys()
 
 
-def _dead_ends(trial: Trial) -> list[str]:
+def _dead_ends(trial: StageHarness) -> list[str]:
     """Queues in which a message stays, whatever they are called."""
     return [name for name, declared in list(trial.wire.queues.items())
             if declared.durable and not declared.exclusive and name not in _bound(trial)
             and "x-dead-letter-exchange" not in (declared.arguments or {})]
 
 
-def _listens(trial: Trial) -> None:
+def _listens(trial: StageHarness) -> None:
     connects(trial)
     if not trial.wait(lambda: _bound(trial) & set(trial.consumed) and trial.wire.silent_s, NEXT_S):
         raise Failed("no consumer")
 
 
-def _delivered(trial: Trial, event: str) -> str:
+def _delivered(trial: StageHarness, event: str) -> str:
     if not trial.wait(lambda: trial.times(event, "delivered"), WORK_S):
         raise Failed("no consumer", event)
     return event
 
 
-def _done(trial: Trial, event: str) -> str:
+def _done(trial: StageHarness, event: str) -> str:
     if not trial.wait(lambda: trial.times(event, "effect"), WORK_S):
         raise Failed("no effect", event, seconds=WORK_S)
     return event
 
 
-def _acked(trial: Trial, event: str) -> None:
+def _acked(trial: StageHarness, event: str) -> None:
     if not trial.acks_itself:
         raise Failed("auto ack", event)
     if not trial.wait(lambda: trial.times(event, "ack"), NEXT_S):
         raise Failed("no ack", event)
 
 
-def _is_settled(trial: Trial, event: str) -> bool:
+def _is_settled(trial: StageHarness, event: str) -> bool:
     return len(trial.times(event, *SETTLED)) >= len(trial.times(event, "delivered"))
 
 
-def _once(trial: Trial, event: str, why: str) -> None:
+def _once(trial: StageHarness, event: str, why: str) -> None:
     """It comes twice: both deliveries are answered, and there is one effect."""
     if not trial.wait(lambda: len(trial.times(event, *SETTLED)) > 1, WORK_S):
         raise Failed("no ack", event)

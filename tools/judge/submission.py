@@ -16,7 +16,7 @@ PYTHON = ".py", ".pyw", ".py.txt"  # Windows hides the last
 NODE = ".js", ".mjs", ".cjs"
 SOURCES = (*PYTHON, *NODE, ".java")
 NOT_THEIRS = {"venv", "env", "node_modules", "site-packages"}  # beside .venv and __pycache__
-MOST_FILES, MOST_BYTES = 500, 50_000_000  # that are copied: it may lie among all downloads
+MAX_FILES, MAX_BYTES = 500, 50_000_000  # that are copied: it may lie among all downloads
 NOTEBOOK = "lleva órdenes de un cuaderno (las que empiezan por ! o %), que no son Python: quítalas"
 OTHER_KINDS = {
     (".ipynb",): "es un cuaderno: descárgalo como archivo .py",
@@ -82,8 +82,8 @@ def copy_folder(file: Path, work: Path) -> Path:
     """Where to run it: a copy of its folder. It finds what lies beside it, and what it writes
     reaches neither the next grading nor another student's. What it names is copied first."""
     home, copy, text = file.resolve().parent, work / "carpeta", text_of(file)
-    waiting, room = deque([home]), MOST_BYTES
-    for _ in range(MOST_FILES):
+    waiting, room = deque([home]), MAX_BYTES
+    for _ in range(MAX_FILES):
         if not waiting:
             break
         path = waiting.popleft()

@@ -9,20 +9,20 @@ from dataclasses import replace
 from math import inf
 
 from common import exchange
-from tools.judge.challenge_harness import Stage
+from tools.judge.challenge_harness import ChallengeHarness
 from tools.judge.history import VHOST, Bound
 from tools.judge.sandbox import QUEUE, PrivateVhost
 from tools.trace.entries import Entry
 from tools.trace.listing import topology_of
 from tools.trace.polling import Counts
 from tools.trace.topology import Binding, BrokerQueue, Topology, supposed
-from tools.trace.tracker import Narrator
-from tools.wire.events import Closed, Delivered, Move, Published
+from tools.trace.tracker import Tracker
+from tools.wire.events import Closed, Delivered, Published, WireEvent
 
 SCENE_S = 0.1  # between two scenes, at least
 
 
-def story_of(stage: Stage) -> list[Entry]:
+def story_of(stage: ChallengeHarness) -> list[Entry]:
     """Until the judge ended the program."""
     moves = stage.recording.moves.copy()
     while isinstance(moves[-1], Closed) and not stage.ended:
@@ -30,34 +30,34 @@ def story_of(stage: Stage) -> list[Entry]:
     return told(moves, *_topologies(stage, moves))
 
 
-def told(moves: list[Move], bound: Topology, unbound: Topology) -> list[Entry]:
+def told(moves: list[WireEvent], bound: Topology, unbound: Topology) -> list[Entry]:
     entries: list[Entry] = []
-    narrator, shown_at = Narrator(VHOST, entries.append), 0.0
-    narrator.picture.tell_scene(moves[0].at)
-    narrator.topology_read(bound, moves[0].at)
+    tracker, shown_at = Tracker(VHOST, entries.append), 0.0
+    tracker.picture.tell_scene(moves[0].at)
+    tracker.topology_read(bound, moves[0].at)
     for move in moves:
-        narrator.tick(move.at)
-        if narrator.counting.waits(move.at):
-            narrator.counted(_counts(narrator, move.at), move.at)
+        tracker.tick(move.at)
+        if tracker.counting.waits(move.at):
+            tracker.counted(_counts(tracker, move.at), move.at)
         if isinstance(move, Bound):
-            narrator.topology_read(bound if move.is_bound else unbound, move.at)
-        narrator.hear(move)
+            tracker.topology_read(bound if move.is_bound else unbound, move.at)
+        tracker.handle(move)
         if move.at > shown_at + SCENE_S:
             shown_at = move.at
-            narrator.picture.tell_scene(move.at)
+            tracker.picture.tell_scene(move.at)
     return entries
 
 
-def _counts(narrator: Narrator, at: float) -> Counts:
+def _counts(tracker: Tracker, at: float) -> Counts:
     """What the broker counted by then: it had returned what a dead program held, and moved on what
     had waited long enough."""
-    picture = narrator.picture
+    picture = tracker.picture
     ready = Counter(copy.queue for copy in picture.copies.all()
                     if (copy.let_go or not copy.delivery) and not 0 < copy.due < at)
     return Counts(at, {queue: ready[queue] for queue in picture.topology.queues}, {})
 
 
-def _topologies(stage: Stage, moves: list[Move]) -> tuple[Topology, Topology]:
+def _topologies(stage: ChallengeHarness, moves: list[WireEvent]) -> tuple[Topology, Topology]:
     """The queues that this program needs, bound to the exchange and unbound."""
     taken_from = {move.queue for move in moves if isinstance(move, Delivered)}
     sent_to = {move.message.routing_key for move in moves if isinstance(move, Published)}

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 
 from common.exchange import DEAD_LETTER_QUEUE
 from tools.trace import entries, sentences
-from tools.trace.entries import Entry, Scene, Step
+from tools.trace.entries import Entry, Snapshot, Step
 
 WORDS = {entries.QUEUED: "llega", entries.HELD: "recibe", entries.DONE: "ack",
          entries.WAITING: "espera", entries.DEAD: "fallido", entries.LOST: "perdido",
@@ -21,7 +21,7 @@ WAY = re.compile(rf"(\S+):((?: (?:{'|'.join(WORDS.values())}|vuelve|reenviado|si
 COUNT = re.compile(r"(\S+ (?:listos|sin-ack|consumidores)|publicadores) (\d+\+?|suben|bajan)")
 EVENTS = re.compile(r"(\d+) eventos?")
 TREND = 3  # messages more or fewer
-MESSAGES_MOST, WORDS_MOST = 500, 200  # that are remembered; of a way
+MAX_MESSAGES, MAX_WORDS = 500, 200  # that are remembered; of a way
 
 
 @dataclass
@@ -59,18 +59,18 @@ def owner(queue: str) -> str:
 class Seen:
     """ways: message -> owner -> words; the newest message is the last."""
 
-    def __init__(self, scene: Scene) -> None:
+    def __init__(self, scene: Snapshot) -> None:
         self.ways: dict[str, dict[str, list[str]]] = {}
         self._copies: dict[str, tuple[str, str]] = {}  # owner and last state
         self.begin_task()
-        self.hear(scene)
+        self.handle(scene)
 
     def begin_task(self) -> None:
         """Trends and restarts count from here."""
         self._ranges: dict[str, tuple[int, int]] = {}
         self._was_down = False
 
-    def hear(self, entry: Entry) -> None:
+    def handle(self, entry: Entry) -> None:
         if isinstance(entry, Step):
             return self._moved(entry)
         self.scene, self.counts = entry, _counts(entry)
@@ -86,8 +86,8 @@ class Seen:
             self._copies[step.copy] = who, step.state
         if word := _word(step, state):
             way = self.ways.setdefault(step.message, {}).setdefault(who, [])
-            way[:] = [*way[-WORDS_MOST:], word]
-        if len(self.ways) > MESSAGES_MOST:
+            way[:] = [*way[-MAX_WORDS:], word]
+        if len(self.ways) > MAX_MESSAGES:
             del self.ways[next(iter(self.ways))]
 
     def _owner(self, step: Step) -> str:
@@ -116,7 +116,7 @@ class Seen:
         return count >= int(wanted[:-1]) if wanted.endswith("+") else count == int(wanted)
 
 
-def _counts(scene: Scene) -> Counter[str]:
+def _counts(scene: Snapshot) -> Counter[str]:
     counts = Counter[str]()
     for queue in scene.queues:
         counts[f"{owner(queue.name)} listos"] += queue.ready

@@ -8,7 +8,7 @@ from terminal.windows import IS_WINDOWS
 from tools.lessons import actions
 from tools.lessons.conditions import Seen, owner
 from tools.lessons.parser import Lesson, Task
-from tools.trace.entries import Entry, Scene
+from tools.trace.entries import Entry, Snapshot
 
 BROKER = {"down": "El broker está parado: pulsa su «Arrancar».",
           "frozen": "El broker está congelado: pulsa «Descongelar»."}
@@ -16,7 +16,7 @@ UNDER_WAY_S = 20  # after the right button: then the strip points at it again
 
 
 class Playing:
-    def __init__(self, lesson: Lesson, number: int, scene: Scene) -> None:
+    def __init__(self, lesson: Lesson, number: int, scene: Snapshot) -> None:
         self.lesson, self.number, self.step = lesson, number, lesson.steps[number]
         self._seen = Seen(scene)
         self._done = 0  # tasks
@@ -33,10 +33,10 @@ class Playing:
     def is_done(self) -> bool:
         return not self.task and not self._is_asking
 
-    def hear(self, entry: Entry) -> None:
+    def handle(self, entry: Entry) -> None:
         if self.task:
-            self._seen.hear(entry)
-            if isinstance(entry, Scene):  # a count may hold only for a moment
+            self._seen.handle(entry)
+            if isinstance(entry, Snapshot):  # a count may hold only for a moment
                 self.look()
 
     def look(self) -> None:

@@ -7,11 +7,11 @@ from dataclasses import dataclass, field
 from common.exchange import DEAD_LETTER_QUEUE
 from tools.trace import sentences
 from tools.trace.entries import Program
-from tools.trace.messages import NAME_MOST, shown
+from tools.trace.messages import MAX_NAME, shown
 from tools.wire.events import Cancelled, ChannelClosed, Closed, Consuming, Opened, Unreadable
 
-KNOWN_MOST = 200  # processes, also those that have gone and may come back
-CONNECTIONS_MOST = 1000  # of them
+MAX_KNOWN = 200  # processes, also those that have gone and may come back
+MAX_CONNECTIONS = 1000  # of them
 # A program may live for a tenth of a second, and dots take a moment on the page: the class should
 # see who it was, and which message it had when it died.
 LINGERS_S = 3.0
@@ -79,7 +79,7 @@ class Processes:
 
     def opened(self, move: Opened) -> None:
         """A process that lost its connection and opens another is still the same."""
-        label = shown(LANGUAGES.get(move.name, move.name) or NOBODY, NAME_MOST)
+        label = shown(LANGUAGES.get(move.name, move.name) or NOBODY, MAX_NAME)
         process = next((known for known in self._known if move.pid and (
             known.pid, known.label, known.user) == (move.pid, label, move.user)), None)
         if not process:
@@ -142,11 +142,11 @@ class Processes:
 
     def _forget_old(self) -> None:
         gone = [process for process in self._known if process.gone_at]
-        for process in gone[:max(0, len(self._known) - KNOWN_MOST)]:
+        for process in gone[:max(0, len(self._known) - MAX_KNOWN)]:
             self._known.remove(process)
         closed = [connection for connection, process in self._of.items()
                   if connection not in process.open]
-        for connection in closed[:max(0, len(self._of) - CONNECTIONS_MOST)]:
+        for connection in closed[:max(0, len(self._of) - MAX_CONNECTIONS)]:
             del self._of[connection]
 
     def broker_stopped(self, at: float) -> None:

@@ -11,8 +11,8 @@ from tools.trace.messages import Subject
 
 # What is remembered. Of the other messages only the queue's number tells; one that is delivered is
 # known from then on.
-COPIES_MOST = 3000
-IN_A_QUEUE_MOST = 300
+MAX_COPIES = 3000
+MAX_IN_A_QUEUE = 300
 REMEMBERED = 5000  # ids of messages that came by
 
 Delivery = tuple[int, int, int]  # connection, channel, delivery tag
@@ -88,10 +88,10 @@ class Copies:
 
     @property
     def is_full(self) -> bool:
-        return len(self._all) >= COPIES_MOST
+        return len(self._all) >= MAX_COPIES
 
     def has_room(self, queue: str) -> bool:
-        return not self.is_full and len(self._waiting.get(queue, ())) < IN_A_QUEUE_MOST
+        return not self.is_full and len(self._waiting.get(queue, ())) < MAX_IN_A_QUEUE
 
     def new(self, subject: Subject, routing_key: str, persistent: bool) -> Copy:
         copy = Copy(f"c{next(self._numbers)}", subject, routing_key, persistent)

@@ -36,11 +36,11 @@ class Deliveries:
             copy.queue = queue
         copy.attempt, copy.replays = attempt_of(headers), replays_of(headers)
         # A dead letter that comes again was only looked at.
-        copy.again = move.again and not picture.topology.holds_dead_letters(queue)
+        copy.again = move.redelivered and not picture.topology.holds_dead_letters(queue)
         failures = headers.get("x-delivery-count")  # of quorum queues
         copy.failures = failures if isinstance(failures, int) else 0
-        if move.held:
-            picture.hand_over(copy, process, (move.connection, move.channel, move.number),
+        if move.manual_ack:
+            picture.hand_over(copy, process, (move.connection, move.channel, move.delivery_tag),
                               self._why_held(copy, process), move.at)
         elif queue == REPLY_TO:
             picture.leave(copy, DONE, sentences.replied(process.name), move.at)
@@ -58,7 +58,7 @@ class Deliveries:
                      copy.queue, picture.topology.after(copy.queue, copy.routing_key))]
         return max(found, default=None, key=lambda copy: (
             copy.queue == move.queue, (copy.attempt, copy.replays) == (attempt, replays),
-            bool(copy.again or copy.let_go) == move.again))
+            bool(copy.again or copy.let_go) == move.redelivered))
 
     def _why_held(self, copy: Copy, process: Process) -> str:
         if self._picture.topology.holds_dead_letters(copy.queue):
@@ -71,7 +71,7 @@ class Deliveries:
 
     def settled(self, move: Settled) -> None:
         process = self._picture.processes.of(move.connection)
-        for number in move.numbers:
+        for number in move.delivery_tags:
             copy = self._picture.copies.held((move.connection, move.channel, number))
             if not copy:
                 continue

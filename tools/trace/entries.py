@@ -73,7 +73,7 @@ class Queue:
 
 
 @dataclass(frozen=True)
-class Scene:
+class Snapshot:
     """All that stands still. broker: "up", "down" or "frozen". busy: more passes than can be drawn;
     then there are no steps, `rates` says how many a second, and the queues' counts are the picture.
     notice: one sentence for the whole class, "" for none."""
@@ -89,9 +89,9 @@ class Scene:
     notice: str = ""
 
 
-Entry = Step | Scene
+Entry = Step | Snapshot
 
 
 def as_json(entry: Entry) -> dict[str, Any]:
     """{"step": {…}} or {"scene": {…}}."""
-    return {type(entry).__name__.lower(): asdict(entry)}
+    return {"step" if isinstance(entry, Step) else "scene": asdict(entry)}

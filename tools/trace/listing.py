@@ -12,7 +12,7 @@ from terminal.management import ManagementClient, segment
 from terminal.urls import BrokerUrl
 from tools.trace.topology import UNKNOWN, Binding, BrokerQueue, Topology, order
 
-QUEUES_MOST = 60  # on the page; those of the kit first
+MAX_QUEUES = 60  # on the page; those of the kit first
 POLICY = "effective_policy_definition"
 
 
@@ -30,7 +30,7 @@ def topology_of(settings: Settings, asked_at: float, hidden: Collection[str] = (
                         found["destination_type"] == "exchange", found["arguments"])
                 for found in _ask(settings, "bindings/{}")
                 if found["source"] and found["destination"] not in hidden]
-    topology = Topology([*queues[:QUEUES_MOST - 1], *queues[QUEUES_MOST - 1:][-1:]],
+    topology = Topology([*queues[:MAX_QUEUES - 1], *queues[MAX_QUEUES - 1:][-1:]],
                         {found["name"]: found["type"] for found in exchanges}, bindings,
                         alternates, asked_at)
     topology.unshown = {queue.name for queue in queues} - topology.queues.keys()

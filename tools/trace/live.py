@@ -12,13 +12,13 @@ from terminal.config import Settings
 from tools.trace.entries import Entry
 from tools.trace.polling import Counts, Readings
 from tools.trace.topology import Topology
-from tools.trace.tracker import Narrator
-from tools.wire.events import BrokerBack, ChannelClosed, Closed, Move, Settled, TopologyChanged
+from tools.trace.tracker import Tracker
+from tools.wire.events import BrokerBack, ChannelClosed, Closed, Settled, TopologyChanged, WireEvent
 
 SCENE_S = 0.1  # between two scenes, at least
 
 
-class Story:
+class LiveTracker:
     """Of the vhost of settings.url, as it happens.
 
     heard() tells the steps before it returns, so its caller can measure them."""
@@ -26,9 +26,9 @@ class Story:
     def __init__(self, settings: Settings, tell: Callable[[Entry], None]) -> None:
         self._lock = threading.Lock()
         self._closed = threading.Event()
-        self.narrator = Narrator(unquote(urlsplit(settings.urls[0]).path[1:]) or "/",
+        self.tracker = Tracker(unquote(urlsplit(settings.urls[0]).path[1:]) or "/",
                                  lambda entry: None if self._closed.is_set() else tell(entry))
-        self.picture = self.narrator.picture
+        self.picture = self.tracker.picture
         # Until a program declares others, these are the delays in use.
         self.picture.declared_at = {queue.name: 0.0 for queue in topology(settings)}
         self.picture.tell_scene(time.time())
@@ -36,14 +36,14 @@ class Story:
         self._readings.start()
         threading.Thread(target=self._tick, name="story", daemon=True).start()
 
-    def heard(self, move: Move) -> None:
+    def heard(self, move: WireEvent) -> None:
         with self._lock:
-            self.narrator.hear(move, time.time())
+            self.tracker.handle(move, time.time())
             if isinstance(move, (TopologyChanged, BrokerBack)):
                 self._readings.topology_changed()
             elif isinstance(move, (Closed, ChannelClosed)) or (
                     isinstance(move, Settled) and move.requeue):
-                self._readings.count_soon(self.narrator.counting.waits(move.at))
+                self._readings.count_soon(self.tracker.counting.waits(move.at))
 
     def close(self) -> None:
         """From then on, nothing is told."""
@@ -63,14 +63,14 @@ class Story:
     def _read(self, reading: Topology | Counts) -> None:
         with self._alone() as at:
             if isinstance(reading, Topology):
-                self.narrator.topology_read(reading, at)
+                self.tracker.topology_read(reading, at)
             else:
-                self.narrator.counted(reading, at)
+                self.tracker.counted(reading, at)
 
     def _tick(self) -> None:
         """Time passes, and what stands still is told when it has changed."""
         while not self._closed.wait(SCENE_S):
             with self._alone() as at:
-                self.narrator.tick(at)
-                self._readings.count_soon(self.narrator.counting.waits(at))
+                self.tracker.tick(at)
+                self._readings.count_soon(self.tracker.counting.waits(at))
                 self.picture.tell_scene(at)

@@ -13,9 +13,9 @@ from ecomarket.formats.fields import MalformedEvent
 from tools.wire.events import Message
 
 # Characters, of text that others wrote
-NAME_MOST = 200
-ERROR_MOST = 160
-ID_MOST = 200
+MAX_NAME = 200
+MAX_ERROR = 160
+MAX_ID = 200
 READ_KEPT = 1000  # subjects kept, since each message passes several times
 READ_BYTES = 2000  # of a body that is kept with its subject
 CUT_BYTES = 16 * 1024  # a body as long as this may have been cut on its way to the board
@@ -71,8 +71,8 @@ def read(message: Message) -> Subject:
         event_id, name = event.id, event.nombre
     except MalformedEvent as error:
         event_id = id_of(message.body, properties)
-        problem = shown(error, ERROR_MOST) if len(message.body) < CUT_BYTES else ""
-    return Subject(shown(event_id, ID_MOST), console.short(event_id), shown(name, NAME_MOST),
+        problem = shown(error, MAX_ERROR) if len(message.body) < CUT_BYTES else ""
+    return Subject(shown(event_id, MAX_ID), console.short(event_id), shown(name, MAX_NAME),
                    problem)
 
 
@@ -85,7 +85,7 @@ def failure_in(message: Message) -> Failure | None:
     kind, text = (str(headers.get(name) or "") for name in ("x-error-type", "x-error-message"))
     error = text or kind if kind in PLAIN_ERRORS else f"{kind}: {text}"
     attempts = attempt_of(headers) - (retry_delay_s(message.routing_key) is not None)
-    return Failure(shown(consumer, NAME_MOST), queue, shown(error, ERROR_MOST), attempts)
+    return Failure(shown(consumer, MAX_NAME), queue, shown(error, MAX_ERROR), attempts)
 
 
 def is_replay(message: Message) -> bool:

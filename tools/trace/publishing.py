@@ -15,9 +15,9 @@ from tools.trace.entries import FAILED, GONE, LEAVING, LOST, PUBLISHED
 from tools.trace.messages import failure_in, is_replay
 from tools.trace.state import Picture
 from tools.trace.topology import REPLY_TO, UnknownRoute
-from tools.wire.events import Answered, Blocked, Published, Returned
+from tools.wire.events import Blocked, Confirmed, Published, Returned
 
-UNANSWERED_MOST = 2000  # messages of one channel that wait for a confirm
+MAX_UNANSWERED = 2000  # messages of one channel that wait for a confirm
 ANSWER_S = 5  # for a return or a direct reply
 BLOCKS_S = 1  # from a publish until the broker says that it has not read it
 RECENT = 200  # publishes
@@ -45,7 +45,7 @@ class Publishing:
         return copy
 
     def _appears(self, copy: Copy, move: Published) -> None:
-        level = 3 if move.number else 2 if move.persistent else 1
+        level = 3 if move.delivery_tag else 2 if move.persistent else 1
         self._picture.publish(copy, sentences.published(
             self._publisher(move), move.message.exchange, copy.routing_key, level,
             self._problem(move)), move.at)
@@ -104,7 +104,7 @@ class Publishing:
         elif queue in picture.topology.unshown:
             copy.place = "exchange"
             picture.leave(copy, GONE, sentences.unshown(queue), move.at)
-        elif found and found.refuses and copy.met_limit and move.number:
+        elif found and found.refuses and copy.met_limit and move.delivery_tag:
             copy.queue, copy.why_there = queue, why
             if not copy.state:
                 self._appears(copy, move)
@@ -123,7 +123,7 @@ class Publishing:
         self._largest = max(self._largest, copy.size)
         return copy
 
-    def _publisher(self, move: Published | Returned | Answered) -> str:
+    def _publisher(self, move: Published | Returned | Confirmed) -> str:
         return self._picture.processes.of(move.connection).name
 
     def _problem(self, move: Published) -> str:
@@ -180,7 +180,7 @@ class Publishing:
             return
         if not self._picture.topology.has_exchange(exchange):
             self._picture.leave(copy, LOST, sentences.no_exchange(exchange), move.at)
-        elif move.number:  # the answer says whether its publisher is told
+        elif move.delivery_tag:  # the answer says whether its publisher is told
             self._expect_answer(move, [copy])
         elif move.mandatory:
             self._undecided.append(copy)
@@ -191,7 +191,7 @@ class Publishing:
         subject = self._picture.subjects.of(move.message)
         unconfirmed = self._unanswered.get((move.connection, move.channel), {}).values()
         others = [copies for sent, copies in self._recent
-                  if sent.connection == move.connection and sent.mandatory and not sent.number]
+                  if sent.connection == move.connection and sent.mandatory and not sent.delivery_tag]
         for copies in (*unconfirmed, *([copy] for copy in self._undecided), *reversed(others)):
             if copies and copies[0].subject.id == subject.id and copies[0].state not in LEAVING:
                 for copy in copies:
@@ -239,20 +239,20 @@ class Publishing:
     # ------------------------------------------------------------ confirms
 
     def _expect_answer(self, move: Published, copies: list[Copy]) -> None:
-        if not move.number:
+        if not move.delivery_tag:
             return
         unanswered = self._unanswered.setdefault((move.connection, move.channel), {})
-        unanswered[move.number] = copies
-        if len(unanswered) > UNANSWERED_MOST:
+        unanswered[move.delivery_tag] = copies
+        if len(unanswered) > MAX_UNANSWERED:
             del unanswered[next(iter(unanswered))]
 
-    def answered(self, move: Answered) -> None:
+    def answered(self, move: Confirmed) -> None:
         unanswered = self._unanswered.get((move.connection, move.channel), {})
-        for number in move.numbers:
+        for number in move.delivery_tags:
             for copy in unanswered.pop(number, ()):
                 self._answer(copy, move)
 
-    def _answer(self, copy: Copy, move: Answered) -> None:
+    def _answer(self, copy: Copy, move: Confirmed) -> None:
         publisher = self._publisher(move)
         if copy.state in LEAVING:
             return None

@@ -3,7 +3,7 @@
 A program, a queue and an error come here as text that can be shown.
 """
 
-from tools.trace.messages import NAME_MOST, Failure, shown
+from tools.trace.messages import MAX_NAME, Failure, shown
 
 
 def seconds(duration_s: float) -> str:
@@ -218,7 +218,7 @@ def failed(failure: Failure, delay_s: float) -> str:
 
 def waiting(failure: Failure, delay_s: float) -> str:
     return (f"{failure.consumer} falló: {failure.error}. Espera aquí {seconds(delay_s)}, y el"
-            f" broker lo devuelve a {shown(failure.queue, NAME_MOST)}.")
+            f" broker lo devuelve a {shown(failure.queue, MAX_NAME)}.")
 
 
 def waited(delay_s: float, queue: str, attempt: int) -> str:

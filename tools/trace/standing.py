@@ -9,13 +9,13 @@ from tools.wire.events import (
     Consuming,
     Counted,
     Delivered,
-    Move,
     Opened,
     Settled,
     Unreadable,
+    WireEvent,
 )
 
-MOVES_MOST = 5000  # from then on, deliveries are left out; of a body, each has at most 16 KiB
+MAX_EVENTS_KEPT = 5000  # from then on, deliveries are left out; of a body, each has at most 16 KiB
 
 
 class Standing:
@@ -23,16 +23,16 @@ class Standing:
         self._broker: BrokerGone | None = None
         # By connection, channel, and consumer tag or number of the delivery; the oldest first. What
         # is about the whole connection has channel 0.
-        self._moves: dict[tuple[int, int, str | int], Move] = {}
+        self._moves: dict[tuple[int, int, str | int], WireEvent] = {}
 
-    def heard(self, move: Move) -> None:
+    def heard(self, move: WireEvent) -> None:
         moves = self._moves
         match move:
             case Delivered():
-                if move.held and len(moves) < MOVES_MOST:
-                    moves[move.connection, move.channel, move.number] = move
+                if move.manual_ack and len(moves) < MAX_EVENTS_KEPT:
+                    moves[move.connection, move.channel, move.delivery_tag] = move
             case Settled():
-                for number in move.numbers:
+                for number in move.delivery_tags:
                     moves.pop((move.connection, move.channel, number), None)
             case Opened() | Unreadable():
                 moves[move.connection, 0, type(move).__name__] = move
@@ -58,5 +58,5 @@ class Standing:
                     and (channels is None or key[1] in channels)]:
             del self._moves[key]
 
-    def moves(self) -> list[Move]:
+    def moves(self) -> list[WireEvent]:
         return [*self._moves.values(), *([self._broker] if self._broker else [])]

@@ -10,7 +10,7 @@ from common.exchange import DEAD_LETTER_QUEUE, EXCHANGE, retry_delay_s
 from tools.trace import sentences
 from tools.trace.clients import Process, Processes
 from tools.trace.copies import Copies, Copy, Delivery, step_of
-from tools.trace.entries import DEAD, HELD, PUBLISHED, QUEUED, WAITING, Entry, Queue, Scene
+from tools.trace.entries import DEAD, HELD, PUBLISHED, QUEUED, WAITING, Entry, Queue, Snapshot
 from tools.trace.messages import Subjects
 from tools.trace.topology import Topology, order
 
@@ -32,7 +32,7 @@ class Picture:
         self.declared_at: dict[str, float] = {}  # of retry queues
         self._entered_at: dict[str, float] = {}  # of retry queues
         self._tell, self._numbers = tell, count(1)
-        self._scenes: list[Scene] = []  # the last two
+        self._scenes: list[Snapshot] = []  # the last two
         self._layout: tuple = ()  # of the last one
 
     # ------------------------------------------------------------ steps
@@ -94,14 +94,14 @@ class Picture:
         """If it has changed. One that counts messages without a dot is told twice: the page waits
         until two scenes agree on those."""
         self._layout = self.processes.changes, self.topology.asked_at
-        scene = Scene(0, 0, self.broker, EXCHANGE, self._queues(),
+        scene = Snapshot(0, 0, self.broker, EXCHANGE, self._queues(),
                       self.processes.programs(at, self.ours, self.slow), bool(self.rates),
                       self.rates, self._notice())
         if self._scenes[-1:] != [scene] or (self._scenes[0] != scene and self._lacks_dots(scene)):
             self._scenes = [*self._scenes[-1:], scene]
             self._tell(replace(scene, n=next(self._numbers), at=at))
 
-    def _lacks_dots(self, scene: Scene) -> bool:
+    def _lacks_dots(self, scene: Snapshot) -> bool:
         return any(queue.ready > len(self.copies.waiting_in(queue.name))
                    or queue.unacked > self.copies.held_from[queue.name]
                    for main in scene.queues for queue in (main, *main.retries))

@@ -15,14 +15,14 @@ from tools.trace.publishing import Publishing
 from tools.trace.state import Picture
 from tools.trace.topology import Topology
 from tools.wire import events
-from tools.wire.events import Counted, Move, Published
+from tools.wire.events import Counted, Published, WireEvent
 
 BUSY_S = 1.0  # after the last Counted
 LATE_S, QUIET_S = 0.3, 1.0  # on a slow machine moves are heard late, until none comes
 PATIENCE_S = 0.5  # for the queues that a program has just declared
 
 
-class Narrator:
+class Tracker:
     """tell is given the steps and scenes. Connections to other vhosts are left out.
 
     A program may declare the first queues and publish at once. Until they are read, nobody can say
@@ -37,7 +37,7 @@ class Narrator:
         self._vhost, self._elsewhere = vhost, set[int]()  # connections to other vhosts
         self._changed_at = 0.0  # the last declaration
         self._heard_at = self._late_s = 0.0  # when the last move was heard, and how late that was
-        self._waiting = deque[tuple[Move, Copy | None]]()  # with the copy that has appeared
+        self._waiting = deque[tuple[WireEvent, Copy | None]]()  # with the copy that has appeared
         self._counted = deque[Counted]()  # of the last BUSY_S
         processes = self.picture.processes
         self._at_once: dict[type, Callable[[Any], object]] = {
@@ -47,12 +47,12 @@ class Narrator:
             events.TopologyChanged: self._topology_changed, events.Counted: self._too_many,
             events.BrokerGone: self._broker_gone, events.BrokerBack: self._broker_back}
         self._in_order: dict[type, Callable[[Any], object]] = {
-            events.Published: self._publishing.published, events.Answered: self._publishing.answered,
+            events.Published: self._publishing.published, events.Confirmed: self._publishing.answered,
             events.Returned: self._publishing.returned, events.Delivered: self._deliveries.delivered,
             events.Settled: self._deliveries.settled, events.ChannelClosed: self._let_go,
             events.Closed: self._let_go, events.Blocked: self._publishing.blocked}
 
-    def hear(self, move: Move, at: float | None = None) -> None:
+    def handle(self, move: WireEvent, at: float | None = None) -> None:
         """at: now, if that is later than the move."""
         self._heard_at, self._late_s = at or move.at, (at or move.at) - move.at
         if move.connection in self._elsewhere:

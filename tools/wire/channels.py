@@ -18,34 +18,34 @@ from pika.spec import Basic, BasicProperties, Confirm, Exchange, Queue, Tx
 from common.pika_patches import without_deep_headers
 from ecomarket import events
 from tools.wire.events import (
-    Answered,
     Cancelled,
+    Confirmed,
     Consuming,
     Delivered,
     Message,
-    Move,
     Published,
     Returned,
     Settled,
     TopologyChanged,
+    WireEvent,
 )
 from tools.wire.relay_process import BODY_BYTES, HEADER
 
 HASH_DIGITS = 8
-UNANSWERED_MOST = 100_000  # of one channel; then the oldest tenth is forgotten, with its answers
+MAX_UNANSWERED = 100_000  # of one channel; then the oldest tenth is forgotten, with its answers
 
 
 @dataclass
 class Report:
     """What is told, and what is only counted."""
 
-    heard: Callable[[Move], None]
+    heard: Callable[[WireEvent], None]
     at: float = 0.0
     is_brief: bool = False
     counts: dict[str, int] = field(
         default_factory=lambda: {"published": 0, "delivered": 0, "settled": 0})
 
-    def tell(self, move: Callable[..., Move], connection: int, *fields: Any, **more: Any) -> None:
+    def tell(self, move: Callable[..., WireEvent], connection: int, *fields: Any, **more: Any) -> None:
         self.heard(move(self.at, connection, *fields, **more))
 
 
@@ -93,8 +93,8 @@ class Unanswered:
     def add(self, number: int, is_told: bool) -> None:
         if number:
             self._numbers[number] = is_told
-            if len(self._numbers) > UNANSWERED_MOST:
-                for oldest in list(islice(self._numbers, UNANSWERED_MOST // 10)):
+            if len(self._numbers) > MAX_UNANSWERED:
+                for oldest in list(islice(self._numbers, MAX_UNANSWERED // 10)):
                     del self._numbers[oldest]
 
     def take(self, last: int, multiple: bool) -> tuple[tuple[int, ...], int]:
@@ -173,7 +173,7 @@ class OpenChannel:
             case Basic.Ack() | Basic.Nack():
                 numbers, _ = self._unconfirmed.take(method.delivery_tag, method.multiple)
                 if numbers:
-                    self._tell(Answered, numbers, isinstance(method, Basic.Ack))
+                    self._tell(Confirmed, numbers, isinstance(method, Basic.Ack))
             case Basic.Cancel():
                 self._tell(Cancelled, text(method.consumer_tag))
             case (Basic.GetEmpty() | Basic.ConsumeOk() | Basic.CancelOk()
@@ -188,7 +188,7 @@ class OpenChannel:
         """Without a transaction, that is now."""
         if self._uncommitted is None:
             act(*arguments)
-        elif len(self._uncommitted) < UNANSWERED_MOST:
+        elif len(self._uncommitted) < MAX_UNANSWERED:
             self._uncommitted.append(partial(act, *arguments))
 
     def _finish_silent(self) -> None:
@@ -262,7 +262,7 @@ class OpenChannel:
                 self._tell(Delivered, method.delivery_tag, arriving.queue, method.redelivered,
                            message, arriving.number > 0)
 
-    def _tell(self, move: Callable[..., Move], *fields: Any) -> None:
+    def _tell(self, move: Callable[..., WireEvent], *fields: Any) -> None:
         self._report.tell(move, self._connection, self._number, *fields)
 
 

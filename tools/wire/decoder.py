@@ -11,7 +11,7 @@ from pika.data import decode_table
 from pika.spec import Channel, Connection, methods
 
 from tools.wire.channels import OpenChannel, Report, text
-from tools.wire.events import Blocked, ChannelClosed, Closed, Counted, Move, Opened, Unreadable
+from tools.wire.events import Blocked, ChannelClosed, Closed, Counted, Opened, Unreadable, WireEvent
 from tools.wire.relay_process import (
     BRIEF,
     CUT,
@@ -29,9 +29,9 @@ from tools.wire.relay_process import (
 class Reader:
     """Calls heard with each Move."""
 
-    def __init__(self, heard: Callable[[Move], None]) -> None:
+    def __init__(self, heard: Callable[[WireEvent], None]) -> None:
         self._report = Report(heard)
-        self._dialogues: dict[int, Dialogue] = {}
+        self._dialogues: dict[int, ConnectionDecoder] = {}
         self._counted_at = 0.0
 
     def read(self, connection: int, what: int, at: float, frames: bytes) -> None:
@@ -42,7 +42,7 @@ class Reader:
             for dialogue in self._dialogues.values():
                 dialogue.drop_incomplete()
         else:
-            dialogue = self._dialogues.setdefault(connection, Dialogue(self._report, connection))
+            dialogue = self._dialogues.setdefault(connection, ConnectionDecoder(self._report, connection))
             if what in (ENDED, CUT):
                 dialogue.close("cut" if what == CUT else "")
                 del self._dialogues[connection]
@@ -67,7 +67,7 @@ class Reader:
         self._counted_at = self._report.at
 
 
-class Dialogue:
+class ConnectionDecoder:
     """What a program and the broker say on a connection."""
 
     def __init__(self, report: Report, number: int) -> None:

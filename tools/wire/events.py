@@ -20,13 +20,13 @@ class Message:
 
 
 @dataclass(frozen=True)
-class Move:
+class WireEvent:
     at: float  # time.time()
     connection: int  # counted from 1, never used again; 0: of no connection
 
 
 @dataclass(frozen=True)
-class Opened(Move):
+class Opened(WireEvent):
     """The broker accepted a program. name: connection_name, else the library's product; pid: 0 if
     the program does not tell it."""
 
@@ -37,7 +37,7 @@ class Opened(Move):
 
 
 @dataclass(frozen=True)
-class Closed(Move):
+class Closed(WireEvent):
     """The connection ended, in whatever way: what it held without ack returns to its queue. how:
     "cut" by the board or the broker; "closed" if the program said so before (connection.close);
     else "", as when its process is killed."""
@@ -46,45 +46,45 @@ class Closed(Move):
 
 
 @dataclass(frozen=True)
-class ChannelClosed(Move):
+class ChannelClosed(WireEvent):
     channel: int
 
 
 @dataclass(frozen=True)
-class Consuming(Move):
+class Consuming(WireEvent):
     channel: int
     tag: str
     queue: str
 
 
 @dataclass(frozen=True)
-class Cancelled(Move):
+class Cancelled(WireEvent):
     channel: int
     tag: str
 
 
 @dataclass(frozen=True)
-class Published(Move):
+class Published(WireEvent):
     """number: of the message on its channel, as Answered counts it; 0 without confirms."""
 
     channel: int
     message: Message
     persistent: bool
-    number: int = 0
+    delivery_tag: int = 0
     mandatory: bool = field(default=False, compare=False)
 
 
 @dataclass(frozen=True)
-class Answered(Move):
+class Confirmed(WireEvent):
     """The broker confirmed (or refused, with a nack) these published messages."""
 
     channel: int
-    numbers: tuple[int, ...]
+    delivery_tags: tuple[int, ...]
     confirmed: bool
 
 
 @dataclass(frozen=True)
-class Returned(Move):
+class Returned(WireEvent):
     """No queue took a mandatory message."""
 
     channel: int
@@ -93,29 +93,29 @@ class Returned(Move):
 
 
 @dataclass(frozen=True)
-class Delivered(Move):
+class Delivered(WireEvent):
     """number: the delivery tag. held: False if the program consumes without acks."""
 
     channel: int
-    number: int
+    delivery_tag: int
     queue: str
-    again: bool
+    redelivered: bool
     message: Message
-    held: bool = True
+    manual_ack: bool = True
 
 
 @dataclass(frozen=True)
-class Settled(Move):
+class Settled(WireEvent):
     """The program answered for these deliveries. verb: "ack", "nack" or "reject"."""
 
     channel: int
-    numbers: tuple[int, ...]
+    delivery_tags: tuple[int, ...]
     verb: str
     requeue: bool = False
 
 
 @dataclass(frozen=True)
-class TopologyChanged(Move):
+class TopologyChanged(WireEvent):
     """A program declared, bound, purged or deleted something. declared, purged: which queue."""
 
     vhost: str
@@ -124,19 +124,19 @@ class TopologyChanged(Move):
 
 
 @dataclass(frozen=True)
-class Blocked(Move):
+class Blocked(WireEvent):
     """For an alarm of memory or disk, the broker stops reading this connection, or reads again."""
 
     blocked: bool
 
 
 @dataclass(frozen=True)
-class Unreadable(Move):
+class Unreadable(WireEvent):
     """The connection is encrypted or no AMQP 0-9-1: it is passed on unread."""
 
 
 @dataclass(frozen=True)
-class Counted(Move):
+class Counted(WireEvent):
     """Too many to be read one by one: how many since the last Counted. Deliveries and acks that are
     only counted have no Delivered and no Settled."""
 
@@ -146,12 +146,12 @@ class Counted(Move):
 
 
 @dataclass(frozen=True)
-class BrokerGone(Move):
+class BrokerGone(WireEvent):
     """frozen: it accepts connections but answers none."""
 
     frozen: bool = False
 
 
 @dataclass(frozen=True)
-class BrokerBack(Move):
+class BrokerBack(WireEvent):
     pass

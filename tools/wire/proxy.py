@@ -15,8 +15,8 @@ from dataclasses import dataclass, field, replace
 from pika.spec import Basic, Channel, Connection
 
 from tools.wire.channels import Report
-from tools.wire.decoder import Dialogue
-from tools.wire.events import ChannelClosed, Closed, Delivered, Move, Settled
+from tools.wire.decoder import ConnectionDecoder
+from tools.wire.events import ChannelClosed, Closed, Delivered, Settled, WireEvent
 from tools.wire.relay_process import BODY, GREETING, METHOD, RESET_AT_CLOSE, copied_size
 
 CHUNK = 65536
@@ -27,7 +27,7 @@ CLOSES = {method.INDEX.to_bytes(4, "big") for method in (Channel.Close, Connecti
 
 
 @dataclass
-class Trap:
+class Breakpoint:
     """Where the traffic stops. kind: "ack" or "publish" of the program, "deliver" or "confirm" of
     the broker. bodies: of the messages that the caught ack answers for."""
 
@@ -47,12 +47,12 @@ class Pair:
         self.program, self.broker = program, broker
         self.plain = self.cut = False
         self.unacked: dict[tuple[int, int], bytes] = {}
-        self._moves: list[Move] = []
+        self._moves: list[WireEvent] = []
         self._report = Report(self._moves.append)
-        self._dialogue = Dialogue(self._report, number)
+        self._dialogue = ConnectionDecoder(self._report, number)
         self._reading = threading.Lock()  # each direction has a thread
 
-    def read(self, from_program: bool, frame: bytes) -> tuple[list[Move], list[tuple[str, bytes]]]:
+    def read(self, from_program: bool, frame: bytes) -> tuple[list[WireEvent], list[tuple[str, bytes]]]:
         """What has happened with this frame; and in the words of the wire, with which bodies."""
         if self.plain or frame.startswith(b"AMQP"):
             return [], []
@@ -62,7 +62,7 @@ class Pair:
             moves = self._take_moves()
             return moves, [word for move in moves for word in self._words(move)]
 
-    def end(self) -> list[Move]:
+    def end(self) -> list[WireEvent]:
         """It is about to be closed."""
         with self._reading:
             self._report.at = time.time()
@@ -70,19 +70,19 @@ class Pair:
             return [replace(move, how="cut") if self.cut and isinstance(move, Closed) else move
                     for move in self._take_moves()]
 
-    def _take_moves(self) -> list[Move]:
+    def _take_moves(self) -> list[WireEvent]:
         moves = self._moves.copy()
         self._moves.clear()
         return moves
 
-    def _words(self, move: Move) -> Iterator[tuple[str, bytes]]:
+    def _words(self, move: WireEvent) -> Iterator[tuple[str, bytes]]:
         match move:
             case Delivered():
-                if move.held:
-                    self.unacked[move.channel, move.number] = move.message.body
-                yield "again" if move.again else "first", move.message.body
+                if move.manual_ack:
+                    self.unacked[move.channel, move.delivery_tag] = move.message.body
+                yield "again" if move.redelivered else "first", move.message.body
             case Settled():
-                for number in move.numbers:
+                for number in move.delivery_tags:
                     yield move.verb, self.unacked.pop((move.channel, number))
             case ChannelClosed():
                 for key in [key for key in self.unacked if key[0] == move.channel]:
@@ -101,7 +101,7 @@ class Wire:
     it goes on."""
 
     def __init__(self, target: tuple[str, int], heard: Callable[[str, bytes, float], None],
-                 passes: Callable[[Move], None], names: dict[bytes, bytes] | None = None,
+                 passes: Callable[[WireEvent], None], names: dict[bytes, bytes] | None = None,
                  asks: Callable[[bytes], None] = lambda _: None):
         self._target, self._heard, self._passes = target, heard, passes
         self._names, self._asks = names or {}, asks
@@ -109,7 +109,7 @@ class Wire:
         self.plain, self.published, self.accepted = False, 0, 0
         self.refusal = ""  # why the broker last closed a channel or a connection
         self._pairs: set[Pair] = set()
-        self._trap: Trap | None = None
+        self._trap: Breakpoint | None = None
         self._server = socket.create_server(("127.0.0.1", 0))
         self.port = self._server.getsockname()[1]
         self._acceptor = threading.Thread(target=self._accept, daemon=True)
@@ -120,11 +120,11 @@ class Wire:
         """How many messages the program holds."""
         return sum(len(pair.unacked) for pair in list(self._pairs))
 
-    def catch(self, kind: str, skip: int = 0, then: Callable[[], None] | None = None) -> Trap:
+    def catch(self, kind: str, skip: int = 0, then: Callable[[], None] | None = None) -> Breakpoint:
         """Stop the traffic at the frame of this kind after `skip` of them, until release() or
         cut(). then: called at once; the frame is forwarded afterwards. What an earlier trap holds
         passes, up to this one."""
-        earlier, self._trap = self._trap, Trap(kind, skip, then)
+        earlier, self._trap = self._trap, Breakpoint(kind, skip, then)
         if earlier:
             earlier.released.set()
         return self._trap
@@ -220,7 +220,7 @@ class Wire:
                     end.shutdown(socket.SHUT_RDWR)
             end.close()
 
-    def _from_program(self, pair: Pair, frame: bytes) -> list[Move]:
+    def _from_program(self, pair: Pair, frame: bytes) -> list[WireEvent]:
         method = _method(pair, frame)
         if method == PUBLISH:
             self._hold(self._sprung("publish"))
@@ -235,7 +235,7 @@ class Wire:
             self._heard("cut", body, time.monotonic())
         return moves
 
-    def _from_broker(self, pair: Pair, frame: bytes) -> list[Move]:
+    def _from_broker(self, pair: Pair, frame: bytes) -> list[WireEvent]:
         method = _method(pair, frame)
         if method in CLOSES:  # a code of two bytes, then a short string
             self.refusal = frame[14:14 + frame[13]].decode(errors="replace")
@@ -246,7 +246,7 @@ class Wire:
             self._heard(word, body, time.monotonic())
         return moves
 
-    def _sprung(self, kind: str) -> Trap | None:
+    def _sprung(self, kind: str) -> Breakpoint | None:
         """The trap, if this frame is the one that it waits for."""
         trap = self._trap
         if not trap or trap.kind != kind or trap.caught.is_set():
@@ -259,7 +259,7 @@ class Wire:
             self._trap = None
         return trap
 
-    def _hold(self, trap: Trap | None, bodies: list[bytes] | None = None) -> None:
+    def _hold(self, trap: Breakpoint | None, bodies: list[bytes] | None = None) -> None:
         if trap:
             trap.bodies = bodies or []
             trap.caught.set()

@@ -2,8 +2,8 @@
 to do, and reads the copies of what passes (frames.py).
 
 However much passes, the memory of the board is bounded, as that of the other process is: by
-UNANSWERED_MOST for each channel (channels.py), by what is remembered of messages (copies.py,
-messages.py) and by MOST_BYTES of the log (log.py).
+MAX_UNANSWERED for each channel (channels.py), by what is remembered of messages (copies.py,
+messages.py) and by MAX_BYTES of the log (log.py).
 """
 
 import hmac
@@ -24,7 +24,7 @@ from terminal.config import KitError
 from tools.system.processes import own_group
 from tools.wire import relay_process
 from tools.wire.decoder import Reader
-from tools.wire.events import Move
+from tools.wire.events import WireEvent
 
 START_S = 30  # on a busy machine
 ANSWER_S = 10
@@ -41,7 +41,7 @@ class Relay:
     Move, in one thread and in order. If the process dies, every method but close raises OSError.
     most: connections at once."""
 
-    def __init__(self, heard: Callable[[Move], None], most: int = relay_process.MOST_CONNECTIONS
+    def __init__(self, heard: Callable[[WireEvent], None], most: int = relay_process.MAX_CONNECTIONS
                  ) -> None:
         self._heard = heard
         self._asking = threading.Lock()
@@ -145,7 +145,7 @@ class Relay:
                     time.sleep(paid_at - now - MOMENT_S)
         reader.close()
 
-    def _tell(self, move: Move) -> None:
+    def _tell(self, move: WireEvent) -> None:
         try:
             self._heard(move)
         except Exception:  # the next move may be told

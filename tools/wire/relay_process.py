@@ -25,7 +25,7 @@ from selectors import EVENT_READ, EVENT_WRITE, DefaultSelector
 
 CHUNK = 256 * 1024
 # Forty students with three consumers each have 240. select() of Windows watches 512 sockets.
-MOST_CONNECTIONS = 250 if os.name == "nt" else 500
+MAX_CONNECTIONS = 250 if os.name == "nt" else 500
 OWN_FILES = 20  # that are open besides; a connection has two
 RESET_AFTER_S = 1  # if a side goes on sending to one that is gone; until then it may read the rest
 CONNECTING = {0, errno.EINPROGRESS, errno.EWOULDBLOCK}
