@@ -238,6 +238,7 @@ def test_both_processes_of_a_consumer_say_that_they_share_the_events(kit):
 
 def test_queues_of_a_definitions_file_are_those_of_the_kit(kit, shared_node):
     """As the management page exports and imports them: JSON has one kind of number, AMQP many."""
+    path = f"definitions/{kit.url.rpartition('/')[2]}"
     kit.declare()
     definitions = shared_node.management.request("GET", path)
     with kit.channel() as channel:

@@ -106,7 +106,7 @@ class ChallengeHarness:
             "QUEUE_TYPE": "quorum", "SERVICE_URL": self.service.url, **(extra or {})},
             self._on_claim)
 
-    def __enter__(self) -> "Stage":
+    def __enter__(self) -> "ChallengeHarness":
         return self
 
     def prepare(self) -> None:

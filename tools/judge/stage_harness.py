@@ -61,7 +61,7 @@ class StageHarness:
             "EFFECTS_FILE": str(self._file), "STATE_DIR": str(work), "RETRY_DELAYS": RETRY_DELAYS},
             lambda *_: None)
 
-    def __enter__(self) -> "Trial":
+    def __enter__(self) -> "StageHarness":
         return self
 
     def __exit__(self, *_: object) -> None:
