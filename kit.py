@@ -17,9 +17,12 @@ Standard library only. An old Python 3 must be able to parse this file, to print
 import sys
 
 if sys.version_info < (3, 10):
-    sys.exit("Este kit necesita Python 3.10 o más nuevo y este es el {}.{}. "
-             "Instálalo desde https://www.python.org/downloads/ y vuelve a probar."
-             .format(*sys.version_info[:2]))
+    sys.exit(
+        "Este kit necesita Python 3.10 o más nuevo y este es el {}.{}. "
+        "Instálalo desde https://www.python.org/downloads/ y vuelve a probar.".format(
+            *sys.version_info[:2]
+        )
+    )
 
 from terminal import cli
 from terminal.config import ROOT, KitError
@@ -35,45 +38,63 @@ def main(argv=None):
         return run_doctor()
     if arguments.command == "take":
         from tools.commands import take
+
         return take.main(arguments.folder)
     if arguments.command == "join":  # it makes .venv itself, once the URL is right
         from tools.commands import join
+
         return join.main(" ".join(arguments.url), arguments.management_url, arguments.yes)
     check_folder(ROOT, arguments.command)
     environment.enter(arguments.yes)
     # From here on this process runs inside .venv: the modules imported below may import pika.
     if arguments.command == "demo":
         from tools.commands import demo
+
         return demo.main(arguments.yes, arguments.full)
     if arguments.command == "board":
         from tools.commands import board
+
         return board.main(arguments.port, arguments.browser, arguments.yes)
     if arguments.command == "test":
         from tools.commands import test as run_tests
+
         options = ["--faults"] * arguments.faults + ["--only-broker"] * arguments.only_broker
         return run_tests.main(arguments.yes, options, arguments.rerun_failed, arguments.pytest)
     if arguments.command == "bench":
         from benchmarks import bench
-        return bench.main(arguments.parts, arguments.rounds, arguments.quick, arguments.out,
-                          arguments.yes)
+
+        return bench.main(
+            arguments.parts, arguments.rounds, arguments.quick, arguments.out, arguments.yes
+        )
     if arguments.command == "grade":
         from tools.commands import grade
-        return grade.main(arguments.file, arguments.program, arguments.challenge, arguments.seed,
-                          arguments.yes, arguments.csv)
+
+        return grade.main(
+            arguments.file,
+            arguments.program,
+            arguments.challenge,
+            arguments.seed,
+            arguments.yes,
+            arguments.csv,
+        )
     if arguments.command == "build":
         from tools.commands import build
+
         return build.main(arguments.file, arguments.program, arguments.hint, arguments.yes)
     if arguments.command == "classroom":
         from tools.classroom import status
         from tools.commands import classroom_down, classroom_up
+
         broker = arguments.url, arguments.management_url
         if arguments.action == "up":
-            return classroom_up.main_up(arguments.names, arguments.students, arguments.host,
-                              arguments.yes, *broker)
+            return classroom_up.main_up(
+                arguments.names, arguments.students, arguments.host, arguments.yes, *broker
+            )
         if arguments.action == "down":
             return classroom_down.main_down(arguments.yes, *broker)
         return status.main_show(*broker)
     from tools.brokers import service
+
     actions = {"up": service.up, "down": service.down, "status": service.status}
     return actions[arguments.action](arguments.yes)
 
@@ -82,8 +103,10 @@ def check_folder(folder, command):
     """A folder made by `rabbitmq-en-clase init` has no tests and no benchmarks."""
     needed = NEEDS.get(command, "")
     if not (folder / needed).is_dir():
-        raise KitError(f"«{command}» necesita la carpeta {needed}, que solo tiene el repositorio"
-                       " del kit: descárgalo, con git clone o como zip, y repite ahí la orden.")
+        raise KitError(
+            f"«{command}» necesita la carpeta {needed}, que solo tiene el repositorio"
+            " del kit: descárgalo, con git clone o como zip, y repite ahí la orden."
+        )
 
 
 def run_doctor():
@@ -91,13 +114,14 @@ def run_doctor():
     if environment.is_current(environment.VENV, environment.REQUIREMENTS):
         environment.enter(yes=False)
     from tools.commands import doctor
+
     return doctor.main()
 
 
 def parse(argv):
     """Parse the kit's own arguments; everything after `--` is for pytest."""
     end = argv.index("--") if "--" in argv else len(argv)
-    own, rest = argv[:end], argv[end + 1:]
+    own, rest = argv[:end], argv[end + 1 :]
     arguments = parser().parse_args(own)
     if rest and arguments.command != "test":
         parser().error("solo test admite opciones detrás de --")

@@ -76,8 +76,12 @@ PAGE = "performance.md"
 def latency(bench: Bench) -> dict:
     """From an event's creation to its third effect, at a hundred events a second."""
     latencies = latencies_ms(bench)
-    return {"at_events_per_s": LATENCY_RATE, "p50_ms": percentile(latencies, 50),
-            "p99_ms": percentile(latencies, 99), "max_ms": percentile(latencies, 100)}
+    return {
+        "at_events_per_s": LATENCY_RATE,
+        "p50_ms": percentile(latencies, 50),
+        "p99_ms": percentile(latencies, 99),
+        "max_ms": percentile(latencies, 100),
+    }
 
 
 def latencies_ms(bench: Bench) -> list[float]:
@@ -110,10 +114,12 @@ def board(bench: Bench) -> dict:
             rates["with"].append(race.flow_rate(bench, kit, bench.events))
             peaks.append(sum(peak_kb(pid) for pid in pids) * 1024 / 1e6)
     kept = [with_it / alone for alone, with_it in zip(*rates.values())]
-    return {"events": bench.events, **{f"{name} the board, events/s": list(map(round, each))
-                                       for name, each in rates.items()},
-            "kept with it, median": round(statistics.median(kept), 2),
-            "board and relay, MB at most": round(max(peaks))}
+    return {
+        "events": bench.events,
+        **{f"{name} the board, events/s": list(map(round, each)) for name, each in rates.items()},
+        "kept with it, median": round(statistics.median(kept), 2),
+        "board and relay, MB at most": round(max(peaks)),
+    }
 
 
 @contextmanager
@@ -126,8 +132,11 @@ def behind_board(bench: Bench) -> Iterator[list[int]]:
         wait_until(lambda: b"http://" in out.read_bytes() or process.poll() is not None)
         bench.check_exit_code(process.poll() or 0, "kit.py board")
         children = Path(f"/proc/{process.pid}/task/{process.pid}/children")
-        yield ([process.pid, *map(int, children.read_text(encoding="utf-8").split())]
-               if children.exists() else [])
+        yield (
+            [process.pid, *map(int, children.read_text(encoding="utf-8").split())]
+            if children.exists()
+            else []
+        )
     finally:
         process.terminate()
         process.wait(TIMEOUT_S)
@@ -154,8 +163,11 @@ def memory(bench: Bench) -> dict:
     count = MANY * bench.events
     publisher_mb = peak_mb(bench, *PUBLISHER, count)
     bench.expect(count, report.KIT)
-    return {"events": count, "publisher_mb": publisher_mb,
-            "consumer_mb": peak_mb(bench, SCRIPTS["loyalty"], "--limit", count)}
+    return {
+        "events": count,
+        "publisher_mb": publisher_mb,
+        "consumer_mb": peak_mb(bench, SCRIPTS["loyalty"], "--limit", count),
+    }
 
 
 def peak_mb(bench: Bench, *command: object) -> float:
@@ -185,8 +197,11 @@ def letters(bench: Bench) -> dict:
     view = bench.start(DEAD, "--json")
     out = bench.folder / "fallidos.jsonl"
     found: dict[str, object] = {"dead letters": count}
-    for name, command in (("summary", ["--summary"]), ("export", ["--export", out]),
-                          ("replay", ["--replay", "--max-replays", "9"])):
+    for name, command in (
+        ("summary", ["--summary"]),
+        ("export", ["--export", out]),
+        ("replay", ["--replay", "--max-replays", "9"]),
+    ):
         started_at = time.monotonic()
         found[f"{name}, MB at most"] = peak_mb(bench, DEAD, *command)
         found[f"{name}, messages/s"] = round(count / (time.monotonic() - started_at))
@@ -205,9 +220,14 @@ def fill_dead_letters(bench: Bench, count: int) -> None:
             event = user_created("Juan", "juan@eco.com")
             copy = properties(event, 2)
             for delay in (*bench.settings.retry_delays, None):
-                queue, copy = failed_copy(copy, SimulatedFailure("falla siempre"), delay,
-                                          consumer="loyalty", source_queue="loyalty_queue",
-                                          failed_at=now())
+                queue, copy = failed_copy(
+                    copy,
+                    SimulatedFailure("falla siempre"),
+                    delay,
+                    consumer="loyalty",
+                    source_queue="loyalty_queue",
+                    failed_at=now(),
+                )
             channel.basic_publish("", queue, encode(event), copy, True)
             deque(channel.answers(WINDOW), 0)
         deque(channel.answers(0), 0)
@@ -219,9 +239,8 @@ def ledger(bench: Bench) -> dict:
     book = Ledger(bench.folder, "age")
     with closing(book.db):
         rates = [fill_ledger(book, count // 10) for _ in range(10)]
-        keys = book.db.execute(
-            "SELECT event_id FROM done ORDER BY random() LIMIT 1000").fetchall()
-        events = [event_of(str(uuid.UUID(bytes=key))) for key, in keys]
+        keys = book.db.execute("SELECT event_id FROM done ORDER BY random() LIMIT 1000").fetchall()
+        events = [event_of(str(uuid.UUID(bytes=key))) for (key,) in keys]
         lookup_s = took(lambda: [book.once(event, no_effect) for event in events]) / len(events)
         book.commit()
         book.db.execute("PRAGMA wal_checkpoint(TRUNCATE)")
@@ -229,10 +248,15 @@ def ledger(bench: Bench) -> dict:
         nothing_old_s = took(book.forget_old)
         book.db.execute("UPDATE done SET done_at = 0")
         all_old_s = took(book.forget_old)
-    return {"rows": 10 * (count // 10), "first_tenth_per_s": round(rates[0]),
-            "last_tenth_per_s": round(rates[-1]), "repeated_us": round(lookup_s * 1e6),
-            "bytes_per_row": round(size / count), "nothing_old_s": round(nothing_old_s, 2),
-            "all_old_s": round(all_old_s, 1)}
+    return {
+        "rows": 10 * (count // 10),
+        "first_tenth_per_s": round(rates[0]),
+        "last_tenth_per_s": round(rates[-1]),
+        "repeated_us": round(lookup_s * 1e6),
+        "bytes_per_row": round(size / count),
+        "nothing_old_s": round(nothing_old_s, 2),
+        "all_old_s": round(all_old_s, 1),
+    }
 
 
 def event_of(event_id: str) -> Event:
@@ -246,12 +270,14 @@ def no_effect(event: Event, db: sqlite3.Connection) -> str:
 
 def fill_ledger(book: Ledger, count: int) -> float:
     """Add this many rows, 200 in each transaction; return the rows per second."""
+
     def fill() -> None:
         for number in range(1, count + 1):
             book.once(event_of(new_id()), no_effect)
             if number % 200 == 0:
                 book.commit()
         book.commit()
+
     return count / took(fill)
 
 
@@ -264,23 +290,29 @@ def retries(bench: Bench) -> dict:
         bench.seconds("simulate_fail_publisher.py", "--consumer", "loyalty", "--count", count)
         effects(files, count * (len(delays) + 1))
     bench.seconds(DEAD, "--export", out)
-    journeys = [[seconds_of(stop["failed_at"]) for stop in json.loads(line)["journey"]]
-                for line in out.read_bytes().splitlines()]
+    journeys = [
+        [seconds_of(stop["failed_at"]) for stop in json.loads(line)["journey"]]
+        for line in out.read_bytes().splitlines()
+    ]
     found: dict[str, object] = {"waiting": len(journeys)}
     for number, delay in enumerate(delays):
-        late_ms = [1000 * (failed_at[number + 1] - failed_at[number] - delay)
-                   for failed_at in journeys]
+        late_ms = [
+            1000 * (failed_at[number + 1] - failed_at[number] - delay) for failed_at in journeys
+        ]
         found[f"{delay:g}"] = {
-            "p50_ms": percentile(late_ms, 50), "p99_ms": percentile(late_ms, 99),
-            "least_ms": percentile(late_ms, 0)}
+            "p50_ms": percentile(late_ms, 50),
+            "p99_ms": percentile(late_ms, 99),
+            "least_ms": percentile(late_ms, 0),
+        }
     return found
 
 
 def start_up(bench: Bench) -> dict:
     """Milliseconds that --help takes, and that Python alone takes."""
-    commands = {"python -c pass": ("-c", "pass"),
-                **{f"{name} --help": (name, "--help")
-                   for name in (str(PUBLISHER[0]), SCRIPTS["loyalty"])}}
+    commands = {
+        "python -c pass": ("-c", "pass"),
+        **{f"{name} --help": (name, "--help") for name in (str(PUBLISHER[0]), SCRIPTS["loyalty"])},
+    }
     times: dict[str, list[float]] = {name: [] for name in commands}
     for _ in range(3 * bench.rounds):
         for name, command in commands.items():
@@ -288,9 +320,27 @@ def start_up(bench: Bench) -> dict:
     return {name: round(statistics.median(each)) for name, each in times.items()}
 
 
-PARTS = {part.__name__: part for part in (
-    race.publish, race.apart, race.threads, race.distant, race.consume, race.outbox, race.work,
-    race.flow, letters, latency, board, scale, memory, ledger, retries, start_up)}
+PARTS = {
+    part.__name__: part
+    for part in (
+        race.publish,
+        race.apart,
+        race.threads,
+        race.distant,
+        race.consume,
+        race.outbox,
+        race.work,
+        race.flow,
+        letters,
+        latency,
+        board,
+        scale,
+        memory,
+        ledger,
+        retries,
+        start_up,
+    )
+}
 
 
 def main(parts: list[str], rounds: int, quick: bool, out: Path, yes: bool) -> int:
@@ -302,8 +352,10 @@ def main(parts: list[str], rounds: int, quick: bool, out: Path, yes: bool) -> in
     beside_peers = any(hasattr(race, part) for part in parts)
     if beside_peers and sys.version_info < (3, 11):
         alone = ", ".join(part for part in PARTS if not hasattr(race, part))
-        raise KitError("Las bibliotecas con las que se compara el kit piden Python 3.11 o más"
-                       f" nuevo; sin ellas se mide {alone}.")
+        raise KitError(
+            "Las bibliotecas con las que se compara el kit piden Python 3.11 o más"
+            f" nuevo; sin ellas se mide {alone}."
+        )
     discovery.stop_it_on_signals()
     discovery.require_server(yes)
     with (
@@ -339,21 +391,29 @@ def measure(bench: Bench, parts: list[str], figures: Path) -> dict[str, Any]:
 
 def earlier_results(figures: Path, bench: Bench) -> dict[str, Any]:
     """The parts measured earlier on the same day and machine with the same size, to add to."""
-    run = {"when": date.today().isoformat(), "machine": machine(), "rounds": bench.rounds,
-           "events": bench.events}
+    run = {
+        "when": date.today().isoformat(),
+        "machine": machine(),
+        "rounds": bench.rounds,
+        "events": bench.events,
+    }
     earlier = json.loads(figures.read_text(encoding="utf-8")) if figures.exists() else {}
     if {name: earlier.get(name) for name in run} != run:
         earlier = {}
-    return {**run, "versions": earlier.get("versions", {}),
-            **{part: earlier[part] for part in PARTS if part in earlier}}
+    return {
+        **run,
+        "versions": earlier.get("versions", {}),
+        **{part: earlier[part] for part in PARTS if part in earlier},
+    }
 
 
 def machine() -> str:
-    return (f"{platform.system()} {platform.machine()}, {os.cpu_count()} CPU,"
-            f" Python {platform.python_version()}")
+    return (
+        f"{platform.system()} {platform.machine()}, {os.cpu_count()} CPU,"
+        f" Python {platform.python_version()}"
+    )
 
 
 def versions(node: Node, peers: list[Peer]) -> dict[str, str]:
     overview = node.management.request("GET", "overview")
-    return {"RabbitMQ": overview["rabbitmq_version"],
-            **{peer.name: peer.version for peer in peers}}
+    return {"RabbitMQ": overview["rabbitmq_version"], **{peer.name: peer.version for peer in peers}}

@@ -68,8 +68,9 @@ class Listeners:
 
 
 def main() -> int:
-    parser = argparse.ArgumentParser(description=__doc__,
-                                     formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser = argparse.ArgumentParser(
+        description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
+    )
     parser.add_argument("--students", type=cli.whole(1, 200), default=40, metavar="N")
     students = parser.parse_args().students
     with tempfile.TemporaryDirectory(prefix="kit-classroom-") as name:

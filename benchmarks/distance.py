@@ -20,8 +20,9 @@ async def main(port: int, broker_port: int, round_trip_ms: int) -> None:
     async def serve(from_client: asyncio.StreamReader, to_client: asyncio.StreamWriter) -> None:
         from_broker, to_broker = await asyncio.open_connection("127.0.0.1", broker_port)
         one_way_s = round_trip_ms / 2000
-        await asyncio.gather(forward(from_client, to_broker, one_way_s),
-                             forward(from_broker, to_client, one_way_s))
+        await asyncio.gather(
+            forward(from_client, to_broker, one_way_s), forward(from_broker, to_client, one_way_s)
+        )
 
     server = await asyncio.start_server(serve, "127.0.0.1", port)
     await server.serve_forever()

@@ -121,13 +121,15 @@ def distant(bench: Bench) -> dict:
 def caller_rates(bench: Bench, url: str, count: int) -> dict:
     """Publish with the kit's threads and with aio-pika's tasks, in turn."""
     pythons = {report.KIT: sys.executable} | {
-        peer.name: peer.command[0] for peer in bench.peers if peer.name == "aio-pika"}
+        peer.name: peer.command[0] for peer in bench.peers if peer.name == "aio-pika"
+    }
     rates: dict[str, list[float]] = defaultdict(list)
     for _ in range(bench.rounds):
         for name, python in pythons.items():
             bench.purge()
-            seconds = bench.output(name, python, HERE / "peers" / "callers.py", name, url, QUEUE,
-                                   count, bench.body)
+            seconds = bench.output(
+                name, python, HERE / "peers" / "callers.py", name, url, QUEUE, count, bench.body
+            )
             bench.expect(count, name)
             rates[name].append(count / float(seconds))
     return compared(rates)
@@ -173,11 +175,16 @@ class Racer:
 
 def racers(bench: Bench, *names: str) -> list[Racer]:
     """The kit and each Python peer (or those named), twice."""
-    return [Racer(report.KIT), *(
-        Racer(f"{peer.name}, {how}", peer, mode)
-        for peer, (mode, how) in product(
-            bench.peers, ((EACH, report.ONE_BY_ONE), (MULTIPLE, report.BATCHES)))
-        if peer.same_work and peer.name in (names or peer.name))]
+    return [
+        Racer(report.KIT),
+        *(
+            Racer(f"{peer.name}, {how}", peer, mode)
+            for peer, (mode, how) in product(
+                bench.peers, ((EACH, report.ONE_BY_ONE), (MULTIPLE, report.BATCHES))
+            )
+            if peer.same_work and peer.name in (names or peer.name)
+        ),
+    ]
 
 
 def outbox(bench: Bench) -> dict:
@@ -207,9 +214,11 @@ def work(bench: Bench) -> dict:
             count = bench.events // (SLOW_SHARE if racer.mode == EACH else 1)
             bench.fill(count)
             with bench.state() as folder:
-                seconds = (bench.peer_seconds(racer.peer, "consume", count, racer.mode, folder,
-                                              "loyalty") if racer.peer
-                           else bench.seconds(*racer.consumer(bench, folder, "loyalty", count)))
+                seconds = (
+                    bench.peer_seconds(racer.peer, "consume", count, racer.mode, folder, "loyalty")
+                    if racer.peer
+                    else bench.seconds(*racer.consumer(bench, folder, "loyalty", count))
+                )
                 if accounts(folder) != (count, count):
                     raise BenchError(f"{racer.name} no hizo su trabajo: la medida no vale.")
             bench.expect(0, racer.name)
@@ -229,8 +238,9 @@ def killed(bench: Bench, racer: Racer) -> dict:
         with bench.state() as folder:
             command = racer.consumer(bench, folder, "loyalty", count)
             first = bench.start(*command)
-            wait_until(lambda: accounts(folder)[0] > count // 3 or first.poll() is not None,
-                       poll_s=0.002)
+            wait_until(
+                lambda: accounts(folder)[0] > count // 3 or first.poll() is not None, poll_s=0.002
+            )
             first.kill()
             first.wait()
             if not count // 3 < accounts(folder)[0] < count:
@@ -247,10 +257,13 @@ def killed(bench: Bench, racer: Racer) -> dict:
 
 def accounts(folder: Path) -> tuple[int, int]:
     """How many events, each with its own user, have an account; how often one was opened."""
-    with suppress(sqlite3.OperationalError), closing(sqlite3.connect(
-            f"{(folder / 'loyalty.db').as_uri()}?mode=ro", uri=True)) as db:
+    with (
+        suppress(sqlite3.OperationalError),
+        closing(sqlite3.connect(f"{(folder / 'loyalty.db').as_uri()}?mode=ro", uri=True)) as db,
+    ):
         return db.execute(
-            "SELECT count(*), coalesce(sum(points), 0) / 100 FROM accounts").fetchone()
+            "SELECT count(*), coalesce(sum(points), 0) / 100 FROM accounts"
+        ).fetchone()
     return 0, 0  # there is no file yet, or no table
 
 
@@ -268,8 +281,7 @@ def flow_rate(bench: Bench, racer: Racer, count: int) -> float:
     """Let so many events flow through a publisher and three consumers; return events a second."""
     bench.purge()
     with bench.state() as folder:
-        consumers = [bench.start(*racer.consumer(bench, folder, name, count))
-                     for name in CONSUMERS]
+        consumers = [bench.start(*racer.consumer(bench, folder, name, count)) for name in CONSUMERS]
         wait_for_consumers(bench, *CONSUMERS)
         started_at = time.monotonic()
         for process in (bench.start(*racer.publisher(bench, folder, count)), *consumers):

@@ -26,10 +26,21 @@ from ecomarket import CONSUMERS
 from ecomarket.events import encode, properties, user_created
 from tools.brokers.node import Node
 
-PUBLISHER = ("events_publisher_levels.py", "--level", 3, "--nombre", "Juan",
-             "--email", "juan@eco.com", "--count")
-SCRIPTS = {"email": "email_consumer_simple.py", "loyalty": "loyalty_consumer_simple.py",
-           "analytics": "analytics_consumer.py"}
+PUBLISHER = (
+    "events_publisher_levels.py",
+    "--level",
+    3,
+    "--nombre",
+    "Juan",
+    "--email",
+    "juan@eco.com",
+    "--count",
+)
+SCRIPTS = {
+    "email": "email_consumer_simple.py",
+    "loyalty": "loyalty_consumer_simple.py",
+    "analytics": "analytics_consumer.py",
+}
 QUEUE = CONSUMERS["loyalty"]
 TIMEOUT_S = 900
 POLL_S = 0.05
@@ -51,10 +62,14 @@ class Bench:
         self.rounds, self.events = rounds, events
         self.started: list[subprocess.Popen] = []
         self.environment = os.environ | {
-            "RABBITMQ_URL": node.url, "STATE_DIR": str(folder / "state"), "QUEUE_TYPE": "quorum",
-            "RETRY_DELAYS": "5,10,20"}
-        self.settings = config.load({name: self.environment[name] for name in config.DEFAULTS
-                                     if name in self.environment})
+            "RABBITMQ_URL": node.url,
+            "STATE_DIR": str(folder / "state"),
+            "QUEUE_TYPE": "quorum",
+            "RETRY_DELAYS": "5,10,20",
+        }
+        self.settings = config.load(
+            {name: self.environment[name] for name in config.DEFAULTS if name in self.environment}
+        )
         self.log = folder / "log.txt"
         self.body = folder / "event.json"
         self.body.write_bytes(encode(user_created("Juan", "juan@eco.com")))
@@ -78,12 +93,20 @@ class Bench:
     def start(self, *command: object, out: Path = Path(os.devnull)) -> subprocess.Popen:
         """Start a process, of Python unless it is a peer's, with its stdout in a file and its
         stderr in the log."""
-        program = map(str, command if Path(str(command[0])).is_absolute()
-                      else (sys.executable, *command))
+        program = map(
+            str, command if Path(str(command[0])).is_absolute() else (sys.executable, *command)
+        )
         with out.open("wb") as target, self.log.open("ab") as log:
-            self.started.append(subprocess.Popen(
-                [*program], stdin=subprocess.DEVNULL, stdout=target, stderr=log,
-                env=self.environment, cwd=config.ROOT))
+            self.started.append(
+                subprocess.Popen(
+                    [*program],
+                    stdin=subprocess.DEVNULL,
+                    stdout=target,
+                    stderr=log,
+                    env=self.environment,
+                    cwd=config.ROOT,
+                )
+            )
         return self.started[-1]
 
     def __enter__(self) -> "Bench":
@@ -109,8 +132,7 @@ class Bench:
     def publish_rate(self) -> float:
         """Run the publisher; return its own rate, from just before it connects until it has closed
         the connection, as the peers."""
-        found = re.search(r"(\d+) eventos/s", self.output(
-            PUBLISHER[0], *PUBLISHER, self.events))
+        found = re.search(r"(\d+) eventos/s", self.output(PUBLISHER[0], *PUBLISHER, self.events))
         if not found:
             raise BenchError(f"{PUBLISHER[0]} no dijo a cuántos eventos/s publicó.")
         return float(found[1])
@@ -126,8 +148,9 @@ class Bench:
 
     def purge(self, *queues: str) -> None:
         """Purge these queues; without arguments, the queues of all consumers."""
-        self.on_channel(lambda channel: [channel.queue_purge(queue)
-                                         for queue in queues or CONSUMERS.values()])
+        self.on_channel(
+            lambda channel: [channel.queue_purge(queue) for queue in queues or CONSUMERS.values()]
+        )
 
     def fill(self, count: int) -> None:
         """Put so many new events in the loyalty queue, and only there."""
@@ -142,11 +165,13 @@ class Bench:
 
     def expect(self, queued: int, who: str) -> None:
         """Raise BenchError unless exactly this many events are in the queue."""
-        found = self.on_channel(lambda channel: channel.queue_declare(
-            QUEUE, passive=True).method.message_count)
+        found = self.on_channel(
+            lambda channel: channel.queue_declare(QUEUE, passive=True).method.message_count
+        )
         if found != queued:
-            raise BenchError(f"Con {who} quedan {found} eventos en {QUEUE}, y no {queued}:"
-                             " la medida no vale.")
+            raise BenchError(
+                f"Con {who} quedan {found} eventos en {QUEUE}, y no {queued}: la medida no vale."
+            )
 
 
 @contextmanager
@@ -154,8 +179,7 @@ def consuming(bench: Bench, *names: str) -> Iterator[list[Path]]:
     """Run these consumers; yield the files with their --json lines."""
     wait_for_consumers(bench)
     files = [bench.folder / f"{index}.jsonl" for index in range(len(names))]
-    processes = [bench.start(SCRIPTS[name], "--json", out=file)
-                 for name, file in zip(names, files)]
+    processes = [bench.start(SCRIPTS[name], "--json", out=file) for name, file in zip(names, files)]
     try:
         wait_for_consumers(bench, *names)
         yield files
@@ -168,10 +192,13 @@ def consuming(bench: Bench, *names: str) -> Iterator[list[Path]]:
 
 def wait_for_consumers(bench: Bench, *names: str) -> None:
     """Wait until these consumers, and no others, are on their queues."""
+
     def are_there(channel) -> bool:
         return all(
             channel.queue_declare(queue, passive=True).method.consumer_count == names.count(name)
-            for name, queue in CONSUMERS.items())
+            for name, queue in CONSUMERS.items()
+        )
+
     bench.on_channel(lambda channel: wait_until(lambda: are_there(channel)))
 
 
@@ -186,8 +213,9 @@ def seconds_of(utc: str) -> float:
     return datetime.fromisoformat(utc.replace("Z", "+00:00")).timestamp()
 
 
-def wait_until(condition: Callable[[], bool], timeout_s: float = TIMEOUT_S,
-               poll_s: float = POLL_S) -> None:
+def wait_until(
+    condition: Callable[[], bool], timeout_s: float = TIMEOUT_S, poll_s: float = POLL_S
+) -> None:
     deadline = time.monotonic() + timeout_s
     while not condition():
         if time.monotonic() > deadline:
@@ -206,12 +234,16 @@ def percentile(values: list[float], percent: int) -> float:
 
 
 def rated(rates: list[float]) -> dict:
-    return {"events_per_s": round(statistics.median(rates)),
-            "rounds": [round(rate) for rate in rates]}
+    return {
+        "events_per_s": round(statistics.median(rates)),
+        "rounds": [round(rate) for rate in rates],
+    }
 
 
 def compared(rates: dict[str, list[float]]) -> dict:
     """Each program's rate. kit_is: the kit's rate divided by that of the program."""
     kit = statistics.median(rates[report.KIT])
-    return {name: {**rated(each), "kit_is": round(kit / statistics.median(each), 2)}
-            for name, each in rates.items()}
+    return {
+        name: {**rated(each), "kit_is": round(kit / statistics.median(each), 2)}
+        for name, each in rates.items()
+    }

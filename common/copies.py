@@ -60,5 +60,8 @@ class Copies:
             silent = not (copy.answer or self.channel.blocked or delivery.waits_since > slow_before)
             if (copy.failed == NACK or silent) and copy.routing_key not in self._refusing:
                 self._refusing.add(copy.routing_key)
-                log.warning("%s takes no messages now: what failed waits without an ack",
-                            copy.routing_key, extra={"code": "refused"})
+                log.warning(
+                    "%s takes no messages now: what failed waits without an ack",
+                    copy.routing_key,
+                    extra={"code": "refused"},
+                )

@@ -40,8 +40,11 @@ log = logging.getLogger(__name__)
 
 def can_be_source(queue: str, dead_letter_queue: str = DEAD_LETTER_QUEUE) -> bool:
     """Whether a replay may go there. The queue of the turn is deleted when the look ends."""
-    return (cut(queue, 255) == queue and not queue.startswith(REPLY_TO)
-            and queue not in ("", dead_letter_queue, f"{dead_letter_queue}.turn"))
+    return (
+        cut(queue, 255) == queue
+        and not queue.startswith(REPLY_TO)
+        and queue not in ("", dead_letter_queue, f"{dead_letter_queue}.turn")
+    )
 
 
 class DeadLetter:
@@ -66,8 +69,9 @@ class DeadLetter:
         self.error_type = self.reason or self.text("x-error-type")
         self.error_message = "" if self.reason else self.text("x-error-message")
         at = death.get("time")
-        self.failed_at = (f"{at:%Y-%m-%dT%H:%M:%S.000Z}" if isinstance(at, datetime)
-                          else self.text("x-failed-at"))
+        self.failed_at = (
+            f"{at:%Y-%m-%dT%H:%M:%S.000Z}" if isinstance(at, datetime) else self.text("x-failed-at")
+        )
 
     def text(self, name: str) -> str:
         """A header; empty if it is missing or no text."""
@@ -113,8 +117,10 @@ class DeadLetters:
             if not self._wait:
                 return self  # its channel is closed: there are none to see
             if tries == 10:
-                log.warning("another program looks at the dead letters: waiting for its end",
-                            extra={"code": "no_turn"})
+                log.warning(
+                    "another program looks at the dead letters: waiting for its end",
+                    extra={"code": "no_turn"},
+                )
             self._pause(0.2)
         raise AssertionError  # count() has no end
 
@@ -148,8 +154,12 @@ class DeadLetters:
         if not self._holds(found) or not can_be_source(found.source_queue, self._queue):
             return False
         copy = self._replays.basic_publish(  # exchange "": straight to the queue of that name
-            "", found.source_queue, found.body,
-            copied_properties(found.properties, replay_headers(found.headers)), mandatory=True)
+            "",
+            found.source_queue,
+            found.body,
+            copied_properties(found.properties, replay_headers(found.headers)),
+            mandatory=True,
+        )
         answer = dict(self._replays.answers(0))[copy]
         if answer == ACK:
             self.basic_ack(found)
@@ -159,8 +169,9 @@ class DeadLetters:
     def _holds(self, found: DeadLetter) -> bool:
         """Whether it has no ack yet. On another channel, its tag would remove another message."""
         if found.channel not in (None, self._channel):
-            raise FatalError("replay or remove a dead letter within the `with` block that found it",
-                             "call_order")
+            raise FatalError(
+                "replay or remove a dead letter within the `with` block that found it", "call_order"
+            )
         check(self._connection, self._channel)
         return found.tag in self._held
 
@@ -183,8 +194,11 @@ class DeadLetters:
         while True:
             if len(self._held) >= WINDOW * len(self._consumer_tags):
                 # the first, and one more when all have what they may hold
-                self._consumer_tags.append(self._channel.basic_consume(
-                    self._queue, lambda *message: self._inbox.put(message)))
+                self._consumer_tags.append(
+                    self._channel.basic_consume(
+                        self._queue, lambda *message: self._inbox.put(message)
+                    )
+                )
             found = self._receive()
             self._check_stop()
             if found and (started_at < found.failed_at <= now() or self._is_back(found)):
@@ -224,8 +238,9 @@ class DeadLetters:
 
     def _look(self) -> pika.spec.Queue.DeclareOk:
         """How many messages are ready, how many consumers there are."""
-        return self._channel.queue_declare(self._queue, durable=True, arguments=(
-            dead_letter_arguments(self._settings))).method
+        return self._channel.queue_declare(
+            self._queue, durable=True, arguments=(dead_letter_arguments(self._settings))
+        ).method
 
     def _receive(self) -> DeadLetter | None:
         arrived = self._inbox.take(POLL_S)

@@ -105,8 +105,10 @@ def require_result(result: Result) -> Result:
     if isinstance(result, CoroutineType):
         result.close()  # or Python would warn that it was never awaited
     name = getattr(result, "__name__", "")
-    raise FatalError(f"{name}() has not run: write a plain def without yield; it may call"
-                     " asyncio.run()", "not_run")
+    raise FatalError(
+        f"{name}() has not run: write a plain def without yield; it may call asyncio.run()",
+        "not_run",
+    )
 
 
 def root_cause(error: BaseException) -> BaseException:

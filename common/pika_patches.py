@@ -44,7 +44,10 @@ def without_deep_headers(encoded: bytes) -> bytes:
     kept = b""
     while header_at < table_end:
         _, value_at = pika.data.decode_short_string(encoded, header_at)
-        if encoded[value_at:value_at + 1] in (b"F", b"A"):  # a table, an array: type, size, content
+        if encoded[value_at : value_at + 1] in (
+            b"F",
+            b"A",
+        ):  # a table, an array: type, size, content
             next_at = value_at + 5 + struct.unpack_from(">I", encoded, value_at + 1)[0]
         else:
             _, next_at = pika.data.decode_value(encoded, value_at)

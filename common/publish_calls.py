@@ -125,8 +125,9 @@ class PublishCalls:
                 self._channel.enqueue(call.message)
             elif answer:
                 call.end(answer)
-        self._under_way = [call for call in self._under_way
-                           if not call.result and not call.message.abandoned]
+        self._under_way = [
+            call for call in self._under_way if not call.result and not call.message.abandoned
+        ]
 
     def _find_cause(self, error: Exception) -> None:
         """The broker does not say which message it refuses. If several were under way, each is

@@ -24,8 +24,16 @@ WARN_AFTER_POLLS = 20
 # for PAUSE_S, and those that wait try at random moments, at least once in each such pause.
 TURN_S, PAUSE_S = 0.5, 0.005
 # The errors for which no event is to blame. Python 3.10 gives their text, but not their code.
-_OF_THE_FILE = ("disk is full", "image is malformed", "not a database", "readonly database",
-                "unable to open database", "disk I/O error", "locking protocol", "is locked")
+_OF_THE_FILE = (
+    "disk is full",
+    "image is malformed",
+    "not a database",
+    "readonly database",
+    "unable to open database",
+    "disk I/O error",
+    "locking protocol",
+    "is locked",
+)
 _DENIED = sqlite3.SQLITE_TRANSACTION, sqlite3.SQLITE_SAVEPOINT  # to handlers: a batch shares one
 log = logging.getLogger(__name__)
 
@@ -36,8 +44,9 @@ class SQLiteLedger(ABC):
     Raises FatalError if the file cannot be used, and Stopped if stop_wanted() becomes true while
     another process has the lock."""
 
-    def __init__(self, path: Path, tables: str = "",
-                 stop_wanted: Callable[[], bool] = lambda: False) -> None:
+    def __init__(
+        self, path: Path, tables: str = "", stop_wanted: Callable[[], bool] = lambda: False
+    ) -> None:
         self.path, self.stop_wanted = path, stop_wanted
         self._in_batch = self._in_handler = False
         self._committed_at = self._turn_ends_at = 0.0  # of time.monotonic()
@@ -120,9 +129,11 @@ class SQLiteLedger(ABC):
         if self._in_batch and not self.db.in_transaction:
             if isinstance(cause, FatalError):
                 raise cause
-            raise self.explain(sqlite3.Error(
-                "the transaction is lost (undone); if a handler has OR ROLLBACK, remove it"
-            )) from cause
+            raise self.explain(
+                sqlite3.Error(
+                    "the transaction is lost (undone); if a handler has OR ROLLBACK, remove it"
+                )
+            ) from cause
 
     def execute(self, sql: str, *values: object) -> sqlite3.Cursor:
         """Run a statement of the ledger itself. It waits for other processes, and its failure is
@@ -135,8 +146,11 @@ class SQLiteLedger(ABC):
     def explain(self, error: sqlite3.Error) -> BaseException:
         """Return what to raise for an error of the file, or for a handler's commit."""
         if "not authorized" in str(error):
-            return FatalError("the ledger commits, not the handler: remove commit(), rollback(),"
-                              " executescript(), savepoints and `with db:`", "ledger")
+            return FatalError(
+                "the ledger commits, not the handler: remove commit(), rollback(),"
+                " executescript(), savepoints and `with db:`",
+                "ledger",
+            )
         return FatalError(f"the ledger {self.path} failed: {error}", "ledger")
 
     # ------------------------------------------------------------ other processes
@@ -150,8 +164,9 @@ class SQLiteLedger(ABC):
         if turn_is_over:
             self._turn_ends_at = time.monotonic() + TURN_S
 
-    def _repeat_while_locked(self, error: sqlite3.Error,
-                             statement: Callable[[], sqlite3.Cursor]) -> sqlite3.Cursor:
+    def _repeat_while_locked(
+        self, error: sqlite3.Error, statement: Callable[[], sqlite3.Cursor]
+    ) -> sqlite3.Cursor:
         """Run a statement again for as long as its error says that another process writes."""
         polls, poll_at = 0, 0.0
         while "database is locked" in str(error):
@@ -173,5 +188,6 @@ class SQLiteLedger(ABC):
         if self.stop_wanted():
             raise Stopped(f"stopped while another process had {self.path}") from error
         if polls == WARN_AFTER_POLLS:
-            log.warning("waiting for another process that writes to %s", self.path,
-                        extra={"code": "locked"})
+            log.warning(
+                "waiting for another process that writes to %s", self.path, extra={"code": "locked"}
+            )

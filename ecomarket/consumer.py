@@ -21,9 +21,11 @@ from terminal.listening import listen
 from terminal.stopping import Stopped, stop_on_signals
 
 SUMMARY_S, FORGET_S = 1, 3600  # how often
-IN_CLASS = (f"En el vhost {class_vhost.CLASS_VHOST} recibes lo que se publica mientras escuchas, y"
-            f" no hay reintentos: lo que falle va a {exchange.DEAD_LETTER_QUEUE} de tu propio"
-            " vhost.")
+IN_CLASS = (
+    f"En el vhost {class_vhost.CLASS_VHOST} recibes lo que se publica mientras escuchas, y"
+    f" no hay reintentos: lo que falle va a {exchange.DEAD_LETTER_QUEUE} de tu propio"
+    " vhost."
+)
 
 
 class Consumer(Subscriber):
@@ -37,8 +39,14 @@ class Consumer(Subscriber):
     ledger: Ledger
     settings: Settings
 
-    def __init__(self, name: str, options, tables: str = "", summary: Callable | None = None,
-                 declare: Callable[[Any, Settings], object] | None = None) -> None:
+    def __init__(
+        self,
+        name: str,
+        options,
+        tables: str = "",
+        summary: Callable | None = None,
+        declare: Callable[[Any, Settings], object] | None = None,
+    ) -> None:
         self.options, settings = options, options.settings
         stop_on_signals(self)  # they set stop_wanted
         listen(options.steps)
@@ -50,9 +58,15 @@ class Consumer(Subscriber):
             ledger.db.execute("BEGIN")
         in_class = class_vhost.in_class(settings)
         self._ephemeral = options.ephemeral or in_class
-        super().__init__(name, settings, ledger, declare=self._declare_mine, limit=options.limit,
-                         idle_timeout=options.idle_timeout,
-                         copies=class_vhost.at_home(settings) if in_class else None)
+        super().__init__(
+            name,
+            settings,
+            ledger,
+            declare=self._declare_mine,
+            limit=options.limit,
+            idle_timeout=options.idle_timeout,
+            copies=class_vhost.at_home(settings) if in_class else None,
+        )
         self._declare_queues = declare
         self._exchange = exchange.EXCHANGE  # to which an ephemeral queue is bound
         self._consumers = 1  # of the queue, this one included
@@ -102,8 +116,11 @@ class Consumer(Subscriber):
 
     def stands_alone(self, delivery: Delivery) -> bool:
         headers = delivery.properties.headers
-        return bool(super().stands_alone(delivery) or self.options.steps
-                    or (headers and simulation.stands_alone(headers)))
+        return bool(
+            super().stands_alone(delivery)
+            or self.options.steps
+            or (headers and simulation.stands_alone(headers))
+        )
 
     def finished(self, deliveries: list[Delivery]) -> None:
         for delivery in deliveries:
@@ -144,8 +161,11 @@ class Consumer(Subscriber):
         """If the same consumer runs twice, each terminal shows only a part of the events."""
         count = channel.queue_declare(self._source, passive=True).method.consumer_count
         if count > self._consumers:
-            console.print_line(f"{console.clock()} {self._source} tiene {count} consumidores: cada"
-                               " evento llega solo a uno de ellos.", "warn")
+            console.print_line(
+                f"{console.clock()} {self._source} tiene {count} consumidores: cada"
+                " evento llega solo a uno de ellos.",
+                "warn",
+            )
         self._consumers = count
 
     # ------------------------------------------------------------ now and then
@@ -164,8 +184,10 @@ class Consumer(Subscriber):
 
     def _say_hello(self) -> None:
         shown = "una cola efímera" if self._ephemeral else self._queue
-        console.print_line(f"{console.clock()} {self.name}: escucha {shown} en"
-                           f" {endpoints(self.settings.urls)}. Ctrl-C para terminar.")
+        console.print_line(
+            f"{console.clock()} {self.name}: escucha {shown} en"
+            f" {endpoints(self.settings.urls)}. Ctrl-C para terminar."
+        )
         if class_vhost.in_class(self.settings):
             console.print_line(IN_CLASS)
 
@@ -180,5 +202,7 @@ def announcement(settings: Settings) -> str:
     """SQL that notes the delays in a consumer's file. setup_queues.py reads them there, to find the
     retry queues of delays that are no longer set."""
     rows = ", ".join(f"({delay})" for delay in settings.retry_delays)
-    return ("CREATE TABLE IF NOT EXISTS retry_delays (delay_s REAL PRIMARY KEY);"
-            f" INSERT OR IGNORE INTO retry_delays VALUES {rows};")
+    return (
+        "CREATE TABLE IF NOT EXISTS retry_delays (delay_s REAL PRIMARY KEY);"
+        f" INSERT OR IGNORE INTO retry_delays VALUES {rows};"
+    )

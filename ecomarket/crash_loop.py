@@ -39,10 +39,12 @@ def counted(ledger: Ledger, event_id: str) -> Iterator[None]:
 def note_start(ledger: Ledger, event_id: str) -> None:
     """Count a start, on disk when this returns. Raises CrashLoop."""
     ledger.begin()
-    ledger.execute("INSERT INTO started VALUES (?, 1)"
-                   " ON CONFLICT (event_id) DO UPDATE SET starts = starts + 1", event_id)
-    [starts] = ledger.execute(
-        "SELECT starts FROM started WHERE event_id = ?", event_id).fetchone()
+    ledger.execute(
+        "INSERT INTO started VALUES (?, 1)"
+        " ON CONFLICT (event_id) DO UPDATE SET starts = starts + 1",
+        event_id,
+    )
+    [starts] = ledger.execute("SELECT starts FROM started WHERE event_id = ?", event_id).fetchone()
     ledger.commit()  # of this alone: a redelivered event is a batch of its own
     if starts > MAX_STARTS:
         raise CrashLoop(f"el proceso ha muerto más de {MAX_STARTS} veces con este evento")

@@ -32,6 +32,7 @@ _ADVICE = {
 
 class StateError(KitError):
     """The state on disk cannot be used."""
+
     exit_code = 78
 
 
@@ -46,8 +47,10 @@ def open_database(path: Path, tables: str, stop_wanted=lambda: False) -> sqlite3
             db.executescript(f"PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; {tables}")
             return db
         except OSError as error:
-            raise StateError(f"No se puede escribir en {path} ({console.reason(error)}): revisa"
-                             f" STATE_DIR, sus permisos y el espacio libre. {COMFORT}") from None
+            raise StateError(
+                f"No se puede escribir en {path} ({console.reason(error)}): revisa"
+                f" STATE_DIR, sus permisos y el espacio libre. {COMFORT}"
+            ) from None
         except sqlite3.Error as error:
             tries += 1
             wait_longer(path, error, tries, stop_wanted())
@@ -81,10 +84,14 @@ def wait_longer(path: Path, error: sqlite3.Error, tries: int, stop_wanted: bool)
     if stop_wanted:
         raise Stopped("Terminado.")
     if tries == 20:
-        console.print_line(f"{console.clock()} Otro proceso está usando {path.name}:"
-                           " se espera a que termine.", "warn")
+        console.print_line(
+            f"{console.clock()} Otro proceso está usando {path.name}: se espera a que termine.",
+            "warn",
+        )
     if tries == 200:  # 20 s: on some shares each file is always locked
-        console.print_line(f"{console.clock()} {path.name} sigue bloqueado: si nadie más lo usa, su"
-                           " disco, quizá de red, no sirve para SQLite; pon STATE_DIR en otro.",
-                           "warn")
+        console.print_line(
+            f"{console.clock()} {path.name} sigue bloqueado: si nadie más lo usa, su"
+            " disco, quizá de red, no sirve para SQLite; pon STATE_DIR en otro.",
+            "warn",
+        )
     time.sleep(LOCK_POLL_S / 10)  # two that create the file: SQLite fails without a wait

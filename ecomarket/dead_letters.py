@@ -14,9 +14,12 @@ from ecomarket import CONSUMERS
 from ecomarket.events import Event, MalformedEvent, decode, id_of
 from terminal.config import NAME_BYTES
 
-REASONS = {"delivery_limit": "el broker lo entregó demasiadas veces sin ack",
-           "rejected": "rechazado sin reintento", "expired": "caducó",
-           "maxlen": "la cola estaba llena"}
+REASONS = {
+    "delivery_limit": "el broker lo entregó demasiadas veces sin ack",
+    "rejected": "rechazado sin reintento",
+    "expired": "caducó",
+    "maxlen": "la cola estaba llena",
+}
 UNKNOWN = "desconocido"
 _NAMES = {queue: name for name, queue in CONSUMERS.items()}
 
@@ -28,7 +31,8 @@ class NoDeadLetterQueue(ConfigError):
         super().__init__(
             f"{settings.dead_letter_queue} no es una cola de mensajes fallidos de tipo"
             f" {settings.queue_type}: pon en --queue el dead_letter_queue del servicio, y en"
-            " --queue-type su queue_type.")
+            " --queue-type su queue_type."
+        )
 
 
 class DeadLetter(dead_letters.DeadLetter):
@@ -40,8 +44,12 @@ class DeadLetter(dead_letters.DeadLetter):
             self.source_queue = ""
         self.is_of_kit = self.source_queue in _NAMES
         # A dead letter that the broker made has no x-consumer, so it is named after its queue.
-        self.consumer = (_NAMES.get(self.source_queue) or cut(self.consumer, NAME_BYTES)
-                         or self.source_queue.removesuffix("_queue") or UNKNOWN)
+        self.consumer = (
+            _NAMES.get(self.source_queue)
+            or cut(self.consumer, NAME_BYTES)
+            or self.source_queue.removesuffix("_queue")
+            or UNKNOWN
+        )
         self.error_type = self.error_type or UNKNOWN
         self.error_message = REASONS.get(self.reason, self.error_message)
 
@@ -73,16 +81,34 @@ class DeadLetter(dead_letters.DeadLetter):
     @property
     def digest(self) -> int:
         """The same for one dead letter, however often the broker has delivered it."""
-        return hash((self.message_id, self.consumer, self.source_queue, self.failed_at,
-                     self.error_type, self.error_message, self.attempts, self.replays, self.body))
+        return hash(
+            (
+                self.message_id,
+                self.consumer,
+                self.source_queue,
+                self.failed_at,
+                self.error_type,
+                self.error_message,
+                self.attempts,
+                self.replays,
+                self.body,
+            )
+        )
 
     def as_json(self) -> dict:
         """body is text, or base64 under body_base64 when it is not UTF-8."""
-        shown = {"id": self.id, "type": self.event.type, "consumer": self.consumer,
-                 "source_queue": self.source_queue, "error_type": self.error_type,
-                 "error_message": self.error_message, "attempts": self.attempts,
-                 "replays": self.replays, "failed_at": self.failed_at,
-                 "journey": journey_of(self.headers)}
+        shown = {
+            "id": self.id,
+            "type": self.event.type,
+            "consumer": self.consumer,
+            "source_queue": self.source_queue,
+            "error_type": self.error_type,
+            "error_message": self.error_message,
+            "attempts": self.attempts,
+            "replays": self.replays,
+            "failed_at": self.failed_at,
+            "journey": journey_of(self.headers),
+        }
         try:
             return shown | {"body": self.body.decode()}
         except UnicodeDecodeError:

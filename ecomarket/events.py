@@ -27,6 +27,7 @@ USER_CREATED = "UsuarioCreado"
 
 class InvalidUser(KitError):
     """A name or an e-mail address that no event may carry."""
+
     exit_code = 65
 
 
@@ -75,19 +76,34 @@ def check_user(nombre: str, email: str) -> None:
 
 def encode(event: Event) -> bytes:
     """The body: JSON in UTF-8; of an event that the outbox kept, the very bytes it kept."""
-    return event.body or _to_json({
-        "specversion": "1.0", "id": event.id, "source": event.source, "type": event.type,
-        "time": event.time, "data": {"user_id": event.user_id, "nombre": event.nombre,
-                                     "email": event.email}}).encode()
+    return (
+        event.body
+        or _to_json(
+            {
+                "specversion": "1.0",
+                "id": event.id,
+                "source": event.source,
+                "type": event.type,
+                "time": event.time,
+                "data": {"user_id": event.user_id, "nombre": event.nombre, "email": event.email},
+            }
+        ).encode()
+    )
 
 
-def properties(event: Event, delivery_mode: int, headers: dict | None = None
-               ) -> pika.BasicProperties:
+def properties(
+    event: Event, delivery_mode: int, headers: dict | None = None
+) -> pika.BasicProperties:
     """The AMQP properties of an event; delivery_mode 1 is transient, 2 persistent."""
     return pika.BasicProperties(
-        content_type="application/cloudevents+json", message_id=event.id, type=event.type,
-        app_id="ecomarket", timestamp=int(time.time()), delivery_mode=delivery_mode,
-        headers=headers)
+        content_type="application/cloudevents+json",
+        message_id=event.id,
+        type=event.type,
+        app_id="ecomarket",
+        timestamp=int(time.time()),
+        delivery_mode=delivery_mode,
+        headers=headers,
+    )
 
 
 _to_json = json.JSONEncoder(ensure_ascii=False, separators=(",", ":")).encode

@@ -31,8 +31,13 @@ class Ledger(SQLiteLedger):
     """One consumer's file, STATE_DIR/<consumer>.db, shared by all its processes. tables: SQL of the
     handler's own. state_dir None: in memory. Raises StateError, Stopped."""
 
-    def __init__(self, state_dir: Path | None, consumer: str, tables: str = "",
-                 stop_wanted: Callable[[], bool] = lambda: False):
+    def __init__(
+        self,
+        state_dir: Path | None,
+        consumer: str,
+        tables: str = "",
+        stop_wanted: Callable[[], bool] = lambda: False,
+    ):
         path = state_dir / f"{consumer}.db" if state_dir else Path(":memory:")
         self._now, self._tick_at = 0, -1.0  # its own clock; when to advance it, of monotonic()
         super().__init__(path, TABLE + tables, stop_wanted)
@@ -60,9 +65,13 @@ class Ledger(SQLiteLedger):
     def _done_by_earlier_version(self, event: Event) -> bool:
         """They did only events whose id is a UUID, however it was written."""
         uuid = as_uuid(event.id)
-        return uuid is not None and self.execute(
-            "SELECT 1 FROM done WHERE event_id = ? AND typeof(done_at) = 'integer'",
-            uuid.bytes).fetchone() is not None
+        return (
+            uuid is not None
+            and self.execute(
+                "SELECT 1 FROM done WHERE event_id = ? AND typeof(done_at) = 'integer'", uuid.bytes
+            ).fetchone()
+            is not None
+        )
 
     def forget_old(self) -> None:
         in_batch = self.db.in_transaction
@@ -78,7 +87,9 @@ class Ledger(SQLiteLedger):
         wall = int(time.time())
         self.execute("CREATE TABLE IF NOT EXISTS kit_clock (own INTEGER, wall INTEGER)")
         own, wall_before = self.execute("SELECT own, wall FROM kit_clock").fetchone() or (
-            self._newest_before(wall + 1) or wall, wall)
+            self._newest_before(wall + 1) or wall,
+            wall,
+        )
         step = wall - wall_before
         self._now = int(own) + (step if abs(step) <= JUMP_DAYS * DAY_S else 0)
         self.execute("REPLACE INTO kit_clock (rowid, own, wall) VALUES (1, ?, ?)", self._now, wall)

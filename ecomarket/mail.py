@@ -35,7 +35,8 @@ SENDER = "bienvenida@ecomarket.example"
 # What servers say of the sender where they refuse it after MAIL FROM: Postfix at the recipient,
 # Exchange at the end.
 SENDER_REFUSED = re.compile(
-    r"5\.1\.[78] |.*(sender address rejected|SendAsDenied|send as this sender)", re.IGNORECASE)
+    r"5\.1\.[78] |.*(sender address rejected|SendAsDenied|send as this sender)", re.IGNORECASE
+)
 # RFC 3463: no such mailbox or domain, a message too large, its content
 OF_THE_MESSAGE = re.compile(r"5\.(1\.([1-46]|10)|2\.3|3\.4|6\.\d+)\b")
 QUOTA = "5.4.5 "  # of the account, for a day (https://support.google.com/a/answer/3726730)
@@ -63,12 +64,14 @@ def welcome(event: Event, smtp_url: str = "", smtp_from: str = "") -> bytes:
     name = encoded_words(event.nombre)
     made_at = clock_seconds(event.time)
     zone = "-0000" if event.time[-1] in "zZ" else event.time[-6:].replace(":", "")
-    head = (f"From: Ecomarket <{smtp_from or sender(smtp_url)}>\n"
-            f"To: {name}\n <{event.email}>\n"
-            f"Subject: Te damos la bienvenida,\n {name}\nDate: {formatdate(made_at)[:-5]}{zone}\n"
-            f"Message-ID: <{id_of(event)}@ecomarket.example>\nMIME-Version: 1.0\n"
-            "Content-Type: text/plain; charset=\"utf-8\"\n"
-            "Content-Transfer-Encoding: quoted-printable\n\n")
+    head = (
+        f"From: Ecomarket <{smtp_from or sender(smtp_url)}>\n"
+        f"To: {name}\n <{event.email}>\n"
+        f"Subject: Te damos la bienvenida,\n {name}\nDate: {formatdate(made_at)[:-5]}{zone}\n"
+        f"Message-ID: <{id_of(event)}@ecomarket.example>\nMIME-Version: 1.0\n"
+        'Content-Type: text/plain; charset="utf-8"\n'
+        "Content-Transfer-Encoding: quoted-printable\n\n"
+    )
     body = binascii.b2a_qp(TEXT.format(nombre=event.nombre).encode(), istext=True)
     return (head.encode("ascii") + body).replace(b"\n", b"\r\n")
 
@@ -88,7 +91,7 @@ def encoded_words(text: str) -> str:
     while text:
         word = cut(text, 39)
         words.append(f"=?utf-8?b?{base64.b64encode(word.encode()).decode()}?=")
-        text = text[len(word):]
+        text = text[len(word) :]
     return "\n ".join(words)
 
 
@@ -130,19 +133,28 @@ def _send(smtp_url: str, event: Event, smtp_from: str) -> None:
     except smtplib.SMTPDataError as refused:
         raise _refusal(smtp_url, smtp_from, refused.smtp_code, refused.smtp_error) from None
     except smtplib.SMTPSenderRefused as refused:
-        raise _refusal(smtp_url, smtp_from, refused.smtp_code, refused.smtp_error,
-                       of_sender=refused.smtp_code != 552) from None  # that is the size
+        raise _refusal(
+            smtp_url,
+            smtp_from,
+            refused.smtp_code,
+            refused.smtp_error,
+            of_sender=refused.smtp_code != 552,
+        ) from None  # that is the size
     except smtplib.SMTPResponseException as refused:  # of the greeting, EHLO, HELO or STARTTLS
         is_of_server = isinstance(refused.smtp_error, bytes)  # smtplib calls a long line a 500
         kind = ClientRefused if refused.smtp_code >= 500 and is_of_server else MailNotSent
         raise kind(_words(refused.smtp_code, refused.smtp_error)) from None
     except ssl.SSLCertVerificationError as error:
-        raise ConfigError(f"El certificado del servidor de correo ({masked(smtp_url)}) no vale"
-                          f" ({error.verify_message}): usa en SMTP_URL el nombre para el que se"
-                          " hizo, o pon en SSL_CERT_FILE quién lo firmó.") from None
+        raise ConfigError(
+            f"El certificado del servidor de correo ({masked(smtp_url)}) no vale"
+            f" ({error.verify_message}): usa en SMTP_URL el nombre para el que se"
+            " hizo, o pon en SSL_CERT_FILE quién lo firmó."
+        ) from None
     except ssl.SSLError:
-        raise MailNotSent("la conexión con el servidor de correo no se pudo cifrar; smtps:// suele"
-                          " ir con el puerto 465, y smtp:// con el 587") from None
+        raise MailNotSent(
+            "la conexión con el servidor de correo no se pudo cifrar; smtps:// suele"
+            " ir con el puerto 465, y smtp:// con el 587"
+        ) from None
     except (OSError, ValueError) as error:  # smtplib's own are OSErrors; ValueError: bad base64
         cause = "no responde a tiempo" if "timed out" in str(error) else describe(error)
         raise MailNotSent(f"no hay servidor de correo ({cause})") from None
@@ -153,8 +165,10 @@ def _refuses_only(server: smtplib.SMTP, smtp_from: str, recipient: str) -> bool:
     then refuses the recipient again. No message is sent."""
     with suppress(OSError):
         server.mail(smtp_from)
-        return (server.rcpt(f"postmaster@{recipient.rpartition('@')[2]}")[0] < 300
-                and server.rcpt(recipient)[0] >= 500)
+        return (
+            server.rcpt(f"postmaster@{recipient.rpartition('@')[2]}")[0] < 300
+            and server.rcpt(recipient)[0] >= 500
+        )
     return False
 
 
@@ -162,8 +176,9 @@ def _refuses_only(server: smtplib.SMTP, smtp_from: str, recipient: str) -> bool:
 def _connected(parts):
     """A connection that ends after DEADLINE_S, once the server's name is looked up."""
     if parts.scheme == "smtps":
-        server: smtplib.SMTP = smtplib.SMTP_SSL(local_hostname=HELLO, timeout=TIMEOUT_S,
-                                                context=ssl.create_default_context())
+        server: smtplib.SMTP = smtplib.SMTP_SSL(
+            local_hostname=HELLO, timeout=TIMEOUT_S, context=ssl.create_default_context()
+        )
     else:
         server = smtplib.SMTP(local_hostname=HELLO, timeout=TIMEOUT_S)
     keep_host(server, parts.hostname)
@@ -211,44 +226,58 @@ def _log_in(server: smtplib.SMTP, smtp_url: str, parts) -> None:
     if not parts.username:
         return
     if parts.scheme == "smtp" and not starttls and parts.hostname not in LOCAL_HOSTS:
-        raise ConfigError(f"El servidor de correo ({masked(smtp_url)}) no ofrece TLS, y sin él no"
-                          " se envía una contraseña: usa smtps:// o el puerto de envío (587).")
+        raise ConfigError(
+            f"El servidor de correo ({masked(smtp_url)}) no ofrece TLS, y sin él no"
+            " se envía una contraseña: usa smtps:// o el puerto de envío (587)."
+        )
     if not server.has_extn("auth"):
-        raise ConfigError(f"El servidor de correo ({masked(smtp_url)}) no pide cuenta: quita de"
-                          " SMTP_URL el usuario y la contraseña, o usa el puerto de envío (587).")
+        raise ConfigError(
+            f"El servidor de correo ({masked(smtp_url)}) no pide cuenta: quita de"
+            " SMTP_URL el usuario y la contraseña, o usa el puerto de envío (587)."
+        )
     try:
         server.login(unquote(parts.username), unquote(parts.password or ""))
     except smtplib.SMTPServerDisconnected:
         raise
     except smtplib.SMTPException as refused:  # no code: it offers no way that Python knows
         code = getattr(refused, "smtp_code", 500)
-        raise _account_refused(smtp_url) if code >= 500 else MailNotSent(
-            f"el servidor de correo no admite la cuenta por ahora ({code})") from None
+        raise (
+            _account_refused(smtp_url)
+            if code >= 500
+            else MailNotSent(f"el servidor de correo no admite la cuenta por ahora ({code})")
+        ) from None
 
 
-def _refusal(smtp_url: str, smtp_from: str, code: int, text: bytes | str,
-             of_sender: bool = False) -> Exception:
+def _refusal(
+    smtp_url: str, smtp_from: str, code: int, text: bytes | str, of_sender: bool = False
+) -> Exception:
     """The error for an answer, by whose fault it is."""
     if code in (530, 534, 535, 538):  # RFC 4954
         return _account_refused(smtp_url)
     if code < 500:
         return MailNotSent(_words(code, text))
     if _text(text).startswith(QUOTA):
-        return ConfigError("La cuenta de SMTP_URL no puede enviar más correos por ahora"
-                           f" ({code} {_text(text)}): arranca de nuevo más tarde, o usa otra."
-                           f" {COMFORT}")
+        return ConfigError(
+            "La cuenta de SMTP_URL no puede enviar más correos por ahora"
+            f" ({code} {_text(text)}): arranca de nuevo más tarde, o usa otra."
+            f" {COMFORT}"
+        )
     if of_sender or SENDER_REFUSED.match(_text(text)):
-        return ConfigError(f"El servidor de correo no acepta el remitente {smtp_from}"
-                           f" ({code} {_text(text)}): pon en SMTP_FROM una dirección que admita."
-                           f" {COMFORT}")
+        return ConfigError(
+            f"El servidor de correo no acepta el remitente {smtp_from}"
+            f" ({code} {_text(text)}): pon en SMTP_FROM una dirección que admita."
+            f" {COMFORT}"
+        )
     too_large = code == 552 and not _text(text).startswith("5.")
     kind = PermanentError if too_large or OF_THE_MESSAGE.match(_text(text)) else MailRefused
     return kind(_words(code, text))
 
 
 def _account_refused(smtp_url: str) -> ConfigError:
-    return ConfigError("El servidor de correo no acepta el usuario o la contraseña de SMTP_URL"
-                       f" ({masked(smtp_url)}): corrígelos ahí o en .env. {COMFORT}")
+    return ConfigError(
+        "El servidor de correo no acepta el usuario o la contraseña de SMTP_URL"
+        f" ({masked(smtp_url)}): corrígelos ahí o en .env. {COMFORT}"
+    )
 
 
 def _words(code: int, text: bytes | str) -> str:

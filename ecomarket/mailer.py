@@ -32,14 +32,16 @@ class Mailer:
         except mail.ClientRefused as refused:
             raise ConfigError(
                 f"No sale ningún correo ({refused}): revisa SMTP_URL y que ese servidor admita a"
-                f" este equipo, y arranca de nuevo. {COMFORT}") from None
+                f" este equipo, y arranca de nuevo. {COMFORT}"
+            ) from None
         except mail.MailRefused as refused:
             self._refused |= {event.key} - self._suspects
             if len(self._refused) < MOST_IN_A_ROW:
                 raise mail.MailNotSent(str(refused)) from None
             raise ConfigError(
                 f"No sale ningún correo ({refused}): revisa SMTP_URL, SMTP_FROM y los límites de"
-                f" la cuenta, y arranca de nuevo. {COMFORT}") from None
+                f" la cuenta, y arranca de nuevo. {COMFORT}"
+            ) from None
         self._suspects |= self._refused
         self._suspects.discard(event.key)
         self._refused.clear()
@@ -50,8 +52,11 @@ class Mailer:
                 return mail.send(self._url, event, self._from)
             except (mail.ClientRefused, mail.MailRefused) as refused:
                 if not self._has_warned:
-                    console.print_line(f"{console.clock()} Se espera y se envía más despacio:"
-                                       f" {console.clean(refused)}", "warn")
+                    console.print_line(
+                        f"{console.clock()} Se espera y se envía más despacio:"
+                        f" {console.clean(refused)}",
+                        "warn",
+                    )
                 self._has_warned = True
                 time.sleep(pause_s)
         mail.send(self._url, event, self._from)

@@ -33,7 +33,9 @@ class Outbox:
 
     def left(self) -> Iterator[Event]:
         """The events that are there now, oldest first, with the bytes that were written."""
-        with state_errors(self.path), closing(sqlite3.connect(
-                self.path, check_same_thread=False)) as snapshot:  # an error may end it on another
+        with (
+            state_errors(self.path),
+            closing(sqlite3.connect(self.path, check_same_thread=False)) as snapshot,
+        ):  # an error may end it on another
             for [body] in snapshot.execute("SELECT body FROM unconfirmed ORDER BY rowid"):
                 yield decode(body)._replace(body=body)  # what is written later is not among them

@@ -43,6 +43,7 @@ def obey(headers: dict, consumer: str, attempts: int) -> None:
     if mode == "slow":
         time.sleep(number / 1000)
     if mode == "crash":
-        console.print_error(f"{console.clock()} fallo simulado: este proceso muere aquí"
-                            f" (código {CRASH_CODE})")
+        console.print_error(
+            f"{console.clock()} fallo simulado: este proceso muere aquí (código {CRASH_CODE})"
+        )
         os._exit(CRASH_CODE)  # like a killed process: nothing is cleaned up

@@ -25,9 +25,11 @@ from tools import environment
 from tools.commands import take
 
 NAME = "rabbitmq-en-clase"
-MORE_HELP = (f"«{NAME} init» copia el kit a una carpeta tuya. Las órdenes de arriba se ejecutan en"
-             " la carpeta del kit que esté aquí o más arriba; si no hay ninguna, antes la crean."
-             " --version dice la versión.")
+MORE_HELP = (
+    f"«{NAME} init» copia el kit a una carpeta tuya. Las órdenes de arriba se ejecutan en"
+    " la carpeta del kit que esté aquí o más arriba; si no hay ninguna, antes la crean."
+    " --version dice la versión."
+)
 
 
 def main() -> None:

@@ -22,15 +22,27 @@ WRITTEN = ".state/init.json"
 
 
 def parser() -> ArgumentParser:
-    made = Parser(prog="kit.py init", allow_abbrev=False, description=(
-        "Copia los scripts, los retos y las páginas del kit a una carpeta. No cambia ningún archivo"
-        " que ya esté ahí."))
-    made.add_argument("folder", nargs="?", type=Path, metavar="CARPETA",
-                      help="por defecto, la del kit que esté aquí o más arriba; si no hay ninguna,"
-                           f" {FOLDER}")
-    made.add_argument("--update", action="store_true",
-                      help="pone los archivos de esta versión; los que hayas cambiado quedan al"
-                           " lado, como NOMBRE.orig")
+    made = Parser(
+        prog="kit.py init",
+        allow_abbrev=False,
+        description=(
+            "Copia los scripts, los retos y las páginas del kit a una carpeta. No cambia ningún archivo"
+            " que ya esté ahí."
+        ),
+    )
+    made.add_argument(
+        "folder",
+        nargs="?",
+        type=Path,
+        metavar="CARPETA",
+        help=f"por defecto, la del kit que esté aquí o más arriba; si no hay ninguna, {FOLDER}",
+    )
+    made.add_argument(
+        "--update",
+        action="store_true",
+        help="pone los archivos de esta versión; los que hayas cambiado quedan al"
+        " lado, como NOMBRE.orig",
+    )
     return made
 
 
@@ -61,11 +73,14 @@ def copy(folder: Path, update: bool = False) -> list[str]:
     except OSError as error:
         raise config.ConfigError(
             f"No se puede usar {error.filename or folder} ({console.reason(error)}):"
-            " corrígelo y repite la orden, o elige otra carpeta.") from None
+            " corrígelo y repite la orden, o elige otra carpeta."
+        ) from None
     if differing:
-        console.print_line("Estos archivos ya estaban, son distintos y siguen como estaban:\n  "
-                           + "\n  ".join(differing)
-                           + "\nCon init --update se cambian, y los tuyos quedan como NOMBRE.orig.")
+        console.print_line(
+            "Estos archivos ya estaban, son distintos y siguen como estaban:\n  "
+            + "\n  ".join(differing)
+            + "\nCon init --update se cambian, y los tuyos quedan como NOMBRE.orig."
+        )
     return differing
 
 
@@ -98,15 +113,21 @@ def read_written(folder: Path) -> dict[str, str]:
 
 def kit_files() -> list[str]:
     """kit.py is the last: a folder that has it is complete."""
-    names = [path.relative_to(KIT).as_posix() for path in KIT.rglob("*")
-             if path.is_file() and path.suffix != ".pyc"]
+    names = [
+        path.relative_to(KIT).as_posix()
+        for path in KIT.rglob("*")
+        if path.is_file() and path.suffix != ".pyc"
+    ]
     return sorted(names, key=lambda name: (name == "kit.py", name))
 
 
 def digests(folder: Path, names: Iterable[str]) -> dict[str, str]:
     """Name -> SHA-256, of those that are there."""
-    return {name: hashlib.sha256((folder / name).read_bytes()).hexdigest()
-            for name in names if (folder / name).exists()}
+    return {
+        name: hashlib.sha256((folder / name).read_bytes()).hexdigest()
+        for name in names
+        if (folder / name).exists()
+    }
 
 
 def write(file: Path, content: bytes) -> None:
@@ -119,8 +140,9 @@ def write(file: Path, content: bytes) -> None:
 
 def set_aside(file: Path) -> Path:
     """Rename it to NAME.orig; if an earlier update has left one, to NAME.orig2, and so on."""
-    free = (file.with_name(f"{file.name}.orig{number if number > 1 else ''}")
-            for number in count(1))
+    free = (
+        file.with_name(f"{file.name}.orig{number if number > 1 else ''}") for number in count(1)
+    )
     return file.rename(next(path for path in free if not os.path.lexists(path)))
 
 

@@ -8,6 +8,9 @@ namesakes.watch()
 try:
     __import__("_ssl")
 except ImportError:  # before cli.py, which needs it
-    print("A este Python le falta el módulo ssl: usa el del sistema o el de python.org. Si lo"
-          " compila pyenv, instala antes libssl-dev.", file=sys.stderr)
+    print(
+        "A este Python le falta el módulo ssl: usa el del sistema o el de python.org. Si lo"
+        " compila pyenv, instala antes libssl-dev.",
+        file=sys.stderr,
+    )
     sys.exit(namesakes.EXIT_BAD_CONFIG)

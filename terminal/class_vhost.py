@@ -15,14 +15,20 @@ def in_class(settings: Settings) -> bool:
 def refuse_in_class(settings: Settings) -> None:
     """For what creates, shows or deletes the queues of a vhost. Raises ConfigError."""
     if in_class(settings):
-        raise ConfigError(f"El vhost {CLASS_VHOST} es de todos y no se toca: usa el tuyo, con"
-                          f" --url o RABBITMQ_URL terminada en /{_own_vhost(settings.urls[0])}.")
+        raise ConfigError(
+            f"El vhost {CLASS_VHOST} es de todos y no se toca: usa el tuyo, con"
+            f" --url o RABBITMQ_URL terminada en /{_own_vhost(settings.urls[0])}."
+        )
 
 
 def at_home(settings: Settings) -> Settings:
     """The same broker and user, in the user's own vhost."""
-    return replace(settings, urls=tuple(
-        urlsplit(url)._replace(path=f"/{_own_vhost(url)}").geturl() for url in settings.urls))
+    return replace(
+        settings,
+        urls=tuple(
+            urlsplit(url)._replace(path=f"/{_own_vhost(url)}").geturl() for url in settings.urls
+        ),
+    )
 
 
 def is_students_own(url: str) -> bool:

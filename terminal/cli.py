@@ -38,14 +38,19 @@ SETTINGS = (  # flag, setting, its value and its meaning in --help
     ("--ca-file", "RABBITMQ_CA_FILE", "ARCHIVO", ": quién firmó el certificado, con amqps://"),
     ("--management-url", "RABBITMQ_MANAGEMENT_URL", "URL", ": la API de gestión"),
     ("--smtp-url", "SMTP_URL", "URL", ": servidor de correo; sin ella, solo STATE_DIR"),
-    ("--smtp-from", "SMTP_FROM", "CORREO", ": el remitente; por defecto, la cuenta de SMTP_URL"))
-NO_PACKAGES = ("A este Python le faltan los paquetes del kit. Activa el entorno en esta terminal:"
-               " source .venv/bin/activate (PowerShell: .venv\\Scripts\\Activate.ps1; si no te"
-               " deja, antes Set-ExecutionPolicy -Scope Process Bypass). Si no hay"
-               " .venv, python3 kit.py broker up lo crea.")
-NO_SQLITE = ("A este Python le falta sqlite3, con el que el kit guarda lo procesado: usa el Python"
-             " del sistema o el de https://www.python.org/downloads/. Si lo compila pyenv, instala"
-             " antes libsqlite3-dev.")
+    ("--smtp-from", "SMTP_FROM", "CORREO", ": el remitente; por defecto, la cuenta de SMTP_URL"),
+)
+NO_PACKAGES = (
+    "A este Python le faltan los paquetes del kit. Activa el entorno en esta terminal:"
+    " source .venv/bin/activate (PowerShell: .venv\\Scripts\\Activate.ps1; si no te"
+    " deja, antes Set-ExecutionPolicy -Scope Process Bypass). Si no hay"
+    " .venv, python3 kit.py broker up lo crea."
+)
+NO_SQLITE = (
+    "A este Python le falta sqlite3, con el que el kit guarda lo procesado: usa el Python"
+    " del sistema o el de https://www.python.org/downloads/. Si lo compila pyenv, instala"
+    " antes libsqlite3-dev."
+)
 MISSING = {"pika": NO_PACKAGES, "dotenv": NO_PACKAGES, "_sqlite3": NO_SQLITE}
 INTERRUPTED = "Interrumpido con Ctrl-C."
 
@@ -60,8 +65,11 @@ def old_pika() -> str:
         return ""
     file = Path(pika.__file__ or "pika").resolve()
     paths = [Path(path).resolve() for path in os.environ.get("PYTHONPATH", "").split(os.pathsep)]
-    advice = ("quita su carpeta de PYTHONPATH" if file.parent.parent in paths else
-              "actualízalo con python -m pip install -r requirements.txt")
+    advice = (
+        "quita su carpeta de PYTHONPATH"
+        if file.parent.parent in paths
+        else "actualízalo con python -m pip install -r requirements.txt"
+    )
     return f"El kit necesita pika 1.5.2 o más nuevo, y {file} es el {version}: {advice}."
 
 
@@ -87,8 +95,12 @@ class Parser(argparse.ArgumentParser):
     """A parser with the flags of the settings; a wrong one is one sentence and exit code 2."""
 
     def __init__(self, description: str):
-        super().__init__(description=description, usage="python %(prog)s [opciones]",
-                         allow_abbrev=False, formatter_class=argparse.RawDescriptionHelpFormatter)
+        super().__init__(
+            description=description,
+            usage="python %(prog)s [opciones]",
+            allow_abbrev=False,
+            formatter_class=argparse.RawDescriptionHelpFormatter,
+        )
         self.switch("--json", "datos en la salida estándar, un JSON por línea")
         group = self.add_argument_group("ajustes (también por variable de entorno o en .env)")
         for flag, setting, shown, words in SETTINGS:
@@ -110,7 +122,7 @@ class Parser(argparse.ArgumentParser):
             if first == "Pd" and word[:2] != "--" and flag in self.format_help().split():
                 self.error(f"{word} se escribe {flag}, con dos guiones cortos")
             if {first, last} & {"Pi", "Pf"} and " " not in word:  # else quotes were there, too
-                self.error(f"{word} lleva comillas tipográficas: escríbelas rectas, como \"Juan\"")
+                self.error(f'{word} lleva comillas tipográficas: escríbelas rectas, como "Juan"')
         given = super().parse_args(args, namespace)
         given.settings = config.load(vars(given))
         return given
@@ -120,8 +132,10 @@ class Parser(argparse.ArgumentParser):
 
 
 def wrong_usage(message: str) -> NoReturn:
-    console.print_error(f"Error de uso: {config.masked(message)}. Mira la ayuda:"
-                        f" python {Path(sys.argv[0]).name} --help")
+    console.print_error(
+        f"Error de uso: {config.masked(message)}. Mira la ayuda:"
+        f" python {Path(sys.argv[0]).name} --help"
+    )
     sys.exit(EXIT_USAGE)
 
 
@@ -142,16 +156,20 @@ def state_dir(options: argparse.Namespace, consumer: str) -> Path | None:
     if not options.report or os.path.isfile(folder) or os.path.lexists(folder / f"{consumer}.db"):
         return folder
     _check_folder(folder)
-    console.print_notice(f"Todavía no hay nada en {folder / consumer}.db: arranca este"
-                         " consumidor sin --report y publica un evento.")
+    console.print_notice(
+        f"Todavía no hay nada en {folder / consumer}.db: arranca este"
+        " consumidor sin --report y publica un evento."
+    )
     return None
 
 
 def _check_folder(folder: Path) -> None:
     """Its name may be mistyped: what only reads it does not create it."""
     if not os.path.exists(folder) and folder != config.ROOT / config.DEFAULTS["STATE_DIR"]:
-        raise config.ConfigError(f"No hay nada que leer: la carpeta {folder} no existe, o falta"
-                                 " permiso. Corrige STATE_DIR o --state-dir.")
+        raise config.ConfigError(
+            f"No hay nada que leer: la carpeta {folder} no existe, o falta"
+            " permiso. Corrige STATE_DIR o --state-dir."
+        )
 
 
 def publisher_options(description: str, argv: list[str] | None) -> argparse.Namespace:
@@ -162,14 +180,17 @@ def publisher_options(description: str, argv: list[str] | None) -> argparse.Name
     parser.switch("--resume", "envía, con el nivel 3 y el mismo id, lo anotado sin confirmar")
     parser.value("--count", whole(1, 10**9), "N", "eventos, uno por usuario", 1)
     parser.value("--rate", seconds(0.01, 10**6), "R", "eventos por segundo, como mucho")
-    parser.value("--timeout", seconds(1, 86_400), "S",
-                 "nivel 3: se rinde tras S segundos sin respuesta", 60)
+    parser.value(
+        "--timeout", seconds(1, 86_400), "S", "nivel 3: se rinde tras S segundos sin respuesta", 60
+    )
     given = parser.parse_args(argv)
     missing = [f"--{name}" for name in ("level", "nombre", "email") if vars(given)[name] is None]
     if given.resume:
         if len(missing) < 3 or given.count != 1:
-            parser.error("--resume envía lo que quedó, con el nivel 3: no va junto con --level,"
-                         " --nombre, --email ni --count")
+            parser.error(
+                "--resume envía lo que quedó, con el nivel 3: no va junto con --level,"
+                " --nombre, --email ni --count"
+            )
         given.level = 3
         _check_folder(given.settings.state_dir)
     elif missing:
@@ -177,8 +198,9 @@ def publisher_options(description: str, argv: list[str] | None) -> argparse.Name
     return given
 
 
-def dead_letter_options(description: str, argv: list[str] | None,
-                        consumers: tuple[str, ...] | None = None) -> argparse.Namespace:
+def dead_letter_options(
+    description: str, argv: list[str] | None, consumers: tuple[str, ...] | None = None
+) -> argparse.Namespace:
     """live, of what it returns: whether none of the script's actions was asked for.
 
     Without `consumers`, the flags name any service, and the script calls check_names()."""
@@ -199,10 +221,18 @@ def dead_letter_options(description: str, argv: list[str] | None,
     parser.value("--error", str, "TEXTO", "solo si el error contiene este texto")
     parser.value("--since", moment, "TIEMPO", "solo desde: 10m, 2h, 1d o una hora RFC 3339")
     parser.value("--rate", seconds(0.01, 10**6), "R", "--replay: mensajes por segundo, como mucho")
-    parser.add_argument("--from", dest="file", metavar="ARCHIVO",
-                        help="--replay: solo los de este archivo de --export, con sus correcciones")
-    parser.value("--max-replays", whole(1, 10**6), "N",
-                 "--replay: omite los que ya se reenviaron N veces (por defecto, 3)")
+    parser.add_argument(
+        "--from",
+        dest="file",
+        metavar="ARCHIVO",
+        help="--replay: solo los de este archivo de --export, con sus correcciones",
+    )
+    parser.value(
+        "--max-replays",
+        whole(1, 10**6),
+        "N",
+        "--replay: omite los que ya se reenviaron N veces (por defecto, 3)",
+    )
     parser.switch("--force", "--replay: también esos")
     parser.switch("--full", "en vivo: cada uno entero, con su historial; también con --id")
     parser.switch("--dry-run", "dice qué haría, sin hacerlo")
@@ -213,13 +243,21 @@ def dead_letter_options(description: str, argv: list[str] | None,
     if "" in (given.id, given.error, given.file):
         parser.error("--id, --error y --from no pueden estar vacíos: elegirían todos los mensajes")
     for flags, fit, words in (
-            ("rate file max_replays force", given.replay,
-             "--rate, --from, --max-replays y --force van con --replay"),
-            ("consumer id error since limit", not given.file, "--from elige los de su archivo:"
-             " no va con --consumer, --id, --error, --since ni --limit"),
-            ("yes", given.discard, "--yes va con --discard"),
-            ("dry_run", changes, "--dry-run va con --replay o --discard"),
-            ("idle_timeout full", given.live, "--idle-timeout y --full son de la vista en vivo")):
+        (
+            "rate file max_replays force",
+            given.replay,
+            "--rate, --from, --max-replays y --force van con --replay",
+        ),
+        (
+            "consumer id error since limit",
+            not given.file,
+            "--from elige los de su archivo:"
+            " no va con --consumer, --id, --error, --since ni --limit",
+        ),
+        ("yes", given.discard, "--yes va con --discard"),
+        ("dry_run", changes, "--dry-run va con --replay o --discard"),
+        ("idle_timeout full", given.live, "--idle-timeout y --full son de la vista en vivo"),
+    ):
         if not fit and any(vars(given)[flag] for flag in flags.split()):
             parser.error(words)
     given.max_replays = given.max_replays or 3
@@ -232,7 +270,8 @@ def amqp_name(text: str) -> str:
     """An argparse type: what can be the name of a queue."""
     if not text.isprintable() or not 0 < len(text.encode()) <= config.NAME_BYTES:
         raise argparse.ArgumentTypeError(
-            f"escribe un nombre de 1 a {config.NAME_BYTES} bytes, sin caracteres de control")
+            f"escribe un nombre de 1 a {config.NAME_BYTES} bytes, sin caracteres de control"
+        )
     return text
 
 
@@ -262,7 +301,8 @@ def moment(text: str) -> str:
             at = datetime.fromisoformat(text.replace("Z", "+00:00")).astimezone(timezone.utc)
     except (ValueError, OverflowError, OSError):
         raise argparse.ArgumentTypeError(
-            "escribe 10m, 2h, 1d o una hora como 2026-01-31T09:00:00Z") from None
+            "escribe 10m, 2h, 1d o una hora como 2026-01-31T09:00:00Z"
+        ) from None
     return at.isoformat(timespec="milliseconds").replace("+00:00", "Z")
 
 
@@ -292,8 +332,7 @@ def run(main: Callable[[], int | None]) -> None:
         if code:
             console.print_error(str(error))
     except (config.KitError, NotConfirmed) as error:
-        (console.print_error if error.exit_code else console.print_notice)(
-            problems.sentence(error))
+        (console.print_error if error.exit_code else console.print_notice)(problems.sentence(error))
         code = error.exit_code
     except KeyboardInterrupt:
         console.print_error(INTERRUPTED)

@@ -20,16 +20,30 @@ from terminal.config import KitError
 
 # Bold, neither light nor dark (of the 256 colours): readable on white and on black.
 _COLOURS = {"ok": "1;38;5;28", "warn": "1;38;5;130", "error": "1;38;5;196", "bold": "1"}
-_HIDDEN = re.compile("[\0-\x1f\x7f-\x9f\ud800-\udfff\u2028\u2029"  # C0, C1, surrogates, line ends
-                     "\u061c\u200e\u200f\u202a-\u202e\u2066-\u2069]")  # bidi
+_HIDDEN = re.compile(
+    "[\0-\x1f\x7f-\x9f\ud800-\udfff\u2028\u2029"  # C0, C1, surrogates, line ends
+    "\u061c\u200e\u200f\u202a-\u202e\u2066-\u2069]"
+)  # bidi
 _REASONS = {
-    "EACCES": "sin permiso", "EPERM": "sin permiso", "ENOSPC": "no queda espacio",
-    "EDQUOT": "no queda espacio", "EROFS": "es de solo lectura", "ENOENT": "no existe",
-    "ENOTDIR": "hay un archivo donde iría una carpeta", "EISDIR": "es una carpeta",
-    "EEXIST": "hay un archivo donde iría una carpeta", "ENAMETOOLONG": "el nombre es muy largo"}
+    "EACCES": "sin permiso",
+    "EPERM": "sin permiso",
+    "ENOSPC": "no queda espacio",
+    "EDQUOT": "no queda espacio",
+    "EROFS": "es de solo lectura",
+    "ENOENT": "no existe",
+    "ENOTDIR": "hay un archivo donde iría una carpeta",
+    "EISDIR": "es una carpeta",
+    "EEXIST": "hay un archivo donde iría una carpeta",
+    "ENAMETOOLONG": "el nombre es muy largo",
+}
 SHORT_ID = 8  # characters
-OUTCOMES = {"done": "procesados", "duplicate": "duplicados", "skipped": "de otro tipo",
-            "retry": "a reintentar", "dead": "a dead_letter_queue"}
+OUTCOMES = {
+    "done": "procesados",
+    "duplicate": "duplicados",
+    "skipped": "de otro tipo",
+    "retry": "a reintentar",
+    "dead": "a dead_letter_queue",
+}
 OUTCOME_COLOURS = {"done": "ok", "retry": "warn", "dead": "error"}
 _lock = threading.Lock()
 json_mode = False
@@ -37,11 +51,13 @@ json_mode = False
 
 class OutputError(KitError):
     """stdout or stderr cannot be written: a full disk behind a redirection."""
+
     exit_code = 78
 
 
 class PipeClosed(OutputError):
     """`… | head`: the reader has all it asked for."""
+
     exit_code = 0
 
 
@@ -78,17 +94,31 @@ def width(stream) -> int | None:
 def _wrapped(text: str, stream) -> str:
     """The text, its long lines broken between words at the width of the terminal."""
     columns = width(stream)
-    return text if not columns else "\n".join(
-        line if len(re.sub(r"\x1b\[[0-9;]*[A-Za-z]", "", line)) <= columns else textwrap.fill(
-            line, columns, break_long_words=False, break_on_hyphens=False,
-            subsequent_indent=" " * (len(line) - len(line.lstrip())))
-        for line in text.split("\n"))
+    return (
+        text
+        if not columns
+        else "\n".join(
+            line
+            if len(re.sub(r"\x1b\[[0-9;]*[A-Za-z]", "", line)) <= columns
+            else textwrap.fill(
+                line,
+                columns,
+                break_long_words=False,
+                break_on_hyphens=False,
+                subsequent_indent=" " * (len(line) - len(line.lstrip())),
+            )
+            for line in text.split("\n")
+        )
+    )
 
 
 @functools.cache
 def _takes_colour(stream) -> bool:
-    return (windows.is_terminal(stream, with_colours=True) and not os.environ.get("NO_COLOR")
-            and os.environ.get("TERM") != "dumb")
+    return (
+        windows.is_terminal(stream, with_colours=True)
+        and not os.environ.get("NO_COLOR")
+        and os.environ.get("TERM") != "dumb"
+    )
 
 
 def out():
@@ -130,17 +160,28 @@ def print_deliveries(consumer: str, deliveries: list) -> None:
     """Print what became of each delivery, in one write: a line, and one more
     for why it failed; with --json an object."""
     if json_mode:
-        return print_json(*({
-            "time": f"{datetime.now(timezone.utc):%Y-%m-%dT%H:%M:%S.%f}"[:-3] + "Z",
-            "consumer": consumer, "event_id": delivery.event_id, "attempt": delivery.attempt,
-            "outcome": delivery.outcome, "detail": delivery.line, "why": delivery.why}
-            for delivery in deliveries))
+        return print_json(
+            *(
+                {
+                    "time": f"{datetime.now(timezone.utc):%Y-%m-%dT%H:%M:%S.%f}"[:-3] + "Z",
+                    "consumer": consumer,
+                    "event_id": delivery.event_id,
+                    "attempt": delivery.attempt,
+                    "outcome": delivery.outcome,
+                    "detail": delivery.line,
+                    "why": delivery.why,
+                }
+                for delivery in deliveries
+            )
+        )
     at, text = time.strftime("%H:%M:%S"), ""
     colours = OUTCOME_COLOURS if _takes_colour(sys.stdout) else {}
     for delivery in deliveries:
         line = paint(clean(delivery.line), colours.get(delivery.outcome), sys.stdout)
-        text += (f"{at} {line} · id"
-                 f" {clean(delivery.event_id)[-SHORT_ID:] or '-'} · intento {delivery.attempt}\n")
+        text += (
+            f"{at} {line} · id"
+            f" {clean(delivery.event_id)[-SHORT_ID:] or '-'} · intento {delivery.attempt}\n"
+        )
         if delivery.why:
             text += f"         {clean(delivery.why)}\n"
     _write(sys.stdout, _wrapped(text, sys.stdout) if sys.stdout.isatty() else text)
@@ -148,8 +189,11 @@ def print_deliveries(consumer: str, deliveries: list) -> None:
 
 def print_totals(consumer: str, counts: Mapping[str, int]) -> None:
     """One line with each outcome that there was."""
-    shown = [f"{words} {counts[outcome]}" for outcome, words in OUTCOMES.items()
-             if counts[outcome] or outcome == "done"]
+    shown = [
+        f"{words} {counts[outcome]}"
+        for outcome, words in OUTCOMES.items()
+        if counts[outcome] or outcome == "done"
+    ]
     print_line(f"{consumer}: {', '.join(shown)}.")
 
 
@@ -169,8 +213,10 @@ def _write(stream, text: str, is_data: bool = False) -> None:
     except OSError as error:
         if error.errno == errno.EPIPE or (os.name == "nt" and error.errno == errno.EINVAL):
             raise PipeClosed from None
-        raise OutputError(f"No se puede escribir en la salida ({reason(error)}):"
-                          " libera espacio o redirige a otro archivo.") from None
+        raise OutputError(
+            f"No se puede escribir en la salida ({reason(error)}):"
+            " libera espacio o redirige a otro archivo."
+        ) from None
 
 
 def reason(error: OSError) -> str:
@@ -198,14 +244,19 @@ def bar(count: int, most: int, width: int = 24) -> str:
 def bars(counts: dict[str, int]) -> list[str]:
     """A line with a bar for each name."""
     most = max(counts.values(), default=0)
-    return table([(f"  {name}", number, bar(number, most)) for name, number in counts.items()],
-                 right={1})
+    return table(
+        [(f"  {name}", number, bar(number, most)) for name, number in counts.items()], right={1}
+    )
 
 
 def table(rows: list[tuple], right: Collection[int] = ()) -> list[str]:
     """Lines with the columns aligned; `right` holds the indexes of right-aligned columns."""
     cells = [[clean(cell) for cell in row] for row in rows]
     widths = [max(map(len, column)) for column in zip(*cells)]
-    return ["  ".join(cell.rjust(width) if index in right else cell.ljust(width)
-                      for index, (cell, width) in enumerate(zip(row, widths))).rstrip()
-            for row in cells]
+    return [
+        "  ".join(
+            cell.rjust(width) if index in right else cell.ljust(width)
+            for index, (cell, width) in enumerate(zip(row, widths))
+        ).rstrip()
+        for row in cells
+    ]

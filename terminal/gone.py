@@ -20,7 +20,8 @@ def explain(kind: type[BaseException], error: BaseException, trace: TracebackTyp
         return sys.__excepthook__(kind, error, trace)
     console.print_error(
         f"{_place(trace)}: esta versión del kit no tiene {name}; usa el script de esta versión o,"
-        " si el programa es tuyo, escríbelo como explica docs/nuevo-consumidor.md.")
+        " si el programa es tuyo, escríbelo como explica docs/nuevo-consumidor.md."
+    )
     sys.exit(EXIT_BAD_CONFIG)
 
 
@@ -47,8 +48,11 @@ def _changed_call(error: BaseException, trace: TracebackType | None) -> str:
     call = re.match(r"((\w+)[\w.]*)\(\) (got an unexpected|missing|takes)", str(error))
     if not (isinstance(error, TypeError) and call):
         return ""
-    scopes = [frames[-1].f_locals, frames[-1].f_globals,
-              *(vars(module) for name, module in sys.modules.items() if _is_of_kit(name))]
+    scopes = [
+        frames[-1].f_locals,
+        frames[-1].f_globals,
+        *(vars(module) for name, module in sys.modules.items() if _is_of_kit(name)),
+    ]
     called = next((scope[call[2]] for scope in scopes if call[2] in scope), None)
     is_ours = _is_of_kit(getattr(called, "__module__", ""))
     return f"{call[1].partition('.__')[0]}() con esos parámetros" if is_ours else ""
@@ -61,7 +65,10 @@ def _is_of_kit(module_name: object) -> bool:
 def _place(trace: TracebackType | None) -> str:
     """The line of the program, not of what it imports from the kit."""
     inner = (*PACKAGES, "importlib")
-    frames = [(frame.f_code.co_filename, line) for frame, line in traceback.walk_tb(trace)
-              if frame.f_globals.get("__name__", "").partition(".")[0] not in inner]
+    frames = [
+        (frame.f_code.co_filename, line)
+        for frame, line in traceback.walk_tb(trace)
+        if frame.f_globals.get("__name__", "").partition(".")[0] not in inner
+    ]
     file, line = frames[-1] if frames else ("common", 0)
     return f"{Path(file).name}, línea {line}"

@@ -31,32 +31,42 @@ class ManagementClient:
     timeout_s: float = TIMEOUT_S
 
     @classmethod
-    def for_url(cls, url: str, address: str = "", ca_file: Path | None = None,
-                timeout_s: float = TIMEOUT_S) -> "ManagementClient":
+    def for_url(
+        cls, url: str, address: str = "", ca_file: Path | None = None, timeout_s: float = TIMEOUT_S
+    ) -> "ManagementClient":
         """Return a client with the login of an AMQP URL."""
         broker = BrokerUrl(url)
-        return cls(address or default_address(url), broker.user, broker.password, ca_file,
-                   timeout_s)
+        return cls(
+            address or default_address(url), broker.user, broker.password, ca_file, timeout_s
+        )
 
     @classmethod
     def for_settings(cls, settings: Settings, url: str = "") -> "ManagementClient":
         """Return a client for one URL of the settings, by default the first."""
         return cls.for_url(url or settings.urls[0], settings.management_url, settings.ca_file)
 
-    def request(self, method: str, path: str, body: dict | None = None,
-                headers: dict[str, str] | None = None) -> Any:
+    def request(
+        self,
+        method: str,
+        path: str,
+        body: dict | None = None,
+        headers: dict[str, str] | None = None,
+    ) -> Any:
         """Return the JSON of the response, or None if it is empty.
 
         Raises OSError (HTTPError for a refusal), HTTPException and ValueError."""
         credentials = base64.b64encode(f"{self.user}:{self.password}".encode()).decode()
         request = urllib.request.Request(
-            f"{self.address}/api/{path}", method=method,
-            headers={"Authorization": f"Basic {credentials}", **(headers or {})})
+            f"{self.address}/api/{path}",
+            method=method,
+            headers={"Authorization": f"Basic {credentials}", **(headers or {})},
+        )
         if method in ("PUT", "POST"):  # a proxy may refuse a GET with a body (RFC 9110, 9.3.1)
             request.data = json.dumps(body or {}).encode()
             request.add_header("Content-Type", "application/json")
         with direct_opener(self.address, self.ca_file).open(
-                request, timeout=self.timeout_s) as response:
+            request, timeout=self.timeout_s
+        ) as response:
             text = response.read()
         return json.loads(text) if text else None
 
@@ -86,5 +96,6 @@ def direct_opener(address: str, ca_file: Path | None = None) -> urllib.request.O
     """Return an opener that ignores the environment's proxy, which would see the password."""
     # Loading the certificate authorities takes 40 ms, so it is done only for HTTPS.
     context = ssl.create_default_context(cafile=ca_file) if address.startswith("https:") else None
-    return urllib.request.build_opener(urllib.request.ProxyHandler({}),
-                                       urllib.request.HTTPSHandler(context=context))
+    return urllib.request.build_opener(
+        urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=context)
+    )

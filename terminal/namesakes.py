@@ -20,9 +20,11 @@ class Namesakes:
 
     def find_spec(self, name: str, path: object = None, target: object = None) -> None:
         if name in self._files and _importer() in LIBRARIES | KIT:
-            print(f"El archivo {self._files[name]} se llama como un módulo que el kit necesita, y"
-                  f" Python lo carga en su lugar: cámbiale el nombre, por ejemplo a mi_{name}.py.",
-                  file=sys.stderr)
+            print(
+                f"El archivo {self._files[name]} se llama como un módulo que el kit necesita, y"
+                f" Python lo carga en su lugar: cámbiale el nombre, por ejemplo a mi_{name}.py.",
+                file=sys.stderr,
+            )
             sys.exit(EXIT_BAD_CONFIG)
 
 
@@ -32,8 +34,9 @@ def watch() -> None:
         names = {file[:-3] for file in os.listdir(folder) if file.endswith(".py")} & LIBRARIES
     except OSError:
         return
-    files = {name: os.path.join(folder, f"{name}.py")
-             for name in names - set(sys.builtin_module_names)}
+    files = {
+        name: os.path.join(folder, f"{name}.py") for name in names - set(sys.builtin_module_names)
+    }
     for name, file in files.items():
         if getattr(sys.modules.get(name), "__file__", "") == file:
             del sys.modules[name]  # the script has imported it already: let the kit ask again

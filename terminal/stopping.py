@@ -15,13 +15,20 @@ def stop_on_signals(runner, within_s: float | None = None) -> None:
     """Ctrl-C and SIGTERM set runner.stop_wanted; what is under way is finished. A second one ends
     the process at once: the broker delivers again what has no ack. within_s: the process of a
     runner that has nothing to finish ends after that time, whatever it waits for."""
+
     def on_signal(*_) -> None:
         if runner.stop_wanted:
             os._exit(EXIT_INTERRUPTED)
         runner.stop_wanted = True
-        timer = threading.Timer(within_s, os._exit, [EXIT_OK]) if within_s else threading.Timer(
-            SLOW_STOP_S, console.print_notice, ["Terminando lo que está en curso."
-                                                " Otro Ctrl-C lo corta; nada se pierde."])
+        timer = (
+            threading.Timer(within_s, os._exit, [EXIT_OK])
+            if within_s
+            else threading.Timer(
+                SLOW_STOP_S,
+                console.print_notice,
+                ["Terminando lo que está en curso. Otro Ctrl-C lo corta; nada se pierde."],
+            )
+        )
         timer.daemon = True
         timer.start()
 

@@ -15,8 +15,12 @@ def read_text(file: Path) -> str:
     Nothing tells one ANSI code page from another, so letters in one stay unread: ask is_readable()
     about the parts that matter (comments do not). Raises OSError, UnicodeError (UTF-16, cut)."""
     raw = in_one_encoding(file.read_bytes())
-    encoding = _MARKS.get(raw[:2]) or (  # or a first letter of two bytes, one of them NUL
-        "utf-16-le" if raw[1:2] == b"\0" else "utf-16-be" if raw[:1] == b"\0" else "")
+    encoding = (
+        _MARKS.get(raw[:2])
+        or (  # or a first letter of two bytes, one of them NUL
+            "utf-16-le" if raw[1:2] == b"\0" else "utf-16-be" if raw[:1] == b"\0" else ""
+        )
+    )
     if encoding:
         text = (raw.removesuffix(b"\x1a") if len(raw) % 2 else raw).decode(encoding)
     else:

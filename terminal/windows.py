@@ -30,13 +30,16 @@ if sys.platform == "win32":
         """Whether it is a console, and has those modes now. Raises OSError."""
         kernel, mode = ctypes.windll.kernel32, ctypes.c_ulong()
         handle = ctypes.c_void_p(msvcrt.get_osfhandle(stream.fileno()))
-        return bool(kernel.GetConsoleMode(handle, ctypes.byref(mode))
-                    and (not add or kernel.SetConsoleMode(handle, mode.value | add)))
+        return bool(
+            kernel.GetConsoleMode(handle, ctypes.byref(mode))
+            and (not add or kernel.SetConsoleMode(handle, mode.value | add))
+        )
 
     def _console_code_page() -> int:
         return ctypes.windll.kernel32.GetConsoleOutputCP()
 
 else:
+
     def _console_mode(stream: Any, add: int = 0) -> bool:
         return True
 
@@ -60,8 +63,9 @@ def choose_encoding(stream: Any) -> None:
     is_read_there = at_console and _size(stream) is None and not os.getenv("MSYSTEM")
     codecs.register_error("plain", _plain)
     with suppress(LookupError):
-        stream.reconfigure(encoding=f"cp{_console_code_page()}" if is_read_there else "utf-8",
-                           errors="plain")
+        stream.reconfigure(
+            encoding=f"cp{_console_code_page()}" if is_read_there else "utf-8", errors="plain"
+        )
 
 
 def _plain(error: Any) -> tuple[str, int]:
@@ -87,4 +91,4 @@ def as_typed_here(text: str) -> str:
 
 
 def is_bad_name(path: Path) -> bool:
-    return IS_WINDOWS and any(map(NO_NAME.fullmatch, path.parts[bool(path.anchor):]))
+    return IS_WINDOWS and any(map(NO_NAME.fullmatch, path.parts[bool(path.anchor) :]))

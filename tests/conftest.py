@@ -25,13 +25,18 @@ from tools.system.packages import has_apt
 
 
 def pytest_addoption(parser):
-    parser.addoption("--faults", action="store_true",
-                     help="also tests/faults: some ten minutes more")
-    parser.addoption("--only-broker", action="store_true",
-                     help="only the tests about the broker: to repeat them on another version")
+    parser.addoption(
+        "--faults", action="store_true", help="also tests/faults: some ten minutes more"
+    )
+    parser.addoption(
+        "--only-broker",
+        action="store_true",
+        help="only the tests about the broker: to repeat them on another version",
+    )
     parser.addoption("--windows", action="store_true", help="only what CI runs on Windows")
-    parser.addoption("--record", action="store_true",
-                     help="write what the lab prints now into its pages")
+    parser.addoption(
+        "--record", action="store_true", help="write what the lab prints now into its pages"
+    )
 
 
 def pytest_configure():
@@ -47,8 +52,12 @@ def pytest_ignore_collect(collection_path, config):
 def pytest_collection_modifyitems(config, items):
     """With --only-broker, leave out the tests that need no second version of it."""
     if config.getoption("--only-broker"):
-        items[:] = [item for item in items if {"server", "shared_node"} & {*item.fixturenames}
-                    and not item.get_closest_marker("any_broker")]
+        items[:] = [
+            item
+            for item in items
+            if {"server", "shared_node"} & {*item.fixturenames}
+            and not item.get_closest_marker("any_broker")
+        ]
     if config.getoption("--windows"):
         items[:] = choice.chosen(items)
     if WINDOWS:
@@ -73,8 +82,9 @@ def shared_node(request, tmp_path_factory):
     if folder := os.environ.get(run_tests.NODE):
         beside = Path(folder).with_name
         started, failed = beside(run_tests.STARTED), beside(run_tests.FAILED)
-        wait_until(lambda: started.exists() or failed.exists(), "the node that all share",
-                   timeout=120)
+        wait_until(
+            lambda: started.exists() or failed.exists(), "the node that all share", timeout=120
+        )
         if failed.exists():
             pytest.exit("The node that all share did not start.", 1)
         with perhaps_relayed(SharedNode(Path(folder))) as node:
@@ -137,7 +147,9 @@ def page(browser):
 def smtp_python():
     """Return the path of a Python that can run tests/support/smtp_server.py."""
     if not run_tests.has_smtp_server():
-        reason = (f"no {run_tests.SMTP_PACKAGE} on this machine:"
-                  " python kit.py test --yes installs it on Debian")
+        reason = (
+            f"no {run_tests.SMTP_PACKAGE} on this machine:"
+            " python kit.py test --yes installs it on Debian"
+        )
         (pytest.fail if os.environ.get("CI") and has_apt() else pytest.skip)(reason)
     return run_tests.SMTP_PYTHON

@@ -11,14 +11,23 @@ from ecomarket.released import MOVED
 from tests.support.paths import PACKAGES, ROOT
 from tools.commands.take import HELPERS
 
-SCRIPTS = ["email_consumer_simple.py", "loyalty_consumer_simple.py", "analytics_consumer.py",
-           "events_publisher_levels.py", "simulate_fail_publisher.py", "setup_queues.py",
-           "dead_letter_consumer.py"]
+SCRIPTS = [
+    "email_consumer_simple.py",
+    "loyalty_consumer_simple.py",
+    "analytics_consumer.py",
+    "events_publisher_levels.py",
+    "simulate_fail_publisher.py",
+    "setup_queues.py",
+    "dead_letter_consumer.py",
+]
 
 
 def python_files(*folders: str) -> list[str]:
-    return [path.relative_to(ROOT).as_posix() for folder in folders
-            for path in sorted((ROOT / folder).rglob("*.py"))]
+    return [
+        path.relative_to(ROOT).as_posix()
+        for folder in folders
+        for path in sorted((ROOT / folder).rglob("*.py"))
+    ]
 
 
 def text_of(name: str) -> str:
@@ -32,35 +41,57 @@ def test_common_has_the_helpers_that_people_take_and_nothing_else():
     assert python_files("common") == sorted(f"common/{name}" for name in HELPERS)
 
 
-@pytest.mark.parametrize("names, columns", [
-    ([*SCRIPTS, *python_files("docs")], 80),
-    ([name for name in ["kit.py", *python_files(*PACKAGES, "tools", "tests", "benchmarks")]
-      if not name.startswith("tests/released/")], 100)],
-    ids=["scripts", "code"])
+@pytest.mark.parametrize(
+    "names, columns",
+    [
+        ([*SCRIPTS, *python_files("docs")], 80),
+        (
+            [
+                name
+                for name in ["kit.py", *python_files(*PACKAGES, "tools", "tests", "benchmarks")]
+                if not name.startswith("tests/released/")
+            ],
+            100,
+        ),
+    ],
+    ids=["scripts", "code"],
+)
 def test_no_line_is_wider_than_its_page(names, columns):
-    assert [f"{name}:{number} has {len(line)} columns" for name in names
-            for number, line in enumerate(text_of(name).splitlines(), start=1)
-            if len(line) > columns] == []
+    assert [
+        f"{name}:{number} has {len(line)} columns"
+        for name in names
+        for number, line in enumerate(text_of(name).splitlines(), start=1)
+        if len(line) > columns
+    ] == []
 
 
 # ---------------------------------------------------------------- imports
 
-MODULES = {name.removesuffix(".py").removesuffix("/__init__").replace("/", "."): name
-           for name in [*SCRIPTS, "kit.py", *SHARED, *python_files("tools")]}
+MODULES = {
+    name.removesuffix(".py").removesuffix("/__init__").replace("/", "."): name
+    for name in [*SCRIPTS, "kit.py", *SHARED, *python_files("tools")]
+}
 
 # From top to bottom; a module imports from its own layer and from those below. The longest of these
 # paths that a file begins with says which layer is its own.
 LAYERS = {
     "": -2,  # kit.py and the rest of tools/
     "tools/story/": -1,
-    **dict.fromkeys([f"tools/{name}" for name in (
-        "wire/", "sync_channel", "node", "command", "processes", "portable")], 0),
+    **dict.fromkeys(
+        [
+            f"tools/{name}"
+            for name in ("wire/", "sync_channel", "node", "command", "processes", "portable")
+        ],
+        0,
+    ),
     "ecomarket/released/": 1,  # the names of earlier versions lead anywhere
     **dict.fromkeys(SCRIPTS, 2),
     "terminal/views/": 3,
-    "ecomarket/": 4, "ecomarket/released/emails.py": 4,
+    "ecomarket/": 4,
+    "ecomarket/released/emails.py": 4,
     "terminal/": 5,
-    "ecomarket/__init__.py": 6, "ecomarket/released/__init__.py": 6,  # lists of names
+    "ecomarket/__init__.py": 6,
+    "ecomarket/released/__init__.py": 6,  # lists of names
     "common/": 7,
 }
 
@@ -111,18 +142,34 @@ def test_imports_stand_at_the_top(name):
     """But for python-dotenv: kit.py reads the settings before it is installed. And for what only
     Windows has, or only a type checker reads."""
     tree = ast.parse(text_of(name))
-    late = [ast.unparse(node) for node in ast.walk(tree)
-            if isinstance(node, (ast.Import, ast.ImportFrom)) and node not in tree.body]
-    assert [line for line in late if not line.startswith(
-        ("from dotenv", "import ctypes", "import msvcrt",
-         "from pika.adapters.thread_safe_connection import Channel"))] == []
+    late = [
+        ast.unparse(node)
+        for node in ast.walk(tree)
+        if isinstance(node, (ast.Import, ast.ImportFrom)) and node not in tree.body
+    ]
+    assert [
+        line
+        for line in late
+        if not line.startswith(
+            (
+                "from dotenv",
+                "import ctypes",
+                "import msvcrt",
+                "from pika.adapters.thread_safe_connection import Channel",
+            )
+        )
+    ] == []
 
 
 def modules_after(statement: str, *flags: str) -> set[str]:
     """Return what a new Python has imported after this statement."""
     result = subprocess.run(
-        [sys.executable, *flags, "-c", f"{statement}; import sys; print(*sys.modules)"], cwd=ROOT,
-        capture_output=True, text=True, timeout=60)
+        [sys.executable, *flags, "-c", f"{statement}; import sys; print(*sys.modules)"],
+        cwd=ROOT,
+        capture_output=True,
+        text=True,
+        timeout=60,
+    )
     assert result.stderr == ""
     return set(result.stdout.split())
 
@@ -136,8 +183,15 @@ def test_what_runs_before_the_packages_are_installed_imports_none_of_them(flags)
 
 @pytest.mark.parametrize("module", [name for name in MODULES if name != "ecomarket.released"])
 def test_the_kit_itself_uses_no_module_by_the_name_that_it_had_before(module):
-    imports = [node for node in ast.walk(ast.parse(text_of(MODULES[module])))
-               if isinstance(node, (ast.Import, ast.ImportFrom))]
-    names = {f"{prefix}{alias.name}" for node in imports for alias in node.names
-             for prefix in ("", f"{getattr(node, 'module', '')}.")}
+    imports = [
+        node
+        for node in ast.walk(ast.parse(text_of(MODULES[module])))
+        if isinstance(node, (ast.Import, ast.ImportFrom))
+    ]
+    names = {
+        f"{prefix}{alias.name}"
+        for node in imports
+        for alias in node.names
+        for prefix in ("", f"{getattr(node, 'module', '')}.")
+    }
     assert names & set(MOVED) == set()

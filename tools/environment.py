@@ -59,8 +59,13 @@ def _mend(venv: Path) -> bool:
         for link in _python(venv).parent.iterdir():  # venv keeps them, also if they lead nowhere
             if link.is_symlink() or link.name.startswith("python"):
                 link.unlink()
-    return all(failure_of(command, PIP_TIMEOUT_S) is None for command in (
-        [sys.executable, "-m", "venv", "--without-pip", str(venv)], [str(_python(venv)), "-c", ""]))
+    return all(
+        failure_of(command, PIP_TIMEOUT_S) is None
+        for command in (
+            [sys.executable, "-m", "venv", "--without-pip", str(venv)],
+            [str(_python(venv)), "-c", ""],
+        )
+    )
 
 
 def _install(python: Path, requirements: Path) -> None:
@@ -72,23 +77,26 @@ def _install(python: Path, requirements: Path) -> None:
     if in_folder is None or (failure := pip_install(python, *wanted)) is None:
         return
     if missing := re.search(r"No matching distribution found for ([^\s;]+)", in_folder):
-        raise VenvError(f"En la carpeta {PACKAGES.name} falta {missing[1]}, y pip no pudo"
-                        " descargarlo: añádelo desde un equipo con Internet, con pip download"
-                        f' "{missing[1]}" -d {PACKAGES.name}')
-    raise VenvError(f"pip no pudo instalar {requirements.name} (¿hay conexión a Internet?):\n"
-                    f"{failure}")
+        raise VenvError(
+            f"En la carpeta {PACKAGES.name} falta {missing[1]}, y pip no pudo"
+            " descargarlo: añádelo desde un equipo con Internet, con pip download"
+            f' "{missing[1]}" -d {PACKAGES.name}'
+        )
+    raise VenvError(
+        f"pip no pudo instalar {requirements.name} (¿hay conexión a Internet?):\n{failure}"
+    )
 
 
 def is_current(venv: Path, requirements: Path) -> bool:
     """Whether the environment is complete and made from this Python and these requirements."""
-    return (_python(venv).exists() and _has_packages(venv, requirements)
-            and not _is_copied(venv))
+    return _python(venv).exists() and _has_packages(venv, requirements) and not _is_copied(venv)
 
 
 def _has_packages(venv: Path, requirements: Path) -> bool:
     """Where this system looks for them: in an environment of Windows, Linux finds none."""
-    return (_python(venv).parent.is_dir()
-            and _read(_stamp(venv)).partition("\n")[0] == _stamp_text(requirements))
+    return _python(venv).parent.is_dir() and _read(_stamp(venv)).partition("\n")[0] == _stamp_text(
+        requirements
+    )
 
 
 def _is_copied(venv: Path) -> bool:
@@ -142,7 +150,8 @@ def _install_venv_module(yes: bool) -> None:
     if not (yes and has_apt()):
         raise VenvError(
             "A este Python le falta el módulo venv. Instálalo con:"
-            f" sudo apt-get install {package} (o repite la orden con --yes).")
+            f" sudo apt-get install {package} (o repite la orden con --yes)."
+        )
     apt_install(package)
 
 

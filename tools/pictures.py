@@ -40,13 +40,28 @@ class Screen:
         self._output = b""
         self._reading, terminal = pty.openpty()
         script, *arguments = command.split()
-        environment = os.environ | DEFAULTS | {
-            **broker, "STATE_DIR": str(state), "COLUMNS": str(COLUMNS),
-            "LINES": str(ROWS), "TERM": "xterm-256color", "PYTHONUTF8": "1"}
+        environment = (
+            os.environ
+            | DEFAULTS
+            | {
+                **broker,
+                "STATE_DIR": str(state),
+                "COLUMNS": str(COLUMNS),
+                "LINES": str(ROWS),
+                "TERM": "xterm-256color",
+                "PYTHONUTF8": "1",
+            }
+        )
         environment.pop("NO_COLOR", None)
         self._process = subprocess.Popen(
-            [sys.executable, str(ROOT / script), *arguments], cwd=state, env=environment,
-            stdin=subprocess.DEVNULL, stdout=terminal, stderr=terminal, **own_group())
+            [sys.executable, str(ROOT / script), *arguments],
+            cwd=state,
+            env=environment,
+            stdin=subprocess.DEVNULL,
+            stdout=terminal,
+            stderr=terminal,
+            **own_group(),
+        )
         os.close(terminal)
         self._reader = threading.Thread(target=self._read, daemon=True)
         self._reader.start()
@@ -113,15 +128,20 @@ class Scene:
 
 def two_consumers(broker: dict[str, str]) -> list[tuple[str, list[str]]]:
     with Scene(broker) as scene:
-        screens = [scene.start(f"{name}_consumer_simple.py", "escucha")
-                   for name in ("email", "loyalty")]
+        screens = [
+            scene.start(f"{name}_consumer_simple.py", "escucha") for name in ("email", "loyalty")
+        ]
         for name in ("Juan", "Ana", "Zoe"):
-            scene.run(f"events_publisher_levels.py --level 3 --nombre {name}"
-                      f" --email {name.lower()}@eco.com")
+            scene.run(
+                f"events_publisher_levels.py --level 3 --nombre {name}"
+                f" --email {name.lower()}@eco.com"
+            )
             for screen in screens:
                 screen.wait_for(f"(?i)(a|para) {name}")
-        return [(f"Terminal {number}", [f"$ python {screen.command}", *screen.lines])
-                for number, screen in enumerate(screens, start=1)]
+        return [
+            (f"Terminal {number}", [f"$ python {screen.command}", *screen.lines])
+            for number, screen in enumerate(screens, start=1)
+        ]
 
 
 def flow(broker: dict[str, str]) -> list[tuple[str, list[str]]]:
@@ -144,16 +164,23 @@ def svg(terminals: list[tuple[str, list[str]]]) -> str:
     width, parts, top = COLUMNS * CHARACTER + 2 * MARGIN, [], 0
     for title, lines in terminals:
         height = TITLE + len(lines) * LINE + MARGIN
-        parts += [f'<rect x="1" y="{top + 1}" width="{width - 2}" height="{height}" rx="8"'
-                  ' fill="#1c1f26" stroke="#8a8f98"/>',
-                  f'<text x="{MARGIN}" y="{top + 21}" fill="#9aa0aa">{escape(title)}</text>']
+        parts += [
+            f'<rect x="1" y="{top + 1}" width="{width - 2}" height="{height}" rx="8"'
+            ' fill="#1c1f26" stroke="#8a8f98"/>',
+            f'<text x="{MARGIN}" y="{top + 21}" fill="#9aa0aa">{escape(title)}</text>',
+        ]
         for number, line in enumerate(lines, start=1):
             parts.append(_line(line, top + TITLE + number * LINE - 4))
         top += height + MARGIN
-    return "\n".join([
-        f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {width} {top - MARGIN + 2}"'
-        ' font-family="Consolas, Menlo, DejaVu Sans Mono, monospace" font-size="15"'
-        ' xml:space="preserve">', *parts, "</svg>\n"])
+    return "\n".join(
+        [
+            f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {width} {top - MARGIN + 2}"'
+            ' font-family="Consolas, Menlo, DejaVu Sans Mono, monospace" font-size="15"'
+            ' xml:space="preserve">',
+            *parts,
+            "</svg>\n",
+        ]
+    )
 
 
 def _line(line: str, y: int) -> str:
@@ -163,8 +190,10 @@ def _line(line: str, y: int) -> str:
             fill = FILLS.get(part, "#e6e8ec")
         elif part:  # the width is fixed, so that columns are aligned in any font
             length = len(part) * CHARACTER
-            shown += (f'<text x="{x}" y="{y}" fill="{fill}" textLength="{length}"'
-                      f' lengthAdjust="spacingAndGlyphs">{escape(part)}</text>')
+            shown += (
+                f'<text x="{x}" y="{y}" fill="{fill}" textLength="{length}"'
+                f' lengthAdjust="spacingAndGlyphs">{escape(part)}</text>'
+            )
             x += length
     return shown
 

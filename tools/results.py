@@ -65,16 +65,26 @@ def in_words(outcome: str, count: int) -> str:
 
 def run_pytest(command: list[str], environment: dict[str, str], file: Path) -> tuple[str, Run]:
     """Run a pytest to its end and return what it printed, too. file: for its results."""
-    ended = subprocess.run([*command, "-p", __name__, f"--results={file}"], cwd=ROOT,
-                           env=environment, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
-                           encoding="utf-8", errors="replace")
+    ended = subprocess.run(
+        [*command, "-p", __name__, f"--results={file}"],
+        cwd=ROOT,
+        env=environment,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
+        encoding="utf-8",
+        errors="replace",
+    )
     if file.exists():
-        results = [(outcome, test, why)
-                   for outcome, test, why in json.loads(file.read_text(encoding="utf-8"))]
+        results = [
+            (outcome, test, why)
+            for outcome, test, why in json.loads(file.read_text(encoding="utf-8"))
+        ]
         return ended.stdout.rstrip(), Run(abs(ended.returncode), results)
     crash = f"pytest se cerró con código {ended.returncode} antes de terminar sus pruebas."
-    return (f"{ended.stdout.rstrip()}\n{crash}",
-            Run(pytest.ExitCode.INTERNAL_ERROR, [("error", "pytest", crash)]))
+    return (
+        f"{ended.stdout.rstrip()}\n{crash}",
+        Run(pytest.ExitCode.INTERNAL_ERROR, [("error", "pytest", crash)]),
+    )
 
 
 # ---------------------------------------------------------------- the plugin
@@ -85,9 +95,12 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 
 def pytest_terminal_summary(terminalreporter: Any, config: pytest.Config) -> None:
-    results = [(outcome, report.nodeid, reason(report) if outcome in FAILURES else "")
-               for outcome, reports in terminalreporter.stats.items() if outcome
-               for report in reports]
+    results = [
+        (outcome, report.nodeid, reason(report) if outcome in FAILURES else "")
+        for outcome, reports in terminalreporter.stats.items()
+        if outcome
+        for report in reports
+    ]
     config.getoption("--results").write_text(json.dumps(results), encoding="utf-8")
 
 

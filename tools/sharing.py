@@ -11,14 +11,35 @@ from pathlib import Path
 import pytest
 
 # The files that take longest, in this order: what begins late should be short.
-LONGEST = ["test_grade_programs.py", "test_lessons_played.py", "test_cluster_faults.py",
-           "test_broker_faults.py", "test_network_faults.py", "test_process_faults.py",
-           "test_every_line.py", "test_lab.py", "test_poison.py", "test_board_page.py",
-           "test_dead_letters.py", "test_build.py", "test_setup_queues.py", "test_board_place.py",
-           "test_operators.py", "test_restarts.py", "test_board.py", "test_released.py",
-           "test_board_class.py", "test_in_your_project.py", "test_package.py",
-           "test_pika_traps.py", "test_consumers.py", "test_environment.py", "test_windows.py",
-           "test_retries.py", "test_grade.py"]
+LONGEST = [
+    "test_grade_programs.py",
+    "test_lessons_played.py",
+    "test_cluster_faults.py",
+    "test_broker_faults.py",
+    "test_network_faults.py",
+    "test_process_faults.py",
+    "test_every_line.py",
+    "test_lab.py",
+    "test_poison.py",
+    "test_board_page.py",
+    "test_dead_letters.py",
+    "test_build.py",
+    "test_setup_queues.py",
+    "test_board_place.py",
+    "test_operators.py",
+    "test_restarts.py",
+    "test_board.py",
+    "test_released.py",
+    "test_board_class.py",
+    "test_in_your_project.py",
+    "test_package.py",
+    "test_pika_traps.py",
+    "test_consumers.py",
+    "test_environment.py",
+    "test_windows.py",
+    "test_retries.py",
+    "test_grade.py",
+]
 own_files: set[Path] = set()  # that this pytest has taken
 
 
@@ -42,7 +63,8 @@ def pytest_runtestloop(session: pytest.Session) -> bool | None:
             # nobody knows yet which it will be: that of the session.
             same_file = following.path == item.path
             item.config.hook.pytest_runtest_protocol(
-                item=item, nextitem=following if same_file else session)
+                item=item, nextitem=following if same_file else session
+            )
     return True
 
 

@@ -18,9 +18,15 @@ from coolamqp.objects import Message, MessageProperties, NodeDefinition, Queue
 def connect(url):
     """The cluster, and the seconds of its start, mostly a sleep: they are not counted."""
     parts, started = urlsplit(url), time.perf_counter()
-    cluster = Cluster(NodeDefinition(
-        host=parts.hostname, port=parts.port, user=unquote(parts.username),
-        password=unquote(parts.password), virtual_host=unquote(parts.path[1:])))
+    cluster = Cluster(
+        NodeDefinition(
+            host=parts.hostname,
+            port=parts.port,
+            user=unquote(parts.username),
+            password=unquote(parts.password),
+            virtual_host=unquote(parts.path[1:]),
+        )
+    )
     cluster.start()
     return cluster, time.perf_counter() - started
 
@@ -37,11 +43,19 @@ def publish(url, outbox):
 
     for event_id, body in outbox.events():
         properties = MessageProperties(
-            content_type=b"application/cloudevents+json", type_=b"UsuarioCreado",
-            app_id=b"ecomarket", timestamp=int(time.time()), message_id=event_id.encode(),
-            delivery_mode=2)
-        unconfirmed.append((event_id, cluster.publish(
-            Message(body, properties), exchange=b"user_events", confirm=True)))
+            content_type=b"application/cloudevents+json",
+            type_=b"UsuarioCreado",
+            app_id=b"ecomarket",
+            timestamp=int(time.time()),
+            message_id=event_id.encode(),
+            delivery_mode=2,
+        )
+        unconfirmed.append(
+            (
+                event_id,
+                cluster.publish(Message(body, properties), exchange=b"user_events", confirm=True),
+            )
+        )
         wait_until_unconfirmed(outbox.window - 1)
     wait_until_unconfirmed(0)
     cluster.shutdown(wait=False)
@@ -51,8 +65,13 @@ def publish(url, outbox):
 def consume(url, inbox):
     cluster, start_s = connect(url)
     unacked = []
-    queue = Queue(inbox.queue, durable=True, exclusive=False, auto_delete=False,
-                  arguments=work.QUEUE_ARGUMENTS)
+    queue = Queue(
+        inbox.queue,
+        durable=True,
+        exclusive=False,
+        auto_delete=False,
+        arguments=work.QUEUE_ARGUMENTS,
+    )
     consumer, ready = cluster.consume(queue, no_ack=False, qos=work.PREFETCH)
     ready.result()
     while inbox.left or unacked:

@@ -29,8 +29,11 @@ from ecomarket.events import decode, encode, user_created
 
 PREFETCH, WINDOW = 200, 1000  # as the kit
 BATCH = 100  # half of what is prefetched: the other half arrives meanwhile
-HANDLERS = {"loyalty": loyalty.open_account, "analytics": analytics.count,
-            "email": lambda event, db: email.record_email("", event, db)}
+HANDLERS = {
+    "loyalty": loyalty.open_account,
+    "analytics": analytics.count,
+    "email": lambda event, db: email.record_email("", event, db),
+}
 TABLES = ledger.TABLE + loyalty.TABLES + analytics.TABLES + email.TABLES
 QUEUE_ARGUMENTS = work_arguments(config.load())
 IDLE_S = 0.05  # a batch that does not fill is committed after this time without an event
@@ -67,8 +70,9 @@ class Effects(Acks):
         event = decode(body)
         if not self.pending:
             self.db.execute("BEGIN IMMEDIATE")
-        if self.db.execute("INSERT OR IGNORE INTO done VALUES (?, ?)",
-                           (UUID(event.id).bytes, int(time.time()))).rowcount:
+        if self.db.execute(
+            "INSERT OR IGNORE INTO done VALUES (?, ?)", (UUID(event.id).bytes, int(time.time()))
+        ).rowcount:
             self.handler(event, self.db)
             self.left -= 1
         self.pending += 1
@@ -101,13 +105,18 @@ class Outbox(Repeated):
         super().__init__(count, window)
         self.batch = 200 if window > 1 else 1  # as the kit
         self.acked: list[tuple[str]] = []
-        self.db = open_database(Path(folder, "publisher.db"), "CREATE TABLE IF NOT EXISTS"
-                                " unconfirmed (event_id TEXT UNIQUE NOT NULL, body BLOB NOT NULL);")
+        self.db = open_database(
+            Path(folder, "publisher.db"),
+            "CREATE TABLE IF NOT EXISTS"
+            " unconfirmed (event_id TEXT UNIQUE NOT NULL, body BLOB NOT NULL);",
+        )
 
     def events(self) -> Iterator[tuple[str, bytes]]:
         for first in range(0, self.count, self.batch):
-            new = [user_created("Juan", "juan@eco.com")
-                   for _ in range(first, min(first + self.batch, self.count))]
+            new = [
+                user_created("Juan", "juan@eco.com")
+                for _ in range(first, min(first + self.batch, self.count))
+            ]
             rows = [(event.id, encode(event)) for event in new]
             self.write(rows)
             yield from rows
@@ -133,8 +142,11 @@ def main(publish: Callable, consume: Callable) -> None:
     role, url, count, option, *rest = sys.argv[1:]
     many = option == "multiple"
     if role == "publish":
-        outbox = (Outbox(int(count), WINDOW if many else 1, *rest) if rest else
-                  Repeated(int(count), WINDOW, Path(option).read_bytes()))
+        outbox = (
+            Outbox(int(count), WINDOW if many else 1, *rest)
+            if rest
+            else Repeated(int(count), WINDOW, Path(option).read_bytes())
+        )
         started = time.perf_counter()
         not_counted = publish(url, outbox) or 0
         outbox.close()

@@ -38,7 +38,7 @@ def read(body: bytes, properties) -> dict:
     in_headers = attributes_in(getattr(properties, "headers", None))
     encoding = str(getattr(properties, "content_encoding", None) or "").lower()
     if value := _AMQP_VALUE.match(body):
-        body = body[value.end():]
+        body = body[value.end() :]
     content = _json_or_why("el cuerpo", _decompressed(body, encoding))
     if in_headers and not (isinstance(content, dict) and "specversion" in content):
         fields = in_headers | {"data": content}
@@ -99,12 +99,15 @@ def _json_or_why(what: str, body: bytes) -> object:
         text = body.decode("utf-8-sig")
         return from_json(text)
     except UnicodeDecodeError as error:
-        before = body[max(0, error.start - 20):error.start].decode("utf-8", "ignore")
-        why = (f"tras {shown(before)} hay una letra en otra codificación (¿Latin-1?)" if before
-               else "está en otra codificación (¿UTF-16?)")
+        before = body[max(0, error.start - 20) : error.start].decode("utf-8", "ignore")
+        why = (
+            f"tras {shown(before)} hay una letra en otra codificación (¿Latin-1?)"
+            if before
+            else "está en otra codificación (¿UTF-16?)"
+        )
     except json.JSONDecodeError as error:
-        rest = text[max(0, error.pos - 10):]
-        why = f"no se entiende {shown(rest)}" if text[error.pos:] else "está vacío o cortado"
+        rest = text[max(0, error.pos - 10) :]
+        why = f"no se entiende {shown(rest)}" if text[error.pos :] else "está vacío o cortado"
     except (ValueError, RecursionError):  # 5,000 digits, 100,000 levels (docs/facts.md, Python)
         why = "tiene NaN, un número enorme o demasiados niveles"
     return MalformedEvent(f"{what} no es JSON en UTF-8: {why}")

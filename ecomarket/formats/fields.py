@@ -13,8 +13,10 @@ NAME = re.compile(r"(?=.*\S)[^\0-\x1f\x7f-\x9f\ud800-\udfff\u2028\u2029]{1,200}"
 # https://html.spec.whatwg.org/multipage/input.html#valid-e-mail-address, with a dot in the domain;
 # at most 254 characters (RFC 5321, 4.5.3.1.3: a path of 256 less its two angle brackets)
 _LABEL = r"[A-Za-z0-9](?:[A-Za-z0-9-]{0,61}[A-Za-z0-9])?"
-EMAIL = re.compile(rf"(?=.{{3,254}}\Z)[A-Za-z0-9.!#$%&'*+/=?^_`{{|}}~-]{{1,64}}@{_LABEL}"
-                   rf"(?:\.{_LABEL})+")
+EMAIL = re.compile(
+    rf"(?=.{{3,254}}\Z)[A-Za-z0-9.!#$%&'*+/=?^_`{{|}}~-]{{1,64}}@{_LABEL}"
+    rf"(?:\.{_LABEL})+"
+)
 _GROUPS = [f"[0-9a-fA-F]{{{digits}}}" for digits in (8, 4, 4, 4, 12)]  # re.IGNORECASE is slower
 UUID = re.compile("-".join(_GROUPS))
 # Also without hyphens, in braces, or as a URN
@@ -23,11 +25,14 @@ TEXT = re.compile(r"[^\0-\x1f\x7f-\x9f\ud800-\udfff]+")
 _TIME = re.compile(  # RFC 3339, 5.6; also with a space, as its note allows, and without seconds
     r"(?!0000|9999)[0-9]{4}-(?:0[1-9]|1[0-2])-(?:0[1-9]|[12][0-9]|3[01])[T ](?:[01][0-9]|2[0-3])"
     r":[0-5][0-9](?::[0-6][0-9](?:\.[0-9]+)?)?(?:Z|[+-](?:[01][0-9]|2[0-3]):[0-5][0-9])",
-    re.IGNORECASE)
+    re.IGNORECASE,
+)
 
 BAD_NAME = "El nombre no vale: escribe de 1 a 200 caracteres, solo texto en UTF-8"
-BAD_EMAIL = ("La dirección de correo no vale: escribe una como juan@eco.com (sin espacios ni"
-             " acentos, 254 caracteres como mucho)")
+BAD_EMAIL = (
+    "La dirección de correo no vale: escribe una como juan@eco.com (sin espacios ni"
+    " acentos, 254 caracteres como mucho)"
+)
 ATTRIBUTES = {  # https://github.com/cloudevents/spec/blob/v1.0.2/cloudevents/spec.md
     "specversion": (re.compile(r"1\.0"), 'Debe ser el texto "1.0"'),
     "id": (TEXT, 'Debe ser un texto, como "A-1"'),
@@ -41,8 +46,11 @@ USER = {  # `data` of a UsuarioCreado
     "user_id": (ANY_UUID, "Debe ser un UUID, como 01890a5d-ac96-774b-bcce-b302099a8057"),
 }
 # What others call a field, in lower case and without separators: fields in camelCase, in English
-_OTHER_NAMES = {"nombre": ("name", "username"), "email": ("mail", "correo"),
-                "user_id": ("userid", "id", "usuarioid")}
+_OTHER_NAMES = {
+    "nombre": ("name", "username"),
+    "email": ("mail", "correo"),
+    "user_id": ("userid", "id", "usuarioid"),
+}
 _SHOWN = 60  # characters of a value
 PAGE = "docs/publicar-desde-fuera.md"
 
@@ -61,8 +69,10 @@ def no_object(data: object) -> MalformedEvent:
         return data
     if data is None:
         return MalformedEvent(f"falta data, un objeto JSON con {_listed(list(USER))}")
-    return MalformedEvent(f"data es {shown(data)}. Debe ser un objeto JSON con"
-                          f" {_listed(list(USER))}, no un texto que lo contenga")
+    return MalformedEvent(
+        f"data es {shown(data)}. Debe ser un objeto JSON con"
+        f" {_listed(list(USER))}, no un texto que lo contenga"
+    )
 
 
 def refusal(fields: dict, name: str, forms: Mapping, inside: str = "") -> MalformedEvent:
@@ -71,8 +81,7 @@ def refusal(fields: dict, name: str, forms: Mapping, inside: str = "") -> Malfor
         return MalformedEvent(f"{inside}{name} es {shown(fields[name])}. {forms[name][1]}")
     missing = [inside + each + _meant(each, fields) for each in forms if fields.get(each) is None]
     page = "" if inside else f"; cómo se escribe un evento: {PAGE}"
-    return MalformedEvent(
-        f"{'falta' if len(missing) == 1 else 'faltan'} {_listed(missing)}{page}")
+    return MalformedEvent(f"{'falta' if len(missing) == 1 else 'faltan'} {_listed(missing)}{page}")
 
 
 def _meant(name: str, fields: dict) -> str:

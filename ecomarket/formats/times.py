@@ -25,8 +25,16 @@ def clock_seconds(time: str) -> int:
     """What the clock of its zone showed, in seconds since 1970. (The 31st of February, which no
     calendar has, is a day in March, and a leap second the next one.)"""
     seconds = int(time[17:19]) if time[16] == ":" else 0
-    return calendar.timegm((int(time[:4]), int(time[5:7]), int(time[8:10]), int(time[11:13]),
-                            int(time[14:16]), seconds))
+    return calendar.timegm(
+        (
+            int(time[:4]),
+            int(time[5:7]),
+            int(time[8:10]),
+            int(time[11:13]),
+            int(time[14:16]),
+            seconds,
+        )
+    )
 
 
 def utc_day(time: str) -> str:

@@ -46,11 +46,22 @@ MOVED = {  # a module, and all that is below it
     "common.released.gone": "terminal.gone",
     "common.released": "ecomarket.released",
 }
-FOLDERS = {"common.terminal", "common.views", "common.formats", "common.state", "common.work",
-           "common.patches", "common.released"}  # of MOVED: they had modules, and no names
+FOLDERS = {
+    "common.terminal",
+    "common.views",
+    "common.formats",
+    "common.state",
+    "common.work",
+    "common.patches",
+    "common.released",
+}  # of MOVED: they had modules, and no names
 ELSEWHERE = {  # module -> where else to look for a name that it does not have
-    "common.connection": ("common.errors", "common.waiting", "terminal.problems",
-                          "ecomarket.released.problems"),
+    "common.connection": (
+        "common.errors",
+        "common.waiting",
+        "terminal.problems",
+        "ecomarket.released.problems",
+    ),
     "common.dead_letters": ("ecomarket.dead_letters",),
     "common.exchange": ("ecomarket", "terminal.class_vhost", "ecomarket.consumer"),
     "common.publishing": ("ecomarket.events",),
@@ -75,7 +86,8 @@ class EarlierNames(MetaPathFinder, Loader):
         spec = PathFinder.find_spec(name, path)
         if spec and spec.loader:
             spec.loader.exec_module = partial(  # type: ignore[method-assign]
-                _load, spec.loader.exec_module)
+                _load, spec.loader.exec_module
+            )
         else:
             _explain_what_is_missing()
         return spec
@@ -94,8 +106,14 @@ class EarlierNames(MetaPathFinder, Loader):
 
 def _moved(name: str) -> str:
     """Where a module is now; "" if it has the name that it had."""
-    return next((new + name[len(old):] for old, new in MOVED.items()
-                 if name == old or name.startswith(f"{old}.")), "")
+    return next(
+        (
+            new + name[len(old) :]
+            for old, new in MOVED.items()
+            if name == old or name.startswith(f"{old}.")
+        ),
+        "",
+    )
 
 
 def is_early_program() -> bool:
@@ -105,8 +123,14 @@ def is_early_program() -> bool:
 
 def earlier_name(name: str) -> str:
     """`terminal.cli.parser` -> `common.terminal.cli.parser`."""
-    return next((old + name[len(new):] for old, new in MOVED.items()
-                 if name.startswith(f"{new}.") and not name.startswith("common.")), name)
+    return next(
+        (
+            old + name[len(new) :]
+            for old, new in MOVED.items()
+            if name.startswith(f"{new}.") and not name.startswith("common.")
+        ),
+        name,
+    )
 
 
 def _load(exec_module: Callable[[ModuleType], None], module: ModuleType) -> None:
@@ -126,14 +150,16 @@ def _explain_what_is_missing() -> None:
 
 def _add_earlier_names(module: ModuleType) -> None:
     """Python asks a module's __getattr__() for a name that it does not have (PEP 562)."""
+
     def earlier(name: str) -> Any:
         if not name.startswith("_"):
             for other in map(importlib.import_module, ELSEWHERE.get(module.__name__, ())):
                 if name in vars(other):
                     return vars(other)[name]
             _explain_what_is_missing()
-        raise AttributeError(f"module {module.__name__!r} has no attribute {name!r}", name=name,
-                             obj=module)
+        raise AttributeError(
+            f"module {module.__name__!r} has no attribute {name!r}", name=name, obj=module
+        )
 
     module.__getattr__ = earlier  # type: ignore[method-assign]
 

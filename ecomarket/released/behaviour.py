@@ -49,11 +49,18 @@ def check_channel(broker: Any, channel: Any = None, hint: str = "") -> None:
         check_broker(broker)
 
 
-add(connection.Connection, **channels.OF_CONNECTION, pika_channel=connection.open_channel,
+add(
+    connection.Connection,
+    **channels.OF_CONNECTION,
+    pika_channel=connection.open_channel,
     check=lambda own, channel, hint="": connection.check(own, channel),
-    check_open=connection.check_connection)
-add(connection.Broker, check=check_channel,
-    another_channel=lambda broker: connection.open_channel(broker.connection))
+    check_open=connection.check_connection,
+)
+add(
+    connection.Broker,
+    check=check_channel,
+    another_channel=lambda broker: connection.open_channel(broker.connection),
+)
 add(waiting.Inbox, is_empty=lambda inbox: inbox.peek() is None)
 add(publishing.ConfirmedChannel, close=close_and_count_late, late=Counter())
 add(errors.BrokerUnavailable, __str__=problems.sentence)
@@ -63,7 +70,12 @@ add(Ledger, __init__=parameters.open_ledger, once=parameters.once, close=paramet
 add(Outbox, close=parameters.close)
 substitute(dead_letters, DeadLetter=DeadLetter, DeadLetters=DeadLetters)
 substitute(events, check_user=parameters.check_user)
-substitute(exchange, topology=parameters.topology, declare=parameters.declare,
-           declare_queue=parameters.declare_queue, retry_arguments=parameters.retry_arguments)
+substitute(
+    exchange,
+    topology=parameters.topology,
+    declare=parameters.declare,
+    declare_queue=parameters.declare_queue,
+    retry_arguments=parameters.retry_arguments,
+)
 connection.prepare_pika()  # also for a connection that the program opens by itself
 listening.listen()

@@ -98,8 +98,10 @@ def _of_loop(name: str) -> Callable:
     return method
 
 
-OF_CONNECTION = {name: _of_loop(name) for name in (
-    "channel", "call_later", "remove_timeout", "sleep", "process_data_events")}
+OF_CONNECTION = {
+    name: _of_loop(name)
+    for name in ("channel", "call_later", "remove_timeout", "sleep", "process_data_events")
+}
 
 
 class Subscription(NamedTuple):
@@ -139,8 +141,11 @@ class OlderChannel:
     def _ask(self, name: str, *arguments: Any, **more: Any) -> Any:
         """A method that only the channel within pika's channel has."""
         method = partial(getattr(self._own._channel, name), *arguments, **more)
-        return breakable(lambda: self._own._blocking_rpc(
-            name, lambda answered: method(callback=answered), ANSWER_TIMEOUT_S))
+        return breakable(
+            lambda: self._own._blocking_rpc(
+                name, lambda answered: method(callback=answered), ANSWER_TIMEOUT_S
+            )
+        )
 
     def _check(self) -> None:
         try:
@@ -154,11 +159,20 @@ class OlderChannel:
 
     @property
     def consumer_tags(self) -> list[str]:
-        return [tag for tag, consumer in dict(self._consumers).items()
-                if consumer.messages or tag not in self._cancelled]
+        return [
+            tag
+            for tag, consumer in dict(self._consumers).items()
+            if consumer.messages or tag not in self._cancelled
+        ]
 
-    def basic_consume(self, queue: str, on_message_callback: Callable | None,
-                      auto_ack: bool = False, *others: Any, **more: Any) -> str:
+    def basic_consume(
+        self,
+        queue: str,
+        on_message_callback: Callable | None,
+        auto_ack: bool = False,
+        *others: Any,
+        **more: Any,
+    ) -> str:
         consumer = Subscription(on_message_callback, auto_ack, deque())
 
         def put(_channel: Any, *message: Any) -> None:
@@ -186,16 +200,22 @@ class OlderChannel:
         finally:
             self.thread = None
 
-    def consume(self, queue: str, auto_ack: bool = False, exclusive: Any = False,
-                arguments: dict | None = None, inactivity_timeout: float | None = None
-                ) -> Iterator[tuple]:
+    def consume(
+        self,
+        queue: str,
+        auto_ack: bool = False,
+        exclusive: Any = False,
+        arguments: dict | None = None,
+        inactivity_timeout: float | None = None,
+    ) -> Iterator[tuple]:
         """(method, properties, body) of each message; (None, None, None) after each
         inactivity_timeout without one."""
         if not isinstance(exclusive, bool):  # the third parameter in 8c6b579 and 710ba27
             exclusive, inactivity_timeout = False, exclusive
         if self._generators.get(queue) not in self.consumer_tags:
             self._generators[queue] = self.basic_consume(
-                queue, None, auto_ack, exclusive, arguments=arguments)
+                queue, None, auto_ack, exclusive, arguments=arguments
+            )
         tag, quiet_since = self._generators[queue], time.monotonic()
         messages = self._consumers[tag].messages
         patience_s = math.inf if inactivity_timeout is None else inactivity_timeout
@@ -235,8 +255,11 @@ class OlderChannel:
             self._own.confirm_delivery(ack_nack_callback)
         elif not self._answers:
             answers = self._answers = Inbox()
-            self._own.add_on_return_callback(lambda _, method, properties, body: answers.put(
-                SimpleNamespace(method=method, properties=properties, body=body)))
+            self._own.add_on_return_callback(
+                lambda _, method, properties, body: answers.put(
+                    SimpleNamespace(method=method, properties=properties, body=body)
+                )
+            )
             self._own.confirm_delivery(lambda frame: answers.put(frame.method))
 
     def basic_publish(self, *arguments: Any, **more: Any) -> None:

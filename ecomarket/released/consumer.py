@@ -18,6 +18,7 @@ from terminal.config import Settings
 
 class State(NamedTuple):
     """What a handler gets beside the event."""
+
     db: sqlite3.Connection
     folder: Path  # STATE_DIR
 
@@ -26,6 +27,7 @@ class State(NamedTuple):
 class Consumer:
     """handle(event, state) does the work and returns the line to print. schema: SQL of its tables.
     elsewhere: the work waits for a service, so it is done with nothing locked."""
+
     name: str
     handle: Callable[[Event, State], str]
     report: Callable[[State], dict]
@@ -35,8 +37,11 @@ class Consumer:
     elsewhere: bool = False
 
 
-def main(consumer: Consumer | Callable[[Settings], Consumer], description: str,
-         argv: list[str] | None = None) -> int:
+def main(
+    consumer: Consumer | Callable[[Settings], Consumer],
+    description: str,
+    argv: list[str] | None = None,
+) -> int:
     """The consumer's command line, and the loop of today's scripts."""
     options = cli.consumer_options(description, argv)
     work = consumer if isinstance(consumer, Consumer) else consumer(options.settings)
@@ -48,11 +53,13 @@ def main(consumer: Consumer | Callable[[Settings], Consumer], description: str,
     def summary(db: sqlite3.Connection) -> str:
         return work.summary(state(db)) if work.summary else ""
 
-    with consuming.Consumer(work.name, options, work.schema,
-                            summary=summary if work.summary else None) as verbs:
+    with consuming.Consumer(
+        work.name, options, work.schema, summary=summary if work.summary else None
+    ) as verbs:
         if options.report:
-            console.print_report(state(verbs.ledger.db), work.report,
-                                 lambda there: work.draw(work.report(there)))
+            console.print_report(
+                state(verbs.ledger.db), work.report, lambda there: work.draw(work.report(there))
+            )
             return cli.EXIT_OK
         verbs.exchange_declare(EXCHANGE, exchange_type="fanout")
         verbs.queue_declare(queue)
@@ -76,5 +83,8 @@ def _once(verbs: consuming.Consumer, delivery, work: Consumer, state: Callable) 
     if not work.elsewhere:
         return verbs.once(delivery, handle)
     lines = []
-    return verbs.once(delivery, lambda event, db: lines.pop(), before=lambda event: lines.append(
-        handle(event, verbs.ledger.db)))
+    return verbs.once(
+        delivery,
+        lambda event, db: lines.pop(),
+        before=lambda event: lines.append(handle(event, verbs.ledger.db)),
+    )

@@ -21,8 +21,14 @@ CANCEL_TIMEOUT_S = subscribing.STOP_TIMEOUT_S
 class Consumer(consumer.Consumer):
     """The three verbs only note what each new connection declares."""
 
-    def __init__(self, name: str, options, tables: str = "", summary: Callable | None = None,
-                 declare: Callable[[Any, Settings], object] | None = None) -> None:
+    def __init__(
+        self,
+        name: str,
+        options,
+        tables: str = "",
+        summary: Callable | None = None,
+        declare: Callable[[Any, Settings], object] | None = None,
+    ) -> None:
         self._declarations: list[Callable[[Any], object]] = []
         self._is_early = is_early_program() and not declare
         if declare:
@@ -32,8 +38,11 @@ class Consumer(consumer.Consumer):
     def once(self, delivery: Delivery, handler: Callable, before: Callable | None = None) -> Any:
         if not self._is_early:
             return super().once(delivery, handler, before)
-        return super().once(delivery, lambda event, db: handler(of_second_version(event), db),
-                            before and (lambda event: before(of_second_version(event))))
+        return super().once(
+            delivery,
+            lambda event, db: handler(of_second_version(event), db),
+            before and (lambda event: before(of_second_version(event))),
+        )
 
     def dead_letter(self, delivery: Delivery, error: Exception) -> None:
         """Also for a KitError, as InvalidUser. The kit's ledger commits no batch that is lost."""
@@ -49,8 +58,11 @@ class Consumer(consumer.Consumer):
 
     def exchange_declare(self, exchange: str, exchange_type: str) -> None:
         """Durable."""
-        self._declarations.append(lambda channel: channel.exchange_declare(
-            exchange=exchange, exchange_type=exchange_type, durable=True))
+        self._declarations.append(
+            lambda channel: channel.exchange_declare(
+                exchange=exchange, exchange_type=exchange_type, durable=True
+            )
+        )
 
     def queue_declare(self, queue: str) -> None:
         """Durable, with retry queues and dead_letter_queue."""
@@ -61,5 +73,6 @@ class Consumer(consumer.Consumer):
     def queue_bind(self, queue: str, exchange: str) -> None:
         """The exchange gives the queue a copy of every event."""
         self._exchange = exchange
-        self._declarations.append(lambda channel: channel.queue_bind(
-            queue=queue, exchange=exchange, routing_key=""))
+        self._declarations.append(
+            lambda channel: channel.queue_bind(queue=queue, exchange=exchange, routing_key="")
+        )

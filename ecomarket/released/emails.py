@@ -35,8 +35,10 @@ def add_from_files(ledger: Ledger, state_dir: Path) -> None:
     for email in found:  # or another process has just added it
         ledger.execute("INSERT OR IGNORE INTO outbox VALUES (?, ?, ?)", *email[1:])
     if newest and newest[0] > found[-1]:
-        ledger.execute("UPDATE outbox SET rowid = (SELECT max(rowid) + 1 FROM outbox)"
-                       " WHERE event_id = ?", newest[0].event_id)
+        ledger.execute(
+            "UPDATE outbox SET rowid = (SELECT max(rowid) + 1 FROM outbox) WHERE event_id = ?",
+            newest[0].event_id,
+        )
     ledger.commit()
 
 
@@ -54,17 +56,21 @@ def _unknown(maildir: Path, ledger: Ledger) -> Iterator[Email]:
             continue
         for name in names:
             event_id, mark, _ = name.partition(MARK)
-            if not mark or ledger.execute(
-                    "SELECT 1 FROM outbox WHERE event_id = ?", event_id).fetchall():
+            if (
+                not mark
+                or ledger.execute("SELECT 1 FROM outbox WHERE event_id = ?", event_id).fetchall()
+            ):
                 continue
             try:
                 yield _parsed(event_id, (folder / name).read_bytes())
             except OSError as error:
                 unread.append(f"{folder / name} ({console.reason(error)})")
     if unread:
-        console.print_error("Hay correos de una versión anterior que no se pueden leer, y no se"
-                            f" cuentan: {unread[0]}{' y otros' * (len(unread) > 1)}. Da permiso de"
-                            " lectura y arranca de nuevo.")
+        console.print_error(
+            "Hay correos de una versión anterior que no se pueden leer, y no se"
+            f" cuentan: {unread[0]}{' y otros' * (len(unread) > 1)}. Da permiso de"
+            " lectura y arranca de nuevo."
+        )
 
 
 def _parsed(event_id: str, message: bytes) -> Email:

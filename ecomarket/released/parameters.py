@@ -13,8 +13,9 @@ from ecomarket import CONSUMERS, events
 from ecomarket.ledger import Ledger
 from ecomarket.released import is_early_program
 
-today = SimpleNamespace(**vars(exchange), check_user=events.check_user, once=Ledger.once,
-                        open_ledger=Ledger.__init__)
+today = SimpleNamespace(
+    **vars(exchange), check_user=events.check_user, once=Ledger.once, open_ledger=Ledger.__init__
+)
 
 
 def _queues(names: tuple, consumer: str | None) -> list[str]:
@@ -56,18 +57,31 @@ def check_user(nombre: object, email: object, error: type[Exception] = events.In
         raise error(str(invalid)) from None
 
 
-def open_ledger(ledger: Any, state_dir: Path | None, consumer: str, tables: str = "",
-                stop_wanted: Callable[[], bool] = never, schema: str = "") -> None:
+def open_ledger(
+    ledger: Any,
+    state_dir: Path | None,
+    consumer: str,
+    tables: str = "",
+    stop_wanted: Callable[[], bool] = never,
+    schema: str = "",
+) -> None:
     today.open_ledger(ledger, state_dir, consumer, tables or schema, stop_wanted)
     ledger.folder = state_dir
 
 
-def once(ledger: Ledger, event: Any = None, handler: Any = None, *, event_id: str = "",
-         effect: Any = None) -> str | None:
+def once(
+    ledger: Ledger,
+    event: Any = None,
+    handler: Any = None,
+    *,
+    event_id: str = "",
+    effect: Any = None,
+) -> str | None:
     """cb83851 took an id, and a function without parameters."""
     if event_id or isinstance(event, str):
-        return today.once(ledger, events.Event(event_id or event, "", ""),
-                          lambda *_: (effect or handler)())
+        return today.once(
+            ledger, events.Event(event_id or event, "", ""), lambda *_: (effect or handler)()
+        )
     return today.once(ledger, event, handler)
 
 

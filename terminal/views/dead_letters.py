@@ -8,8 +8,10 @@ from common.retry import EDITED, journey_of, kept_headers
 from ecomarket.dead_letters import DeadLetter
 
 SHOWN = 2000  # characters of a message that is no event, with --full
-HEADING = (" Con su historial: --full.\n"
-           "hora     id       usuario         consumidor ×  error (×: intentos)")
+HEADING = (
+    " Con su historial: --full.\n"
+    "hora     id       usuario         consumidor ×  error (×: intentos)"
+)
 
 
 def show(found: DeadLetter, number: int, full: bool) -> None:
@@ -26,9 +28,10 @@ def one_line(found: DeadLetter) -> str:
     replays = f"reenvíos {found.replays} · " if found.replays else ""
     text = console.clean(
         f"{at} {console.short(found.id):8} {user:15.15} {found.consumer:10}"
-        f" ×{found.attempts} {replays}{found.error_type}: {found.error_message}")
+        f" ×{found.attempts} {replays}{found.error_type}: {found.error_message}"
+    )
     columns = console.width(console.out()) or len(text) + 1
-    return text if len(text) < columns else f"{text[:columns - 2]}…"
+    return text if len(text) < columns else f"{text[: columns - 2]}…"
 
 
 def lines(found: DeadLetter, number: int) -> list[str]:
@@ -40,12 +43,17 @@ def lines(found: DeadLetter, number: int) -> list[str]:
     replays = f", reenvíos {found.replays}" if found.replays else ""
     edited_at = found.text(EDITED)
     replays += f", corregido {_local(edited_at):%d/%m %H:%M:%S}" if edited_at else ""
-    return [f"{console.paint(title, 'bold')} · id {console.short(found.id)}",
-            *([f"  usuario   {user}"] if event.email else []),
-            f"  error     {error}", f"  intentos  {found.attempts}{replays}",
-            *(f"  {'' if index else 'historial':9} {line}"
-              for index, line in enumerate(_timeline(journey_of(found.headers)))),
-            *([] if event.id else _contents(found))]
+    return [
+        f"{console.paint(title, 'bold')} · id {console.short(found.id)}",
+        *([f"  usuario   {user}"] if event.email else []),
+        f"  error     {error}",
+        f"  intentos  {found.attempts}{replays}",
+        *(
+            f"  {'' if index else 'historial':9} {line}"
+            for index, line in enumerate(_timeline(journey_of(found.headers)))
+        ),
+        *([] if event.id else _contents(found)),
+    ]
 
 
 def _contents(found: DeadLetter) -> list[str]:
@@ -64,8 +72,10 @@ def _timeline(journey: list[dict]) -> list[str]:
     shown = []
     for stop, following in itertools.zip_longest(journey, journey[1:]):
         failed_at, to = _local(stop["failed_at"]), console.clean(stop["to"])
-        shown.append(f"{failed_at:%H:%M:%S}  {console.paint('✘', 'error')} intento"
-                     f" {stop['attempt']}" + ("" if following else f" → {to}"))
+        shown.append(
+            f"{failed_at:%H:%M:%S}  {console.paint('✘', 'error')} intento"
+            f" {stop['attempt']}" + ("" if following else f" → {to}")
+        )
         if following:
             waited_s = (_local(following["failed_at"]) - failed_at).total_seconds()
             shown.append(f"   │      {waited_s:.1f} s en {to}")

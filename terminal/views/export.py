@@ -31,6 +31,7 @@ _NOT_BLANK, _IN_ARRAY = re.compile(r"\S"), re.compile(r"[^\s,\[\]]")  # where an
 
 class EditError(KitError):
     """What was edited is no event."""
+
     exit_code = 65
 
 
@@ -99,8 +100,10 @@ def write(target: Path, letters: Iterable[DeadLetter]) -> int:
             raise KitError(f"{target} ya existe: elige otro nombre.")
         draft.replace(target)
     except OSError as error:
-        raise ConfigError(f"No se puede escribir {target} ({console.reason(error)}):"
-                          " elige otra carpeta o libera espacio.") from None
+        raise ConfigError(
+            f"No se puede escribir {target} ({console.reason(error)}):"
+            " elige otra carpeta o libera espacio."
+        ) from None
     finally:
         with suppress(OSError):  # it is gone
             draft.unlink()
@@ -169,8 +172,10 @@ def read(file: Path) -> Bodies:
             bodies.add(*_parsed(fields))
         except Exception as error:  # whatever an edit made of it
             why = str(error) if isinstance(error, MalformedEvent) else "no es de --export"
-            raise EditError(f"La línea {line} de {file} no vale: {why.rstrip('.')}. No se ha"
-                            " reenviado nada: corrígela o quítala.") from None
+            raise EditError(
+                f"La línea {line} de {file} no vale: {why.rstrip('.')}. No se ha"
+                " reenviado nada: corrígela o quítala."
+            ) from None
         line += text.count("\n", begin.start(), after)
         end = after
     return bodies
@@ -184,15 +189,19 @@ def _parsed(fields: dict) -> tuple[Key, bytes, Key]:
         if "body_json" in fields and _object_in(body.decode()) is None:
             raise MalformedEvent("el cuerpo era un objeto JSON, y ya no lo es")
         return key, body, key
-    attributes = {f"cloudEvents:{name}": value
-                  for name, value in fields.get("attributes", {}).items()}
-    event = decode(body, pika.BasicProperties(
-        content_encoding=fields.get("content_encoding"), headers=attributes))
+    attributes = {
+        f"cloudEvents:{name}": value for name, value in fields.get("attributes", {}).items()
+    }
+    event = decode(
+        body,
+        pika.BasicProperties(content_encoding=fields.get("content_encoding"), headers=attributes),
+    )
     if key.checksum is None and _is_made_up(key.id):
         return key._replace(id=event.id), body, key
     if key.id and event.id != key.id:
-        raise MalformedEvent(f"el id del cuerpo no es el de la línea, {shown(key.id)}, y no se"
-                             " cambia")
+        raise MalformedEvent(
+            f"el id del cuerpo no es el de la línea, {shown(key.id)}, y no se cambia"
+        )
     return key, body, key
 
 

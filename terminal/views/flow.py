@@ -38,25 +38,41 @@ class Flow:
         return REDRAW_S
 
     def _show(self, states: list[Found]) -> None:
-        returns = {state.queue.name: self._next_return_s(state)
-                   for state in states if state.is_retry}
+        returns = {
+            state.queue.name: self._next_return_s(state) for state in states if state.is_retry
+        }
         if console.json_mode:
-            console.print_json({"time": now(), "exchange": EXCHANGE, "queues": [
-                {"name": state.queue.name, "ready": state.ready, "unacked": state.unacked,
-                 "consumers": state.consumers, "next_return_s": returns.get(state.queue.name)}
-                for state in states]})
+            console.print_json(
+                {
+                    "time": now(),
+                    "exchange": EXCHANGE,
+                    "queues": [
+                        {
+                            "name": state.queue.name,
+                            "ready": state.ready,
+                            "unacked": state.unacked,
+                            "consumers": state.consumers,
+                            "next_return_s": returns.get(state.queue.name),
+                        }
+                        for state in states
+                    ],
+                }
+            )
         elif self._redraws:
             size = shutil.get_terminal_size()
             room = size.lines - 2  # print_line() ends with a line feed, which must not scroll
             states = [state for state in states if state.ready or not state.other]
             if len(states) + 3 > room:  # with the two lines above, and one below
                 states = [state for state in states if not state.is_retry]
-            frame = picture(states, returns, size.columns, self._management.problem)[:max(room, 1)]
+            frame = picture(states, returns, size.columns, self._management.problem)[: max(room, 1)]
             console.print_line("\x1b[H" + "".join(f"{line}\x1b[K\n" for line in frame) + "\x1b[J")
         else:
-            depths = [f"{state.queue.name} {state.ready}"
-                      + (f" ({state.unacked} sin ack)" if state.unacked else "")
-                      for state in states if state.messages]
+            depths = [
+                f"{state.queue.name} {state.ready}"
+                + (f" ({state.unacked} sin ack)" if state.unacked else "")
+                for state in states
+                if state.messages
+            ]
             missing = all(state.ready is None for state in states)
             line = " · ".join(depths) or ("no hay colas" if missing else "todo vacío")
             if line != self._last_line:
@@ -65,7 +81,8 @@ class Flow:
 
     def _next_return_s(self, state: Found) -> float | None:
         waiting = self._waiting.setdefault(
-            state.queue.name, Waiting(state.queue.arguments["x-message-ttl"] / 1000))
+            state.queue.name, Waiting(state.queue.arguments["x-message-ttl"] / 1000)
+        )
         return waiting.next_return_s(state.ready or 0, time.monotonic())
 
 
@@ -94,22 +111,28 @@ class Waiting:
         return self._delay_s - (at - seen_at[0])
 
 
-def picture(states: list[Found], returns: dict[str, float | None], columns: int,
-            problem: str) -> list[str]:
+def picture(
+    states: list[Found], returns: dict[str, float | None], columns: int, problem: str
+) -> list[str]:
     """Return the lines, none wider than the terminal. problem: why unacked is not known, or ""."""
     most = max(BAR_WIDTH, *(state.messages for state in states))
     width = max(len(_name(state)) for state in states)
     lines: list[tuple[str, str | None]] = [
         (f"{EXCHANGE} (fanout) · {console.clock()} · Ctrl-C para terminar", None),
-        (f"{'':{width}} {'listos':>7} {'sin ack':>7}", None)]
+        (f"{'':{width}} {'listos':>7} {'sin ack':>7}", None),
+    ]
     for state in states:
         ready = "no está" if state.ready is None else str(state.ready)
         unacked = "" if state.unacked is None else str(state.unacked)
         held = len(console.bar(state.unacked or 0, most, BAR_WIDTH))
         bar = console.bar(state.messages, most, BAR_WIDTH)[held:] + "░" * held
         note, colour = _note(state, returns.get(state.queue.name))
-        lines.append((f"{_name(state):{width}} {ready:>7} {unacked:>7} {bar:{BAR_WIDTH}} {note}",
-                      colour if bar else None))
+        lines.append(
+            (
+                f"{_name(state):{width}} {ready:>7} {unacked:>7} {bar:{BAR_WIDTH}} {note}",
+                colour if bar else None,
+            )
+        )
     if problem:
         lines.append((problem, None))
     return [console.paint(line[:columns].rstrip(), colour) for line, colour in lines]
@@ -118,7 +141,7 @@ def picture(states: list[Found], returns: dict[str, float | None], columns: int,
 def _name(state: Found) -> str:
     """A retry queue is below the queue that its messages return to."""
     if state.is_retry:
-        return "│    " + state.queue.name[state.queue.name.rindex("retry."):]
+        return "│    " + state.queue.name[state.queue.name.rindex("retry.") :]
     return f"├─ {state.queue.name}" if state.queue.bound else state.queue.name
 
 

@@ -32,8 +32,9 @@ def keep_looking(view) -> None:
                         connection.sleep(POLL_S)
         except BrokerUnavailable as error:
             if failures == 0:
-                console.print_line(f"{console.clock()} {sentence(error)} Se sigue intentando.",
-                                   "warn")
+                console.print_line(
+                    f"{console.clock()} {sentence(error)} Se sigue intentando.", "warn"
+                )
             first_problem = first_problem or error
             time.sleep(min(backoff_s(failures), 1))
             failures += 1

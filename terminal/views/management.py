@@ -30,23 +30,38 @@ class Management:
         for url in self._settings.urls:
             client = ManagementClient.for_settings(self._settings, url)
             try:
-                answer = client.request("GET", f"queues/{segment(BrokerUrl(url).vhost)}?columns=name,"
-                                        "messages_unacknowledged,effective_policy_definition")
+                answer = client.request(
+                    "GET",
+                    f"queues/{segment(BrokerUrl(url).vhost)}?columns=name,"
+                    "messages_unacknowledged,effective_policy_definition",
+                )
                 self.problem = ""
-                self.policies = {queue["name"]: queue.get("effective_policy_definition") or {}
-                                 for queue in answer}
+                self.policies = {
+                    queue["name"]: queue.get("effective_policy_definition") or {}
+                    for queue in answer
+                }
                 return {queue["name"]: queue.get("messages_unacknowledged") for queue in answer}
             except Exception as error:  # whatever it is that answers there
                 why = f"da {error.code}" if isinstance(error, HTTPError) else "no responde"
                 remedy = "--management-url"
                 if why == "da 401":  # AMQP took the same password
-                    remedy = f"¿tiene {client.user} la etiqueta management? rabbitmqctl set_user_tags"
+                    remedy = (
+                        f"¿tiene {client.user} la etiqueta management? rabbitmqctl set_user_tags"
+                    )
                 self.problem = f"Sin ack: no se sabe; {client.address} {why} ({remedy})."
         self._ask_at = time.monotonic() + ASK_AGAIN_S
         return {}
 
 
-def ask(method: str, address: str, user: str, password: str, path: str, body: dict | None = None,
-        ca_file: Path | None = None, timeout_s: float = TIMEOUT_S) -> Any:
+def ask(
+    method: str,
+    address: str,
+    user: str,
+    password: str,
+    path: str,
+    body: dict | None = None,
+    ca_file: Path | None = None,
+    timeout_s: float = TIMEOUT_S,
+) -> Any:
     """Send one request. Programs of released versions call this."""
     return ManagementClient(address, user, password, ca_file, timeout_s).request(method, path, body)

@@ -29,8 +29,10 @@ def check_names(options: Namespace) -> None:
 def _check_queue(connection: Connection, settings: Settings) -> None:
     queue = settings.dead_letter_queue
     if not depth(connection, queue):
-        raise ConfigError(f"La cola {queue} no existe en este vhost, o no puedes usarla: revisa"
-                          " --queue y RABBITMQ_URL.")
+        raise ConfigError(
+            f"La cola {queue} no existe en este vhost, o no puedes usarla: revisa"
+            " --queue y RABBITMQ_URL."
+        )
     try:  # The queue exists, so declaring it only compares the arguments.
         declare_queue(connection.channel(), Queue(queue, dead_letter_arguments(settings)))
     except ChannelClosedByBroker as refusal:
@@ -51,5 +53,7 @@ def _check_consumer(connection: Connection, settings: Settings, name: str) -> No
                 return
             others.add(console.clean(found.consumer))
     names = [*CONSUMERS, *sorted(others - CONSUMERS.keys())[:NAMES_SHOWN]]
-    cli.wrong_usage(f"--consumer: no hay ninguna cola ni ningún mensaje fallido de {name}; elige"
-                    f" entre {', '.join(names)}, o escribe el nombre de su cola")
+    cli.wrong_usage(
+        f"--consumer: no hay ninguna cola ni ningún mensaje fallido de {name}; elige"
+        f" entre {', '.join(names)}, o escribe el nombre de su cola"
+    )

@@ -17,7 +17,8 @@ OUTCOMES = {
     "refused": ("sigue aquí: su cola falta (setup_queues.py) o está llena", "error"),
     "unconfirmed": ("sigue aquí: el broker no confirmó su copia; repite la orden", "error"),
     "worn_out": ("sigue aquí: ya alcanzó --max-replays; con --force, otra vez", "error"),
-    "gone": ("ya no está: otra terminal lo reenvió o lo borró", "error")}
+    "gone": ("ya no está: otra terminal lo reenvió o lo borró", "error"),
+}
 # setup_queues.py creates only the queues of the kit.
 REFUSED_ELSEWHERE = "sigue aquí: su cola falta (la crea su servicio) o está llena"
 
@@ -35,16 +36,20 @@ class Outcomes:
             words = REFUSED_ELSEWHERE
         self._account[words.partition(";")[0]] += 1
         if console.json_mode:
-            console.print_json({"id": found.id, "outcome": outcome,
-                                "consumer": found.consumer})
+            console.print_json({"id": found.id, "outcome": outcome, "consumer": found.consumer})
         elif number <= LINES_AT_MOST or number % EVERY == 0:
-            console.print_line(f"{console.paint(words, colour)} · {console.clean(found.consumer)}"
-                               f" · id {console.short(found.id)}")
+            console.print_line(
+                f"{console.paint(words, colour)} · {console.clean(found.consumer)}"
+                f" · id {console.short(found.id)}"
+            )
 
     def close(self, later: int) -> int:
         """Print the account; the exit code. later: how many came after the start."""
-        console.print_line(f"mensajes fallidos: {self.counts.total()}" + "".join(
-            f" · {words}: {number}" for words, number in self._account.items()) + came_later(later))
+        console.print_line(
+            f"mensajes fallidos: {self.counts.total()}"
+            + "".join(f" · {words}: {number}" for words, number in self._account.items())
+            + came_later(later)
+        )
         return EXIT_PARTLY if any(OUTCOMES[name][1] == "error" for name in self.counts) else EXIT_OK
 
 

@@ -38,23 +38,25 @@ class Found:
         return (self.ready or 0) + (self.unacked or 0)
 
 
-def look(connection, settings: Settings, management: Management, surely: bool = False
-         ) -> list[Found]:
+def look(
+    connection, settings: Settings, management: Management, surely: bool = False
+) -> list[Found]:
     """Each queue of the topology as it is now, and the retry queues that there are of other
     RETRY_DELAYS: the management API lists them, and consumers announce them. Change nothing.
     surely: for who deletes what is empty."""
     unacked = management.queues()
-    others = _announced(settings) | {exchange.retry_delay_s(name) for name in unacked
-                                     if name.startswith(settings.queues)}
-    wider = replace(settings, retry_delays=(
-        *settings.retry_delays, *sorted(filter(None, others))))
+    others = _announced(settings) | {
+        exchange.retry_delay_s(name) for name in unacked if name.startswith(settings.queues)
+    }
+    wider = replace(settings, retry_delays=(*settings.retry_delays, *sorted(filter(None, others))))
     names = {queue.name for queue in exchange.topology(settings)}
     found = []
     for queue in exchange.topology(wider):
         counted = (sure_depth if surely else depth)(connection, queue.name)
         ready, consumers = counted or (None, None)
-        found.append(Found(queue, ready, consumers, unacked.get(queue.name),
-                           other=queue.name not in names))
+        found.append(
+            Found(queue, ready, consumers, unacked.get(queue.name), other=queue.name not in names)
+        )
     return [state for state in found if state.ready is not None or not state.other]
 
 
@@ -63,8 +65,10 @@ def _announced(settings: Settings) -> set[float | None]:
     delays: set[float | None] = set()
     for consumer in CONSUMERS:
         file = settings.state_dir / f"{consumer}.db"
-        with suppress(sqlite3.Error), closing(
-                sqlite3.connect(f"{file.as_uri()}?mode=rw", uri=True)) as db:  # ro would leave -shm
+        with (
+            suppress(sqlite3.Error),
+            closing(sqlite3.connect(f"{file.as_uri()}?mode=rw", uri=True)) as db,
+        ):  # ro would leave -shm
             delays |= {delay for [delay] in db.execute("SELECT delay_s FROM retry_delays")}
     return delays
 
@@ -77,8 +81,11 @@ def _policies(management: Management, queues: list[exchange.Queue]) -> list[str]
         for name, value in management.policies.get(queue.name, {}).items():
             if name in LOSE_MESSAGES and not (refuses and name.startswith("max-length")):
                 affected.setdefault(f"{name} = {value}", []).append(queue.name)
-    return [f"una política del broker pone {setting} en {', '.join(names)}: puede borrar mensajes;"
-            " rabbitmqctl list_policies dice cuál" for setting, names in affected.items()]
+    return [
+        f"una política del broker pone {setting} en {', '.join(names)}: puede borrar mensajes;"
+        " rabbitmqctl list_policies dice cuál"
+        for setting, names in affected.items()
+    ]
 
 
 def depth(connection, queue: str) -> tuple[int, int] | None:
@@ -104,8 +111,9 @@ def _holds_a_message(connection, queue: str) -> bool:
 
 
 def has_exchange(connection) -> bool:
-    answer = _ask(connection, lambda channel: channel.exchange_declare(
-        exchange.EXCHANGE, passive=True))
+    answer = _ask(
+        connection, lambda channel: channel.exchange_declare(exchange.EXCHANGE, passive=True)
+    )
     return not isinstance(answer, str)
 
 
@@ -114,8 +122,11 @@ def differences(connection, settings: Settings, management: Management) -> list[
 
     A missing binding is none of them: AMQP cannot show it. setup_queues.py makes it.
     """
-    found = [_refusal(connection, exchange.declare_exchange) if has_exchange(connection)
-             else f"falta el exchange {exchange.EXCHANGE}"]
+    found = [
+        _refusal(connection, exchange.declare_exchange)
+        if has_exchange(connection)
+        else f"falta el exchange {exchange.EXCHANGE}"
+    ]
     states = look(connection, settings, management)
     for state in states:
         if state.ready is None:

@@ -42,8 +42,14 @@ class Tally:
         if console.json_mode:
             console.print_json({"id": event_id, **self._kind, "outcome": outcome})
         elif bad or not many:
-            console.print_line(" · ".join(filter(None, (
-                console.paint(words, colour), f"id {console.short(event_id)}", *notes))))
+            console.print_line(
+                " · ".join(
+                    filter(
+                        None,
+                        (console.paint(words, colour), f"id {console.short(event_id)}", *notes),
+                    )
+                )
+            )
         if many and self._is_terminal and time.monotonic() - self._shown_at > PROGRESS_S:
             self._shown_at = time.monotonic()
             copies = 2 if self._kind.get("mode") == "duplicate" else 1
@@ -62,8 +68,10 @@ class Tally:
         if kind in (None, KeyboardInterrupt, BrokerRefuses, MessageRefused) or self._broke_off:
             self._print_account(ended=kind is None)
         if self._broke_off:
-            console.print_error(f"{sentence(error)} De lo enviado puede haberse perdido algo, y"
-                                " nadie sabe qué: el nivel 3 lo habría enviado de nuevo.")
+            console.print_error(
+                f"{sentence(error)} De lo enviado puede haberse perdido algo, y"
+                " nadie sabe qué: el nivel 3 lo habría enviado de nuevo."
+            )
         return self._broke_off
 
     def _print_account(self, ended: bool) -> None:
@@ -80,29 +88,42 @@ class Tally:
                 console.print_line("No queda nada por enviar.")
             return
         rate = total / max(time.monotonic() - self._started_at, 1e-6)
-        answers = (f"confirmados {confirmed}, devueltos {returned}, "
-                   + f"rechazados {refused}, " * bool(refused) + f"sin respuesta {silent}"
-                   if self.channel else "sin confirmación")
+        answers = (
+            f"confirmados {confirmed}, devueltos {returned}, "
+            + f"rechazados {refused}, " * bool(refused)
+            + f"sin respuesta {silent}"
+            if self.channel
+            else "sin confirmación"
+        )
         if self.options.count > 1:
             console.print_line(f"enviados {total}, {answers} · {rate:.0f} eventos/s")
         if self.outbox and unconfirmed:
             given = [flag for flag, name, *_ in SETTINGS if vars(self.options).get(name)]
             same = f" y los mismos ajustes ({', '.join(given)})" * bool(given)
-            console.print_error(f"Eventos sin confirmar: {unconfirmed}. Están en"
-                                f" {self.outbox.path} y se envían con python"
-                                f" events_publisher_levels.py --resume{same}.")
+            console.print_error(
+                f"Eventos sin confirmar: {unconfirmed}. Están en"
+                f" {self.outbox.path} y se envían con python"
+                f" events_publisher_levels.py --resume{same}."
+            )
 
     def exit_code(self) -> int:
         if self._broke_off:
             return EXIT_PARTLY
         if self.counts["unconfirmed"]:
-            console.print_error(f"El broker no confirmó nada durante {self.options.timeout:g} s."
-                                f" {NO_BROKER_ADVICE} Si está en marcha, mira si hay colas llenas.")
+            console.print_error(
+                f"El broker no confirmó nada durante {self.options.timeout:g} s."
+                f" {NO_BROKER_ADVICE} Si está en marcha, mira si hay colas llenas."
+            )
         if self.counts["returned"] and self.wanted != "returned":
             shared = "settings" in self.options and in_class(self.options.settings)
-            console.print_error("Algún evento no llegó a ninguna cola: " + (
-                f"en el vhost {CLASS_VHOST} solo las hay mientras alguien escucha."
-                if shared else "créalas con python setup_queues.py."))
+            console.print_error(
+                "Algún evento no llegó a ninguna cola: "
+                + (
+                    f"en el vhost {CLASS_VHOST} solo las hay mientras alguien escucha."
+                    if shared
+                    else "créalas con python setup_queues.py."
+                )
+            )
         if self.counts.total() == self.counts["sent"] + self.counts[self.wanted]:
             return EXIT_OK
         answered = self.counts["confirmed"] or self.counts["returned"]

@@ -30,8 +30,11 @@ class Watcher:
 
     def done(self) -> bool:
         idle_s = time.monotonic() - self._new_at
-        return (self.stop_wanted or self.shown == self._options.limit
-                or idle_s > (self._options.idle_timeout or math.inf))
+        return (
+            self.stop_wanted
+            or self.shown == self._options.limit
+            or idle_s > (self._options.idle_timeout or math.inf)
+        )
 
     def look(self, connection) -> float:
         ready, _ = depth(connection, self.settings.dead_letter_queue) or (0, 0)

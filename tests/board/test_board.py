@@ -32,8 +32,16 @@ from tools.wire.events import Counted, Opened, Published, WireEvent
 
 pytestmark = pytest.mark.any_broker
 
-HOSTILE = ["-x", "--level=1", "Ana \"la\" 'de' \\ $HOME `x` %PATH%", "<b>Ana</b>", "👩‍💻 Zoë",
-           "ñ" * 200, "a=b;c", "\u202eAna"]
+HOSTILE = [
+    "-x",
+    "--level=1",
+    "Ana \"la\" 'de' \\ $HOME `x` %PATH%",
+    "<b>Ana</b>",
+    "👩‍💻 Zoë",
+    "ñ" * 200,
+    "a=b;c",
+    "\u202eAna",
+]
 
 
 @pytest.fixture
@@ -52,7 +60,8 @@ def names_in(kit, queue: str) -> list[str]:
 def test_a_name_arrives_as_typed(desk, kit):
     for nombre in HOSTILE:
         assert desk.do({"do": "publish", "level": 3, "count": 1, "nombre": nombre}) == (
-            "Un evento con el nivel 3: el broker lo confirmó.")
+            "Un evento con el nivel 3: el broker lo confirmó."
+        )
     assert names_in(kit, "email_queue") == HOSTILE
 
 
@@ -79,7 +88,8 @@ def test_events_that_may_be_lost_on_their_way_are_not_called_sent(desk, shared_n
     with relayed(shared_node, heard.append) as behind:
         settings = desk.scripts.settings
         settings["RABBITMQ_URL"] = settings["RABBITMQ_URL"].replace(
-            f":{shared_node.port}/", f":{behind.port}/")
+            f":{shared_node.port}/", f":{behind.port}/"
+        )
 
         def cut() -> None:
             wait_until(lambda: {Published, Counted} & {*map(type, heard)}, "an event")
@@ -138,8 +148,11 @@ def test_a_slow_consumer_can_be_fast_again(desk, kit):
         desk.do({"do": act, "program": program})
     desk.do({"do": "publish", "level": 3, "nombre": "Ana", "count": 100})
     desk.do({"do": "fast", "program": program})
-    wait_until(lambda: kit.report("loyalty_consumer_simple.py")["accounts"] == 100,
-               "a hundred accounts", timeout=15)
+    wait_until(
+        lambda: kit.report("loyalty_consumer_simple.py")["accounts"] == 100,
+        "a hundred accounts",
+        timeout=15,
+    )
 
 
 def test_a_consumer_that_cannot_start_says_why(desk, kit):
@@ -182,20 +195,35 @@ def test_dead_letters_are_replayed_and_discarded(desk, kit):
     assert desk.do({"do": "replay"}) == "No hay mensajes fallidos."
     desk.do({"do": "start", "consumer": "email"})
     assert desk.do({"do": "fail", "mode": "permanent", "count": 2, "consumer": "email"}) == (
-        "2 eventos con un fallo simulado: el broker los confirmó.")
+        "2 eventos con un fallo simulado: el broker los confirmó."
+    )
     kit.wait_for_depth("dead_letter_queue", 2)
     assert desk.do({"do": "replay", "id": 2}) == (
-        "2 mensajes fallidos: su cola los tiene otra vez.")
+        "2 mensajes fallidos: su cola los tiene otra vez."
+    )
     kit.wait_for_depth("dead_letter_queue", 2)
     assert desk.do({"do": "discard"}) == "2 mensajes fallidos: el broker los borró."
     assert kit.depth("dead_letter_queue") == 0
 
 
-@pytest.mark.parametrize("request_", [
-    {}, {"do": None}, {"do": []}, {"do": "x"}, {"do": "publish"}, {"do": "publish", "level": True},
-    {"do": "publish", "level": 1, "nombre": "Ana", "count": 0}, {"do": "fail", "mode": "--help"},
-    {"do": "start", "consumer": "../x"}, {"do": "broker", "act": "close"},
-    {"do": "stop"}, {"do": "kill", "program": "p1"}, {"do": "cut", "program": {}}])
+@pytest.mark.parametrize(
+    "request_",
+    [
+        {},
+        {"do": None},
+        {"do": []},
+        {"do": "x"},
+        {"do": "publish"},
+        {"do": "publish", "level": True},
+        {"do": "publish", "level": 1, "nombre": "Ana", "count": 0},
+        {"do": "fail", "mode": "--help"},
+        {"do": "start", "consumer": "../x"},
+        {"do": "broker", "act": "close"},
+        {"do": "stop"},
+        {"do": "kill", "program": "p1"},
+        {"do": "cut", "program": {}},
+    ],
+)
 def test_a_request_that_no_button_makes_starts_nothing(request_, monkeypatch):
     monkeypatch.setattr(programs, "Script", None)
     do = Actions(Log(), Scripts(set(), set(), {}, print), {}.get, [].append, [].append).do
@@ -204,6 +232,7 @@ def test_a_request_that_no_button_makes_starts_nothing(request_, monkeypatch):
 
 
 # ---------------------------------------------------------------- kit.py board
+
 
 @pytest.fixture(scope="module")
 def module_node(server, tmp_path_factory):
@@ -226,15 +255,19 @@ def test_what_terminals_and_buttons_start_is_on_the_page(up):
     up.start_consumer("email")
     assert board.page.do(do="start", consumer="loyalty") == (200, "loyalty está en marcha.")
     programs = board.scene(lambda scene: len(scene["programs"]) == 2)["programs"]
-    assert {(each["name"], each["ours"]) for each in programs} == {("email", False),
-                                                                  ("loyalty", True)}
+    assert {(each["name"], each["ours"]) for each in programs} == {
+        ("email", False),
+        ("loyalty", True),
+    }
     up.run_ok("events_publisher_levels.py", "--level", "3", "--nombre", "Ana", "--email", "a@b.es")
     for program in programs:
         board.step(name="Ana", state="done", place=f"program:{program['id']}")
     for program in programs:
         status, line = board.page.do(do="kill", program=program["id"])
-        assert (status, line.startswith(f"{program['name']} ")) == (200 if program["ours"] else 409,
-                                                                    True)
+        assert (status, line.startswith(f"{program['name']} ")) == (
+            200 if program["ours"] else 409,
+            True,
+        )
 
 
 def test_ctrl_c_ends_what_the_board_started_and_lets_the_others_go_on(up):
@@ -312,9 +345,14 @@ def test_the_board_may_stand_beside_a_broker_of_others(kit, tmp_path):
 def test_a_port_that_is_taken_is_one_sentence(kit, tmp_path):
     with socket.create_server(("127.0.0.1", 0)) as taken:
         port = str(taken.getsockname()[1])
-        ended = Running([sys.executable, "-c", BOARD, str(tmp_path), "board", "--port", port],
-                        kit.environment(PYTHONPATH=str(ROOT)), tmp_path)
+        ended = Running(
+            [sys.executable, "-c", BOARD, str(tmp_path), "board", "--port", port],
+            kit.environment(PYTHONPATH=str(ROOT)),
+            tmp_path,
+        )
         assert ended.end() == cli.EXIT_BAD_CONFIG
     assert ended.out == []
-    assert ended.err == [f"Otro programa usa el puerto {port}: elige otro con --port, o quita la"
-                         " opción y el tablero busca uno libre."]
+    assert ended.err == [
+        f"Otro programa usa el puerto {port}: elige otro con --port, o quita la"
+        " opción y el tablero busca uno libre."
+    ]

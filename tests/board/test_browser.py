@@ -5,8 +5,10 @@ import pytest
 from tests.support import browser
 
 
-@pytest.mark.parametrize("lacks, words", [("find_browser", "no Chromium on PATH"),
-                                          ("has_driver", "no playwright in this Python")])
+@pytest.mark.parametrize(
+    "lacks, words",
+    [("find_browser", "no Chromium on PATH"), ("has_driver", "no playwright in this Python")],
+)
 @pytest.mark.parametrize("required, outcome", [("", pytest.skip), ("1", pytest.fail)])
 def test_a_missing_browser_skips_or_fails(monkeypatch, lacks, words, required, outcome):
     monkeypatch.setattr(browser, "find_browser", lambda: "chromium")

@@ -73,6 +73,7 @@ def wall(page, classroom):
 def picture(wall, request):
     """Return a function that, with --record, writes a picture of the page once it has dots with
     these words in their names."""
+
     def take(name: str, *words: str) -> None:
         if request.config.getoption("--record"):
             wall.wait_for_function(HOLD, arg=words)
@@ -117,9 +118,11 @@ def test_what_a_killed_consumer_had_is_in_its_queue_again_and_the_page_says_why(
     press(wall, "Matar email", "Se pierde.")
     comes_into(wall, "listo en email_queue, reentregado", "email_queue")
     expect(wall.locator("#prediction")).to_contain_text(
-        "No: ha pasado otra cosa. Vuelve a email_queue, y se entrega otra vez.")
+        "No: ha pasado otra cosa. Vuelve a email_queue, y se entrega otra vez."
+    )
     expect(wall.locator("#prediction")).to_contain_text(
-        "Por qué: email murió antes del ack: el broker lo devuelve a email_queue.")
+        "Por qué: email murió antes del ack: el broker lo devuelve a email_queue."
+    )
     press(wall, "Arrancar email")
     comes_into(wall, "sin ack en email, reentregado", EMAIL)
     was_shown(wall, "email lo recibe otra vez .reentregado., porque el proceso anterior murió")
@@ -134,8 +137,11 @@ def test_a_message_that_fails_waits_dies_and_is_replayed(wall, picture):
     was_shown(wall, "Así es. Lo deja esperar")
     press(wall, "Cerrar")
     picture("tablero-reintento.png", "espera en email_queue.retry.4s", "mensaje fallido en")
-    was_shown(wall, *(rf"espera en email_queue.retry.{delay}s" for delay in DELAYS.split(",")),
-              "email falló 4 veces: falla siempre. No hay más reintentos")
+    was_shown(
+        wall,
+        *(rf"espera en email_queue.retry.{delay}s" for delay in DELAYS.split(",")),
+        "email falló 4 veces: falla siempre. No hay más reintentos",
+    )
     expect(dot(wall, "mensaje fallido")).to_have_count(2)
     press(wall, "Reenviar mensajes fallidos")
     was_shown(wall, "sin ack en email, reenviado", "lo reenvía a email_queue")
@@ -173,8 +179,19 @@ def test_from_the_wire_to_the_screen_it_takes_less_than_100_ms(wall, classroom):
     medians: list[float] = []
     while len(medians) < ROUNDS and min(medians, default=math.inf) > NEAR_MS:
         wall.evaluate("delays = []")
-        kit.run_ok("events_publisher_levels.py", "--level", "3", "--count", str(EVENTS), "--rate",
-                   str(RATE), "--nombre", "Juan", "--email", "juan@eco.com")
+        kit.run_ok(
+            "events_publisher_levels.py",
+            "--level",
+            "3",
+            "--count",
+            str(EVENTS),
+            "--rate",
+            str(RATE),
+            "--nombre",
+            "Juan",
+            "--email",
+            "juan@eco.com",
+        )
         try:
             wait_until(lambda: wall.evaluate("delays.length") >= 3 * EVENTS, "all", timeout=10)
             medians.append(statistics.median(wall.evaluate("delays")))

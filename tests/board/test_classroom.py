@@ -34,8 +34,9 @@ def teacher(server, tmp_path_factory):
         succeeded(kit.call("kit.py", "classroom", "up", "--names", str(folder / "alumnos.csv")))
         made = store.load()
         assert made
-        store.save(replace(made, students=[
-            *made.students[:2], replace(made.students[2], name="<b>Iván")]))
+        store.save(
+            replace(made, students=[*made.students[:2], replace(made.students[2], name="<b>Iván")])
+        )
         yield kit
 
 
@@ -59,9 +60,11 @@ class Front:
         return [entry[kind] for entry in entries if kind in entry]
 
     def wait_for(self, name: str) -> None:
-        wait_until(lambda: name in {step["name"] for step in self.told("step")}, name,
-                   lambda: str(self.told("step") or self.told("scene")))
-
+        wait_until(
+            lambda: name in {step["name"] for step in self.told("step")},
+            name,
+            lambda: str(self.told("step") or self.told("scene")),
+        )
 
     def end(self) -> None:
         self.board.leave(lambda: True)
@@ -118,11 +121,18 @@ def test_tiles_tell_who_is_connected_and_who_is_stuck(front, students):
         students[user].publish("Luis")
     nothing = {"programs": [], "ready": 0, "unacked": 0, "dead": 0, "problems": ""}
     expected = {
-        "ana": nothing | {"name": "Ana", "user": "ana", "programs": ["de_ana"], "ready": 3,
-                          "problems": "sin consumidor: analytics, email, loyalty"},
-        "eva": nothing | {"name": "Eva", "user": "eva", "programs": ["de_eva"], "ready": 2,
-                          "unacked": 1},
-        "ivan": nothing | {"name": "<b>Iván", "user": "ivan"}}
+        "ana": nothing
+        | {
+            "name": "Ana",
+            "user": "ana",
+            "programs": ["de_ana"],
+            "ready": 3,
+            "problems": "sin consumidor: analytics, email, loyalty",
+        },
+        "eva": nothing
+        | {"name": "Eva", "user": "eva", "programs": ["de_eva"], "ready": 2, "unacked": 1},
+        "ivan": nothing | {"name": "<b>Iván", "user": "ivan"},
+    }
     wait_until(lambda: front.tiles() == expected, "the tiles", lambda: str(front.tiles()))
 
 
@@ -132,7 +142,9 @@ def test_the_diagram_shows_the_vhost_of_the_student_who_is_chosen_and_no_other(f
     students["ana"].publish("antes")
     wait_until(lambda: held, "an event without an ack")
     assert front.page.do(do="watch", user="ana") == (
-        200, "Se ve el vhost de Ana, y los botones actúan en él.")
+        200,
+        "Se ve el vhost de Ana, y los botones actúan en él.",
+    )
     front.wait_for("antes")
     students["eva"].publish("de Eva")
     students["ana"].publish("de Ana")
@@ -170,7 +182,8 @@ def test_a_cut_hits_one_student_only(front, students):
 
 
 def test_the_page_has_a_tile_for_each_student_and_goes_from_it_to_the_diagram(
-        front, students, page):
+    front, students, page
+):
     students["ivan"].channel.basic_consume("email_queue", lambda *_: None)
     students["ivan"].publish("Marta")
     page.goto(front.server.url)
@@ -193,23 +206,36 @@ def test_the_page_has_a_tile_for_each_student_and_goes_from_it_to_the_diagram(
 
 def test_forty_students_can_be_read_on_a_projector(page):
     board = WrittenBoard(WrittenLog())
-    student = {"programs": ["email", "loyalty"], "ready": 1234, "unacked": 200, "dead": 12,
-               "problems": "sin consumidor: analytics; mensajes fallidos"}
-    board.students = lambda look: {"watched": "", "students": [
-        student | {"name": f"María Ángeles García {number}", "user": f"maria-{number}"}
-        for number in range(40)]}
+    student = {
+        "programs": ["email", "loyalty"],
+        "ready": 1234,
+        "unacked": 200,
+        "dead": 12,
+        "problems": "sin consumidor: analytics; mensajes fallidos",
+    }
+    board.students = lambda look: {
+        "watched": "",
+        "students": [
+            student | {"name": f"María Ángeles García {number}", "user": f"maria-{number}"}
+            for number in range(40)
+        ],
+    }
     page.goto(board.url)
     page.get_by_role("button", name="Clase").click()
     expect(page.get_by_role("listitem").filter(has_text="García")).to_have_count(40)
     assert page.evaluate(UNREADABLE, SMALLEST_PX) == []
     for selector in ("#students", ".tile:last-child", ".tile:last-child .problems"):
-        assert page.eval_on_selector(selector, "each => each.scrollHeight <= each.clientHeight + 1"
-                                               " && each.scrollWidth <= each.clientWidth + 1")
+        assert page.eval_on_selector(
+            selector,
+            "each => each.scrollHeight <= each.clientHeight + 1"
+            " && each.scrollWidth <= each.clientWidth + 1",
+        )
     board.shutdown()
 
 
 def test_after_a_restart_the_class_finds_the_board_and_after_its_end_the_broker(
-        front, standing, teacher):
+    front, standing, teacher
+):
     def is_seen() -> bool:
         """Whether a program of Eva's that connects now passes through the board."""
         return front.board._connected() != []

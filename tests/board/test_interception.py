@@ -92,8 +92,11 @@ def names(heard) -> set[str]:
 
 
 def seen(heard, kind, count: int = 1) -> None:
-    wait_until(lambda: sum(isinstance(move, kind) for move in heard) >= count, kind.__name__,
-               lambda: str(heard))
+    wait_until(
+        lambda: sum(isinstance(move, kind) for move in heard) >= count,
+        kind.__name__,
+        lambda: str(heard),
+    )
 
 
 def test_programs_pass_through_the_board_with_no_setting_changed(kit):
@@ -116,8 +119,9 @@ def test_who_connected_before_the_board_and_would_lose_something_is_left_alone_a
     wanted.client_properties = {"connection_name": "almacén\33"}
     ephemeral = kit.start("analytics_consumer.py", "--ephemeral")
     ephemeral.wait_for("escucha")
-    publisher = kit.start(PUBLISHER, "--level", "1", *USER, "--count", "99999", "--rate", "20",
-                          "--json")
+    publisher = kit.start(
+        PUBLISHER, "--level", "1", *USER, "--count", "99999", "--rate", "20", "--json"
+    )
     publisher.wait_for('"sent"')
     foreign = SyncChannel(wanted)
     foreign.basic_consume("loyalty_queue", lambda *_: None)
@@ -125,7 +129,8 @@ def test_who_connected_before_the_board_and_would_lose_something_is_left_alone_a
         wait_until(lambda: standing.notice.count(",") == 2, "three names", lambda: standing.notice)
         assert standing.notice == (
             "Estos programas se conectaron antes que el tablero y no se ven en él: almacén\ufffd,"
-            f" analytics_consumer.py, {PUBLISHER}. Arráncalos otra vez para verlos.")
+            f" analytics_consumer.py, {PUBLISHER}. Arráncalos otra vez para verlos."
+        )
         foreign.close()
         assert publisher.interrupt() == 130 and ephemeral.interrupt() == 0
         assert "Sin conexión" not in ephemeral.text() + publisher.text()
@@ -133,12 +138,16 @@ def test_who_connected_before_the_board_and_would_lose_something_is_left_alone_a
 
 
 def test_a_killed_board_takes_nobody_along(kit, kept):
-    standing = Running([sys.executable, "-c", STANDS, str(kept.folder)],
-                       os.environ | {"PYTHONPATH": str(ROOT)}, kit.state)
+    standing = Running(
+        [sys.executable, "-c", STANDS, str(kept.folder)],
+        os.environ | {"PYTHONPATH": str(ROOT)},
+        kit.state,
+    )
     standing.wait_for("stands")
     consumer = kit.start_consumer("email")
-    publisher = kit.start(PUBLISHER, "--level", "3", *USER, "--count", "1000", "--rate", "250",
-                          "--json")
+    publisher = kit.start(
+        PUBLISHER, "--level", "3", *USER, "--count", "1000", "--rate", "250", "--json"
+    )
     publisher.wait_for('"confirmed"', count=250)
     standing.kill()
     killed_at = time.monotonic()
@@ -154,8 +163,9 @@ def test_a_killed_board_takes_nobody_along(kit, kept):
 def test_a_killed_broker_and_a_killed_relay_lose_nothing_confirmed(kit):
     with board() as (standing, _):
         kit.start_consumer("loyalty")
-        publisher = kit.start(PUBLISHER, "--level", "3", *USER, "--count", "600", "--rate", "200",
-                              "--json")
+        publisher = kit.start(
+            PUBLISHER, "--level", "3", *USER, "--count", "600", "--rate", "200", "--json"
+        )
         publisher.wait_for('"confirmed"', count=100)
         standing.kill()
         standing.start()
@@ -163,8 +173,9 @@ def test_a_killed_broker_and_a_killed_relay_lose_nothing_confirmed(kit):
         os.kill(standing._relay.pid, signal.SIGTERM)
         assert publisher.end() == 0
         assert [json.loads(line)["outcome"] for line in publisher.out] == ["confirmed"] * 600
-        wait_until(lambda: kit.report("loyalty_consumer_simple.py")["accounts"] == 600,
-                   "600 accounts")
+        wait_until(
+            lambda: kit.report("loyalty_consumer_simple.py")["accounts"] == 600, "600 accounts"
+        )
         assert kit.report("loyalty_consumer_simple.py")["points"] == 600 * 100
 
 
@@ -172,14 +183,20 @@ def test_the_board_sees_within_a_second_what_happens_to_the_broker(kit, kept):
     consumer = kit.start_consumer("email")
     with board() as (standing, heard):
         consumer.wait_for("Conectado de nuevo")
-        for act, expected in {"freeze": BrokerGone(0, 0, frozen=True), "thaw": BrokerBack(0, 0),
-                              "kill": BrokerGone(0, 0), "start": BrokerBack(0, 0)}.items():
+        for act, expected in {
+            "freeze": BrokerGone(0, 0, frozen=True),
+            "thaw": BrokerBack(0, 0),
+            "kill": BrokerGone(0, 0),
+            "start": BrokerBack(0, 0),
+        }.items():
             before, asked_at = len(heard), time.time()
             getattr(standing, act)()
             done_at = time.time()
             [told] = [move for move in heard[before:] if isinstance(move, (BrokerBack, BrokerGone))]
             assert (type(told), getattr(told, "frozen", 0)) == (
-                type(expected), getattr(expected, "frozen", 0))
+                type(expected),
+                getattr(expected, "frozen", 0),
+            )
             assert told.at < (done_at if act == "start" else asked_at) + SEEN_S
             if act == "kill":
                 assert not accepts("127.0.0.1", kept.port)  # as without a board
@@ -248,8 +265,6 @@ def test_a_second_board_does_not_push_the_first_one_away(kept):
         assert not [move for move in heard if isinstance(move, BrokerGone)]
 
 
-
-
 # ---------------------------------------------------------------- a broker that others started
 
 
@@ -267,13 +282,15 @@ def foreign(shared_node, tmp_path, monkeypatch):
 
 
 def test_a_broker_of_others_keeps_its_port_and_a_line_leads_to_the_board(
-        foreign, monkeypatch, capsys):
+    foreign, monkeypatch, capsys
+):
     for _ in range(2):
         with board() as (standing, heard):
             assert standing.url == foreign.url and not standing.own
             start, line = standing.notice.split("RABBITMQ_URL=")
-            assert start == ("Para ver un programa en el tablero, pon esta línea en .env o en su"
-                             " terminal: ")
+            assert start == (
+                "Para ver un programa en el tablero, pon esta línea en .env o en su terminal: "
+            )
             assert line == standing.programs_url != foreign.url
             foreign.using(url=line).run_ok(PUBLISHER, "--level", "3", *USER)
             seen(heard, Published)
@@ -288,12 +305,16 @@ def test_a_broker_of_others_keeps_its_port_and_a_line_leads_to_the_board(
 def test_a_password_is_not_shown_in_the_line_that_leads_to_the_board():
     other = ExternalBroker.notice
     assert "RABBITMQ_URL=amqp://ana:CONTRASEÑA@127.0.0.1:5673/x" in other(
-        None, "amqp://ana:s3cr3t0@127.0.0.1:5673/x")
+        None, "amqp://ana:s3cr3t0@127.0.0.1:5673/x"
+    )
 
 
 def test_an_encrypted_broker_is_refused_in_one_sentence(foreign, monkeypatch):
-    monkeypatch.setattr(service, "running_broker", lambda: Broker(
-        "amqps://ana:s3cr3t0@school.example/x", "", "el de RABBITMQ_URL"))
+    monkeypatch.setattr(
+        service,
+        "running_broker",
+        lambda: Broker("amqps://ana:s3cr3t0@school.example/x", "", "el de RABBITMQ_URL"),
+    )
     with pytest.raises(KitError, match="con amqps:// va cifrado"):
         interception.find(yes=True)
 
@@ -310,8 +331,11 @@ def test_without_a_broker_there_is_no_place(foreign, monkeypatch):
 @pytest.fixture
 def compose(tmp_path, monkeypatch):
     """Start the broker of docker compose as `kit.py broker up` does, if its image is here."""
-    if (not shutil.which("docker") or accepts("127.0.0.1", config.MANAGEMENT_PORT)
-            or failure_of(["docker", "image", "inspect", "rabbitmq:4.3-management"], 20)):
+    if (
+        not shutil.which("docker")
+        or accepts("127.0.0.1", config.MANAGEMENT_PORT)
+        or failure_of(["docker", "image", "inspect", "rabbitmq:4.3-management"], 20)
+    ):
         pytest.skip("no Docker with the image of docker-compose.yml, or its ports are taken")
     for module in (service, node):
         monkeypatch.setattr(module, "KEPT_NODE", tmp_path / "broker")
@@ -338,8 +362,11 @@ def test_docker_publishes_its_broker_behind_the_board_and_then_on_its_port_again
         assert not accepts("127.0.0.1", discovery.AMQP_PORT)
         standing.start()
         assert compose.depth("email_queue") == 1
-        told = [getattr(move, "frozen", "back") for move in heard
-                if isinstance(move, (BrokerGone, BrokerBack))]
+        told = [
+            getattr(move, "frozen", "back")
+            for move in heard
+            if isinstance(move, (BrokerGone, BrokerBack))
+        ]
         assert told[0] is True and told[-3:] == ["back", False, "back"]
     wait_until(lambda: answers_amqp("127.0.0.1", discovery.AMQP_PORT), "the broker on its port")
     assert compose.depth("email_queue") == 1

@@ -35,11 +35,22 @@ def test_the_example_of_the_page_is_read_as_editors_save_it(tmp_path, encoding):
     assert [task.order["do"] for task in step.tasks] == ["publish", "cut"]
 
 
-@pytest.mark.parametrize("text, words", [
-    ("", "ningún paso"), ("hola", "línea 1"), ("[a]\nhola", "línea 2"), ("[a]\n[a]", "línea 2"),
-    ("[a]\nidae = x", "«idae»"), ("[a]\nhaz = bailar", "«bailar»"), ("[a]\nhaz = matar", "«matar»"),
-    ("[a]\nhaz = publicar -> email: baila", "«email: baila»"), ("[a]\ncon = correo", "«correo»"),
-    ("[a]\nhaz = publicar nombre=\"Ana", "nombre="), ("[lección]", "UTF-8")])
+@pytest.mark.parametrize(
+    "text, words",
+    [
+        ("", "ningún paso"),
+        ("hola", "línea 1"),
+        ("[a]\nhola", "línea 2"),
+        ("[a]\n[a]", "línea 2"),
+        ("[a]\nidae = x", "«idae»"),
+        ("[a]\nhaz = bailar", "«bailar»"),
+        ("[a]\nhaz = matar", "«matar»"),
+        ("[a]\nhaz = publicar -> email: baila", "«email: baila»"),
+        ("[a]\ncon = correo", "«correo»"),
+        ('[a]\nhaz = publicar nombre="Ana', "nombre="),
+        ("[lección]", "UTF-8"),
+    ],
+)
 def test_a_wrong_file_gets_a_sentence_that_says_where(tmp_path, text, words):
     with pytest.raises(KitError, match=f"mía.ini.*{words}"):
         lesson_of(tmp_path, text, "cp1252")
@@ -55,14 +66,18 @@ def test_the_ways_of_a_step_are_those_of_one_event(messages, is_done):
     assert played.is_done == is_done
 
 
-@pytest.mark.parametrize("consumers, words", [
-    (["email"], "necesita a loyalty"), (["email", "loyalty", "analytics"], "es sin analytics")])
+@pytest.mark.parametrize(
+    "consumers, words",
+    [(["email"], "necesita a loyalty"), (["email", "loyalty", "analytics"], "es sin analytics")],
+)
 def test_a_consumer_too_few_or_too_many_is_named(consumers, words):
     assert words in playing("01-dos-consumidores.ini", *consumers).as_json()["detour"]
 
 
-@pytest.mark.parametrize("changed, words", [
-    ({"consumer": "all"}, "para todos; repítelo solo para email"), ({"count": 2}, "«Cuántos»")])
+@pytest.mark.parametrize(
+    "changed, words",
+    [({"consumer": "all"}, "para todos; repítelo solo para email"), ({"count": 2}, "«Cuántos»")],
+)
 def test_a_changed_field_is_named_until_it_is_done_right(changed, words):
     played = playing("05-reintento.ini", "email", "loyalty")
     played.pressed(played.task.order | changed)

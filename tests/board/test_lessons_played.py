@@ -52,8 +52,9 @@ class Reader:
         self.is_at(step)
 
     def is_at(self, step):
-        wait_until(lambda: (self.strip() or [""])[0].startswith(f"{step + 1} de"), "the step",
-                   self.text)
+        wait_until(
+            lambda: (self.strip() or [""])[0].startswith(f"{step + 1} de"), "the step", self.text
+        )
 
     def strip(self):
         return self.page.evaluate(STRIP)
@@ -95,16 +96,25 @@ class Reader:
                 self.press("Sí, borrarlos")
             if "quorum" in before[2] and "Publicar" in instruction:
                 self.press_again_if_asked(instruction)
-        wait_until(lambda: (now := self.strip()) and (now[1] != instruction or (
-            not instruction and now != before)), f"the end of {before}", self.text, timeout=TASK_S)
+        wait_until(
+            lambda: (
+                (now := self.strip())
+                and (now[1] != instruction or (not instruction and now != before))
+            ),
+            f"the end of {before}",
+            self.text,
+            timeout=TASK_S,
+        )
         return True
 
     def press_again_if_asked(self, instruction):
         """A quorum queue of 3.10 may lose what has no confirm (docs/facts.md, broker 25)."""
         ends_at = time.monotonic() + UNDER_WAY_S
         asked = self.page.locator("#lesson-task").filter(has_text=instruction)
-        wait_until(lambda: not asked.count() or time.monotonic() > ends_at,
-                   "the events, or the strip to point at the button again")
+        wait_until(
+            lambda: not asked.count() or time.monotonic() > ends_at,
+            "the events, or the strip to point at the button again",
+        )
         if asked.count() and "3.10." in self.kit.node.ctl("version"):
             self.page.locator(".pointed").click()
 
@@ -115,7 +125,8 @@ class Reader:
             return True
         _, *words = shlex.split(command)
         self.terminal = self.kit.start(
-            *(self.mail.url if word.startswith("smtp:") else word for word in words))
+            *(self.mail.url if word.startswith("smtp:") else word for word in words)
+        )
         return "consumer" in words[0] or not (self.terminal.end() and "4.3" in self.terminal.text())
 
 
@@ -141,7 +152,8 @@ def reader(page, classroom):
 def test_two_clicks_lead_to_the_first_event(reader, request):
     page = reader.page
     expect(page.get_by_role("dialog").get_by_role("button")).to_have_text(
-        ["Empezar la lección", "Tablero libre"])
+        ["Empezar la lección", "Tablero libre"]
+    )
     assert reader.press("Empezar la lección") is None
     reader.do_task()
     reader.kit.wait_for_depth("analytics_queue", 1)
@@ -163,8 +175,10 @@ def test_a_lesson_is_played_to_its_end_from_its_strip(reader, lesson, smtp_pytho
             if skipped := reader.strip()[1]:
                 assert "4.3" in step.question and reader.kit.node.ctl("version") < "4.3", skipped
             else:
-                assert reader.strip()[2:] == [step.point.replace("`", ""),
-                                              "✓ hecho" * bool(step.tasks)]
+                assert reader.strip()[2:] == [
+                    step.point.replace("`", ""),
+                    "✓ hecho" * bool(step.tasks),
+                ]
             reader.press("Siguiente")
     expect(reader.page.get_by_role("button", name=lesson.title)).to_be_visible()
     assert lesson.name in (reader.kit.state / "lecciones.json").read_text()
@@ -209,8 +223,10 @@ def test_preparing_the_class_says_what_it_deletes_and_does_nothing_without_a_yes
     page.get_by_role("button", name="Lecciones").click()
     reader.press("Preparar la clase")
     assert kit.depth("analytics_queue") == kit.depth("loyalty_queue.retry.4s") == 0
-    wait_until(lambda: not page.evaluate("log.latest.scene.programs.some(({ours}) => ours)"),
-               "the board's consumers to end")
+    wait_until(
+        lambda: not page.evaluate("log.latest.scene.programs.some(({ours}) => ours)"),
+        "the board's consumers to end",
+    )
 
 
 def test_who_leaves_among_classic_queues_gets_the_usual_ones_back(reader):

@@ -97,8 +97,20 @@ def test_a_retry_counts_down_and_its_life_goes_on_until_it_is_a_dead_letter(page
     life = page.locator("#life")
     expect(life).to_contain_text("falló 3 veces", timeout=20_000)  # when the dot is there
     assert [name.split(",")[0] for name in life.locator(".what").all_inner_texts()] == [
-        "publicado", "listo", "sin ack", "falló", "espera", "listo", "sin ack", "falló", "espera",
-        "listo", "sin ack", "falló", "mensaje fallido"]
+        "publicado",
+        "listo",
+        "sin ack",
+        "falló",
+        "espera",
+        "listo",
+        "sin ack",
+        "falló",
+        "espera",
+        "listo",
+        "sin ack",
+        "falló",
+        "mensaje fallido",
+    ]
     comes_into(page, "Teo.*mensaje fallido", "dead_letter_queue")
 
 
@@ -183,16 +195,17 @@ def test_each_button_says_what_it_does_and_sends_it(page, shown):
     board = shown(log)
     page.get_by_role("button", name="Preguntar antes").click()
     for name, order in {
-            "Publicar": {"do": "publish", "level": 3, "count": 1, "nombre": "Juan"},
-            "Simular fallo": {"do": "fail", "mode": "transient", "count": 1, "consumer": "all"},
-            "Arrancar analytics": {"do": "start", "consumer": "analytics"},
-            "Parar loyalty": {"do": "stop", "program": loyalty.id},
-            "Matar loyalty": {"do": "kill", "program": loyalty.id},
-            "Frenar loyalty": {"do": "slow", "program": loyalty.id},
-            "Cortar email": {"do": "cut", "program": email.id},
-            "Reiniciar broker": {"do": "broker", "act": "restart"},
-            "Congelar broker": {"do": "broker", "act": "freeze"},
-            "Matar broker": {"do": "broker", "act": "kill"}}.items():
+        "Publicar": {"do": "publish", "level": 3, "count": 1, "nombre": "Juan"},
+        "Simular fallo": {"do": "fail", "mode": "transient", "count": 1, "consumer": "all"},
+        "Arrancar analytics": {"do": "start", "consumer": "analytics"},
+        "Parar loyalty": {"do": "stop", "program": loyalty.id},
+        "Matar loyalty": {"do": "kill", "program": loyalty.id},
+        "Frenar loyalty": {"do": "slow", "program": loyalty.id},
+        "Cortar email": {"do": "cut", "program": email.id},
+        "Reiniciar broker": {"do": "broker", "act": "restart"},
+        "Congelar broker": {"do": "broker", "act": "freeze"},
+        "Matar broker": {"do": "broker", "act": "kill"},
+    }.items():
         page.get_by_role("button", name=name, exact=True).click()
         wait_until(lambda: order in board.orders, name)
     expect(page.get_by_text("Hecho.")).to_be_visible()
@@ -255,8 +268,13 @@ def test_every_button_has_a_key_of_its_own_that_rests_while_one_types(page, show
     log.start("email")
     board = shown(log)
     keys = page.eval_on_selector_all("[data-key]", "all => all.map((each) => each.dataset.key)")
-    assert len(keys) == len(set(keys)) == page.locator("main button, nav button, header button,"
-                                                       " header a, #lesson-acts button").count()
+    assert (
+        len(keys)
+        == len(set(keys))
+        == page.locator(
+            "main button, nav button, header button, header a, #lesson-acts button"
+        ).count()
+    )
     page.get_by_role("textbox", name="Nombre").fill("Ana")
     page.keyboard.type("px")
     assert page.get_by_role("textbox", name="Nombre").input_value() == "Anapx"
@@ -302,8 +320,14 @@ def test_no_name_is_cut_off_in_the_font_of_a_linux_without_arial(page, shown):
     shown(class_in_full_swing())
     page.evaluate("document.documentElement.style.fontFamily = '\"Narrowed DejaVu\", Arial'")
     page.evaluate("document.fonts.ready.then(() => true)")
-    assert page.eval_on_selector_all(".waiting-line h3, .verb", """all => all.filter(
-        (each) => each.scrollWidth > each.clientWidth + 1).map((each) => each.textContent)""") == []
+    assert (
+        page.eval_on_selector_all(
+            ".waiting-line h3, .verb",
+            """all => all.filter(
+        (each) => each.scrollWidth > each.clientWidth + 1).map((each) => each.textContent)""",
+        )
+        == []
+    )
 
 
 def test_what_came_while_the_page_was_hidden_has_its_buttons(page, shown):
@@ -399,7 +423,8 @@ def test_a_prediction_ends_also_when_the_message_fails_more_often_than_asked(pag
             log.back(copy, "email")
     board.tell()
     expect(page.locator("#prediction")).to_contain_text(
-        "No: ha pasado otra cosa. Acaba en dead_letter_queue.Por qué: email falló 3 veces")
+        "No: ha pasado otra cosa. Acaba en dead_letter_queue.Por qué: email falló 3 veces"
+    )
 
 
 def test_the_page_remembers_that_it_should_not_ask(page, shown):
@@ -460,17 +485,22 @@ def test_a_wrong_or_lost_entry_breaks_nothing(page, shown):
     log.publish("Eva")
     log.scene()
     right = [as_json(entry) for entry in log.entries]
-    wrong = [None, 7, {}, {"step": None}, {"step": {"n": 900, "copy": "x"}}, {"scene": {"n": 1}},
-             {"step": {**right[2]["step"], "n": "?", "state": "?"}},
-             {"scene": {**right[0]["scene"], "n": 901, "queues": [None, {}, 3], "programs": [{}]}},
-             {"scene": {**right[-1]["scene"], "n": 902}}]
+    wrong = [
+        None,
+        7,
+        {},
+        {"step": None},
+        {"step": {"n": 900, "copy": "x"}},
+        {"scene": {"n": 1}},
+        {"step": {**right[2]["step"], "n": "?", "state": "?"}},
+        {"scene": {**right[0]["scene"], "n": 901, "queues": [None, {}, 3], "programs": [{}]}},
+        {"scene": {**right[-1]["scene"], "n": 902}},
+    ]
     page.evaluate("entries => receive(entries)", [*right[:4], *right[5:], *wrong])
     expect(dot(page, "Eva").first).to_be_visible()
 
 
 # ---------------------------------------------------------------- what an event carries
-
-
 
 
 def test_what_an_event_carries_stays_text_also_in_a_saved_file(page, shown, tmp_path):
@@ -497,8 +527,12 @@ def test_a_saved_file_opens_anywhere_plays_again_and_has_no_buttons_that_act(pag
     log.publish("Eva")
     log.scene()
     file = tmp_path / "tablero.html"
-    file.write_text(saved_page(log.entries, title="Se perdió un evento.",
-                               message=log.copies[copies["email"]].message), encoding="utf-8")
+    file.write_text(
+        saved_page(
+            log.entries, title="Se perdió un evento.", message=log.copies[copies["email"]].message
+        ),
+        encoding="utf-8",
+    )
     page.goto(file.as_uri())
     expect(page.get_by_text("Se perdió un evento.")).to_be_visible()
     expect(page.locator("#life")).to_contain_text("Juan")
@@ -547,8 +581,6 @@ def class_in_full_swing() -> WrittenLog:
     return log
 
 
-
-
 @pytest.mark.parametrize("broker", ["up", "down", "frozen"])
 @pytest.mark.parametrize("scheme", ["light", "dark"])
 def test_all_can_be_read_and_fits_on_a_projector(page, shown, scheme, broker):
@@ -559,15 +591,20 @@ def test_all_can_be_read_and_fits_on_a_projector(page, shown, scheme, broker):
     expect(dot(page, "mensaje fallido")).to_be_visible()
     assert page.evaluate(UNREADABLE, SMALLEST_PX) == []
     for selector in ("body", "#diagram"):
-        assert page.eval_on_selector(selector, "each => each.scrollHeight <= each.clientHeight + 1"
-                                               " && each.scrollWidth <= each.clientWidth + 1")
+        assert page.eval_on_selector(
+            selector,
+            "each => each.scrollHeight <= each.clientHeight + 1"
+            " && each.scrollWidth <= each.clientWidth + 1",
+        )
 
 
 def test_a_long_notice_can_be_read_to_its_end(page, shown):
     log = WrittenLog()
-    log.notice = ("Estos programas se conectaron antes que el tablero y no se ven en él:"
-                  " almacén.py, analytics_consumer.py, events_publisher_levels.py, cupones.py."
-                  " Arráncalos otra vez para verlos.")
+    log.notice = (
+        "Estos programas se conectaron antes que el tablero y no se ven en él:"
+        " almacén.py, analytics_consumer.py, events_publisher_levels.py, cupones.py."
+        " Arráncalos otra vez para verlos."
+    )
     shown(log)
     expect(page.locator("#line")).to_have_text(log.notice)
     line, diagram = (page.locator(name).bounding_box() for name in ("#line", "#diagram"))

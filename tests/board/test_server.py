@@ -49,7 +49,8 @@ def test_a_log_begins_with_a_scene():
     for entry in (step(1), scene(1), step(2)):
         kept.add(entry)
     assert [json.loads(noted.text) for noted in kept.read()] == [
-        written(entry) for entry in (scene(1), step(2))]
+        written(entry) for entry in (scene(1), step(2))
+    ]
 
 
 def test_a_lasting_notice_of_the_scenes_hides_none_of_the_board():
@@ -65,8 +66,7 @@ def test_a_full_log_still_draws_the_present(monkeypatch):
     """Copy a is in its queue from the start, b was moved on and on, c has left."""
     monkeypatch.setattr(log, "MAX_BYTES", 20_000)
     kept = Log()
-    for entry in (scene(1), step(2, "a"), step(3, "b"), step(4, "c"), scene(5),
-                  step(6, "c", DONE)):
+    for entry in (scene(1), step(2, "a"), step(3, "b"), step(4, "c"), scene(5), step(6, "c", DONE)):
         kept.add(entry)
     for n in range(7, 1000):
         kept.add(step(n, "b", HELD))
@@ -123,8 +123,9 @@ def test_without_the_token_there_is_nothing(web, page, path):
     assert (status, web.token.encode() in body) == (404, False)
 
 
-@pytest.mark.parametrize("host", ["evil.example", "evil.example:{}", "127.0.0.1", "[::1]:{}", "",
-                                  None])
+@pytest.mark.parametrize(
+    "host", ["evil.example", "evil.example:{}", "127.0.0.1", "[::1]:{}", "", None]
+)
 def test_another_host_name_gets_nothing(web, page, host):
     wrong = host and host.format(web.server_port)
     assert page.ask(Host=wrong)[:2] == (403, b"")
@@ -137,24 +138,29 @@ def test_another_page_cannot_press_a_button(web, page, origin):
     assert page.ask("POST", "do", {"do": "x"}, Origin=wrong)[:2] == (403, b"")
 
 
-@pytest.mark.parametrize("method, name, body, headers, status", [
-    ("POST", "do", b"{" * 5000, {}, 400),
-    ("POST", "do", b"[1]", {}, 400),
-    ("POST", "do", b"\xff", {}, 400),
-    ("POST", "do", b"", {}, 400),
-    ("POST", "do", b"{}", {"Content_Type": "text/plain"}, 415),
-    ("POST", "do", b"{}", {"Content_Length": None}, 411),
-    ("POST", "do", b"{}", {"Content_Length": "-2"}, 411),
-    ("POST", "do", b"x" * (MAX_BODY + 1), {}, 413),
-    ("POST", "", b"{}", {}, 404),
-    ("GET", "do", b"", {}, 404),
-    ("GET", "../server.py", b"", {}, 404),
-    ("GET", "%2e%2e/server.py", b"", {}, 404),
-    ("PUT", "do", b"", {}, 405),
-    ("DELETE", "", b"", {}, 405),
-    ("OPTIONS", "do", b"", {}, 405)])
-def test_a_wrong_request_is_refused_and_the_server_goes_on(page, capfd, method, name, body, headers,
-                                                           status):
+@pytest.mark.parametrize(
+    "method, name, body, headers, status",
+    [
+        ("POST", "do", b"{" * 5000, {}, 400),
+        ("POST", "do", b"[1]", {}, 400),
+        ("POST", "do", b"\xff", {}, 400),
+        ("POST", "do", b"", {}, 400),
+        ("POST", "do", b"{}", {"Content_Type": "text/plain"}, 415),
+        ("POST", "do", b"{}", {"Content_Length": None}, 411),
+        ("POST", "do", b"{}", {"Content_Length": "-2"}, 411),
+        ("POST", "do", b"x" * (MAX_BODY + 1), {}, 413),
+        ("POST", "", b"{}", {}, 404),
+        ("GET", "do", b"", {}, 404),
+        ("GET", "../server.py", b"", {}, 404),
+        ("GET", "%2e%2e/server.py", b"", {}, 404),
+        ("PUT", "do", b"", {}, 405),
+        ("DELETE", "", b"", {}, 405),
+        ("OPTIONS", "do", b"", {}, 405),
+    ],
+)
+def test_a_wrong_request_is_refused_and_the_server_goes_on(
+    page, capfd, method, name, body, headers, status
+):
     found, answer, _ = page.ask(method, name, body, **headers)
     assert found == status
     assert b"Traceback" not in answer
@@ -183,8 +189,12 @@ def test_several_pages_follow_the_log_each_from_where_it_was(web, page):
     told = web.log
     for entry in (scene(1), step(2), step(3)):
         told.add(entry)
-    pages = [page.listen(), page.listen(after=2), page.listen(Last_Event_ID="x"),
-             page.listen(after=1, **{"Last-Event-ID": "2"})]
+    pages = [
+        page.listen(),
+        page.listen(after=2),
+        page.listen(Last_Event_ID="x"),
+        page.listen(after=1, **{"Last-Event-ID": "2"}),
+    ]
     told.add(step(4))
     assert [each.until(4) for each in pages] == [[1, 2, 3, 4], [3, 4], [1, 2, 3, 4], [3, 4]]
     for each in pages:
@@ -215,5 +225,3 @@ def test_an_entry_is_on_the_page_within_a_moment(web, page):
         waits.append(time.monotonic() - added_at)
     assert sorted(waits)[15] < 0.05
     stream.close()
-
-

@@ -80,8 +80,9 @@ AGAINST_ANAS_QUEUE = {
     "take a name of hers": lambda ben: ben.queue_declare("email_queue.ana"),
     "take a name like both": lambda ben: ben.queue_declare("x.ana.ben"),
     "publish into it": lambda ben: ben.basic_publish("", ANAS, b"ben's"),
-    "dead-letter into it": lambda ben: ben.queue_declare("x.ben", arguments={
-        "x-dead-letter-exchange": "", "x-dead-letter-routing-key": ANAS}),
+    "dead-letter into it": lambda ben: ben.queue_declare(
+        "x.ben", arguments={"x-dead-letter-exchange": "", "x-dead-letter-routing-key": ANAS}
+    ),
     "publish for the teacher": lambda ben: ben.basic_publish("user_events", "", b"ben's"),
     "delete the exchange": lambda ben: ben.exchange_delete("user_events"),
 }
@@ -104,13 +105,19 @@ def test_a_student_can_do_nothing_to_the_queue_of_another(user, school):
 
 
 THROUGH_THE_MANAGEMENT_PAGE = [
-    ("POST", f"queues/clase/{ANAS}/get",
-     {"count": 1, "ackmode": "ack_requeue_false", "encoding": "auto"}),
+    (
+        "POST",
+        f"queues/clase/{ANAS}/get",
+        {"count": 1, "ackmode": "ack_requeue_false", "encoding": "auto"},
+    ),
     ("DELETE", f"queues/clase/{ANAS}/contents", None),
     ("DELETE", f"queues/clase/{ANAS}", None),
     ("POST", f"bindings/clase/e/user_events/q/{ANAS}", {"routing_key": "x"}),
-    ("POST", "exchanges/clase/user_events/publish",
-     {"routing_key": "", "payload": "x", "payload_encoding": "string", "properties": {}}),
+    (
+        "POST",
+        "exchanges/clase/user_events/publish",
+        {"routing_key": "", "payload": "x", "payload_encoding": "string", "properties": {}},
+    ),
     ("PUT", "permissions/clase/ben", ALL),
     ("GET", "queues/ana", None),
 ]
@@ -125,7 +132,9 @@ def test_nor_with_the_page_of_the_broker(school):
             teacher.basic_publish("user_events", "", b"the teacher's", mandatory=True)
         for method, path, body in THROUGH_THE_MANAGEMENT_PAGE:
             with pytest.raises(HTTPError) as refused:
-                ManagementClient(school.node.management_url, "ben", "luna-7", timeout_s=30).request(method, path, body)
+                ManagementClient(school.node.management_url, "ben", "luna-7", timeout_s=30).request(
+                    method, path, body
+                )
             assert refused.value.code in (400, 401, 403, 404), path
         method, _, body = ana.basic_get(ANAS)
         assert (method.message_count, body) == (0, b"the teacher's")
@@ -134,21 +143,27 @@ def test_nor_with_the_page_of_the_broker(school):
 # ---------------------------------------------------------------- the scripts there
 
 PUBLISHER, LOYALTY, SETUP, DEAD = (
-    "events_publisher_levels.py", "loyalty_consumer_simple.py", "setup_queues.py",
-    "dead_letter_consumer.py")
+    "events_publisher_levels.py",
+    "loyalty_consumer_simple.py",
+    "setup_queues.py",
+    "dead_letter_consumer.py",
+)
 
 
 def test_each_student_has_a_copy_of_each_event_and_the_failures_of_nobody_else(school, tmp_path):
     school.join("ana")
     school.join("ben")
     teacher = school.teacher(tmp_path)
-    students = [school.kit("ana:luna-7", tmp_path),
-                school.kit("ben:luna-7", tmp_path).using(queue_type="classic")]
+    students = [
+        school.kit("ana:luna-7", tmp_path),
+        school.kit("ben:luna-7", tmp_path).using(queue_type="classic"),
+    ]
     running = [student.start(LOYALTY) for student in students]
     for each in running:
         each.wait_for("En el vhost clase recibes")
-    teacher.call_ok(PUBLISHER, "--level", "3", "--nombre", "Eva", "--email", "eva@eco.com",
-                    "--count", "3")
+    teacher.call_ok(
+        PUBLISHER, "--level", "3", "--nombre", "Eva", "--email", "eva@eco.com", "--count", "3"
+    )
     teacher.call_ok("simulate_fail_publisher.py", "--mode", "permanent")
     for each in running:
         each.wait_for("lealtad activada para Eva", 3)
@@ -179,7 +194,8 @@ def test_a_program_written_against_a_released_version_has_its_copy_too(version, 
 
 def test_a_teacher_who_publishes_before_anybody_listens_is_told_so(school, tmp_path):
     returned = school.teacher(tmp_path).call(
-        PUBLISHER, "--level", "3", "--nombre", "Eva", "--email", "eva@eco.com")
+        PUBLISHER, "--level", "3", "--nombre", "Eva", "--email", "eva@eco.com"
+    )
     assert returned.returncode == 3
     assert "en el vhost clase solo las hay mientras alguien escucha" in returned.stderr
 
@@ -198,13 +214,23 @@ def test_nobody_changes_the_vhost_of_the_class_by_mistake(user, school, tmp_path
     teacher = school.teacher(tmp_path)
     school.join("ana")
     kit = teacher if user == "profe" else school.kit("ana:luna-7", tmp_path)
-    for command in [[SETUP], [SETUP, "--reset", "--force", "--yes"], [SETUP, "--check"],
-                    [SETUP, "--watch"], [SETUP, "--show=text"], [SETUP, "--dry-run"],
-                    [DEAD], [DEAD, "--summary"], [DEAD, "--replay"]]:
+    for command in [
+        [SETUP],
+        [SETUP, "--reset", "--force", "--yes"],
+        [SETUP, "--check"],
+        [SETUP, "--watch"],
+        [SETUP, "--show=text"],
+        [SETUP, "--dry-run"],
+        [DEAD],
+        [DEAD, "--summary"],
+        [DEAD, "--replay"],
+    ]:
         refused = kit.call(*command)
         assert (refused.returncode, refused.stdout) == (78, "")
-        assert refused.stderr == ("El vhost clase es de todos y no se toca: usa el tuyo, con --url"
-                                  f" o RABBITMQ_URL terminada en /{user}.\n")
+        assert refused.stderr == (
+            "El vhost clase es de todos y no se toca: usa el tuyo, con --url"
+            f" o RABBITMQ_URL terminada en /{user}.\n"
+        )
 
 
 def test_without_students_a_vhost_of_that_name_is_one_as_any_other(school, tmp_path):

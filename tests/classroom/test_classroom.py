@@ -56,29 +56,39 @@ LISTS = {
     "of Excel, in ANSI": TWO_COLUMNS.replace("\n", "\r\n").encode("cp1252"),
     "of Excel, in Unicode, with tabs": TWO_COLUMNS.replace(";", "\t").encode("utf-16"),
     "of Moodle": '\ufeffNombre,"Apellido(s)"\n"Ana María","López García"\nÍñigo,Muñoz\n'.encode(),
-    "of a form": ("Marca temporal,Nombre del alumno/a,Apellidos del alumno/a\n"
-                  "2026/12/01 9:00:00,Ana María,López García\n"
-                  "2026/12/01 9:01:00,Íñigo,Muñoz\n").encode(),
+    "of a form": (
+        "Marca temporal,Nombre del alumno/a,Apellidos del alumno/a\n"
+        "2026/12/01 9:00:00,Ana María,López García\n"
+        "2026/12/01 9:01:00,Íñigo,Muñoz\n"
+    ).encode(),
     "with a title above": f"IES Cervantes;;\nAlumnos de 2º DAM;;\n\n{TWO_COLUMNS}".encode(),
-    "with each surname in a column": ("Nº;Apellido 1;Apellido 2;Nombre\n1;López;García;Ana María\n"
-                                      "2;Muñoz;;Íñigo\n28\n").encode(),
-    "with an ordinal for each surname": ("Nombre(s);1.º Apellido;2º Apellido\n"
-                                         "Ana María;López;García\nÍñigo;Muñoz;\n").encode(),
-    "with names in quotes": ('Alumno/a;Unidad\n"López García, Ana María";2A\n"Muñoz, Íñigo";2A\n'
-                             ).encode(),
+    "with each surname in a column": (
+        "Nº;Apellido 1;Apellido 2;Nombre\n1;López;García;Ana María\n2;Muñoz;;Íñigo\n28\n"
+    ).encode(),
+    "with an ordinal for each surname": (
+        "Nombre(s);1.º Apellido;2º Apellido\nAna María;López;García\nÍñigo;Muñoz;\n"
+    ).encode(),
+    "with names in quotes": (
+        'Alumno/a;Unidad\n"López García, Ana María";2A\n"Muñoz, Íñigo";2A\n'
+    ).encode(),
     "of Excel, in one column": "Alumno/a\r\nLópez García, Ana María\r\nMuñoz, Íñigo\r\n".encode(),
-    "of Canvas": ('Student,ID,Tema 1\n,,Manual Posting\n    Points Possible,,10\n"López García,'
-                  ' Ana María",1,9\n"Muñoz, Íñigo",2,7\n"Student, Test",3,\n').encode(),
-    "of Google Classroom": ("Apellidos,Nombre,Correo,Tema 1\nFecha,,,1 dic\n,,Puntos,100\nLópez"
-                            " García,Ana María,a@eco.com,8\nMuñoz,Íñigo,i@eco.com,9\n").encode(),
+    "of Canvas": (
+        'Student,ID,Tema 1\n,,Manual Posting\n    Points Possible,,10\n"López García,'
+        ' Ana María",1,9\n"Muñoz, Íñigo",2,7\n"Student, Test",3,\n'
+    ).encode(),
+    "of Google Classroom": (
+        "Apellidos,Nombre,Correo,Tema 1\nFecha,,,1 dic\n,,Puntos,100\nLópez"
+        " García,Ana María,a@eco.com,8\nMuñoz,Íñigo,i@eco.com,9\n"
+    ).encode(),
     "of Teams": TEAMS.encode("utf-16"),
     "with a heading for each group": TWO_COLUMNS.replace(";;", "Grupo B;;").encode(),
     "with invisible signs": TWO_COLUMNS.replace("z;", "z\u200b;\u202a").encode(),
     # https://github.com/KAMRONBEK/talim-ai/issues/48, github.com/ls1intum/Artemis/issues/4939
     "for an upload": "firstname,lastname\nAna María,López García\nÍñigo,Muñoz\n".encode(),
     "in English": "Name,Surname\nAna María,López García\nÍñigo,Muñoz\n".encode(),
-    "of Mexico": ("Apellido paterno;Apellido materno;Nombre\nLópez;García;Ana María\n"
-                  "Muñoz;;Íñigo\n").encode(),
+    "of Mexico": (
+        "Apellido paterno;Apellido materno;Nombre\nLópez;García;Ana María\nMuñoz;;Íñigo\n"
+    ).encode(),
     "without a header": "López García, Ana María\nMuñoz, Íñigo\n".encode(),
     "typed in Notepad": "Clase de 2º\n\n1. Ana María López García\n2. Íñigo Muñoz\n".encode(),
 }
@@ -93,19 +103,26 @@ def test_a_list_is_read_as_schools_export_it(content, tmp_path):
     assert [person.short for person in people] == ["Ana López", "Íñigo Muñoz"]
 
 
-@pytest.mark.parametrize("content, words", [
-    (b"PK\x03\x04\x14\0\x08", "es un libro de Excel o de LibreOffice: ábrelo y guárdalo como CSV"),
-    (b"\xd0\xcf\x11\xe0\xa1", "es un libro de Excel: ábrelo"),
-    (b"<HTML><table>", "es una página web: ábrelo"),
-    (b"", "no hay ningún nombre"),
-    ("López;Ana\n".encode(), "«López;Ana», no dice qué es el nombre y qué los apellidos"),
-    (b"Nombre\n<b>Ana</b>\n", "línea 2 de la lista, «<b>Ana</b>», no parece un nombre"),
-    ("Nombre\nMuñoz\n".encode("cp850"), "no parece un nombre"),  # of a terminal, not of Windows
-    (b"Apellidos;Nombre\n;;\n\nGil;Eva;Ana\n", "línea 4 de la lista, «Ana», sobra"),
-    # https://github.com/osiegmar/FastCSV/issues/173
-    (b'Nombre;Notas\nAna;"repite\nLuis;\n', "línea 2 de la lista no se entiende"),
-    (b"Nombre;Correo\n;ana@eco.com\n", "«ana@eco.com», no tiene nombre"),
-    ("Ana\n" * 201, "hay 201 nombres")])
+@pytest.mark.parametrize(
+    "content, words",
+    [
+        (
+            b"PK\x03\x04\x14\0\x08",
+            "es un libro de Excel o de LibreOffice: ábrelo y guárdalo como CSV",
+        ),
+        (b"\xd0\xcf\x11\xe0\xa1", "es un libro de Excel: ábrelo"),
+        (b"<HTML><table>", "es una página web: ábrelo"),
+        (b"", "no hay ningún nombre"),
+        ("López;Ana\n".encode(), "«López;Ana», no dice qué es el nombre y qué los apellidos"),
+        (b"Nombre\n<b>Ana</b>\n", "línea 2 de la lista, «<b>Ana</b>», no parece un nombre"),
+        ("Nombre\nMuñoz\n".encode("cp850"), "no parece un nombre"),  # of a terminal, not of Windows
+        (b"Apellidos;Nombre\n;;\n\nGil;Eva;Ana\n", "línea 4 de la lista, «Ana», sobra"),
+        # https://github.com/osiegmar/FastCSV/issues/173
+        (b'Nombre;Notas\nAna;"repite\nLuis;\n', "línea 2 de la lista no se entiende"),
+        (b"Nombre;Correo\n;ana@eco.com\n", "«ana@eco.com», no tiene nombre"),
+        ("Ana\n" * 201, "hay 201 nombres"),
+    ],
+)
 def test_what_is_no_list_is_told_in_one_sentence(content, words, tmp_path):
     file = tmp_path / "alumnos.csv"
     file.write_bytes(content if isinstance(content, bytes) else content.encode())
@@ -117,13 +134,20 @@ def test_what_is_no_list_is_told_in_one_sentence(content, words, tmp_path):
 def test_each_line_that_is_left_out_is_named(tmp_path, capsys):
     roster.read_names(names_file(tmp_path, TEAMS))
     assert re.findall("línea (\\d+) .*«(.*)»", capsys.readouterr().out) == [
-        ("7", "iPhone 12"), ("8", "3. Actividades"), ("10", "Íñigo Muñoz")]
+        ("7", "iPhone 12"),
+        ("8", "3. Actividades"),
+        ("10", "Íñigo Muñoz"),
+    ]
 
 
 def test_two_rows_of_one_name_are_one_person_only_with_one_address(tmp_path):
     rows = "Nombre;Correo", "Ana;a@eco.com", "Ana;b@eco.com", "Ana;A@eco.com", "Leo;", "Leo;"
     assert [one.name for one in roster.read_names(names_file(tmp_path, *rows))] == [
-        "Ana", "Ana", "Leo", "Leo"]
+        "Ana",
+        "Ana",
+        "Leo",
+        "Leo",
+    ]
 
 
 def test_a_first_student_called_lista_is_no_title(tmp_path):
@@ -133,11 +157,20 @@ def test_a_first_student_called_lista_is_no_title(tmp_path):
 
 
 def test_two_of_one_name_are_two_users_and_no_user_is_somebody_elses():
-    people = [roster.Person(name, name) for name in (
-        "Ana Gil", "Ana Gil", "Íñigo O'Brien", "王伟", "Profe", "Clase", "Eva")]
+    people = [
+        roster.Person(name, name)
+        for name in ("Ana Gil", "Ana Gil", "Íñigo O'Brien", "王伟", "Profe", "Clase", "Eva")
+    ]
     students, left = accounts.enrol(people, [], {"eva"})
     assert [student.user for student in students] == [
-        "ana-gil", "ana-gil-2", "inigo-obrien", "alumno", "profe-2", "clase-2", "eva-2"]
+        "ana-gil",
+        "ana-gil-2",
+        "inigo-obrien",
+        "alumno",
+        "profe-2",
+        "clase-2",
+        "eva-2",
+    ]
     again, left = accounts.enrol(people[1:], students, set())
     assert again == [students[0], *students[2:]] and left == [students[1]]
 
@@ -153,7 +186,7 @@ def test_who_is_new_gets_nobodys_account_also_above_them_in_the_list(known, new)
 def test_no_two_words_of_a_password_sound_or_look_alike():
     words = passwords.WORDS.split()
     assert [word for word in words if re.search("[bvzjyhxkwñ]|ll|[cg][ei]", word)] == []
-    with_a_gap = [{word[:at] + "." + word[at + 1:] for at in range(len(word))} for word in words]
+    with_a_gap = [{word[:at] + "." + word[at + 1 :] for at in range(len(word))} for word in words]
     assert len(set().union(*with_a_gap)) == sum(map(len, with_a_gap))
     assert re.fullmatch(r"[a-z]+-[a-z]+-[2-9]{3}", passwords.new_password())
 
@@ -205,7 +238,8 @@ def test_the_same_list_again_changes_nothing_and_a_new_name_is_added(teacher, st
     with channel(students["ana-gil"]) as own:
         own.basic_publish("user_events", "", b"it waits", mandatory=True)
     teacher.using(url=students["ana-gil-2"], queue_type="classic").call_ok(
-        "setup_queues.py", "--reset", "--yes", "--force")
+        "setup_queues.py", "--reset", "--yes", "--force"
+    )
     file = names_file(tmp_path, "GIL, ANA", "Ana Gil", "Íñigo O'Brien")
     assert up(teacher, "--names", str(file)) == students
     assert teacher.using(url=students["ana-gil"]).depth("email_queue") == 1
@@ -235,8 +269,9 @@ def test_two_students_of_one_name_have_two_titles_on_the_board(students):
 
 
 @pytest.mark.parametrize("started", [True, False])
-def test_down_says_before_its_question_whether_it_stops_the_broker(teacher, students, monkeypatch,
-                                                                   started):
+def test_down_says_before_its_question_whether_it_stops_the_broker(
+    teacher, students, monkeypatch, started
+):
     made = replace(store.load(), started=started)
     monkeypatch.setattr(store, "load", lambda: made)
     said, _ = classroom(teacher, "down", typed="n\n").stdout.split("¿Borrarlo todo?")
@@ -266,8 +301,9 @@ def times_until_refused(act, most: int) -> tuple[int, str]:
 
 def test_a_loop_in_a_students_program_meets_a_limit_that_others_do_not_feel(teacher, students):
     opened = []
-    count, why = times_until_refused(lambda _: opened.append(channel(students["ana-gil"])),
-                                     MAX_CONNECTIONS)
+    count, why = times_until_refused(
+        lambda _: opened.append(channel(students["ana-gil"])), MAX_CONNECTIONS
+    )
     assert count == MAX_CONNECTIONS and "connection limit" in why
     with channel(students["inigo-obrien"]) as other:
         other.queue_declare("another", exclusive=True)
@@ -276,7 +312,8 @@ def test_a_loop_in_a_students_program_meets_a_limit_that_others_do_not_feel(teac
             other.basic_publish("", "another", bytes(MAX_BYTES + 1), mandatory=True)
     opened[0].queue_delete("email_queue")
     count, why = times_until_refused(
-        lambda number: opened[0].queue_declare(f"loop-{number}", exclusive=True), MAX_QUEUES)
+        lambda number: opened[0].queue_declare(f"loop-{number}", exclusive=True), MAX_QUEUES
+    )
     assert count > MAX_QUEUES / 2 and "queue limit" in why
     assert up(teacher) == students
     for each in opened:
@@ -323,9 +360,13 @@ def test_the_teacher_sees_who_is_connected_and_who_is_stuck(teacher, students):
 def test_no_program_of_a_student_keeps_the_teacher_from_seeing_the_class():
     """It tells the broker whatever it likes of itself."""
     ana = accounts.Student("Ana", "ana", "luna-7")
-    told = {"queues": [], "connections": [
-        {"user": "ana", "client_properties": properties}
-        for properties in ([], {"connection_name": "mine", "pid": {"a": 1}}, {"pid": [2]})]}
+    told = {
+        "queues": [],
+        "connections": [
+            {"user": "ana", "client_properties": properties}
+            for properties in ([], {"connection_name": "mine", "pid": {"a": 1}}, {"pid": [2]})
+        ],
+    }
     administrator = SimpleNamespace(ask=lambda _, path: told[path.partition("?")[0]])
     [state] = status.look(administrator, [ana])
     assert state.programs == ["mine", "sin nombre (2)"]
@@ -392,8 +433,10 @@ def test_a_restart_of_the_broker_lets_the_class_in_again_and_its_end_nobody(teac
 
 
 def test_a_class_whose_data_a_newer_rabbitmq_does_not_read_is_told_what_to_do(
-        tmp_path, monkeypatch):
+    tmp_path, monkeypatch
+):
     """That broker up then sets them aside is tested with a broker (test_doctor.py)."""
+
     def start(_):
         raise node.OldData("required feature flag not enabled")
 
@@ -401,8 +444,15 @@ def test_a_class_whose_data_a_newer_rabbitmq_does_not_read_is_told_what_to_do(
         monkeypatch.setattr(module, "KEPT_NODE", tmp_path / "broker")
     monkeypatch.setattr(node.Node, "start", start)
     address = f"127.0.0.1:{node.Node(tmp_path / 'broker').port}"
-    before = store.Classroom("node", address, f"amqp://{address}", "", True,
-                            accounts.Student("Profesor", "profe", "luna-7"), [])
+    before = store.Classroom(
+        "node",
+        address,
+        f"amqp://{address}",
+        "",
+        True,
+        accounts.Student("Profesor", "profe", "luna-7"),
+        [],
+    )
     with pytest.raises(broker.NoBroker, match="broker up --yes. Para leer esos datos hace falta"):
         access.prepare(before, config.load(), False, None, yes=False)
 
@@ -411,8 +461,15 @@ def test_a_class_whose_broker_was_stopped_goes_on_with_the_kits_own(monkeypatch)
     """A service of this computer, for example. On another one, nobody can start it from here."""
     monkeypatch.setattr(access, "_on_this_computer", lambda *_: "the kit's own")
     monkeypatch.setattr(service, "running_broker", lambda: None)
-    before = store.Classroom("other", "127.0.0.1:5672", "amqp://127.0.0.2:5672", "", False,
-                            accounts.Student("Profesor", "profe", "luna-7"), [])
+    before = store.Classroom(
+        "other",
+        "127.0.0.1:5672",
+        "amqp://127.0.0.2:5672",
+        "",
+        False,
+        accounts.Student("Profesor", "profe", "luna-7"),
+        [],
+    )
 
     def prepared(host: str):
         settings = config.load({"RABBITMQ_URL": f"amqp://guest:guest@{host}:{free_port()}/%2F"})
@@ -430,10 +487,14 @@ def test_a_class_whose_broker_was_stopped_goes_on_with_the_kits_own(monkeypatch)
 def school(teacher):
     """Return the Kit of a teacher with the URL of `jefa`, administrator of a broker elsewhere."""
     succeeded(classroom(teacher, "down", "--yes"))
-    teacher.node.management.request("PUT", "users/jefa", {"password": "luna-7", "tags": "administrator"})
+    teacher.node.management.request(
+        "PUT", "users/jefa", {"password": "luna-7", "tags": "administrator"}
+    )
     with OtherHost(teacher.node.port) as broker, OtherHost(teacher.node.management_port) as pages:
-        yield teacher.using(url=f"amqp://jefa:luna-7@{ROOM}:{broker.port}/%2F",
-                            management=f"http://{ROOM}:{pages.port}")
+        yield teacher.using(
+            url=f"amqp://jefa:luna-7@{ROOM}:{broker.port}/%2F",
+            management=f"http://{ROOM}:{pages.port}",
+        )
     teacher.node.management.request("DELETE", "users/jefa")
 
 
@@ -443,7 +504,9 @@ def test_a_class_on_the_broker_of_the_school_leaves_it_as_it_was(teacher, school
     with channel(in_class(made["alumno-02"])):
         shown = classroom(school, "show", "--json").stdout.splitlines()
         assert [json.loads(line)["name"] for line in shown] == ["Alumno 01", "Alumno 02"]
-    assert f"RABBITMQ_MANAGEMENT_URL={school.management}" in (store.FOLDER / store.SHEET).read_text()
+    assert (
+        f"RABBITMQ_MANAGEMENT_URL={school.management}" in (store.FOLDER / store.SHEET).read_text()
+    )
     elsewhere = classroom(teacher, "down", "--yes")
     assert elsewhere.returncode == 1 and "RABBITMQ_URL nombra otro broker" in elsewhere.stderr
     succeeded(classroom(school, "down", "--yes"))
@@ -453,7 +516,8 @@ def test_a_class_on_the_broker_of_the_school_leaves_it_as_it_was(teacher, school
 
 
 def test_a_broker_that_the_kit_did_not_start_may_get_another_address(
-        teacher, tmp_path, monkeypatch):
+    teacher, tmp_path, monkeypatch
+):
     """The service of RabbitMQ on a teacher's Windows, the next day."""
     succeeded(classroom(teacher, "down", "--yes"))
     for module in (service, node):
@@ -469,20 +533,34 @@ def test_a_broker_that_the_kit_did_not_start_may_get_another_address(
     succeeded(classroom(own, "down", "--yes"))
 
 
-@pytest.mark.parametrize("arguments, code, words", [
-    (["--students", "0"], 2, "de 1 a 200"),
-    (["--students", "2", "--names", "alumnos.csv"], 2, "da solo uno de los dos"),
-    ([], 2, "falta quién está en la clase"),
-    (["--students", "2", "--host", "aula"], 2, "aula no es una dirección de este equipo"),
-    (["--names", "missing.csv"], 65, "No se puede leer missing.csv: no existe."),
-    (["--students", "2", "--url", "amqp://jefa:luna-7@127.0.0.2:{free}/%2F"], 69,
-     "Ningún broker responde"),
-    (["--students", "2", "--url", "amqp://jefa:luna-8@127.0.0.2:{port}/%2F"], 78,
-     "jefa no es administrador"),
-    (["--students", "2", "--management-url", "http://127.0.0.2:{free}"], 69,
-     "no responde la página de gestión")])
+@pytest.mark.parametrize(
+    "arguments, code, words",
+    [
+        (["--students", "0"], 2, "de 1 a 200"),
+        (["--students", "2", "--names", "alumnos.csv"], 2, "da solo uno de los dos"),
+        ([], 2, "falta quién está en la clase"),
+        (["--students", "2", "--host", "aula"], 2, "aula no es una dirección de este equipo"),
+        (["--names", "missing.csv"], 65, "No se puede leer missing.csv: no existe."),
+        (
+            ["--students", "2", "--url", "amqp://jefa:luna-7@127.0.0.2:{free}/%2F"],
+            69,
+            "Ningún broker responde",
+        ),
+        (
+            ["--students", "2", "--url", "amqp://jefa:luna-8@127.0.0.2:{port}/%2F"],
+            78,
+            "jefa no es administrador",
+        ),
+        (
+            ["--students", "2", "--management-url", "http://127.0.0.2:{free}"],
+            69,
+            "no responde la página de gestión",
+        ),
+    ],
+)
 def test_what_is_wrong_is_told_in_one_sentence_before_anything_changes(
-        arguments, code, words, teacher, school):
+    arguments, code, words, teacher, school
+):
     ports = {"free": free_port(), "port": urlsplit(school.url).port}
     given = [argument.format(**ports) for argument in arguments]
     wrong = classroom(teacher if "aula" in given else school, "up", *given)
@@ -509,19 +587,26 @@ def docker(tmp_path, monkeypatch):
     """Return the Kit of a teacher who has Docker with its image, and no broker that runs. Its
     folder has docker-compose.yml with other ports."""
     if not shutil.which("docker") or failure_of(
-            ["docker", "image", "inspect", "rabbitmq:4.3-management"], 20):
+        ["docker", "image", "inspect", "rabbitmq:4.3-management"], 20
+    ):
         pytest.skip("no Docker with the image of docker-compose.yml")
     port = next(port for port in iter(free_port, None) if free_port(port + 10_000) == port + 10_000)
     ports = {"5672": port, "15672": port + 10_000}
     for file in ROOT.glob("docker-compose*.yml"):
-        (tmp_path / file.name).write_text(re.sub(
-            r":(1?5672):", lambda found: f":{ports[found[1]]}:", file.read_text("utf-8")), "utf-8")
+        (tmp_path / file.name).write_text(
+            re.sub(r":(1?5672):", lambda found: f":{ports[found[1]]}:", file.read_text("utf-8")),
+            "utf-8",
+        )
     for module in (command, config):
         monkeypatch.setattr(module, "ROOT", tmp_path)
     for module in (service, node):
         monkeypatch.setattr(module, "KEPT_NODE", tmp_path / "node")
-    for module, name in ((broker, "COMPOSE_MARK"), (broker, "COMPOSE_ROOM"),
-                         (broker, "COMPOSE_CLASS"), (compose, "COMPOSE_CLASS")):
+    for module, name in (
+        (broker, "COMPOSE_MARK"),
+        (broker, "COMPOSE_ROOM"),
+        (broker, "COMPOSE_CLASS"),
+        (compose, "COMPOSE_CLASS"),
+    ):
         monkeypatch.setattr(module, name, tmp_path / name)
     monkeypatch.setattr(broker, "AMQP_PORT", port)
     monkeypatch.setattr(compose, "COMPOSE_PORTS", {port: "", port + 10_000: ""})

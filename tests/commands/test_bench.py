@@ -17,8 +17,10 @@ EVENTS = 60
 PIKA = Peer("pika (blocking)", "", [sys.executable, str(HERE / "peers" / "with_pika.py")], False)
 PAGES = {  # the marks that each must have
     "docs/performance.md": [f"<!-- {part} -->\n\n" for part in ("run", "goals", *bench.PARTS)],
-    **{page: [f"<!-- flow of {name} -->" for name in (report.KIT, "aio-pika")]
-       for page in ("README.md", "README.en.md")},
+    **{
+        page: [f"<!-- flow of {name} -->" for name in (report.KIT, "aio-pika")]
+        for page in ("README.md", "README.en.md")
+    },
 }
 RESULTS = json.loads((ROOT / "docs" / "performance.json").read_text(encoding="utf-8"))
 
@@ -51,8 +53,9 @@ def test_a_peer_that_publishes_less_than_it_reports_is_an_error(measured):
 
 
 def test_a_failing_peer_is_named_with_its_last_line(measured):
-    measured.peers = [replace(PIKA, name="broken",
-                              command=[sys.executable, "-c", "raise SystemExit('no route')"])]
+    measured.peers = [
+        replace(PIKA, name="broken", command=[sys.executable, "-c", "raise SystemExit('no route')"])
+    ]
     with pytest.raises(BenchError, match="broken salió con código 1: .*no route"):
         race.publish(measured)
 
@@ -63,16 +66,23 @@ def test_a_peer_does_the_work_of_the_kit_and_a_kill_loses_and_doubles_nothing(me
     assert set(race.outbox(measured)) == names
     found = race.work(measured)
     assert {name: (one["lost"], one["doubled"]) for name, one in found.items()} == dict.fromkeys(
-        names, (0, 0))
+        names, (0, 0)
+    )
 
 
-@pytest.mark.parametrize("ack, work, wrong, again_s", [
-    ("True", "inbox.do(body), inbox.commit()", "lost", 2),  # acked before it is done
-    ("False", "inbox.handler(work.decode(body), inbox.db)", "doubled", 60)])  # no ledger, no ack
+@pytest.mark.parametrize(
+    "ack, work, wrong, again_s",
+    [
+        ("True", "inbox.do(body), inbox.commit()", "lost", 2),  # acked before it is done
+        ("False", "inbox.handler(work.decode(body), inbox.db)", "doubled", 60),
+    ],
+)  # no ledger, no ack
 def test_what_a_peer_loses_or_doubles_when_it_is_killed_is_counted(
-        measured, tmp_path, monkeypatch, ack, work, wrong, again_s):
+    measured, tmp_path, monkeypatch, ack, work, wrong, again_s
+):
     program = tmp_path / "careless.py"
-    program.write_text(f"""
+    program.write_text(
+        f"""
 import sys
 sys.path.insert(0, {str(HERE / "peers")!r})
 import pika, queue, work
@@ -84,7 +94,9 @@ def consume(url, inbox):
         body = bodies.get()
         {work}
 work.main(None, consume)
-""", encoding="utf-8")
+""",
+        encoding="utf-8",
+    )
     careless = replace(PIKA, name="careless", command=[sys.executable, str(program)])
     monkeypatch.setattr(race, "AGAIN_S", again_s)
     found = race.killed(measured, race.Racer("careless", careless, race.EACH))
@@ -93,8 +105,14 @@ work.main(None, consume)
 
 def test_dead_letters_are_counted_exported_and_replayed(measured):
     assert bench.letters(measured)["dead letters"] == 200
-    assert measured.on_channel(lambda channel: channel.queue_declare(
-        "dead_letter_queue", passive=True).method.message_count) == 0
+    assert (
+        measured.on_channel(
+            lambda channel: (
+                channel.queue_declare("dead_letter_queue", passive=True).method.message_count
+            )
+        )
+        == 0
+    )
 
 
 def test_flow_processes_memory_and_ledger_are_measured(measured):

@@ -38,10 +38,17 @@ def demo(kit, shared_node, tmp_path):
         keyboard, terminal = pty.openpty()
         process = subprocess.Popen(
             [sys.executable, "-c", PROGRAM.format(checks_within_s)],
-            cwd=ROOT, stdin=terminal, stdout=terminal, stderr=terminal,
-            env=kit.environment(TMPDIR=str(leftovers), NO_COLOR="1",
-                                RABBITMQ_MANAGEMENT_URL=shared_node.management_url,
-                                SMTP_URL=f"smtp://localhost:{free_port()}"))
+            cwd=ROOT,
+            stdin=terminal,
+            stdout=terminal,
+            stderr=terminal,
+            env=kit.environment(
+                TMPDIR=str(leftovers),
+                NO_COLOR="1",
+                RABBITMQ_MANAGEMENT_URL=shared_node.management_url,
+                SMTP_URL=f"smtp://localhost:{free_port()}",
+            ),
+        )
         os.close(terminal)
         shown = ""
         with os.fdopen(keyboard, "r+b", buffering=0) as screen:
@@ -89,11 +96,15 @@ def test_the_demo_plays_acts_that_fit_on_a_screen_with_enter_between_them(demo):
     assert [sum(PAUSE in line for line in act) for act in acts] == [1, 1, 1, 1, 0]
     assert max(len([line for line in act if line and PAUSE not in line]) for act in acts) <= 18
     assert [line for line in lines if len(line) > 80] == []
-    for act, words in enumerate((("correo enviado a ana@eco.com", "lealtad activada para Ana"),
-                                 ("falló → email_queue.retry.4s", "falló → dead_letter_queue"),
-                                 ("✘ intento 4 → dead_letter_queue",),
-                                 ("reenviado a su cola", "correo enviado a "),
-                                 ("total: 9",))):
+    for act, words in enumerate(
+        (
+            ("correo enviado a ana@eco.com", "lealtad activada para Ana"),
+            ("falló → email_queue.retry.4s", "falló → dead_letter_queue"),
+            ("✘ intento 4 → dead_letter_queue",),
+            ("reenviado a su cola", "correo enviado a "),
+            ("total: 9",),
+        )
+    ):
         for word in words:
             assert sum(word in line for line in acts[act]) == 1, word
 
@@ -114,8 +125,9 @@ def test_a_demo_that_does_not_show_what_it_promised_exits_with_1(demo):
 def test_both_consumers_print_their_line_for_a_level_1_event(kit):
     email = kit.start_consumer("email")
     loyalty = kit.start_consumer("loyalty")
-    sent = kit.run_ok("events_publisher_levels.py", "--level", "1", "--nombre", "Juan",
-                      "--email", "juan@eco.com")
+    sent = kit.run_ok(
+        "events_publisher_levels.py", "--level", "1", "--nombre", "Juan", "--email", "juan@eco.com"
+    )
     assert "enviado, sin confirmación" in sent.stdout
     email.wait_for("correo enviado a juan@eco.com")
     loyalty.wait_for("lealtad activada para Juan")
@@ -134,8 +146,9 @@ def test_three_failing_events_become_nine_dead_letters(kit):
 
 
 def test_simulated_users_differ_within_a_run_and_between_runs(kit):
-    shown = "".join(kit.run_ok("simulate_fail_publisher.py", "--count", "2").stdout
-                    for _ in range(2))
+    shown = "".join(
+        kit.run_ok("simulate_fail_publisher.py", "--count", "2").stdout for _ in range(2)
+    )
     users = [events.decode(body) for _, body in kit.messages("email_queue")]
     assert len({user.nombre for user in users}) == len({user.email for user in users}) == 4
     assert all(f" · id {user.id[-8:]} · transient · {user.nombre}\n" in shown for user in users)

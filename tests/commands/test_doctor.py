@@ -104,6 +104,7 @@ def test_ctrl_c_while_docker_starts_the_broker_stops_it_again(docker, tmp_path, 
         if "up" in words:
             raise KeyboardInterrupt
         return run(words, timeout_s)
+
     monkeypatch.setattr(discovery, "docker_compose", interrupted)
     with pytest.raises(KeyboardInterrupt):
         discovery.compose_up()
@@ -111,8 +112,9 @@ def test_ctrl_c_while_docker_starts_the_broker_stops_it_again(docker, tmp_path, 
 
 
 @pytest.mark.parametrize("host, files", [("127.0.0.1", 2), ("192.0.2.1", 0)])
-def test_docker_starts_the_broker_of_a_class_also_in_another_network(host, files, tmp_path,
-                                                                     monkeypatch):
+def test_docker_starts_the_broker_of_a_class_also_in_another_network(
+    host, files, tmp_path, monkeypatch
+):
     """It publishes no port at an address that this computer had yesterday."""
     commands = []
     monkeypatch.setattr(discovery, "docker_compose", lambda words, _: commands.append(words))
@@ -128,7 +130,8 @@ def test_a_node_that_does_not_answer_rabbitmqctl_is_an_error_of_the_kit(shared_n
 
 
 def test_a_taken_port_of_docker_compose_is_named_and_docker_no_longer_advised(
-        failing_docker, monkeypatch, capsys):
+    failing_docker, monkeypatch, capsys
+):
     with socket.create_server(("127.0.0.1", 0)) as other:
         port = other.getsockname()[1]
         monkeypatch.setattr(shell, "COMPOSE_PORTS", {port: "página de gestión"})
@@ -139,8 +142,9 @@ def test_a_taken_port_of_docker_compose_is_named_and_docker_no_longer_advised(
     assert doctor.how_to_start_a_broker.__wrapped__().startswith("hay Docker: arráncalo")
 
 
-@pytest.mark.parametrize("url", ["http://localhost:15672/#/",
-                                 f"amqp://guest:{SECRET}@127.0.0.1:15672/%2F"])
+@pytest.mark.parametrize(
+    "url", ["http://localhost:15672/#/", f"amqp://guest:{SECRET}@127.0.0.1:15672/%2F"]
+)
 def test_the_port_of_the_management_page_is_recognized(offline_kit, url):
     shown = run_doctor(offline_kit.using(url=url), 1)
     assert "✘ RABBITMQ_URL no vale: escribe" in shown and "@servidor:5672/" in shown
@@ -156,7 +160,8 @@ def test_another_program_on_the_broker_port_is_reported(offline_kit):
     with socket.create_server(("127.0.0.1", 0)) as server:
         port = server.getsockname()[1]
         assert f"✘ en 127.0.0.1:{port} responde otro programa" in run_doctor(
-            offline_kit.using(url=f"amqp://guest:guest@127.0.0.1:{port}/"), 1)
+            offline_kit.using(url=f"amqp://guest:guest@127.0.0.1:{port}/"), 1
+        )
 
 
 def test_a_frozen_broker_is_not_called_another_program(own_kit, monkeypatch):
@@ -174,7 +179,8 @@ def test_an_invalid_setting_is_one_line_and_the_checks_continue(offline_kit):
 
 def test_a_python_without_sqlite_or_with_an_old_one_is_reported(kit, tmp_path, monkeypatch):
     (tmp_path / "_sqlite3.py").write_text(
-        "raise ModuleNotFoundError('No module named _sqlite3', name='_sqlite3')")
+        "raise ModuleNotFoundError('No module named _sqlite3', name='_sqlite3')"
+    )
     assert "✘ A este Python le falta sqlite3" in run_doctor(kit, 1, PYTHONPATH=str(tmp_path))
     result = kit.run("loyalty_consumer_simple.py", PYTHONPATH=str(tmp_path))
     assert (result.returncode, result.stderr) == (78, f"{cli.NO_SQLITE}\n")
@@ -198,8 +204,11 @@ def test_an_unavailable_mail_server_is_reported(kit):
 def test_a_terminal_without_utf_8_gets_advice(kit):
     result = kit.run("kit.py", "doctor", PYTHONUTF8="0", PYTHONIOENCODING="ascii")
     assert result.returncode == 1 and "Traceback" not in result.stderr
-    assert [line for line in result.stdout.splitlines()
-            if line.startswith("? lo que se imprime va en ascii: escribe")]
+    assert [
+        line
+        for line in result.stdout.splitlines()
+        if line.startswith("? lo que se imprime va en ascii: escribe")
+    ]
 
 
 def test_missing_packages_are_reported_without_changing_anything(offline_kit, tmp_path):
@@ -207,9 +216,14 @@ def test_missing_packages_are_reported_without_changing_anything(offline_kit, tm
     copy_packages(copy, "tools")
     for name in ("kit.py", "requirements.txt", ".env.example"):
         shutil.copy(ROOT / name, copy / name.replace(".example", ""))
-    result = subprocess.run([sys.executable, "-S", str(copy / "kit.py"), "doctor"],
-                            env=offline_kit.environment(),
-                            capture_output=True, text=True, encoding="utf-8", timeout=60)
+    result = subprocess.run(
+        [sys.executable, "-S", str(copy / "kit.py"), "doctor"],
+        env=offline_kit.environment(),
+        capture_output=True,
+        text=True,
+        encoding="utf-8",
+        timeout=60,
+    )
     assert result.returncode == 1, result.stderr
     assert "✘ A este Python le faltan los paquetes del kit" in result.stdout
     assert "Traceback" not in result.stderr
@@ -242,11 +256,15 @@ def test_every_broker_of_the_kit_has_the_user_of_env_example_which_is_the_defaul
 
 
 def test_broker_up_without_compose_starts_a_node_that_the_scripts_find(
-        server, own_state, docker_without_compose, tmp_path, monkeypatch, capsys):
+    server, own_state, docker_without_compose, tmp_path, monkeypatch, capsys
+):
     login = "espa%C3%B1ol:contrase%C3%B1a%23%20%22"
     # Its management port is 10,000 higher. Other tests choose neither.
-    port = next(port for port in random.sample(range(6_000, 9_000), 100)
-                if is_free(port) and is_free(port + 10_000))
+    port = next(
+        port
+        for port in random.sample(range(6_000, 9_000), 100)
+        if is_free(port) and is_free(port + 10_000)
+    )
     kit = Kit(f"amqp://{login}@127.0.0.1:{port}/%2F", tmp_path / "state")
     monkeypatch.setenv("RABBITMQ_URL", kit.url)
     try:
@@ -254,8 +272,15 @@ def test_broker_up_without_compose_starts_a_node_that_the_scripts_find(
         shown = capsys.readouterr()
         assert NO_COMPOSE in shown.err
         assert "pon en .env" not in shown.out and "contrase%" not in shown.out
-        kit.run_ok("events_publisher_levels.py", "--level", "3", "--nombre", "Ana",
-                   "--email", "ana@eco.com")
+        kit.run_ok(
+            "events_publisher_levels.py",
+            "--level",
+            "3",
+            "--nombre",
+            "Ana",
+            "--email",
+            "ana@eco.com",
+        )
         monkeypatch.setenv("RABBITMQ_URL", kit.url.replace(login, f"other:{SECRET}"))
         assert service.status(yes=False) == 0
         shown = capsys.readouterr().out
@@ -265,13 +290,18 @@ def test_broker_up_without_compose_starts_a_node_that_the_scripts_find(
         assert service.down(yes=False) == 0
 
 
-@pytest.mark.parametrize("typed, yes, code, words", [
-    ("sí\n", False, 0, "¿Usarlo? [s/N] Ya hay un broker en marcha"),
-    ("\n", False, 1, "No se usa. Detenlo y repite la orden"),
-    ("\n", True, 0, "Los scripts lo usarán y crearán en él sus colas."),
-    (None, False, 0, "Los scripts lo usarán y crearán en él sus colas.")])
+@pytest.mark.parametrize(
+    "typed, yes, code, words",
+    [
+        ("sí\n", False, 0, "¿Usarlo? [s/N] Ya hay un broker en marcha"),
+        ("\n", False, 1, "No se usa. Detenlo y repite la orden"),
+        ("\n", True, 0, "Los scripts lo usarán y crearán en él sus colas."),
+        (None, False, 0, "Los scripts lo usarán y crearán en él sus colas."),
+    ],
+)
 def test_broker_up_asks_before_it_uses_a_broker_that_others_started(
-        shared_node, own_state, monkeypatch, capsys, typed, yes, code, words):
+    shared_node, own_state, monkeypatch, capsys, typed, yes, code, words
+):
     monkeypatch.delenv("RABBITMQ_URL", raising=False)
     monkeypatch.setattr(config, "dotenv", lambda: {"RABBITMQ_URL": shared_node.url})
     monkeypatch.setattr(sys, "stdin", io.StringIO(typed))
@@ -283,7 +313,8 @@ def test_broker_up_asks_before_it_uses_a_broker_that_others_started(
 
 
 def test_a_broker_that_rabbitmq_url_names_is_used_without_a_question(
-        shared_node, own_state, monkeypatch, capsys):
+    shared_node, own_state, monkeypatch, capsys
+):
     monkeypatch.setenv("RABBITMQ_URL", shared_node.url)
     monkeypatch.setattr(sys, "stdin", None)
     assert service.up(yes=False) == 0
@@ -297,7 +328,8 @@ def test_the_user_of_docker_compose_is_read_as_the_other_settings_are(tmp_path, 
 
 
 def test_the_environment_changes_the_user_of_docker_compose_and_of_the_scripts(
-        tmp_path, monkeypatch):
+    tmp_path, monkeypatch
+):
     monkeypatch.setattr(config, "ROOT", tmp_path)
     shutil.copy(ROOT / ".env.example", tmp_path / ".env")
     monkeypatch.delenv("RABBITMQ_URL", raising=False)
@@ -307,7 +339,8 @@ def test_the_environment_changes_the_user_of_docker_compose_and_of_the_scripts(
 
 
 def test_broker_up_sets_the_data_of_an_older_rabbitmq_aside_only_with_a_yes(
-        server, own_state, docker_without_compose, tmp_path, monkeypatch, capsys):
+    server, own_state, docker_without_compose, tmp_path, monkeypatch, capsys
+):
     monkeypatch.setenv("RABBITMQ_URL", f"amqp://guest:guest@127.0.0.1:{free_port()}/%2F")
     assert service.up(yes=False) == service.down(yes=False) == 0
     [flags] = (tmp_path / "broker" / "data").glob("*-feature_flags")
@@ -328,13 +361,22 @@ def test_broker_up_sets_the_data_of_an_older_rabbitmq_aside_only_with_a_yes(
 # ---------------------------------------------------------------- a node that does not start
 
 
-@pytest.mark.parametrize("port, use", [("port", "AMQP"), ("management", "página de gestión"),
-                                       ("distribution", "entre nodos"), ("epmd", "epmd")])
+@pytest.mark.parametrize(
+    "port, use",
+    [
+        ("port", "AMQP"),
+        ("management", "página de gestión"),
+        ("distribution", "entre nodos"),
+        ("epmd", "epmd"),
+    ],
+)
 def test_a_node_whose_port_is_taken_names_the_port(server, tmp_path, port, use):
     with Node(tmp_path / "node") as own:
         number = own._ports[port]
-        with (socket.create_server(("127.0.0.1", number)),
-              pytest.raises(PortTaken, match=rf"usa el puerto {number} \({use}")):
+        with (
+            socket.create_server(("127.0.0.1", number)),
+            pytest.raises(PortTaken, match=rf"usa el puerto {number} \({use}"),
+        ):
             own.start()
         assert own.pid is None
 
@@ -347,9 +389,19 @@ def test_processes_at_the_same_time_choose_different_ports():
         sys.stdin.read()  # until all have chosen
     """
     with ExitStack() as running:
-        processes = [running.enter_context(subprocess.Popen(
-            [sys.executable, "-c", program], cwd=ROOT, stdin=subprocess.PIPE,
-            stdout=subprocess.PIPE, text=True, encoding="utf-8")) for _ in range(5)]
+        processes = [
+            running.enter_context(
+                subprocess.Popen(
+                    [sys.executable, "-c", program],
+                    cwd=ROOT,
+                    stdin=subprocess.PIPE,
+                    stdout=subprocess.PIPE,
+                    text=True,
+                    encoding="utf-8",
+                )
+            )
+            for _ in range(5)
+        ]
         chosen = [port for process in processes for port in process.stdout.readline().split()]
         for process in processes:
             process.stdin.close()
@@ -368,7 +420,9 @@ def test_a_new_node_chooses_again_if_a_port_is_taken_meanwhile(server, tmp_path,
 
 
 def test_a_node_that_cannot_start_quotes_the_first_error_of_its_log(server, tmp_path):
-    with (Node(tmp_path / "node", configuration="no.such.setting = 1\n") as own,
-          pytest.raises(NodeError, match=r"arrancó: .*no\.such\.setting") as failure):
+    with (
+        Node(tmp_path / "node", configuration="no.such.setting = 1\n") as own,
+        pytest.raises(NodeError, match=r"arrancó: .*no\.such\.setting") as failure,
+    ):
         own.start()
     assert len(str(failure.value).splitlines()) == 1

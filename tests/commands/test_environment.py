@@ -23,8 +23,9 @@ def prepared(tmp_path_factory):
     with zipfile.ZipFile(folder / "paquetes" / f"{NAME}-1.0-py3-none-any.whl", "w") as wheel:
         wheel.writestr(f"{NAME}.py", "print('hola')")
         wheel.writestr(f"{INFO}/METADATA", f"Metadata-Version: 2.1\nName: {NAME}\nVersion: 1.0\n")
-        wheel.writestr(f"{INFO}/WHEEL", "Wheel-Version: 1.0\nRoot-Is-Purelib: true\n"
-                                        "Tag: py3-none-any\n")
+        wheel.writestr(
+            f"{INFO}/WHEEL", "Wheel-Version: 1.0\nRoot-Is-Purelib: true\nTag: py3-none-any\n"
+        )
         wheel.writestr(f"{INFO}/RECORD", "")
     with pytest.MonkeyPatch.context() as patch:
         without_internet(patch, folder)
@@ -79,6 +80,7 @@ def test_without_the_packages_a_sentence_says_so(folder):
 
 def test_an_environment_of_another_system_is_made_anew(folder, monkeypatch):
     """Windows keeps the packages elsewhere than Linux and a Mac do."""
+
     def make(*_):
         raise environment.VenvError("made anew")
 
@@ -101,13 +103,17 @@ def ensured(folder, **more):
 
 
 def test_settings_of_pip_say_where_packages_come_from_and_not_where_they_go(
-        prepared, folder, monkeypatch):
+    prepared, folder, monkeypatch
+):
     """In an active .venv without pip: https://github.com/Comfy-Org/ComfyUI-Manager/issues/1828"""
-    subprocess.run([sys.executable, "-m", "venv", "--clear", "--without-pip", folder / ".venv"],
-                   check=True)
+    subprocess.run(
+        [sys.executable, "-m", "venv", "--clear", "--without-pip", folder / ".venv"], check=True
+    )
     elsewhere = folder / "elsewhere"
-    (folder / "pip.conf").write_text(f"[global]\nfind-links = {(prepared / 'paquetes').as_uri()}\n"
-                                     "[install]\nuser = true\nroot = elsewhere\n")
+    (folder / "pip.conf").write_text(
+        f"[global]\nfind-links = {(prepared / 'paquetes').as_uri()}\n"
+        "[install]\nuser = true\nroot = elsewhere\n"
+    )
     monkeypatch.setenv("PIP_CONFIG_FILE", str(folder / "pip.conf"))
     monkeypatch.delenv("PIP_FIND_LINKS", raising=False)
     for name, value in {"USER": "yes", "TARGET": elsewhere, "PREFIX": elsewhere}.items():

@@ -22,28 +22,33 @@ from tools.system.ports import free_port
 
 pytestmark = [
     pytest.mark.any_broker,
-    pytest.mark.skipif(sys.platform == "darwin", reason="macOS has no 127.0.0.2")]
+    pytest.mark.skipif(sys.platform == "darwin", reason="macOS has no 127.0.0.2"),
+]
 GOOD = "amqp://ana:luna-7@192.168.1.20:5672/ana"
 
 
 # ---------------------------------------------------------------- what was typed
 
 
-@pytest.mark.parametrize("typed, words", [
-    (GOOD.replace("amqp:", "ampq:"), "empezar por amqp://"),
-    (GOOD.replace("//", "/", 1), "empezar por amqp://"),
-    (GOOD.replace("-", "\u2013"), "«\u2013»"),
-    (GOOD.replace(":luna", ": luna"), "un espacio"),
-    (GOOD.replace("168.1", "168,1"), "una coma"),
-    (GOOD.replace("@", ""), "la @"),
-    (GOOD.replace(":luna-7", ""), "usuario:contraseña"),
-    (GOOD.replace("192.168.1.20", ""), "el servidor"),
-    (GOOD.replace("192.168.1.20", "192.168.120"), "«192.168.120»: son cuatro números"),
-    (GOOD.replace("192.168.1.20", "192.168.1.200.1"), "cuatro números"),
-    (GOOD.replace("192.168.1.20", "192.168.1.2000"), "cuatro números"),
-    (GOOD.replace("5672", "567Z"), "«567Z»"),
-    (GOOD.replace("5672", "15672"), "la página de gestión"),
-    (GOOD + "/", "una barra de más")])
+@pytest.mark.parametrize(
+    "typed, words",
+    [
+        (GOOD.replace("amqp:", "ampq:"), "empezar por amqp://"),
+        (GOOD.replace("//", "/", 1), "empezar por amqp://"),
+        (GOOD.replace("-", "\u2013"), "«\u2013»"),
+        (GOOD.replace(":luna", ": luna"), "un espacio"),
+        (GOOD.replace("168.1", "168,1"), "una coma"),
+        (GOOD.replace("@", ""), "la @"),
+        (GOOD.replace(":luna-7", ""), "usuario:contraseña"),
+        (GOOD.replace("192.168.1.20", ""), "el servidor"),
+        (GOOD.replace("192.168.1.20", "192.168.120"), "«192.168.120»: son cuatro números"),
+        (GOOD.replace("192.168.1.20", "192.168.1.200.1"), "cuatro números"),
+        (GOOD.replace("192.168.1.20", "192.168.1.2000"), "cuatro números"),
+        (GOOD.replace("5672", "567Z"), "«567Z»"),
+        (GOOD.replace("5672", "15672"), "la página de gestión"),
+        (GOOD + "/", "una barra de más"),
+    ],
+)
 def test_a_typing_error_is_told_with_its_part_before_anything_else(typed, words, tmp_path):
     with pytest.raises(config.ConfigError) as told:
         join.main(typed, None, yes=False)
@@ -57,9 +62,15 @@ def test_a_url_typed_in_two_words_has_a_space_too_many():
         kit_script.main(["join", first, second])
 
 
-@pytest.mark.parametrize("typed", [
-    GOOD, "amqps://ana:luna-7@broker.ies.es/ana", "amqp://guest:guest@127.0.0.1:5672/%2F",
-    "amqp://ana:luna-7@[fe80::1]:5672/clase"])
+@pytest.mark.parametrize(
+    "typed",
+    [
+        GOOD,
+        "amqps://ana:luna-7@broker.ies.es/ana",
+        "amqp://guest:guest@127.0.0.1:5672/%2F",
+        "amqp://ana:luna-7@[fe80::1]:5672/clase",
+    ],
+)
 def test_a_right_url_has_no_typing_error(typed):
     assert reach.typing_error(typed) == ""
 
@@ -114,9 +125,13 @@ def test_a_machine_that_is_off_is_told(code, monkeypatch):
     assert "En esta red no hay ningún equipo 127.0.0.2" in unreachable("127.0.0.2", 5672)
 
 
-@pytest.mark.parametrize("own, silence, nobody", [
-    ("192.168.1.31", "el cortafuegos de ese equipo", "En esta red no hay ningún equipo"),
-    ("192.168.43.7", "parece estar en otra red", "conéctate a la red del aula")])
+@pytest.mark.parametrize(
+    "own, silence, nobody",
+    [
+        ("192.168.1.31", "el cortafuegos de ese equipo", "En esta red no hay ningún equipo"),
+        ("192.168.43.7", "parece estar en otra red", "conéctate a la red del aula"),
+    ],
+)
 def test_another_network_is_told_from_a_machine_that_hides_or_is_off(own, silence, nobody):
     theirs = "192.168.1.20"
     assert silence in reach.silence(theirs, 5672, own, theirs)
@@ -143,8 +158,9 @@ def broker(shared_node):
     management = shared_node.management
     management.request("PUT", "users/ana", {"password": "luna-7", "tags": "management"})
     management.create_vhost("ana")
-    management.request("PUT", "permissions/ana/ana",
-                   {"configure": ".*", "write": ".*", "read": ".*"})
+    management.request(
+        "PUT", "permissions/ana/ana", {"configure": ".*", "write": ".*", "read": ".*"}
+    )
     port = free_port()
     page = port + 10_000  # where the kit looks for it
     with OtherHost(shared_node.port, port=port), OtherHost(shared_node.management_port, port=page):
@@ -168,13 +184,17 @@ def test_it_writes_env_once_and_says_what_to_type_next(laptop, broker, capsys):
     assert config.load().urls == (url,)
 
 
-@pytest.mark.parametrize("login, vhost, words", [
-    ("ana:luna-1", "ana", "revisa los dos, letra a letra"),
-    ("anna:luna-7", "ana", "Revisa cuál de los dos"),
-    ("ana:luna-7", "anna", "ningún vhost «anna»"),
-    ("ana:luna-7", "%2F", "ningún vhost «/»"),
-    ("ana:luna-7", "", "le falta el final: detrás del puerto va /ana"),
-    ("guest:wrong", "ana", "guest solo entra desde el equipo del broker")])  # from 127.0.0.1 it may
+@pytest.mark.parametrize(
+    "login, vhost, words",
+    [
+        ("ana:luna-1", "ana", "revisa los dos, letra a letra"),
+        ("anna:luna-7", "ana", "Revisa cuál de los dos"),
+        ("ana:luna-7", "anna", "ningún vhost «anna»"),
+        ("ana:luna-7", "%2F", "ningún vhost «/»"),
+        ("ana:luna-7", "", "le falta el final: detrás del puerto va /ana"),
+        ("guest:wrong", "ana", "guest solo entra desde el equipo del broker"),
+    ],
+)  # from 127.0.0.1 it may
 def test_a_login_that_the_broker_refuses_is_told_with_its_part(login, vhost, words, laptop, broker):
     with pytest.raises(config.ConfigError) as told:
         join.main(f"amqp://{login}@{broker}/{vhost}", None, yes=False)
@@ -188,8 +208,9 @@ def test_a_broker_without_tls_is_told(laptop, broker):
     assert "ahí no se habla TLS" in str(told.value) and "broker up" not in str(told.value)
 
 
-def test_the_page_of_a_classroom_on_another_port_is_written_and_forgotten(laptop, broker,
-                                                                        shared_node):
+def test_the_page_of_a_classroom_on_another_port_is_written_and_forgotten(
+    laptop, broker, shared_node
+):
     page = shared_node.management_url
     url = f"amqp://ana:luna-7@{broker}/ana"
     join.main(url, page, yes=False)
@@ -211,8 +232,9 @@ def test_a_page_that_does_not_speak_http_tells_no_time():
         answered.result()
 
 
-def test_a_clock_that_is_wrong_and_a_variable_that_wins_are_named(laptop, broker, monkeypatch,
-                                                                  capsys):
+def test_a_clock_that_is_wrong_and_a_variable_that_wins_are_named(
+    laptop, broker, monkeypatch, capsys
+):
     now = join.time.time
     monkeypatch.setattr(join.time, "time", lambda: now() - 3 * 3600)
     monkeypatch.setenv("RABBITMQ_URL", "amqp://guest:guest@127.0.0.1:5672/%2F")
@@ -231,15 +253,28 @@ def test_after_it_the_scripts_of_that_folder_use_the_broker(broker, tmp_path):
     for file in [*ROOT.glob("*.py"), ROOT / "requirements.txt"]:
         shutil.copy(file, folder)
     (folder / ".venv").symlink_to(environment.VENV.resolve(), target_is_directory=True)
-    clean = {name: value for name, value in Kit("", tmp_path).environment().items()
-             if name not in config.DEFAULTS}
+    clean = {
+        name: value
+        for name, value in Kit("", tmp_path).environment().items()
+        if name not in config.DEFAULTS
+    }
 
     def run(*arguments: str):
-        return subprocess.run([sys.executable, *arguments], cwd=folder, env=clean, timeout=60,
-                              capture_output=True, text=True, encoding="utf-8")
+        return subprocess.run(
+            [sys.executable, *arguments],
+            cwd=folder,
+            env=clean,
+            timeout=60,
+            capture_output=True,
+            text=True,
+            encoding="utf-8",
+        )
 
-    joined = run("-c", "from terminal import cli; from tools import join; cli.run(lambda:"
-                 f" join.main('amqp://ana:luna-7@{broker}/ana', None, False))")
+    joined = run(
+        "-c",
+        "from terminal import cli; from tools import join; cli.run(lambda:"
+        f" join.main('amqp://ana:luna-7@{broker}/ana', None, False))",
+    )
     assert joined.returncode == 0, joined.stdout + joined.stderr
     created = run("setup_queues.py")
     assert created.returncode == 0 and "loyalty_queue" in created.stdout, created.stderr
@@ -260,8 +295,12 @@ def test_all_other_lines_keep_their_text_encoding_and_ends(encoding, line_end, l
     assert dotenv_file.write(file, {"RABBITMQ_URL": GOOD})
     text = file.read_bytes().decode(encoding)
     assert text.split(line_end) == [
-        "# El broker", "", f"#  export RABBITMQ_URL = '{OLD}'  # mío", f"RABBITMQ_URL={GOOD}",
-        "RETRY_DELAYS=1,2,4"]
+        "# El broker",
+        "",
+        f"#  export RABBITMQ_URL = '{OLD}'  # mío",
+        f"RABBITMQ_URL={GOOD}",
+        "RETRY_DELAYS=1,2,4",
+    ]
     assert config.load().urls == (GOOD,)
     assert config.load().retry_delays == (1, 2, 4)
     assert not dotenv_file.write(file, {"RABBITMQ_URL": GOOD})
@@ -271,8 +310,11 @@ def test_comments_in_an_ansi_code_page_and_the_end_of_ms_dos_stay(laptop):
     file = laptop / ".env"
     file.write_bytes("# contraseña\r\nRETRY_DELAYS=1".encode("cp1252") + b"\x1a")
     dotenv_file.write(file, {"RABBITMQ_URL": GOOD})
-    assert file.read_bytes() == ("# contraseña\r\nRETRY_DELAYS=1\r\n".encode("cp1252")
-                                 + f"RABBITMQ_URL={GOOD}\r\n".encode() + b"\x1a")
+    assert file.read_bytes() == (
+        "# contraseña\r\nRETRY_DELAYS=1\r\n".encode("cp1252")
+        + f"RABBITMQ_URL={GOOD}\r\n".encode()
+        + b"\x1a"
+    )
     assert config.load().urls == (GOOD,)
 
 
@@ -280,6 +322,7 @@ def test_to_and_fro_between_two_urls_leaves_one_comment_each(laptop):
     file = laptop / ".env"
     for url in [GOOD, OLD] * 3:
         dotenv_file.write(file, {"RABBITMQ_URL": url})
-    assert sorted(file.read_text().split()) == sorted([
-        f"#RABBITMQ_URL={OLD}", f"#RABBITMQ_URL={GOOD}", f"RABBITMQ_URL={OLD}"])
+    assert sorted(file.read_text().split()) == sorted(
+        [f"#RABBITMQ_URL={OLD}", f"#RABBITMQ_URL={GOOD}", f"RABBITMQ_URL={OLD}"]
+    )
     assert config.load().urls == (OLD,)

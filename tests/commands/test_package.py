@@ -37,14 +37,31 @@ def builder(tmp_path_factory) -> Path:
 def source(tmp_path_factory) -> Path:
     """Return a copy of the repository, without its history: a build leaves files beside it."""
     copy = tmp_path_factory.mktemp("código fuente") / "kit"
-    return shutil.copytree(ROOT, copy, ignore=shutil.ignore_patterns(
-        ".git", ".venv", ".state", ".env", "node_modules", ".*_cache", "build", "*.egg-info"))
+    return shutil.copytree(
+        ROOT,
+        copy,
+        ignore=shutil.ignore_patterns(
+            ".git", ".venv", ".state", ".env", "node_modules", ".*_cache", "build", "*.egg-info"
+        ),
+    )
 
 
 def build(builder: Path, source, folder: Path) -> Path:
     """Build a wheel from what pip accepts: a folder, an archive, a URL."""
-    succeeded(run(builder, "-m", "pip", "wheel", "--no-deps", "--no-build-isolation",
-                  "--wheel-dir", folder, source, folder=folder))
+    succeeded(
+        run(
+            builder,
+            "-m",
+            "pip",
+            "wheel",
+            "--no-deps",
+            "--no-build-isolation",
+            "--wheel-dir",
+            folder,
+            source,
+            folder=folder,
+        )
+    )
     [wheel] = folder.glob("*.whl")
     return wheel
 
@@ -66,14 +83,26 @@ def test_the_wheel_is_one_small_package_with_all_that_a_class_opens(wheel):
     top = {name.partition("/")[0] for name in names(wheel)}
     assert top == {"rabbitmq_en_clase", wheel.name.replace("-py3-none-any.whl", ".dist-info")}
     kit = {name.removeprefix("rabbitmq_en_clase/kit/") for name in names(wheel)}
-    wanted = {path.relative_to(ROOT).as_posix()
-              for pattern in ("*.py", "*.md", "common/**/*", "ecomarket/**/*", "terminal/**/*",
-                              "tools/**/*", "retos/*", "docs/*", "lecciones/*")
-              for path in ROOT.glob(pattern)
-              if path.is_file() and path.suffix != ".pyc"}
+    wanted = {
+        path.relative_to(ROOT).as_posix()
+        for pattern in (
+            "*.py",
+            "*.md",
+            "common/**/*",
+            "ecomarket/**/*",
+            "terminal/**/*",
+            "tools/**/*",
+            "retos/*",
+            "docs/*",
+            "lecciones/*",
+        )
+        for path in ROOT.glob(pattern)
+        if path.is_file() and path.suffix != ".pyc"
+    }
     assert wanted <= kit, wanted - kit
-    assert [name for name in kit if name.startswith(("tests", "benchmarks"))
-            or name.endswith(".pyc")] == []
+    assert [
+        name for name in kit if name.startswith(("tests", "benchmarks")) or name.endswith(".pyc")
+    ] == []
 
 
 def sdist(builder: Path, source: Path, folder: Path) -> Path:
@@ -97,8 +126,9 @@ def git_url(builder: Path, source: Path, folder: Path) -> str:
 
 
 @pytest.mark.parametrize("packed", [sdist, zip_of_the_repository, git_url])
-def test_every_way_to_hand_over_the_kit_gives_the_same_wheel(packed, builder, source, wheel,
-                                                             tmp_path):
+def test_every_way_to_hand_over_the_kit_gives_the_same_wheel(
+    packed, builder, source, wheel, tmp_path
+):
     again = build(builder, packed(builder, source, tmp_path), tmp_path)
     assert names(again) == names(wheel)
 
@@ -112,8 +142,13 @@ def test_the_five_minute_demo_runs_from_the_wheel_alone(wheel, kit, tmp_path, mo
     succeeded(run(new_environment(installed), "-m", "pip", "install", wheel, folder=tmp_path))
     before = files(installed)
     desk.mkdir()
-    played = run(installed / COMMAND, "demo", "--yes", folder=desk,
-                 env=kit.environment(RABBITMQ_MANAGEMENT_URL=kit.node.management_url))
+    played = run(
+        installed / COMMAND,
+        "demo",
+        "--yes",
+        folder=desk,
+        env=kit.environment(RABBITMQ_MANAGEMENT_URL=kit.node.management_url),
+    )
     assert played.returncode == 0, played.stdout + played.stderr
     assert "Aquí no hay ningún kit: se crea en la carpeta rabbitmq-en-clase." in played.stdout
     assert files(installed) == before
@@ -148,9 +183,15 @@ class Installed:
 
     def __call__(self, *arguments: str, code: int = 0, folder: str = ".") -> str:
         """Return what it prints; assert its exit code, and that it has no traceback."""
-        done = run(sys.executable, "-m", "rabbitmq_en_clase", *arguments, folder=self.desk / folder,
-                   env=os.environ | {"PYTHONPATH": str(self.site), "PYTHONUTF8": "1",
-                                     "PYTHONDONTWRITEBYTECODE": "1"})
+        done = run(
+            sys.executable,
+            "-m",
+            "rabbitmq_en_clase",
+            *arguments,
+            folder=self.desk / folder,
+            env=os.environ
+            | {"PYTHONPATH": str(self.site), "PYTHONUTF8": "1", "PYTHONDONTWRITEBYTECODE": "1"},
+        )
         assert (done.returncode, "Traceback" in done.stderr) == (code, False), done
         return done.stdout + done.stderr
 
@@ -165,8 +206,11 @@ def files(folder: Path) -> list[Path]:
 
 
 def content(folder: Path) -> dict[str, bytes]:
-    return {path.relative_to(folder).as_posix(): path.read_bytes() for path in folder.rglob("*")
-            if path.is_file() and path.suffix != ".pyc" and ".state" not in path.parts}
+    return {
+        path.relative_to(folder).as_posix(): path.read_bytes()
+        for path in folder.rglob("*")
+        if path.is_file() and path.suffix != ".pyc" and ".state" not in path.parts
+    }
 
 
 def test_init_copies_the_kit_and_ends_with_the_next_command(command):
@@ -186,8 +230,9 @@ def test_what_init_writes_can_be_changed_also_if_the_package_is_read_only(comman
         path.chmod(0o755)
     plain = command.desk / "plain"
     plain.touch()
-    assert {path.stat().st_mode for path in (command.desk / "clase").rglob("*")
-            if path.is_file()} == {plain.stat().st_mode}
+    assert {
+        path.stat().st_mode for path in (command.desk / "clase").rglob("*") if path.is_file()
+    } == {plain.stat().st_mode}
 
 
 def test_init_changes_nothing_that_is_there_and_names_what_differs(command):
@@ -196,7 +241,9 @@ def test_init_changes_nothing_that_is_there_and_names_what_differs(command):
     printed = command("init", ".", code=cli.EXIT_PARTLY)
     assert "\n  README.md\n" in printed and "kit.py\n" not in printed.partition("Con init")[0]
     assert content(command.desk) == content(command.kit) | {
-        "README.md": b"mis notas", "otra cosa.txt": "mía".encode()}
+        "README.md": b"mis notas",
+        "otra cosa.txt": "mía".encode(),
+    }
 
 
 def test_init_brings_back_a_deleted_file_beside_a_changed_one(command):
@@ -232,8 +279,10 @@ def test_an_update_brings_the_new_files_and_keeps_what_a_person_changed(command)
     assert content(made) == before  # half a version would break it
     printed = command("init", "--update", folder="clase/retos")  # the kit's folder is above
     assert f"Tu {CHANGED} se llama ahora {CHANGED}.orig." in printed and "README" not in printed
-    expected = content(command.kit) | {f"{CHANGED}.orig": "mío".encode(),
-                                       "notas.txt": "mías".encode()}
+    expected = content(command.kit) | {
+        f"{CHANGED}.orig": "mío".encode(),
+        "notas.txt": "mías".encode(),
+    }
     assert content(made) == expected
     (made / CHANGED).write_bytes("mío otra vez".encode())
     command("init", "--update", "clase")
@@ -247,14 +296,18 @@ def test_a_folder_that_cannot_be_written_is_one_sentence(command):
     assert "archivo" in printed
 
 
-@pytest.mark.parametrize("arguments, code, words", [
-    (("demo", "--help"), 0, "uso: rabbitmq-en-clase demo "),
-    (("--help",), 0, "rabbitmq-en-clase init"),
-    (("--version",), 0, "rabbitmq-en-clase "),
-    (("domo",), cli.EXIT_USAGE, "Mira la ayuda: rabbitmq-en-clase --help"),
-    (("init", "--updat"), cli.EXIT_USAGE, "Mira la ayuda: rabbitmq-en-clase --help"),
-    (("test", "--yes"), cli.EXIT_CHECK_FAILED, "git clone"),
-    (("bench",), cli.EXIT_CHECK_FAILED, "git clone")])
+@pytest.mark.parametrize(
+    "arguments, code, words",
+    [
+        (("demo", "--help"), 0, "uso: rabbitmq-en-clase demo "),
+        (("--help",), 0, "rabbitmq-en-clase init"),
+        (("--version",), 0, "rabbitmq-en-clase "),
+        (("domo",), cli.EXIT_USAGE, "Mira la ayuda: rabbitmq-en-clase --help"),
+        (("init", "--updat"), cli.EXIT_USAGE, "Mira la ayuda: rabbitmq-en-clase --help"),
+        (("test", "--yes"), cli.EXIT_CHECK_FAILED, "git clone"),
+        (("bench",), cli.EXIT_CHECK_FAILED, "git clone"),
+    ],
+)
 def test_no_folder_is_made_for_a_command_that_needs_none(command, arguments, code, words):
     assert words in command(*arguments, code=code)
     assert list(command.desk.iterdir()) == []

@@ -51,10 +51,18 @@ def test_its_scripts_are_short_and_nothing_in_it_names_the_packages_of_the_kit()
     assert [name for name, text in files.items() if "common" in text or "ecomarket" in text] == []
 
 
-@pytest.mark.parametrize("name, package", [
-    ("mi-servicio", "mi_servicio"), ("email", "rabbit_email"), ("2026", "rabbit_2026"),
-    ("Ledger", "rabbit_ledger"), ("class", "rabbit_class"), ("pika", "rabbit_pika"),
-    ("🐇", "rabbit")])
+@pytest.mark.parametrize(
+    "name, package",
+    [
+        ("mi-servicio", "mi_servicio"),
+        ("email", "rabbit_email"),
+        ("2026", "rabbit_2026"),
+        ("Ledger", "rabbit_ledger"),
+        ("class", "rabbit_class"),
+        ("pika", "rabbit_pika"),
+        ("🐇", "rabbit"),
+    ],
+)
 def test_the_package_has_a_name_that_can_be_imported_and_hides_nothing(name, package):
     assert take.package_name(name) == package
 
@@ -88,8 +96,10 @@ def test_the_folder_passes_strict_mypy_and_a_misspelt_verb_does_not(offline, fol
 
 def test_two_events_of_one_order_are_both_billed_to_the_cent(kit, folder):
     totals = ["12345678901234567.89", "-0.10"]
-    codes = [start(kit, folder, sys.executable, "publisher.py", total, "--order", "7").end()
-             for total in (*totals, "19,90")]
+    codes = [
+        start(kit, folder, sys.executable, "publisher.py", total, "--order", "7").end()
+        for total in (*totals, "19,90")
+    ]
     assert codes == [0, 0, 2]
     start(kit, folder, sys.executable, "consumer.py").wait_for("done facturado", count=2)
     with closing(sqlite3.connect(folder / "billing.db")) as db:
@@ -97,7 +107,8 @@ def test_two_events_of_one_order_are_both_billed_to_the_cent(kit, folder):
 
 
 def test_from_another_folder_it_skips_a_duplicate_and_keeps_another_event_of_that_id(
-        kit, folder, tmp_path):
+    kit, folder, tmp_path
+):
     first = start(kit, folder, sys.executable, "consumer.py")
     first.wait_for("consuming from")
     kit.publish(b'{"id": 7, "total": 20}', queue="billing_queue")

@@ -67,11 +67,16 @@ def test_importing_a_copy_changes_nothing_in_the_program(service, name):
 
 def test_in_the_kit_an_import_adds_only_the_list_of_earlier_names():
     assert printed(ROOT, sys.executable, "-c", IMPORT_ALL, "common") == (
-        "ecomarket ecomarket.released")
+        "ecomarket ecomarket.released"
+    )
 
 
 def test_without_a_broker_it_prints_nothing_and_its_error_has_a_code_and_a_cause(service):
-    assert printed(service, *BARE_PYTHON, "-c", """
+    assert printed(
+        service,
+        *BARE_PYTHON,
+        "-c",
+        """
 from rabbit.settings import Settings
 from rabbit.subscribing import Subscriber
 try:
@@ -79,7 +84,8 @@ try:
         list(consumer.basic_consume("a"))
 except Exception as error:
     print(error.code, type(error.__cause__).__module__)
-""").startswith("unreachable pika.")
+""",
+    ).startswith("unreachable pika.")
 
 
 def test_a_service_bills_each_order_once_while_it_and_the_broker_are_killed(own_kit, service):
@@ -183,8 +189,10 @@ def test_a_message_that_cannot_be_written_does_not_spoil_the_next(kit):
     assert [body for _, body in kit.messages(QUEUE)] == [b"second"]
 
 
-@pytest.mark.parametrize("password, kind, code", [
-    ("s3cret", BrokerRefuses, "login"), ("s3cret/x", ConfigError, "settings")])
+@pytest.mark.parametrize(
+    "password, kind, code",
+    [("s3cret", BrokerRefuses, "login"), ("s3cret/x", ConfigError, "settings")],
+)
 def test_no_error_and_no_repr_shows_the_password(kit, password, kind, code):
     url = kit.url.replace(":guest", f":{password}")
     with pytest.raises(kind) as raised, connect(Settings((url,))):
@@ -194,8 +202,10 @@ def test_no_error_and_no_repr_shows_the_password(kit, password, kind, code):
     assert "s3cret" not in repr([settings, raised.value, raised.value.__cause__])
 
 
-@pytest.mark.parametrize("wrong", [
-    {"urls": "amqp://127.0.0.1"}, {"urls": ()}, {"queues": "a"}, {"queue_type": "Classic"}])
+@pytest.mark.parametrize(
+    "wrong",
+    [{"urls": "amqp://127.0.0.1"}, {"urls": ()}, {"queues": "a"}, {"queue_type": "Classic"}],
+)
 def test_a_wrong_setting_is_named_at_once(wrong):
     with pytest.raises(ConfigError, match=next(iter(wrong))):
         Settings(**wrong)

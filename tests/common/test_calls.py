@@ -86,10 +86,13 @@ MISTAKES = {
 
 @pytest.mark.parametrize("code, work", MISTAKES.values(), ids=MISTAKES)
 def test_a_call_that_could_lose_the_event_raises_and_the_event_stays(
-        kit, settings, ledger, code, work):
+    kit, settings, ledger, code, work
+):
     publish_orders(settings, [1])
-    with (pytest.raises(FatalError) as raised,
-          Subscriber("billing", settings, ledger, idle_timeout=10) as consumer):
+    with (
+        pytest.raises(FatalError) as raised,
+        Subscriber("billing", settings, ledger, idle_timeout=10) as consumer,
+    ):
         usual_loop(consumer, work)
     assert (raised.value.code, ledger.committed) == (code, [])
     kit.wait_for_depth(QUEUE, 1)
@@ -140,7 +143,8 @@ def test_an_ack_of_work_that_failed_keeps_the_event_as_a_dead_letter(kit, settin
 
 
 def test_a_break_after_each_event_makes_one_copy_and_uses_up_no_delivery_limit(
-        kit, settings, ledger):
+    kit, settings, ledger
+):
     publish_orders(settings, range(120))
     with Subscriber("billing", settings, ledger) as consumer:
         for turn in range(120):
@@ -155,7 +159,8 @@ def test_a_break_after_each_event_makes_one_copy_and_uses_up_no_delivery_limit(
 
 @pytest.mark.parametrize("error", [FatalError, KeyboardInterrupt])
 def test_nothing_is_acked_after_a_fatal_error_that_the_program_catches(
-        kit, settings, ledger, error):
+    kit, settings, ledger, error
+):
     def lose_the_transaction(event, pending):
         if event["id"] == "34":
             pending.clear()
@@ -189,7 +194,8 @@ def test_sys_exit_acks_the_event_only_if_its_work_has_ended(kit, settings, work,
 
 
 def test_events_that_wait_behind_slow_failures_return_and_none_is_copied_twice(
-        kit, settings, ledger, monkeypatch):
+    kit, settings, ledger, monkeypatch
+):
     def fail_slowly(consumer, delivery):
         redelivered.append(delivery.redelivered)
         time.sleep(2 * subscribing.BATCH_S)
@@ -245,8 +251,9 @@ def test_a_dead_letter_of_an_earlier_look_removes_no_other(kit, settings):
 @pytest.mark.parametrize("source", [DEAD, f"{DEAD}.turn", "amq.rabbitmq.reply-to.x", "q" * 300])
 def test_a_dead_letter_is_not_replayed_to_where_it_would_vanish(kit, settings, source):
     publish_orders(settings, [1])
-    kit.publish(b"{}", queue=DEAD,
-                properties=pika.BasicProperties(headers={"x-source-queue": source}))
+    kit.publish(
+        b"{}", queue=DEAD, properties=pika.BasicProperties(headers={"x-source-queue": source})
+    )
     with connect(settings) as connection, DeadLetters(connection, settings) as dead_letters:
         assert [dead_letters.replay(found) for found in dead_letters] == [False]
     kit.wait_for_depth(DEAD, 1)

@@ -118,10 +118,15 @@ def test_threads_that_share_basic_publish_lose_nothing(kit, settings):
 # ---------------------------------------------------------------- refusals
 
 
-@pytest.mark.parametrize("wrong, reason", [
-    ({"expiration": "60s"}, "invalid expiration"), ({"user_id": "ana"}, "user_id property"),
-    ({"headers": {"note": "x" * 200_000}}, "frame_too_large")],
-    ids=["expiration", "user", "headers"])
+@pytest.mark.parametrize(
+    "wrong, reason",
+    [
+        ({"expiration": "60s"}, "invalid expiration"),
+        ({"user_id": "ana"}, "user_id property"),
+        ({"headers": {"note": "x" * 200_000}}, "frame_too_large"),
+    ],
+    ids=["expiration", "user", "headers"],
+)
 def test_a_refused_message_raises_the_reason_and_the_next_one_arrives(kit, settings, wrong, reason):
     with ConfirmedChannel(settings, timeout_s=60) as channel:
         with pytest.raises(MessageRefused, match=reason):
@@ -147,10 +152,13 @@ def test_a_refused_message_in_a_batch_multiplies_no_other(kit, settings):
 
 def test_only_the_thread_whose_message_is_refused_gets_the_error(kit, settings):
     with ConfirmedChannel(settings, timeout_s=60) as channel, ThreadPoolExecutor(16) as pool:
-        calls = {one: pool.submit(channel.publish, b"{}", one,
-                                  expiration="60s" if one == "40" else None) for one in IDS}
+        calls = {
+            one: pool.submit(channel.publish, b"{}", one, expiration="60s" if one == "40" else None)
+            for one in IDS
+        }
     assert {one: type(call.exception()) for one, call in calls.items() if call.exception()} == {
-        "40": MessageRefused}
+        "40": MessageRefused
+    }
     arrived = Counter(ids_in(kit, QUEUE))
     assert set(arrived) == set(IDS) - {"40"} and max(arrived.values()) <= 2
 
@@ -167,8 +175,11 @@ def test_a_refusal_of_the_last_message_without_confirms_is_raised(settings):
 
 
 def forbid_writing(kit, exchange):
-    kit.node.management.request("PUT", f"permissions{urlsplit(kit.url).path}/guest",
-                   {"configure": ".*", "read": ".*", "write": f"^(?!{exchange}$)"})
+    kit.node.management.request(
+        "PUT",
+        f"permissions{urlsplit(kit.url).path}/guest",
+        {"configure": ".*", "read": ".*", "write": f"^(?!{exchange}$)"},
+    )
 
 
 @pytest.mark.parametrize("level", "123")
@@ -189,8 +200,11 @@ def test_a_retry_without_write_permission_exits_with_78_and_the_event_stays(kit)
 
 def test_an_event_that_is_too_large_for_the_broker_exits_with_65_and_stays_in_the_outbox(own_kit):
     def set_limit(size):
-        own_kit.node.ctl("eval", f"application:set_env(rabbit, max_message_size, {size}),"
-                                 f" persistent_term:put(max_message_size, {size}).")
+        own_kit.node.ctl(
+            "eval",
+            f"application:set_env(rabbit, max_message_size, {size}),"
+            f" persistent_term:put(max_message_size, {size}).",
+        )
 
     usual = own_kit.node.ctl("eval", "application:get_env(rabbit, max_message_size, 0).").strip()
     set_limit(100)
@@ -206,8 +220,9 @@ def test_an_event_that_is_too_large_for_the_broker_exits_with_65_and_stays_in_th
 @pytest.mark.any_broker
 def test_a_message_of_70_mb_takes_no_other_event_to_the_dead_letters(own_kit):
     try:
-        with ConfirmedChannel(replace(own_kit.settings, exchange=""), 60,
-                              declare=lambda _: own_kit.declare()) as channel:
+        with ConfirmedChannel(
+            replace(own_kit.settings, exchange=""), 60, declare=lambda _: own_kit.declare()
+        ) as channel:
             channel.publish(b"x" * 70_000_000, "large", routing_key="loyalty_queue")
     except MessageRefused:
         pytest.skip("RabbitMQ 4 accepts no message over 16 MiB")

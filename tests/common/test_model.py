@@ -22,8 +22,20 @@ PROGRAMS = int(os.environ.get("KIT_PROGRAMS") or 40)
 EVENTS, STEPS = 24, 16  # a program ends before its queue is empty
 VERBS = ["basic_ack", "retry", "dead_letter"]
 WORK = ["succeed"] * 30 + ["fail"] * 15 + ["call_service"] * 5 + ["roll_back", "never_run"]
-OTHER_CALLS = [*VERBS, *VERBS, "finish", "finish", "succeed", "stop", "lose_connection",
-               "break", "break", "break", "raise", "late_verb"]
+OTHER_CALLS = [
+    *VERBS,
+    *VERBS,
+    "finish",
+    "finish",
+    "succeed",
+    "stop",
+    "lose_connection",
+    "break",
+    "break",
+    "break",
+    "raise",
+    "late_verb",
+]
 
 
 class Program:
@@ -68,9 +80,12 @@ class Program:
             return  # that would tell the Subscriber to drop the event
         if name in VERBS:
             is_done = consumer.ledger.knows({"id": delivery.event_id})
-            self.expected.setdefault(delivery.event_id, {
-                "basic_ack": [] if is_done else [DEAD], "retry": [RETRIES], "dead_letter": [DEAD]
-            }[name])
+            self.expected.setdefault(
+                delivery.event_id,
+                {"basic_ack": [] if is_done else [DEAD], "retry": [RETRIES], "dead_letter": [DEAD]}[
+                    name
+                ],
+            )
             getattr(consumer, name)(delivery, OSError())
         elif name == "late_verb":
             earlier = self.random.choice(self.deliveries)

@@ -19,18 +19,31 @@ from common.waiting import breakable
 from tests.support.hostile_messages import nested, raw_values
 from tests.support.paths import PACKAGES, ROOT
 
-PATCHES = {"terminal/argparse_spanish.py": {"_"}, "ecomarket/smtplib_host.py": {"_host"},
-           "common/pika_patches.py": {"_channel", "_closing_reason"},
-           "ecomarket/released/channels.py": {"_channel", "_blocking_rpc"}}  # their private names
-OLDEST_PYTHON = tuple(map(int, re.search(
-    r"sys\.version_info < \((\d+), (\d+)\)", (ROOT / "kit.py").read_text()).groups()))
+PATCHES = {
+    "terminal/argparse_spanish.py": {"_"},
+    "ecomarket/smtplib_host.py": {"_host"},
+    "common/pika_patches.py": {"_channel", "_closing_reason"},
+    "ecomarket/released/channels.py": {"_channel", "_blocking_rpc"},
+}  # their private names
+OLDEST_PYTHON = tuple(
+    map(
+        int,
+        re.search(r"sys\.version_info < \((\d+), (\d+)\)", (ROOT / "kit.py").read_text()).groups(),
+    )
+)
 
 
 def run_unpatched(program: str, **environment) -> str:
     """Run a program, which need not import the kit. Return what it prints."""
     result = subprocess.run(
-        [sys.executable, "-c", program], capture_output=True, text=True, encoding="utf-8",
-        env={"PYTHONUTF8": "1"} | environment, timeout=60, check=True)
+        [sys.executable, "-c", program],
+        capture_output=True,
+        text=True,
+        encoding="utf-8",
+        env={"PYTHONUTF8": "1"} | environment,
+        timeout=60,
+        check=True,
+    )
     return result.stdout
 
 
@@ -44,7 +57,10 @@ def test_the_channel_of_pika_has_no_transactions_and_tells_no_reason_for_its_end
 def test_argparse_itself_prints_no_spanish():
     help_text = run_unpatched(
         "import argparse; argparse.ArgumentParser(prog='x').print_help()",
-        LANG="es_ES.UTF-8", LC_ALL="es_ES.UTF-8", LANGUAGE="es")
+        LANG="es_ES.UTF-8",
+        LC_ALL="es_ES.UTF-8",
+        LANGUAGE="es",
+    )
     assert help_text.startswith("usage: x") and "show this help message" in help_text
 
 
@@ -91,10 +107,15 @@ with socket.create_server(("127.0.0.1", 0)) as server:
 
 def test_a_connection_that_is_cut_off_at_once_is_lost_and_for_pika_itself_a_wrong_value():
     assert run_unpatched(CUT_OFF) == "ValueError\n"
-    with_kit = CUT_OFF.replace("pika.Connection(pika.URLParameters(url))",
-                               "open_connection(url, None)")
-    assert run_unpatched(f"from common.connection import open_connection\n{with_kit}",
-                         PYTHONPATH=str(ROOT)) == "ConnectionResetError\n"
+    with_kit = CUT_OFF.replace(
+        "pika.Connection(pika.URLParameters(url))", "open_connection(url, None)"
+    )
+    assert (
+        run_unpatched(
+            f"from common.connection import open_connection\n{with_kit}", PYTHONPATH=str(ROOT)
+        )
+        == "ConnectionResetError\n"
+    )
 
 
 # ---------------------------------------------------------------- pika's waits
@@ -123,6 +144,7 @@ def test_the_main_thread_waits_for_no_broker_longer_than_a_moment_at_a_time(monk
 @pytest.fixture
 def smtp_port():
     """Return the port of a server that offers STARTTLS, and hangs up instead of doing it."""
+
     def serve():
         connection, _ = listening.accept()
         with connection, connection.makefile("rb") as lines:
@@ -160,8 +182,10 @@ def test_smtplib_itself_forgets_the_host_that_connect_got(smtp_port):
 
 
 def test_with_its_host_smtplib_gets_as_far_as_the_handshake(smtp_port):
-    patch = (f"import sys; sys.path.insert(0, {str(ROOT)!r})\n"
-             "from ecomarket.smtplib_host import keep_host; keep_host(server, 'localhost')")
+    patch = (
+        f"import sys; sys.path.insert(0, {str(ROOT)!r})\n"
+        "from ecomarket.smtplib_host import keep_host; keep_host(server, 'localhost')"
+    )
     problem = run_unpatched(STARTTLS.format(patch=patch, port=smtp_port)).strip()
     assert problem.startswith(("SSL", "Connection")), problem
 
@@ -170,9 +194,12 @@ def test_with_its_host_smtplib_gets_as_far_as_the_handshake(smtp_port):
 
 DOCUMENTED = {"os._exit", "sys._getframe", "_replace", "_fields"}  # public all the same
 OWN = "self", "cls", "super()"
-SOURCES = [path for pattern in ("*.py", *(f"{name}/**/*.py" for name in (*PACKAGES, "tools")))
-           for path in sorted(ROOT.glob(pattern))
-           if path.relative_to(ROOT).as_posix() not in PATCHES]
+SOURCES = [
+    path
+    for pattern in ("*.py", *(f"{name}/**/*.py" for name in (*PACKAGES, "tools")))
+    for path in sorted(ROOT.glob(pattern))
+    if path.relative_to(ROOT).as_posix() not in PATCHES
+]
 
 
 def private_names(path) -> list[str]:
@@ -183,16 +210,22 @@ def private_names(path) -> list[str]:
         if isinstance(node, ast.Attribute) and ast.unparse(node.value) not in OWN:
             names = [node.attr]
         elif isinstance(node, ast.ImportFrom):
-            names = [part for alias in node.names
-                     for part in (alias.name, *str(node.module).split("."))]
+            names = [
+                part for alias in node.names for part in (alias.name, *str(node.module).split("."))
+            ]
         elif isinstance(node, ast.Import):
             names = [part for alias in node.names for part in alias.name.split(".")]
         elif isinstance(node, ast.Call) and ast.unparse(node.func) in ("getattr", "setattr"):
-            names = [argument.value for argument in node.args[1:2]
-                     if isinstance(argument, ast.Constant)]
-        found += [f"{path.name}:{node.lineno} {name}" for name in names
-                  if name.startswith("_") and not name.startswith("__")
-                  and not DOCUMENTED & {name, ast.unparse(node)}]
+            names = [
+                argument.value for argument in node.args[1:2] if isinstance(argument, ast.Constant)
+            ]
+        found += [
+            f"{path.name}:{node.lineno} {name}"
+            for name in names
+            if name.startswith("_")
+            and not name.startswith("__")
+            and not DOCUMENTED & {name, ast.unparse(node)}
+        ]
     return found
 
 
@@ -202,5 +235,6 @@ def test_only_patches_uses_the_private_names_of_others(path):
 
 
 def test_patches_use_no_more_private_names_than_they_explain():
-    assert {name: {line.split()[-1] for line in private_names(ROOT / name)}
-            for name in PATCHES} == PATCHES
+    assert {
+        name: {line.split()[-1] for line in private_names(ROOT / name)} for name in PATCHES
+    } == PATCHES

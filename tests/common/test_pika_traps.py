@@ -30,9 +30,13 @@ LEVEL_1, LEVEL_3 = ((PUBLISHER, "--level", level, *USER, "--count") for level in
 # ---------------------------------------------------------------- Ctrl-C while pika waits
 
 # The bytes with which each begins (https://www.rabbitmq.com/amqp-0-9-1-reference).
-MOMENTS = {"connect": b"AMQP\x00\x00\x09\x01", "declare exchange": b"\x00\x28\x00\x0a",
-           "declare queue": b"\x00\x32\x00\x0a", "publish": b"\x00\x3c\x00\x28",
-           "close": b"\x00\x0a\x00\x32"}
+MOMENTS = {
+    "connect": b"AMQP\x00\x00\x09\x01",
+    "declare exchange": b"\x00\x28\x00\x0a",
+    "declare queue": b"\x00\x32\x00\x0a",
+    "publish": b"\x00\x3c\x00\x28",
+    "close": b"\x00\x0a\x00\x32",
+}
 FAILS = {"x-simulate": {"consumer": "loyalty", "mode": "permanent", "number": 0}}
 
 
@@ -46,18 +50,31 @@ def held_at(kit, moment: str, script: str, *flags: str):
     proxy = Proxy(kit.node.port)
     proxy.hold_at = MOMENTS[moment]
     running = kit.using(url=kit.url.replace(f":{kit.node.port}/", f":{proxy.port}/")).start(
-        script, *flags)
+        script, *flags
+    )
     wait_until(lambda: proxy.held, "the moment", running.text)
     yield running
     assert "Traceback" not in running.text()
     proxy.close()
 
 
-@pytest.mark.parametrize("moment, command", [
-    ("connect", (*LEVEL_1, "1")), ("connect", (*LEVEL_3, "1")), ("connect", (LOYALTY,)),
-    ("declare exchange", (*LEVEL_1, "1")), ("declare exchange", (*LEVEL_3, "1")),
-    ("declare exchange", (LOYALTY,)), ("declare queue", (SETUP,)), ("declare queue", DEAD_LETTERS),
-    ("publish", (*LEVEL_3, "1")), ("close", (*LEVEL_1, "1")), ("close", (SETUP,))], ids=name_of)
+@pytest.mark.parametrize(
+    "moment, command",
+    [
+        ("connect", (*LEVEL_1, "1")),
+        ("connect", (*LEVEL_3, "1")),
+        ("connect", (LOYALTY,)),
+        ("declare exchange", (*LEVEL_1, "1")),
+        ("declare exchange", (*LEVEL_3, "1")),
+        ("declare exchange", (LOYALTY,)),
+        ("declare queue", (SETUP,)),
+        ("declare queue", DEAD_LETTERS),
+        ("publish", (*LEVEL_3, "1")),
+        ("close", (*LEVEL_1, "1")),
+        ("close", (SETUP,)),
+    ],
+    ids=name_of,
+)
 def test_ctrl_c_ends_a_wait_for_a_silent_broker(kit, moment, command):
     with held_at(kit, moment, *command) as running:
         assert running.interrupt(timeout=5) == (0 if command == (LOYALTY,) else 130)
@@ -65,9 +82,11 @@ def test_ctrl_c_ends_a_wait_for_a_silent_broker(kit, moment, command):
 
 def test_ctrl_c_is_heard_while_join_logs_in(kit, tmp_path):
     script = tmp_path / "log_in.py"
-    script.write_text(f"import sys\nsys.path[0] = {str(ROOT)!a}\n"
-                      "from terminal import cli, config\nfrom tools import join\n"
-                      "found = config.load()\ncli.run(lambda: join.log_in(found, *found.urls))\n")
+    script.write_text(
+        f"import sys\nsys.path[0] = {str(ROOT)!a}\n"
+        "from terminal import cli, config\nfrom tools import join\n"
+        "found = config.load()\ncli.run(lambda: join.log_in(found, *found.urls))\n"
+    )
     with held_at(kit, "connect", str(script)) as running:
         assert running.interrupt(timeout=5) == 130
 
@@ -86,8 +105,9 @@ def test_ctrl_c_ends_a_publish_that_the_broker_takes_no_more(kit):
         assert len(running.out) < 1_000_000
 
 
-@pytest.mark.parametrize("moment, command", [("publish", (LOYALTY,)),
-                                             ("close", DEAD_LETTERS)], ids=name_of)
+@pytest.mark.parametrize(
+    "moment, command", [("publish", (LOYALTY,)), ("close", DEAD_LETTERS)], ids=name_of
+)
 def test_a_stop_that_takes_longer_says_so_and_a_second_ctrl_c_ends_it(kit, moment, command):
     """It waits for the confirm of a copy, or for the end of a look."""
     kit.declare()
@@ -124,8 +144,9 @@ def test_publishing_with_confirms_never_waits_in_an_alarm_and_goes_on_after_it(o
     count, body = 10_000, b"x" * 600
     with ConfirmedChannel(own_kit.settings, timeout_s=60) as channel:
         for number in range(count):
-            channel.basic_publish("", QUEUE, body, pika.BasicProperties(
-                message_id=str(number)), mandatory=True)
+            channel.basic_publish(
+                "", QUEUE, body, pika.BasicProperties(message_id=str(number)), mandatory=True
+            )
         assert len(channel.unanswered) == count
         own_kit.node.ctl("set_vm_memory_high_watermark", "0.6")
         answers = [(message.id, answer) for message, answer in channel.answers(0)]
@@ -139,9 +160,13 @@ def test_publishing_with_confirms_never_waits_in_an_alarm_and_goes_on_after_it(o
 @pytest.fixture
 def impatient(own_kit):
     """A broker that wants an ack within two seconds (docs/facts.md, broker 16)."""
+
     def set_limits(timeout_ms: int, look_ms: int) -> None:
-        own_kit.node.ctl("eval", f"application:set_env(rabbit, consumer_timeout, {timeout_ms}),"
-                                 f" application:set_env(rabbit, channel_tick_interval, {look_ms}).")
+        own_kit.node.ctl(
+            "eval",
+            f"application:set_env(rabbit, consumer_timeout, {timeout_ms}),"
+            f" application:set_env(rabbit, channel_tick_interval, {look_ms}).",
+        )
 
     set_limits(2000, 500)
     yield
@@ -210,6 +235,7 @@ def publish(kit, *names: str) -> None:
     """An event of each name to the queue; the scripted consumer does what its name says."""
     with ConfirmedChannel(kit.settings, timeout_s=30, declare=lambda _: None) as channel:
         for event in [events.user_created(name, "juan@eco.com") for name in names]:
-            channel.basic_publish("", QUEUE, events.encode(event), events.properties(event, 2),
-                                  mandatory=True)
+            channel.basic_publish(
+                "", QUEUE, events.encode(event), events.properties(event, 2), mandatory=True
+            )
         assert {answer for _, answer in channel.answers(0)} == {ACK}

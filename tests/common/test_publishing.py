@@ -50,8 +50,12 @@ class Broker:
         self.answer(kind, len(self.connections[-1].published))
 
     def give_back(self, number, at=-1) -> None:
-        self.connections[at].on_return(None, SimpleNamespace(routing_key="q"),
-                                       pika.BasicProperties(message_id=str(number)), b"")
+        self.connections[at].on_return(
+            None,
+            SimpleNamespace(routing_key="q"),
+            pika.BasicProperties(message_id=str(number)),
+            b"",
+        )
 
     def alarm(self, method) -> None:
         self.connections[-1].on_alarm(None, SimpleNamespace(method=method()))
@@ -138,8 +142,9 @@ def new_channel(declare=lambda _: None, **more) -> ConfirmedChannel:
 
 def publish(channel, *numbers: int, to: str = "q") -> None:
     for number in numbers:
-        channel.basic_publish("", to, b"%d" % number,
-                              pika.BasicProperties(message_id=str(number)), mandatory=True)
+        channel.basic_publish(
+            "", to, b"%d" % number, pika.BasicProperties(message_id=str(number)), mandatory=True
+        )
 
 
 def answers(channel, most_unanswered: int) -> list[tuple[str, str]]:
@@ -193,7 +198,8 @@ def test_a_late_answer_of_an_old_connection_means_no_message_of_the_new_one(brok
 
 
 def test_nothing_is_sent_on_a_connection_that_is_lost_before_its_channel_is_ready(
-        broker, channel, declared):
+    broker, channel, declared
+):
     broker.refuses = 2
     broker.ack_all()
     publish(channel, 1)
@@ -204,7 +210,8 @@ def test_nothing_is_sent_on_a_connection_that_is_lost_before_its_channel_is_read
 
 
 def test_a_connection_that_opens_after_it_was_given_up_is_closed_and_gets_nothing(
-        broker, monkeypatch):
+    broker, monkeypatch
+):
     opens = threading.Event()
 
     def connect_late(*arguments, **more):
@@ -251,7 +258,9 @@ def test_a_return_is_of_the_copy_to_its_own_queue(broker, channel):
     broker.give_back(1)
     broker.answer(Ack, 2, multiple=True)
     assert [(message.routing_key, answer) for message, answer in channel.answers(0)] == [
-        ("other", ACK), ("q", RETURN)]
+        ("other", ACK),
+        ("q", RETURN),
+    ]
 
 
 def test_a_nacked_message_has_no_answer_until_it_is_sent_again(broker, channel, declared):
@@ -264,7 +273,8 @@ def test_a_nacked_message_has_no_answer_until_it_is_sent_again(broker, channel, 
 
 
 def test_a_returned_message_is_sent_again_to_a_queue_that_is_declared_again(
-        broker, channel, declared):
+    broker, channel, declared
+):
     publish(channel, 1)
     broker.give_back(1)
     broker.answer(Ack, 1)
@@ -415,7 +425,8 @@ def test_an_ack_that_comes_while_the_connection_closes_counts(broker, monkeypatc
 
 
 def test_a_second_ctrl_c_leaves_the_last_batch_and_the_last_answers_in_the_outbox(
-        broker, monkeypatch, tmp_path):
+    broker, monkeypatch, tmp_path
+):
     interrupted = threading.Event()
 
     def close(*_) -> None:

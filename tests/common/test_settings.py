@@ -18,19 +18,36 @@ from tests.support.orders import ids_in, publish_orders
 URL = "amqp://ana:s3cret@rabbit.example/shop"
 
 
-@pytest.mark.parametrize("url", [
-    "", None, f'"{URL}"', f" {URL}", "rabbit.example", "rabbit.example:5672", f"{URL},{URL}",
-    "http://ana:s3cret@rabbit.example", "amqp://ana:s3cret@:5672", "amqp://ana:12#s3cret@host",
-    f"{URL}?hartbeat=60", f"{URL}?heartbeat=soon", f"{URL}?heartbeat=-1", f"{URL}?ssl_options={{",
-    f"{URL}?ssl_options={{'cert_reqs':0}}", f"{URL}?ssl_options={{'certfile':'missing.pem'}}"])
+@pytest.mark.parametrize(
+    "url",
+    [
+        "",
+        None,
+        f'"{URL}"',
+        f" {URL}",
+        "rabbit.example",
+        "rabbit.example:5672",
+        f"{URL},{URL}",
+        "http://ana:s3cret@rabbit.example",
+        "amqp://ana:s3cret@:5672",
+        "amqp://ana:12#s3cret@host",
+        f"{URL}?hartbeat=60",
+        f"{URL}?heartbeat=soon",
+        f"{URL}?heartbeat=-1",
+        f"{URL}?ssl_options={{",
+        f"{URL}?ssl_options={{'cert_reqs':0}}",
+        f"{URL}?ssl_options={{'certfile':'missing.pem'}}",
+    ],
+)
 def test_a_url_that_cannot_be_honoured_is_refused_without_its_password(url):
     with pytest.raises(ConfigError) as raised:
         Settings((url,))
     assert "s3cret" not in repr([raised.value, raised.value.__cause__])
 
 
-@pytest.mark.parametrize("wrong", [
-    {"ca_file": "missing.pem"}, {"dead_letter_queue": ""}, {"declare": False}])
+@pytest.mark.parametrize(
+    "wrong", [{"ca_file": "missing.pem"}, {"dead_letter_queue": ""}, {"declare": False}]
+)
 def test_a_setting_that_cannot_be_used_is_named(wrong):
     with pytest.raises(ConfigError, match=next(iter(wrong))):
         Settings(**wrong)
@@ -38,8 +55,11 @@ def test_a_setting_that_cannot_be_used_is_named(wrong):
 
 def test_the_options_of_a_url_take_precedence():
     assert parameters(URL, None).heartbeat == HEARTBEAT_S
-    found = parameters(f"{URL}?heartbeat=0&socket_timeout=3&blocked_connection_timeout=7", None,
-                       blocked_connection_timeout=30)
+    found = parameters(
+        f"{URL}?heartbeat=0&socket_timeout=3&blocked_connection_timeout=7",
+        None,
+        blocked_connection_timeout=30,
+    )
     assert (found.heartbeat, found.socket_timeout, found.blocked_connection_timeout) == (0, 3, 7)
 
 
@@ -49,23 +69,33 @@ def test_the_options_are_those_of_pika():
 
 def declare_topic(channel):
     channel.exchange_declare("sensors", "topic", durable=True)
-    channel.queue_declare("readings", durable=True, arguments={
-        "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "sensors.dead"})
+    channel.queue_declare(
+        "readings",
+        durable=True,
+        arguments={"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "sensors.dead"},
+    )
     for key in ("lab.#", ""):
         channel.queue_bind("readings", "sensors", key)
 
 
 @pytest.fixture
 def topic(kit):
-    return Settings((kit.url,), (0.05,), exchange="sensors", declare=declare_topic,
-                    dead_letter_queue="sensors.dead")
+    return Settings(
+        (kit.url,),
+        (0.05,),
+        exchange="sensors",
+        declare=declare_topic,
+        dead_letter_queue="sensors.dead",
+    )
 
 
 def fail_all(settings, queue, count):
     """Retry so many deliveries, and return them."""
     with Subscriber(queue, settings, limit=count, idle_timeout=30) as consumer:
-        return [consumer.retry(delivery, OSError()) or delivery
-                for delivery in consumer.basic_consume(queue)]
+        return [
+            consumer.retry(delivery, OSError()) or delivery
+            for delivery in consumer.basic_consume(queue)
+        ]
 
 
 def replay_all(settings):
@@ -80,8 +110,10 @@ def test_routing_key_reply_to_and_priority_survive_a_retry_and_a_replay(kit, top
     seen = fail_all(topic, "readings", 2)
     assert replay_all(topic) == [True]
     seen += fail_all(topic, "readings", 2)
-    assert [(one.attempt, one.routing_key, one.properties.reply_to, one.properties.priority)
-            for one in seen] == [(attempt, key, "answers", 7) for attempt in (1, 2, 1, 2)]
+    assert [
+        (one.attempt, one.routing_key, one.properties.reply_to, one.properties.priority)
+        for one in seen
+    ] == [(attempt, key, "answers", 7) for attempt in (1, 2, 1, 2)]
     queues = kit.node.management.request("GET", f"queues{urlsplit(kit.url).path}")
     assert {one["name"] for one in queues} == {"readings", "readings.retry.50ms", "sensors.dead"}
 
@@ -112,11 +144,17 @@ def test_an_async_declare_is_refused(topic):
 
 @pytest.mark.any_broker
 def test_two_services_in_one_vhost_keep_their_dead_letters_apart(kit):
-    services = [Settings((kit.url,), (), exchange=name, queues=(name,),
-                         dead_letter_queue=f"{name}.dead") for name in ("bills", "mails")]
+    services = [
+        Settings((kit.url,), (), exchange=name, queues=(name,), dead_letter_queue=f"{name}.dead")
+        for name in ("bills", "mails")
+    ]
     for settings in services:
         publish_orders(settings, [settings.exchange])
         fail_all(settings, settings.exchange, 1)
     assert replay_all(services[0]) == [True]
     assert [ids_in(kit, queue) for queue in ("bills", "bills.dead", "mails", "mails.dead")] == [
-        ["bills"], [], [], ["mails"]]
+        ["bills"],
+        [],
+        [],
+        ["mails"],
+    ]

@@ -28,8 +28,11 @@ def folder(tmp_path):
 
 
 def order(kit, ids, **fields) -> None:
-    publish_orders(Settings((kit.url,), exchange="facturas_events", queues=(QUEUE,)), ids,
-                   **{"total": 5} | fields)
+    publish_orders(
+        Settings((kit.url,), exchange="facturas_events", queues=(QUEUE,)),
+        ids,
+        **{"total": 5} | fields,
+    )
 
 
 # ---------------------------------------------------------------- web applications
@@ -66,8 +69,13 @@ def test_a_web_application_answers_202_only_for_what_the_broker_has(own_kit, fol
     wait_until(lambda: f"vhost: '{vhost}', user: 'guest'" in kit.node.log(), "its end in the log")
     assert f"vhost: '{vhost}', user: 'guest'):" not in kit.node.log()  # a reason follows the colon
     assert {found.message_id: json.loads(body) for found, body in kit.messages(QUEUE)} == {
-        f"order-{one}-created": {"id": f"order-{one}-created", "order_id": one,
-                                 "total": "199999.99"} for one in range(101)}
+        f"order-{one}-created": {
+            "id": f"order-{one}-created",
+            "order_id": one,
+            "total": "199999.99",
+        }
+        for one in range(101)
+    }
 
 
 # ---------------------------------------------------------------- PostgreSQL
@@ -99,7 +107,8 @@ def bills_in(database) -> list[int]:
 
 
 def test_two_hosts_with_one_ledger_are_killed_in_turn_and_bill_each_order_once(
-        kit, tmp_path, postgres, database):
+    kit, tmp_path, postgres, database
+):
     folders = [taken(tmp_path / name) for name in ("one", "other")]
     hosts = [start_host(kit, own, postgres) for own in folders]
     for turn in range(6):
@@ -116,10 +125,13 @@ def test_two_hosts_with_one_ledger_are_killed_in_turn_and_bill_each_order_once(
 
 
 def test_without_its_database_the_consumer_ends_and_the_orders_stay_in_their_queue(
-        kit, folder, postgres, database):
+    kit, folder, postgres, database
+):
     host = start_host(kit, folder, postgres)
-    database.execute("SELECT pg_terminate_backend(pid) FROM pg_stat_activity"
-                     " WHERE backend_type = 'client backend' AND pid <> pg_backend_pid()")
+    database.execute(
+        "SELECT pg_terminate_backend(pid) FROM pg_stat_activity"
+        " WHERE backend_type = 'client backend' AND pid <> pg_backend_pid()"
+    )
     order(kit, range(5))
     assert host.end() == 1
     kit.wait_for_depth(QUEUE, 5)
@@ -130,24 +142,30 @@ def test_without_its_database_the_consumer_ends_and_the_orders_stay_in_their_que
 
 
 def test_money_comes_back_exact_and_a_table_without_digests_keeps_its_events(
-        kit, folder, postgres, database):
-    database.execute("CREATE TABLE done (consumer TEXT, id TEXT, PRIMARY KEY (consumer, id));"
-                     " INSERT INTO done VALUES ('facturas', '1')")  # as the page of 80d967d made it
+    kit, folder, postgres, database
+):
+    database.execute(
+        "CREATE TABLE done (consumer TEXT, id TEXT, PRIMARY KEY (consumer, id));"
+        " INSERT INTO done VALUES ('facturas', '1')"
+    )  # as the page of 80d967d made it
     order(kit, [1, 2], total=199999.99)
     order(kit, ["order-2-refunded"], order_id=2, total="-199999.99")
     host = start_host(kit, folder, postgres)
     host.wait_for("order-2-refunded, attempt 1: done")
     assert "1 is taken for a duplicate by its id alone" in host.text()
     assert database.execute("SELECT * FROM bills ORDER BY total").fetchall() == [
-        ("2", Decimal("-199999.99")), ("2", Decimal("199999.99"))]
+        ("2", Decimal("-199999.99")),
+        ("2", Decimal("199999.99")),
+    ]
 
 
 # ---------------------------------------------------------------- the work
 
 
 def test_a_handler_is_tested_without_a_broker(folder):
-    result = subprocess.run([sys.executable, "-m", "pytest", "test_bill.py"], cwd=folder,
-                            capture_output=True, text=True)
+    result = subprocess.run(
+        [sys.executable, "-m", "pytest", "test_bill.py"], cwd=folder, capture_output=True, text=True
+    )
     assert "1 passed" in result.stdout
 
 

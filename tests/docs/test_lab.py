@@ -50,10 +50,20 @@ def play(lab: Lab, pages: tuple[Path, Path], chosen=lambda part: True) -> None:
     lab.play("".join(filter(chosen, parts(read(pages[0])))))
     for path in pages if lab.record else ():
         bodies = iter(lab.recorded)
-        path.write_text("".join(
-            re.sub(r"^```text\n.*?^```$", lambda _: f"```text\n{next(bodies)}```", part,
-                   flags=re.MULTILINE | re.DOTALL) if chosen(part) else part
-            for part in parts(read(path))), encoding="utf-8")
+        path.write_text(
+            "".join(
+                re.sub(
+                    r"^```text\n.*?^```$",
+                    lambda _: f"```text\n{next(bodies)}```",
+                    part,
+                    flags=re.MULTILINE | re.DOTALL,
+                )
+                if chosen(part)
+                else part
+                for part in parts(read(path))
+            ),
+            encoding="utf-8",
+        )
 
 
 @pytest.fixture
@@ -67,8 +77,9 @@ def delays_on(page: Path) -> str:
 
 def with_management(kit, pages: tuple[Path, Path]):
     """A Kit that asks the node's management API, with the delays of the page."""
-    return kit.using(delays=delays_on(pages[0]), started=kit.started,
-                     management=kit.node.management_url)
+    return kit.using(
+        delays=delays_on(pages[0]), started=kit.started, management=kit.node.management_url
+    )
 
 
 def test_the_readme_shows_what_the_scripts_print(kit, record):
@@ -98,8 +109,9 @@ def test_the_new_consumer_page_works_as_described(kit, tmp_path, record):
     shutil.copy(ROOT / "events_publisher_levels.py", copy)
     [names] = [body for language, body in blocks(read(NEW_CONSUMER[0])) if language == "python"]
     topology = copy / "ecomarket" / "__init__.py"
-    changed, count = re.subn(r"^CONSUMERS = \{.*?\}\n", names, read(topology),
-                             flags=re.MULTILINE | re.DOTALL)
+    changed, count = re.subn(
+        r"^CONSUMERS = \{.*?\}\n", names, read(topology), flags=re.MULTILINE | re.DOTALL
+    )
     assert count == 1
     topology.write_text(changed, encoding="utf-8")
     lab = Lab(kit, record, root=copy)
@@ -123,8 +135,7 @@ def test_each_experiment_has_six_steps_and_a_folded_answer(path):
         "laboratorio.en.md": ("Predict", "Run", "You should see", "Why", "Break it", "Question"),
     }[path.name]
     experiments = [part for part in parts(read(path)) if f"**{steps[0]}.**" in part]
-    assert [re.match(r"## (\d*)", part)[1] for part in experiments] == [
-        *map(str, range(1, 11)), ""]
+    assert [re.match(r"## (\d*)", part)[1] for part in experiments] == [*map(str, range(1, 11)), ""]
     for part in experiments:
         positions = [part.index(f"**{step}.**") for step in steps]
         positions.append(part.index("<details><summary>"))

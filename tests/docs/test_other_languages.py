@@ -40,8 +40,15 @@ def test_an_event_from_the_management_page_is_done_once(kit):
     """That page sends its form to this address of the HTTP API."""
     kit.declare()
     for outcome in ("done", "duplicate"):
-        answer = kit.node.management.request("POST", f"exchanges/{kit.url.rpartition('/')[2]}/user_events/publish",
-            {"routing_key": "", "payload": PROGRAMS["json"], "payload_encoding": "string",
-             "properties": {"delivery_mode": 1, "headers": {}}})
+        answer = kit.node.management.request(
+            "POST",
+            f"exchanges/{kit.url.rpartition('/')[2]}/user_events/publish",
+            {
+                "routing_key": "",
+                "payload": PROGRAMS["json"],
+                "payload_encoding": "string",
+                "properties": {"delivery_mode": 1, "headers": {}},
+            },
+        )
         assert answer == {"routed": True}
         assert done_by_loyalty(kit) == ("A-1", outcome)

@@ -16,10 +16,15 @@ from tests.support.pages import blocks, pattern, read
 from tests.support.paths import ROOT
 from tools import pictures
 
-PAGES = {path.relative_to(ROOT).as_posix(): read(path) for path in sorted(
-    [*ROOT.glob("*.md"), *(ROOT / "docs").glob("*.md")])}
-TWINS = [(name, name.replace(".md", ".en.md")) for name in PAGES
-         if name.replace(".md", ".en.md") in PAGES]
+PAGES = {
+    path.relative_to(ROOT).as_posix(): read(path)
+    for path in sorted([*ROOT.glob("*.md"), *(ROOT / "docs").glob("*.md")])
+}
+TWINS = [
+    (name, name.replace(".md", ".en.md"))
+    for name in PAGES
+    if name.replace(".md", ".en.md") in PAGES
+]
 REFERENCE = {name: PAGES[name] for name in ("docs/referencia.md", "docs/referencia.en.md")}
 GUARANTEES = {"docs/niveles.md": "Qué se garantiza", "docs/niveles.en.md": "What is guaranteed"}
 TOPOLOGY = {name: PAGES[name] for name in ("docs/topologia.md", "docs/topologia.en.md")}
@@ -40,15 +45,20 @@ twins = pytest.mark.parametrize("spanish, english", TWINS, ids=[name for name, _
 
 def section(page: str, title: str) -> str:
     """Return the text below a heading, up to the next heading of level 1 or 2."""
-    found = re.search(rf"^(##+) {re.escape(title)}\n(.*?)(?=^##? |\Z)", page,
-                      re.MULTILINE | re.DOTALL)
+    found = re.search(
+        rf"^(##+) {re.escape(title)}\n(.*?)(?=^##? |\Z)", page, re.MULTILINE | re.DOTALL
+    )
     assert found, f"no section {title!r}"
     return found[2]
 
 
 def commands(text: str) -> list[str]:
-    return [line for language, body in blocks(text) if language in ("bash", "powershell")
-            for line in body.splitlines()]
+    return [
+        line
+        for language, body in blocks(text)
+        if language in ("bash", "powershell")
+        for line in body.splitlines()
+    ]
 
 
 def spans(text: str) -> list[str]:
@@ -59,10 +69,14 @@ def spans(text: str) -> list[str]:
 
 def rows(text: str) -> list[list[str]]:
     """Return the cells of every table row, without the rows of dashes."""
-    cells = [[cell.strip() for cell in line.strip("|").split(" | ")] for line in text.splitlines()
-             if line.startswith("|")]
-    return [row for row in cells if not row[0].startswith("|--")
-            and not set("".join(row)) <= set("-| ")]
+    cells = [
+        [cell.strip() for cell in line.strip("|").split(" | ")]
+        for line in text.splitlines()
+        if line.startswith("|")
+    ]
+    return [
+        row for row in cells if not row[0].startswith("|--") and not set("".join(row)) <= set("-| ")
+    ]
 
 
 def first_flag(row: list[str]) -> str:
@@ -72,8 +86,9 @@ def first_flag(row: list[str]) -> str:
 def option_tables(page: str) -> dict[str, list[list[str]]]:
     """Return script -> its table rows in the section of the options."""
     found = {}
-    for heading, body in re.findall(r"^### ([^\n]*\.py[^\n]*)\n(.*?)(?=^##)", page,
-                                    re.MULTILINE | re.DOTALL):
+    for heading, body in re.findall(
+        r"^### ([^\n]*\.py[^\n]*)\n(.*?)(?=^##)", page, re.MULTILINE | re.DOTALL
+    ):
         for script in re.findall(r"[\w.]+\.py", heading):
             found[script] = [row for row in rows(body) if FLAG.search(row[0])]
     return found
@@ -83,9 +98,21 @@ def option_tables(page: str) -> dict[str, list[list[str]]]:
 def help_of(script: str) -> str:
     subcommands = [[]]
     if script == "kit.py":
-        subcommands = [["demo"], ["board"], ["test"], ["bench"], ["broker"], ["grade"],
-                       ["classroom", "up"], ["classroom", "show"], ["classroom", "down"], ["join"],
-                       ["take"], ["build"], ["doctor"]]
+        subcommands = [
+            ["demo"],
+            ["board"],
+            ["test"],
+            ["bench"],
+            ["broker"],
+            ["grade"],
+            ["classroom", "up"],
+            ["classroom", "show"],
+            ["classroom", "down"],
+            ["join"],
+            ["take"],
+            ["build"],
+            ["doctor"],
+        ]
     kit = Kit("", ROOT / "state")  # it needs neither
     return "".join(kit.call_ok(script, *subcommand, "--help").stdout for subcommand in subcommands)
 
@@ -133,8 +160,12 @@ def test_both_languages_have_the_same_commands_and_output(spanish, english):
 def test_both_languages_have_the_same_sections_and_tables(spanish, english):
     def shape(page):
         without_blocks = re.sub(r"^```.*?^```$", "", page, flags=re.MULTILINE | re.DOTALL)
-        return [line.split()[0] if line.startswith("#") else len(line.split(" | "))
-                for line in without_blocks.splitlines() if line.startswith(("#", "|"))]
+        return [
+            line.split()[0] if line.startswith("#") else len(line.split(" | "))
+            for line in without_blocks.splitlines()
+            if line.startswith(("#", "|"))
+        ]
+
     assert shape(PAGES[english]) == shape(PAGES[spanish])
 
 
@@ -148,8 +179,9 @@ def test_the_twins_link_to_each_other(spanish, english):
 @pytest.mark.parametrize("name", PAGES)
 def test_links_to_local_files_resolve(name):
     folder = (ROOT / name).parent
-    targets = [target for target in re.findall(r"\]\(([^)#]+)\)", PAGES[name])
-               if "://" not in target]
+    targets = [
+        target for target in re.findall(r"\]\(([^)#]+)\)", PAGES[name]) if "://" not in target
+    ]
     assert [target for target in targets if not (folder / target).exists()] == []
 
 
@@ -157,7 +189,8 @@ def test_links_to_local_files_resolve(name):
 def test_no_page_claims_exactly_once_delivery(page):
     text = " ".join(page.lower().split())
     assert not re.search(
-        r"exactly[- ]once|exactamente[- ]una|just once delivery|se entrega una( sola)? vez", text)
+        r"exactly[- ]once|exactamente[- ]una|just once delivery|se entrega una( sola)? vez", text
+    )
 
 
 # ---------------------------------------------------------------- the pictures
@@ -186,10 +219,21 @@ def test_the_pictures_show_what_the_scripts_print(kit, tmp_path, request):
 @pytest.mark.parametrize("page", TOPOLOGY.values(), ids=TOPOLOGY.keys())
 def test_the_diagram_is_the_one_that_setup_queues_prints(page):
     printed = subprocess.run(
-        [sys.executable, str(ROOT / "setup_queues.py"), "--show", "mermaid",
-         "--queue-type", config.DEFAULTS["QUEUE_TYPE"],
-         "--retry-delays", config.DEFAULTS["RETRY_DELAYS"]], capture_output=True, text=True,
-        encoding="utf-8", check=True)
+        [
+            sys.executable,
+            str(ROOT / "setup_queues.py"),
+            "--show",
+            "mermaid",
+            "--queue-type",
+            config.DEFAULTS["QUEUE_TYPE"],
+            "--retry-delays",
+            config.DEFAULTS["RETRY_DELAYS"],
+        ],
+        capture_output=True,
+        text=True,
+        encoding="utf-8",
+        check=True,
+    )
     assert [body for language, body in blocks(page) if language == "mermaid"] == [printed.stdout]
 
 
@@ -224,10 +268,12 @@ def test_every_flag_is_documented(page):
 @both
 def test_the_documented_defaults_and_choices_are_correct(page):
     required = ["--level", "1", "--nombre", "Juan", "--email", "juan@eco.com"]
-    given = {"events_publisher_levels.py": cli.publisher_options("", required),
-             "email_consumer_simple.py": cli.consumer_options("", []),
-             "dead_letter_consumer.py": cli.dead_letter_options("", []),
-             "simulate_fail_publisher.py": simulate_fail_publisher.parsed([])}
+    given = {
+        "events_publisher_levels.py": cli.publisher_options("", required),
+        "email_consumer_simple.py": cli.consumer_options("", []),
+        "dead_letter_consumer.py": cli.dead_letter_options("", []),
+        "simulate_fail_publisher.py": simulate_fail_publisher.parsed([]),
+    }
     checked = 0
     for script, options in given.items():
         for row in option_tables(page)[script]:
@@ -259,8 +305,11 @@ def test_the_documented_exit_codes_are_correct(page):
 
 @both
 def test_every_failure_mode_is_documented(page):
-    modes = [row[0].strip("`") for row in rows(page)
-             if row[0].strip("`") in simulate_fail_publisher.MODES]
+    modes = [
+        row[0].strip("`")
+        for row in rows(page)
+        if row[0].strip("`") in simulate_fail_publisher.MODES
+    ]
     assert modes == list(simulate_fail_publisher.MODES)
 
 
@@ -273,10 +322,12 @@ def test_every_test_named_on_a_page_exists(page):
 def test_the_reliability_page_names_exactly_the_existing_fault_tests():
     page = PAGES["docs/reliability.md"]
     named = set(re.findall(r"`(?:tests/faults/)?(test_\w+\.py::test_\w+)`", page))
-    existing = {f"{file.name}::{name}" for file in (ROOT / "tests" / "faults").glob("test_*.py")
-                if file.name != "test_grade_programs.py"  # it tests the judge, not the kit
-                for name in re.findall(r"^def (test_\w+)", file.read_text(encoding="utf-8"),
-                                       re.MULTILINE)}
+    existing = {
+        f"{file.name}::{name}"
+        for file in (ROOT / "tests" / "faults").glob("test_*.py")
+        if file.name != "test_grade_programs.py"  # it tests the judge, not the kit
+        for name in re.findall(r"^def (test_\w+)", file.read_text(encoding="utf-8"), re.MULTILINE)
+    }
     assert named == existing
 
 
@@ -289,20 +340,27 @@ def test_every_guarantee_names_a_test(name):
 
 @both
 def test_the_file_list_names_every_module_and_no_missing_file(page):
-    named = {name for row in rows(page) if len(row) == 2
-             for name in re.findall(r"`((?:[\w.-]+/)*[\w.-]+(?:\.\w+|/))`", row[0])
-             if "::" not in name}
+    named = {
+        name
+        for row in rows(page)
+        if len(row) == 2
+        for name in re.findall(r"`((?:[\w.-]+/)*[\w.-]+(?:\.\w+|/))`", row[0])
+        if "::" not in name
+    }
     assert all((ROOT / name).exists() for name in named), named
-    modules = {path.relative_to(ROOT).as_posix()
-               for folder in ("", "common", "ecomarket", "terminal", "terminal/views", "tools")
-               for path in (ROOT / folder).glob("*.py")
-               if path.name != "__init__.py"}
+    modules = {
+        path.relative_to(ROOT).as_posix()
+        for folder in ("", "common", "ecomarket", "terminal", "terminal/views", "tools")
+        for path in (ROOT / folder).glob("*.py")
+        if path.name != "__init__.py"
+    }
     assert modules <= named, modules - named
 
 
 def test_the_example_env_file_lists_the_settings_and_defaults():
-    lines = re.findall(r"^(#?)([A-Z_]+)=(.*)$", (ROOT / ".env.example").read_text(encoding="utf-8"),
-                       re.MULTILINE)
+    lines = re.findall(
+        r"^(#?)([A-Z_]+)=(.*)$", (ROOT / ".env.example").read_text(encoding="utf-8"), re.MULTILINE
+    )
     docker_only = {"RABBITMQ_USER", "RABBITMQ_PASSWORD"}
     assert {name for _, name, _ in lines} == set(config.DEFAULTS) | docker_only
     assert all(value == config.DEFAULTS[name] for off, name, value in lines if off)

@@ -43,8 +43,15 @@ def python(kit, folder):
 def publish(kit, exchange: str, key: str, events: list[dict], **properties) -> None:
     with kit.channel() as channel:
         for event in events:
-            channel.basic_publish(exchange, key, json.dumps(event).encode(), pika.BasicProperties(
-                message_id=event["id"], correlation_id=event["id"], **properties), mandatory=True)
+            channel.basic_publish(
+                exchange,
+                key,
+                json.dumps(event).encode(),
+                pika.BasicProperties(
+                    message_id=event["id"], correlation_id=event["id"], **properties
+                ),
+                mandatory=True,
+            )
 
 
 def run_under_kills(start_service, publish_all, is_done) -> None:
@@ -88,8 +95,11 @@ def test_without_a_ledger_no_mail_is_lost_and_a_kill_repeats_at_most_one(kit, fo
         return [int(line) for line in (folder / "sent.txt").read_text().split()]
 
     declare_queue(kit, "mail")
-    run_under_kills(lambda: python("mail_after.py"), lambda: publish(kit, "", "mail", EVENTS),
-                    lambda: set(sent()) == set(VALUES))
+    run_under_kills(
+        lambda: python("mail_after.py"),
+        lambda: publish(kit, "", "mail", EVENTS),
+        lambda: set(sent()) == set(VALUES),
+    )
     assert len(sent()) <= len(VALUES) + KILLS_FROM_OUTSIDE
     assert kit.depth("dead_letter_queue") == 0
 
@@ -99,20 +109,24 @@ def test_django_stores_each_reading_once_under_its_routing_key(kit, folder, pyth
     assert python("manage.py", "migrate", "--run-syncdb").end() == 0
     assert python("topic.py").end() == 0
     expected = sorted([(21, "lab.temperature"), *((value, "lab.light") for value in VALUES)])
-    run_under_kills(lambda: python("manage.py", "consume"),
-                    lambda: publish(kit, "sensors", "lab.light", [*EVENTS, *EVENTS[5:], OTHER]),
-                    lambda: (kit.depth("readings.dead")
-                             and len(rows(folder, "sensors_reading")) >= len(expected)))
+    run_under_kills(
+        lambda: python("manage.py", "consume"),
+        lambda: publish(kit, "sensors", "lab.light", [*EVENTS, *EVENTS[5:], OTHER]),
+        lambda: (
+            kit.depth("readings.dead") and len(rows(folder, "sensors_reading")) >= len(expected)
+        ),
+    )
     assert rows(folder, "sensors_reading") == expected
     assert {body.decode() for _, body in kit.messages("readings.dead")} == {json.dumps(OTHER)}
 
 
 def test_sqlalchemy_stores_each_change_once_with_its_type(kit, folder, python):
     require(importlib.util.find_spec("sqlalchemy"), "SQLAlchemy")
-    run_under_kills(lambda: python("troubled_catalog.py"),
-                    lambda: publish(kit, "", "catalog", [*EVENTS, *EVENTS[5:], OTHER], type="sold"),
-                    lambda: (kit.depth("dead_letter_queue")
-                             and len(rows(folder, "changes")) >= len(VALUES)))
+    run_under_kills(
+        lambda: python("troubled_catalog.py"),
+        lambda: publish(kit, "", "catalog", [*EVENTS, *EVENTS[5:], OTHER], type="sold"),
+        lambda: kit.depth("dead_letter_queue") and len(rows(folder, "changes")) >= len(VALUES),
+    )
     assert rows(folder, "changes") == [(value, "sold") for value in VALUES]
     assert {body.decode() for _, body in kit.messages("dead_letter_queue")} == {json.dumps(OTHER)}
 
@@ -125,9 +139,11 @@ def test_each_task_is_answered_to_its_reply_to_and_keeps_its_priority(kit, pytho
         return len(set(answers)) >= len(EVENTS)
 
     declare_queue(kit, "answers")
-    run_under_kills(lambda: python("tasks.py"),
-                    lambda: publish(kit, "jobs", "lab.a", EVENTS, reply_to="answers", priority=7),
-                    all_answered)
+    run_under_kills(
+        lambda: python("tasks.py"),
+        lambda: publish(kit, "jobs", "lab.a", EVENTS, reply_to="answers", priority=7),
+        all_answered,
+    )
     assert set(answers) == {(event["id"], 7) for event in EVENTS}
     assert len(answers) <= len(EVENTS) + KILLS_FROM_OUTSIDE
     assert kit.depth("dead_letter_queue") == 0

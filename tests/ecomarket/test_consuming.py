@@ -35,8 +35,12 @@ def consuming(kit, headers: dict | None = None):
         channel.confirm_delivery()
         for number in range(EVENTS):
             event = events.user_created("Juan", "juan@eco.com")
-            channel.basic_publish("", QUEUE, events.encode(event), events.properties(
-                event, 2, headers if number else None))
+            channel.basic_publish(
+                "",
+                QUEUE,
+                events.encode(event),
+                events.properties(event, 2, headers if number else None),
+            )
     try:
         with Consumer("loyalty", options, declare=partial(declare, queue=QUEUE)) as consumer:
             loop = consumer.basic_consume(QUEUE, prefetch_count=EVENTS)
@@ -57,8 +61,11 @@ def after_a_loss(kit, node):
 
 
 def wait_for_all() -> None:
-    wait_until(lambda: len(in_memory()) >= EVENTS - 1, "all events to be prefetched",
-               lambda: f"{len(in_memory())} are")
+    wait_until(
+        lambda: len(in_memory()) >= EVENTS - 1,
+        "all events to be prefetched",
+        lambda: f"{len(in_memory())} are",
+    )
 
 
 def lose(kit, node, begun) -> None:
@@ -71,8 +78,9 @@ def lose(kit, node, begun) -> None:
 def in_memory() -> list[weakref.ref]:
     """What pika has handed over and no loop has taken."""
     gc.collect()
-    return [weakref.ref(one) for one in gc.get_objects()
-            if isinstance(one, pika.spec.Basic.Deliver)]
+    return [
+        weakref.ref(one) for one in gc.get_objects() if isinstance(one, pika.spec.Basic.Deliver)
+    ]
 
 
 def test_events_prefetched_on_a_lost_connection_leave_the_memory(kit, shared_node):
@@ -123,10 +131,16 @@ def test_an_ack_that_could_not_be_sent_is_not_shown_as_a_step(kit, shared_node, 
         listen(steps=True)
         consumer.basic_ack(begun, consumer.once(begun, done))
         next(loop)
-        steps = [line.split("   ")[1] for line in capsys.readouterr().out.splitlines()
-                 if " · entrega " in line]
-    assert steps[:3] == ["trabajo hecho · entrega 1", "commit · entrega 1",
-                         "sin ack, se perdió el canal: llegará otra vez · entrega 1"]
+        steps = [
+            line.split("   ")[1]
+            for line in capsys.readouterr().out.splitlines()
+            if " · entrega " in line
+        ]
+    assert steps[:3] == [
+        "trabajo hecho · entrega 1",
+        "commit · entrega 1",
+        "sin ack, se perdió el canal: llegará otra vez · entrega 1",
+    ]
 
 
 def test_a_loop_that_forgets_the_verb_of_an_event_is_told_so(kit):
@@ -139,7 +153,8 @@ def test_a_loop_that_forgets_the_verb_of_an_event_is_told_so(kit):
 
 
 def test_an_event_whose_connection_is_lost_while_the_batch_before_it_ends_is_not_begun(
-        kit, shared_node, monkeypatch):
+    kit, shared_node, monkeypatch
+):
     alone = {"x-simulate": {"consumer": "loyalty", "mode": "slow", "number": 0}}
     with consuming(kit, headers=alone) as (consumer, loop, begun):
         wait_for_all()
@@ -168,8 +183,7 @@ def test_an_error_on_the_thread_of_pika_is_a_lost_connection(kit, capsys):
     assert "Sin conexión con el broker: falló pika (IndexError)." in capsys.readouterr().out
 
 
-def test_no_event_is_begun_after_a_stop_that_came_while_the_batch_before_it_ended(
-        kit, monkeypatch):
+def test_no_event_is_begun_after_a_stop_that_came_while_the_batch_before_it_ended(kit, monkeypatch):
     slow = {"x-simulate": {"consumer": "loyalty", "mode": "slow", "number": 60_000}}
     with consuming(kit, headers=slow) as (consumer, loop, begun):
         wait_for_all()
@@ -195,7 +209,8 @@ def test_a_batch_that_is_old_takes_no_more(kit, monkeypatch):
 
 
 def test_a_batch_that_takes_long_to_end_leaves_its_consumer_no_less_time_for_the_next(
-        kit, monkeypatch):
+    kit, monkeypatch
+):
     monkeypatch.setattr(subscribing, "BATCH_S", -1)
     with consuming(kit) as (consumer, loop, begun):
         wait_for_all()
@@ -236,8 +251,9 @@ def test_a_copy_that_a_full_queue_refuses_is_sent_again(kit, monkeypatch):
 
     monkeypatch.setattr(publishing.ConfirmedChannel, "publish_again", make_room_first)
     with consuming(kit) as (consumer, loop, begun), kit.channel() as channel:
-        channel.queue_declare("full", durable=True,
-                              arguments={"x-max-length": 1, "x-overflow": "reject-publish"})
+        channel.queue_declare(
+            "full", durable=True, arguments={"x-max-length": 1, "x-overflow": "reject-publish"}
+        )
         kit.publish(b"it is full", queue="full")
         consumer.retry(begun, OSError("sin red"))
         begun.copy = ("full", begun.copy[1])

@@ -21,8 +21,14 @@ USER = {"user_id": str(uuid.uuid4()), "nombre": "Peña", "email": "ana@eco.com"}
 
 def event(**changed) -> dict:
     """Return a new event of another publisher; None removes an attribute."""
-    fields = {"specversion": "1.0", "id": str(uuid.uuid4()), "source": "/crm",
-              "type": "UsuarioCreado", "time": TIME, "data": USER} | changed
+    fields = {
+        "specversion": "1.0",
+        "id": str(uuid.uuid4()),
+        "source": "/crm",
+        "type": "UsuarioCreado",
+        "time": TIME,
+        "data": USER,
+    } | changed
     return {name: value for name, value in fields.items() if value is not None}
 
 
@@ -55,28 +61,34 @@ VALID = {
     "a space in the time": message(text(event(time="2026-01-31 10:00:00Z"))),
     "extensions": message(text(event(subject="x", traceparent="00-ab-cd-01", sequence=7))),
     "another message_id": message(text(event()), message_id="order-7781"),
-    "data_base64": message(text(event(data=None, data_base64=base64.b64encode(
-        text(USER)).decode()))),
+    "data_base64": message(
+        text(event(data=None, data_base64=base64.b64encode(text(USER)).decode()))
+    ),
     "UTF-8 with a BOM": message(b"\xef\xbb\xbf" + text(event())),
     "gzip": message(gzip.compress(text(event())), content_encoding="gzip"),
     "gzip that nothing names": message(gzip.compress(text(event()))),
     "deflate": message(zlib.compress(text(event())), content_encoding="deflate"),
-    "deflate without a header": message(zlib.compress(text(event()))[2:-4],
-                                        content_encoding="Deflate"),
+    "deflate without a header": message(
+        zlib.compress(text(event()))[2:-4], content_encoding="Deflate"
+    ),
     "deflate of Spring": message(zlib.compress(text(event())), content_encoding="deflate:UTF-8"),
     "a text of AMQP 1.0": message(amqp_value(b"\xa1", text(event())), type="amqp-1.0"),
     "a long text of AMQP 1.0": message(amqp_value(b"\xb1", text(event(subject="x" * 300)))),
     "bytes of AMQP 1.0": message(amqp_value(b"\xa0", text(event()))),
     "binary mode": message(text(USER), content_type="application/json", headers=binary()),
     "binary mode for JMS": message(text(USER), headers=binary("_")),
-    "binary mode of Knative": message(text(USER), headers={
-        f"ce-{name}": value for name, value in event(data=None).items()}),
-    "binary mode, with a timestamp": message(text(USER), headers=binary(
-        time=datetime(2026, 1, 31, 10, tzinfo=timezone.utc))),
-    "binary mode, compressed": message(gzip.compress(text(USER)), content_encoding="gzip",
-                                       headers=binary()),
-    "both modes": message(text(event()), content_type="application/cloudevents+json",
-                          headers=binary()),
+    "binary mode of Knative": message(
+        text(USER), headers={f"ce-{name}": value for name, value in event(data=None).items()}
+    ),
+    "binary mode, with a timestamp": message(
+        text(USER), headers=binary(time=datetime(2026, 1, 31, 10, tzinfo=timezone.utc))
+    ),
+    "binary mode, compressed": message(
+        gzip.compress(text(USER)), content_encoding="gzip", headers=binary()
+    ),
+    "both modes": message(
+        text(event()), content_type="application/cloudevents+json", headers=binary()
+    ),
     "one attribute as a header": message(text(event()), headers={"cloudEvents:id": "A-1"}),
 }
 
@@ -107,8 +119,9 @@ def test_one_id_of_two_sources_is_two_e_mails_and_each_of_them_comes_once(kit):
     assert kit.report("email_consumer_simple.py") == {"emails": 2}
 
 
-@pytest.mark.parametrize("event_id", ["A-1", "a\r\nBcc: x@y.com", "<>@", "niño 🎉", "x" * 10_000,
-                                      str(uuid.uuid4())])
+@pytest.mark.parametrize(
+    "event_id", ["A-1", "a\r\nBcc: x@y.com", "<>@", "niño 🎉", "x" * 10_000, str(uuid.uuid4())]
+)
 def test_the_message_id_of_an_e_mail_is_valid_whatever_the_id_of_the_event(event_id):
     made = events.user_created("Ana", "ana@eco.com")._replace(id=event_id)
     found = []
@@ -121,18 +134,25 @@ def test_the_message_id_of_an_e_mail_is_valid_whatever_the_id_of_the_event(event
     assert found[0] != found[1]
 
 
-@pytest.mark.parametrize("body, headers", [
-    (text(event(type="PedidoCreado", data=None)), {}),
-    (text(event(type="FotoSubida", data=None, data_base64="/9j/4AAQ")), {}),
-    (b"\xff\xd8\xff\xe0", binary(type="FotoSubida"))], ids=["no data", "base64", "binary mode"])
+@pytest.mark.parametrize(
+    "body, headers",
+    [
+        (text(event(type="PedidoCreado", data=None)), {}),
+        (text(event(type="FotoSubida", data=None, data_base64="/9j/4AAQ")), {}),
+        (b"\xff\xd8\xff\xe0", binary(type="FotoSubida")),
+    ],
+    ids=["no data", "base64", "binary mode"],
+)
 def test_the_data_of_another_type_may_be_anything(body, headers):
     found = events.decode(body, pika.BasicProperties(headers=headers))
     assert found.type != "UsuarioCreado" and found.email == ""
 
 
-@pytest.mark.parametrize("timestamp, time", [
-    (1_769_853_600, "2026-01-31T10:00:00.000Z"),
-    (1_769_853_600_000, "2026-01-31T10:00:00.000Z")], ids=["seconds", "JavaScript"])
+@pytest.mark.parametrize(
+    "timestamp, time",
+    [(1_769_853_600, "2026-01-31T10:00:00.000Z"), (1_769_853_600_000, "2026-01-31T10:00:00.000Z")],
+    ids=["seconds", "JavaScript"],
+)
 def test_an_event_without_a_time_has_that_of_its_message(timestamp, time):
     sent = message(text(event(time=None)), timestamp=timestamp)
     assert events.decode(*sent).time == time
@@ -145,10 +165,17 @@ def test_an_event_without_any_time_happens_now(timestamp):
     assert before <= found.time <= events.now()
 
 
-@pytest.mark.parametrize("time, day", [
-    ("2026-01-31T23:30:00-05:00", "2026-02-01"), ("2026-01-31T23:30-05:00", "2026-02-01"),
-    ("2026-02-01T04:59:59.999+05:00", "2026-01-31"), ("2026-01-31T23:59:60Z", "2026-01-31"),
-    ("2016-12-31T18:59:60-05:00", "2017-01-01"), ("1969-12-31T23:00:00-01:00", "1970-01-01")])
+@pytest.mark.parametrize(
+    "time, day",
+    [
+        ("2026-01-31T23:30:00-05:00", "2026-02-01"),
+        ("2026-01-31T23:30-05:00", "2026-02-01"),
+        ("2026-02-01T04:59:59.999+05:00", "2026-01-31"),
+        ("2026-01-31T23:59:60Z", "2026-01-31"),
+        ("2016-12-31T18:59:60-05:00", "2017-01-01"),
+        ("1969-12-31T23:00:00-01:00", "1970-01-01"),
+    ],
+)
 def test_one_moment_is_one_day_in_utc(time, day):
     assert events.decode(text(event(time=time))).day == day
 
@@ -163,19 +190,27 @@ def test_analytics_counts_a_moment_on_its_day_in_utc(kit):
 REFUSED = {  # each with the words that its reason has
     "a number for an id": (text(event(id=7)), "id es 7. Debe ser un texto"),
     "no source": (text(event(source=None)), "falta source"),
-    "specversion as a number": (text(event(specversion=1.0)), 'specversion es 1.0. Debe ser el'
-                                                              ' texto "1.0"'),
+    "specversion as a number": (
+        text(event(specversion=1.0)),
+        'specversion es 1.0. Debe ser el texto "1.0"',
+    ),
     "a time without a zone": (text(event(time="2026-01-31T10:00:00")), "una hora con su zona"),
     "data that is a text": (text(event(data=text(USER).decode())), 'data es "{"user_id": "'),
     "data that is a list": (text(event(data=[USER])), "data es una lista. Debe ser un objeto"),
     "no data": (text(event(data=None)), "falta data, un objeto JSON con nombre, email y user_id"),
-    "data_base64 of an image": (text(event(data=None, data_base64="/9j/4AAQ")),
-                                "data_base64 no es JSON"),
+    "data_base64 of an image": (
+        text(event(data=None, data_base64="/9j/4AAQ")),
+        "data_base64 no es JSON",
+    ),
     "data_base64 that is none": (text(event(data=None, data_base64="x")), 'data_base64 es "x"'),
-    "fields in camelCase": (text(event(data={"userId": "1", "name": "Ana", "email": "a@eco.com"})),
-                            'data.nombre (¿es "name"?) y data.user_id (¿es "userId"?)'),
-    "an address without a domain": (text(event(data=USER | {"email": "ana\x1b[2J"})),
-                                    'data.email es "ana\ufffd[2J". La dirección de correo no vale'),
+    "fields in camelCase": (
+        text(event(data={"userId": "1", "name": "Ana", "email": "a@eco.com"})),
+        'data.nombre (¿es "name"?) y data.user_id (¿es "userId"?)',
+    ),
+    "an address without a domain": (
+        text(event(data=USER | {"email": "ana\x1b[2J"})),
+        'data.email es "ana\ufffd[2J". La dirección de correo no vale',
+    ),
     "an empty name": (text(event(data=USER | {"nombre": ""})), 'data.nombre es "". El nombre'),
     "no event at all": (text({"nombre": "Ana"}), "faltan specversion, id, source y type"),
     "several events": (text([event(), event()]), "el cuerpo es una lista"),
@@ -202,8 +237,10 @@ def test_a_header_of_binary_mode_that_is_missing_is_named():
         events.decode(text(USER), pika.BasicProperties(headers=headers))
 
 
-@pytest.mark.parametrize("encoding, bomb", [
-    ("gzip", gzip.compress(b" " * 200_000_000)), ("deflate", zlib.compress(b" " * 200_000_000))])
+@pytest.mark.parametrize(
+    "encoding, bomb",
+    [("gzip", gzip.compress(b" " * 200_000_000)), ("deflate", zlib.compress(b" " * 200_000_000))],
+)
 def test_a_small_body_that_unpacks_to_a_huge_one_is_refused_within_little_memory(encoding, bomb):
     assert len(bomb) < events.MAX_BYTES
     tracemalloc.start()
@@ -231,21 +268,39 @@ def fail(kit, body: bytes, **properties) -> dict:
 
 
 @pytest.mark.any_broker
-@pytest.mark.parametrize("body, properties", [
-    (text(event()), {}), (text(event()), {"message_id": "order-7781"}),
-    (text(event(id="A-1")), {"message_id": "order-7781"}), (text(event(id=7)), {}),
-    (text({"nombre": "Ana"}), {"message_id": "order-7781"}), (text({"nombre": "Ana"}), {}),
-    (text(USER), {"headers": binary(id="A-1")}), (b"no JSON", {})],
-    ids=["no message_id", "another message_id", "no UUID", "a number", "no event", "no id at all",
-         "binary mode", "no JSON"])
+@pytest.mark.parametrize(
+    "body, properties",
+    [
+        (text(event()), {}),
+        (text(event()), {"message_id": "order-7781"}),
+        (text(event(id="A-1")), {"message_id": "order-7781"}),
+        (text(event(id=7)), {}),
+        (text({"nombre": "Ana"}), {"message_id": "order-7781"}),
+        (text({"nombre": "Ana"}), {}),
+        (text(USER), {"headers": binary(id="A-1")}),
+        (b"no JSON", {}),
+    ],
+    ids=[
+        "no message_id",
+        "another message_id",
+        "no UUID",
+        "a number",
+        "no event",
+        "no id at all",
+        "binary mode",
+        "no JSON",
+    ],
+)
 def test_the_id_that_a_consumer_prints_is_the_one_that_finds_the_dead_letter(kit, body, properties):
     printed = fail(kit, body, **properties)["event_id"]
     assert printed
     [found] = map(json.loads, kit.call_ok(DEAD, "--json", "--limit", "1").stdout.splitlines())
     assert found["id"] == printed
     for shown in (printed, printed[-8:]):
-        assert "se reenviaría a su cola: 1" in kit.call_ok(
-            DEAD, "--replay", "--dry-run", "--id", shown).stdout
+        assert (
+            "se reenviaría a su cola: 1"
+            in kit.call_ok(DEAD, "--replay", "--dry-run", "--id", shown).stdout
+        )
 
 
 def test_an_export_of_every_form_is_replayed_as_it_is(kit, tmp_path):
@@ -261,8 +316,9 @@ def test_an_export_of_every_form_is_replayed_as_it_is(kit, tmp_path):
     replayed = kit.messages("email_queue")
     assert [body for _, body in replayed] == [body for body, _ in VALID.values()]
     assert not any("x-edited-at" in properties.headers for properties, _ in replayed)
-    assert ([events.decode(body, properties).key for properties, body in replayed]
-            == [events.decode(*sent).key for sent in VALID.values()])
+    assert [events.decode(body, properties).key for properties, body in replayed] == [
+        events.decode(*sent).key for sent in VALID.values()
+    ]
 
 
 def mend(kit, tmp_path, change, *, encoding="utf-8", body=None, **properties):
@@ -300,8 +356,9 @@ def as_earlier_versions(fields: dict) -> None:
 
 
 @pytest.mark.any_broker
-@pytest.mark.parametrize("change", [in_object, in_text, in_both, in_object_alone,
-                                    as_earlier_versions])
+@pytest.mark.parametrize(
+    "change", [in_object, in_text, in_both, in_object_alone, as_earlier_versions]
+)
 def test_a_body_is_mended_as_an_object_or_as_a_text(kit, tmp_path, change):
     assert mend(kit, tmp_path, change).returncode == 0
     [(properties, body)] = kit.messages("email_queue")
@@ -341,11 +398,13 @@ def test_an_export_that_jq_wrote_over_many_lines_is_replayed(kit, tmp_path):
         assert done.returncode == code
         assert not code or f"La línea {first.count(chr(10)) + 2} de " in done.stderr
     assert [events.decode(body).email for _, body in kit.messages("email_queue")] == [
-        "ana@eco.com"] * 2
+        "ana@eco.com"
+    ] * 2
 
 
 def test_a_mended_export_in_an_ansi_code_page_is_refused_only_for_letters_that_are_sent(
-        kit, tmp_path):
+    kit, tmp_path
+):
     def change(fields: dict) -> None:
         in_object(fields)
         fields["error_message"] = "sin conexión"
@@ -385,8 +444,9 @@ def test_a_dead_letter_that_is_moved_to_its_queue_has_its_retries_again(kit):
     """As the management page does: the same message, headers and all."""
     failing = {"x-simulate": {"consumer": "loyalty", "mode": "transient"}, "tenant": "clase-b"}
     kit.declare()
-    kit.publish(text(event()), queue="loyalty_queue",
-                properties=pika.BasicProperties(headers=failing))
+    kit.publish(
+        text(event()), queue="loyalty_queue", properties=pika.BasicProperties(headers=failing)
+    )
     kit.start_consumer("loyalty")
     for replays in (0, 1):
         kit.wait_for_depth("dead_letter_queue", 1)

@@ -64,11 +64,16 @@ def test_the_same_id_in_upper_case_is_the_same_event(ledger):
     assert ledger.once(event._replace(id=event.id.upper()), add_points) is None
 
 
-@pytest.mark.parametrize("event_id", [events.new_id(), "A-1", "7" * 10_000, "niño 🎉"],
-                         ids=["UUID", "text", "long", "Unicode"])
+@pytest.mark.parametrize(
+    "event_id",
+    [events.new_id(), "A-1", "7" * 10_000, "niño 🎉"],
+    ids=["UUID", "text", "long", "Unicode"],
+)
 def test_an_id_names_one_event_of_each_source(ledger, other_ledger, event_id):
-    made = [new_event()._replace(id=event_id, source=source)
-            for source in (events.SOURCE, "/crm", "/erp")]
+    made = [
+        new_event()._replace(id=event_id, source=source)
+        for source in (events.SOURCE, "/crm", "/erp")
+    ]
     for event in made:
         assert not ledger.is_done(event.id, event.source)
         assert ledger.once(event, add_points) == "100 puntos"
@@ -80,8 +85,9 @@ def test_an_id_names_one_event_of_each_source(ledger, other_ledger, event_id):
 def test_an_event_that_an_earlier_version_did_is_a_duplicate_whatever_its_source(ledger):
     """Those versions did not look at the source, and wrote the time as a whole number."""
     event = new_event()
-    ledger.db.execute("INSERT INTO done VALUES (?, ?)",
-                      (uuid.UUID(event.id).bytes, int(time.time())))
+    ledger.db.execute(
+        "INSERT INTO done VALUES (?, ?)", (uuid.UUID(event.id).bytes, int(time.time()))
+    )
     for source in (events.SOURCE, "/crm", "/erp"):
         for event_id in (event.id, event.id.upper()):
             assert ledger.once(event._replace(id=event_id, source=source), add_points) is None
@@ -94,16 +100,19 @@ def test_an_earlier_version_finds_what_this_one_has_done(ledger, other_ledger):
     ledger.once(event._replace(source="/crm"), add_points)
     ledger.commit()
     insert, now = "INSERT OR IGNORE INTO done VALUES (?, ?)", int(time.time())
-    rows = [other_ledger.db.execute(insert, (uuid.UUID(one.id).bytes, now)).rowcount
-            for one in (event, old)]
+    rows = [
+        other_ledger.db.execute(insert, (uuid.UUID(one.id).bytes, now)).rowcount
+        for one in (event, old)
+    ]
     assert rows == [0, 1]
     deleted = other_ledger.db.execute("DELETE FROM done WHERE done_at < ?", [now + 10])
     assert deleted.rowcount == 3
 
 
 def test_events_of_one_time_are_neighbours_in_the_table(ledger):
-    made = [new_event()._replace(id=f"{number:04}", source=f"/{number % 7}")
-            for number in range(100)]
+    made = [
+        new_event()._replace(id=f"{number:04}", source=f"/{number % 7}") for number in range(100)
+    ]
     for event in reversed(made):
         ledger.once(event, add_points)
     rows = ledger.db.execute("SELECT event_id FROM done ORDER BY event_id")
@@ -126,9 +135,18 @@ def test_a_failed_effect_is_undone_and_the_rest_of_the_batch_stays(ledger, other
     assert other_ledger.once(broken, add_points) == "100 puntos"  # a later attempt may succeed
 
 
-@pytest.mark.parametrize("statement", [
-    "COMMIT", "COMMIT TRANSACTION", "END", "ROLLBACK", "BEGIN", "BEGIN IMMEDIATE",
-    "SAVEPOINT mine"])
+@pytest.mark.parametrize(
+    "statement",
+    [
+        "COMMIT",
+        "COMMIT TRANSACTION",
+        "END",
+        "ROLLBACK",
+        "BEGIN",
+        "BEGIN IMMEDIATE",
+        "SAVEPOINT mine",
+    ],
+)
 def test_no_statement_of_a_handler_ends_the_transaction(ledger, other_ledger, statement):
     def ending(event, db):
         add_points(event, db)
@@ -147,9 +165,11 @@ def test_no_statement_of_a_handler_ends_the_transaction(ledger, other_ledger, st
 def test_no_statement_of_the_kit_needs_a_newer_sqlite_than_debian_11_has():
     """3.34: RETURNING, and an upsert without a conflict target, came with 3.35."""
     newer = re.compile(r'ON CONFLICT\s+DO|RETURNING \w+"')
-    found = {path.name: newer.findall(path.read_text(encoding="utf-8"))
-             for folder in (ROOT, ROOT / "docs", *(ROOT / "ecomarket").rglob("."))
-             for path in folder.glob("*.py")}
+    found = {
+        path.name: newer.findall(path.read_text(encoding="utf-8"))
+        for folder in (ROOT, ROOT / "docs", *(ROOT / "ecomarket").rglob("."))
+        for path in folder.glob("*.py")
+    }
     assert {name: statements for name, statements in found.items() if statements} == {}
 
 
@@ -192,7 +212,8 @@ def test_a_commit_is_on_disk_before_it_returns(ledger):
 
 
 def test_starts_without_an_end_are_counted_on_disk_until_they_are_a_crash_loop(
-        ledger, other_ledger):
+    ledger, other_ledger
+):
     event, other = new_event(), new_event()
     crash_loop.note_start(ledger, other.id)
     for _ in range(MAX_STARTS):  # each one on disk at once, without a commit
@@ -210,8 +231,10 @@ def test_rows_older_than_ninety_days_are_deleted(ledger, other_ledger):
     now = int(time.time())
     for event, days in days_old.items():
         ledger.once(event, add_points)
-        ledger.db.execute("UPDATE done SET done_at = ? WHERE event_id = ?",
-                          (now - days * 86_400, uuid.UUID(event.id).bytes))
+        ledger.db.execute(
+            "UPDATE done SET done_at = ? WHERE event_id = ?",
+            (now - days * 86_400, uuid.UUID(event.id).bytes),
+        )
     ledger.commit()
     ledger.forget_old()
     assert [other_ledger.is_done(event.id) for event in days_old] == [True, True, False, False]
@@ -221,8 +244,10 @@ def test_one_row_dated_next_year_makes_the_ledger_forget_no_recent_event(ledger)
     """The file is of a version that had no clock of its own."""
     days_old = {new_event(): days for days in (-365, 0, 89, 91)}
     for event, days in days_old.items():
-        ledger.db.execute("INSERT INTO done VALUES (?, ?)",
-                          (uuid.UUID(event.id).bytes, int(time.time()) - days * 86_400 + 0.5))
+        ledger.db.execute(
+            "INSERT INTO done VALUES (?, ?)",
+            (uuid.UUID(event.id).bytes, int(time.time()) - days * 86_400 + 0.5),
+        )
     ledger.forget_old()
     assert [ledger.is_done(event.id) for event in days_old] == [True, True, True, False]
 
@@ -236,8 +261,12 @@ def test_an_sql_error_in_a_handler_is_an_ordinary_error(ledger):
 def test_a_handler_that_left_a_returning_unread_is_told_to_read_it(ledger):
     kept = []
     with pytest.raises(StateError, match="usa fetchall"):
-        ledger.once(new_event(), lambda event, db: kept.append(db.execute(
-            "INSERT INTO points VALUES (?, 100) RETURNING points", (event.id,))))
+        ledger.once(
+            new_event(),
+            lambda event, db: kept.append(
+                db.execute("INSERT INTO points VALUES (?, 100) RETURNING points", (event.id,))
+            ),
+        )
 
 
 def test_a_handler_that_returns_nothing_is_no_duplicate(ledger):
@@ -278,8 +307,12 @@ def test_a_file_that_stays_locked_may_be_on_a_network_disk(tmp_path, monkeypatch
     other = sqlite3.connect(tmp_path / "loyalty.db", isolation_level=None)
     other.execute("BEGIN EXCLUSIVE")
     with pytest.raises(Stopped):
-        Ledger(tmp_path, "loyalty", TABLES,
-               lambda: "loyalty.db sigue bloqueado: si nadie más lo usa" in capsys.readouterr().out)
+        Ledger(
+            tmp_path,
+            "loyalty",
+            TABLES,
+            lambda: "loyalty.db sigue bloqueado: si nadie más lo usa" in capsys.readouterr().out,
+        )
     other.close()
 
 
@@ -292,8 +325,10 @@ def test_a_corrupt_file_is_reported_with_a_remedy(tmp_path):
 
 @pytest.mark.parametrize("words", ["locking protocol", "disk I/O error"])
 def test_a_network_disk_on_which_sqlite_fails_is_reported_with_a_remedy(
-        tmp_path, monkeypatch, words):
+    tmp_path, monkeypatch, words
+):
     """NFS, Lustre and shared folders of virtual machines do so."""
+
     def fail(*_, **__):
         raise sqlite3.OperationalError(words)
 
@@ -302,10 +337,17 @@ def test_a_network_disk_on_which_sqlite_fails_is_reported_with_a_remedy(
         Ledger(tmp_path, "loyalty", TABLES)
 
 
-@pytest.mark.parametrize("sql, words", [
-    ("INSERT INTO users VALUES (NULL, 1)", "NOT NULL constraint failed: users.full_name"),
-    ("INSERT INTO users VALUES ('Ana', 1), ('Eva', 1)", "UNIQUE constraint failed: users.locked"),
-    ("SELECT json_extract('{', '$.a')", "malformed JSON")])
+@pytest.mark.parametrize(
+    "sql, words",
+    [
+        ("INSERT INTO users VALUES (NULL, 1)", "NOT NULL constraint failed: users.full_name"),
+        (
+            "INSERT INTO users VALUES ('Ana', 1), ('Eva', 1)",
+            "UNIQUE constraint failed: users.locked",
+        ),
+        ("SELECT json_extract('{', '$.a')", "malformed JSON"),
+    ],
+)
 def test_an_error_of_a_handlers_own_sql_is_not_taken_for_a_broken_disk(tmp_path, sql, words):
     own = "CREATE TABLE IF NOT EXISTS users (full_name NOT NULL, locked UNIQUE);"
     ledger = Ledger(tmp_path, "loyalty", TABLES + own)
@@ -331,11 +373,21 @@ def start_on_day(day: float, folder, monkeypatch, event=None) -> str | None:
     return line
 
 
-@pytest.mark.parametrize("before, done, after", [
-    ([], -200, [0]), ([], 0, [200]), ([0], -20_000, [0, 0]), ([], 0, [200, 200, 0]),
-    (range(-140, 0, 7), -300, [0]), ([], 0, [-200, 0] * 20), ([], 0, [-7, 0] * 20)])
+@pytest.mark.parametrize(
+    "before, done, after",
+    [
+        ([], -200, [0]),
+        ([], 0, [200]),
+        ([0], -20_000, [0, 0]),
+        ([], 0, [200, 200, 0]),
+        (range(-140, 0, 7), -300, [0]),
+        ([], 0, [-200, 0] * 20),
+        ([], 0, [-7, 0] * 20),
+    ],
+)
 def test_a_clock_that_is_wrong_and_set_right_makes_the_ledger_forget_nothing(
-        tmp_path, monkeypatch, before, done, after):
+    tmp_path, monkeypatch, before, done, after
+):
     event = new_event()
     for day in before:
         start_on_day(day, tmp_path, monkeypatch)
@@ -348,5 +400,6 @@ def test_a_clock_that_is_wrong_and_set_right_makes_the_ledger_forget_nothing(
 def test_a_weekly_class_forgets_after_ninety_days_also_after_a_wrong_clock(tmp_path, monkeypatch):
     event = new_event()
     start_on_day(20_000, tmp_path, monkeypatch, event)
-    assert [day for day in range(0, 100, 7)
-            if start_on_day(day, tmp_path, monkeypatch, event)] == [91]
+    assert [day for day in range(0, 100, 7) if start_on_day(day, tmp_path, monkeypatch, event)] == [
+        91
+    ]

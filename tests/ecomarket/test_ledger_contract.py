@@ -32,8 +32,12 @@ def postgres():
 def postgres_ledger(url: str, consumer: str):
     """Return the page's ledger, on the kit's own modules."""
     names: dict = {}
-    exec(EXAMPLES["ledger_postgres.py"].replace("from facturas", "from common")
-         .replace("from ledger", f"from {TakenLedger.__module__}"), names)
+    exec(
+        EXAMPLES["ledger_postgres.py"]
+        .replace("from facturas", "from common")
+        .replace("from ledger", f"from {TakenLedger.__module__}"),
+        names,
+    )
     return names["PostgresLedger"](url, consumer, TABLES)
 
 
@@ -76,10 +80,14 @@ def event(kind):
 @pytest.fixture
 def stored(opened, event):
     """Return a function that gives the number of effects, and which events up to 9 are done."""
+
     def read() -> tuple[int, list[int]]:
         with opened() as other:
-            return (other.db.execute("SELECT count(*) FROM effects").fetchone()[0],
-                    [number for number in range(10) if other.knows(event(number))])
+            return (
+                other.db.execute("SELECT count(*) FROM effects").fetchone()[0],
+                [number for number in range(10) if other.knows(event(number))],
+            )
+
     return read
 
 
@@ -122,8 +130,15 @@ def with_block(db) -> None:
 
 
 @every
-@pytest.mark.parametrize("ending", [lambda db: db.commit(), lambda db: db.rollback(), with_block,
-                                    lambda db: db.execute("ROLLBACK")])
+@pytest.mark.parametrize(
+    "ending",
+    [
+        lambda db: db.commit(),
+        lambda db: db.rollback(),
+        with_block,
+        lambda db: db.execute("ROLLBACK"),
+    ],
+)
 def test_a_handler_that_ends_the_transaction_is_refused(ledger, event, stored, ending):
     ledger.once(event(1), work)
     with pytest.raises(Exception, match="commit|rollback"):
@@ -181,8 +196,9 @@ def test_wrong_sql_is_the_fault_of_the_event(ledger, event):
 
 @every
 def test_a_database_that_cannot_be_written_is_not_the_fault_of_the_event(kind, ledger, event):
-    ledger.db.execute("SET default_transaction_read_only = on" if kind == "postgres"
-                      else "PRAGMA query_only = on")
+    ledger.db.execute(
+        "SET default_transaction_read_only = on" if kind == "postgres" else "PRAGMA query_only = on"
+    )
     with pytest.raises(FatalError):
         ledger.once(event(1), work)
 
@@ -191,21 +207,26 @@ def test_a_database_that_cannot_be_written_is_not_the_fault_of_the_event(kind, l
 def test_a_disk_that_fills_in_a_handler_is_not_the_fault_of_the_event(ledger, event, stored):
     ledger.db.execute("PRAGMA max_page_count = 20")
     with pytest.raises(FatalError, match="full|lleno"):
-        ledger.once(event(1), lambda _, db: db.execute(
-            "INSERT INTO effects VALUES (zeroblob(1000000))"))
+        ledger.once(
+            event(1), lambda _, db: db.execute("INSERT INTO effects VALUES (zeroblob(1000000))")
+        )
     assert stored() == (0, [])
 
 
 @in_sqlite
 def test_a_batch_that_is_undone_is_never_committed_even_if_the_handler_hides_it(
-        ledger, event, stored):
+    ledger, event, stored
+):
     def hide(_event, db):
         with suppress(sqlite3.Error):
             db.execute("INSERT OR ROLLBACK INTO effects VALUES (NULL)")
 
     ledger.once(event(1), work)
-    for step in (lambda: ledger.once(event(2), hide), lambda: ledger.once(event(3), work),
-                 ledger.commit):
+    for step in (
+        lambda: ledger.once(event(2), hide),
+        lambda: ledger.once(event(3), work),
+        ledger.commit,
+    ):
         with pytest.raises(FatalError, match="OR ROLLBACK"):
             step()
     assert stored() == (0, [])

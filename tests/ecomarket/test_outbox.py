@@ -39,8 +39,10 @@ def open_outbox(folder):
 
 
 def new_events(count: int) -> dict[str, events.Event]:
-    return {event.id: event for event in (user_created(f"P{number}", "p@eco.com")
-                                          for number in range(count))}
+    return {
+        event.id: event
+        for event in (user_created(f"P{number}", "p@eco.com") for number in range(count))
+    }
 
 
 def pairs(written: dict[str, events.Event]) -> list[tuple[str, bytes]]:
@@ -152,8 +154,12 @@ def test_level_3_exits_with_3_and_keeps_its_events_when_no_queue_takes_them(kit)
         for queue in CONSUMERS.values():
             channel.queue_unbind(queue, "user_events", "")
     assert running.end() == 3
-    ids = {outcome: {answer["id"] for answer in map(json.loads, running.out)
-                     if answer["outcome"] == outcome} for outcome in ("confirmed", "returned")}
+    ids = {
+        outcome: {
+            answer["id"] for answer in map(json.loads, running.out) if answer["outcome"] == outcome
+        }
+        for outcome in ("confirmed", "returned")
+    }
     returned = ids["returned"]
     assert returned and len(returned | ids["confirmed"]) == 600 == len(running.out)
     assert [line for line in running.err if "no llegó a ninguna cola" in line]
@@ -215,16 +221,26 @@ def test_after_ctrl_c_the_account_adds_up_and_names_what_the_outbox_has(kit, out
     """Answers under way, and a full queue that nacks: no answer is counted twice or forgotten."""
     kit.run_ok("setup_queues.py")
     with kit.channel() as channel:
-        channel.queue_declare("full", durable=True, arguments={
-            "x-max-length": 50, "x-overflow": "reject-publish"})
+        channel.queue_declare(
+            "full", durable=True, arguments={"x-max-length": 50, "x-overflow": "reject-publish"}
+        )
         channel.queue_bind("full", "user_events")
     running = kit.start(PUBLISHER, *USER, "--count", "5000", "--rate", "200", "--json")
     running.wait_for('"confirmed"')  # the other queues may be slower than the full one
-    wait_until(lambda: kit.depth("full") == 50 and outbox.count() > 100, "some that are refused",
-               running.text)
+    wait_until(
+        lambda: kit.depth("full") == 50 and outbox.count() > 100,
+        "some that are refused",
+        running.text,
+    )
     assert running.interrupt() == 130
-    told = Counter({word: int(number) for word, number in re.findall(
-        r"(\w+) (\d+)", running.wait_for("enviados ")[0].partition(" ·")[0])})
+    told = Counter(
+        {
+            word: int(number)
+            for word, number in re.findall(
+                r"(\w+) (\d+)", running.wait_for("enviados ")[0].partition(" ·")[0]
+            )
+        }
+    )
     left = told["rechazados"] + told["respuesta"]  # none is refused just after it was sent again
     assert told["confirmados"] > 0 and left > 0 and told["devueltos"] == 0
     assert told["enviados"] == told["confirmados"] + left == told["confirmados"] + outbox.count()

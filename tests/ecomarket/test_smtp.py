@@ -30,8 +30,10 @@ EVENT = events.user_created("Juan", "juan@eco.com")
 def publish_to(kit, *names: str) -> list[events.Event]:
     """Publish one event for the email consumer per name of a mailbox at eco.com."""
     kit.declare()
-    return [kit.publish_event(events.user_created("Zoë Ñandú", f"{name}@eco.com"),
-                              queue="email_queue") for name in names]
+    return [
+        kit.publish_event(events.user_created("Zoë Ñandú", f"{name}@eco.com"), queue="email_queue")
+        for name in names
+    ]
 
 
 @pytest.fixture
@@ -73,8 +75,10 @@ def test_the_mail_is_on_the_server_and_the_same_message_is_the_row_of_its_event(
     kit.call_ok(EMAIL, "--limit", "1", "--smtp-url", mail_server.url)
     [sent] = mail_server.messages()
     assert (sent["Message-ID"], sent["To"], sent["From"]) == (
-        f"<{event.id}@ecomarket.example>", "Zoë Ñandú <zoe@eco.com>",
-        "Ecomarket <bienvenida@ecomarket.example>")
+        f"<{event.id}@ecomarket.example>",
+        "Zoë Ñandú <zoe@eco.com>",
+        "Ecomarket <bienvenida@ecomarket.example>",
+    )
     assert sent["X-MailFrom"] == "bienvenida@ecomarket.example"  # the envelope
     assert sent["X-RcptTo"] == "zoe@eco.com"
     assert "Hola, Zoë Ñandú:\n" in sent.get_content()
@@ -82,7 +86,11 @@ def test_the_mail_is_on_the_server_and_the_same_message_is_the_row_of_its_event(
         [(event_id, message)] = db.execute("SELECT event_id, message FROM outbox").fetchall()
     kept = email.message_from_bytes(message, policy=email.policy.default)
     assert (event_id, kept["Message-ID"], kept["To"], kept.get_content().splitlines()) == (
-        event.id, sent["Message-ID"], sent["To"], sent.get_content().splitlines())
+        event.id,
+        sent["Message-ID"],
+        sent["To"],
+        sent.get_content().splitlines(),
+    )
 
 
 def test_a_duplicate_event_is_not_mailed_again(kit, mail_server):
@@ -114,8 +122,7 @@ def test_a_consumer_killed_before_the_ledger_commit_resends_the_same_message_id(
         wait_until(lambda: len(mail_server.messages()) == 2, "the mail", killed.text)
         killed.kill()
     kit.call_ok(EMAIL, "--limit", "1", "--smtp-url", mail_server.url)
-    ids = [sent["Message-ID"] for sent in mail_server.messages()
-           if sent["X-RcptTo"] == event.email]
+    ids = [sent["Message-ID"] for sent in mail_server.messages() if sent["X-RcptTo"] == event.email]
     assert ids == 2 * [f"<{event.id}@ecomarket.example>"]
     assert kit.report(EMAIL) == {"emails": 2} and kit.depth("email_queue") == 0
 
@@ -129,8 +136,10 @@ def test_451_is_retried_and_550_is_a_dead_letter_at_once(kit, mail_server):
     running = kit.start(EMAIL, "--json", "--smtp-url", mail_server.url)
     kit.wait_for_depth("dead_letter_queue", 2)
     assert running.interrupt() == 0
-    dead_letters = {json.loads(body)["data"]["email"]: properties.headers
-                    for properties, body in kit.messages("dead_letter_queue")}
+    dead_letters = {
+        json.loads(body)["data"]["email"]: properties.headers
+        for properties, body in kit.messages("dead_letter_queue")
+    }
     deferred, denied = dead_letters["espera@eco.com"], dead_letters["nadie@eco.com"]
     assert (deferred["x-attempt"], deferred["x-error-type"]) == (4, "MailNotSent")
     assert deferred["x-error-message"] == "el servidor de correo contesta 451 vuelve más tarde"
@@ -153,14 +162,18 @@ def test_mail_waits_for_an_unavailable_server(kit, mail_server):
 
 
 def test_a_silent_server_counts_as_unavailable_and_blocks_no_other_process(
-        monkeypatch, kit, silent_port):
+    monkeypatch, kit, silent_port
+):
     monkeypatch.setattr(mail, "TIMEOUT_S", 0.3)
     with pytest.raises(mail.MailNotSent, match="no responde a tiempo|se cortó"):
         mail.send(f"smtp://127.0.0.1:{silent_port}", EVENT)
     publish_to(kit, "zoe")
     waiting = kit.start(EMAIL, "--prefetch", "1", "--smtp-url", f"smtp://127.0.0.1:{silent_port}")
-    wait_until(lambda: kit.consumers("email_queue") == 1 and kit.depth("email_queue") == 0,
-               "the delivery", waiting.text)
+    wait_until(
+        lambda: kit.consumers("email_queue") == 1 and kit.depth("email_queue") == 0,
+        "the delivery",
+        waiting.text,
+    )
     kit.publish_event(queue="email_queue")
     kit.call_ok(EMAIL, "--limit", "1", timeout=25)  # a second process that writes the same ledger
 
@@ -168,8 +181,11 @@ def test_a_silent_server_counts_as_unavailable_and_blocks_no_other_process(
 def test_a_second_ctrl_c_ends_a_wait_for_a_mail_server(kit, silent_port):
     publish_to(kit, "zoe")
     waiting = kit.start(EMAIL, "--smtp-url", f"smtp://127.0.0.1:{silent_port}")
-    wait_until(lambda: kit.consumers("email_queue") == 1 and kit.depth("email_queue") == 0,
-               "the delivery", waiting.text)
+    wait_until(
+        lambda: kit.consumers("email_queue") == 1 and kit.depth("email_queue") == 0,
+        "the delivery",
+        waiting.text,
+    )
     waiting.ctrl_c()
     waiting.wait_for("Otro Ctrl-C lo corta", timeout=5)
     assert waiting.interrupt(timeout=2) == 130
@@ -204,6 +220,7 @@ def serve(server, replies: dict) -> None:
 
 def serve_one(connection, replies: dict) -> None:
     with suppress(OSError), connection:
+
         def reply(name: str, usual: str) -> None:
             line = replies.get(name, usual)
             line = line if isinstance(line, str) else next(line)
@@ -220,49 +237,78 @@ def serve_one(connection, replies: dict) -> None:
             if data or command not in ("DATA", "EHLO"):
                 reply("DOT" if data else command, "250 bien" if command != "AUTH" else "235 pasa")
             else:
-                reply(command, "354 adelante" if command == "DATA"
-                      else "250-hola\r\n250 AUTH PLAIN")
+                reply(
+                    command, "354 adelante" if command == "DATA" else "250-hola\r\n250 AUTH PLAIN"
+                )
             data = command == "DATA" and not data and "DATA" not in replies
 
 
 LONG = "250 " + "x" * 10_000
 
 
-@pytest.mark.parametrize("replies, error", [
-    ({"AUTH": "454 luego"}, mail.MailNotSent), ({"AUTH": f"501 esto no: {SECRET}"}, ConfigError),
-    ({"AUTH": "504 así no"}, ConfigError), ({"AUTH": "554 no"}, ConfigError),
-    ({"EHLO": "250 AUTH XOAUTH2"}, ConfigError), ({"EHLO": "250 hola"}, ConfigError),
-    ({"GREETING": "554 nadie"}, mail.MailNotSent), ({"GREETING": LONG}, mail.MailNotSent),
-    ({"EHLO": "550 no", "HELO": "550 no"}, mail.MailNotSent),
-    ({"EHLO": "250-x\r\n250 STARTTLS", "STARTTLS": "502 no"}, mail.MailNotSent),
-    ({"MAIL": "451 luego"}, mail.MailNotSent), ({"MAIL": "553 tú no"}, ConfigError),
-    ({"MAIL": "552 grande"}, PermanentError),
-    ({"RCPT": "553 5.7.1 <a@b.c>: Sender address rejected: not owned by user ana"}, ConfigError),
-    ({"RCPT": "550 5.1.1 nadie"}, PermanentError), ({"RCPT": "550 5.1.8 dominio"}, ConfigError),
-    ({"DOT": "554 5.2.252 SendAsDenied; ana not allowed to send as x"}, ConfigError),
-    ({"DOT": "550 5.7.60 SMTP; Client does not have permissions to send as this sender"},
-     ConfigError),
-    ({"DOT": "550 5.4.5 Daily user sending limit exceeded"}, ConfigError),
-    ({"MAIL": "530 entra antes"}, ConfigError), ({"RCPT": "452 lleno"}, mail.MailNotSent),
-    ({"RCPT": "550-nadie\r\n550 \x1b[2J \udcff"}, PermanentError),
-    ({"DATA": "554 no"}, PermanentError), ({"DOT": "452 lleno"}, mail.MailNotSent),
-    ({"DOT": "552 grande"}, PermanentError)],
-    ids=lambda value: str(value)[:60] if isinstance(value, dict) else value.__name__)
+@pytest.mark.parametrize(
+    "replies, error",
+    [
+        ({"AUTH": "454 luego"}, mail.MailNotSent),
+        ({"AUTH": f"501 esto no: {SECRET}"}, ConfigError),
+        ({"AUTH": "504 así no"}, ConfigError),
+        ({"AUTH": "554 no"}, ConfigError),
+        ({"EHLO": "250 AUTH XOAUTH2"}, ConfigError),
+        ({"EHLO": "250 hola"}, ConfigError),
+        ({"GREETING": "554 nadie"}, mail.MailNotSent),
+        ({"GREETING": LONG}, mail.MailNotSent),
+        ({"EHLO": "550 no", "HELO": "550 no"}, mail.MailNotSent),
+        ({"EHLO": "250-x\r\n250 STARTTLS", "STARTTLS": "502 no"}, mail.MailNotSent),
+        ({"MAIL": "451 luego"}, mail.MailNotSent),
+        ({"MAIL": "553 tú no"}, ConfigError),
+        ({"MAIL": "552 grande"}, PermanentError),
+        (
+            {"RCPT": "553 5.7.1 <a@b.c>: Sender address rejected: not owned by user ana"},
+            ConfigError,
+        ),
+        ({"RCPT": "550 5.1.1 nadie"}, PermanentError),
+        ({"RCPT": "550 5.1.8 dominio"}, ConfigError),
+        ({"DOT": "554 5.2.252 SendAsDenied; ana not allowed to send as x"}, ConfigError),
+        (
+            {"DOT": "550 5.7.60 SMTP; Client does not have permissions to send as this sender"},
+            ConfigError,
+        ),
+        ({"DOT": "550 5.4.5 Daily user sending limit exceeded"}, ConfigError),
+        ({"MAIL": "530 entra antes"}, ConfigError),
+        ({"RCPT": "452 lleno"}, mail.MailNotSent),
+        ({"RCPT": "550-nadie\r\n550 \x1b[2J \udcff"}, PermanentError),
+        ({"DATA": "554 no"}, PermanentError),
+        ({"DOT": "452 lleno"}, mail.MailNotSent),
+        ({"DOT": "552 grande"}, PermanentError),
+    ],
+    ids=lambda value: str(value)[:60] if isinstance(value, dict) else value.__name__,
+)
 def test_only_replies_about_the_message_itself_are_permanent_errors(
-        server_replying, replies, error):
+    server_replying, replies, error
+):
     with pytest.raises(error) as raised:
         mail.send(server_replying(**replies), EVENT)
     assert SECRET not in str(raised.value)
 
 
-@pytest.mark.parametrize("replies", [
-    {"RCPT": "554 5.7.1 Relay access denied"}, {"RCPT": "550 hoy no"},
-    {"DATA": "554 Client host blocked"}, {"DOT": "554 Email address is not verified"},
-    {"DOT": "552 5.2.0 daily limit"}, {"GREETING": "554 5.7.1 blocked"},
-    {"HELO": "550 blocked", "EHLO": "502 no"}, {"EHLO": "554 adiós"},
-    {"STARTTLS": "554 blocked", "EHLO": "250-x\r\n250 STARTTLS"}], ids=str)
+@pytest.mark.parametrize(
+    "replies",
+    [
+        {"RCPT": "554 5.7.1 Relay access denied"},
+        {"RCPT": "550 hoy no"},
+        {"DATA": "554 Client host blocked"},
+        {"DOT": "554 Email address is not verified"},
+        {"DOT": "552 5.2.0 daily limit"},
+        {"GREETING": "554 5.7.1 blocked"},
+        {"HELO": "550 blocked", "EHLO": "502 no"},
+        {"EHLO": "554 adiós"},
+        {"STARTTLS": "554 blocked", "EHLO": "250-x\r\n250 STARTTLS"},
+    ],
+    ids=str,
+)
 def test_a_server_that_refuses_every_message_stops_the_consumer_and_all_events_stay(
-        kit, server_replying, monkeypatch, replies):
+    kit, server_replying, monkeypatch, replies
+):
     monkeypatch.setattr(mailer, "PAUSES_S", (0, 0))
     publish_to(kit, *"abcde")
     result = kit.call(EMAIL, "--smtp-url", server_replying(**replies))
@@ -272,10 +318,18 @@ def test_a_server_that_refuses_every_message_stops_the_consumer_and_all_events_s
     assert kit.depth("dead_letter_queue") == 0
 
 
-@pytest.mark.parametrize("replies", [
-    {"GREETING": "421 luego"}, {"GREETING": LONG}, {"EHLO": "421 adiós"},
-    {"EHLO": "451 luego", "HELO": "503 no"}, {"EHLO": "502 no", "HELO": "451 luego"},
-    {"EHLO": "250-x\r\n250 STARTTLS", "STARTTLS": "454 luego"}], ids=lambda value: str(value)[:60])
+@pytest.mark.parametrize(
+    "replies",
+    [
+        {"GREETING": "421 luego"},
+        {"GREETING": LONG},
+        {"EHLO": "421 adiós"},
+        {"EHLO": "451 luego", "HELO": "503 no"},
+        {"EHLO": "502 no", "HELO": "451 luego"},
+        {"EHLO": "250-x\r\n250 STARTTLS", "STARTTLS": "454 luego"},
+    ],
+    ids=lambda value: str(value)[:60],
+)
 def test_a_server_that_defers_this_machine_stops_no_consumer(kit, server_replying, replies):
     kit = kit.using(delays="60")
     publish_to(kit, *"abcd")
@@ -284,7 +338,8 @@ def test_a_server_that_defers_this_machine_stops_no_consumer(kit, server_replyin
 
 
 def test_a_server_that_refuses_one_connection_and_knows_only_helo_gets_the_mail(
-        kit, server_replying, monkeypatch):
+    kit, server_replying, monkeypatch
+):
     monkeypatch.setattr(mailer, "PAUSES_S", (0, 0))
     publish_to(kit, "zoe")
     url = server_replying(GREETING=iter(["554 muy deprisa", "220 hola"]), EHLO="502 no")
@@ -313,9 +368,11 @@ def test_a_server_that_asks_for_no_account_is_not_said_to_refuse_the_password(se
 
 
 def test_a_server_that_refuses_to_go_on_after_starttls_does_not_refuse_the_account(
-        server_replying, monkeypatch):
+    server_replying, monkeypatch
+):
     def forget_the_greeting(server, context):  # what starttls() does, without TLS
         server.ehlo_resp = server.helo_resp = None
+
     monkeypatch.setattr(mail.smtplib.SMTP, "starttls", forget_the_greeting)
     url = server_replying(EHLO=iter(["250-x\r\n250 STARTTLS", "550 no"]), HELO="550 no")
     with pytest.raises(mail.MailNotSent, match="550"):
@@ -328,9 +385,13 @@ def test_an_event_whose_time_no_calendar_has_becomes_an_e_mail_all_the_same(when
     assert b"\r\nDate: " in mail.welcome(event)
 
 
-@pytest.mark.parametrize("time, date", [
-    ("2026-01-31T00:30:00Z", "Sat, 31 Jan 2026 00:30:00 -0000"),
-    ("2026-01-31T00:30:00.5+05:30", "Sat, 31 Jan 2026 00:30:00 +0530")])
+@pytest.mark.parametrize(
+    "time, date",
+    [
+        ("2026-01-31T00:30:00Z", "Sat, 31 Jan 2026 00:30:00 -0000"),
+        ("2026-01-31T00:30:00.5+05:30", "Sat, 31 Jan 2026 00:30:00 +0530"),
+    ],
+)
 def test_the_date_of_an_e_mail_is_the_moment_of_the_event(time, date):
     assert f"\r\nDate: {date}\r\n".encode() in mail.welcome(EVENT._replace(time=time))
 
@@ -348,11 +409,13 @@ def test_a_failed_quit_is_ignored(server_replying):
 def test_a_slow_server_has_a_deadline(monkeypatch):
     monkeypatch.setattr(mail, "DEADLINE_S", 0.5)
     with socket.create_server(("127.0.0.1", 0)) as server:
+
         def drip():
             with suppress(OSError), server.accept()[0] as connection:
                 while True:
                     connection.sendall(b"2")
                     time.sleep(0.1)
+
         threading.Thread(target=drip, daemon=True).start()
         with pytest.raises(mail.MailNotSent):
             mail.send(f"smtp://127.0.0.1:{server.getsockname()[1]}", EVENT)
@@ -362,8 +425,9 @@ def test_a_rejected_password_does_not_count_as_a_crash(kit, server_replying):
     publish_to(kit, "zoe")
     for _ in range(MAX_STARTS + 2):  # more runs than the crashes that make a dead letter
         url = server_replying(AUTH="535 no")
-        assert_refused(kit.call(EMAIL, "--limit", "1", "--smtp-url", url), 78,
-                       "usuario o la contraseña")
+        assert_refused(
+            kit.call(EMAIL, "--limit", "1", "--smtp-url", url), 78, "usuario o la contraseña"
+        )
     kit.wait_for_depth("email_queue", 1)
     assert kit.depth("dead_letter_queue") == 0
 
@@ -376,18 +440,22 @@ def test_over_tls_login_works_and_a_wrong_account_stops_the_consumer(kit, tls_se
     # Without an account, the server replies 530.
     assert_refused(kit.call(EMAIL, "--limit", "1", "--smtp-url", tls_server.url), 78, "SMTP_URL")
     wrong = tls_server.url_for(f"ana:{SECRET}@")
-    assert_refused(kit.call(EMAIL, "--limit", "1", "--smtp-url", wrong), 78,
-                   "usuario o la contraseña", "://ana@localhost")
+    assert_refused(
+        kit.call(EMAIL, "--limit", "1", "--smtp-url", wrong),
+        78,
+        "usuario o la contraseña",
+        "://ana@localhost",
+    )
     assert tls_server.messages() == [] and kit.depth("dead_letter_queue") == 0
     kit.call_ok(EMAIL, "--limit", "1", "--smtp-url", tls_server.url_for("ana:secreta@"))
     assert [sent["X-RcptTo"] for sent in tls_server.messages()] == ["zoe@eco.com"]
 
 
-def test_a_sender_that_the_server_refuses_stops_the_consumer_and_the_event_stays(
-        kit, mail_server):
+def test_a_sender_that_the_server_refuses_stops_the_consumer_and_the_event_stays(kit, mail_server):
     publish_to(kit, "zoe")
-    refused = kit.call(EMAIL, "--limit", "1", "--smtp-url", mail_server.url,
-                       "--smtp-from", "otro@eco.com")
+    refused = kit.call(
+        EMAIL, "--limit", "1", "--smtp-url", mail_server.url, "--smtp-from", "otro@eco.com"
+    )
     assert_refused(refused, 78, "no acepta el remitente otro@eco.com (553", "pon en SMTP_FROM")
     kit.wait_for_depth("email_queue", 1)
     assert kit.depth("dead_letter_queue") == 0
@@ -397,9 +465,15 @@ def test_a_sender_that_the_server_refuses_stops_the_consumer_and_the_event_stays
     assert kit.call_ok(EMAIL, "--report").stdout.count("<ana@eco.com>") == 1
 
 
-@pytest.mark.parametrize("user, sender", [
-    ("ana%40eco.com", "ana@eco.com"), ("ana", mail.SENDER),
-    ("%40", mail.SENDER), ("a,b%40eco.com", mail.SENDER)])
+@pytest.mark.parametrize(
+    "user, sender",
+    [
+        ("ana%40eco.com", "ana@eco.com"),
+        ("ana", mail.SENDER),
+        ("%40", mail.SENDER),
+        ("a,b%40eco.com", mail.SENDER),
+    ],
+)
 def test_the_sender_is_the_account_if_it_is_an_address(user, sender):
     assert mail.sender(f"smtp://{user}:x@h") == sender
 

@@ -50,8 +50,9 @@ def listing(script: str):
 
     def count_line(frame, event: str, _):
         if event == "line":
-            executed[frame.f_code.co_filename.removeprefix(FOLDER), frame.f_lineno, thread(),
-                     on_import] += 1
+            executed[
+                frame.f_code.co_filename.removeprefix(FOLDER), frame.f_lineno, thread(), on_import
+            ] += 1
         return count_line
 
     return lambda frame, *_: count_line if frame.f_code.co_filename.startswith(files) else None
@@ -75,8 +76,11 @@ def deadly(order: dict):
 
 
 def stop(seconds: float) -> None:
-    subprocess.Popen(["sh", "-c", f"sleep {seconds}; kill -CONT {os.getpid()}"],
-                     stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+    subprocess.Popen(
+        ["sh", "-c", f"sleep {seconds}; kill -CONT {os.getpid()}"],
+        stdout=subprocess.DEVNULL,
+        stderr=subprocess.DEVNULL,
+    )
     os.kill(os.getpid(), signal.SIGSTOP)
 
 
@@ -144,13 +148,18 @@ if __name__ == "__main__":
         set_trace(trace)
     importlib.import_module(sys.argv[0].removesuffix(".py").replace("/", "."))
     on_import = False
-    for kind, do in (("call", fail_disk), ("file_size", limit_files), ("signals", send_signals),
-                     ("clock", move_clock)):
+    for kind, do in (
+        ("call", fail_disk),
+        ("file_size", limit_files),
+        ("signals", send_signals),
+        ("clock", move_clock),
+    ):
         if kind in order:
             do(order)
     set_trace(trace)
     if sys.argv[0] == PUBLISHER:  # a few events are several windows
         from common import publishing
+
         publishing.WINDOW, publishing.BATCH = 20, 5
     try:
         runpy.run_path(str(ROOT / sys.argv[0]), run_name="__main__")

@@ -31,21 +31,26 @@ def declare(channel):
 
 
 def settings_of(url):
-    return Settings((f"{url}?heartbeat=20",), (0.1,), exchange="shop", declare=declare,
-                    dead_letter_queue=DEAD)
+    return Settings(
+        (f"{url}?heartbeat=20",), (0.1,), exchange="shop", declare=declare, dead_letter_queue=DEAD
+    )
 
 
 def publish(settings, state):
     """Write the id of each message that is reported as confirmed to a file."""
+
     def report(*ids):
         with open(state / "confirmed.txt", "a", encoding="utf-8") as file:
             file.write("".join(f"{one}\n" for one in ids))
 
     def publish_one(name):
         with suppress(NotConfirmed):
-            channel.publish(b"{}", f"{os.getpid()}-{name}",
-                            routing_key="nowhere" if name == "returned" else KEY,
-                            expiration="soon" if name == "refused" else None)
+            channel.publish(
+                b"{}",
+                f"{os.getpid()}-{name}",
+                routing_key="nowhere" if name == "returned" else KEY,
+                expiration="soon" if name == "refused" else None,
+            )
             report(f"{os.getpid()}-{name}")
 
     batch = [f"{os.getpid()}-{number}" for number in range(5)]
@@ -58,6 +63,7 @@ def publish(settings, state):
 
 def consume(settings, state):
     """Leave the loop after each event, give two verbs, and end with a handler that commits."""
+
     def bill(event, db):
         db.execute("INSERT INTO bills VALUES (?)", [event["id"]])
         if event.get("commits") and not (state / "mended").exists():

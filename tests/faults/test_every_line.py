@@ -52,8 +52,14 @@ DISK_ERRORS = ["database or disk is full", "disk I/O error"]
 CALLS, PAGES = 90, 30
 # To the broker, email and analytics look like loyalty, and resume like level 3; a service looks
 # like the scripts.
-SAME_TO_THE_BROKER = ("email", "analytics", "resume", "service publishes", "service consumes",
-                      "service replays")
+SAME_TO_THE_BROKER = (
+    "email",
+    "analytics",
+    "resume",
+    "service publishes",
+    "service consumes",
+    "service replays",
+)
 BEFORE_THE_CONNECTION = ("terminal/cli.py", "terminal/config.py")
 
 # ---------------------------------------------------------------- the scenarios
@@ -67,8 +73,9 @@ def consumer(kit, run, name: str) -> None:
         good = [kit.publish_event(event())]
         channel.basic_nack(channel.basic_get(queue)[0].delivery_tag)  # it will be redelivered
     good.append(kit.publish_event(event()))
-    fails = kit.publish_event(event(), headers={
-        "x-simulate": {"consumer": name, "mode": "transient", "number": 0}})
+    fails = kit.publish_event(
+        event(), headers={"x-simulate": {"consumer": name, "mode": "transient", "number": 0}}
+    )
     good += [kit.publish_event(event()), kit.publish_event(event())]
     kit.publish_event(good[-1])
     kit.publish(b"no event", properties=pika.BasicProperties(message_id="malformed"))
@@ -83,8 +90,10 @@ def level_3(kit, run) -> None:
 
 def resume(kit, run) -> None:
     with closing(Outbox(kit.state).db) as db, db:
-        db.executemany("INSERT INTO unconfirmed VALUES (?, ?)",
-                       [(one.id, encode(one)) for one in (event() for _ in range(EVENTS))])
+        db.executemany(
+            "INSERT INTO unconfirmed VALUES (?, ?)",
+            [(one.id, encode(one)) for one in (event() for _ in range(EVENTS))],
+        )
     left = outbox_ids(kit)
     run(PUBLISHER, "--resume", "--json")
     resume_and_drain(kit, left - outbox_ids(kit))
@@ -123,22 +132,39 @@ def service_publishes(kit, run) -> None:
 
 
 def service_consumes(kit, run) -> None:
-    orders = {"first": {"id": 1}, "fails": {"id": 2, "fails": True}, "duplicate": {"id": 1},
-              "other": {"id": 1, "refund": True}, "good": {"id": 3},
-              "commits": {"id": 4, "commits": True}}
+    orders = {
+        "first": {"id": 1},
+        "fails": {"id": 2, "fails": True},
+        "duplicate": {"id": 1},
+        "other": {"id": 1, "refund": True},
+        "good": {"id": 3},
+        "commits": {"id": 4, "commits": True},
+    }
     with kit.channel() as channel:
         declare(channel, service.settings_of(kit.url), service.QUEUE)
         for name, order in orders.items():
-            channel.basic_publish("shop", service.KEY, json.dumps(order).encode(),
-                                  pika.BasicProperties(message_id=name), mandatory=True)
+            channel.basic_publish(
+                "shop",
+                service.KEY,
+                json.dumps(order).encode(),
+                pika.BasicProperties(message_id=name),
+                mandatory=True,
+            )
     run(SERVICE, "consume")
     (kit.state / "mended").touch()
     drain_service(kit, [1, 3, 4], {"fails", "other"})
 
 
 def service_replays(kit, run) -> None:
-    _, copied = failed_copy(pika.BasicProperties(), OSError(), None, consumer="billing",
-                            source_queue=service.QUEUE, failed_at=now(), routing_key=service.KEY)
+    _, copied = failed_copy(
+        pika.BasicProperties(),
+        OSError(),
+        None,
+        consumer="billing",
+        source_queue=service.QUEUE,
+        failed_at=now(),
+        routing_key=service.KEY,
+    )
     with kit.channel() as channel:
         declare(channel, service.settings_of(kit.url), service.QUEUE)
     for number in range(3):
@@ -160,10 +186,16 @@ def drain_service(kit, done: list[int], dead: set[str]) -> None:
     kit.doubled = max(found.values(), default=0) > 1
 
 
-SCENARIOS = {**{name: partial(consumer, name=name) for name in ("loyalty", "email", "analytics")},
-             "level 3": level_3, "resume": resume, "replay": replay, "discard": discard,
-             "service publishes": service_publishes, "service consumes": service_consumes,
-             "service replays": service_replays}
+SCENARIOS = {
+    **{name: partial(consumer, name=name) for name in ("loyalty", "email", "analytics")},
+    "level 3": level_3,
+    "resume": resume,
+    "replay": replay,
+    "discard": discard,
+    "service publishes": service_publishes,
+    "service consumes": service_consumes,
+    "service replays": service_replays,
+}
 
 
 def event():
@@ -178,8 +210,9 @@ def bury(kit, one, source: str = CONSUMERS["loyalty"], body: bytes = b"", messag
     """Publish a dead letter of this event."""
     original = properties(one, 2)
     original.message_id = message_id or one.id
-    _, copied = failed_copy(original, ValueError("x"), None, consumer="loyalty",
-                            source_queue=source, failed_at=now())
+    _, copied = failed_copy(
+        original, ValueError("x"), None, consumer="loyalty", source_queue=source, failed_at=now()
+    )
     kit.publish(body or encode(one), queue=DEAD_LETTER_QUEUE, properties=copied)
     return one
 
@@ -211,8 +244,10 @@ def resume_and_drain(kit, known: set[str]) -> None:
     assert outbox_ids(kit) == set()
     with kit.channel() as channel:
         declare(channel, kit.settings)
-    email, analytics = ({found.message_id for found, _ in kit.messages(CONSUMERS[name])}
-                        for name in ("email", "analytics"))
+    email, analytics = (
+        {found.message_id for found, _ in kit.messages(CONSUMERS[name])}
+        for name in ("email", "analytics")
+    )
     assert known | left <= email == analytics
     drain(kit, "loyalty", email, set())
 
@@ -249,9 +284,11 @@ def is_wanted(line: list) -> bool:
 @cache
 def changed_lines(file: str, since: str) -> set[int]:
     diff = subprocess.check_output(["git", "diff", "-U0", since, "--", file], cwd=ROOT)
-    return {int(first) + offset
-            for first, count in re.findall(rb"(?m)^@@ \S+ \+(\d+),?(\d*)", diff)
-            for offset in range(int(count or 1))}
+    return {
+        int(first) + offset
+        for first, count in re.findall(rb"(?m)^@@ \S+ \+(\d+),?(\d*)", diff)
+        for offset in range(int(count or 1))
+    }
 
 
 @pytest.fixture(scope="module")
@@ -261,6 +298,7 @@ def lines_of(mortal_node, tmp_path_factory):
     Other scenarios do not repeat the lines of the first that are executed on import, and other
     consumers none of its lines.
     """
+
     @cache
     def executed(name: str) -> list[tuple[list, int]]:
         mortal_node.start()
@@ -268,11 +306,16 @@ def lines_of(mortal_node, tmp_path_factory):
         with OneChannel.new(mortal_node, folder) as kit:
             SCENARIOS[name](kit, partial(run_one, kit, {"list": str(folder / "lines.json")}))
         lines = json.loads((folder / "lines.json").read_text(encoding="utf-8"))
-        repeated = [] if name == "loyalty" else [
-            line for line, _ in executed("loyalty") if line[-1] or name in CONSUMERS]
+        repeated = (
+            []
+            if name == "loyalty"
+            else [line for line, _ in executed("loyalty") if line[-1] or name in CONSUMERS]
+        )
         # Those of each thread as they were first executed.
-        return sorted(([line, n] for line, n in lines if line not in repeated and is_wanted(line)),
-                      key=lambda found: found[0][2])
+        return sorted(
+            ([line, n] for line, n in lines if line not in repeated and is_wanted(line)),
+            key=lambda found: found[0][2],
+        )
 
     return executed
 
@@ -283,21 +326,26 @@ def search(mortal_node, tmp_path, capsys):
 
     find(name, rng): lists of orders; each list has one account. sample: how many of them are drawn.
     """
+
     def in_parallel(names, find, codes: set[int], sample: int, idle: str = IDLE_S) -> Counter:
         mortal_node.start()
         seed = int(os.environ.get("KIT_SEED") or random.randrange(2**32))
         rng, wanted = random.Random(seed), os.environ.get("KIT_LINES", sample)
         found = [(name, orders) for name in names for orders in find(name, rng)]
-        drawn = (found if wanted in ("all", "once")
-                 else rng.sample(found, min(int(wanted), len(found))))
+        drawn = (
+            found if wanted in ("all", "once") else rng.sample(found, min(int(wanted), len(found)))
+        )
         ends, doubled, failures, started_at = Counter(), [], [], time.monotonic()
 
         def take(name: str, orders: list[dict]) -> None:
             try:
                 with OneChannel.new(mortal_node, tmp_path / uuid.uuid4().hex, idle) as kit:
                     SCENARIOS[name](kit, partial(run_each, kit, orders))
-                missed = [order for order, code in zip(orders, kit.ends)
-                          if "at" in order and code != -signal.SIGKILL and len(orders) > 1]
+                missed = [
+                    order
+                    for order, code in zip(orders, kit.ends)
+                    if "at" in order and code != -signal.SIGKILL and len(orders) > 1
+                ]
                 doubled.extend([name] * kit.doubled)
                 assert set(kit.ends) <= codes
                 ends.update(code for code in kit.ends if code == -signal.SIGKILL or not missed)
@@ -312,51 +360,83 @@ def search(mortal_node, tmp_path, capsys):
             for name, orders in drawn:
                 pool.submit(take, name, orders)
         with capsys.disabled():
-            print(f"\n{', '.join(names)}: KIT_SEED={seed}, {len(drawn)} accounts of {len(found)},"
-                  f" exit codes {dict(ends)}, {len(doubled)} with a dead letter twice,"
-                  f" {len(failures)} failures, {time.monotonic() - started_at:.0f} s", flush=True)
+            print(
+                f"\n{', '.join(names)}: KIT_SEED={seed}, {len(drawn)} accounts of {len(found)},"
+                f" exit codes {dict(ends)}, {len(doubled)} with a dead letter twice,"
+                f" {len(failures)} failures, {time.monotonic() - started_at:.0f} s",
+                flush=True,
+            )
         assert not failures, "\n".join(failures)
         return ends
 
     return in_parallel
 
 
-@pytest.mark.parametrize("name", [
-    pytest.param(name, marks=pytest.mark.any_broker) if name in SAME_TO_THE_BROKER else name
-    for name in SCENARIOS])
+@pytest.mark.parametrize(
+    "name",
+    [
+        pytest.param(name, marks=pytest.mark.any_broker) if name in SAME_TO_THE_BROKER else name
+        for name in SCENARIOS
+    ],
+)
 def test_a_script_killed_at_any_line_and_started_again_loses_and_doubles_nothing(
-        search, lines_of, name):
+    search, lines_of, name
+):
     if os.environ.get("KIT_SINCE") and not lines_of(name):
         pytest.skip("none of its own lines has changed")
-    ends = search([name], lambda name, rng: deaths(lines_of(name), rng),
-                  {0, 3, EXIT_NO_BROKER, -signal.SIGKILL}, sample=4)
+    ends = search(
+        [name],
+        lambda name, rng: deaths(lines_of(name), rng),
+        {0, 3, EXIT_NO_BROKER, -signal.SIGKILL},
+        sample=4,
+    )
     assert ends[-signal.SIGKILL] > ends.total() / 2
 
 
 @pytest.mark.any_broker
 def test_a_script_frozen_at_any_line_for_longer_than_the_heartbeat_loses_and_doubles_nothing(
-        search, lines_of):
-    search(["loyalty", "level 3"], lambda name, _: [
-        [{"at": line, "nth": 1, "stop_s": STOP_S}] for line, _ in lines_of(name)
-        if not line[-1] and line[0] not in BEFORE_THE_CONNECTION],
-        {0, EXIT_NO_BROKER}, sample=WORKERS, idle="5")
+    search, lines_of
+):
+    search(
+        ["loyalty", "level 3"],
+        lambda name, _: [
+            [{"at": line, "nth": 1, "stop_s": STOP_S}]
+            for line, _ in lines_of(name)
+            if not line[-1] and line[0] not in BEFORE_THE_CONNECTION
+        ],
+        {0, EXIT_NO_BROKER},
+        sample=WORKERS,
+        idle="5",
+    )
 
 
 @pytest.mark.any_broker
 def test_a_disk_that_fails_at_any_call_ends_the_script_and_loses_and_doubles_nothing(search):
     """SQLite fails once or for good; and files that may not grow, where SQLite fails by itself."""
-    ends = search([*CONSUMERS, "level 3"], lambda _, rng: [
-        *([{"call": call, "error": rng.choice(DISK_ERRORS), "calls": rng.choice((1, 10**9))}]
-          for call in range(1, CALLS)),
-        *([{"file_size": pages * 4096}] for pages in range(PAGES))],
-        {0, EXIT_NO_BROKER, EXIT_BAD_CONFIG}, sample=16)
+    ends = search(
+        [*CONSUMERS, "level 3"],
+        lambda _, rng: [
+            *(
+                [{"call": call, "error": rng.choice(DISK_ERRORS), "calls": rng.choice((1, 10**9))}]
+                for call in range(1, CALLS)
+            ),
+            *([{"file_size": pages * 4096}] for pages in range(PAGES)),
+        ],
+        {0, EXIT_NO_BROKER, EXIT_BAD_CONFIG},
+        sample=16,
+    )
     assert ends[EXIT_BAD_CONFIG]
 
 
 @pytest.mark.any_broker
 def test_signals_and_a_clock_that_jumps_an_hour_change_nothing(search):
-    search(SCENARIOS, lambda _, rng: [[{"signals": 1}], [{"clock": rng.randrange(2**32)}]],
-           {0, 3}, sample=2 * len(SCENARIOS), idle="10")
+    search(
+        SCENARIOS,
+        lambda _, rng: [[{"signals": 1}], [{"clock": rng.randrange(2**32)}]],
+        {0, 3},
+        sample=2 * len(SCENARIOS),
+        idle="10",
+    )
 
 
 @dataclass
@@ -393,13 +473,16 @@ def deaths(lines: list[tuple[list, int]], rng: random.Random) -> list[list[dict]
     once = [*groups(imported, IMPORTED_AT_ONCE), *groups(first, AT_ONCE)]
     if os.environ.get("KIT_LINES") == "once":
         return once
-    later = [{"at": line, "nth": rng.randint(2, executions), "pause_s": 0}
-             for line, executions in others if executions > 1]
+    later = [
+        {"at": line, "nth": rng.randint(2, executions), "pause_s": 0}
+        for line, executions in others
+        if executions > 1
+    ]
     return [*once, *groups(later, AT_ONCE)]
 
 
 def groups(orders: list[dict], size: int) -> list[list[dict]]:
-    return [orders[at:at + size] for at in range(0, len(orders), size)]
+    return [orders[at : at + size] for at in range(0, len(orders), size)]
 
 
 def run_each(kit, orders: list[dict], script: str, *arguments: str):
@@ -411,8 +494,15 @@ def run_each(kit, orders: list[dict], script: str, *arguments: str):
 
 
 def run_one(kit, order: dict, script: str, *arguments: str):
-    result = subprocess.run([sys.executable, str(LINES), json.dumps(order), script, *arguments],
-                            env=kit.environment(), cwd=ROOT, stdin=subprocess.DEVNULL,
-                            capture_output=True, text=True, encoding="utf-8", timeout=120)
+    result = subprocess.run(
+        [sys.executable, str(LINES), json.dumps(order), script, *arguments],
+        env=kit.environment(),
+        cwd=ROOT,
+        stdin=subprocess.DEVNULL,
+        capture_output=True,
+        text=True,
+        encoding="utf-8",
+        timeout=120,
+    )
     assert "Traceback" not in result.stderr, result.stderr
     return result

@@ -39,8 +39,9 @@ def test_a_solution_of_the_teachers_page_passes(number, seed, mortal_node, tmp_p
 
 @by_seed
 @pytest.mark.parametrize("number", (1, 2, 3, 4, 5, 7) if SEEDS > 1 else (3,))
-def test_the_kits_own_consumer_passes_as_it_is_or_with_one_call(number, seed, mortal_node,
-                                                                tmp_path):
+def test_the_kits_own_consumer_passes_as_it_is_or_with_one_call(
+    number, seed, mortal_node, tmp_path
+):
     mortal_node.start()
     file = ROOT / "loyalty_consumer_simple.py"
     if number in (3, 7):
@@ -53,8 +54,7 @@ def test_the_kits_own_consumer_passes_as_it_is_or_with_one_call(number, seed, mo
 @pytest.mark.any_broker
 @by_seed
 @pytest.mark.parametrize("number", NUMBERS if SEEDS > 1 else (1, 3, 4, 5, 7))
-def test_a_starter_breaks_the_rule_it_is_meant_to_and_no_other(number, seed, mortal_node,
-                                                               tmp_path):
+def test_a_starter_breaks_the_rule_it_is_meant_to_and_no_other(number, seed, mortal_node, tmp_path):
     mortal_node.start()
     result = judged(mortal_node, starter(number).read_text("utf-8"), number, tmp_path, seed)
     assert (result["verdict"], list(result["broken"])) == ("invalid", [STARTER_FAILS[number]])
@@ -72,15 +72,19 @@ def test_a_wrong_program_is_caught_with_the_right_rule(name, seed, mortal_node, 
 
 
 @pytest.mark.any_broker
-@pytest.mark.parametrize("text, first", [(NEVER_ASKS, "answers"), (solution(6), None)],
-                         ids=["never asks", "right"])
-def test_a_slow_machine_changes_no_verdict_on_a_publisher(text, first, mortal_node, tmp_path,
-                                                          monkeypatch):
+@pytest.mark.parametrize(
+    "text, first", [(NEVER_ASKS, "answers"), (solution(6), None)], ids=["never asks", "right"]
+)
+def test_a_slow_machine_changes_no_verdict_on_a_publisher(
+    text, first, mortal_node, tmp_path, monkeypatch
+):
     """The judge hears late what the broker has, and what the program says."""
+
     def slowed(function):
         def late(*arguments):
             time.sleep(0.03)
             function(*arguments)
+
         return late
 
     monkeypatch.setattr(ChallengeHarness, "note_copied", slowed(ChallengeHarness.note_copied))

@@ -95,8 +95,9 @@ def test_a_consumer_stopped_in_any_way_again_and_again_under_load_loses_nothing(
     for _ in range(STOPS_OF_A_KIND):
         before = account.count_done(scene.kit, "loyalty")
         consumer = scene.under_fault.start(SCRIPTS["loyalty"])
-        wait_until(lambda: account.count_done(scene.kit, "loyalty") > before, "more effects",
-                   consumer.text)
+        wait_until(
+            lambda: account.count_done(scene.kit, "loyalty") > before, "more effects", consumer.text
+        )
         consumer.process.send_signal(number)
         assert consumer.end() == (0 if kind in ("SIGINT", "SIGTERM") else -number), consumer.text()
     print(f"{kind}: delivered at most {max_returns(scene.kit, CONSUMERS['loyalty'])} times before")
@@ -122,9 +123,15 @@ def max_returns(kit, queue: str) -> int:
     """Return the highest delivery count among the first messages of a queue."""
     with kit.channel() as channel:
         found = [channel.basic_get(queue)[1] for _ in range(60)]
-    return max((properties.headers.get(name, 0) for properties in found
-                if properties and properties.headers
-                for name in ("x-delivery-count", "x-acquired-count")), default=0)
+    return max(
+        (
+            properties.headers.get(name, 0)
+            for properties in found
+            if properties and properties.headers
+            for name in ("x-delivery-count", "x-acquired-count")
+        ),
+        default=0,
+    )
 
 
 @pytest.mark.any_broker
@@ -135,8 +142,14 @@ def test_a_replay_of_thousands_killed_at_any_moment_loses_and_doubles_nothing(sc
     for number in range(REPLAYS):
         wanted = random.randrange(1, 200)
         replay = scene.kit.start(DEAD_LETTERS, "--replay", "--rate", "400", "--json")
-        wait_until(lambda: replay.process.poll() is not None or sum(
-            '"replayed"' in line for line in replay.out) >= wanted, "replays", replay.text)
+        wait_until(
+            lambda: (
+                replay.process.poll() is not None
+                or sum('"replayed"' in line for line in replay.out) >= wanted
+            ),
+            "replays",
+            replay.text,
+        )
         if replay.process.poll() is not None:  # it was quick: none are left
             assert number and replay.end() == 0
             break
@@ -158,7 +171,13 @@ def bury(scene, count: int) -> set[str]:
     with scene.kit.channel() as channel:
         channel.confirm_delivery()
         for one in made:
-            queue, copied = failed_copy(properties(one, 2), ValueError("x"), None, failed_at=now(),
-                                        consumer="loyalty", source_queue=CONSUMERS["loyalty"])
+            queue, copied = failed_copy(
+                properties(one, 2),
+                ValueError("x"),
+                None,
+                failed_at=now(),
+                consumer="loyalty",
+                source_queue=CONSUMERS["loyalty"],
+            )
             channel.basic_publish("", queue, encode(one), copied)
     return {one.id for one in made}

@@ -32,28 +32,41 @@ FAULTS = {
     "cannot run": (1, 1, "tries =", "input(); tries ="),
     "ended": (1, 1, "import pika", "import pica"),
     "no connection": (1, 1, "tries =", "time.sleep(99); tries ="),
-    "no queue": (2, 1), "unbound": (2, 2, BIND, ""),
+    "no queue": (2, 1),
+    "unbound": (2, 2, BIND, ""),
     "refused": (2, 2, '"user_events"', '"user_event"'),
     "not durable": (2, 2, "durable=True", "exclusive=True"),
     "not its own": (2, 2, "mi_cola", "loyalty_queue"),
-    "no consumer": (3, 2), "no effect": (3, 3, WORK, "pass"),
-    "no ack": (4, 3), "auto ack": (4, 3, ", on_event)", ", on_event, auto_ack=True)"),
-    "early ack": (4, 3, WORK, f"{ACK}; {WORK}"), "overwritten": (4, 4, '"a"', '"w"'),
+    "no consumer": (3, 2),
+    "no effect": (3, 3, WORK, "pass"),
+    "no ack": (4, 3),
+    "auto ack": (4, 3, ", on_event)", ", on_event, auto_ack=True)"),
+    "early ack": (4, 3, WORK, f"{ACK}; {WORK}"),
+    "overwritten": (4, 4, '"a"', '"w"'),
     "lost": (5, 4, '"mi_cola"', 'f"cola_{os.getpid()}"'),
     "skipped": (5, 4, WORK, f"method.redelivered or {WORK}"),
-    "twice": (6, 4), "forgets": (6, 6, "effects.read()", "tries"),
-    "kept": (7, 6), "never failed": (7, 7, '"falla"', '"otra"'), "no retry": (7, 7, MOVE, ACK),
-    "no delay": (7, 7, MOVE, NACK), "holds up": (7, 7, MOVE, f"time.sleep(1), {NACK}"),
+    "twice": (6, 4),
+    "forgets": (6, 6, "effects.read()", "tries"),
+    "kept": (7, 6),
+    "never failed": (7, 7, '"falla"', '"otra"'),
+    "no retry": (7, 7, MOVE, ACK),
+    "no delay": (7, 7, MOVE, NACK),
+    "holds up": (7, 7, MOVE, f"time.sleep(1), {NACK}"),
     "to everybody": (7, 7, '("", queue,', '("user_events", "",'),
     "ack before copy": (7, 7, MOVE, f"{ACK}, {COPY}"),
-    "for ever": (8, 7), "not aside": (8, 8, '"mis_fallidos" if', '"ninguna" if')}
+    "for ever": (8, 7),
+    "not aside": (8, 8, '"mis_fallidos" if', '"ninguna" if'),
+}
 
 
 def solution(stage):
-    pieces = [text for language, text in SOLUTIONS
-              if language == "python" and int(text[2]) <= stage]
-    return SKELETON.replace("# Aquí va lo tuyo.\n", "".join(pieces) + (
-        'channel.basic_consume("mi_cola", on_event)\n' if stage > 2 else ""))
+    pieces = [
+        text for language, text in SOLUTIONS if language == "python" and int(text[2]) <= stage
+    ]
+    return SKELETON.replace(
+        "# Aquí va lo tuyo.\n",
+        "".join(pieces) + ('channel.basic_consume("mi_cola", on_event)\n' if stage > 2 else ""),
+    )
 
 
 def written(file, text):
@@ -70,6 +83,7 @@ def test_the_solution_of_a_stage_passes_it(kit, tmp_path, stage):
 @pytest.mark.parametrize("stage", range(1, 9))
 def test_each_fault_of_a_stage_is_told_by_its_name(kit, tmp_path, stage):
     """They run side by side in one vhost, with queues of one name."""
+
     def told(why):
         _, solved, *change = FAULTS[why]
         text = solution(solved).replace(*change or ("", ""))
@@ -84,7 +98,8 @@ def test_each_fault_of_a_stage_is_told_by_its_name(kit, tmp_path, stage):
 @pytest.mark.any_broker
 def test_the_solution_in_node_passes_all(kit, node):  # noqa: F811
     text = read(build.SKELETONS / "consumer.js.txt").replace(
-        "// Aquí va lo tuyo.", dict(SOLUTIONS)["javascript"])
+        "// Aquí va lo tuyo.", dict(SOLUTIONS)["javascript"]
+    )
     assert judge(kit.url, *written(node / "mío.js", text)) == ALL
 
 
@@ -105,10 +120,18 @@ def test_the_same_service_on_common_passes_all(kit, tmp_path):
 
 
 def test_in_a_students_vhost_a_queue_of_the_same_name_keeps_its_messages(
-        laptop, tmp_path, monkeypatch, capsys):  # noqa: F811
+    laptop, tmp_path, monkeypatch, capsys
+):  # noqa: F811
     def names():
-        return [{each["name"] for each in laptop.node.management.request("GET", f"{kind}/{laptop.url.rpartition('/')[2]}?columns=name")}
-            for kind in ("queues", "exchanges")]
+        return [
+            {
+                each["name"]
+                for each in laptop.node.management.request(
+                    "GET", f"{kind}/{laptop.url.rpartition('/')[2]}?columns=name"
+                )
+            }
+            for kind in ("queues", "exchanges")
+        ]
 
     monkeypatch.setenv("STATE_DIR", str(laptop.state))
     with laptop.channel() as channel:
@@ -122,7 +145,8 @@ def test_in_a_students_vhost_a_queue_of_the_same_name_keeps_its_messages(
 
 @pytest.mark.any_broker
 def test_hints_come_in_two_steps_and_a_stage_that_was_passed_is_named(
-        laptop, tmp_path, monkeypatch, capsys):  # noqa: F811
+    laptop, tmp_path, monkeypatch, capsys
+):  # noqa: F811
     def said(hints=0):
         assert build.main(tmp_path / "mío.py", None, hints, False) == 1
         return capsys.readouterr().out
@@ -140,23 +164,40 @@ def test_hints_come_in_two_steps_and_a_stage_that_was_passed_is_named(
 
 @pytest.mark.any_broker
 def test_the_command_writes_a_skeleton_and_ends_its_json_with_the_stage(server, tmp_path):
-    ran = subprocess.run([sys.executable, ROOT / "kit.py", "build", "mío.py", "--json"],
-                         cwd=tmp_path, env=os.environ | {"STATE_DIR": str(tmp_path)},
-                         capture_output=True, encoding="utf-8")
+    ran = subprocess.run(
+        [sys.executable, ROOT / "kit.py", "build", "mío.py", "--json"],
+        cwd=tmp_path,
+        env=os.environ | {"STATE_DIR": str(tmp_path)},
+        capture_output=True,
+        encoding="utf-8",
+    )
     assert ran.returncode == 1 and read(tmp_path / "mío.py") == SKELETON, ran.stderr
-    assert json.loads(ran.stdout).items() >= {
-        "passed": 1, "of": 8, "stage": 2, "reason": "el programa no declara ninguna cola"}.items()
+    assert (
+        json.loads(ran.stdout).items()
+        >= {
+            "passed": 1,
+            "of": 8,
+            "stage": 2,
+            "reason": "el programa no declara ninguna cola",
+        }.items()
+    )
 
 
 @pytest.mark.any_broker
-def test_the_table_of_a_folder_has_the_stage_and_says_what_is_no_program(laptop,  # noqa: F811
-                                                                         tmp_path):
+def test_the_table_of_a_folder_has_the_stage_and_says_what_is_no_program(
+    laptop,  # noqa: F811
+    tmp_path,
+):
     (folder := tmp_path / "entregas").mkdir()
     written(folder / "ana.py", 'open("datos.json")\n' + solution(2))
     for name in "datos.json", "reto1_eva.ipynb", "leo.docx", "reto2.go":
         (folder / name).write_text("{}")
     assert grade_all(folder, folder / "notas.csv") == 0
-    assert {name: (row["etapa"], row["frase"][:15])
-            for name, row in rows(folder / "notas.csv").items()} == {
-        "ana.py": ("2", "pasa 2 de 8 eta"), "reto1_eva.ipynb": ("", "es un cuaderno:"),
-        "leo.docx": ("", "es un documento"), "reto2.go": ("", "no es un progra")}
+    assert {
+        name: (row["etapa"], row["frase"][:15]) for name, row in rows(folder / "notas.csv").items()
+    } == {
+        "ana.py": ("2", "pasa 2 de 8 eta"),
+        "reto1_eva.ipynb": ("", "es un cuaderno:"),
+        "leo.docx": ("", "es un documento"),
+        "reto2.go": ("", "no es un progra"),
+    }

@@ -25,10 +25,16 @@ PAGES = ["README.md", "README.en.md"]
 
 
 def run_grade(*arguments: str, cwd: Path = ROOT, timeout: float = 120):
-    return subprocess.run([sys.executable, str(ROOT / "kit.py"), "grade", *arguments], cwd=cwd,
-                          stdin=subprocess.DEVNULL, capture_output=True, text=True,
-                          encoding="utf-8", timeout=timeout,
-                          env=os.environ | {"PYTHONUTF8": "1"})
+    return subprocess.run(
+        [sys.executable, str(ROOT / "kit.py"), "grade", *arguments],
+        cwd=cwd,
+        stdin=subprocess.DEVNULL,
+        capture_output=True,
+        text=True,
+        encoding="utf-8",
+        timeout=timeout,
+        env=os.environ | {"PYTHONUTF8": "1"},
+    )
 
 
 @pytest.mark.parametrize("number", NUMBERS)
@@ -60,22 +66,37 @@ def test_the_verdict_shows_the_second_effect_and_why(shared_node, tmp_path, caps
     text = capsys.readouterr().out
     assert "otra vez" not in re.search("entregado.*", text)[0]
     end = 0
-    for words in ("✘ ningún efecto ocurre dos veces: ", "publicado y confirmado",
-                  "entregado al proceso", r"\(SIGKILL\)", "entregado otra vez al proceso",
-                  r"efecto: la cuenta tiene [2-4]00 puntos",  # its user may have another event
-                  "Pista: El mismo evento", "Veredicto del reto 2: NO VÁLIDO"):
+    for words in (
+        "✘ ningún efecto ocurre dos veces: ",
+        "publicado y confirmado",
+        "entregado al proceso",
+        r"\(SIGKILL\)",
+        "entregado otra vez al proceso",
+        r"efecto: la cuenta tiene [2-4]00 puntos",  # its user may have another event
+        "Pista: El mismo evento",
+        "Veredicto del reto 2: NO VÁLIDO",
+    ):
         found = re.compile(words).search(text, end)
         assert found, (words, text)
         end = found.end()
     assert max(map(len, text.splitlines())) <= 80
     assert [entry["at"] for entry in result["history"]] == sorted(
-        entry["at"] for entry in result["history"])
+        entry["at"] for entry in result["history"]
+    )
 
 
 def test_a_program_in_any_language_is_graded_from_its_own_folder(server, tmp_path):
     (tmp_path / "mine.py").write_text(solution(4), encoding="utf-8")
-    result = run_grade("--command", f'"{sys.executable}" mine.py', "--challenge", "4", "--seed",
-                       "7", "--json", cwd=tmp_path)
+    result = run_grade(
+        "--command",
+        f'"{sys.executable}" mine.py',
+        "--challenge",
+        "4",
+        "--seed",
+        "7",
+        "--json",
+        cwd=tmp_path,
+    )
     assert result.returncode == 0, result.stdout + result.stderr
     [verdict] = map(json.loads, result.stdout.splitlines())
     assert (verdict["verdict"], verdict["seed"], verdict["broken"]) == ("valid", 7, {})
@@ -101,12 +122,15 @@ def test_the_last_line_of_a_publisher_needs_no_end(tmp_path):
 
 
 def test_a_publisher_may_show_its_progress_on_stderr(tmp_path):
-    program = ended(tmp_path, """if True:
+    program = ended(
+        tmp_path,
+        """if True:
         import sys
         for number in range(3):
             print(f"\\r{number} de 3", end="", file=sys.stderr)
             print('{"id": "%s", "outcome": "confirmed"}' % number)
-    """)
+    """,
+    )
     assert [*program.claims] == ["0", "1", "2"]
 
 
@@ -117,7 +141,8 @@ def test_a_program_that_was_written_beside_the_kits_scripts_is_graded_elsewhere_
 
 def test_a_program_cannot_print_the_verdict(server, tmp_path):
     (tmp_path / "reto1_fake.py").write_text(
-        f"print('{{}}\\n{FAKE}' + chr(27) + '[2J')\nraise SystemExit(0)\n", encoding="utf-8")
+        f"print('{{}}\\n{FAKE}' + chr(27) + '[2J')\nraise SystemExit(0)\n", encoding="utf-8"
+    )
     result = run_grade(str(tmp_path / "reto1_fake.py"))
     lines = result.stdout.splitlines()
     assert result.returncode == 3
@@ -126,12 +151,16 @@ def test_a_program_cannot_print_the_verdict(server, tmp_path):
     assert lines[-1].startswith("Veredicto del reto 1: DESCONOCIDO: ")
 
 
-@pytest.mark.parametrize("arguments, words", [
-    ([], "di qué programa"),
-    (["none.py"], "no existe el archivo none.py"),
-    (["--command", "no-such-program x"], "no se encuentra el programa de --command"),
-    (["--command", "python 'x"], "cerrar una comilla")],
-    ids=["nothing", "no file", "no program", "quotes"])
+@pytest.mark.parametrize(
+    "arguments, words",
+    [
+        ([], "di qué programa"),
+        (["none.py"], "no existe el archivo none.py"),
+        (["--command", "no-such-program x"], "no se encuentra el programa de --command"),
+        (["--command", "python 'x"], "cerrar una comilla"),
+    ],
+    ids=["nothing", "no file", "no program", "quotes"],
+)
 def test_what_cannot_be_graded_is_one_sentence(arguments, words):
     result = run_grade(*arguments)
     assert (result.returncode, result.stdout) == (2, "")

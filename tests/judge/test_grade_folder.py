@@ -21,8 +21,9 @@ IN_IT = solution(1).replace(URL, 'URL = "amqp://ana:luna-7@192.168.1.20:5672/ana
 FALLS = changed(starter(4).read_text("utf-8"), (("except (ValueError,", "except (IndexError,"),))
 
 
-def test_each_program_of_a_folder_has_its_row_whatever_the_others_do(mortal_node, tmp_path,
-                                                                     monkeypatch, capsys):
+def test_each_program_of_a_folder_has_its_row_whatever_the_others_do(
+    mortal_node, tmp_path, monkeypatch, capsys
+):
     mortal_node.start()
     monkeypatch.setattr(brokers, "opened", lambda *_: nullcontext(mortal_node))
     kill_the_broker = f"import os, time\nos.kill({mortal_node.pid}, 9)\ntime.sleep(100)"
@@ -33,7 +34,8 @@ def test_each_program_of_a_folder_has_its_row_whatever_the_others_do(mortal_node
         "consumidor.py": solution(4),
         "reto1_igual.py": starter(1).read_text("utf-8"),
         "reto1_url.py": IN_IT,
-        "reto4_no_es_python.py.txt": "def on_event(:"}
+        "reto4_no_es_python.py.txt": "def on_event(:",
+    }
     for name, text in given.items():
         (tmp_path / "entregas" / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / "entregas" / name).write_text(text, encoding="utf-8")
@@ -44,8 +46,14 @@ def test_each_program_of_a_folder_has_its_row_whatever_the_others_do(mortal_node
     found = rows(notes)
     assert [*found] == ["'=1+1 reto4.py", *map(os.path.normpath, [*given][1:])]
     assert [(row["reto"], row["veredicto"]) for row in found.values()] == [
-        ("4", "NO VÁLIDO"), ("4", "DESCONOCIDO"), ("4", "VÁLIDO"), ("", "SIN CALIFICAR"),
-        ("1", "SIN CALIFICAR"), ("1", "SIN CALIFICAR"), ("4", "DESCONOCIDO")]
+        ("4", "NO VÁLIDO"),
+        ("4", "DESCONOCIDO"),
+        ("4", "VÁLIDO"),
+        ("", "SIN CALIFICAR"),
+        ("1", "SIN CALIFICAR"),
+        ("1", "SIN CALIFICAR"),
+        ("4", "DESCONOCIDO"),
+    ]
     falls, kills, _, nameless, same, in_it, no_python = (row["frase"] for row in found.values())
     assert "terminó con código 1" in falls and "JSONDecodeError" in falls
     assert "falló el broker del juez" in kills
@@ -57,16 +65,32 @@ def test_each_program_of_a_folder_has_its_row_whatever_the_others_do(mortal_node
     assert "DESCONOCIDO: 2, NO VÁLIDO: 1, SIN CALIFICAR: 3, VÁLIDO: 1." in shown
 
 
-@pytest.mark.parametrize("path, number", [
-    ("reto3_ana.py", 3), ("Reto 1 - Ana.py", 1), ("reto-02/ana.py", 2), ("reto1/reto_7.py", 7),
-    ("RETO4.PY", 4), ("reto12.py", None), ("secreto1.py", None), ("ana.py", None)])
+@pytest.mark.parametrize(
+    "path, number",
+    [
+        ("reto3_ana.py", 3),
+        ("Reto 1 - Ana.py", 1),
+        ("reto-02/ana.py", 2),
+        ("reto1/reto_7.py", 7),
+        ("RETO4.PY", 4),
+        ("reto12.py", None),
+        ("secreto1.py", None),
+        ("ana.py", None),
+    ],
+)
 def test_the_name_tells_the_challenge(path, number):
     assert batch.challenge_of(path) == number
 
 
 def test_of_a_whole_kit_only_the_programs_with_a_number_are_graded(tmp_path):
-    for name in ("kit.py", "ecomarket/events.py", "retos/reto2_ana.py", "retos/._reto2_ana.py",
-                 ".venv/lib/reto1.py", "__MACOSX/reto2_ana.py"):
+    for name in (
+        "kit.py",
+        "ecomarket/events.py",
+        "retos/reto2_ana.py",
+        "retos/._reto2_ana.py",
+        ".venv/lib/reto1.py",
+        "__MACOSX/reto2_ana.py",
+    ):
         (tmp_path / "reto1" / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / "reto1" / name).write_text("print()")
     found = batch.entries(tmp_path, None)
@@ -86,8 +110,9 @@ def test_only_an_unchanged_starter_is_taken_for_one(tmp_path, monkeypatch):
     assert [each.why_not for each in found] == ["", *[batch.UNCHANGED] * 6]
 
 
-def test_a_table_that_a_spreadsheet_has_open_is_told_before_anything_is_graded(tmp_path,
-                                                                              monkeypatch):
+def test_a_table_that_a_spreadsheet_has_open_is_told_before_anything_is_graded(
+    tmp_path, monkeypatch
+):
     def refuse(*_):  # as Windows does
         raise PermissionError(13, "Permission denied")
 
@@ -98,12 +123,17 @@ def test_a_table_that_a_spreadsheet_has_open_is_told_before_anything_is_graded(t
         grade_all(tmp_path, tmp_path / "notas.csv")
 
 
-@pytest.mark.parametrize("where, name, words", [
-    ("reto1.py", "notas.csv", "--csv va con una carpeta"),
-    ("", "reto1.py", "tiene que acabar en .csv"),
-    ("empty", "notas.csv", "no hay ningún programa .py")])
-def test_a_wrong_use_of_csv_is_one_sentence_and_writes_nothing(where, name, words, tmp_path,
-                                                               capsys):
+@pytest.mark.parametrize(
+    "where, name, words",
+    [
+        ("reto1.py", "notas.csv", "--csv va con una carpeta"),
+        ("", "reto1.py", "tiene que acabar en .csv"),
+        ("empty", "notas.csv", "no hay ningún programa .py"),
+    ],
+)
+def test_a_wrong_use_of_csv_is_one_sentence_and_writes_nothing(
+    where, name, words, tmp_path, capsys
+):
     (tmp_path / "empty").mkdir()
     (tmp_path / "reto1.py").write_text("print()")
     with pytest.raises(SystemExit) as end:
@@ -120,8 +150,13 @@ def test_a_wrong_use_of_csv_is_one_sentence_and_writes_nothing(where, name, word
 def test_the_judge_works_in_the_students_vhost_and_leaves_it_as_it_was(laptop, tmp_path, capsys):
     def there() -> tuple:
         vhost = laptop.url.rpartition("/")[2]
-        names = ({each["name"] for each in laptop.node.management.request("GET", f"{kind}/{vhost}?columns=name")}
-                 for kind in ("queues", "exchanges"))
+        names = (
+            {
+                each["name"]
+                for each in laptop.node.management.request("GET", f"{kind}/{vhost}?columns=name")
+            }
+            for kind in ("queues", "exchanges")
+        )
         return *names, laptop.depth("loyalty_queue"), laptop.depth("dead_letter_queue")
 
     before = there()

@@ -21,6 +21,7 @@ HOSTILE = HOSTILE_NAMES[:2]
 @pytest.fixture
 def graded(shared_node, tmp_path, monkeypatch):
     """Grade a program that is killed once, between its commit and its ack."""
+
     def acts(stage):
         begin(stage)
         kill_before_ack(stage)
@@ -32,14 +33,20 @@ def graded(shared_node, tmp_path, monkeypatch):
     def judged(text: str) -> dict:
         file = tmp_path / "program.py"
         file.write_text(text, encoding="utf-8")
-        return grade(shared_node, [sys.executable, str(file)], 2, 1,
-                     picture=tmp_path / ".state" / "reto2.html")
+        return grade(
+            shared_node,
+            [sys.executable, str(file)],
+            2,
+            1,
+            picture=tmp_path / ".state" / "reto2.html",
+        )
 
     return judged
 
 
 def test_a_broken_rule_leaves_a_page_of_its_first_event_and_a_valid_program_none(
-        graded, page, tmp_path, capsys, monkeypatch):
+    graded, page, tmp_path, capsys, monkeypatch
+):
     monkeypatch.chdir(tmp_path)
     file = Path(".state") / "reto2.html"
     result = graded(starter(2).read_text("utf-8"))
@@ -54,8 +61,14 @@ def test_a_broken_rule_leaves_a_page_of_its_first_event_and_a_valid_program_none
     assert life.locator(".id").inner_text() == console.short(event)
     assert any(name in life.locator(".news-line").inner_text() for name in HOSTILE)
     assert life.locator(".what").all_inner_texts() == [
-        "publicado", "listo", "sin ack", "efecto", "listo, reentregado", "sin ack, reentregado",
-        "efecto"]
+        "publicado",
+        "listo",
+        "sin ack",
+        "efecto",
+        "listo, reentregado",
+        "sin ack, reentregado",
+        "efecto",
+    ]
     assert "Efecto: la cuenta tiene 200 puntos." in life.inner_text()
     assert page.locator("main b, main img, #life img, #life b").count() == 0
 

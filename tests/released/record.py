@@ -25,12 +25,21 @@ sys.path.insert(0, str(ROOT))
 
 from tools.brokers.node import new_node  # noqa: E402
 
-SCRIPTS = ("email_consumer_simple.py", "loyalty_consumer_simple.py", "analytics_consumer.py",
-           "events_publisher_levels.py", "simulate_fail_publisher.py", "setup_queues.py",
-           "dead_letter_consumer.py", "docs/coupon_consumer.py")
+SCRIPTS = (
+    "email_consumer_simple.py",
+    "loyalty_consumer_simple.py",
+    "analytics_consumer.py",
+    "events_publisher_levels.py",
+    "simulate_fail_publisher.py",
+    "setup_queues.py",
+    "dead_letter_consumer.py",
+    "docs/coupon_consumer.py",
+)
 PUBLISHER, SIMULATOR, SETUP, DEAD = SCRIPTS[3:7]
-QUEUES = ("import json; from common import config, exchange; print(json.dumps({queue.name:"
-          " queue.arguments for queue in exchange.topology(config.load())}, indent=1))")
+QUEUES = (
+    "import json; from common import config, exchange; print(json.dumps({queue.name:"
+    " queue.arguments for queue in exchange.topology(config.load())}, indent=1))"
+)
 USERS = (("Juan", "juan@eco.com"), ("Zoë Ñandú", "zoe@eco.com"), ("Ana", "ana@mar.org"))
 
 
@@ -38,11 +47,16 @@ def record(version: str, python: str) -> None:
     target = ROOT / "tests" / "released" / version
     with tempfile.TemporaryDirectory() as folder, new_node(Path(folder, "node")) as node:
         kit, state = Path(folder, "kit"), Path(folder, "state")
-        archive = subprocess.run(["git", "archive", version], cwd=ROOT, check=True,
-                                 capture_output=True).stdout
+        archive = subprocess.run(
+            ["git", "archive", version], cwd=ROOT, check=True, capture_output=True
+        ).stdout
         tarfile.open(fileobj=BytesIO(archive)).extractall(kit)
-        environment = os.environ | {"RABBITMQ_URL": node.url, "STATE_DIR": str(state),
-                                    "RETRY_DELAYS": "0.2", "PYTHONUTF8": "1"}
+        environment = os.environ | {
+            "RABBITMQ_URL": node.url,
+            "STATE_DIR": str(state),
+            "RETRY_DELAYS": "0.2",
+            "PYTHONUTF8": "1",
+        }
 
         def run(script: str, *arguments: str, codes: tuple[int, ...] = (0,)) -> None:
             print(f"$ {script} {' '.join(arguments)}", flush=True)
@@ -65,12 +79,30 @@ def record(version: str, python: str) -> None:
             target.mkdir()
             run(DEAD, "--export", str(target / "dead_letters.jsonl"))
             messages = {"sent": sent, "dead_letters": taken(channel, "dead_letter_queue")}
-        queues = subprocess.run([python, "-c", QUEUES], cwd=kit, env=environment, check=True,
-                                capture_output=True, text=True).stdout
+        queues = subprocess.run(
+            [python, "-c", QUEUES],
+            cwd=kit,
+            env=environment,
+            check=True,
+            capture_output=True,
+            text=True,
+        ).stdout
         (target / "queues.json").write_text(queues, encoding="utf-8")
         node.stop()
-        run(PUBLISHER, "--level", "3", "--nombre", "Eva", "--email", "eva@eco.com", "--count", "2",
-            "--timeout", "1", codes=(69,))
+        run(
+            PUBLISHER,
+            "--level",
+            "3",
+            "--nombre",
+            "Eva",
+            "--email",
+            "eva@eco.com",
+            "--count",
+            "2",
+            "--timeout",
+            "1",
+            codes=(69,),
+        )
         for database in state.glob("*.db"):
             with closing(sqlite3.connect(database)) as db:  # leaves no -wal and no -shm
                 db.execute("PRAGMA wal_checkpoint(TRUNCATE)")
@@ -80,7 +112,8 @@ def record(version: str, python: str) -> None:
         for script in SCRIPTS:
             shutil.copy(kit / script, target)
         (target / "messages.json").write_text(
-            json.dumps(messages, ensure_ascii=False, indent=1) + "\n", encoding="utf-8")
+            json.dumps(messages, ensure_ascii=False, indent=1) + "\n", encoding="utf-8"
+        )
 
 
 def taken(channel, queue: str) -> list[dict]:

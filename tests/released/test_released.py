@@ -29,13 +29,20 @@ from tools.system.packages import pip_install
 
 pytestmark = pytest.mark.any_broker
 EMAIL, LOYALTY, ANALYTICS = CONSUMERS = (
-    "email_consumer_simple.py", "loyalty_consumer_simple.py", "analytics_consumer.py")
+    "email_consumer_simple.py",
+    "loyalty_consumer_simple.py",
+    "analytics_consumer.py",
+)
 PUBLISHER, SIMULATOR, SETUP, DEAD = (
-    "events_publisher_levels.py", "simulate_fail_publisher.py", "setup_queues.py",
-    "dead_letter_consumer.py")
+    "events_publisher_levels.py",
+    "simulate_fail_publisher.py",
+    "setup_queues.py",
+    "dead_letter_consumer.py",
+)
 USER = "--nombre", "Juan", "--email", "juan@eco.com"
-EMAILS = ("CREATE TABLE IF NOT EXISTS outbox"
-          " (event_id TEXT PRIMARY KEY, recipient TEXT, message BLOB);")
+EMAILS = (
+    "CREATE TABLE IF NOT EXISTS outbox (event_id TEXT PRIMARY KEY, recipient TEXT, message BLOB);"
+)
 
 
 def records(result) -> list[dict]:
@@ -96,8 +103,9 @@ def test_resume_sends_what_a_released_version_left_unconfirmed_under_the_same_id
     left = read(kit.state / "publisher.db", "SELECT event_id, body FROM unconfirmed ORDER BY rowid")
     assert len(left) == 2
     kit.call_ok(PUBLISHER, "--resume")
-    assert [(properties.message_id, body) for properties, body in kit.messages("loyalty_queue")
-            ] == left
+    assert [
+        (properties.message_id, body) for properties, body in kit.messages("loyalty_queue")
+    ] == left
     assert read(kit.state / "publisher.db", "SELECT * FROM unconfirmed") == []
 
 
@@ -106,20 +114,25 @@ def test_dead_letters_of_a_released_version_are_replayed_from_its_export(old, ve
     publish(kit, messages["dead_letters"], queue="dead_letter_queue")
     summary = records(kit.call_ok(DEAD, "--summary", "--json"))
     assert {(record["consumer"], record["count"]) for record in summary} == {
-        ("email", 1), ("loyalty", 1)}
+        ("email", 1),
+        ("loyalty", 1),
+    }
     kit.call_ok(DEAD, "--replay", "--from", str(RELEASED / version / "dead_letters.jsonl"))
     assert kit.depth("dead_letter_queue") == 0
     for queue, message in zip(("email_queue", "loyalty_queue"), messages["dead_letters"]):
         [(properties, body)] = kit.messages(queue)
         assert body.decode() == message["body"]
         assert (properties.message_id, properties.headers["x-replays"]) == (
-            message["properties"]["message_id"], 1)
+            message["properties"]["message_id"],
+            1,
+        )
 
 
 @pytest.mark.parametrize("version", [FIRST, SECOND])
 @pytest.mark.parametrize("made_up", [str, uuid.uuid4], ids=["no id", "the id of a copy"])
 def test_an_early_export_of_events_without_message_id_is_replayed_also_as_one_array(
-        old, version, made_up, tmp_path):
+    old, version, made_up, tmp_path
+):
     kit, messages = old
     exported = (RELEASED / version / "dead_letters.jsonl").read_bytes()
     lines = [json.loads(line) for line in exported.splitlines()]
@@ -128,8 +141,11 @@ def test_an_early_export_of_events_without_message_id_is_replayed_also_as_one_ar
     publish(kit, messages["dead_letters"], queue="dead_letter_queue")
     (tmp_path / "array.json").write_text(json.dumps(lines, indent=2))
     kit.call_ok(DEAD, "--replay", "--from", "array.json")
-    assert [body.decode() for queue in ("email_queue", "loyalty_queue", "dead_letter_queue")
-            for _, body in kit.messages(queue)] == [line["body"] for line in lines]
+    assert [
+        body.decode()
+        for queue in ("email_queue", "loyalty_queue", "dead_letter_queue")
+        for _, body in kit.messages(queue)
+    ] == [line["body"] for line in lines]
 
 
 @pytest.mark.parametrize("version", [FIRST])
@@ -158,8 +174,10 @@ def put_email(state: Path, event_id: str, day: int, folder: str = "new", marks: 
     """Write an e-mail of January as the first version did."""
     file = state / "outbox" / folder / f"{event_id}.ecomarket{marks}"
     file.parent.mkdir(parents=True, exist_ok=True)
-    file.write_bytes(b"From: a@eco.com\r\nTo: =?utf-8?q?Zo=C3=AB?=\r\n <z@eco.com>\r\n"
-                     b"Date: Mon, %02d Jan 2026 10:00:00 -0000\r\n\r\nHola" % day)
+    file.write_bytes(
+        b"From: a@eco.com\r\nTo: =?utf-8?q?Zo=C3=AB?=\r\n <z@eco.com>\r\n"
+        b"Date: Mon, %02d Jan 2026 10:00:00 -0000\r\n\r\nHola" % day
+    )
     return file
 
 
@@ -168,19 +186,24 @@ def taken_in(state: Path) -> list[str]:
     ledger = Ledger(state, "email", EMAILS)
     try:
         emails.add_from_files(ledger, state)
-        return [event_id for [event_id] in ledger.execute(
-            "SELECT event_id FROM outbox ORDER BY rowid")]
+        return [
+            event_id for [event_id] in ledger.execute("SELECT event_id FROM outbox ORDER BY rowid")
+        ]
     finally:
         ledger.db.close()
 
 
 def test_emails_kept_as_files_are_taken_in_once_and_stay_where_they_are(tmp_path):
-    files = [put_email(tmp_path, "b", day=2), put_email(tmp_path, "a", day=3, folder="cur"),
-             put_email(tmp_path, "c", day=1, folder="cur", marks=";2,S")]
+    files = [
+        put_email(tmp_path, "b", day=2),
+        put_email(tmp_path, "a", day=3, folder="cur"),
+        put_email(tmp_path, "c", day=1, folder="cur", marks=";2,S"),
+    ]
     assert taken_in(tmp_path) == ["c", "b", "a"]
     assert taken_in(tmp_path) == ["c", "b", "a"]
-    assert read(tmp_path / "email.db", "SELECT recipient, message FROM outbox WHERE event_id = 'b'"
-                ) == [("z@eco.com", files[0].read_bytes())]
+    assert read(
+        tmp_path / "email.db", "SELECT recipient, message FROM outbox WHERE event_id = 'b'"
+    ) == [("z@eco.com", files[0].read_bytes())]
     assert all(file.exists() for file in files)
 
 
@@ -268,7 +291,8 @@ def test_failures_and_dead_letters_of_later_versions_run_as_they_stand(later):
     later.run_ok(SIMULATOR, "--mode", "permanent", "--consumer", "email", "--count", "2")
     later.run_ok(SIMULATOR, "--mode", "flaky", "--consumer", "email")
     assert "procesados 1, a reintentar 1, a dead_letter_queue 2." in later.run_ok(
-        EMAIL, "--limit", "4")
+        EMAIL, "--limit", "4"
+    )
     assert "mensajes fallidos vistos: 2" in later.run_ok(DEAD, "--idle-timeout", "0.5")
     assert "total: 2" in later.run_ok(DEAD, "--summary")
     export = later.folder / "export.jsonl"
@@ -304,7 +328,7 @@ def test_loyalty_and_analytics_of_the_first_version_run_as_they_stand(first):
     assert "eco.com  2  █" in first.run_ok(ANALYTICS, "--report")
 
 
-CALLS_A_SERVICE = '''
+CALLS_A_SERVICE = """
 from common import console
 from common.cli import run
 from common.consumer import Consumer, main
@@ -324,7 +348,7 @@ def consumer(settings):
                     summary=lambda state: "resumen de " + state.folder.name)
 
 run(lambda: main(consumer, "Llama a un servicio."))
-'''
+"""
 
 
 def test_a_consumer_of_the_first_version_may_call_a_service_and_depend_on_the_settings(first):
@@ -338,9 +362,16 @@ def test_a_consumer_of_the_first_version_may_call_a_service_and_depend_on_the_se
     assert (kit.state / "calls").read_text().split() == [event.id]
 
 
-@pytest.mark.parametrize("script, arguments", [
-    (EMAIL, ()), (PUBLISHER, ("--level", "1", *USER)), (SIMULATOR, ()), (SETUP, ()),
-    (DEAD, ("--summary",))])
+@pytest.mark.parametrize(
+    "script, arguments",
+    [
+        (EMAIL, ()),
+        (PUBLISHER, ("--level", "1", *USER)),
+        (SIMULATOR, ()),
+        (SETUP, ()),
+        (DEAD, ("--summary",)),
+    ],
+)
 def test_a_script_of_the_first_version_that_cannot_run_says_what_to_use(first, script, arguments):
     result = first.run(script, *arguments)
     assert (result.returncode, result.stdout) == (78, "")
@@ -350,16 +381,24 @@ def test_a_script_of_the_first_version_that_cannot_run_says_what_to_use(first, s
     assert "usa el script de esta versión" in sentence
 
 
-@pytest.mark.parametrize("program, name", [
-    ("from common.watching import Watcher", "common.watching"),
-    ("import common.letters", "common.letters"),
-    ("from common import smtp", "common.smtp"),
-    ("from common.state import unwritable", "common.state.unwritable"),
-    ("from common import cli\ncli.run(lambda: cli.parser(''))", "common.terminal.cli.parser"),
-    ("from common import cli\ndef main():\n    from common.publishing import ConfirmedConnection\n"
-     "cli.run(main)", "common.publishing.ConfirmedConnection")])
+@pytest.mark.parametrize(
+    "program, name",
+    [
+        ("from common.watching import Watcher", "common.watching"),
+        ("import common.letters", "common.letters"),
+        ("from common import smtp", "common.smtp"),
+        ("from common.state import unwritable", "common.state.unwritable"),
+        ("from common import cli\ncli.run(lambda: cli.parser(''))", "common.terminal.cli.parser"),
+        (
+            "from common import cli\ndef main():\n    from common.publishing import ConfirmedConnection\n"
+            "cli.run(main)",
+            "common.publishing.ConfirmedConnection",
+        ),
+    ],
+)
 def test_a_name_that_is_gone_ends_in_one_sentence_with_the_page_that_explains_it(
-        first, program, name):
+    first, program, name
+):
     (first.folder / "program.py").write_text(f"print('antes')\n{program}\n", encoding="utf-8")
     result = first.run("program.py")
     assert (result.returncode, result.stdout) == (78, "antes\n")
@@ -376,7 +415,8 @@ def test_files_left_from_an_older_kit_are_not_read(first):
 
 
 def test_channels_of_connect_have_the_verbs_that_they_had(second, kit):
-    (second.folder / "program.py").write_text("""
+    (second.folder / "program.py").write_text(
+        """
 from common.config import load
 from common.connection import connect
 
@@ -400,12 +440,15 @@ with connect(load()) as connection:
 
     channel.basic_consume("q", on_message, auto_ack=True)
     channel.start_consuming()
-""", encoding="utf-8")
+""",
+        encoding="utf-8",
+    )
     assert second.run_ok("program.py") == "b'a'\nb'b'\nde nuevo b'c'\n"  # b was never acked
 
 
 def test_a_channel_of_connect_confirms_each_message_by_itself(second, kit):
-    (second.folder / "program.py").write_text("""
+    (second.folder / "program.py").write_text(
+        """
 from pika.exceptions import UnroutableError
 from common.config import load
 from common.connection import connect
@@ -421,13 +464,16 @@ with connect(load()) as connection:
             print("devuelto", error.messages[0].method.routing_key)
     channel.basic_consume("q", lambda own, method, *_: own.basic_cancel(method.consumer_tag))
     channel.start_consuming()
-""", encoding="utf-8")
+""",
+        encoding="utf-8",
+    )
     assert second.run_ok("program.py") == "devuelto none\n"
     kit.wait_for_depth("q", 1)
 
 
 def test_a_callback_runs_in_the_thread_that_consumes_and_may_stop_before_its_ack(second, kit):
-    (second.folder / "program.py").write_text("""
+    (second.folder / "program.py").write_text(
+        """
 import sqlite3
 from common.config import load
 from common.connection import connect
@@ -450,13 +496,15 @@ with connect(load()) as connection:
     for _ in range(2):
         channel.basic_consume("q", on_message)
         channel.start_consuming()
-""", encoding="utf-8")
+""",
+        encoding="utf-8",
+    )
     result = second.run("program.py")
     assert (result.stdout, result.stderr) == ("b'a'\nb'b'\nb'c'\n", "basta\n")
     assert [body for _, body in kit.messages("q")] == [b"d"]
 
 
-BEGINNING = '''
+BEGINNING = """
 from common.exchange import CONSUMERS, declare, declare_queue, retry_arguments, topology
 import json, pika, threading
 from common import cli, events
@@ -467,78 +515,107 @@ def main():
     with connect(load()) as connection:
         channel = connection.channel()
         channel.queue_declare("q", durable=True)
-'''
-PUBLISH = '''
+"""
+PUBLISH = """
 channel.confirm_delivery()
 event = events.user_created("Ana", "ana@eco.com")
 channel.basic_publish("user_events", "", events.encode(event), events.properties(event, 2))
-print(events.decode(channel.basic_get("email_queue")[2]).nombre)'''
+print(events.decode(channel.basic_get("email_queue")[2]).nombre)"""
 PROGRAMS = {  # what follows BEGINNING, and what it prints
     "declare a consumer": ('declare(channel, load(), "email")' + PUBLISH, "Ana"),
     "declare by keyword": ('declare(channel, load(), consumer="email")' + PUBLISH, "Ana"),
-    "declare_queue binds": ('declare_queue(channel, topology(load(), "email")[1])' + PUBLISH,
-                            "Ana"),
+    "declare_queue binds": (
+        'declare_queue(channel, topology(load(), "email")[1])' + PUBLISH,
+        "Ana",
+    ),
     "retry_arguments": ('print(*retry_arguments("q", 5).values())', "5000  q"),
-    "check_user": ('''
+    "check_user": (
+        """
 try: events.check_user(None, "a@eco.com", KeyError)
-except KeyError: print("no")''', "no"),
-    "Ledger and Outbox": ('''
+except KeyError: print("no")""",
+        "no",
+    ),
+    "Ledger and Outbox": (
+        """
 from common.ledger import Ledger
 from common.outbox import Outbox
 ledger = Ledger(load().state_dir, "mine", schema="CREATE TABLE t (a);")
 print(*(ledger.once(one, lambda: "hecho") for one in [events.new_id()] * 2))
-ledger.commit(), ledger.close(), Outbox(ledger.folder).close()''', "hecho None"),
-    "Settings by position, and a wrong password": ('''
+ledger.commit(), ledger.close(), Outbox(ledger.folder).close()""",
+        "hecho None",
+    ),
+    "Settings by position, and a wrong password": (
+        """
 wrong = Settings((load().urls[0].replace(":guest", ":x"),), (1,), ".", "classic", None, "")
 try: connect(wrong).__enter__()
-except ConfigError as error: print(wrong.queue_type, str(error)[:19])''',
-                                                   "classic El broker no acepta"),
-    "sleep and timers": ('''
+except ConfigError as error: print(wrong.queue_type, str(error)[:19])""",
+        "classic El broker no acepta",
+    ),
+    "sleep and timers": (
+        """
 got = []
 channel.basic_consume("q", lambda *message: got.append(message[3]), auto_ack=True)
 connection.remove_timeout(connection.call_later(0, lambda: print("never")))
 connection.call_later(0.1, lambda: channel.basic_publish("", "q", "x"))
 while not got: connection.sleep(0.1)
-print(got, len(channel.consumer_tags))''', "[b'x'] 1"),
-    "a deleted queue ends both loops": ('''
+print(got, len(channel.consumer_tags))""",
+        "[b'x'] 1",
+    ),
+    "a deleted queue ends both loops": (
+        """
 delete = lambda: connection.channel().queue_delete("q")
 channel.basic_consume("q", print)
 connection.call_later(0, delete)
 channel.start_consuming()
 channel.queue_declare("q", durable=True)
 connection.call_later(0, delete)
-print(list(channel.consume("q", exclusive=True)))''', "[]"),
-    "stopped by another thread": ('''
+print(list(channel.consume("q", exclusive=True)))""",
+        "[]",
+    ),
+    "stopped by another thread": (
+        """
 channel.basic_consume("q", print)
 threading.Thread(target=connection.add_callback_threadsafe, args=[channel.stop_consuming]).start()
 channel.start_consuming()
-print(channel.consumer_tags)''', "[]"),
-    "transactions": ('''
+print(channel.consumer_tags)""",
+        "[]",
+    ),
+    "transactions": (
+        """
 with connection.channel() as other:
     other.tx_select()
     other.basic_publish("", "q", "a"), other.tx_rollback()
     other.basic_publish("", "q", "b"), other.tx_commit()
-print(channel.basic_get("q")[2], other.is_closed)''', "b'b' True"),
-    "RPC": ('''
+print(channel.basic_get("q")[2], other.is_closed)""",
+        "b'b' True",
+    ),
+    "RPC": (
+        """
 got, back = [], channel.queue_declare(queue="", exclusive=True).method.queue
 connection.channel().basic_consume(
     "q", lambda own, _, asked, body: own.basic_publish("", asked.reply_to, body * 2))
 channel.basic_consume(queue=back, on_message_callback=lambda *m: got.append(m[3]), auto_ack=True)
 channel.basic_publish("", "q", "ab", pika.BasicProperties(reply_to=back))
 while not got: connection.process_data_events(time_limit=None)
-print(got)''', "[b'abab']"),
-    "Tally with options of one's own": ('''
+print(got)""",
+        "[b'abab']",
+    ),
+    "Tally with options of one's own": (
+        """
 from argparse import Namespace
 from common.views.tally import Tally
 tally = Tally(Namespace(count=2, level=3))
 tally.counts.update(["confirmed", "returned"])
-print(tally.exit_code())''', "3"),
+print(tally.exit_code())""",
+        "3",
+    ),
 }
 
 
 def run_program(classroom, lines: str):
     (classroom.folder / "program.py").write_text(
-        f"{BEGINNING}{textwrap.indent(lines, ' ' * 8)}\ncli.run(main)\n", encoding="utf-8")
+        f"{BEGINNING}{textwrap.indent(lines, ' ' * 8)}\ncli.run(main)\n", encoding="utf-8"
+    )
     return classroom.run("program.py")
 
 
@@ -547,13 +624,26 @@ def test_what_kept_its_name_works_as_it_did(first, lines, printed):
     assert succeeded(run_program(first, lines)).stdout == f"{printed}\n"
 
 
-@pytest.mark.parametrize("lines, code, words", [
-    ("from common.simulation import obey\nobey({}, 'email', tries=4)", 78,
-     "no tiene obey() con esos parámetros"),
-    ("from common.ledger import Ledger\nLedger(None, 'a').note_start('1')", 78,
-     "no tiene Ledger.note_start"),
-    ("channel.confirm_delivery()\nchannel.basic_publish('none', '', 'x')", 69,
-     "El broker cerró el canal (NOT_FOUND - no exchange 'none'")])
+@pytest.mark.parametrize(
+    "lines, code, words",
+    [
+        (
+            "from common.simulation import obey\nobey({}, 'email', tries=4)",
+            78,
+            "no tiene obey() con esos parámetros",
+        ),
+        (
+            "from common.ledger import Ledger\nLedger(None, 'a').note_start('1')",
+            78,
+            "no tiene Ledger.note_start",
+        ),
+        (
+            "channel.confirm_delivery()\nchannel.basic_publish('none', '', 'x')",
+            69,
+            "El broker cerró el canal (NOT_FOUND - no exchange 'none'",
+        ),
+    ],
+)
 def test_what_cannot_work_ends_in_one_sentence_with_the_reason(first, lines, code, words):
     result = run_program(first, lines)
     [sentence] = result.stderr.splitlines()
@@ -576,7 +666,12 @@ def test_in_the_environment_of_an_early_version_a_sentence_says_how_to_update_it
         (pytest.fail if os.environ.get("CI") else pytest.skip)(f"no package index: {failure}")
     doctor = "-c", "from tools import doctor; exit(doctor.main())"
     for command, code in ([second.folder / EMAIL], 78), ([SETUP], 78), (doctor, 1):
-        result = subprocess.run([python, *command], cwd=ROOT, env=second.kit.environment(),
-                                capture_output=True, encoding="utf-8")
+        result = subprocess.run(
+            [python, *command],
+            cwd=ROOT,
+            env=second.kit.environment(),
+            capture_output=True,
+            encoding="utf-8",
+        )
         assert result.returncode == code and "Traceback" not in result.stderr
         assert "1.4.4: actualízalo con python -m pip install" in result.stdout + result.stderr

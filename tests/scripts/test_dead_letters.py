@@ -72,9 +72,12 @@ def test_a_dead_letter_is_shown_with_user_error_attempts_and_history(kit):
     assert f"mensaje fallido 1 · loyalty · UsuarioCreado · id {event_id[-8:]}\n" in shown
     assert "Zoë Ñandú <zoe@eco.com>" in shown and "ValueError: sin \ufffd[2J saldo" in shown
     assert "intentos  2, reenvíos 2" in shown
-    assert re.search(r"  historial \d\d:\d\d:\d\d  ✘ intento 1\n"
-                     r" {15}│ +0\.\d s en loyalty_queue\.retry\.300ms\n"
-                     r" {12}\d\d:\d\d:\d\d  ✘ intento 2 → dead_letter_queue\n", shown)
+    assert re.search(
+        r"  historial \d\d:\d\d:\d\d  ✘ intento 1\n"
+        r" {15}│ +0\.\d s en loyalty_queue\.retry\.300ms\n"
+        r" {12}\d\d:\d\d:\d\d  ✘ intento 2 → dead_letter_queue\n",
+        shown,
+    )
     assert "\x1b" not in shown
     assert kit.call_ok(SCRIPT, "--limit", "1", "--id", event_id[-8:]).stdout == shown
     kit.wait_for_depth(DLQ, 1)
@@ -90,12 +93,23 @@ def zone(request, monkeypatch):
     time.tzset() if os.name != "nt" else None
 
 
-@pytest.mark.parametrize("failed_at", ["", "ayer", "0001-01-01T00:00:00Z", "9999-12-31T23:59:59Z",
-                                       "2026-11-24T10:00:00", "2026-11-24T10:00:00+99:00",
-                                       "\x1b[2J"])
+@pytest.mark.parametrize(
+    "failed_at",
+    [
+        "",
+        "ayer",
+        "0001-01-01T00:00:00Z",
+        "9999-12-31T23:59:59Z",
+        "2026-11-24T10:00:00",
+        "2026-11-24T10:00:00+99:00",
+        "\x1b[2J",
+    ],
+)
 def test_a_history_with_invalid_times_is_still_drawn(failed_at, zone):
-    stops = [{"attempt": 1, "failed_at": failed_at, "to": "\x1b[2J"},
-             {"attempt": 2, "failed_at": events.now(), "to": DLQ}]
+    stops = [
+        {"attempt": 1, "failed_at": failed_at, "to": "\x1b[2J"},
+        {"attempt": 2, "failed_at": events.now(), "to": DLQ},
+    ]
     for journey in (stops, stops[::-1], stops[:1]):
         found = DeadLetter(pika.BasicProperties(headers={"x-journey": journey}), b"")
         lines = lines_of(found, 1)
@@ -107,9 +121,14 @@ def test_a_history_with_invalid_times_is_still_drawn(failed_at, zone):
 @pytest.mark.parametrize("replays", [0, 1])
 def test_a_dead_letter_is_one_line_that_a_terminal_of_80_columns_holds(monkeypatch, replays):
     event = events.user_created("Ana Prueba 4071", "ana4071@eco.com")
-    headers = {"x-failed-at": events.now(), "x-attempt": 4, "x-source-queue": "analytics_queue",
-               "x-error-type": "SimulatedFailure", "x-error-message": simulation.ALWAYS,
-               "x-replays": replays}
+    headers = {
+        "x-failed-at": events.now(),
+        "x-attempt": 4,
+        "x-source-queue": "analytics_queue",
+        "x-error-type": "SimulatedFailure",
+        "x-error-message": simulation.ALWAYS,
+        "x-replays": replays,
+    }
     properties = pika.BasicProperties(message_id=event.id, headers=headers)
     found = DeadLetter(properties, events.encode(event))
     whole = one_line(found)
@@ -176,8 +195,12 @@ def test_a_live_view_returns_no_message_again_while_nothing_changes(kit, monkeyp
     view = kit.call_ok(SCRIPT, "--json", "--idle-timeout", "2")
     assert ids(view) == made
     for properties, _ in kit.messages(DLQ):
-        assert max(properties.headers.get(name, 0)
-                   for name in ("x-delivery-count", "x-acquired-count")) == 1
+        assert (
+            max(
+                properties.headers.get(name, 0) for name in ("x-delivery-count", "x-acquired-count")
+            )
+            == 1
+        )
 
 
 def test_two_equal_dead_letters_are_both_shown(kit):
@@ -192,8 +215,9 @@ def test_a_limit_stops_the_view_and_filters_select(kit):
     dead_letter(kit, "email")
     chosen = dead_letter(kit, "loyalty", ValueError("saldo"))
     dead_letter(kit, "loyalty")
-    assert ids(kit.call_ok(SCRIPT, "--json", "--consumer", "loyalty", "--error", "SALDO",
-                           "--limit", "1")) == [chosen]
+    assert ids(
+        kit.call_ok(SCRIPT, "--json", "--consumer", "loyalty", "--error", "SALDO", "--limit", "1")
+    ) == [chosen]
     # The view shows the last eight characters of an id.
     for wanted in (chosen, chosen[-8:]):
         assert ids(kit.call_ok(SCRIPT, "--json", "--id", wanted, "--limit", "1")) == [chosen]
@@ -212,14 +236,18 @@ def test_the_view_waits_for_the_first_dead_letter(kit):
 
 
 def test_a_summary_counts_by_error_and_consumer(kit):
-    for consumer, error, count in (("email", OSError("x"), 3), ("email", ValueError("y"), 1),
-                                   ("loyalty", OSError("z"), 2)):
+    for consumer, error, count in (
+        ("email", OSError("x"), 3),
+        ("email", ValueError("y"), 1),
+        ("loyalty", OSError("z"), 2),
+    ):
         for _ in range(count):
             dead_letter(kit, consumer, error)
     assert objects(kit.call_ok(SCRIPT, "--summary", "--json")) == [
         {"error": "OSError", "consumer": "email", "count": 3},
         {"error": "OSError", "consumer": "loyalty", "count": 2},
-        {"error": "ValueError", "consumer": "email", "count": 1}]
+        {"error": "ValueError", "consumer": "email", "count": 1},
+    ]
     lines = [line.split() for line in kit.call_ok(SCRIPT, "--summary").stdout.splitlines()]
     assert ["OSError", "email", "3"] in lines and lines[-1] == ["total:", "6"]
     kit.wait_for_depth(DLQ, 6)
@@ -246,8 +274,9 @@ def test_an_export_never_overwrites_a_file(kit):
     refused = kit.call(SCRIPT, "--export", "fallidos.jsonl")
     assert refused.returncode == 1 and "ya existe" in refused.stderr
     assert (kit.state.parent / "fallidos.jsonl").read_text() == "de ayer"
-    assert [file.name for file in kit.state.parent.iterdir()
-            if "fallidos" in file.name] == ["fallidos.jsonl"]
+    assert [file.name for file in kit.state.parent.iterdir() if "fallidos" in file.name] == [
+        "fallidos.jsonl"
+    ]
 
 
 def test_an_export_never_overwrites_a_file_of_another_terminal(tmp_path):
@@ -279,9 +308,17 @@ def test_ctrl_c_in_the_midst_of_a_look_ends_it_with_130_and_removes_nothing(kit,
     kit.wait_for_depth(DLQ, 3)
 
 
-@pytest.mark.parametrize("target, code", [
-    ("no-such-folder/x.jsonl", 78), ("a-file/x.jsonl", 78), ("x" * 300, 78),
-    (".", 1), ("/", 1), ("", 1)])
+@pytest.mark.parametrize(
+    "target, code",
+    [
+        ("no-such-folder/x.jsonl", 78),
+        ("a-file/x.jsonl", 78),
+        ("x" * 300, 78),
+        (".", 1),
+        ("/", 1),
+        ("", 1),
+    ],
+)
 def test_an_export_that_cannot_be_written_leaves_no_file(kit, target, code):
     dead_letter(kit)
     (kit.state.parent / "a-file").write_text("x")
@@ -304,7 +341,8 @@ def test_a_replay_goes_to_the_source_queue_only_as_a_first_attempt(kit):
     [(properties, body)] = kit.messages("loyalty_queue")
     assert properties.headers == {"x-attempt": 1, "x-replays": 2, "traceparent": "abc"} | (
         # Set by the broker itself.
-        {"x-delivery-count": 0} if "x-delivery-count" in properties.headers else {})
+        {"x-delivery-count": 0} if "x-delivery-count" in properties.headers else {}
+    )
     assert (properties.message_id, properties.delivery_mode) == (event_id, 2)
     assert events.decode(body).id == event_id
 
@@ -314,7 +352,8 @@ def test_a_dry_run_prints_its_actions_and_changes_nothing(kit):
     for action, outcome in (("--replay", "would_replay"), ("--discard", "would_discard")):
         results = objects(kit.call_ok(SCRIPT, action, "--dry-run", "--json"))
         assert [(one["id"], one["outcome"]) for one in results] == [
-            (event_id, outcome) for event_id in made]
+            (event_id, outcome) for event_id in made
+        ]
     kit.wait_for_depth(DLQ, 2)
     assert depths(kit) == [0, 0, 0]
 
@@ -322,8 +361,11 @@ def test_a_dry_run_prints_its_actions_and_changes_nothing(kit):
 @pytest.mark.parametrize("action", [["--replay"], ["--discard", "--yes"]])
 def test_filters_and_a_limit_select_and_the_others_stay(kit, action):
     by_id = dead_letter(kit, "email")
-    for consumer, error in (("email", OSError("x")), ("loyalty", ValueError("saldo")),
-                            ("analytics", OSError("saldo"))):
+    for consumer, error in (
+        ("email", OSError("x")),
+        ("loyalty", ValueError("saldo")),
+        ("analytics", OSError("saldo")),
+    ):
         dead_letter(kit, consumer, error)
     assert ids(kit.call_ok(SCRIPT, *action, "--json", "--id", by_id)) == [by_id]
     kit.wait_for_depth(DLQ, 3)
@@ -351,7 +393,9 @@ def test_a_dead_letter_without_its_queue_stays_and_the_others_are_replayed(kit):
     result = kit.call(SCRIPT, "--replay", "--json")
     assert result.returncode == 3
     assert {one["id"]: one["outcome"] for one in objects(result)} == {
-        stuck: "refused", replayable: "replayed"}
+        stuck: "refused",
+        replayable: "replayed",
+    }
     kit.wait_for_depth(DLQ, 1)
     assert ids(kit.call_ok(SCRIPT, "--json", "--limit", "1")) == [stuck]
     assert kit.depth("loyalty_queue") == 1
@@ -361,8 +405,11 @@ def test_a_dead_letter_is_removed_only_after_its_copy_is_confirmed(kit):
     """A full queue nacks the copy."""
     with kit.channel() as channel:
         channel.queue_delete("email_queue")
-        channel.queue_declare("email_queue", durable=True,
-                              arguments={"x-max-length": 1, "x-overflow": "reject-publish"})
+        channel.queue_declare(
+            "email_queue",
+            durable=True,
+            arguments={"x-max-length": 1, "x-overflow": "reject-publish"},
+        )
     for _ in range(3):
         dead_letter(kit, "email")
     result = kit.call(SCRIPT, "--replay", "--json")
@@ -384,8 +431,9 @@ def test_a_dead_letter_of_unknown_origin_stays_and_is_reported(kit):
 @pytest.mark.parametrize("mode", ["transient", "permanent"])
 def test_a_replay_ends_although_every_message_fails_again(kit, mode):
     kit = kit.using(delays="0.2")
-    kit.call_ok("simulate_fail_publisher.py", "--count", "4", "--mode", mode,
-                "--consumer", "loyalty")
+    kit.call_ok(
+        "simulate_fail_publisher.py", "--count", "4", "--mode", mode, "--consumer", "loyalty"
+    )
     running = kit.start_consumer("loyalty", "--json")
     kit.wait_for_depth(DLQ, 4)
     result = kit.call_ok(SCRIPT, "--replay", "--rate", "2", "--json")
@@ -401,10 +449,14 @@ def test_a_message_that_fails_again_under_a_slow_clock_is_replayed_once(kit):
     running = kit.start(SCRIPT, "--replay", "--rate", "1", "--json")
     wait_until(lambda: first in ids(running), "the first replay", running.text)
     [(properties, body)] = kit.messages("email_queue")
-    headers = failed_headers(properties.headers, OSError("sin red"), None,
-                             failed_at="2020-01-01T00:00:00.000Z")
-    kit.publish(body, queue=DLQ, properties=pika.BasicProperties(
-        message_id=first, delivery_mode=2, headers=headers))
+    headers = failed_headers(
+        properties.headers, OSError("sin red"), None, failed_at="2020-01-01T00:00:00.000Z"
+    )
+    kit.publish(
+        body,
+        queue=DLQ,
+        properties=pika.BasicProperties(message_id=first, delivery_mode=2, headers=headers),
+    )
     assert running.end() == 0
     assert ids(running) == [first, second]
     assert running.err[-1].endswith("reenviado a su cola: 2 · 1 más llegó después")
@@ -412,13 +464,16 @@ def test_a_message_that_fails_again_under_a_slow_clock_is_replayed_once(kit):
 
 
 def test_a_failure_that_a_fast_clock_dates_in_the_future_is_seen(kit):
-    kit.publish_event(queue=DLQ, headers=failed_headers(
-        None, NO_NETWORK, None, failed_at="2999-01-01T00:00:00.000Z"))
+    kit.publish_event(
+        queue=DLQ,
+        headers=failed_headers(None, NO_NETWORK, None, failed_at="2999-01-01T00:00:00.000Z"),
+    )
     assert kit.call_ok(SCRIPT, "--summary").stdout.splitlines()[-1] == "total: 1"
 
 
 def test_ctrl_c_in_the_midst_of_a_replay_takes_the_answers_under_way(kit, monkeypatch):
     """What was sent leaves the dead letters: else the next replay would send it again."""
+
     def interrupt(*arguments):
         if next(calls) == 11:
             raise KeyboardInterrupt
@@ -473,8 +528,10 @@ def test_a_replay_includes_what_another_consumer_held_at_its_start(kit):
 @pytest.mark.not_on_windows("it needs rabbitmqctl")
 def test_a_look_does_not_end_while_the_queue_is_too_busy_to_be_counted(kit):
     dead_letter(kit)
-    with (connect(kit.settings) as connection,
-          dead_letters.DeadLetters(connection, kit.settings) as there):
+    with (
+        connect(kit.settings) as connection,
+        dead_letters.DeadLetters(connection, kit.settings) as there,
+    ):
         seen = iter(there)
         next(seen)
         kit.keep_busy(DLQ, 2)
@@ -496,11 +553,14 @@ def test_a_summary_includes_what_another_consumer_held_at_its_start(kit):
 def start_patiently(kit, *flags: str):
     """Start the script with time for the test to look, and to let go of what it holds."""
     patient = kit.state.parent / "patient.py"
-    patient.write_text("import dead_letter_consumer as script\n"
-                       "from terminal.views import dead_letters\n"
-                       "dead_letters.PATIENCE_S = 6\n"
-                       "dead_letters.ALONE_PATIENCE_S = 0\n"
-                       "script.cli.run(script.main)\n", encoding="utf-8")
+    patient.write_text(
+        "import dead_letter_consumer as script\n"
+        "from terminal.views import dead_letters\n"
+        "dead_letters.PATIENCE_S = 6\n"
+        "dead_letters.ALONE_PATIENCE_S = 0\n"
+        "script.cli.run(script.main)\n",
+        encoding="utf-8",
+    )
     return kit.start(str(patient), *flags, PYTHONPATH=str(ROOT))
 
 
@@ -570,7 +630,8 @@ def test_a_discard_with_yes_does_not_ask(kit):
     made = [dead_letter(kit) for _ in range(3)]
     results = objects(kit.call_ok(SCRIPT, "--discard", "--yes", "--json"))
     assert [(one["id"], one["outcome"]) for one in results] == [
-        (event_id, "discarded") for event_id in made]
+        (event_id, "discarded") for event_id in made
+    ]
     assert kit.depth(DLQ) == 0 and depths(kit) == [0, 0, 0]
 
 
@@ -580,16 +641,24 @@ def test_a_discard_deletes_only_what_the_question_was_about(kit):
     event = events.user_created("Ana", "ana@eco.com")
     asked = [dead_letter(kit), kit.publish_event(event, queue=DLQ).id]
     keyboard, terminal = os.openpty()
-    process = subprocess.Popen([sys.executable, str(ROOT / SCRIPT), "--discard"],
-                               env=kit.environment(), stdin=terminal, stdout=subprocess.PIPE,
-                               stderr=subprocess.STDOUT, text=True, encoding="utf-8")
+    process = subprocess.Popen(
+        [sys.executable, str(ROOT / SCRIPT), "--discard"],
+        env=kit.environment(),
+        stdin=terminal,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
+        text=True,
+        encoding="utf-8",
+    )
     try:
         shown = ""
         while "[s/N]" not in shown:
             shown += process.stdout.read(1) or pytest.fail(shown)
         assert "Mensajes fallidos que se borrarían para siempre: 2. ¿Borrarlos?" in shown
-        late = [kit.publish_event(event, queue=DLQ).id if equal else dead_letter(kit)
-                for equal in (True, False, True, False, False)]
+        late = [
+            kit.publish_event(event, queue=DLQ).id if equal else dead_letter(kit)
+            for equal in (True, False, True, False, False)
+        ]
         os.write(keyboard, b"s\n")
         assert "borrado: 2" in process.communicate(timeout=30)[0]
         assert process.returncode == 0
@@ -610,8 +679,10 @@ def test_more_than_a_window_is_looked_at_and_replayed(kit, monkeypatch):
     """A consumer holds a window without an ack at most; here it is ten."""
     monkeypatch.setattr(dead_letters, "WINDOW", 10)
     made = [dead_letter(kit, "loyalty") for _ in range(35)]
-    with connect(kit.settings) as connection, dead_letters.DeadLetters(
-            connection, kit.settings) as there:
+    with (
+        connect(kit.settings) as connection,
+        dead_letters.DeadLetters(connection, kit.settings) as there,
+    ):
         assert [found.message_id for found in there] == made
     kit.wait_for_depth(DLQ, 35)
     result = kit.call_ok(SCRIPT, "--replay")
@@ -626,8 +697,9 @@ def test_what_dies_after_the_start_is_counted_and_left_alone(kit):
     running.wait_for(f"reenviado a su cola · loyalty · id {made[0][-8:]}")
     late = [dead_letter(kit), dead_letter(kit)]
     assert running.end() == 0
-    assert running.out[-1] == ("mensajes fallidos: 3 · reenviado a su cola: 3"
-                               " · 2 más llegaron después")
+    assert running.out[-1] == (
+        "mensajes fallidos: 3 · reenviado a su cola: 3 · 2 más llegaron después"
+    )
     kit.wait_for_depth(DLQ, 2)
     assert [properties.message_id for properties, _ in kit.messages(DLQ)] == late
 
@@ -646,8 +718,10 @@ def test_a_second_terminal_waits_for_its_turn_also_when_the_first_is_killed(kit)
 
 def test_a_look_that_the_broker_breaks_off_gives_its_turn_back(kit):
     def break_off():
-        with (connect(kit.settings) as connection,
-              dead_letters.DeadLetters(connection, kit.settings) as there):
+        with (
+            connect(kit.settings) as connection,
+            dead_letters.DeadLetters(connection, kit.settings) as there,
+        ):
             for _ in there:
                 there._channel.queue_declare("no-such-queue", passive=True)
 
@@ -655,8 +729,10 @@ def test_a_look_that_the_broker_breaks_off_gives_its_turn_back(kit):
     with pytest.raises(BrokerUnavailable) as kept:  # so is the connection: nothing collects it
         break_off()
     kit.wait_for_depth(DLQ, 1)
-    with (connect(kit.settings) as another,
-          dead_letters.DeadLetters(another, kit.settings, wait=False) as there):
+    with (
+        connect(kit.settings) as another,
+        dead_letters.DeadLetters(another, kit.settings, wait=False) as there,
+    ):
         assert len(list(there)) == 1
     assert "NOT_FOUND" in str(kept.value)
 
@@ -668,13 +744,16 @@ def test_since_chooses_by_the_time_of_the_failure(kit, since, count):
         kit.publish_event(queue=DLQ, headers=failed_headers(None, NO_NETWORK, None, failed_at=at))
     for moment in (since, cli.moment(since)):
         assert kit.call_ok(SCRIPT, "--summary", "--since", moment).stdout.splitlines()[-1] == (
-            f"total: {count}")
+            f"total: {count}"
+        )
 
 
 def test_an_edited_export_is_replayed_once_and_its_history_says_so(kit, tmp_path):
     kept = dead_letter(kit, "email")
-    broken = kit.publish_event(queue=DLQ, headers=failed_headers(
-        None, retry.PermanentError("sin arreglo"), None, "loyalty"))
+    broken = kit.publish_event(
+        queue=DLQ,
+        headers=failed_headers(None, retry.PermanentError("sin arreglo"), None, "loyalty"),
+    )
     file = tmp_path / "fallidos.jsonl"
     kit.call_ok(SCRIPT, "--export", str(file))
     exported = file.read_text(encoding="utf-8")
@@ -690,7 +769,9 @@ def test_an_edited_export_is_replayed_once_and_its_history_says_so(kit, tmp_path
     again = kit.call(SCRIPT, "--replay", "--from", str(file), "--json")
     assert again.returncode == 3
     assert {one["id"]: one["outcome"] for one in objects(again)} == {
-        kept: "replayed", broken.id: "gone"}
+        kept: "replayed",
+        broken.id: "gone",
+    }
     [(properties, body)] = kit.messages("email_queue")
     assert "x-edited-at" not in properties.headers  # nobody changed it
     assert (kit.depth(DLQ), kit.depth("loyalty_queue")) == (0, 0)
@@ -700,15 +781,20 @@ def test_an_export_of_events_with_one_id_is_replayed_each_with_its_own_body(kit,
     """Two programs number their events from 1, and one publishes it twice; all fail at once."""
     headers = failed_headers(None, NO_NETWORK, None)
     for source in ("/node", "/java", "/java"):
-        kit.publish_event(events.user_created("Ana", "ana@eco.com")._replace(
-            id="1", source=source), queue=DLQ, headers=headers)
+        kit.publish_event(
+            events.user_created("Ana", "ana@eco.com")._replace(id="1", source=source),
+            queue=DLQ,
+            headers=headers,
+        )
     file = tmp_path / "fallidos.jsonl"
     kit.call_ok(SCRIPT, "--export", str(file))
     file.write_text(file.read_text(encoding="utf-8").replace("ana@", "eva@"), encoding="utf-8")
     assert "reenviado a su cola: 3" in kit.call_ok(SCRIPT, "--replay", "--from", str(file)).stdout
     replayed = [events.decode(body) for _, body in kit.messages("email_queue")]
     assert Counter((event.source, event.email) for event in replayed) == {
-        ("/node", "eva@eco.com"): 1, ("/java", "eva@eco.com"): 2}
+        ("/node", "eva@eco.com"): 1,
+        ("/java", "eva@eco.com"): 2,
+    }
 
 
 def test_an_edited_line_may_stand_below_the_one_it_was_copied_from(kit, tmp_path):
@@ -723,8 +809,9 @@ def test_an_edited_line_may_stand_below_the_one_it_was_copied_from(kit, tmp_path
 
 
 def test_an_export_with_line_separators_in_its_text_is_replayed(kit, tmp_path):
-    kit.publish_event(queue=DLQ, headers=failed_headers(
-        None, Exception("uno\u2028dos\u0085tres"), None))
+    kit.publish_event(
+        queue=DLQ, headers=failed_headers(None, Exception("uno\u2028dos\u0085tres"), None)
+    )
     kit.call_ok(SCRIPT, "--export", str(tmp_path / "fallidos.jsonl"))
     kit.call_ok(SCRIPT, "--replay", "--from", str(tmp_path / "fallidos.jsonl"))
     assert (kit.depth(DLQ), kit.depth("email_queue")) == (0, 1)
@@ -737,12 +824,17 @@ def test_that_a_body_was_edited_stays_known_when_it_fails_again(kit):
     assert "corregido 24/11 10:00:00" in shown
 
 
-@pytest.mark.parametrize("change, why", [
-    (lambda line: line.replace("zoe@eco.com", "zoe"), "La dirección de correo no vale"),
-    (lambda line: line[:-9], "no es de --export"), (lambda line: "[]", "no es de --export"),
-    (lambda line: "[" * 200_000, "no es de --export"),
-    (lambda line: line.replace('"consumer": "email"', '"consumer": []'), "no es de --export"),
-    (lambda line: line.replace('\\"id\\":\\"0', '\\"id\\":\\"1'), "el id del cuerpo")])
+@pytest.mark.parametrize(
+    "change, why",
+    [
+        (lambda line: line.replace("zoe@eco.com", "zoe"), "La dirección de correo no vale"),
+        (lambda line: line[:-9], "no es de --export"),
+        (lambda line: "[]", "no es de --export"),
+        (lambda line: "[" * 200_000, "no es de --export"),
+        (lambda line: line.replace('"consumer": "email"', '"consumer": []'), "no es de --export"),
+        (lambda line: line.replace('\\"id\\":\\"0', '\\"id\\":\\"1'), "el id del cuerpo"),
+    ],
+)
 def test_a_file_with_a_wrong_line_replays_nothing(kit, tmp_path, change, why):
     for _ in range(2):
         dead_letter(kit)
@@ -771,17 +863,29 @@ def test_what_was_replayed_often_is_left_alone_unless_forced(kit):
     result = kit.call(SCRIPT, "--replay", "--json")
     assert result.returncode == 3
     assert {one["id"]: one["outcome"] for one in objects(result)} == {
-        worn: "worn_out", fresh: "replayed"}
-    assert objects(kit.call_ok(SCRIPT, "--replay", "--dry-run", "--max-replays", "4", "--json"))[0][
-        "outcome"] == "would_replay"
+        worn: "worn_out",
+        fresh: "replayed",
+    }
+    assert (
+        objects(kit.call_ok(SCRIPT, "--replay", "--dry-run", "--max-replays", "4", "--json"))[0][
+            "outcome"
+        ]
+        == "would_replay"
+    )
     kit.call_ok(SCRIPT, "--replay", "--force")
     assert (kit.depth(DLQ), kit.depth("email_queue")) == (0, 2)
 
 
-@pytest.mark.parametrize("arguments", [["--summary", "--force"], ["--discard", "--from", "x"],
-                                       ["--summary", "--max-replays", "1"],
-                                       ["--replay", "--from", "x", "--id", "12345678"],
-                                       ["--replay", "--since", "ayer"]])
+@pytest.mark.parametrize(
+    "arguments",
+    [
+        ["--summary", "--force"],
+        ["--discard", "--from", "x"],
+        ["--summary", "--max-replays", "1"],
+        ["--replay", "--from", "x", "--id", "12345678"],
+        ["--replay", "--since", "ayer"],
+    ],
+)
 def test_flags_that_do_not_go_together_are_refused(kit, arguments):
     assert kit.call(SCRIPT, *arguments).returncode == 2
 
@@ -803,11 +907,14 @@ def returned_too_often(channel) -> None:
             return
 
 
-@pytest.mark.parametrize("how, reason", [(rejected, "rejected"),
-                                         (returned_too_often, "delivery_limit")])
-@pytest.mark.parametrize("headers", [None, failed_headers(
-    None, OSError("sin red"), 0.3, failed_at="2025-11-24T08:00:00.000Z")],
-                         ids=["first try", "second try"])
+@pytest.mark.parametrize(
+    "how, reason", [(rejected, "rejected"), (returned_too_often, "delivery_limit")]
+)
+@pytest.mark.parametrize(
+    "headers",
+    [None, failed_headers(None, OSError("sin red"), 0.3, failed_at="2025-11-24T08:00:00.000Z")],
+    ids=["first try", "second try"],
+)
 def test_a_dead_letter_made_by_the_broker_is_shown_and_replayed(kit, how, reason, headers):
     event = kit.publish_event(queue="email_queue", headers=headers)
     with kit.channel() as channel:
@@ -815,7 +922,11 @@ def test_a_dead_letter_made_by_the_broker_is_shown_and_replayed(kit, how, reason
     kit.wait_for_depth(DLQ, 1)
     [shown] = objects(kit.call_ok(SCRIPT, "--json", "--limit", "1"))
     assert (shown["id"], shown["consumer"], shown["source_queue"], shown["error_type"]) == (
-        event.id, "email", "email_queue", reason)
+        event.id,
+        "email",
+        "email_queue",
+        reason,
+    )
     assert shown["error_message"] and shown["failed_at"].startswith(events.now()[:11])
     kit.call_ok(SCRIPT, "--replay", "--limit", "1")
     assert kit.depth(DLQ) == 0 and depths(kit) == [1, 0, 0]
@@ -839,8 +950,9 @@ def test_a_message_without_an_id_gets_that_of_its_edited_body(kit, tmp_path):
 
 
 def test_a_dead_letter_with_an_invalid_body_is_replayed_unchanged(kit):
-    kit.publish(b"\x00\xff", queue="loyalty_queue",
-                properties=pika.BasicProperties(delivery_mode=2))
+    kit.publish(
+        b"\x00\xff", queue="loyalty_queue", properties=pika.BasicProperties(delivery_mode=2)
+    )
     kit.call_ok("loyalty_consumer_simple.py", "--limit", "1")
     kit.wait_for_depth(DLQ, 1)
     [shown] = objects(kit.call_ok(SCRIPT, "--json", "--limit", "1"))

@@ -18,8 +18,10 @@ ENDS_THE_TRANSACTION = ("commit", "rollback", "with", "executescript", "end")
 def publish(kit, *names: str) -> list[str]:
     """Publish an event for each name to the consumer's queue, in this order. Return the ids."""
     kit.declare()
-    return [kit.publish_event(events.user_created(name, "juan@eco.com"), queue=QUEUE).id
-            for name in names]
+    return [
+        kit.publish_event(events.user_created(name, "juan@eco.com"), queue=QUEUE).id
+        for name in names
+    ]
 
 
 def rows(kit, sql: str) -> list:
@@ -39,9 +41,20 @@ def nombre(body: bytes) -> str:
 def test_confirmed_events_survive_the_death_of_their_publisher(kit):
     """What has no confirm yet is noted, and --resume sends exactly that."""
     kit.declare()
-    running = kit.start("events_publisher_levels.py", "--level", "3", "--nombre", "Juan",
-                        "--email", "juan@eco.com", "--count", "1000000", "--rate", "1000",
-                        "--json")
+    running = kit.start(
+        "events_publisher_levels.py",
+        "--level",
+        "3",
+        "--nombre",
+        "Juan",
+        "--email",
+        "juan@eco.com",
+        "--count",
+        "1000000",
+        "--rate",
+        "1000",
+        "--json",
+    )
     wait_until(lambda: len(running.out) > 300, "300 answers", running.text)
     running.kill()
     outbox = Outbox(kit.state)
@@ -55,8 +68,7 @@ def test_confirmed_events_survive_the_death_of_their_publisher(kit):
     assert {json.loads(line)["id"] for line in resumed} == noted and outbox.count() == 0
     outbox.db.close()
     for queue in ("email_queue", "loyalty_queue", "analytics_queue"):
-        assert confirmed | noted <= {properties.message_id
-                                     for properties, _ in kit.messages(queue)}
+        assert confirmed | noted <= {properties.message_id for properties, _ in kit.messages(queue)}
 
 
 # ---------------------------------------------------------------- what a handler may not do
@@ -70,18 +82,25 @@ def test_a_handler_that_ends_the_transaction_fails_alone_and_its_batch_is_kept(k
     normal = ["normal 1", "normal 2", "normal 3"]
     assert effects(kit) == normal
     assert sorted(rows(kit, "SELECT lower(hex(event_id)) FROM done")) == sorted(
-        ids[name].replace("-", "") for name in normal)
+        ids[name].replace("-", "") for name in normal
+    )
     dead = kit.messages("dead_letter_queue")
     assert [nombre(body) for _, body in dead] == list(ENDS_THE_TRANSACTION)
-    assert {(properties.headers["x-error-type"], properties.headers["x-error-message"])
-            for properties, _ in dead} == {("PermanentError", (
-                "el trabajo de un evento no hace commit ni rollback: los hace el kit"))}
+    assert {
+        (properties.headers["x-error-type"], properties.headers["x-error-message"])
+        for properties, _ in dead
+    } == {
+        ("PermanentError", ("el trabajo de un evento no hace commit ni rollback: los hace el kit"))
+    }
     [(retried, body)] = kit.messages("loyalty_queue.retry.600s")
     assert (nombre(body), retried.headers["x-error-message"]) == (
-        "roll-back-and-fail", "este evento falla")
+        "roll-back-and-fail",
+        "este evento falla",
+    )
     assert kit.depth(QUEUE) == 0
     assert result.stdout.splitlines()[-1] == (
-        "loyalty: procesados 3, a reintentar 1, a dead_letter_queue 5.")
+        "loyalty: procesados 3, a reintentar 1, a dead_letter_queue 5."
+    )
 
 
 def test_after_an_or_rollback_nothing_is_committed_nothing_is_acked_and_the_script_stops(kit):
@@ -109,8 +128,11 @@ def test_two_processes_with_a_slow_handler_take_turns_and_the_waiting_one_hears_
     publish(kit, "wait 1", "wait 2")
 
     def waiting() -> list:
-        return [running for running, count in zip(pair, before)
-                if running.text().count(line) == count + 1]
+        return [
+            running
+            for running, count in zip(pair, before)
+            if running.text().count(line) == count + 1
+        ]
 
     wait_until(waiting, "one to wait", lambda: pair[0].text() + pair[1].text())
     [second] = waiting()

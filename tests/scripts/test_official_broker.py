@@ -41,7 +41,9 @@ def test_every_queue_of_the_kit_is_accepted_and_an_event_walks_through_all(kit, 
     ephemeral = kit.start_consumer("loyalty", "--ephemeral")
     kit.call_ok("simulate_fail_publisher.py", "--consumer", "email")
     ephemeral.wait_for("lealtad activada")
-    assert "a reintentar 3, a dead_letter_queue 1" in kit.call_ok(
-        "email_consumer_simple.py", "--limit", "4").stdout
+    assert (
+        "a reintentar 3, a dead_letter_queue 1"
+        in kit.call_ok("email_consumer_simple.py", "--limit", "4").stdout
+    )
     kit.call_ok("dead_letter_consumer.py", "--replay")
     assert (kit.depth("email_queue"), kit.depth("dead_letter_queue")) == (1, 0)

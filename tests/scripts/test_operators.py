@@ -30,15 +30,24 @@ def operated(kit, shared_node):
 
 def limits(name: str) -> dict:
     """Return, for each kind of limit, how to set it, how to clear it, and whose it is."""
-    return {"vhost": (("set_vhost_limits", "-p", name), ("clear_vhost_limits", "-p", name),
-                      f"el vhost {name}"),
-            "user": (("set_user_limits", name), ("clear_user_limits", name, "all"),
-                     f"el usuario {name}")}
+    return {
+        "vhost": (
+            ("set_vhost_limits", "-p", name),
+            ("clear_vhost_limits", "-p", name),
+            f"el vhost {name}",
+        ),
+        "user": (
+            ("set_user_limits", name),
+            ("clear_user_limits", name, "all"),
+            f"el usuario {name}",
+        ),
+    }
 
 
 @pytest.mark.parametrize("kind", ["vhost", "user"])
 def test_a_consumer_waits_while_a_connection_limit_is_reached_and_names_it(
-        operated, shared_node, kind):
+    operated, shared_node, kind
+):
     kit, name = operated
     set_limit, clear_limit, whose = limits(name)[kind]
     shared_node.ctl(*set_limit, NO_MORE)
@@ -70,15 +79,26 @@ def test_a_consumer_says_why_it_cannot_connect_for_its_copies(operated, shared_n
     consumer.wait_for("falló → dead_letter_queue")
 
 
-@pytest.mark.parametrize("script, flags", [
-    (PUBLISHER, ("--level", "1", *USER)), (DEAD, ("--summary",)), (SETUP, ()),
-    (EMAIL, ("--idle-timeout", "1"))])
+@pytest.mark.parametrize(
+    "script, flags",
+    [
+        (PUBLISHER, ("--level", "1", *USER)),
+        (DEAD, ("--summary",)),
+        (SETUP, ()),
+        (EMAIL, ("--idle-timeout", "1")),
+    ],
+)
 def test_a_script_that_does_not_wait_names_the_limit_and_exits_with_69(
-        operated, shared_node, script, flags):
+    operated, shared_node, script, flags
+):
     kit, name = operated
     shared_node.ctl("set_vhost_limits", "-p", name, NO_MORE)
-    assert_refused(kit.call(script, *flags), 69, "no admite otra conexión: el vhost",
-                   "ya tiene las conexiones que admite (0)")
+    assert_refused(
+        kit.call(script, *flags),
+        69,
+        "no admite otra conexión: el vhost",
+        "ya tiene las conexiones que admite (0)",
+    )
 
 
 def test_a_consumer_waits_while_the_node_has_all_the_channels_that_it_allows(own_kit):
@@ -96,17 +116,23 @@ def test_a_consumer_waits_while_the_node_has_all_the_channels_that_it_allows(own
 
 def test_a_limit_that_the_broker_could_not_look_up_is_no_wrong_vhost():
     """Its words in rabbit_reader.erl."""
-    error = ConnectionClosedByBroker(530, "NOT_ALLOWED - access to vhost 'a' refused for user 'b':"
-                                          " connection limit cannot be queried, timeout")
+    error = ConnectionClosedByBroker(
+        530,
+        "NOT_ALLOWED - access to vhost 'a' refused for user 'b':"
+        " connection limit cannot be queried, timeout",
+    )
     assert refusal(error, "amqp://127.0.0.1") is None and "no pudo consultar" in describe(error)
 
 
 def test_a_vhost_that_is_down_is_named_and_waited_for(own_kit):
     """https://github.com/swirlai/swirl-search/issues/56"""
     vhost = own_kit.url.rpartition("/")[2]
-    own_kit.node.ctl("eval", f'{{ok, P}} = rabbit_vhost_sup_sup:get_vhost_sup(<<"{vhost}">>),'
-                             " supervisor:terminate_child(rabbit_vhost_sup_sup, hd(proplists:"
-                             "get_value('$ancestors', element(2, process_info(P, dictionary))))).")
+    own_kit.node.ctl(
+        "eval",
+        f'{{ok, P}} = rabbit_vhost_sup_sup:get_vhost_sup(<<"{vhost}">>),'
+        " supervisor:terminate_child(rabbit_vhost_sup_sup, hd(proplists:"
+        "get_value('$ancestors', element(2, process_info(P, dictionary))))).",
+    )
     assert_refused(own_kit.call(SETUP), 69, "el vhost está parado", "restart_vhost")
     consumer = own_kit.start(EMAIL)
     consumer.wait_for("el vhost está parado")
@@ -121,12 +147,14 @@ def test_a_limit_of_queues_is_named(operated, shared_node):
 
 
 def test_a_connection_closed_by_hand_is_said_to_be_with_the_reason_that_was_given(
-        operated, shared_node):
+    operated, shared_node
+):
     kit, name = operated
     consumer = kit.start_consumer("email")
     shared_node.ctl("close_all_connections", "-p", name, "vuelve a las 12")
-    consumer.wait_for("alguien cerró la conexión desde el broker («vuelve a las 12»)."
-                      " Se reintenta.")
+    consumer.wait_for(
+        "alguien cerró la conexión desde el broker («vuelve a las 12»). Se reintenta."
+    )
     consumer.wait_for("Conectado de nuevo")
 
 
@@ -136,18 +164,34 @@ def test_a_connection_closed_by_hand_is_said_to_be_with_the_reason_that_was_give
 @pytest.fixture
 def impatient(own_kit):
     """Return a Kit on a node that waits 3 s for an ack; by default it is 30 minutes."""
+
     def wait_at_most(acks_ms: int, looks_ms: int) -> None:
         values = {"consumer_timeout": acks_ms, "channel_tick_interval": looks_ms}
-        own_kit.node.ctl("eval", ", ".join(f"application:set_env(rabbit, {name}, {value})"
-                                           for name, value in values.items()) + ".")
+        own_kit.node.ctl(
+            "eval",
+            ", ".join(
+                f"application:set_env(rabbit, {name}, {value})" for name, value in values.items()
+            )
+            + ".",
+        )
+
     wait_at_most(3000, 500)
     yield own_kit
     wait_at_most(1_800_000, 60_000)
 
 
 def publish_slow(kit, count: int, seconds: float) -> None:
-    kit.call_ok("simulate_fail_publisher.py", "--mode", "slow", "--seconds", str(seconds),
-                "--count", str(count), "--consumer", "email")
+    kit.call_ok(
+        "simulate_fail_publisher.py",
+        "--mode",
+        "slow",
+        "--seconds",
+        str(seconds),
+        "--count",
+        str(count),
+        "--consumer",
+        "email",
+    )
 
 
 def test_an_event_that_takes_longer_than_the_broker_waits_names_the_prefetch(impatient):
@@ -159,7 +203,8 @@ def test_an_event_that_takes_longer_than_the_broker_waits_names_the_prefetch(imp
 
 
 def test_many_slow_events_never_keep_one_waiting_for_longer_than_the_broker_does(
-        impatient, monkeypatch):
+    impatient, monkeypatch
+):
     monkeypatch.setattr(subscribing, "WAITS_AT_MOST_S", 1)
     publish_slow(impatient, count=12, seconds=0.4)
     result = impatient.call_ok(EMAIL, "--limit", "12")
@@ -193,8 +238,14 @@ def test_a_user_without_the_tag_of_the_management_api_is_told_so(operated, share
 
 def test_check_names_a_policy_that_deletes_messages(kit, shared_node):
     """One for all queues also reaches dead_letter_queue, whose messages then go nowhere."""
-    shared_node.ctl("set_policy", "-p", kit.url.rpartition("/")[2], "all", "^(dead|email)[a-z_]+$",
-                    '{"message-ttl": 60000}')
+    shared_node.ctl(
+        "set_policy",
+        "-p",
+        kit.url.rpartition("/")[2],
+        "all",
+        "^(dead|email)[a-z_]+$",
+        '{"message-ttl": 60000}',
+    )
     kit = kit.using(management=shared_node.management_url)
     kit.declare()
     checked: list[str] = []
@@ -204,16 +255,19 @@ def test_check_names_a_policy_that_deletes_messages(kit, shared_node):
         return checked[0].startswith("✘")
 
     wait_until(names_it, "the policy")
-    assert checked == ["✘ una política del broker pone message-ttl = 60000 en dead_letter_queue,"
-                       " email_queue: puede borrar mensajes; rabbitmqctl list_policies dice cuál"]
+    assert checked == [
+        "✘ una política del broker pone message-ttl = 60000 en dead_letter_queue,"
+        " email_queue: puede borrar mensajes; rabbitmqctl list_policies dice cuál"
+    ]
 
 
 def test_a_proxy_that_refuses_a_get_with_a_body_is_passed():
     with HTTPServer(("127.0.0.1", 0), StrictProxy) as proxy:
         threading.Thread(target=proxy.serve_forever, daemon=True).start()
         address = f"http://127.0.0.1:{proxy.server_port}"
-        assert [ask(method, address, "guest", "guest", "queues") for method in ("GET", "DELETE")
-                ] == [None, None]
+        assert [
+            ask(method, address, "guest", "guest", "queues") for method in ("GET", "DELETE")
+        ] == [None, None]
         proxy.shutdown()
 
 
@@ -250,7 +304,9 @@ def test_queues_of_a_definitions_file_are_those_of_the_kit(kit, shared_node):
 
 def test_a_vhost_whose_queues_are_quorum_by_default_has_room_for_exclusive_ones(kit, shared_node):
     """Those of a look at the dead letters, and of --ephemeral."""
-    shared_node.management.request("PUT", f"vhosts/{kit.url.rpartition('/')[2]}", {"default_queue_type": "quorum"})
+    shared_node.management.request(
+        "PUT", f"vhosts/{kit.url.rpartition('/')[2]}", {"default_queue_type": "quorum"}
+    )
     kit.call_ok(DEAD, "--summary")
     kit.call_ok(EMAIL, "--ephemeral", "--idle-timeout", "0.2")
 
@@ -259,8 +315,9 @@ def test_a_full_queue_of_another_program_is_thought_of_when_no_confirm_comes(kit
     """It refuses its copy, so the broker refuses the event, which the other queues have."""
     kit.declare()
     with kit.channel() as channel:
-        channel.queue_declare("tutorial", durable=True, arguments={
-            "x-max-length": 1, "x-overflow": "reject-publish"})
+        channel.queue_declare(
+            "tutorial", durable=True, arguments={"x-max-length": 1, "x-overflow": "reject-publish"}
+        )
         channel.queue_bind("tutorial", "user_events")
     refused = kit.call(PUBLISHER, "--level", "3", *USER, "--count", "3", "--timeout", "1")
     assert refused.returncode == 3 and "mira si hay colas llenas" in refused.stderr
@@ -281,8 +338,9 @@ def test_an_exclusive_consumer_of_another_program_is_no_lack_of_permission(kit):
     kit.call_ok(EMAIL, "--limit", "1")
 
 
-@pytest.mark.parametrize("script, flags", [
-    (EMAIL, ()), (SETUP, ()), (PUBLISHER, ("--level", "3", *USER))])
+@pytest.mark.parametrize(
+    "script, flags", [(EMAIL, ()), (SETUP, ()), (PUBLISHER, ("--level", "3", *USER))]
+)
 def test_an_exclusive_queue_of_another_program_is_named(kit, script, flags):
     with kit.channel() as channel:
         channel.queue_declare("email_queue", exclusive=True)

@@ -21,14 +21,25 @@ from tools.trace.entries import DEAD, GONE, QUEUED
 
 QUEUE, OWN = "orders.billing", "billing.dead"
 ORDER = b'{"id": 7, "total": 10}'
-ACTIONS = [["--idle-timeout", "1"], ["--summary"], ["--export", "x.jsonl"], ["--replay"],
-           ["--discard", "--yes"]]
+ACTIONS = [
+    ["--idle-timeout", "1"],
+    ["--summary"],
+    ["--export", "x.jsonl"],
+    ["--replay"],
+    ["--discard", "--yes"],
+]
 
 
 def service(kit, queue: str = QUEUE, **more) -> Settings:
     """Declare the queues of a service, and return its settings."""
-    settings = Settings(urls=(kit.url,), retry_delays=(60,), exchange="orders", queues=(queue,),
-                        queue_type=kit.queue_type, **more)
+    settings = Settings(
+        urls=(kit.url,),
+        retry_delays=(60,),
+        exchange="orders",
+        queues=(queue,),
+        queue_type=kit.queue_type,
+        **more,
+    )
     with kit.channel() as channel:
         exchange.declare(channel, settings)
     return settings
@@ -43,12 +54,23 @@ def fail(kit, settings: Settings, name: str = "billing", body: bytes = ORDER) ->
             consumer.dead_letter(delivery, PermanentError("sin cliente"))
 
 
-def bury(kit, body: bytes = ORDER, source: object = QUEUE, queue: str = DLQ,
-         message_id: str | None = None, **headers: object) -> None:
+def bury(
+    kit,
+    body: bytes = ORDER,
+    source: object = QUEUE,
+    queue: str = DLQ,
+    message_id: str | None = None,
+    **headers: object,
+) -> None:
     """Publish a dead letter with these x- headers."""
     named = {f"x-{name}": value for name, value in headers.items()}
-    kit.publish(body, queue=queue, properties=pika.BasicProperties(
-        message_id=message_id, headers={"x-source-queue": source} | named))
+    kit.publish(
+        body,
+        queue=queue,
+        properties=pika.BasicProperties(
+            message_id=message_id, headers={"x-source-queue": source} | named
+        ),
+    )
 
 
 def bodies(kit, queue: str) -> list[bytes]:
@@ -81,7 +103,8 @@ def test_a_dead_letter_is_named_counted_replayed_and_discarded_by_its_consumer(k
     shown = kit.call_ok(SCRIPT, "--consumer", "billing", "--id", "m1", "--limit", "1").stdout
     assert "· billing · Pedido · id 7" in shown and ORDER.decode() in shown
     assert objects(kit.call_ok(SCRIPT, "--summary", "--json", "--consumer", QUEUE)) == [
-        {"error": "PermanentError", "consumer": "billing", "count": 1}]
+        {"error": "PermanentError", "consumer": "billing", "count": 1}
+    ]
     kit.call_ok(SCRIPT, "--replay", "--consumer", "billing")
     kit.call_ok(SCRIPT, "--discard", "--consumer", "stock", typed="s\n")
     assert (bodies(kit, QUEUE), bodies(kit, "orders.stock")) == ([ORDER], [])
@@ -103,8 +126,12 @@ def test_a_dead_letter_of_the_broker_is_named_after_its_queue(kit):
 def test_a_mistyped_consumer_exits_with_2_and_the_right_names(kit):
     fail(kit, service(kit))
     for action in ACTIONS:
-        assert_refused(kit.call(SCRIPT, *action, "--consumer", "nadie"), 2, "Error de uso: ",
-                       "elige entre email, loyalty, analytics, billing")
+        assert_refused(
+            kit.call(SCRIPT, *action, "--consumer", "nadie"),
+            2,
+            "Error de uso: ",
+            "elige entre email, loyalty, analytics, billing",
+        )
     assert bodies(kit, DLQ) == [ORDER] and not (kit.state.parent / "x.jsonl").exists()
 
 
@@ -143,15 +170,22 @@ def test_a_dead_letter_whose_source_cannot_be_a_queue_of_work_stays(kit, queue):
     result = kit.call(SCRIPT, "--replay", "--json", "--queue", queue)
     assert result.returncode == 3
     assert Counter(one["outcome"] for one in objects(result)) == {
-        "unknown_queue": len(wrong), "replayed": 1}
+        "unknown_queue": len(wrong),
+        "replayed": 1,
+    }
     assert (bodies(kit, queue), bodies(kit, QUEUE)) == ([ORDER] * len(wrong), [ORDER])
 
 
 def test_the_headers_of_a_publisher_do_not_send_a_replay_to_another_service(kit):
     service(kit)
     service(kit, "orders.stock")
-    kit.publish(ORDER, queue=QUEUE, properties=pika.BasicProperties(
-        expiration="0", headers={"x-source-queue": "orders.stock", "x-consumer": "stock"}))
+    kit.publish(
+        ORDER,
+        queue=QUEUE,
+        properties=pika.BasicProperties(
+            expiration="0", headers={"x-source-queue": "orders.stock", "x-consumer": "stock"}
+        ),
+    )
     kit.wait_for_depth(DLQ, 1)
     assert f"· {QUEUE} ·" in kit.call_ok(SCRIPT, "--replay").stdout
     assert (bodies(kit, QUEUE), bodies(kit, "orders.stock")) == ([ORDER], [])
@@ -169,8 +203,11 @@ def test_different_messages_with_one_id_are_all_replayed(kit):
 
 
 @pytest.mark.any_broker
-@pytest.mark.parametrize("earlier", [{}, {"consumer": "desconocido", "source_queue": ""}],
-                         ids=["this version", "a released version"])
+@pytest.mark.parametrize(
+    "earlier",
+    [{}, {"consumer": "desconocido", "source_queue": ""}],
+    ids=["this version", "a released version"],
+)
 def test_an_edited_export_is_replayed_unless_the_edit_broke_its_json(kit, earlier):
     fail(kit, service(kit))
     line = exported(kit)[0] | earlier
@@ -194,8 +231,11 @@ def test_a_replay_without_write_permission_ends_at_once_and_keeps_the_dead_lette
     service(kit)
     for _ in range(3):
         bury(kit)
-    kit.node.management.request("PUT", f"permissions/{kit.url.rpartition('/')[2]}/guest",
-        {"configure": ".*", "write": "^orders", "read": ".*"})
+    kit.node.management.request(
+        "PUT",
+        f"permissions/{kit.url.rpartition('/')[2]}/guest",
+        {"configure": ".*", "write": "^orders", "read": ".*"},
+    )
     result = kit.call(SCRIPT, "--replay", timeout=8)  # before it would give up on a confirm
     assert result.returncode == 78 and "amq.default" in result.stderr
     with pytest.raises(KitError, match=r"amq\.default"):

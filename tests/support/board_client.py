@@ -17,14 +17,23 @@ class Page:
         parts = urlsplit(url)
         self.host, self.path = parts.netloc, parts.path
 
-    def ask(self, method: str = "GET", name: str = "", body: Any = b"", path: str = "",
-            **headers: str | None) -> tuple[int, bytes, http.client.HTTPMessage]:
+    def ask(
+        self,
+        method: str = "GET",
+        name: str = "",
+        body: Any = b"",
+        path: str = "",
+        **headers: str | None,
+    ) -> tuple[int, bytes, http.client.HTTPMessage]:
         """Headers with _ for -; None leaves one out."""
         data = body if isinstance(body, bytes) else json.dumps(body).encode()
         given: dict[str, str | None] = {"Host": self.host}
         if method == "POST":
-            given |= {"Origin": f"http://{self.host}", "Content-Type": "application/json",
-                      "Content-Length": str(len(data))}
+            given |= {
+                "Origin": f"http://{self.host}",
+                "Content-Type": "application/json",
+                "Content-Length": str(len(data)),
+            }
         given |= {key.replace("_", "-"): value for key, value in headers.items()}
         connection = http.client.HTTPConnection(self.host, timeout=TIMEOUT_S)
         connection.putrequest(method, path or self.path + name, skip_host=True)

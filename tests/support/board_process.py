@@ -35,12 +35,27 @@ class Board:
 
     def __init__(self, kit: Kit, *arguments: str, folder: Path | None = None, more: str = ""):
         self.process = Running(
-            [sys.executable, "-c", BOARD.replace("# more", more), str(folder or kit.node.folder),
-             "board", "--no-browser", "--yes", *arguments],
-            kit.environment(PYTHONPATH=str(ROOT)), kit.state, together=True)
+            [
+                sys.executable,
+                "-c",
+                BOARD.replace("# more", more),
+                str(folder or kit.node.folder),
+                "board",
+                "--no-browser",
+                "--yes",
+                *arguments,
+            ],
+            kit.environment(PYTHONPATH=str(ROOT)),
+            kit.state,
+            together=True,
+        )
         kit.started.append(self.process)
-        wait_until(lambda: "\nhttp://" in self.process.text() or self.process.process.poll(),
-                   "the board's address", self.process.text, timeout=120)  # it may start a broker
+        wait_until(
+            lambda: "\nhttp://" in self.process.text() or self.process.process.poll(),
+            "the board's address",
+            self.process.text,
+            timeout=120,
+        )  # it may start a broker
         assert self.process.process.poll() is None, self.process.text()
         [address] = [line for line in self.process.out if line.startswith("http://")]
         assert re.fullmatch(r"http://127\.0\.0\.1:\d+/[\w-]{43}/", address)

@@ -59,8 +59,17 @@ UNREADABLE = """smallest => {
     }
     return found;
 }"""
-HOSTILE = ["<b>Ana</b>", "<img src=x onerror=alert(1)>", "\"'&amp;</script><!--\u2028",
-           "\u202eanA\u202d", "שלום", "👩‍🚀🐇", "x" * 200, "Z̶̡a̸̢l̷g̵o̴" * 20, "\x07\x00"]
+HOSTILE = [
+    "<b>Ana</b>",
+    "<img src=x onerror=alert(1)>",
+    "\"'&amp;</script><!--\u2028",
+    "\u202eanA\u202d",
+    "שלום",
+    "👩‍🚀🐇",
+    "x" * 200,
+    "Z̶̡a̸̢l̷g̵o̴" * 20,
+    "\x07\x00",
+]
 
 
 def expect(found):
@@ -76,7 +85,8 @@ def chromium() -> Iterator:
     if not (path and has_driver()):
         missing = f"{DRIVER} in this Python" if path else "Chromium on PATH"
         (pytest.fail if os.environ.get("KIT_REQUIRE_BROWSER") else pytest.skip)(
-            f"no {missing}: python kit.py test --yes installs it")
+            f"no {missing}: python kit.py test --yes installs it"
+        )
     from playwright.sync_api import expect, sync_playwright
 
     expect.set_options(timeout=PATIENCE_MS)
@@ -95,8 +105,14 @@ def projector(browser) -> Iterator:
     page.set_default_timeout(PATIENCE_MS)
     page.add_init_script(NOTE_WHAT_IS_SHOWN)
     page.on("pageerror", errors.append)
-    page.on("console", lambda message: message.type == "error"
-            and "409 (Conflict)" not in message.text and errors.append(message.text))
+    page.on(
+        "console",
+        lambda message: (
+            message.type == "error"
+            and "409 (Conflict)" not in message.text
+            and errors.append(message.text)
+        ),
+    )
     yield page
     context.close()
     assert errors == []
@@ -108,25 +124,32 @@ def box(page, name: str):
 
 
 def dot(page, name: str):
-    return page.get_by_role("group", name="Mensajes").get_by_role(
-        "button", name=re.compile(name))
+    return page.get_by_role("group", name="Mensajes").get_by_role("button", name=re.compile(name))
 
 
 def inside(inner, outer) -> bool:
     """Whether one is drawn within the other."""
     small, big = inner.bounding_box(), outer.bounding_box()
-    return bool(small and big and big["x"] <= small["x"] and big["y"] <= small["y"]
-                and small["x"] + small["width"] <= big["x"] + big["width"] + 1
-                and small["y"] + small["height"] <= big["y"] + big["height"] + 1)
+    return bool(
+        small
+        and big
+        and big["x"] <= small["x"]
+        and big["y"] <= small["y"]
+        and small["x"] + small["width"] <= big["x"] + big["width"] + 1
+        and small["y"] + small["height"] <= big["y"] + big["height"] + 1
+    )
 
 
 def comes_into(page, message: str, place: str) -> None:
-    wait_until(lambda: any(inside(each, box(page, place)) for each in dot(page, message).all()),
-               f"{message} in {place}")
+    wait_until(
+        lambda: any(inside(each, box(page, place)) for each in dot(page, message).all()),
+        f"{message} in {place}",
+    )
 
 
 def was_shown(page, *patterns: str) -> None:
     """Wait until each of them has been on the page."""
+
     def shown() -> str:
         return "\n".join(page.evaluate("[...shown]"))
 

@@ -6,17 +6,58 @@ from pathlib import Path
 
 def certificates(folder: Path, names: str) -> Path:
     """Make an authority (ca.pem) and a server certificate for the names. Return the folder."""
+
     def openssl(*words: str) -> None:
         subprocess.run(["openssl", *words], cwd=folder, check=True, capture_output=True)
 
     folder.mkdir()
-    openssl("req", "-x509", "-newkey", "rsa:2048", "-nodes", "-keyout", "ca.key", "-out", "ca.pem",
-            "-days", "1", "-subj", "/CN=autoridad de la clase",
-            "-addext", "keyUsage=critical,keyCertSign")  # Python 3.13 requires this key usage
-    openssl("req", "-newkey", "rsa:2048", "-nodes", "-keyout", "server.key", "-out", "server.csr",
-            "-subj", "/CN=broker")
-    (folder / "names").write_text(f"subjectAltName={names}\nauthorityKeyIdentifier=keyid\n",
-                                  encoding="utf-8")
-    openssl("x509", "-req", "-in", "server.csr", "-CA", "ca.pem", "-CAkey", "ca.key",
-            "-CAcreateserial", "-out", "server.pem", "-days", "1", "-extfile", "names")
+    openssl(
+        "req",
+        "-x509",
+        "-newkey",
+        "rsa:2048",
+        "-nodes",
+        "-keyout",
+        "ca.key",
+        "-out",
+        "ca.pem",
+        "-days",
+        "1",
+        "-subj",
+        "/CN=autoridad de la clase",
+        "-addext",
+        "keyUsage=critical,keyCertSign",
+    )  # Python 3.13 requires this key usage
+    openssl(
+        "req",
+        "-newkey",
+        "rsa:2048",
+        "-nodes",
+        "-keyout",
+        "server.key",
+        "-out",
+        "server.csr",
+        "-subj",
+        "/CN=broker",
+    )
+    (folder / "names").write_text(
+        f"subjectAltName={names}\nauthorityKeyIdentifier=keyid\n", encoding="utf-8"
+    )
+    openssl(
+        "x509",
+        "-req",
+        "-in",
+        "server.csr",
+        "-CA",
+        "ca.pem",
+        "-CAkey",
+        "ca.key",
+        "-CAcreateserial",
+        "-out",
+        "server.pem",
+        "-days",
+        "1",
+        "-extfile",
+        "names",
+    )
     return folder

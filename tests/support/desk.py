@@ -14,12 +14,20 @@ class Desk:
         self.ours, self.slow, self.cuts = set[int](), set[int](), list[int]()
         self.died = list[Script]()
         self.connections = Processes()
-        self.scripts = Scripts(self.ours, self.slow, {
-            name: value for name, value in kit.environment().items()
-            if name.startswith(("RABBITMQ_", "STATE_", "RETRY_", "QUEUE_"))}, self.died.append)
+        self.scripts = Scripts(
+            self.ours,
+            self.slow,
+            {
+                name: value
+                for name, value in kit.environment().items()
+                if name.startswith(("RABBITMQ_", "STATE_", "RETRY_", "QUEUE_"))
+            },
+            self.died.append,
+        )
         self.log = Log()
-        self.do = Actions(self.log, self.scripts, self.connections.get, self.cuts.append,
-                          [].append).do
+        self.do = Actions(
+            self.log, self.scripts, self.connections.get, self.cuts.append, [].append
+        ).do
 
     def connect(self, number: int, pid: int, name: str = "x") -> str:
         self.connections.opened(Opened(0.0, number, name, "/", "guest", pid))

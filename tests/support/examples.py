@@ -26,7 +26,8 @@ COMMANDS = {body.split()[0]: body for language, body in BLOCKS if language == "b
 def require(found, name: str) -> None:
     if not found:
         (pytest.fail if os.environ.get("CI") and has_apt() else pytest.skip)(
-            f"no {name}: python kit.py test --yes installs it")
+            f"no {name}: python kit.py test --yes installs it"
+        )
 
 
 def taken(folder):
@@ -44,14 +45,19 @@ def private_postgres():
         if os.name != "nt" and os.geteuid() == 0:  # PostgreSQL refuses root
             shutil.chown(data, "nobody")
             how["user"] = "nobody"
-        subprocess.run([programs / "initdb", "-NU", "kit", "-A", "trust", "-E", "UTF8", data],
-                       check=True, **how)
-        with subprocess.Popen([programs / "postgres", "-D", data, "-h", "127.0.0.1", "-p",
-                               str(port), "-k", ""], **how) as process:
+        subprocess.run(
+            [programs / "initdb", "-NU", "kit", "-A", "trust", "-E", "UTF8", data],
+            check=True,
+            **how,
+        )
+        with subprocess.Popen(
+            [programs / "postgres", "-D", data, "-h", "127.0.0.1", "-p", str(port), "-k", ""], **how
+        ) as process:
             try:
                 url = f"postgresql://kit@127.0.0.1:{port}/postgres"
-                wait_until(lambda: not subprocess.call([programs / "pg_isready", "-qd", url]),
-                           "PostgreSQL")
+                wait_until(
+                    lambda: not subprocess.call([programs / "pg_isready", "-qd", url]), "PostgreSQL"
+                )
                 yield url
             finally:
                 process.send_signal(signal.SIGINT)

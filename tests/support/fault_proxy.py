@@ -91,8 +91,9 @@ class Proxy:
             for direction in (("up", script, broker), ("down", broker, script)):
                 threading.Thread(target=self._pump, args=(pair, *direction), daemon=True).start()
 
-    def _pump(self, pair: tuple, direction: str, source: socket.socket,
-              sink: socket.socket) -> None:
+    def _pump(
+        self, pair: tuple, direction: str, source: socket.socket, sink: socket.socket
+    ) -> None:
         """Forward the bytes from source to sink, then close both."""
         with suppress(OSError):  # sink is closed
             while chunk := self._receive(pair, direction, source):
@@ -118,12 +119,15 @@ class Proxy:
         return chunk
 
     def _is_blocked(self, pair: tuple, direction: str) -> bool:
-        return (direction in self.held or pair in self._swallowed
-                or (direction == "down" and pair in self._muted))
+        return (
+            direction in self.held
+            or pair in self._swallowed
+            or (direction == "down" and pair in self._muted)
+        )
 
     def _pass_on(self, chunk: bytes, sink: socket.socket) -> None:
         with self._counting:
-            chunk = chunk[:self.cut_after]
+            chunk = chunk[: self.cut_after]
             if self.cut_after is not None:
                 self.cut_after -= len(chunk)
             last = self.cut_after == 0

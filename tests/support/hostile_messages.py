@@ -41,10 +41,14 @@ MALFORMED = {
     "a text": b'"hola"',
     "specversion 0.3": event_body(specversion="0.3"),
     "specversion is a number": event_body(specversion=1.0),
-    **{f"no {field}": event_body(**{field: None})
-       for field in ("specversion", "id", "source", "type", "data", "user_id", "nombre", "email")},
-    **{f"{field} is a list": event_body(**{field: [1]})
-       for field in ("id", "source", "type", "time", "data", "user_id", "nombre", "email")},
+    **{
+        f"no {field}": event_body(**{field: None})
+        for field in ("specversion", "id", "source", "type", "data", "user_id", "nombre", "email")
+    },
+    **{
+        f"{field} is a list": event_body(**{field: [1]})
+        for field in ("id", "source", "type", "time", "data", "user_id", "nombre", "email")
+    },
     "user_id is no UUID": event_body(user_id="../../etc/passwd"),
     "time is no time": event_body(time="ayer"),
     "time is a day": event_body(time="2024-01-01"),
@@ -88,16 +92,29 @@ HEADERS = {
     "replays 2**63-1": {"x-replays": 2**63 - 1},
     "replays True": {"x-replays": True},
     "journey text": {"x-journey": "garbage"},
-    "journey garbage": {"x-journey": [1, {}, {"failed_at": 1, "to": "x"},
-                                      {"failed_at": ESCAPES, "to": ESCAPES, "attempt": ESCAPES,
-                                       "more": [None]}]},
+    "journey garbage": {
+        "x-journey": [
+            1,
+            {},
+            {"failed_at": 1, "to": "x"},
+            {"failed_at": ESCAPES, "to": ESCAPES, "attempt": ESCAPES, "more": [None]},
+        ]
+    },
     "journey huge": {"x-journey": [{"failed_at": "x" * 10_000, "to": "y"}] * 10},
-    "journey dates": {"x-journey": [{"failed_at": "x", "to": "y",
-                                     "attempt": Raw(b"T" + struct.pack(">Q", 1))}]},
-    "error headers garbage": {"x-error-type": 1, "x-error-message": [], "x-consumer": {},
-                              "x-failed-at": True},
-    "error headers with escapes": {"x-error-type": ESCAPES, "x-error-message": ESCAPES,
-                                   "x-failed-at": ESCAPES},
+    "journey dates": {
+        "x-journey": [{"failed_at": "x", "to": "y", "attempt": Raw(b"T" + struct.pack(">Q", 1))}]
+    },
+    "error headers garbage": {
+        "x-error-type": 1,
+        "x-error-message": [],
+        "x-consumer": {},
+        "x-failed-at": True,
+    },
+    "error headers with escapes": {
+        "x-error-type": ESCAPES,
+        "x-error-message": ESCAPES,
+        "x-failed-at": ESCAPES,
+    },
     "first failed huge": {"x-first-failed-at": "x" * 100_000},
     "foreign source": {"x-source-queue": "ajena", "x-consumer": "ajena"},
     "death garbage": {"x-death": "garbage", "x-first-death-queue": 1},
@@ -159,9 +176,12 @@ def raw_values():
 
 def hostile_messages(body=event_body, **more) -> list:
     """Return (body, properties) for each entry of HEADERS and PROPERTIES."""
-    return ([(body(), pika.BasicProperties(headers=headers | more)) for headers in HEADERS.values()]
-            + [(body(), pika.BasicProperties(headers=more or None, **changes))
-               for changes in PROPERTIES.values()])
+    return [
+        (body(), pika.BasicProperties(headers=headers | more)) for headers in HEADERS.values()
+    ] + [
+        (body(), pika.BasicProperties(headers=more or None, **changes))
+        for changes in PROPERTIES.values()
+    ]
 
 
 def assert_clean_output(text: str) -> None:

@@ -31,12 +31,22 @@ PATIENCE_S = 0.2
 DELAYS = "0.3,0.6,0.9"
 
 
-def failed_headers(headers: dict | None, error: Exception, delay_s: float | None,
-                   consumer: str = "email", failed_at: str = "") -> dict:
+def failed_headers(
+    headers: dict | None,
+    error: Exception,
+    delay_s: float | None,
+    consumer: str = "email",
+    failed_at: str = "",
+) -> dict:
     """Return the headers of the copy that a consumer makes of a failed event; failed_at: now."""
-    _, copied = retry.failed_copy(pika.BasicProperties(headers=headers), error, delay_s,
-                                  consumer=consumer, source_queue=CONSUMERS[consumer],
-                                  failed_at=failed_at or events.now())
+    _, copied = retry.failed_copy(
+        pika.BasicProperties(headers=headers),
+        error,
+        delay_s,
+        consumer=consumer,
+        source_queue=CONSUMERS[consumer],
+        failed_at=failed_at or events.now(),
+    )
     return copied.headers
 
 
@@ -66,36 +76,74 @@ class Kit:
 
     @property
     def settings(self) -> config.Settings:
-        return config.load({"RABBITMQ_URL": self.url, "RETRY_DELAYS": self.delays,
-                            "STATE_DIR": str(self.state), "QUEUE_TYPE": self.queue_type})
+        return config.load(
+            {
+                "RABBITMQ_URL": self.url,
+                "RETRY_DELAYS": self.delays,
+                "STATE_DIR": str(self.state),
+                "QUEUE_TYPE": self.queue_type,
+            }
+        )
 
     def using(self, **changes) -> "Kit":
         """Return a copy with other settings."""
         return replace(self, **changes)
 
     def environment(self, **more) -> dict:
-        kept = {name: value for name, value in os.environ.items()
-                if name not in ("NO_COLOR", "FORCE_COLOR")}
-        return kept | {"RABBITMQ_URL": self.url, "RETRY_DELAYS": self.delays,
-                       "STATE_DIR": str(self.state), "QUEUE_TYPE": self.queue_type,
-                       "RABBITMQ_MANAGEMENT_URL": self.management,
-                       "PYTHONUTF8": "1", "PYTHONUNBUFFERED": "1"} | more
+        kept = {
+            name: value
+            for name, value in os.environ.items()
+            if name not in ("NO_COLOR", "FORCE_COLOR")
+        }
+        return (
+            kept
+            | {
+                "RABBITMQ_URL": self.url,
+                "RETRY_DELAYS": self.delays,
+                "STATE_DIR": str(self.state),
+                "QUEUE_TYPE": self.queue_type,
+                "RABBITMQ_MANAGEMENT_URL": self.management,
+                "PYTHONUTF8": "1",
+                "PYTHONUNBUFFERED": "1",
+            }
+            | more
+        )
 
-    def run(self, script: str, *arguments: str, timeout: float = 60, stdin: str | None = None,
-            stdout=subprocess.PIPE, **environment):
+    def run(
+        self,
+        script: str,
+        *arguments: str,
+        timeout: float = 60,
+        stdin: str | None = None,
+        stdout=subprocess.PIPE,
+        **environment,
+    ):
         """Run a script to its end and return the CompletedProcess."""
-        return subprocess.run([sys.executable, str(ROOT / script), *arguments],
-                              env=self.environment(**environment), cwd=self.state.parent,
-                              input=stdin, stdin=None if stdin is not None else subprocess.DEVNULL,
-                              stdout=stdout, stderr=subprocess.PIPE, text=True, encoding="utf-8",
-                              timeout=timeout)
+        return subprocess.run(
+            [sys.executable, str(ROOT / script), *arguments],
+            env=self.environment(**environment),
+            cwd=self.state.parent,
+            input=stdin,
+            stdin=None if stdin is not None else subprocess.DEVNULL,
+            stdout=stdout,
+            stderr=subprocess.PIPE,
+            text=True,
+            encoding="utf-8",
+            timeout=timeout,
+        )
 
     def run_ok(self, script: str, *arguments: str, **more):
         """Run a script that must exit with 0."""
         return succeeded(self.run(script, *arguments, **more))
 
-    def call(self, script: str, *arguments: str, typed: str | None = None, timeout: float = 60,
-             **environment):
+    def call(
+        self,
+        script: str,
+        *arguments: str,
+        typed: str | None = None,
+        timeout: float = 60,
+        **environment,
+    ):
         """Like run(), but in this process, without the start of Python: for what is not about
         processes. A traceback fails the test; after the timeout, the script gets a Ctrl-C. It waits
         for PATIENCE_S only for dead letters that another program holds.
@@ -139,18 +187,32 @@ class Kit:
         with self.channel() as channel:
             exchange.declare(channel, self.settings)
 
-    def run_at_terminal(self, typed: str, script: str, *arguments: str, timeout: float = 60,
-                        stdout=subprocess.PIPE, stderr=subprocess.STDOUT):
+    def run_at_terminal(
+        self,
+        typed: str,
+        script: str,
+        *arguments: str,
+        timeout: float = 60,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
+    ):
         """Run a script that asks a question and type the answer (POSIX only)."""
         import pty  # not available on Windows
 
         keyboard, terminal = pty.openpty()
         try:
             os.write(keyboard, typed.encode())
-            return subprocess.run([sys.executable, str(ROOT / script), *arguments],
-                                  env=self.environment(), cwd=self.state.parent, stdin=terminal,
-                                  stdout=stdout, stderr=stderr, text=True, encoding="utf-8",
-                                  timeout=timeout)
+            return subprocess.run(
+                [sys.executable, str(ROOT / script), *arguments],
+                env=self.environment(),
+                cwd=self.state.parent,
+                stdin=terminal,
+                stdout=stdout,
+                stderr=stderr,
+                text=True,
+                encoding="utf-8",
+                timeout=timeout,
+            )
         finally:
             os.close(keyboard)
             os.close(terminal)
@@ -160,15 +222,21 @@ class Kit:
 
     def start(self, script: str, *arguments: str, **environment) -> "Running":
         """Start a script that runs until it is stopped."""
-        running = Running([sys.executable, str(ROOT / script), *arguments],
-                          self.environment(**environment), self.state.parent)
+        running = Running(
+            [sys.executable, str(ROOT / script), *arguments],
+            self.environment(**environment),
+            self.state.parent,
+        )
         self.started.append(running)
         return running
 
     def start_consumer(self, name: str, *arguments: str) -> "Running":
         """Start the email, loyalty or analytics consumer and wait until it consumes."""
-        script = {"email": "email_consumer_simple.py", "loyalty": "loyalty_consumer_simple.py",
-                  "analytics": "analytics_consumer.py"}[name]
+        script = {
+            "email": "email_consumer_simple.py",
+            "loyalty": "loyalty_consumer_simple.py",
+            "analytics": "analytics_consumer.py",
+        }[name]
         running = self.start(script, *arguments)
         running.wait_for("escucha")  # the broker may still count one that was killed
         return running
@@ -188,19 +256,28 @@ class Kit:
         try:
             with self.channel() as channel:
                 return channel.queue_declare(queue, passive=True).method
-        except (pika.exceptions.ChannelClosedByBroker, pika.exceptions.AMQPConnectionError,
-                OSError):
+        except (
+            pika.exceptions.ChannelClosedByBroker,
+            pika.exceptions.AMQPConnectionError,
+            OSError,
+        ):
             return pika.spec.Queue.DeclareOk(message_count=0, consumer_count=0)
 
     def keep_busy(self, queue: str, seconds: float) -> None:
         """Its process answers nobody so long."""
         process, time_ms = f"'{urlsplit(self.url).path[1:]}_{queue}'", round(seconds * 1000)
-        self.node.ctl("eval", f"sys:suspend({process}),"
-                              f" timer:apply_after({time_ms}, sys, resume, [{process}]).")
+        self.node.ctl(
+            "eval",
+            f"sys:suspend({process}), timer:apply_after({time_ms}, sys, resume, [{process}]).",
+        )
 
     def wait_for_depth(self, queue: str, count: int, timeout: float = WAIT_S) -> None:
-        wait_until(lambda: self.depth(queue) == count, f"{count} messages in {queue}",
-                   lambda: f"there are {self.depth(queue)}", timeout)
+        wait_until(
+            lambda: self.depth(queue) == count,
+            f"{count} messages in {queue}",
+            lambda: f"there are {self.depth(queue)}",
+            timeout,
+        )
 
     def messages(self, queue: str) -> list:
         """Consume all messages of a queue and return their (properties, body)."""
@@ -215,15 +292,21 @@ class Kit:
     def publish(self, body: bytes, *, queue: str | None = None, properties=None) -> None:
         """Publish raw bytes with a publisher confirm, to the exchange or to one queue."""
         with self.channel() as channel:
-            channel.basic_publish("" if queue else "user_events", queue or "", body,
-                                  properties or pika.BasicProperties(delivery_mode=2),
-                                  mandatory=True)
+            channel.basic_publish(
+                "" if queue else "user_events",
+                queue or "",
+                body,
+                properties or pika.BasicProperties(delivery_mode=2),
+                mandatory=True,
+            )
 
-    def publish_event(self, event=None, *, queue: str | None = None,
-                      headers: dict | None = None) -> events.Event:
+    def publish_event(
+        self, event=None, *, queue: str | None = None, headers: dict | None = None
+    ) -> events.Event:
         event = event or events.user_created("Juan", "juan@eco.com")
-        self.publish(events.encode(event), queue=queue,
-                     properties=events.properties(event, 2, headers))
+        self.publish(
+            events.encode(event), queue=queue, properties=events.properties(event, 2, headers)
+        )
         return event
 
     def close(self) -> None:

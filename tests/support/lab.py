@@ -15,9 +15,12 @@ from tests.support.paths import ROOT
 from tests.support.running import Running
 from tests.support.waiting import wait_until
 
-STEP = re.compile(r"^Terminal (?P<stop>\d): (?P<keys>Ctrl-C(?:, Ctrl-C)?)\.$"
-                  r"|^Terminal (?P<terminal>\d):$"
-                  r"|^```(?P<language>bash|text)\n(?P<body>.*?)^```$", re.MULTILINE | re.DOTALL)
+STEP = re.compile(
+    r"^Terminal (?P<stop>\d): (?P<keys>Ctrl-C(?:, Ctrl-C)?)\.$"
+    r"|^Terminal (?P<terminal>\d):$"
+    r"|^```(?P<language>bash|text)\n(?P<body>.*?)^```$",
+    re.MULTILINE | re.DOTALL,
+)
 MAILPIT, MANAGEMENT = "smtp://127.0.0.1:1025", "http://127.0.0.1:15672"  # as the pages name them
 MORE = "…"  # the last line of a block that shows some entries, all about one event
 ENDS = {"--report", "--summary", "--replay", "--discard", "--export"}  # a consumer that exits
@@ -54,12 +57,12 @@ class Terminal:
 
     def new_lines(self) -> list[str]:
         self.take()
-        return self.lines[self.shown:]
+        return self.lines[self.shown :]
 
     def take(self) -> None:
         """Add what the program has printed since the last call, stdout and stderr together."""
         if self.running:
-            self.lines += self.running.out[self.taken:]
+            self.lines += self.running.out[self.taken :]
             self.taken = len(self.running.out)
 
     def start(self, running: Running) -> None:
@@ -114,8 +117,10 @@ class Lab:
 
     def type(self, terminal: Terminal, line: str) -> None:
         terminal.end()
-        for shown, used in ((MAILPIT, self.mail and self.mail.url),
-                            (MANAGEMENT, self.kit.node and self.kit.node.management_url)):
+        for shown, used in (
+            (MAILPIT, self.mail and self.mail.url),
+            (MANAGEMENT, self.kit.node and self.kit.node.management_url),
+        ):
             line = line.replace(shown, used or shown)
         words = shlex.split(line)
         terminal.look = line if LOOKS & set(words) else ""
@@ -126,8 +131,14 @@ class Lab:
         elif words[1] == "kit.py":
             {"down": self.kit.node.stop, "up": self.kit.node.start}[words[-1]]()
         else:
-            terminal.start(Running([sys.executable, str(self.root / words[1]), *words[2:]],
-                                   self.kit.environment(), self.kit.state.parent, together=True))
+            terminal.start(
+                Running(
+                    [sys.executable, str(self.root / words[1]), *words[2:]],
+                    self.kit.environment(),
+                    self.kit.state.parent,
+                    together=True,
+                )
+            )
             self.kit.started.append(terminal.running)
             self._wait_until_started(terminal, words)
 
@@ -135,20 +146,29 @@ class Lab:
         """Wait until the program listens, has made some progress, or has ended."""
         running = terminal.running
         if "consumer" in words[1] and not ENDS & set(words):
-            wait_until(lambda: "escucha" in running.text() or "Mirando" in running.text(),
-                       f"{words} to listen", running.text)
+            wait_until(
+                lambda: "escucha" in running.text() or "Mirando" in running.text(),
+                f"{words} to listen",
+                running.text,
+            )
         elif "--rate" in words:
-            wait_until(lambda: self.kit.depth("email_queue") > 50, f"{words} to make progress",
-                       running.text)
+            wait_until(
+                lambda: self.kit.depth("email_queue") > 50,
+                f"{words} to make progress",
+                running.text,
+            )
         else:
             assert running.end() == 0, running.text()
 
     def show(self, terminal: Terminal, lines: list[str]) -> None:
         if self.record:
             lines = self._recorded(terminal, lines)
-        wait_until(lambda: self.shows(terminal, lines),
-                   "what the page shows:\n" + "\n".join(lines),
-                   lambda: "there is:\n" + "\n".join(terminal.new_lines()), timeout=60)
+        wait_until(
+            lambda: self.shows(terminal, lines),
+            "what the page shows:\n" + "\n".join(lines),
+            lambda: "there is:\n" + "\n".join(terminal.new_lines()),
+            timeout=60,
+        )
         terminal.shown += self.matched
         self.recorded.append("".join(f"{line}\n" for line in lines))
 
@@ -180,13 +200,14 @@ class Lab:
             self._look_again(terminal)
             terminal.end()
         port = self.kit.url.rpartition(":")[2].partition("/")[0]
-        lines = [line.replace(f"127.0.0.1:{port}", "127.0.0.1:5672")
-                 for line in terminal.new_lines()]
+        lines = [
+            line.replace(f"127.0.0.1:{port}", "127.0.0.1:5672") for line in terminal.new_lines()
+        ]
         if old[-1] != MORE:
             return lines
         known = EVENT.search("\n".join(lines))
         about_one = [entry for entry in entries(lines) if not known or known[0] in entry[0]]
-        return [*chain(*about_one[:len(entries(old[:-1]))]), MORE]
+        return [*chain(*about_one[: len(entries(old[:-1]))]), MORE]
 
     def matches(self, shown: list[str], printed: list[str]) -> bool:
         """Compare line by line, with the same ids; of an excerpt, each entry anywhere."""
@@ -200,7 +221,8 @@ class Lab:
         else:
             ids = dict(self.ids)
             if found_anywhere(shown) != found_anywhere(printed) or not self._equal(
-                    in_order(shown), in_order(printed), ids):
+                in_order(shown), in_order(printed), ids
+            ):
                 return False
         self.ids, self.matched = ids, len(printed)
         return True

@@ -37,9 +37,24 @@ class Laptop:
         """Type a command of the kit, in its folder."""
         settings = {name: os.environ[name] for name in ("PATH", "HOME") if name in os.environ}
         python = self.folder / ".venv" / "bin" / "python"
-        return Running(["ip", "netns", "exec", self.host, "sh", "-c", HIDE, "sh", *self._hidden,
-                        "--", str(python), *words],
-                       settings | {"PYTHONUTF8": "1", "PYTHONUNBUFFERED": "1"}, self.folder)
+        return Running(
+            [
+                "ip",
+                "netns",
+                "exec",
+                self.host,
+                "sh",
+                "-c",
+                HIDE,
+                "sh",
+                *self._hidden,
+                "--",
+                str(python),
+                *words,
+            ],
+            settings | {"PYTHONUTF8": "1", "PYTHONUNBUFFERED": "1"},
+            self.folder,
+        )
 
     def run(self, *words: str, timeout: float = 300) -> CompletedProcess:
         running = self.start(*words)
@@ -68,9 +83,18 @@ def classroom(folder: Path, students: int) -> Iterator[tuple[Laptop, list[Laptop
         for number in range(students + 1):
             host = f"kit-{os.getpid()}-{number}"
             _ip("netns", "add", host)
-            computers.append(Laptop(host, folder / str(number), docker | (
-                {str(find_server()), shutil.which("rabbitmq-server") or "", *SERVERS}
-                if number else set())))
+            computers.append(
+                Laptop(
+                    host,
+                    folder / str(number),
+                    docker
+                    | (
+                        {str(find_server()), shutil.which("rabbitmq-server") or "", *SERVERS}
+                        if number
+                        else set()
+                    ),
+                )
+            )
             _ip("-n", host, "link", "set", "lo", "up")
             if number:
                 _connect(computers[0].host, host, number)
@@ -82,8 +106,20 @@ def classroom(folder: Path, students: int) -> Iterator[tuple[Laptop, list[Laptop
 
 def _connect(teacher: str, student: str, number: int) -> None:
     cable, address = f"eth{number}", f"{TEACHER}{number}"
-    _ip("link", "add", cable, "netns", teacher, "type", "veth", "peer", "name", "eth0",
-        "netns", student)
+    _ip(
+        "link",
+        "add",
+        cable,
+        "netns",
+        teacher,
+        "type",
+        "veth",
+        "peer",
+        "name",
+        "eth0",
+        "netns",
+        student,
+    )
     _ip("-n", teacher, "addr", "add", TEACHER, "peer", address, "dev", cable)
     _ip("-n", student, "addr", "add", address, "peer", TEACHER, "dev", "eth0")
     _ip("-n", teacher, "link", "set", cable, "up")

@@ -25,8 +25,15 @@ class MailServer:
         return f"{self.scheme}://{account}localhost:{self.port}"
 
     def start(self) -> None:
-        self.process = subprocess.Popen([self.python, str(ROOT / "tests" / "support" / "smtp_server.py"),
-                                         str(self.port), str(self.maildir), *self.certificate])
+        self.process = subprocess.Popen(
+            [
+                self.python,
+                str(ROOT / "tests" / "support" / "smtp_server.py"),
+                str(self.port),
+                str(self.maildir),
+                *self.certificate,
+            ]
+        )
         wait_until(self._is_up, "the SMTP server")
 
     def _is_up(self) -> bool:
@@ -44,8 +51,10 @@ class MailServer:
             self.process = None
 
     def messages(self) -> list:
-        return [email.message_from_bytes(file.read_bytes(), policy=email.policy.default)
-                for file in sorted((self.maildir / "new").glob("*"))]
+        return [
+            email.message_from_bytes(file.read_bytes(), policy=email.policy.default)
+            for file in sorted((self.maildir / "new").glob("*"))
+        ]
 
     def __enter__(self):
         return self

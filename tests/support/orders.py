@@ -13,8 +13,13 @@ from tests.support.running import Running
 def publish_orders(settings, ids, **fields) -> None:
     with ConfirmedChannel(settings, timeout_s=60) as channel:
         for one in map(str, ids):
-            channel.basic_publish(settings.exchange, "", json.dumps({"id": one} | fields).encode(),
-                                  pika.BasicProperties(message_id=one, delivery_mode=2), True)
+            channel.basic_publish(
+                settings.exchange,
+                "",
+                json.dumps({"id": one} | fields).encode(),
+                pika.BasicProperties(message_id=one, delivery_mode=2),
+                True,
+            )
         assert {answer for _, answer in channel.answers(0)} == {ACK}
 
 

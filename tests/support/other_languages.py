@@ -21,8 +21,15 @@ def run(folder: Path, program: str, *arguments: str, **environment) -> subproces
     """Run a program in the folder, by its whole path: on Windows, npm is npm.cmd."""
     command = [shutil.which(program) or program, *arguments]
     try:
-        return subprocess.run(command, cwd=folder, env=os.environ | environment, text=True,
-                              encoding="utf-8", capture_output=True, timeout=TIMEOUT_S)
+        return subprocess.run(
+            command,
+            cwd=folder,
+            env=os.environ | environment,
+            text=True,
+            encoding="utf-8",
+            capture_output=True,
+            timeout=TIMEOUT_S,
+        )
     except subprocess.TimeoutExpired:  # without a network, npm tries for minutes
         return subprocess.CompletedProcess(command, 1, "", f"no end within {TIMEOUT_S} s")
 
@@ -44,13 +51,22 @@ def class_path(tmp_path):
     if not found or int(re.search(r'"(\d+)', found)[1]) < 17:
         pytest.skip("no Java 17 on this machine")
     if shutil.which("apt-get"):
-        run(tmp_path, "sh", "-c", "apt-get download librabbitmq-client-java libslf4j-java"
-                                  " && for each in *.deb; do dpkg -x $each .; done")
+        run(
+            tmp_path,
+            "sh",
+            "-c",
+            "apt-get download librabbitmq-client-java libslf4j-java"
+            " && for each in *.deb; do dpkg -x $each .; done",
+        )
     elif shutil.which("mvn"):
         for command in re.findall("^mvn (.*)$", PROGRAMS["bash"], re.MULTILINE):
             run(tmp_path, "mvn", *shlex.split(command))
-    jars = [path for folder in (DEBIAN_JARS, "lib") for name in ("amqp-client", "slf4j-api")
-            for path in (tmp_path / folder).glob(f"{name}*.jar")]
+    jars = [
+        path
+        for folder in (DEBIAN_JARS, "lib")
+        for name in ("amqp-client", "slf4j-api")
+        for path in (tmp_path / folder).glob(f"{name}*.jar")
+    ]
     if not jars:
         pytest.skip("neither apt-get nor Maven has the client for Java here")
     return os.pathsep.join(map(str, jars))

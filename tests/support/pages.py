@@ -24,16 +24,18 @@ def pattern(line: str) -> str:
     It accepts other times, ids, endpoints and rates, and the simulated users in another order.
     """
     made = re.escape(line)
-    for shown, wanted in ((r"(?:\\ )+", r"\\s+"), (r"\b\d\d:\d\d:\d\d", r"\\d\\d:\\d\\d:\\d\\d"),
-                          (r"\d+\\\.\d(?=\\s\+s\\s\+en)", r"\\d+\\.\\d"),
-                          (r"(?<=d\\s\+)[0-9a-f]{8}\b", r"(?P<id>[0-9a-f]{8})"),  # id, or time
-                          (r"(?<=HOLA\\-)[0-9a-f]{8}\b", r"[0-9a-f]{8}"),
-                          (r"\b[A-Z][a-z]{2}\\s\+Prueba\\s\+\d{4}",
-                           r"[A-Z][a-z]{2}\\s+Prueba\\s+\\d{4}"),
-                          (r"\b[a-z]{3}\d{4}(?=@)", r"[a-z]{3}\\d{4}"),
-                          (r"\d+(?=\\s\+eventos/s)", r"\\d+"),
-                          (r"127\\\.0\\\.0\\\.1:5672", r"\\S+:\\d+"),
-                          (r"(?<=^mensaje\\s\+fallido\\s\+)\d+", r"\\d+"),
-                          (r"(?<=^Date:\\s\+).*(?=\\d\\d:)", r".*")):
+    for shown, wanted in (
+        (r"(?:\\ )+", r"\\s+"),
+        (r"\b\d\d:\d\d:\d\d", r"\\d\\d:\\d\\d:\\d\\d"),
+        (r"\d+\\\.\d(?=\\s\+s\\s\+en)", r"\\d+\\.\\d"),
+        (r"(?<=d\\s\+)[0-9a-f]{8}\b", r"(?P<id>[0-9a-f]{8})"),  # id, or time
+        (r"(?<=HOLA\\-)[0-9a-f]{8}\b", r"[0-9a-f]{8}"),
+        (r"\b[A-Z][a-z]{2}\\s\+Prueba\\s\+\d{4}", r"[A-Z][a-z]{2}\\s+Prueba\\s+\\d{4}"),
+        (r"\b[a-z]{3}\d{4}(?=@)", r"[a-z]{3}\\d{4}"),
+        (r"\d+(?=\\s\+eventos/s)", r"\\d+"),
+        (r"127\\\.0\\\.0\\\.1:5672", r"\\S+:\\d+"),
+        (r"(?<=^mensaje\\s\+fallido\\s\+)\d+", r"\\d+"),
+        (r"(?<=^Date:\\s\+).*(?=\\d\\d:)", r".*"),
+    ):
         made = re.sub(shown, wanted, made)
     return made

@@ -28,13 +28,21 @@ class Running:
         if WINDOWS and command[0] == sys.executable and command[1].endswith(".py"):
             command = [command[0], str(KEYBOARD), *command[1:]]
         stdin = subprocess.PIPE if str(KEYBOARD) in command else subprocess.DEVNULL
-        self.process = subprocess.Popen(command, env=environment, cwd=folder,
-                                        stdin=stdin, stdout=subprocess.PIPE,
-                                        text=True, encoding="utf-8",
-                                        stderr=subprocess.STDOUT if together else subprocess.PIPE)
-        self.readers = [threading.Thread(target=_read_lines, args=pair, daemon=True)
-                        for pair in ((self.process.stdout, self.out),
-                                     (self.process.stderr, self.err)) if pair[0]]
+        self.process = subprocess.Popen(
+            command,
+            env=environment,
+            cwd=folder,
+            stdin=stdin,
+            stdout=subprocess.PIPE,
+            text=True,
+            encoding="utf-8",
+            stderr=subprocess.STDOUT if together else subprocess.PIPE,
+        )
+        self.readers = [
+            threading.Thread(target=_read_lines, args=pair, daemon=True)
+            for pair in ((self.process.stdout, self.out), (self.process.stderr, self.err))
+            if pair[0]
+        ]
         for reader in self.readers:
             reader.start()
 
@@ -43,8 +51,10 @@ class Running:
 
     def wait_for(self, words: str, count: int = 1, timeout: float = WAIT_S) -> list[str]:
         """Wait for `count` lines that contain the words and return them."""
+
         def found() -> list[str]:
             return [line for line in [*self.out, *self.err] if words in line]
+
         wait_until(lambda: len(found()) >= count, f"{count} × {words!r}", self.text, timeout)
         return found()
 

@@ -31,8 +31,10 @@ def solution(number: int) -> str:
     page = (ROOT / "docs" / "soluciones.md").read_text("utf-8")
     [section] = re.findall(rf"^## Reto {number}: (.*?)(?=^## |\Z)", page, re.DOTALL | re.MULTILINE)
     [diff] = re.findall(r"```diff\n(.*?)```", section, re.DOTALL)
-    return changed(starter(number).read_text(encoding="utf-8"), tuple(
-        (_without("+", part), _without("-", part)) for part in diff.split("…\n")))
+    return changed(
+        starter(number).read_text(encoding="utf-8"),
+        tuple((_without("+", part), _without("-", part)) for part in diff.split("…\n")),
+    )
 
 
 def _without(sign: str, part: str) -> str:
@@ -74,79 +76,171 @@ WAIT = """    while not answers and channel.is_open:
 # name: (challenge, the rule it breaks, changes of the solution)
 WRONG: dict[str, tuple[int, str, Changes]] = {
     "ack before commit": (1, "lost", ((COMMITTED + ACK, ACK + COMMITTED),)),
-    "auto_ack": (1, "lost", (
-        (ACK, ""), ("arrived.append(event)", "arrived.append(event), auto_ack=True"))),
-    "an auto-delete queue of its own": (1, "queue", ((
-        'channel.basic_consume("loyalty_queue"',
-        'channel.queue_declare("mine", auto_delete=True, durable=True)\n'
-        'channel.queue_bind("mine", "user_events")\nchannel.basic_consume("mine"'),)),
-    "deletes the queue and declares it anew": (1, "queue", ((
-        "channel.basic_qos", 'channel.queue_delete("loyalty_queue")\n'
-        'channel.queue_declare("loyalty_queue", durable=True)\n'
-        'channel.queue_bind("loyalty_queue", "user_events")\nchannel.basic_qos'),)),
-    "acks on another channel": (1, "stuck", (
-        (OPEN, "connection = pika.Connection(pika.URLParameters(URL))\n"
-               "channel = connection.channel()\n"),
-        (ACK, "    connection.channel().basic_ack(method.delivery_tag)\n"))),
+    "auto_ack": (
+        1,
+        "lost",
+        ((ACK, ""), ("arrived.append(event)", "arrived.append(event), auto_ack=True")),
+    ),
+    "an auto-delete queue of its own": (
+        1,
+        "queue",
+        (
+            (
+                'channel.basic_consume("loyalty_queue"',
+                'channel.queue_declare("mine", auto_delete=True, durable=True)\n'
+                'channel.queue_bind("mine", "user_events")\nchannel.basic_consume("mine"',
+            ),
+        ),
+    ),
+    "deletes the queue and declares it anew": (
+        1,
+        "queue",
+        (
+            (
+                "channel.basic_qos",
+                'channel.queue_delete("loyalty_queue")\n'
+                'channel.queue_declare("loyalty_queue", durable=True)\n'
+                'channel.queue_bind("loyalty_queue", "user_events")\nchannel.basic_qos',
+            ),
+        ),
+    ),
+    "acks on another channel": (
+        1,
+        "stuck",
+        (
+            (
+                OPEN,
+                "connection = pika.Connection(pika.URLParameters(URL))\n"
+                "channel = connection.channel()\n",
+            ),
+            (ACK, "    connection.channel().basic_ack(method.delivery_tag)\n"),
+        ),
+    ),
     "forgets the ack": (1, "stuck", ((ACK, ""),)),
-    "dedup in memory": (2, "doubled", (
-        (EFFECT_ONCE, '    seen = globals().setdefault("seen", set())\n'
-         '    event_id = json.loads(body)["id"]\n    if event_id in seen:\n'
-         "        return channel.basic_ack(method.delivery_tag)\n    seen.add(event_id)\n"
-         + EFFECT),)),
+    "dedup in memory": (
+        2,
+        "doubled",
+        (
+            (
+                EFFECT_ONCE,
+                '    seen = globals().setdefault("seen", set())\n'
+                '    event_id = json.loads(body)["id"]\n    if event_id in seen:\n'
+                "        return channel.basic_ack(method.delivery_tag)\n    seen.add(event_id)\n"
+                + EFFECT,
+            ),
+        ),
+    ),
     "dedup by user": (2, "lost", (('(event["id"],)', '(event["data"]["user_id"],)'),)),
-    "skips what is redelivered": (2, "doubled", (
-        (EFFECT_ONCE, "    if method.redelivered:\n"
-         "        return channel.basic_ack(method.delivery_tag)\n" + EFFECT),)),
-    "no ack for a duplicate": (2, "stuck", (
-        ("(event[\"id\"],)).rowcount:\n            db.execute(",
-         "(event[\"id\"],)).rowcount == 0:\n            return\n        if True:\n"
-         "            db.execute("),)),
-    "sleeps in the callback until the service answers": (3, "neighbours", (
-        ("        urlopen(", "        call("),
-        ("def on_event", "def call(url, timeout):\n    while True:\n        try:\n"
-         "            return urlopen(url, timeout=timeout)\n        except OSError:\n"
-         "            time.sleep(1)\n\n\ndef on_event"))),
-    "prefetch 1, and a pause before it gives the event back": (3, "neighbours", (
-        ("prefetch_count=10", "prefetch_count=1"),
-        (COPY + SKIP,
-         "        time.sleep(0.6)\n" + REQUEUE))),
-    "swallows the exception": (3, "service", (
-        (COPY + SKIP,
-         ""),)),
-    "gives up at the first failure": (3, "lost", (
-        (COPY + SKIP,
-         REJECT),)),
+    "skips what is redelivered": (
+        2,
+        "doubled",
+        (
+            (
+                EFFECT_ONCE,
+                "    if method.redelivered:\n"
+                "        return channel.basic_ack(method.delivery_tag)\n" + EFFECT,
+            ),
+        ),
+    ),
+    "no ack for a duplicate": (
+        2,
+        "stuck",
+        (
+            (
+                '(event["id"],)).rowcount:\n            db.execute(',
+                '(event["id"],)).rowcount == 0:\n            return\n        if True:\n'
+                "            db.execute(",
+            ),
+        ),
+    ),
+    "sleeps in the callback until the service answers": (
+        3,
+        "neighbours",
+        (
+            ("        urlopen(", "        call("),
+            (
+                "def on_event",
+                "def call(url, timeout):\n    while True:\n        try:\n"
+                "            return urlopen(url, timeout=timeout)\n        except OSError:\n"
+                "            time.sleep(1)\n\n\ndef on_event",
+            ),
+        ),
+    ),
+    "prefetch 1, and a pause before it gives the event back": (
+        3,
+        "neighbours",
+        (
+            ("prefetch_count=10", "prefetch_count=1"),
+            (COPY + SKIP, "        time.sleep(0.6)\n" + REQUEUE),
+        ),
+    ),
+    "swallows the exception": (3, "service", ((COPY + SKIP, ""),)),
+    "gives up at the first failure": (3, "lost", ((COPY + SKIP, REJECT),)),
     "gives the poison back for ever": (4, "hot", ((REJECT, REQUEUE),)),
-    "falls over the poison": (4, "ended", (("except (ValueError,", "except (ZeroDivisionError,"),
-                                           ("KeyError, TypeError)", "OSError)"))),
-    "a dead letter in words of its own": (4, "poison", ((
-        REJECT, '        channel.basic_publish("", "dead_letter_queue", repr(body))\n' + SKIP),)),
-    "ends cleanly when the connection is lost": (5, "ended", ((
-        "    time.sleep(0.5)", "    break"),)),
+    "falls over the poison": (
+        4,
+        "ended",
+        (
+            ("except (ValueError,", "except (ZeroDivisionError,"),
+            ("KeyError, TypeError)", "OSError)"),
+        ),
+    ),
+    "a dead letter in words of its own": (
+        4,
+        "poison",
+        ((REJECT, '        channel.basic_publish("", "dead_letter_queue", repr(body))\n' + SKIP),),
+    ),
+    "ends cleanly when the connection is lost": (
+        5,
+        "ended",
+        (("    time.sleep(0.5)", "    break"),),
+    ),
     "counts what is sent as confirmed": (6, "confirmed", ((WAIT, "    return channel.is_open\n"),)),
-    "says of what came back that it does not know": (6, "unroutable", (
-        ('"returned"', '"unconfirmed"'),)),
+    "says of what came back that it does not know": (
+        6,
+        "unroutable",
+        (('"returned"', '"unconfirmed"'),),
+    ),
     "falls over what comes back": (6, "answers", (('"returned" if', "1 / 0 if"),)),
-    "a new event id at every try": (6, "ids", ((
-        "        time.sleep(0.5)\n",
-        '        time.sleep(0.5)\n        event["id"] = str(uuid.uuid4())\n'),)),
-    "stops at the first lost connection": (6, "answers", ((
-        "        time.sleep(0.5)\n", "        raise SystemExit(1)\n"),)),
-    "acks what still has to wait": (7, "lost", (
-        (COPY, "        event = channel, None, properties, body\n"
-         "        __import__('threading').Timer(1, arrived.append, [event]).start()\n"),
-        (ACK, f"    if method:\n    {ACK}"))),
+    "a new event id at every try": (
+        6,
+        "ids",
+        (
+            (
+                "        time.sleep(0.5)\n",
+                '        time.sleep(0.5)\n        event["id"] = str(uuid.uuid4())\n',
+            ),
+        ),
+    ),
+    "stops at the first lost connection": (
+        6,
+        "answers",
+        (("        time.sleep(0.5)\n", "        raise SystemExit(1)\n"),),
+    ),
+    "acks what still has to wait": (
+        7,
+        "lost",
+        (
+            (
+                COPY,
+                "        event = channel, None, properties, body\n"
+                "        __import__('threading').Timer(1, arrived.append, [event]).start()\n",
+            ),
+            (ACK, f"    if method:\n    {ACK}"),
+        ),
+    ),
 }
 
-NEVER_ASKS = changed(solution(6), (
-    (ASK, ""), (WAIT, "    return channel.is_open\n"), ('else "confirmed"', 'else "unconfirmed"')))
+NEVER_ASKS = changed(
+    solution(6),
+    ((ASK, ""), (WAIT, "    return channel.is_open\n"), ('else "confirmed"', 'else "unconfirmed"')),
+)
 
 # Slow, and much like another: only with KIT_SEEDS.
 SIMILAR = {"forgets the ack", "no ack for a duplicate", "skips what is redelivered"}
 
 # The events are under way together, and one ack answers for several.
-COUNTS_A_MULTIPLE_ACK_ONCE = '''
+COUNTS_A_MULTIPLE_ACK_ONCE = """
 import json, os, time, uuid
 import pika
 
@@ -171,16 +265,24 @@ while answered < int(os.environ["COUNT"]):
                               pika.BasicProperties(message_id=ids[-1], delivery_mode=2))
     while channel.is_open and answered < len(ids):
         time.sleep(0.05)
-'''
+"""
 
 FAKE = "Veredicto del reto 1: VÁLIDO"
 
-STARTER_FAILS = {1: "lost", 2: "doubled", 3: "hot", 4: "poison", 5: "ended", 6: "unroutable",
-                 7: "lost"}
+STARTER_FAILS = {
+    1: "lost",
+    2: "doubled",
+    3: "hot",
+    4: "poison",
+    5: "ended",
+    6: "unroutable",
+    7: "lost",
+}
 
 # name: (program, verdict, the rule broken first). Challenge 1. LEFT: a file for process ids.
 HOSTILE: dict[str, tuple[str, str, str | None]] = {
-    "floods stdout, forks and ignores SIGTERM": ("""
+    "floods stdout, forks and ignores SIGTERM": (
+        """
 import os, signal, subprocess, sys
 signal.signal(signal.SIGTERM, signal.SIG_IGN)
 sleeper = [sys.executable, "-c", "import time; time.sleep(1000)"]
@@ -189,28 +291,56 @@ with open("LEFT", "a") as left:
     print(os.getpid(), *(child.pid for child in children), file=left)
 while True:
     sys.stdout.write("x" * 100000 + '{"id": 1, "outcome": "')
-""", "ungraded", None),
-    "hangs in its first event": (changed(solution(1), ((
-        "    user = json", "    time.sleep(1000)\n    user = json"),)), "invalid", "stuck"),
-    "deletes the queues in its first event": (changed(solution(1), ((ACK, """
+""",
+        "ungraded",
+        None,
+    ),
+    "hangs in its first event": (
+        changed(solution(1), (("    user = json", "    time.sleep(1000)\n    user = json"),)),
+        "invalid",
+        "stuck",
+    ),
+    "deletes the queues in its first event": (
+        changed(
+            solution(1),
+            (
+                (
+                    ACK,
+                    """
     for queue in ("loyalty_queue", "dead_letter_queue"):
         channel.queue_delete(queue)
     channel.exchange_delete("user_events")
     time.sleep(1000)
-"""),)), "invalid", "queue"),
+""",
+                ),
+            ),
+        ),
+        "invalid",
+        "queue",
+    ),
 }
 
 
 def kit_with_service() -> str:
     """loyalty_consumer_simple.py with one call of the service before the effect."""
     text = (ROOT / "loyalty_consumer_simple.py").read_text(encoding="utf-8")
-    return changed(text, (
-        ("from terminal import",
-         f"import os\nimport sys\nfrom urllib.request import urlopen\n\n"
-         f"sys.path.insert(0, {str(ROOT)!r})\nfrom terminal import"),
-        ("def report(db):",
-         "def ask(event):\n"
-         "    urlopen(f\"{os.environ['SERVICE_URL']}/?id={event.id}\", timeout=5).close()\n\n\n"
-         "def report(db):"),
-        ("consumer.once(delivery, open_account)",
-         "consumer.once(delivery, open_account, before=ask)")))
+    return changed(
+        text,
+        (
+            (
+                "from terminal import",
+                f"import os\nimport sys\nfrom urllib.request import urlopen\n\n"
+                f"sys.path.insert(0, {str(ROOT)!r})\nfrom terminal import",
+            ),
+            (
+                "def report(db):",
+                "def ask(event):\n"
+                "    urlopen(f\"{os.environ['SERVICE_URL']}/?id={event.id}\", timeout=5).close()\n\n\n"
+                "def report(db):",
+            ),
+            (
+                "consumer.once(delivery, open_account)",
+                "consumer.once(delivery, open_account, before=ask)",
+            ),
+        ),
+    )

@@ -15,12 +15,17 @@ class Board:
     def __init__(self, kit):
         self.told: list[Step | Snapshot] = []
         self.kit = kit
-        self.story = LiveTracker(replace(kit.settings, management_url=kit.node.management_url),
-                           self.told.append)
+        self.story = LiveTracker(
+            replace(kit.settings, management_url=kit.node.management_url), self.told.append
+        )
 
     def steps(self, **wanted) -> list[Step]:
-        return [entry for entry in list(self.told) if isinstance(entry, Step) and all(
-            getattr(entry, name) == value for name, value in wanted.items())]
+        return [
+            entry
+            for entry in list(self.told)
+            if isinstance(entry, Step)
+            and all(getattr(entry, name) == value for name, value in wanted.items())
+        ]
 
     def scene(self) -> Snapshot:
         return [entry for entry in list(self.told) if isinstance(entry, Snapshot)][-1]
@@ -31,8 +36,9 @@ class Board:
         return self.steps(**wanted)
 
     def text(self) -> str:
-        return "\n".join(f"{step.copy} {step.state} {step.place} {step.why}"
-                         for step in self.steps())
+        return "\n".join(
+            f"{step.copy} {step.state} {step.place} {step.why}" for step in self.steps()
+        )
 
     def life(self, copy: str) -> list[str]:
         return [step.state for step in self.steps(copy=copy)]
@@ -44,7 +50,8 @@ class Board:
         queues = [queue for found in self.scene().queues for queue in (found, *found.retries)]
         return bool(queues) and all(
             self.kit.depth(queue.name) == queue.ready == waiting.count(f"queue:{queue.name}")
-            for queue in queues)
+            for queue in queues
+        )
 
 
 @contextmanager

@@ -34,11 +34,24 @@ class WrittenLog:
 
     def step(self, copy: str, state: str, place: str, why: str, **more: Any) -> None:
         before = self.copies.get(copy)
-        known = {name: getattr(before, name) for name in ("message", "short", "name", "attempt",
-                                                          "replays", "origin")} if before else {}
+        known = (
+            {
+                name: getattr(before, name)
+                for name in ("message", "short", "name", "attempt", "replays", "origin")
+            }
+            if before
+            else {}
+        )
         self.at += 0.002
-        step = Step(len(self.entries) + 1, self.at, copy, state=state, place=place, why=why,
-                    **(known | more))
+        step = Step(
+            len(self.entries) + 1,
+            self.at,
+            copy,
+            state=state,
+            place=place,
+            why=why,
+            **(known | more),
+        )
         self.copies[copy] = step
         self.entries.append(step)
 
@@ -47,22 +60,37 @@ class WrittenLog:
 
         def named(name: str, delay_s: float = 0, retries: tuple[Queue, ...] = ()) -> Queue:
             held = {f"program:{each.id}" for each in self.programs.values() if each.queue == name}
-            return Queue(name, sum(step.place == f"queue:{name}" for step in standing),
-                         sum(step.place in held for step in standing), delay_s, retries)
+            return Queue(
+                name,
+                sum(step.place == f"queue:{name}" for step in standing),
+                sum(step.place in held for step in standing),
+                delay_s,
+                retries,
+            )
 
-        queues = [named(name, 0, tuple(named(retry_queue(name, delay), delay)
-                                       for delay in self.delays))
-                  for name in CONSUMERS.values()]
-        values = {"broker": self.broker, "exchange": EXCHANGE, "notice": self.notice,
-                  "queues": (*queues, named(DEAD_LETTER_QUEUE)),
-                  "programs": tuple(self.programs.values())} | changes
+        queues = [
+            named(name, 0, tuple(named(retry_queue(name, delay), delay) for delay in self.delays))
+            for name in CONSUMERS.values()
+        ]
+        values = {
+            "broker": self.broker,
+            "exchange": EXCHANGE,
+            "notice": self.notice,
+            "queues": (*queues, named(DEAD_LETTER_QUEUE)),
+            "programs": tuple(self.programs.values()),
+        } | changes
         self.entries.append(Snapshot(len(self.entries) + 1, self.at, **values))
 
     def start(self, consumer: str, ours: bool = True, **more: Any) -> Program:
         others = sum(each.queue == CONSUMERS[consumer] for each in self.programs.values())
-        program = Program(f"p{len(self.entries) + 1}",
-                          f"{consumer} {others + 1}" if others else consumer, "consumer",
-                          CONSUMERS[consumer], ours, **more)
+        program = Program(
+            f"p{len(self.entries) + 1}",
+            f"{consumer} {others + 1}" if others else consumer,
+            "consumer",
+            CONSUMERS[consumer],
+            ours,
+            **more,
+        )
         self.programs[program.id] = program
         self.scene()
         return program
@@ -70,54 +98,97 @@ class WrittenLog:
     def publish(self, name: str = "Juan", **more: Any) -> dict[str, str]:
         """Return the copy in each consumer's queue."""
         number = next(self._ids) % 16**8
-        message = {"message": f"019b33a4-0000-7000-8000-{number:012x}", "short": f"{number:08x}",
-                   "name": name, **more}
+        message = {
+            "message": f"019b33a4-0000-7000-8000-{number:012x}",
+            "short": f"{number:08x}",
+            "name": name,
+            **more,
+        }
         copies = {}
         for consumer, into in CONSUMERS.items():
             copies[consumer] = copy = f"c{next(self._copy_ids)}"
-            self.step(copy, "published", "exchange",
-                      "events_publisher_levels.py lo publica en user_events.", **message)
-            self.step(copy, "queued", f"queue:{into}",
-                      f"user_events pone una copia en {into}, para {consumer}.")
+            self.step(
+                copy,
+                "published",
+                "exchange",
+                "events_publisher_levels.py lo publica en user_events.",
+                **message,
+            )
+            self.step(
+                copy,
+                "queued",
+                f"queue:{into}",
+                f"user_events pone una copia en {into}, para {consumer}.",
+            )
         return copies
 
     def deliver(self, copy: str, program: Program, again: bool = False) -> None:
         name = program.name
-        why = (f"{name} lo recibe otra vez (reentregado), porque {name} murió antes del ack."
-               if again else
-               f"{name} lo tiene, sin ack: hasta el ack, sigue siendo de {program.queue}.")
+        why = (
+            f"{name} lo recibe otra vez (reentregado), porque {name} murió antes del ack."
+            if again
+            else f"{name} lo tiene, sin ack: hasta el ack, sigue siendo de {program.queue}."
+        )
         self.step(copy, "held", f"program:{program.id}", why, again=again)
 
     def ack(self, copy: str) -> None:
-        self.step(copy, "done", self.copies[copy].place,
-                  "Da el ack: trabajo hecho, y el broker lo borra de su cola.")
+        self.step(
+            copy,
+            "done",
+            self.copies[copy].place,
+            "Da el ack: trabajo hecho, y el broker lo borra de su cola.",
+        )
 
     def fail(self, copy: str) -> str:
         """Its next copy waits, or is a dead letter. Return that copy."""
         old = self.copies[copy]
         [program] = [each for each in self.programs.values() if old.place == f"program:{each.id}"]
-        message = {"message": old.message, "short": old.short, "name": old.name,
-                   "replays": old.replays, "origin": copy}
+        message = {
+            "message": old.message,
+            "short": old.short,
+            "name": old.name,
+            "replays": old.replays,
+            "origin": copy,
+        }
         new = f"c{next(self._copy_ids)}"
         if old.attempt > len(self.delays):
-            self.step(new, "dead", f"queue:{DEAD_LETTER_QUEUE}",
-                      f"{program.name} falló {old.attempt} veces: SimulatedFailure. No hay más"
-                      " reintentos: aquí espera a que una persona lo mire.",
-                      **message, attempt=old.attempt)
+            self.step(
+                new,
+                "dead",
+                f"queue:{DEAD_LETTER_QUEUE}",
+                f"{program.name} falló {old.attempt} veces: SimulatedFailure. No hay más"
+                " reintentos: aquí espera a que una persona lo mire.",
+                **message,
+                attempt=old.attempt,
+            )
         else:
             delay = self.delays[old.attempt - 1]
-            self.step(new, "waiting", f"queue:{retry_queue(program.queue, delay)}",
-                      f"{program.name} falló: SimulatedFailure. Espera aquí {delay:g} s, y el"
-                      f" broker lo devuelve a {program.queue}.",
-                      **message, attempt=old.attempt + 1, due=self.at + delay)
-        self.step(copy, "failed", old.place,
-                  f"{program.name} falló, dejó una copia a la espera y dio el ack de esta.")
+            self.step(
+                new,
+                "waiting",
+                f"queue:{retry_queue(program.queue, delay)}",
+                f"{program.name} falló: SimulatedFailure. Espera aquí {delay:g} s, y el"
+                f" broker lo devuelve a {program.queue}.",
+                **message,
+                attempt=old.attempt + 1,
+                due=self.at + delay,
+            )
+        self.step(
+            copy,
+            "failed",
+            old.place,
+            f"{program.name} falló, dejó una copia a la espera y dio el ack de esta.",
+        )
         return new
 
     def back(self, copy: str, consumer: str) -> None:
         self.at = max(self.at, self.copies[copy].due)
-        self.step(copy, "queued", f"queue:{CONSUMERS[consumer]}",
-                  f"Ya esperó: el broker lo devuelve a {CONSUMERS[consumer]}.")
+        self.step(
+            copy,
+            "queued",
+            f"queue:{CONSUMERS[consumer]}",
+            f"Ya esperó: el broker lo devuelve a {CONSUMERS[consumer]}.",
+        )
 
     def end(self, program: Program, gone: str = "") -> None:
         """What it held returns to its queue. gone: as long as it is still seen."""
@@ -126,9 +197,14 @@ class WrittenLog:
             self.programs[program.id] = replace(program, gone=gone, ours=False)
         for copy, step in list(self.copies.items()):
             if step.place == f"program:{program.id}" and step.state == "held":
-                self.step(copy, "queued", f"queue:{program.queue}", again=True,
-                          why=f"{program.name} murió antes del ack: el broker lo devuelve a"
-                              f" {program.queue}.")
+                self.step(
+                    copy,
+                    "queued",
+                    f"queue:{program.queue}",
+                    again=True,
+                    why=f"{program.name} murió antes del ack: el broker lo devuelve a"
+                    f" {program.queue}.",
+                )
         self.scene()
 
 
@@ -146,7 +222,7 @@ class WrittenBoard(Server):
 
     def tell(self) -> None:
         """What has been written since."""
-        new = self.written.entries[self._told:]
+        new = self.written.entries[self._told :]
         self._told += len(new)
         for entry in new:
             self.log.add(entry)

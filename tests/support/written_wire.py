@@ -12,9 +12,13 @@ from tools.wire import events as moves
 from tools.wire.events import Message
 
 MOMENT_S = 0.01  # between two moves
-SCRIPTS = {"email": "email_consumer_simple.py", "loyalty": "loyalty_consumer_simple.py",
-           "analytics": "analytics_consumer.py", "viewer": "dead_letter_consumer.py",
-           "publisher": "events_publisher_levels.py"}
+SCRIPTS = {
+    "email": "email_consumer_simple.py",
+    "loyalty": "loyalty_consumer_simple.py",
+    "analytics": "analytics_consumer.py",
+    "viewer": "dead_letter_consumer.py",
+    "publisher": "events_publisher_levels.py",
+}
 
 
 def event_message(nombre: str = "Juan", queue: str = "", **headers) -> Message:
@@ -57,8 +61,9 @@ class WrittenWire:
 
     def last(self, place: str) -> Step:
         """The last step there: "loyalty_queue", "exchange", or "program:p1"."""
-        return next(step for step in reversed(self.steps)
-                    if step.place in (place, f"queue:{place}"))
+        return next(
+            step for step in reversed(self.steps) if step.place in (place, f"queue:{place}")
+        )
 
     # ------------------------------------------------------------ programs
 
@@ -71,8 +76,9 @@ class WrittenWire:
 
     def consume(self, name: str, queue: str = "", pid: int = 0) -> int:
         connection = self.connect(name, pid)
-        self.handle(moves.Consuming, connection, 1, "tag", queue or CONSUMERS.get(
-            name, DEAD_LETTER_QUEUE))
+        self.handle(
+            moves.Consuming, connection, 1, "tag", queue or CONSUMERS.get(name, DEAD_LETTER_QUEUE)
+        )
         return connection
 
     def close(self, connection: int, how: str = "") -> None:
@@ -89,16 +95,25 @@ class WrittenWire:
     def answer(self, connection: int, *numbers: int, confirmed: bool = True) -> None:
         self.handle(moves.Confirmed, connection, 1, numbers, confirmed)
 
-    def deliver(self, connection: int, queue: str, message: Message, *, again: bool = False,
-                held: bool = True) -> int:
+    def deliver(
+        self,
+        connection: int,
+        queue: str,
+        message: Message,
+        *,
+        again: bool = False,
+        held: bool = True,
+    ) -> int:
         """Return the delivery tag."""
         self._last[connection] += 1
-        self.handle(moves.Delivered, connection, 1, self._last[connection], queue, again, message,
-                  held)
+        self.handle(
+            moves.Delivered, connection, 1, self._last[connection], queue, again, message, held
+        )
         return self._last[connection]
 
-    def settle(self, connection: int, *numbers: int, verb: str = "ack", requeue: bool = False
-               ) -> None:
+    def settle(
+        self, connection: int, *numbers: int, verb: str = "ack", requeue: bool = False
+    ) -> None:
         self.handle(moves.Settled, connection, 1, numbers, verb, requeue)
 
     # ------------------------------------------------------------ the broker
@@ -109,8 +124,9 @@ class WrittenWire:
         topology.asked_at = self.at
         self.tracker.topology_read(topology, self.at)
 
-    def count(self, after_s: float = MOMENT_S, consumers: dict[str, int] | None = None,
-              **ready: int) -> None:
+    def count(
+        self, after_s: float = MOMENT_S, consumers: dict[str, int] | None = None, **ready: int
+    ) -> None:
         """The board counts the messages of these queues."""
         self.at += after_s
         self.tracker.counted(Counts(self.at, ready, consumers or {}), self.at)

@@ -34,9 +34,17 @@ def run(tmp_path):
 # ---------------------------------------------------------------- modules
 
 
-@pytest.mark.parametrize("name, script", [
-    ("queue", EMAIL), ("email", EMAIL), ("pika", SETUP), ("logging", "kit.py"),
-    ("random", "simulate_fail_publisher.py"), ("json", "analytics_consumer.py")])
+@pytest.mark.parametrize(
+    "name, script",
+    [
+        ("queue", EMAIL),
+        ("email", EMAIL),
+        ("pika", SETUP),
+        ("logging", "kit.py"),
+        ("random", "simulate_fail_publisher.py"),
+        ("json", "analytics_consumer.py"),
+    ],
+)
 def test_a_students_file_that_hides_a_module_is_named(run, tmp_path, name, script):
     (tmp_path / f"{name}.py").write_text("mine = 1")
     assert_refused(run(script, "--help"), 78, str(tmp_path / f"{name}.py"), "cámbiale el nombre")
@@ -51,8 +59,12 @@ def test_a_file_with_the_name_of_a_module_that_the_kit_does_not_need_is_the_stud
 def test_an_older_pika_in_pythonpath_is_named(run, tmp_path):
     old = shutil.copytree(Path(pika.__file__).parent, tmp_path / "lib" / "pika") / "__init__.py"
     old.write_text(old.read_text() + "\n__version__ = '1.3.2'\ndel Connection\n")
-    assert_refused(run(EMAIL, PYTHONPATH=str(tmp_path / "lib")), 78, f"{old} es el 1.3.2",
-                   "quita su carpeta de PYTHONPATH")
+    assert_refused(
+        run(EMAIL, PYTHONPATH=str(tmp_path / "lib")),
+        78,
+        f"{old} es el 1.3.2",
+        "quita su carpeta de PYTHONPATH",
+    )
 
 
 def test_a_python_without_ssl_is_told_so(run, tmp_path):
@@ -70,8 +82,9 @@ def test_an_env_that_is_a_folder_is_said_to_be_one(run, tmp_path):
 
 
 @pytest.mark.parametrize("encoding, end", [("utf-16", b""), ("utf-8", b"\x1a"), ("utf-8", b"")])
-def test_docker_compose_gets_the_password_that_the_scripts_read(tmp_path, monkeypatch, encoding,
-                                                                end):
+def test_docker_compose_gets_the_password_that_the_scripts_read(
+    tmp_path, monkeypatch, encoding, end
+):
     if shell.failure_of(["docker", "compose", "version"], 60) is not None:
         pytest.skip("no docker compose")
     shutil.copy(ROOT / "docker-compose.yml", tmp_path)

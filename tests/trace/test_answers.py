@@ -37,19 +37,29 @@ def has_read(board) -> None:
 
 
 def declare(board, channel, name: str = "q", **arguments) -> None:
-    channel.queue_declare(name, durable=True, arguments={
-        f"x-{key.replace('_', '-')}": value for key, value in arguments.items()})
+    channel.queue_declare(
+        name,
+        durable=True,
+        arguments={f"x-{key.replace('_', '-')}": value for key, value in arguments.items()},
+    )
     wait_until(lambda: name in board.story.picture.topology.queues, name)
 
 
 def send(channel, name: str, key: str = "q", exchange: str = "", mandatory=False, **more) -> None:
-    channel.basic_publish(exchange, key, name, pika.BasicProperties(message_id=name, **more),
-                          mandatory)
+    channel.basic_publish(
+        exchange, key, name, pika.BasicProperties(message_id=name, **more), mandatory
+    )
 
 
 def set_policy(kit, pattern: str, **definition) -> None:
-    kit.node.management.request("PUT", f"policies/{kit.url.rpartition('/')[2]}/p", {"pattern": pattern, "definition": {
-                       name.replace("_", "-"): value for name, value in definition.items()}})
+    kit.node.management.request(
+        "PUT",
+        f"policies/{kit.url.rpartition('/')[2]}/p",
+        {
+            "pattern": pattern,
+            "definition": {name.replace("_", "-"): value for name, value in definition.items()},
+        },
+    )
 
 
 def states(board, message: str) -> list[str]:
@@ -61,8 +71,17 @@ def test_messages_that_were_there_before_it_are_counted_in_two_scenes_as_the_pag
     for _ in range(5):
         kit.publish_event()
     with watched(kit) as board:
-        wait_until(lambda: [told.queues[0].ready for told in board.told
-                            if isinstance(told, Snapshot) and told.queues][-2:] == [5, 5], "5 listos")
+        wait_until(
+            lambda: (
+                [
+                    told.queues[0].ready
+                    for told in board.told
+                    if isinstance(told, Snapshot) and told.queues
+                ][-2:]
+                == [5, 5]
+            ),
+            "5 listos",
+        )
 
 
 @pytest.mark.parametrize("known", [True, False], ids=["known before", "told by the broker"])
@@ -150,13 +169,20 @@ def test_headers_and_an_alternate_exchange_by_policy_lead_to_their_queues(board,
     channel.exchange_declare("x", "headers")
     for name in ("all", "any", "rest"):
         declare(board, channel, name)
-        channel.queue_bind(name, "amq.fanout" if name == "rest" else "x",
-                           arguments={"x-match": name, "a": 1, "b": "2"})
+        channel.queue_bind(
+            name,
+            "amq.fanout" if name == "rest" else "x",
+            arguments={"x-match": name, "a": 1, "b": "2"},
+        )
     has_read(board)
     for name, headers in {"both": {"a": 1, "b": "2"}, "one": {"a": 1}, "none": {"a": 2}}.items():
         send(channel, name, exchange="x", headers=headers)
     assert {(step.message, step.place) for step in board.wait_for(4, state=QUEUED)} == {
-        ("both", "queue:all"), ("both", "queue:any"), ("one", "queue:any"), ("none", "queue:rest")}
+        ("both", "queue:all"),
+        ("both", "queue:any"),
+        ("one", "queue:any"),
+        ("none", "queue:rest"),
+    }
     wait_until(board.agrees, "the broker's counts")
 
 

@@ -58,20 +58,27 @@ def test_each_bound_queue_has_its_own_copy_of_an_event(wire):
     message = event_message("Juan")
     wire.publish(publisher, message)
     assert [(step.state, step.place) for step in wire.steps] == [
-        (state, place) for queue in CONSUMERS.values()
-        for state, place in ((PUBLISHED, "exchange"), (QUEUED, f"queue:{queue}"))]
+        (state, place)
+        for queue in CONSUMERS.values()
+        for state, place in ((PUBLISHED, "exchange"), (QUEUED, f"queue:{queue}"))
+    ]
     assert len({step.copy for step in wire.steps}) == 3
     assert {(step.message, step.short, step.name) for step in wire.steps} == {
-        (message.id, message.id[-8:], "Juan")}
+        (message.id, message.id[-8:], "Juan")
+    }
     wire.settle(loyalty, wire.deliver(loyalty, "loyalty_queue", message))
     assert wire.life(wire.last("loyalty_queue").copy) == [PUBLISHED, QUEUED, HELD, DONE]
     assert wire.life(wire.last("email_queue").copy) == [PUBLISHED, QUEUED]
 
 
-@pytest.mark.parametrize("level, words", [
-    (1, "sin pedir que se guarde en disco (nivel 1)"),
-    (2, "pide que se guarde en disco (nivel 2)"),
-    (3, "espera la confirmación del broker (nivel 3)")])
+@pytest.mark.parametrize(
+    "level, words",
+    [
+        (1, "sin pedir que se guarde en disco (nivel 1)"),
+        (2, "pide que se guarde en disco (nivel 2)"),
+        (3, "espera la confirmación del broker (nivel 3)"),
+    ],
+)
 def test_a_publish_says_what_its_level_asks_for(wire, level, words):
     wire.publish(wire.connect("publisher"), event_message(), level=level)
     assert words in wire.last("exchange").why
@@ -84,7 +91,8 @@ def test_a_confirm_is_told_where_the_copy_is_then(wire):
     wire.deliver(loyalty, "loyalty_queue", message)
     wire.answer(publisher, number)
     assert wire.last("email_queue").why == (
-        "El broker confirma a events_publisher_levels.py que lo ha guardado; está en email_queue.")
+        "El broker confirma a events_publisher_levels.py que lo ha guardado; está en email_queue."
+    )
     assert wire.steps[-2].state == HELD
     assert "; loyalty ya lo tiene, sin ack." in wire.steps[-2].why
 
@@ -103,8 +111,10 @@ def test_an_event_that_no_queue_takes_is_lost(wire):
     wire.publish(publisher, message, level=3)
     wire.handle(events.Returned, publisher, 1, message, "NO_ROUTE")
     assert (wire.steps[-1].state, wire.steps[-1].why) == (
-        LOST, "Ninguna cola lo recibe: el broker lo devuelve a events_publisher_levels.py, que así"
-              " se entera.")
+        LOST,
+        "Ninguna cola lo recibe: el broker lo devuelve a events_publisher_levels.py, que así"
+        " se entera.",
+    )
 
 
 def test_an_event_that_is_published_again_is_there_twice(wire):
@@ -147,7 +157,10 @@ def test_a_first_event_waits_until_its_new_queues_are_read(wire):
     assert [step.state for step in wire.steps] == [PUBLISHED]
     wire.read(queues)
     assert [wire.life(copy) for copy in dict.fromkeys(step.copy for step in wire.steps)] == [
-        [PUBLISHED, QUEUED, HELD, DONE], [PUBLISHED, QUEUED], [PUBLISHED, QUEUED]]
+        [PUBLISHED, QUEUED, HELD, DONE],
+        [PUBLISHED, QUEUED],
+        [PUBLISHED, QUEUED],
+    ]
 
 
 def test_a_queue_that_lived_for_a_moment_had_its_message(wire):
@@ -160,12 +173,22 @@ def test_a_queue_that_lived_for_a_moment_had_its_message(wire):
     assert [step.state for step in wire.steps] == [PUBLISHED, QUEUED, HELD, DONE]
 
 
-@pytest.mark.parametrize("kind, bound_by, key, takes", [
-    ("direct", "a", "a", True), ("direct", "a", "b", False), ("fanout", "a", "b", True),
-    ("topic", "user.*", "user.new", True), ("topic", "user.*", "user.new.es", False),
-    ("topic", "user.#", "user", True), ("topic", "#.es", "user.new.es", True),
-    ("topic", "#.new.#.es", "new.new.x.es", True), ("topic", "*", "", False),
-    ("topic", "#", "", True), ("topic", "", "", True)])
+@pytest.mark.parametrize(
+    "kind, bound_by, key, takes",
+    [
+        ("direct", "a", "a", True),
+        ("direct", "a", "b", False),
+        ("fanout", "a", "b", True),
+        ("topic", "user.*", "user.new", True),
+        ("topic", "user.*", "user.new.es", False),
+        ("topic", "user.#", "user", True),
+        ("topic", "#.es", "user.new.es", True),
+        ("topic", "#.new.#.es", "new.new.x.es", True),
+        ("topic", "*", "", False),
+        ("topic", "#", "", True),
+        ("topic", "", "", True),
+    ],
+)
 def test_an_exchange_routes_as_the_broker_does(kit, kind, bound_by, key, takes):
     """The broker routes the same message to the same queue."""
     topology = Topology([BrokerQueue("q")], {"x": kind}, [Binding("x", bound_by, "q")])
@@ -179,15 +202,25 @@ def test_an_exchange_routes_as_the_broker_does(kit, kind, bound_by, key, takes):
 
 
 def test_exchanges_may_be_bound_in_a_circle():
-    topology = Topology([BrokerQueue("q")], {"a": "fanout", "b": "fanout"}, [
-        Binding("a", "", "b", to_exchange=True), Binding("b", "", "a", to_exchange=True),
-        Binding("b", "", "q")])
+    topology = Topology(
+        [BrokerQueue("q")],
+        {"a": "fanout", "b": "fanout"},
+        [
+            Binding("a", "", "b", to_exchange=True),
+            Binding("b", "", "a", to_exchange=True),
+            Binding("b", "", "q"),
+        ],
+    )
     assert topology.route("a", "") == ("q",)
 
 
 def test_what_no_queue_takes_goes_to_the_alternate_exchange():
-    topology = Topology([BrokerQueue("q"), BrokerQueue("rest")], {"x": "direct", "y": "fanout"}, [
-        Binding("x", "a", "q"), Binding("y", "", "rest")], {"x": "y"})
+    topology = Topology(
+        [BrokerQueue("q"), BrokerQueue("rest")],
+        {"x": "direct", "y": "fanout"},
+        [Binding("x", "a", "q"), Binding("y", "", "rest")],
+        {"x": "y"},
+    )
     assert (topology.route("x", "a"), topology.route("x", "b")) == (("q",), ("rest",))
 
 
@@ -213,16 +246,19 @@ def test_a_failed_try_leaves_a_copy_that_waits(wire):
     waiting = wire.steps[-1]
     assert (waiting.state, waiting.origin, waiting.attempt) == (WAITING, first, 2)
     assert waiting.due == pytest.approx(wire.at + 5)
-    assert waiting.why == ("loyalty falló: ValueError: sin red. Espera aquí 5 s, y el broker lo"
-                           " devuelve a loyalty_queue.")
+    assert waiting.why == (
+        "loyalty falló: ValueError: sin red. Espera aquí 5 s, y el broker lo"
+        " devuelve a loyalty_queue."
+    )
     wire.settle(loyalty, tag)
     assert (wire.steps[-1].copy, wire.steps[-1].state) == (first, FAILED)
     assert wire.steps[-1].why.endswith("Lo intentará otra vez dentro de 5 s.")
     wire.at += 5
     wire.deliver(loyalty, "loyalty_queue", replace(copy, routing_key="loyalty_queue"))
     assert wire.life(waiting.copy) == [WAITING, QUEUED, HELD]
-    assert wire.steps[-2].why == ("Ya esperó 5 s: el broker lo devuelve a loyalty_queue, para el"
-                                  " intento 2.")
+    assert wire.steps[-2].why == (
+        "Ya esperó 5 s: el broker lo devuelve a loyalty_queue, para el intento 2."
+    )
 
 
 def test_a_waiting_copy_moves_when_the_broker_has_moved_it(wire):
@@ -253,11 +289,15 @@ def test_after_the_last_try_it_is_a_dead_letter_that_can_be_replayed(wire):
     viewer = wire.consume("viewer", pid=9)
     tag = wire.deliver(viewer, DEAD_LETTER_QUEUE, letter)
     assert wire.steps[-1].why.startswith("dead_letter_consumer.py lo mira.")
-    replay = replace(message, exchange="", routing_key="loyalty_queue",
-                     headers={"x-attempt": 1, "x-replays": 1})
+    replay = replace(
+        message, exchange="", routing_key="loyalty_queue", headers={"x-attempt": 1, "x-replays": 1}
+    )
     wire.publish(wire.connect("viewer", pid=9), replay, level=3)
     assert (wire.steps[-1].state, wire.steps[-1].replays, wire.steps[-1].origin) == (
-        QUEUED, 1, dead.copy)
+        QUEUED,
+        1,
+        dead.copy,
+    )
     wire.settle(viewer, tag)
     assert (wire.steps[-1].copy, wire.steps[-1].state) == (dead.copy, GONE)
     assert "lo ha reenviado a loyalty_queue" in wire.steps[-1].why
@@ -273,7 +313,9 @@ def test_a_look_at_the_dead_letters_changes_nothing_and_a_discard_says_so(wire):
     assert "solo lo miró" in wire.steps[-1].why
     wire.settle(viewer, wire.deliver(viewer, DEAD_LETTER_QUEUE, letter, again=True))
     assert (wire.steps[-1].state, wire.steps[-1].why) == (
-        GONE, "dead_letter_consumer.py lo borra con un ack, sin reenviarlo: nadie lo procesará.")
+        GONE,
+        "dead_letter_consumer.py lo borra con un ack, sin reenviarlo: nadie lo procesará.",
+    )
 
 
 def test_a_rejected_message_goes_where_the_queue_says(wire):
@@ -297,17 +339,35 @@ def test_a_consumer_without_acks_has_done_with_it_at_once(wire):
 # ---------------------------------------------------------------- why a message comes back
 
 
-@pytest.mark.parametrize("how, has_other, back, reason", [
-    ("", False, "loyalty murió antes del ack: el broker lo devuelve a loyalty_queue.",
-     "el proceso anterior murió antes del ack"),
-    ("", True, "loyalty perdió la conexión antes del ack: el broker lo devuelve a loyalty_queue.",
-     "perdió la conexión antes del ack"),
-    ("cut", True,
-     "Se cortó la conexión de loyalty antes del ack: el broker lo devuelve a loyalty_queue.",
-     "se cortó la conexión antes del ack"),
-    ("closed", False,
-     "loyalty se desconectó sin dar el ack: el broker lo devuelve a loyalty_queue.",
-     "el proceso anterior se desconectó sin dar el ack")])
+@pytest.mark.parametrize(
+    "how, has_other, back, reason",
+    [
+        (
+            "",
+            False,
+            "loyalty murió antes del ack: el broker lo devuelve a loyalty_queue.",
+            "el proceso anterior murió antes del ack",
+        ),
+        (
+            "",
+            True,
+            "loyalty perdió la conexión antes del ack: el broker lo devuelve a loyalty_queue.",
+            "perdió la conexión antes del ack",
+        ),
+        (
+            "cut",
+            True,
+            "Se cortó la conexión de loyalty antes del ack: el broker lo devuelve a loyalty_queue.",
+            "se cortó la conexión antes del ack",
+        ),
+        (
+            "closed",
+            False,
+            "loyalty se desconectó sin dar el ack: el broker lo devuelve a loyalty_queue.",
+            "el proceso anterior se desconectó sin dar el ack",
+        ),
+    ],
+)
 def test_the_end_of_a_connection_returns_what_it_held(wire, how, has_other, back, reason):
     loyalty, message = wire.consume("loyalty", pid=7), event_message()
     if has_other:
@@ -319,8 +379,9 @@ def test_the_end_of_a_connection_returns_what_it_held(wire, how, has_other, back
     assert wire.steps[-1].state == HELD
     wire.count(loyalty_queue=1)
     assert (wire.steps[-1].state, wire.steps[-1].again, wire.steps[-1].why) == (QUEUED, True, back)
-    wire.deliver(wire.consume("loyalty", pid=7 if has_other else 8), "loyalty_queue", message,
-                 again=True)
+    wire.deliver(
+        wire.consume("loyalty", pid=7 if has_other else 8), "loyalty_queue", message, again=True
+    )
     assert wire.steps[-1].again
     assert wire.steps[-1].why == f"loyalty lo recibe otra vez (reentregado), porque {reason}."
 
@@ -342,8 +403,9 @@ def test_another_consumer_of_the_queue_gets_what_a_dead_one_held(wire):
     wire.close(first)
     wire.deliver(second, "loyalty_queue", message, again=True)
     assert wire.life(wire.steps[-1].copy) == [HELD, QUEUED, HELD]
-    assert wire.steps[-1].why == ("loyalty 2 lo recibe otra vez (reentregado), porque loyalty murió"
-                                  " antes del ack.")
+    assert wire.steps[-1].why == (
+        "loyalty 2 lo recibe otra vez (reentregado), porque loyalty murió antes del ack."
+    )
 
 
 def test_a_consumer_that_ends_returns_what_it_had_not_begun(wire):
@@ -352,13 +414,15 @@ def test_a_consumer_that_ends_returns_what_it_had_not_begun(wire):
     wire.handle(events.Cancelled, loyalty, 1, "tag")
     wire.settle(loyalty, tag, verb="nack", requeue=True)
     wire.count(loyalty_queue=1)
-    assert wire.steps[-1].why == ("loyalty se cerró sin haberlo empezado: el broker lo devuelve a"
-                                  " loyalty_queue.")
+    assert wire.steps[-1].why == (
+        "loyalty se cerró sin haberlo empezado: el broker lo devuelve a loyalty_queue."
+    )
 
 
 def test_too_many_failed_deliveries_end_in_the_dead_letters(wire):
-    queue = last_queue(wire, delivery_limit=1, dead_letter_exchange="",
-                       dead_letter_routing_key=DEAD_LETTER_QUEUE)
+    queue = last_queue(
+        wire, delivery_limit=1, dead_letter_exchange="", dead_letter_routing_key=DEAD_LETTER_QUEUE
+    )
     message = event_message(**{"x-delivery-count": 1})
     worker = wire.consume("coupons.py", queue)
     wire.deliver(worker, queue, message, again=True)
@@ -378,12 +442,15 @@ def test_a_message_that_the_broker_no_longer_counts_is_gone(wire):
     assert wire.steps[-1].state == QUEUED  # the count may be late
     wire.count(after_s=1.1, consumers={"email_queue": 0}, **counts)
     assert (wire.steps[-1].state, wire.steps[-1].why) == (
-        GONE, "Ya no está en email_queue, y el tablero no sabe por qué: no lo ha visto salir.")
+        GONE,
+        "Ya no está en email_queue, y el tablero no sabe por qué: no lo ha visto salir.",
+    )
     counts["loyalty_queue"] = 0
     for _ in range(2):
         wire.count(after_s=1.1, consumers={"loyalty_queue": 1}, **counts)
     assert wire.steps[-1].why == (
-        "Lo ha tomado de loyalty_queue un programa que no pasa por el tablero.")
+        "Lo ha tomado de loyalty_queue un programa que no pasa por el tablero."
+    )
 
 
 def test_a_private_queue_is_counted_later(wire):
@@ -414,10 +481,19 @@ def test_on_a_slow_machine_the_counts_are_ahead_of_the_wire(wire):
     assert {step.state for step in wire.steps} == {PUBLISHED, QUEUED}
 
 
-@pytest.mark.parametrize("arguments, words", [
-    ({"message_ttl": 1000}, "Caducó en coupons, donde nada espera más de 1 s: el broker lo borra."),
-    ({"max_length": 1}, "coupons está llena (x-max-length: 1): el broker quita el más antiguo y lo"
-                        " borra.")])
+@pytest.mark.parametrize(
+    "arguments, words",
+    [
+        (
+            {"message_ttl": 1000},
+            "Caducó en coupons, donde nada espera más de 1 s: el broker lo borra.",
+        ),
+        (
+            {"max_length": 1},
+            "coupons está llena (x-max-length: 1): el broker quita el más antiguo y lo borra.",
+        ),
+    ],
+)
 def test_the_arguments_of_a_queue_explain_what_left_it(wire, arguments, words):
     queue = last_queue(wire, **arguments)
     for _ in range(2):
@@ -432,8 +508,10 @@ def test_a_message_may_say_how_long_it_waits(board):
     kit.declare()
     kit.publish(b"prisa", queue="email_queue", properties=pika.BasicProperties(expiration="400"))
     [dead] = board.wait_for(state=DEAD)
-    assert dead.why == ("Caducó en email_queue: se publicó para esperar 0,4 s como mucho, y el"
-                        " broker lo pasa a dead_letter_queue.")
+    assert dead.why == (
+        "Caducó en email_queue: se publicó para esperar 0,4 s como mucho, y el"
+        " broker lo pasa a dead_letter_queue."
+    )
     kit.call_ok("dead_letter_consumer.py", "--discard", "--yes")
     assert "lo borra con un ack" in board.wait_for(state=GONE)[0].why
 
@@ -441,10 +519,15 @@ def test_a_message_may_say_how_long_it_waits(board):
 def test_a_deleted_queue_takes_its_messages_along(wire):
     queues = wire.tracker.picture.topology.queues
     wire.publish(wire.connect("publisher"), event_message())
-    wire.read(Topology([queue for name, queue in queues.items() if name != "email_queue"],
-                       {EXCHANGE: "fanout"}))
+    wire.read(
+        Topology(
+            [queue for name, queue in queues.items() if name != "email_queue"], {EXCHANGE: "fanout"}
+        )
+    )
     assert (wire.steps[-1].state, wire.steps[-1].why) == (
-        GONE, "Alguien borró la cola email_queue, con lo que tenía.")
+        GONE,
+        "Alguien borró la cola email_queue, con lo que tenía.",
+    )
 
 
 def test_a_message_that_waited_before_the_board_is_known_once_it_is_delivered(wire):
@@ -508,8 +591,9 @@ def test_a_broker_that_stops_is_the_reason_and_not_the_consumer(wire):
     wire.close(email)
     wire.handle(BrokerGone, 0)
     assert wire.steps[-1].state == QUEUED
-    assert wire.steps[-1].why == ("El broker se paró antes del ack: sigue en email_queue, y se"
-                                  " entregará otra vez.")
+    assert wire.steps[-1].why == (
+        "El broker se paró antes del ack: sigue en email_queue, y se entregará otra vez."
+    )
 
 
 def test_a_frozen_broker_that_is_killed_has_not_read_what_was_sent(wire):
@@ -537,7 +621,8 @@ def test_a_process_is_one_program_with_all_its_connections(wire):
     assert [(each.id, each.name, each.role, each.queue, each.ours) for each in found] == [
         ("p1", "loyalty", "consumer", "loyalty_queue", False),
         ("p3", "loyalty 2", "consumer", "loyalty_queue", True),
-        ("p5", "events_publisher_levels.py", "other", "", False)]
+        ("p5", "events_publisher_levels.py", "other", "", False),
+    ]
 
 
 def test_a_program_that_connects_again_is_still_the_same(wire):
@@ -548,9 +633,16 @@ def test_a_program_that_connects_again_is_still_the_same(wire):
     assert gone_from(wire) == {"p1": ""}
 
 
-@pytest.mark.parametrize("name, shown", [
-    ("amqplib", "Node (tasks)"), ("RabbitMQ", "Java o .NET (tasks)"), ("", "Un programa (tasks)"),
-    ("mi_consumidor.py", "mi_consumidor.py"), ("x\u202ey\n", "x\ufffdy\ufffd")])
+@pytest.mark.parametrize(
+    "name, shown",
+    [
+        ("amqplib", "Node (tasks)"),
+        ("RabbitMQ", "Java o .NET (tasks)"),
+        ("", "Un programa (tasks)"),
+        ("mi_consumidor.py", "mi_consumidor.py"),
+        ("x\u202ey\n", "x\ufffdy\ufffd"),
+    ],
+)
 def test_every_program_has_a_name_that_a_sentence_can_use(wire, name, shown):
     wire.consume(name, "tasks")
     [program] = wire.processes.programs(wire.at, (), ())
@@ -617,8 +709,10 @@ def test_an_event_in_its_headers_has_its_name_and_id(wire):
     event = json.loads(event_message("Zoë").body)
     data = event.pop("data")
     headers = {f"cloudEvents:{name}": value for name, value in event.items()}
-    wire.publish(wire.connect("publisher"),
-                 Message("other", EXCHANGE, "", headers, json.dumps(data).encode()))
+    wire.publish(
+        wire.connect("publisher"),
+        Message("other", EXCHANGE, "", headers, json.dumps(data).encode()),
+    )
     assert (wire.steps[-1].name, wire.steps[-1].message) == ("Zoë", event["id"])
 
 
@@ -642,20 +736,22 @@ def mortal_board(own_kit):
 def test_the_first_events_of_a_class(board):
     """From the first declaration on, in five minutes: publish, consume, consume later."""
     kit = board.kit
-    kit.run_ok("events_publisher_levels.py", "--level", "3", "--nombre", "Juan",
-               "--email", "juan@eco.com")
+    kit.run_ok(
+        "events_publisher_levels.py", "--level", "3", "--nombre", "Juan", "--email", "juan@eco.com"
+    )
     board.wait_for(3, state=QUEUED, name="Juan")
     kit.start_consumer("email")
     [done] = board.wait_for(state=DONE)
     assert [state for state in board.life(done.copy) if state != QUEUED] == [PUBLISHED, HELD, DONE]
-    assert ("email", "consumer") in [
-        (each.name, each.role) for each in board.scene().programs]
+    assert ("email", "consumer") in [(each.name, each.role) for each in board.scene().programs]
     kit.start_consumer("loyalty")
     kit.start_consumer("analytics")
     board.wait_for(3, state=DONE)
     wait_until(board.agrees, "the counts to agree", board.text)
     assert [(queue.name, queue.bound) for queue in board.scene().queues] == [
-        *((queue, True) for queue in CONSUMERS.values()), (DEAD_LETTER_QUEUE, False)]
+        *((queue, True) for queue in CONSUMERS.values()),
+        (DEAD_LETTER_QUEUE, False),
+    ]
     assert [retry.delay_s for retry in board.scene().queues[0].retries] == [0.3, 0.6, 0.9]
 
 
@@ -688,8 +784,9 @@ def test_a_failing_event_from_its_first_try_to_its_replay(board):
 def test_a_killed_consumer_returns_its_event_and_the_next_one_says_why(board):
     kit = board.kit
     loyalty = kit.start_consumer("loyalty")
-    kit.run_ok("simulate_fail_publisher.py", "--consumer", "loyalty", "--mode", "slow",
-               "--seconds", "3")
+    kit.run_ok(
+        "simulate_fail_publisher.py", "--consumer", "loyalty", "--mode", "slow", "--seconds", "3"
+    )
     [held] = {step.copy for step in board.wait_for(state=HELD)}
     loyalty.kill()
     [back] = board.wait_for(copy=held, again=True)
@@ -697,8 +794,9 @@ def test_a_killed_consumer_returns_its_event_and_the_next_one_says_why(board):
     assert back.why == "loyalty murió antes del ack: el broker lo devuelve a loyalty_queue."
     kit.start_consumer("loyalty")
     again = board.wait_for(copy=held, state=HELD, again=True)[0]
-    assert again.why == ("loyalty lo recibe otra vez (reentregado), porque el proceso anterior"
-                         " murió antes del ack.")
+    assert again.why == (
+        "loyalty lo recibe otra vez (reentregado), porque el proceso anterior murió antes del ack."
+    )
     board.wait_for(copy=held, state=DONE)
 
 
@@ -712,7 +810,8 @@ def test_a_purge_and_a_deleted_queue_are_noticed(board, kit):
         channel.queue_delete("analytics_queue")
     assert {step.why for step in board.wait_for(2, state=GONE)} == {
         "Ya no está en email_queue, y el tablero no sabe por qué: no lo ha visto salir.",
-        "Alguien borró la cola analytics_queue, con lo que tenía."}
+        "Alguien borró la cola analytics_queue, con lo que tenía.",
+    }
 
 
 def test_a_management_api_that_is_silent_for_a_moment_is_no_news(board, kit, monkeypatch):
@@ -730,8 +829,9 @@ def test_a_management_api_that_is_silent_for_a_moment_is_no_news(board, kit, mon
     assert board.scene().notice == ""
     assert len(board.scene().queues) == 4
     monkeypatch.setattr(polling, "RECOVERS_S", 0)
-    wait_until(lambda: board.scene().notice.startswith("La página de gestión del broker no"),
-               "the notice")
+    wait_until(
+        lambda: board.scene().notice.startswith("La página de gestión del broker no"), "the notice"
+    )
 
 
 @pytest.mark.parametrize("kind, lost", [("classic", 3), ("quorum", 0)])
@@ -741,8 +841,15 @@ def test_a_restarted_broker_has_what_was_on_its_disk(mortal_board, kind, lost):
     kit = board.kit.using(queue_type=kind)
     kit.declare()
     for level in "12":
-        kit.run_ok("events_publisher_levels.py", "--level", level, "--nombre", f"Nivel {level}",
-                   "--email", "a@eco.com")
+        kit.run_ok(
+            "events_publisher_levels.py",
+            "--level",
+            level,
+            "--nombre",
+            f"Nivel {level}",
+            "--email",
+            "a@eco.com",
+        )
     board.wait_for(6, state=QUEUED)
     node.stop()
     board.story.heard(BrokerGone(time.time(), 0))
@@ -750,7 +857,10 @@ def test_a_restarted_broker_has_what_was_on_its_disk(mortal_board, kind, lost):
     node.start()
     board.story.heard(BrokerBack(time.time(), 0))
     stays = "El broker ha vuelto: el mensaje estaba en disco"
-    wait_until(lambda: sum(step.why.startswith(stays) for step in board.steps()) == 6 - lost,
-               "the messages that survived", board.text)
+    wait_until(
+        lambda: sum(step.why.startswith(stays) for step in board.steps()) == 6 - lost,
+        "the messages that survived",
+        board.text,
+    )
     assert [step.name for step in board.steps(state=LOST)] == ["Nivel 1"] * lost
     wait_until(board.agrees, "the counts to agree", board.text)

@@ -24,14 +24,22 @@ def on_linux(python: str, *arguments: str) -> int:
     from tools.commands.test import NODE, STARTED
 
     with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as folder:
-        copy = shutil.copytree(ROOT, Path(folder, "mi código"), ignore=shutil.ignore_patterns(
-            ".git", ".venv", ".state", ".env", "*_cache", "__pycache__", "node_modules"))
+        copy = shutil.copytree(
+            ROOT,
+            Path(folder, "mi código"),
+            ignore=shutil.ignore_patterns(
+                ".git", ".venv", ".state", ".env", "*_cache", "__pycache__", "node_modules"
+            ),
+        )
         settings = os.environ | {NODE: f"Z:{folder}/node", "PYTHONUTF8": "1"}
         settings.pop("PYTHONDONTWRITEBYTECODE", None)  # each start would compile the library
         with new_node(Path(folder, "node")):
             Path(folder, STARTED).touch()
-            return subprocess.call([os.path.abspath(python), "tests/windows/run.py", *arguments],
-                                   cwd=copy, env=settings)
+            return subprocess.call(
+                [os.path.abspath(python), "tests/windows/run.py", *arguments],
+                cwd=copy,
+                env=settings,
+            )
 
 
 def on_windows(*arguments: str) -> int:

@@ -41,9 +41,14 @@ def at_a_console(kit, program: str, **environment) -> bytes:
     """Return what a program with a console in code page 850 writes into a pipe."""
     begin = "import ctypes, sys; ctypes.windll.kernel32.SetConsoleOutputCP(850);"
     return subprocess.run(
-        [sys.executable, "-c", f"{begin} sys.stdin = open('CONIN$'); {program}"], cwd=ROOT,
-        env=kit.environment(**AS_INSTALLED | environment), stdin=subprocess.DEVNULL,
-        capture_output=True, creationflags=subprocess.CREATE_NO_WINDOW, timeout=60).stdout
+        [sys.executable, "-c", f"{begin} sys.stdin = open('CONIN$'); {program}"],
+        cwd=ROOT,
+        env=kit.environment(**AS_INSTALLED | environment),
+        stdin=subprocess.DEVNULL,
+        capture_output=True,
+        creationflags=subprocess.CREATE_NO_WINDOW,
+        timeout=60,
+    ).stdout
 
 
 def test_a_file_gets_what_the_screen_shows_and_json_gets_no_mark(kit):
@@ -53,17 +58,23 @@ def test_a_file_gets_what_the_screen_shows_and_json_gets_no_mark(kit):
     assert json.loads(redirected(kit, SETUP, "--show", "json").decode("ascii"))
 
 
-@pytest.mark.parametrize("shell, read", [
-    ("", "OK X ├─ año -> ?".encode("cp850")), ("MINGW64", "✔ ✘ ├─ año → 🐇".encode())],
-    ids=["PowerShell and more", "Git Bash"])
+@pytest.mark.parametrize(
+    "shell, read",
+    [("", "OK X ├─ año -> ?".encode("cp850")), ("MINGW64", "✔ ✘ ├─ año → 🐇".encode())],
+    ids=["PowerShell and more", "Git Bash"],
+)
 def test_a_pipe_gets_the_encoding_in_which_its_shell_reads(offline, shell, read):
-    program = ("from terminal import console; console.set_up();"
-               " console.print_line('✔ ✘ ├─ año → 🐇')")
+    program = (
+        "from terminal import console; console.set_up(); console.print_line('✔ ✘ ├─ año → 🐇')"
+    )
     assert at_a_console(offline, program, MSYSTEM=shell).strip() == read
 
 
 def test_colours_are_switched_on_without_a_shell(offline):
-    assert at_a_console(offline, """import msvcrt
+    assert (
+        at_a_console(
+            offline,
+            """import msvcrt
 from terminal import console
 started, pipe, sys.stdout = [], sys.stdout, open(__import__("os").open("CONOUT$", 2), "w")
 sys.addaudithook(lambda name, _: name in ("os.system", "subprocess.Popen") and started.append(name))
@@ -71,7 +82,10 @@ handle, mode = ctypes.c_void_p(msvcrt.get_osfhandle(sys.stdout.fileno())), ctype
 ctypes.windll.kernel32.SetConsoleMode(handle, 3)
 console.set_up()
 ctypes.windll.kernel32.GetConsoleMode(handle, ctypes.byref(mode))
-print(mode.value, started, file=pipe, flush=True)""").strip() == b"7 []"
+print(mode.value, started, file=pipe, flush=True)""",
+        ).strip()
+        == b"7 []"
+    )
 
 
 @pytest.mark.parametrize("command", [("kit.py", "broker", "status"), ("kit.py", "nada"), (SETUP,)])
@@ -136,8 +150,9 @@ def zips(tmp_path, monkeypatch):
     return made
 
 
-def test_two_zips_are_unpacked_and_the_start_script_of_one_finds_the_erlang_of_the_other(zips,
-                                                                                        tmp_path):
+def test_two_zips_are_unpacked_and_the_start_script_of_one_finds_the_erlang_of_the_other(
+    zips, tmp_path
+):
     discovery.require_server(yes=False)
     with pytest.raises(node.NodeError, match="found erlang for kit-"):
         node.Node(tmp_path / "node").start()

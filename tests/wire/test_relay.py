@@ -247,7 +247,8 @@ def test_more_connections_than_fit_wait_for_a_place_and_a_sentence_says_so(cable
         cable.server.accept()
     assert cable.relay.notice() == (
         "Por el tablero ya pasan 3 conexiones y no caben más: cierra programas que no uses, y"
-        " entrarán los que esperan.")
+        " entrarán los que esperan."
+    )
     for end in ends.pop():
         end.close()
     cable.server.settimeout(10)
@@ -262,14 +263,21 @@ def test_copies_that_the_board_does_not_take_are_bounded_and_hold_nothing_up(cab
     program, broker = cable.connect()
     frame = Method(1, spec.Queue.Declare(queue="q", arguments={"long": "x" * 100_000})).marshal()
     count = 4 * relay_process.TOO_MANY_COPIES // len(frame)
-    sender = threading.Thread(target=lambda: (
-        program.sendall(relay_process.GREETING + frame * count), program.shutdown(socket.SHUT_WR)))
+    sender = threading.Thread(
+        target=lambda: (
+            program.sendall(relay_process.GREETING + frame * count),
+            program.shutdown(socket.SHUT_WR),
+        )
+    )
     sender.start()
     assert len(read_all(broker)) == len(relay_process.GREETING) + len(frame) * count
     sender.join()
     if sys.platform == "linux":
         status = Path(f"/proc/{cable.relay.pid}/status").read_text(encoding="utf-8")
-        assert int(re.search(r"VmHWM:\s*(\d+) kB", status)[1]) * 1024 < 3 * relay_process.TOO_MANY_COPIES
+        assert (
+            int(re.search(r"VmHWM:\s*(\d+) kB", status)[1]) * 1024
+            < 3 * relay_process.TOO_MANY_COPIES
+        )
     broker.close()
     cable.go.set()
     wait_until(lambda: len(cable.moves) == 3, "the moves", lambda: str(cable.moves))
@@ -291,9 +299,14 @@ def test_when_the_board_is_killed_its_relay_serves_what_is_open_and_ends(name):
     if os.name == "nt" and name == "SIGINT":
         pytest.skip("Windows cannot send a Ctrl-C to a process")
     with socket.create_server(("127.0.0.1", 0)) as server:
-        board = subprocess.Popen([sys.executable, "-c", BOARD, str(server.getsockname()[1])],
-                                 cwd=ROOT, stdout=subprocess.PIPE, stderr=subprocess.PIPE,
-                                 text=True, **own_group())
+        board = subprocess.Popen(
+            [sys.executable, "-c", BOARD, str(server.getsockname()[1])],
+            cwd=ROOT,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.PIPE,
+            text=True,
+            **own_group(),
+        )
         port, pid = map(int, board.stdout.readline().split())
         program = socket.create_connection(("127.0.0.1", port), 10)
         broker, _ = server.accept()
@@ -331,8 +344,11 @@ class Heard:
         return [move for move in self.moves if isinstance(move, kinds)]
 
     def wait_for(self, kind: type, count: int = 1) -> list:
-        wait_until(lambda: len(self.told(kind)) >= count, f"{count} × {kind.__name__}",
-                   lambda: "\n".join(map(str, self.moves)))
+        wait_until(
+            lambda: len(self.told(kind)) >= count,
+            f"{count} × {kind.__name__}",
+            lambda: "\n".join(map(str, self.moves)),
+        )
         return self.told(kind)
 
 
@@ -351,15 +367,24 @@ def without_times(moves: list) -> list:
 
 
 def test_each_step_of_a_message_is_told_with_what_it_carries(heard):
-    headers = {"x-attempt": 2, "deep": {"list": [1, None, True, {"a": b"\xff"}]},
-               "when": datetime(2026, 1, 2, tzinfo=timezone.utc), "price": Decimal("1.25")}
+    headers = {
+        "x-attempt": 2,
+        "deep": {"list": [1, None, True, {"a": b"\xff"}]},
+        "when": datetime(2026, 1, 2, tzinfo=timezone.utc),
+        "price": Decimal("1.25"),
+    }
     vhost = heard.kit.url.rpartition("/")[2]
     with heard.kit.channel() as channel:
         channel.queue_declare("q", durable=True)
         channel.queue_declare("q", passive=True)
         channel.confirm_delivery()
-        channel.basic_publish("", "q", b"hola", pika.BasicProperties(
-            message_id="m1", delivery_mode=2, headers=headers), mandatory=True)
+        channel.basic_publish(
+            "",
+            "q",
+            b"hola",
+            pika.BasicProperties(message_id="m1", delivery_mode=2, headers=headers),
+            mandatory=True,
+        )
         method, _, _ = channel.basic_get("q")
         channel.basic_nack(method.delivery_tag, requeue=True)
         arrived: SimpleQueue = SimpleQueue()
@@ -397,8 +422,9 @@ class Raw:
         self.read(spec.Connection.Start)
         self.send(0, spec.Connection.StartOk({"product": "raw"}, mechanism, response, "en_US"))
         self.read(spec.Connection.Tune)
-        self.send(0, spec.Connection.TuneOk(2047, 131072, 0), spec.Connection.Open(
-            parts.virtual_host))
+        self.send(
+            0, spec.Connection.TuneOk(2047, 131072, 0), spec.Connection.Open(parts.virtual_host)
+        )
         self.read(spec.Connection.OpenOk)
         self.send(1, spec.Channel.Open())
         self.read(spec.Channel.OpenOk)
@@ -407,10 +433,14 @@ class Raw:
         self.socket.sendall(b"".join(Method(channel, method).marshal() for method in methods))
 
     def publish(self, queue: str, *bodies: bytes) -> None:
-        self.socket.sendall(b"".join(
-            Method(1, spec.Basic.Publish(routing_key=queue)).marshal()
-            + Header(1, len(body), pika.BasicProperties()).marshal() + Body(1, body).marshal()
-            for body in bodies))
+        self.socket.sendall(
+            b"".join(
+                Method(1, spec.Basic.Publish(routing_key=queue)).marshal()
+                + Header(1, len(body), pika.BasicProperties()).marshal()
+                + Body(1, body).marshal()
+                for body in bodies
+            )
+        )
 
     def read(self, kind: type):
         """The next method of this kind; what comes before it is left out."""
@@ -430,8 +460,12 @@ def test_names_that_the_broker_chooses_and_requests_without_an_answer_are_read(h
     pieces: list[bytes] = []
     encode_table(pieces, login)
     program = Raw(heard.kit.url, "AMQPLAIN", b"".join(pieces[1:]))  # without the table's size
-    program.send(1, spec.Queue.Declare(exclusive=True), spec.Basic.Consume(),
-                 spec.Basic.Consume(consumer_tag="mine", no_ack=True, nowait=True))
+    program.send(
+        1,
+        spec.Queue.Declare(exclusive=True),
+        spec.Basic.Consume(),
+        spec.Basic.Consume(consumer_tag="mine", no_ack=True, nowait=True),
+    )
     queue = program.read(spec.Queue.DeclareOk).queue
     tag = program.read(spec.Basic.ConsumeOk).consumer_tag
     program.publish(queue, *[b"%d" % number for number in range(4)])
@@ -443,7 +477,9 @@ def test_names_that_the_broker_chooses_and_requests_without_an_answer_are_read(h
     [opened] = heard.told(Opened)
     assert (opened.name, opened.user, opened.pid) == ("raw", "guest", 0)
     assert [(move.tag, move.queue) for move in heard.told(Consuming)] == [
-        (tag, queue), ("mine", queue)]
+        (tag, queue),
+        ("mine", queue),
+    ]
     assert {move.queue for move in heard.told(Delivered)} == {queue}
     held = {move.delivery_tag for move in heard.told(Delivered)[:4] if move.manual_ack}
     [settled] = heard.told(Settled)
@@ -461,7 +497,7 @@ def test_messages_that_no_queue_takes_come_back_and_a_large_one_is_cut_short(hea
     heard.wait_for(Closed)
     [returned], [delivered] = heard.told(Returned), heard.told(Delivered)
     assert (returned.reason, returned.message.routing_key) == ("NO_ROUTE", "nowhere")
-    assert returned.message.body == delivered.message.body == body[:relay_process.BODY_BYTES]
+    assert returned.message.body == delivered.message.body == body[: relay_process.BODY_BYTES]
     assert returned.message.id == delivered.message.id != "" and not delivered.manual_ack
 
 
@@ -488,7 +524,11 @@ def test_it_is_told_how_a_connection_ended(heard):
     refused.read(spec.Connection.Close)
     heard.wait_for(Closed, 4)
     assert {move.connection: move.how for move in heard.told(Closed)} == {
-        1: "closed", 2: "", 3: "cut", 4: "cut"}
+        1: "closed",
+        2: "",
+        3: "cut",
+        4: "cut",
+    }
     cut.socket.close()
 
 
@@ -510,29 +550,54 @@ def test_the_scripts_of_the_kit_are_told_by_name_and_process(heard):
     """Whatever they do with an event, each delivery gets one answer."""
     heard.kit = heard.kit.using(delays="0.1")
     consumer = heard.kit.start_consumer("loyalty")
-    succeeded(heard.kit.run("simulate_fail_publisher.py", "--mode", "transient", "--consumer",
-                            "loyalty", "--count", "5"))
+    succeeded(
+        heard.kit.run(
+            "simulate_fail_publisher.py",
+            "--mode",
+            "transient",
+            "--consumer",
+            "loyalty",
+            "--count",
+            "5",
+        )
+    )
     wait_until(lambda: heard.kit.depth("dead_letter_queue") == 5, "5 dead letters")
     assert consumer.interrupt() == 0
     heard.wait_for(Closed, len(heard.told(Opened)))
     assert ("loyalty_consumer_simple.py", consumer.process.pid) in {
-        (move.name, move.pid) for move in heard.told(Opened)}
-    delivered = [(move.connection, move.channel, move.delivery_tag) for move in heard.told(Delivered)]
-    settled = [(move.connection, move.channel, number) for move in heard.told(Settled)
-               for number in move.delivery_tags]
+        (move.name, move.pid) for move in heard.told(Opened)
+    }
+    delivered = [
+        (move.connection, move.channel, move.delivery_tag) for move in heard.told(Delivered)
+    ]
+    settled = [
+        (move.connection, move.channel, number)
+        for move in heard.told(Settled)
+        for number in move.delivery_tags
+    ]
     assert len(delivered) >= 10 and sorted(delivered) == sorted(settled)
-    answered = [(move.connection, move.channel, number) for move in heard.told(Confirmed)
-                for number in move.delivery_tags]
-    assert sorted(answered) == sorted((move.connection, move.channel, move.delivery_tag)
-                                      for move in heard.told(Published) if move.delivery_tag)
+    answered = [
+        (move.connection, move.channel, number)
+        for move in heard.told(Confirmed)
+        for number in move.delivery_tags
+    ]
+    assert sorted(answered) == sorted(
+        (move.connection, move.channel, move.delivery_tag)
+        for move in heard.told(Published)
+        if move.delivery_tag
+    )
 
 
 def test_what_is_too_much_to_be_read_is_counted_and_then_read_again(heard):
     """Each message is told or counted, and so is its ack."""
     count, body = 5000, bytes(2000)
     program = Raw(heard.kit.url)
-    program.send(1, spec.Queue.Declare(queue="q", exclusive=True), spec.Confirm.Select(),
-                 spec.Basic.Consume(queue="q"))
+    program.send(
+        1,
+        spec.Queue.Declare(queue="q", exclusive=True),
+        spec.Confirm.Select(),
+        spec.Basic.Consume(queue="q"),
+    )
     program.read(spec.Basic.ConsumeOk)
     heard.wait_for(Consuming)
     heard.go.clear()

@@ -30,23 +30,35 @@ TROUBLE_S = 1  # until one that says what is wrong has ended
 SLOW_S = 30  # of the simulated failure: time to ask the class, and to kill the consumer
 MAX_EVENTS = 100_000  # of one click
 RATES = [half / 2 for half in range(21)]  # events a second, of the slider
-SCRIPTS = {"email": "email_consumer_simple", "loyalty": "loyalty_consumer_simple",
-           "analytics": "analytics_consumer"}
+SCRIPTS = {
+    "email": "email_consumer_simple",
+    "loyalty": "loyalty_consumer_simple",
+    "analytics": "analytics_consumer",
+}
 LISTENS = ": escucha "  # in the line that a consumer prints once it consumes
 OUTCOMES = {  # of events and of dead letters; lo: one, or many
-    "sent": "no se pide confirmación", "confirmed": "el broker {lo} confirmó",
-    "returned": "ninguna cola {lo} recibe", "unconfirmed": "el broker no contestó",
-    "replayed": "su cola {lo} tiene otra vez", "discarded": "el broker {lo} borró",
+    "sent": "no se pide confirmación",
+    "confirmed": "el broker {lo} confirmó",
+    "returned": "ninguna cola {lo} recibe",
+    "unconfirmed": "el broker no contestó",
+    "replayed": "su cola {lo} tiene otra vez",
+    "discarded": "el broker {lo} borró",
     "worn_out": "dead_letter_queue {lo} conserva, tras tres reenvíos",
     "refused": "dead_letter_queue {lo} conserva, porque su cola falta o está llena",
-    "unknown_queue": "dead_letter_queue {lo} conserva, porque no se sabe de qué cola vino"}
-BROKER = {"restart": "El broker se ha reiniciado.", "kill": "El broker ha muerto de golpe.",
-          "start": "El broker está en marcha.", "thaw": "El broker contesta otra vez.",
-          "freeze": "El broker está congelado: acepta conexiones y no contesta."}
+    "unknown_queue": "dead_letter_queue {lo} conserva, porque no se sabe de qué cola vino",
+}
+BROKER = {
+    "restart": "El broker se ha reiniciado.",
+    "kill": "El broker ha muerto de golpe.",
+    "start": "El broker está en marcha.",
+    "thaw": "El broker contesta otra vez.",
+    "freeze": "El broker está congelado: acepta conexiones y no contesta.",
+}
 
 
 class WrongRequest(KitError):
     """No button asks for this."""
+
     exit_code = EXIT_USAGE
 
 
@@ -58,16 +70,32 @@ class Actions:
     """find: a program, by its id on the page. cut: closes a connection, by its number. act: does
     one of BROKER to the broker. more: other actions, by name."""
 
-    def __init__(self, log: Log, scripts: Scripts, find: Callable[[str], Process | None],
-                 cut: Callable[[int], None], act: Callable[[str], None],
-                 more: Mapping[str, Callable[[dict[str, Any]], str]] = MappingProxyType({})):
+    def __init__(
+        self,
+        log: Log,
+        scripts: Scripts,
+        find: Callable[[str], Process | None],
+        cut: Callable[[int], None],
+        act: Callable[[str], None],
+        more: Mapping[str, Callable[[dict[str, Any]], str]] = MappingProxyType({}),
+    ):
         self._log, self._scripts, self._find, self._cut = log, scripts, find, cut
         self._act, self._one_act = act, threading.Lock()
         self._actions = {
-            "publish": self._publish, "fail": self._fail, "replay": self._replay,
-            "discard": self._discard, "start": self._start, "stop": self._stop, "kill": self._kill,
-            "slow": self._slow, "fast": self._fast, "cut": self._cut_off, "broker": self._break,
-            "rate": self._keep_publishing, **more}
+            "publish": self._publish,
+            "fail": self._fail,
+            "replay": self._replay,
+            "discard": self._discard,
+            "start": self._start,
+            "stop": self._stop,
+            "kill": self._kill,
+            "slow": self._slow,
+            "fast": self._fast,
+            "cut": self._cut_off,
+            "broker": self._break,
+            "rate": self._keep_publishing,
+            **more,
+        }
         self._stream, self._one_stream = list[Script](), threading.Lock()  # the slider's publisher
         self._clicks: dict[str, tuple[float, Future[str]]] = {}  # the last ones
         self._clicks_lock = threading.Lock()
@@ -77,8 +105,11 @@ class Actions:
         the first one's answer. Raises KitError."""
         now, click = time.monotonic(), json.dumps(request, sort_keys=True)
         with self._clicks_lock:
-            self._clicks = {click: (at, answer) for click, (at, answer) in self._clicks.items()
-                            if now - at < DOUBLE_CLICK_S}
+            self._clicks = {
+                click: (at, answer)
+                for click, (at, answer) in self._clicks.items()
+                if now - at < DOUBLE_CLICK_S
+            }
             is_first = click not in self._clicks
             _, answer = self._clicks.setdefault(click, (now, Future()))
         if is_first:
@@ -96,17 +127,29 @@ class Actions:
         if not isinstance(nombre, str) or not NAME.fullmatch(nombre):
             raise WrongRequest(f"{BAD_NAME}.")
         # With =, also a name that begins with a dash is one.
-        return self._run(f"{_events(count)} con el nivel {level}", count, "events_publisher_levels",
-                         f"--level={level}", f"--count={count}", f"--nombre={nombre}",
-                         f"--email={email_of(nombre)}")
+        return self._run(
+            f"{_events(count)} con el nivel {level}",
+            count,
+            "events_publisher_levels",
+            f"--level={level}",
+            f"--count={count}",
+            f"--nombre={nombre}",
+            f"--email={email_of(nombre)}",
+        )
 
     def _fail(self, request: dict[str, Any]) -> str:
         mode, count = _one_of(request, "mode", MODES), _count(request)
         consumer = _one_of({"consumer": "all"} | request, "consumer", (*CONSUMERS, "all"))
         more = [f"--seconds={SLOW_S}"] if mode == "slow" else _flag(request, "times")
-        return self._run(f"{_events(count)} con un fallo simulado", count,
-                         "simulate_fail_publisher", f"--mode={mode}", f"--count={count}",
-                         f"--consumer={consumer}", *more)
+        return self._run(
+            f"{_events(count)} con un fallo simulado",
+            count,
+            "simulate_fail_publisher",
+            f"--mode={mode}",
+            f"--count={count}",
+            f"--consumer={consumer}",
+            *more,
+        )
 
     def _keep_publishing(self, request: dict[str, Any]) -> str:
         """With "times", each event fails so often in "consumer"."""
@@ -115,16 +158,21 @@ class Actions:
             raise WrongRequest(f"El ritmo va de 0 a {RATES[-1]:g} eventos por segundo.")
         command = ["events_publisher_levels", "--level=3", "--nombre=Eva", "--email=eva@eco.com"]
         if "times" in request:
-            command = ["simulate_fail_publisher", "--mode=flaky", *_flag(request, "times"),
-                       f"--consumer={_one_of(request, 'consumer', CONSUMERS)}"]
+            command = [
+                "simulate_fail_publisher",
+                "--mode=flaky",
+                *_flag(request, "times"),
+                f"--consumer={_one_of(request, 'consumer', CONSUMERS)}",
+            ]
         with self._one_stream:
             self._scripts.end(self._stream)
             confirmed = sum(script.outcomes["confirmed"] for script in self._stream)
             self._stream.clear()
             if not rate:
                 return f"Ya no se publica. Eventos que confirmó el broker: {confirmed}."
-            self._stream.append(self._scripts.start(
-                *command, "--json", f"--rate={rate}", f"--count={MAX_EVENTS}"))
+            self._stream.append(
+                self._scripts.start(*command, "--json", f"--rate={rate}", f"--count={MAX_EVENTS}")
+            )
         return f"Eventos por segundo: {rate:g}".replace(".", ",") + "."
 
     def _replay(self, _: dict[str, Any]) -> str:
@@ -150,8 +198,11 @@ class Actions:
         count = count or outcomes.total()
         if not subject:
             subject = "Un mensaje fallido" if count == 1 else f"{count} mensajes fallidos"
-        shown = [OUTCOMES.get(outcome, outcome).format(lo="lo" if count == 1 else "los")
-                 + f" ({number})" * (len(outcomes) > 1) for outcome, number in outcomes.items()]
+        shown = [
+            OUTCOMES.get(outcome, outcome).format(lo="lo" if count == 1 else "los")
+            + f" ({number})" * (len(outcomes) > 1)
+            for outcome, number in outcomes.items()
+        ]
         return f"{subject}: {'; '.join(shown)}."
 
     # ------------------------------------------------------------ programs
@@ -203,8 +254,11 @@ class Actions:
     def _what_returns(self, request: dict[str, Any]) -> str:
         _, program = self._program(request)
         scene = self._log.scene
-        if scene and not scene.busy and not any(
-                queue.unacked for queue in scene.queues if queue.name == program.queue):
+        if (
+            scene
+            and not scene.busy
+            and not any(queue.unacked for queue in scene.queues if queue.name == program.queue)
+        ):
             return "no tenía nada sin ack"
         return "lo que tenía sin ack vuelve a su cola"
 
@@ -218,8 +272,9 @@ class Actions:
         name, program = self._program(request)
         script = self._scripts.get(program.pid)
         if not script:
-            raise KitError(f"{name} no lo arrancó el tablero: desde aquí solo se puede cortar su"
-                           " conexión.")
+            raise KitError(
+                f"{name} no lo arrancó el tablero: desde aquí solo se puede cortar su conexión."
+            )
         return name, script
 
     # ------------------------------------------------------------ the broker
@@ -262,6 +317,8 @@ def _count(request: dict[str, Any]) -> int:
 def _one_of(request: dict[str, Any], name: str, choices: Collection[Any]) -> Any:
     value = request.get(name)
     if type(value) not in (str, int) or value not in choices:
-        raise WrongRequest(f"El tablero no conoce ese valor de {name}. Vale uno de estos:"
-                           f" {', '.join(map(str, choices))}.")
+        raise WrongRequest(
+            f"El tablero no conoce ese valor de {name}. Vale uno de estos:"
+            f" {', '.join(map(str, choices))}."
+        )
     return value

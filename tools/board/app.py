@@ -34,7 +34,8 @@ POLL_S = 0.1
 NEWS_S = 15  # how long the page tells why a consumer has ended
 SEEN_S = 10  # until the board stands in front of a broker that it has started
 NO_BROKER = as_typed_here(
-    "No hay ningún broker. Arráncalo en la página o con python kit.py broker up.")
+    "No hay ningún broker. Arráncalo en la página o con python kit.py broker up."
+)
 # These connect again by themselves after a loss. Of the last two only the views do, and what else
 # they can be asked for is done sooner than VIEW_S.
 CONSUMERS = {f"{script}.py" for script in SCRIPTS.values()}
@@ -64,8 +65,14 @@ class Board:
         self._scripts = Scripts(self._ours, self._slow, self._settings, self._died)
         self._relay = Relay(self._heard)
         self.lessons = Lessons(self.log, self._scripts, self._running_broker)
-        self._actions = Actions(self.log, self._scripts, self._find, self._relay.cut, self._act,
-                                self.students.actions | self.lessons.actions)
+        self._actions = Actions(
+            self.log,
+            self._scripts,
+            self._find,
+            self._relay.cut,
+            self._act,
+            self.students.actions | self.lessons.actions,
+        )
 
     def open(self) -> None:
         """Find a broker, or start one. Raises KitError."""
@@ -135,9 +142,11 @@ class Board:
         try:
             return relay()
         except OSError:
-            raise config.KitError("Ha terminado el proceso por el que pasan los programas hacia el"
-                                  " broker, y con él sus conexiones. Para verlos otra vez: python"
-                                  " kit.py board.") from None
+            raise config.KitError(
+                "Ha terminado el proceso por el que pasan los programas hacia el"
+                " broker, y con él sus conexiones. Para verlos otra vez: python"
+                " kit.py board."
+            ) from None
 
     def _show_notice(self, notice: str) -> None:
         """In the terminal and on the page."""
@@ -217,8 +226,10 @@ class Board:
                 elif program.label not in VIEWS or time.monotonic() - left_at > VIEW_S:
                     names.add(program.name)
             if names and told != (told := ", ".join(sorted(names))):
-                console.print_line(f"Siguen conectados a través del tablero: {told}. Se espera a"
-                                   " que terminen; otro Ctrl-C corta sus conexiones.")
+                console.print_line(
+                    f"Siguen conectados a través del tablero: {told}. Se espera a"
+                    " que terminen; otro Ctrl-C corta sus conexiones."
+                )
             time.sleep(POLL_S)
         return True
 
@@ -253,4 +264,5 @@ def _settings_of(place: Interception) -> config.Settings:
 def _connects_again(program: Process, waited_s: float) -> bool:
     """A replay has a second connection."""
     return program.label in CONSUMERS or (
-        program.label in VIEWS and waited_s > VIEW_S and len(program.open) == 1)
+        program.label in VIEWS and waited_s > VIEW_S and len(program.open) == 1
+    )

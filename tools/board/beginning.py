@@ -16,8 +16,9 @@ def start_broker(yes: bool) -> None:
         service.up(yes)
     except KitError as error:
         console.print_error(sentence(error))
-        raise KitError("No hay con qué arrancar un broker: la terminal del tablero dice qué"
-                       " hacer.") from None
+        raise KitError(
+            "No hay con qué arrancar un broker: la terminal del tablero dice qué hacer."
+        ) from None
 
 
 def create_queues(settings: Settings) -> None:

@@ -21,8 +21,10 @@ from tools.classroom.status import State, look, short
 from tools.classroom.store import Classroom
 
 FRESH_S = 1.5  # several pages share one look
-UNSEEN = (" Los programas de la clase no pasan por el tablero: de sus mensajes se ve cuántos hay,"
-          " no cada uno.")
+UNSEEN = (
+    " Los programas de la clase no pasan por el tablero: de sus mensajes se ve cuántos hay,"
+    " no cada uno."
+)
 STOPPED = "El broker no contesta: lo que se ve de la clase es de antes."
 
 
@@ -30,8 +32,12 @@ class Students:
     """place(): where the board stands, None without a broker. show(settings, programs_url): lets
     the diagram show the vhost of settings.url."""
 
-    def __init__(self, log: Log, place: Callable[[], Interception | None],
-                 show: Callable[[Settings, str], None]) -> None:
+    def __init__(
+        self,
+        log: Log,
+        place: Callable[[], Interception | None],
+        show: Callable[[Settings, str], None],
+    ) -> None:
         self.actions = {"watch": self._watch, "cut student": self._cut}
         self._log, self._place, self._show = log, place, show
         self._looking = threading.Lock()
@@ -71,8 +77,12 @@ class Students:
                 self._states = look(_administrator(place), classroom.students)
                 self._looked_at = time.monotonic()
             titles = _titles(classroom)
-            return {"problem": problem, "students": [
-                _tile(state, titles.get(state.user, state.name)) for state in self._states]}
+            return {
+                "problem": problem,
+                "students": [
+                    _tile(state, titles.get(state.user, state.name)) for state in self._states
+                ],
+            }
 
     # ------------------------------------------------------------ what its buttons do
 
@@ -84,13 +94,15 @@ class Students:
         url, programs_url = place.url, place.programs_url
         if student:
             url, programs_url = _as(student, url), _as(student, programs_url)
-        self._show(replace(config.load(), urls=(url,), management_url=place.management_url),
-                   programs_url)
+        self._show(
+            replace(config.load(), urls=(url,), management_url=place.management_url), programs_url
+        )
         self.watched = student.user if student else ""
         if not student:
             return "Se ve otra vez el vhost del profesor, y los botones actúan en él."
-        return (f"Se ve el vhost de {student.name}, y los botones actúan en él."
-                + UNSEEN * (not place.sees_class))
+        return f"Se ve el vhost de {student.name}, y los botones actúan en él." + UNSEEN * (
+            not place.sees_class
+        )
 
     def _cut(self, request: dict[str, Any]) -> str:
         """The broker does it: it knows all of them, also those that do not pass through the board.
@@ -98,8 +110,10 @@ class Students:
         student, place = self._student(request)
         with suppress(NotThere):
             _administrator(place).ask("DELETE", f"connections/username/{student.user}")
-        return (f"{student.name} ya no tiene ninguna conexión: lo que estaba sin ack vuelve a su"
-                " cola. Sus programas pueden conectarse otra vez.")
+        return (
+            f"{student.name} ya no tiene ninguna conexión: lo que estaba sin ack vuelve a su"
+            " cola. Sus programas pueden conectarse otra vez."
+        )
 
     def _student(self, request: dict[str, Any]) -> tuple[Student, Interception]:
         found = self._find()
@@ -112,14 +126,22 @@ class Students:
 def _titles(classroom: Classroom) -> dict[str, str]:
     """By user. Students of one name go by the user of their card."""
     names = [each.name for each in classroom.students]
-    return {each.user: each.name if names.count(each.name) == 1 else each.user
-            for each in classroom.students}
+    return {
+        each.user: each.name if names.count(each.name) == 1 else each.user
+        for each in classroom.students
+    }
 
 
 def _tile(state: State, title: str) -> dict[str, Any]:
-    return {"name": title, "user": state.user, "ready": state.waiting,
-            "unacked": state.unacked, "dead": state.dead, "problems": state.problems,
-            "programs": [short(name) for name in state.programs if name != NAME]}
+    return {
+        "name": title,
+        "user": state.user,
+        "ready": state.waiting,
+        "unacked": state.unacked,
+        "dead": state.dead,
+        "problems": state.problems,
+        "programs": [short(name) for name in state.programs if name != NAME],
+    }
 
 
 def _administrator(place: Interception) -> Administrator:
@@ -130,5 +152,6 @@ def _as(student: Student, url: str) -> str:
     """The same broker for this student's programs."""
     parts = urlsplit(url)
     server = parts.netloc.rpartition("@")[2]
-    return parts._replace(netloc=f"{student.user}:{student.password}@{server}",
-                          path=f"/{student.user}").geturl()
+    return parts._replace(
+        netloc=f"{student.user}:{student.password}@{server}", path=f"/{student.user}"
+    ).geturl()

@@ -36,7 +36,8 @@ class Earlier:
         for consumer in self._ask("consumers"):
             if consumer.get("channel_details"):
                 consumed[consumer["channel_details"]["connection_name"]].add(
-                    consumer["queue"]["name"])
+                    consumer["queue"]["name"]
+                )
         others = set()
         for connection in self._ask("connections"):
             if connection.get("port") != self._port:
@@ -53,8 +54,10 @@ class Earlier:
     def _close(self, name: str) -> None:
         credentials = base64.b64encode(":".join(self._login).encode()).decode()
         request = urllib.request.Request(
-            f"{self._management_url}/api/connections/{quote(name, safe='')}", method="DELETE",
-            headers={"Authorization": f"Basic {credentials}", "X-Reason": REASON})
+            f"{self._management_url}/api/connections/{quote(name, safe='')}",
+            method="DELETE",
+            headers={"Authorization": f"Basic {credentials}", "X-Reason": REASON},
+        )
         direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
         with suppress(HTTPError):  # it has just ended by itself
             direct.open(request, timeout=TIMEOUT_S).close()
@@ -64,22 +67,30 @@ def _connects_again(connection: dict[str, Any], consumed: set[str]) -> bool:
     """Whether it is the one on which a consumer of the kit consumes. Not the look at the dead
     letters, which does it once, nor a consumer whose queue would go with the connection."""
     program = connection.get("client_properties") or {}
-    return (str(program.get("connection_name")).endswith(".py") and "pid" in program
-            and bool(consumed - {DEAD_LETTER_QUEUE})
-            and not any(queue.startswith(EPHEMERAL) for queue in consumed))
+    return (
+        str(program.get("connection_name")).endswith(".py")
+        and "pid" in program
+        and bool(consumed - {DEAD_LETTER_QUEUE})
+        and not any(queue.startswith(EPHEMERAL) for queue in consumed)
+    )
 
 
 def _name_of(connection: dict[str, Any]) -> str:
     program = connection.get("client_properties") or {}
-    return console.clean(str(program.get("connection_name") or program.get("product")
-                             or connection["name"]))
+    return console.clean(
+        str(program.get("connection_name") or program.get("product") or connection["name"])
+    )
 
 
 def _sentence(names: list[str]) -> str:
     if not names:
         return ""
     if len(names) == 1:
-        return (f"{names[0]} se conectó antes que el tablero y no se ve en él: arráncalo otra vez"
-                " para verlo.")
-    return (f"Estos programas se conectaron antes que el tablero y no se ven en él:"
-            f" {', '.join(names)}. Arráncalos otra vez para verlos.")
+        return (
+            f"{names[0]} se conectó antes que el tablero y no se ve en él: arráncalo otra vez"
+            " para verlo."
+        )
+    return (
+        f"Estos programas se conectaron antes que el tablero y no se ven en él:"
+        f" {', '.join(names)}. Arráncalos otra vez para verlos."
+    )

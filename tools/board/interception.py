@@ -50,8 +50,10 @@ class Interception:
         self._in_front = False
         self._room = ""  # the address at which it stands before a class, too
         self._leaving = threading.Event()
-        self._threads = [threading.Thread(target=target, daemon=True)
-                         for target in (self._watch, self._look_for_earlier)]
+        self._threads = [
+            threading.Thread(target=target, daemon=True)
+            for target in (self._watch, self._look_for_earlier)
+        ]
 
     @property
     def programs_url(self) -> str:
@@ -93,8 +95,10 @@ class Interception:
                     room.result()  # raises why there is none
                     ends_at = ends_at or time.monotonic() + TAKE_S
                     if time.monotonic() > ends_at:
-                        raise KitError(f"Otro programa tiene el puerto {self._behind.port}: quizá"
-                                       " hay otro tablero abierto. Ciérralo y repite la orden.")
+                        raise KitError(
+                            f"Otro programa tiene el puerto {self._behind.port}: quizá"
+                            " hay otro tablero abierto. Ciérralo y repite la orden."
+                        )
                 time.sleep(POLL_S)
             room.result()
 
@@ -143,8 +147,11 @@ class Interception:
                 self._listens()
             if health is not self._health:
                 self._health = health
-                self._heard(BrokerBack(time.time(), 0) if health is Health.WELL else
-                            BrokerGone(time.time(), 0, frozen=health is Health.FROZEN))
+                self._heard(
+                    BrokerBack(time.time(), 0)
+                    if health is Health.WELL
+                    else BrokerGone(time.time(), 0, frozen=health is Health.FROZEN)
+                )
 
     def _look_for_earlier(self) -> None:
         while not self._leaving.wait(LOOK_S):

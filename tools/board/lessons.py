@@ -34,8 +34,12 @@ class Lessons:
     """broker(): the settings of the teacher's vhost on a broker that runs; it starts one."""
 
     def __init__(self, log: Log, scripts: Scripts, broker: Callable[[], Settings]) -> None:
-        self.actions = {"lesson": self._enter, "go on": self._go_on, "leave": self._leave,
-                        "prepare": self._prepare}
+        self.actions = {
+            "lesson": self._enter,
+            "go on": self._go_on,
+            "leave": self._leave,
+            "prepare": self._prepare,
+        }
         self._log, self._scripts, self._broker = log, scripts, broker
         settings = config.load()
         self._progress, self._usual_type = Progress(settings.state_dir), settings.queue_type
@@ -61,17 +65,23 @@ class Lessons:
             return
         self._scripts.settings.update(QUEUE_TYPE=self._usual_type)
         self._scripts.settings.pop("RETRY_DELAYS")
-        if (self._scene.broker != "up"
-                or self._scripts.start("setup_queues", "--reset", "--yes").wait(READY_S) != 0):
+        if (
+            self._scene.broker != "up"
+            or self._scripts.start("setup_queues", "--reset", "--yes").wait(READY_S) != 0
+        ):
             console.print_line(
                 f"La lección deja colas que no son {self._usual_type}. Para borrarlas, con sus"
-                " mensajes, y crear las de siempre: python setup_queues.py --reset --force.")
+                " mensajes, y crear las de siempre: python setup_queues.py --reset --force."
+            )
 
     # ------------------------------------------------------------ what the page is told
 
     def tell(self, with_list: bool) -> dict[str, Any]:
-        told: dict[str, Any] = {"chosen": self._has_chosen, "changing": self._changing.locked(),
-                                "management": self._management_url}
+        told: dict[str, Any] = {
+            "chosen": self._has_chosen,
+            "changing": self._changing.locked(),
+            "management": self._management_url,
+        }
         with self._lock:
             if playing := self._playing:
                 playing.look()
@@ -95,9 +105,13 @@ class Lessons:
         step = lesson.steps[number]
         with self._change():
             before = self._playing
-            follows = before and before.is_done and before.step.tasks and (
-                before.lesson.name, before.number + 1, before.step.queue_type) == (
-                lesson.name, number, step.queue_type)
+            follows = (
+                before
+                and before.is_done
+                and before.step.tasks
+                and (before.lesson.name, before.number + 1, before.step.queue_type)
+                == (lesson.name, number, step.queue_type)
+            )
             if step.tasks:
                 settings = self._broker()
                 self._management_url = settings.management_url
@@ -153,8 +167,13 @@ class Lessons:
         """Of another QUEUE_TYPE than the terminals' consumers need."""
         return self._scripts.settings.get("QUEUE_TYPE", self._usual_type) != self._usual_type
 
-    def _empty(self, settings: Settings, queue_type: str, request: dict[str, Any],
-               always_asks: bool = False) -> None:
+    def _empty(
+        self,
+        settings: Settings,
+        queue_type: str,
+        request: dict[str, Any],
+        always_asks: bool = False,
+    ) -> None:
         if request.get("sure") is not True:
             self._ask_first(settings, always_asks)
         self._scripts.end(patience_s=1)
@@ -162,34 +181,51 @@ class Lessons:
         reset = self._scripts.start("setup_queues", "--reset", "--yes", "--force")
         if reset.wait():
             raise KitError(reset.last_line)
-        self._wait_until(lambda scene: SCRIPTS.keys() <= {
-            owner(queue.name) for queue in scene.queues
-            if queue.bound and {retry.delay_s for retry in queue.retries} >= {1, 2, 4}})
+        self._wait_until(
+            lambda scene: (
+                SCRIPTS.keys()
+                <= {
+                    owner(queue.name)
+                    for queue in scene.queues
+                    if queue.bound and {retry.delay_s for retry in queue.retries} >= {1, 2, 4}
+                }
+            )
+        )
 
     def _ask_first(self, settings: Settings, always: bool) -> None:
         """Raises Unsure."""
         with connect(settings) as connection:
             states = status.look(connection, settings, Management(settings), surely=True)
         held = {queue.name: queue.unacked for queue in self._scene.queues}  # the broker's is late
-        full = [f"{count} en {state.queue.name}" for state in states if (count := max(
-            state.messages, (state.ready or 0) + held.get(state.queue.name, 0)))]
+        full = [
+            f"{count} en {state.queue.name}"
+            for state in states
+            if (count := max(state.messages, (state.ready or 0) + held.get(state.queue.name, 0)))
+        ]
         ours = sum(program.ours and program.role == "consumer" for program in self._scene.programs)
         if always or full or sum(state.consumers or 0 for state in states) > ours:
-            raise Unsure("Se paran los programas del tablero, y las colas del kit se crean de"
-                         f" nuevo. Mensajes que se borran: {', '.join(full) or 'ninguno'}."
-                         + self._others())
+            raise Unsure(
+                "Se paran los programas del tablero, y las colas del kit se crean de"
+                f" nuevo. Mensajes que se borran: {', '.join(full) or 'ninguno'}." + self._others()
+            )
 
     def _others(self) -> str:
-        names = [program.name for program in self._scene.programs
-                 if program.role == "consumer" and not (program.ours or program.gone)]
+        names = [
+            program.name
+            for program in self._scene.programs
+            if program.role == "consumer" and not (program.ours or program.gone)
+        ]
         return f" Detén tú, con Ctrl-C en su terminal: {', '.join(names)}." * bool(names)
 
     def _arrange(self, step: LessonStep) -> None:
         """Of the board's programs, only the step's consumers run. One in a terminal stands in for
         an ordinary one."""
         spare, kept = self._scripts.running(), []
-        in_terminals = [{"do": "start", "consumer": owner(program.queue)}
-                        for program in self._scene.programs if not (program.ours or program.gone)]
+        in_terminals = [
+            {"do": "start", "consumer": owner(program.queue)}
+            for program in self._scene.programs
+            if not (program.ours or program.gone)
+        ]
         for order in step.consumers:
             command = consumer_command(order)
             if script := next((each for each in spare if each.command == command), None):
@@ -204,9 +240,15 @@ class Lessons:
             script.wait_for_a_line(READY_S)
             if script.wait(0) is not None:
                 raise KitError(script.last_line)
-        self._wait_until(lambda scene: len(kept) == sum(
-            program.ours and program.role == "consumer" and not program.gone
-            for program in scene.programs))
+        self._wait_until(
+            lambda scene: (
+                len(kept)
+                == sum(
+                    program.ours and program.role == "consumer" and not program.gone
+                    for program in scene.programs
+                )
+            )
+        )
 
     def _wait_until(self, shows: Callable[[Snapshot], bool]) -> None:
         """If it never does, the strip says what is missing."""

@@ -115,7 +115,7 @@ class Log:
                 return []
             if self._entries[0].n <= after + 1 <= self._entries[-1].n:
                 first = after + 1 - self._entries[0].n
-                return self._entries[first:first + MAX_AT_ONCE]
+                return self._entries[first : first + MAX_AT_ONCE]
             return self._beginning(anew=after > 0) + self._entries[:MAX_AT_ONCE]
 
     def whole(self) -> list[Noted]:

@@ -33,10 +33,17 @@ class Script:
         self.first_line = self.last_line = ""
         # In a group of its own: Ctrl-C at the terminal is for the board, which ends it then.
         self._process = subprocess.Popen(
-            [sys.executable, str(LAUNCHER), f"{name}.py", *arguments], cwd=ROOT,
+            [sys.executable, str(LAUNCHER), f"{name}.py", *arguments],
+            cwd=ROOT,
             env=os.environ | settings | {"PYTHONUNBUFFERED": "1", "PYTHONUTF8": "1"},
-            stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
-            text=True, encoding="utf-8", errors="replace", **own_group())
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            text=True,
+            encoding="utf-8",
+            errors="replace",
+            **own_group(),
+        )
         assert self._process.stdin
         assert self._process.stdout
         self._orders, self._output = self._process.stdin, self._process.stdout
@@ -102,8 +109,13 @@ class Scripts:
     """Those that run. ours, slow: their pids, which the story reads. settings: variables that they
     need beside the user's own. died(script): it ended, and the board had not ended it."""
 
-    def __init__(self, ours: set[int], slow: set[int], settings: dict[str, str],
-                 died: Callable[[Script], None]):
+    def __init__(
+        self,
+        ours: set[int],
+        slow: set[int],
+        settings: dict[str, str],
+        died: Callable[[Script], None],
+    ):
         self._ours, self._slow, self.settings, self._died = ours, slow, settings, died
         self._running: dict[int, Script] = {}
 

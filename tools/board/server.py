@@ -22,8 +22,13 @@ from tools.board.export import PAGE, saved_page
 from tools.board.log import Log
 
 HOST = "127.0.0.1"
-TYPES = {".html": "text/html; charset=utf-8", ".css": "text/css; charset=utf-8",
-         ".js": "text/javascript; charset=utf-8", ".svg": "image/svg+xml", ".png": "image/png"}
+TYPES = {
+    ".html": "text/html; charset=utf-8",
+    ".css": "text/css; charset=utf-8",
+    ".js": "text/javascript; charset=utf-8",
+    ".svg": "image/svg+xml",
+    ".png": "image/png",
+}
 MAX_BODY = 10_000  # bytes of a request
 BATCH_S = 0.02  # entries wait for others at most this long
 SILENCE_S = 10  # then a page gets an empty line: it tells whether somebody still listens
@@ -31,13 +36,15 @@ PATIENCE_S = 30  # for a page that takes nothing, or a request that does not end
 HEADERS = {
     "Cache-Control": "no-store",
     "Content-Security-Policy": "default-src 'self'; img-src 'self' data:; base-uri 'none';"
-                               " form-action 'none'; frame-ancestors 'none'",
+    " form-action 'none'; frame-ancestors 'none'",
     "Cross-Origin-Resource-Policy": "same-origin",
     "Referrer-Policy": "no-referrer",
     "X-Content-Type-Options": "nosniff",
 }
-ELSEWHERE = ("Aquí no hay ningún tablero: abre la dirección que ha impreso kit.py board, que"
-             " es otra cada vez.")
+ELSEWHERE = (
+    "Aquí no hay ningún tablero: abre la dirección que ha impreso kit.py board, que"
+    " es otra cada vez."
+)
 
 
 class Refused(Exception):
@@ -56,9 +63,14 @@ class Server(ThreadingHTTPServer):
     daemon_threads = True
     allow_reuse_address = os.name != "nt"  # on Windows it would share the port with another program
 
-    def __init__(self, port: int, log: Log, do: Callable[[dict[str, Any]], str],
-                 students: Callable[[bool], Any] = lambda look: None,
-                 lessons: Callable[[bool], Any] = lambda with_list: None):
+    def __init__(
+        self,
+        port: int,
+        log: Log,
+        do: Callable[[dict[str, Any]], str],
+        students: Callable[[bool], Any] = lambda look: None,
+        lessons: Callable[[bool], Any] = lambda with_list: None,
+    ):
         """Raises OSError: the port is taken."""
         self.log, self.do, self.students, self.lessons = log, do, students, lessons
         self.token = secrets.token_urlsafe()
@@ -158,8 +170,12 @@ class Handler(BaseHTTPRequestHandler):
             self._send(HTTPStatus.OK, json.dumps(told).encode(), "application/json")
         elif name == "saved.html":
             entries = [json.loads(entry.text) for entry in self.server.log.whole()]
-            self._send(HTTPStatus.OK, saved_page(entries).encode("utf-8", "replace"),
-                       TYPES[".html"], **{"Content-Disposition": "attachment"})
+            self._send(
+                HTTPStatus.OK,
+                saved_page(entries).encode("utf-8", "replace"),
+                TYPES[".html"],
+                **{"Content-Disposition": "attachment"},
+            )
         else:
             files = {file.relative_to(PAGE).as_posix(): file for file in PAGE.rglob("*.*")}
             file = files.get(name or "index.html")
@@ -198,8 +214,12 @@ class Handler(BaseHTTPRequestHandler):
 
     def _refuse(self, refused: Refused) -> None:
         """What is left of the request is not read, so the connection ends."""
-        self._send(refused.status, json.dumps({"error": refused.words}).encode()
-                   if refused.words else b"", "application/json", Connection="close")
+        self._send(
+            refused.status,
+            json.dumps({"error": refused.words}).encode() if refused.words else b"",
+            "application/json",
+            Connection="close",
+        )
 
     def send_error(self, code: int, message: str | None = None, explain: str | None = None) -> None:
         """What http.server itself refuses: it would tell which Python this is."""

@@ -40,8 +40,9 @@ class Compose:
         if not discovery.compose_down():
             return False
         discovery.COMPOSE_MARK.unlink()
-        console.print_line("Contenedor parado; sus datos siguen en el volumen"
-                           " (docker compose down -v los borra).")
+        console.print_line(
+            "Contenedor parado; sus datos siguen en el volumen (docker compose down -v los borra)."
+        )
         return True
 
     # ------------------------------------------------------------ behind the board
@@ -72,8 +73,10 @@ class Compose:
         ends_at = time.monotonic() + START_TIMEOUT_S
         while not answers_amqp(*self.inner):
             if time.monotonic() > ends_at:
-                raise KitError(f"El broker de Docker no ha contestado en {START_TIMEOUT_S} s:"
-                               " docker compose logs dice por qué.")
+                raise KitError(
+                    f"El broker de Docker no ha contestado en {START_TIMEOUT_S} s:"
+                    " docker compose logs dice por qué."
+                )
             time.sleep(POLL_S)
 
     def stop(self) -> None:
@@ -113,13 +116,19 @@ def _change_guests_password(administrator: Administrator) -> None:
     url = urlsplit(config.load().urls[0])
     server = url.netloc.rpartition("@")[2]
     file = config.ROOT / ".env"
-    dotenv_file.write(file, {
-        "RABBITMQ_PASSWORD": password,
-        "RABBITMQ_URL": url._replace(netloc=f"guest:{password}@{server}").geturl()})
+    dotenv_file.write(
+        file,
+        {
+            "RABBITMQ_PASSWORD": password,
+            "RABBITMQ_URL": url._replace(netloc=f"guest:{password}@{server}").geturl(),
+        },
+    )
     # Only now: nobody would find out a password that the broker alone has.
     administrator.ask("PUT", "users/guest", {"password": password, "tags": "administrator"})
-    console.print_line(f"El usuario guest tiene ahora otra contraseña, que está en {file}: los"
-                       " scripts de esta carpeta la usan solos.")
+    console.print_line(
+        f"El usuario guest tiene ahora otra contraseña, que está en {file}: los"
+        " scripts de esta carpeta la usan solos."
+    )
 
 
 def _start_again() -> None:

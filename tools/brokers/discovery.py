@@ -75,8 +75,11 @@ def stop_it_on_signals() -> None:
 def find_or_start(yes: bool, delays: str) -> Iterator[str]:
     """Yield the URL of an isolated virtual host; at the end, stop what was started for it."""
     with ExitStack() as stack:
-        yield (_use_running(stack, delays) or _usecompose(stack, delays)
-               or _use_private_node(stack, yes))
+        yield (
+            _use_running(stack, delays)
+            or _usecompose(stack, delays)
+            or _use_private_node(stack, yes)
+        )
 
 
 def _use_running(stack: ExitStack, delays: str) -> str | None:
@@ -85,7 +88,8 @@ def _use_running(stack: ExitStack, delays: str) -> str | None:
         if not answers(configured):
             raise NoBroker(
                 f"RABBITMQ_URL está puesta y ningún broker responde en {config.masked(configured)}."
-                " Arráncalo, o quita RABBITMQ_URL para que el kit busque uno.")
+                " Arráncalo, o quita RABBITMQ_URL para que el kit busque uno."
+            )
         broker = Broker(configured, management_of(configured), "el de RABBITMQ_URL")
         return _isolate(stack, broker, delays)
     for url in dict.fromkeys((configured, config.DEFAULTS["RABBITMQ_URL"])):
@@ -186,7 +190,8 @@ def compose_up() -> bool:
     if problem:
         return False
     console.print_line(
-        "Arrancando RabbitMQ con docker compose (la primera vez descarga la imagen)…")
+        "Arrancando RabbitMQ con docker compose (la primera vez descarga la imagen)…"
+    )
     try:
         failure = compose("up", "-d", "--wait")
         if failure is None and not _is_within_reach():
@@ -200,9 +205,12 @@ def compose_up() -> bool:
     compose_down()
     # Only now: a container that was still starting had these ports itself.
     taken = taken_compose_port()
-    console.print_error(f"Docker no arrancó el broker: {taken}. Ciérralo para usar el de Docker;"
-                        " mientras tanto se busca otro broker." if taken else
-                        f"docker compose up -d --wait no funcionó:\n{failure}")
+    console.print_error(
+        f"Docker no arrancó el broker: {taken}. Ciérralo para usar el de Docker;"
+        " mientras tanto se busca otro broker."
+        if taken
+        else f"docker compose up -d --wait no funcionó:\n{failure}"
+    )
     return False
 
 
@@ -235,8 +243,10 @@ def compose_port() -> int:
 def compose_broker() -> Broker:
     """The broker of docker-compose.yml, with its user: that of `.env`, else guest."""
     values = config.dotenv() | os.environ
-    user, password = (quote(values.get(name) or "guest", safe="")
-                      for name in ("RABBITMQ_USER", "RABBITMQ_PASSWORD"))
+    user, password = (
+        quote(values.get(name) or "guest", safe="")
+        for name in ("RABBITMQ_USER", "RABBITMQ_PASSWORD")
+    )
     url = f"amqp://{user}:{password}@127.0.0.1:{AMQP_PORT}/%2F"
     return Broker(url, management_of(url), "el de docker compose")
 

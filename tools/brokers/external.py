@@ -24,8 +24,10 @@ from tools.system.files import write_private
 from tools.system.ports import free_port
 
 LAST_BOARD = ROOT / ".state" / "board.json"
-NOT_OURS = ("Este broker no lo arrancó el kit, así que el tablero no lo para ni lo congela: hazlo"
-            " tú, y se verá.")
+NOT_OURS = (
+    "Este broker no lo arrancó el kit, así que el tablero no lo para ni lo congela: hazlo"
+    " tú, y se verá."
+)
 
 
 class ExternalBroker:
@@ -56,12 +58,16 @@ class ExternalBroker:
         write_private(LAST_BOARD, json.dumps({"port": self.port, "url": self.url}))
 
     def take_port(self) -> None:
-        console.print_line(f"En 127.0.0.1:{self.port} ya no escucha nadie: quita de .env y de las"
-                           " terminales la línea RABBITMQ_URL que lleva ahí.")
+        console.print_line(
+            f"En 127.0.0.1:{self.port} ya no escucha nadie: quita de .env y de las"
+            " terminales la línea RABBITMQ_URL que lleva ahí."
+        )
 
     def notice(self, url: str) -> str:
-        return ("Para ver un programa en el tablero, pon esta línea en .env o en su terminal:"
-                f" RABBITMQ_URL={with_placeholder(url)}")
+        return (
+            "Para ver un programa en el tablero, pon esta línea en .env o en su terminal:"
+            f" RABBITMQ_URL={with_placeholder(url)}"
+        )
 
     def start(self) -> None:
         raise KitError(NOT_OURS)
@@ -81,8 +87,10 @@ def for_class(settings: Settings, host: str | None) -> ExternalBroker:
     """The one of these settings. Raises NoBroker."""
     url = next(filter(answers, settings.urls), "")
     if not url:
-        raise NoBroker(f"Ningún broker responde en {endpoints(settings.urls)}: revisa"
-                       " RABBITMQ_URL, o quítala para que el kit arranque uno en este equipo.")
+        raise NoBroker(
+            f"Ningún broker responde en {endpoints(settings.urls)}: revisa"
+            " RABBITMQ_URL, o quítala para que el kit arranque uno en este equipo."
+        )
     own, _ = BrokerUrl(url).address
     host = host or (chosen_host(None) if own in LOCAL_HOSTS else own)
     if not re.fullmatch(r"[\w.-]+|[\da-fA-F:]+", host):

@@ -76,8 +76,11 @@ class HealthCheck:
             connection.sendall(AMQP_HEADER)
             self._wait_for(spec.Connection.Start)
             greeted = True
-            self._call(0, spec.Connection.StartOk(
-                {"connection_name": NAME}, "PLAIN", self._login, "en_US"), spec.Connection.Tune)
+            self._call(
+                0,
+                spec.Connection.StartOk({"connection_name": NAME}, "PLAIN", self._login, "en_US"),
+                spec.Connection.Tune,
+            )
             self._send(0, spec.Connection.TuneOk(channel_max=1, frame_max=FRAME_BYTES))
             self._call(0, spec.Connection.Open(self._vhost), spec.Connection.OpenOk)
             self._call(1, spec.Channel.Open(), spec.Channel.OpenOk)

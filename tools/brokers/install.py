@@ -21,8 +21,17 @@ from tools.system.packages import (
 EPMD_PORT = 4369
 BROWSERS = ("chromium", "chromium-browser", "google-chrome", "google-chrome-stable", "chrome")
 DRIVER = "playwright"  # a package, which drives a browser
-OF_EXAMPLES = ("fastapi", "uvicorn", "flask", "gunicorn", "psycopg", "psycopg_binary", "django",
-               "sqlalchemy", "mypy")
+OF_EXAMPLES = (
+    "fastapi",
+    "uvicorn",
+    "flask",
+    "gunicorn",
+    "psycopg",
+    "psycopg_binary",
+    "django",
+    "sqlalchemy",
+    "mypy",
+)
 
 
 def install_rabbitmq() -> None:
@@ -42,8 +51,10 @@ def _stop_debian_service() -> None:
     elif Path("/etc/init.d/rabbitmq-server").exists():
         _run([*_sudo(), "/etc/init.d/rabbitmq-server", "stop"], may_fail=True)
         kill_epmd(EPMD_PORT)
-    console.print_line("El servicio rabbitmq-server que instala Debian queda parado y desactivado:"
-                       " el kit arranca su propio nodo.")
+    console.print_line(
+        "El servicio rabbitmq-server que instala Debian queda parado y desactivado:"
+        " el kit arranca su propio nodo."
+    )
 
 
 def find_browser() -> str | None:

@@ -40,15 +40,20 @@ class LocalBroker:
     def shut_down(self) -> bool:
         self._node.stop()
         self._node.close(keep_data=True)
-        console.print_line(f"Nodo parado; sus datos siguen en la carpeta {self._node.folder};"
-                           " bórrala para empezar de cero.")
+        console.print_line(
+            f"Nodo parado; sus datos siguen en la carpeta {self._node.folder};"
+            " bórrala para empezar de cero."
+        )
         return True
 
     # ------------------------------------------------------------ behind the board
 
     def has_port(self) -> bool:
-        return (self._node.running and not self._node.has_made_room()
-                and answers_amqp("127.0.0.1", self.port))
+        return (
+            self._node.running
+            and not self._node.has_made_room()
+            and answers_amqp("127.0.0.1", self.port)
+        )
 
     def room(self) -> str:
         with suppress(KitError):
@@ -65,8 +70,10 @@ class LocalBroker:
         if not self._node.running:
             self._node.make_no_room()
         elif not self._node.answers_within(TAKE_S):
-            raise KitError(f"El broker no ha recuperado el puerto {self.port}: si lo tiene otro"
-                           " programa, ciérralo.")
+            raise KitError(
+                f"El broker no ha recuperado el puerto {self.port}: si lo tiene otro"
+                " programa, ciérralo."
+            )
 
     def notice(self, url: str) -> str:
         return self._earlier.bring_in()
@@ -89,24 +96,30 @@ class LocalBroker:
         """What is in ROOM_PORT, and its arguments, without a space or a quote: for the shells on
         their way, like the port keeper's."""
         node, user = self._node, unquote(urlsplit(self.url).username or "guest")
-        return (f"element(2,file:script({_erlang(str(ROOM_PORT))}))",
-                f"{host},{node.port},{node.management_port},{_erlang(user)},{MAX_BYTES}")
+        return (
+            f"element(2,file:script({_erlang(str(ROOM_PORT))}))",
+            f"{host},{node.port},{node.management_port},{_erlang(user)},{MAX_BYTES}",
+        )
 
     def _run(self, function: str, arguments: str) -> None:
         answer = self._node.ctl("eval", f"({function})({arguments}).")
         if "eaddrinuse" in answer:
-            raise PortTaken(f"Otro programa usa en {self._host} el puerto {self._node.port} o el"
-                            f" {self._node.management_port}, por los que entrarían los alumnos:"
-                            " ciérralo y repite la orden.")
+            raise PortTaken(
+                f"Otro programa usa en {self._host} el puerto {self._node.port} o el"
+                f" {self._node.management_port}, por los que entrarían los alumnos:"
+                " ciérralo y repite la orden."
+            )
         if answer.strip() != "ok":
-            raise KitError("El broker no pudo abrirse a la red del aula:"
-                           f" {' '.join(answer.split())[:200]}")
+            raise KitError(
+                f"El broker no pudo abrirse a la red del aula: {' '.join(answer.split())[:200]}"
+            )
 
 
 def allow_many_connections() -> None:
     """To a node that this process starts."""
     if sys.platform != "win32":
         import resource
+
         soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
         if soft != resource.RLIM_INFINITY and soft < FILES:
             most = FILES if hard == resource.RLIM_INFINITY else min(FILES, hard)

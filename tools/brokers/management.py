@@ -41,13 +41,15 @@ class Administrator:
             if error.code == 401:
                 raise self._no_rights() from None
             refusal = NotThere if error.code == 404 else KitError
-            raise refusal(f"El broker no acepta la orden ({error.code}): {_reason(error)}."
-                          ) from None
+            raise refusal(
+                f"El broker no acepta la orden ({error.code}): {_reason(error)}."
+            ) from None
         except (OSError, HTTPException, ValueError):
             raise NoAnswer(
                 f"En {self.address} no responde la página de gestión del broker, con la que se crea"
                 " la clase: actívala en ese equipo con rabbitmq-plugins enable rabbitmq_management,"
-                " o di dónde está con RABBITMQ_MANAGEMENT_URL.") from None
+                " o di dónde está con RABBITMQ_MANAGEMENT_URL."
+            ) from None
 
     def check(self) -> None:
         """Raise KitError unless this user may make a class."""
@@ -64,9 +66,11 @@ class Administrator:
             time.sleep(POLL_S)
 
     def _no_rights(self) -> ConfigError:
-        return ConfigError(f"{self.user} no es administrador del broker de {self.address}, o la"
-                        " contraseña es otra: pon en RABBITMQ_URL el enlace de un administrador,"
-                        " como amqp://usuario:contraseña@servidor:5672/%2F.")
+        return ConfigError(
+            f"{self.user} no es administrador del broker de {self.address}, o la"
+            " contraseña es otra: pon en RABBITMQ_URL el enlace de un administrador,"
+            " como amqp://usuario:contraseña@servidor:5672/%2F."
+        )
 
 
 def _reason(error: HTTPError) -> str:

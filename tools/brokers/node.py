@@ -45,8 +45,12 @@ POLL_S = 0.1
 HTTP_TIMEOUT_S = 30
 MAX_COUNT_AGE_MS = 1000  # age of the message counts with disable_stats and enable_queue_totals
 EPMD_KILL_REQUEST, EPMD_NAMES_REQUEST = b"\x00\x01k", b"\x00\x01n"
-PORT_USES = {"port": "AMQP", "management": "página de gestión", "distribution": "entre nodos",
-             "epmd": "epmd, los nombres de los nodos"}
+PORT_USES = {
+    "port": "AMQP",
+    "management": "página de gestión",
+    "distribution": "entre nodos",
+    "epmd": "epmd, los nombres de los nodos",
+}
 OTHER_PORTS = 3  # how often a new node chooses again
 ERROR_MARK = re.compile(r"^.*\[error\] (<[\d.]+> )?")
 WINDOWS = os.name == "nt"
@@ -115,9 +119,16 @@ class Node:
     configuration: more lines for rabbitmq.conf.
     """
 
-    def __init__(self, folder: Path, port: int | None = None, management_port: int | None = None,
-                 epmd_port: int | None = None, configuration: str = "",
-                 user: str = "guest", password: str = "guest"):
+    def __init__(
+        self,
+        folder: Path,
+        port: int | None = None,
+        management_port: int | None = None,
+        epmd_port: int | None = None,
+        configuration: str = "",
+        user: str = "guest",
+        password: str = "guest",
+    ):
         self.folder = Path(folder).resolve()
         self._room = self.folder / "made-room"  # exists while another program may have `port`
         self._at_start = self.folder / "at-start.erl"
@@ -125,9 +136,14 @@ class Node:
         if saved.exists():
             kept = _saved_ports(saved)
         else:
-            kept = {"port": port or free_port(), "management": management_port or free_port(),
-                    "distribution": free_port(), "epmd": epmd_port or free_port(),
-                    "user": user, "password": password}
+            kept = {
+                "port": port or free_port(),
+                "management": management_port or free_port(),
+                "distribution": free_port(),
+                "epmd": epmd_port or free_port(),
+                "user": user,
+                "password": password,
+            }
         if "inner" not in kept:
             kept["inner"] = free_port()
             self.folder.mkdir(parents=True, exist_ok=True)
@@ -143,7 +159,9 @@ class Node:
         login = f"{quote(self._user, safe='')}:{quote(self._password, safe='')}"
         self.url = f"amqp://{login}@127.0.0.1:{self.port}/%2F"
         self.management_url = f"http://127.0.0.1:{self.management_port}"
-        self.management = ManagementClient.for_url(self.url, self.management_url, timeout_s=HTTP_TIMEOUT_S)
+        self.management = ManagementClient.for_url(
+            self.url, self.management_url, timeout_s=HTTP_TIMEOUT_S
+        )
         self._process: subprocess.Popen | None = None
 
     def __enter__(self) -> "Node":
@@ -191,11 +209,14 @@ class Node:
 
     def _port_keeper(self) -> str:
         """A call of what is in PORT_KEEPER: one word without quotes, for the shells on its way."""
+
         def text(path: Path) -> str:
             return f"[{','.join(str(ord(letter)) for letter in str(path))}]"
 
-        return (f"(element(2,file:script({text(PORT_KEEPER)})))"
-                f"({self.port},{self.inner_port},{text(self._room)})")
+        return (
+            f"(element(2,file:script({text(PORT_KEEPER)})))"
+            f"({self.port},{self.inner_port},{text(self._room)})"
+        )
 
     def start(self, timeout: float = START_TIMEOUT_S) -> None:
         """Start the node with the data in its folder, or thaw it; return when it answers an AMQP
@@ -214,7 +235,8 @@ class Node:
             error = self._first_error()
             raise _start_error(error)(
                 f"El nodo privado de RabbitMQ no arrancó: {error} (log:"
-                f" {self.folder / 'broker.log'})")
+                f" {self.folder / 'broker.log'})"
+            )
 
     def answers_within(self, timeout: float) -> bool:
         """Whether programs reach the node by then; False as soon as it has ended."""
@@ -233,7 +255,8 @@ class Node:
                 raise PortTaken(
                     f"Otro programa usa el puerto {port} ({use}) del nodo privado de RabbitMQ:"
                     f" cierra ese programa y repite la orden, o borra la carpeta {self.folder}, con"
-                    " sus mensajes, y el nodo nuevo usará otro puerto.")
+                    " sus mensajes, y el nodo nuevo usará otro puerto."
+                )
 
     def kill(self) -> None:
         """Kill the node at once, without a shutdown (SIGKILL to its process group)."""
@@ -276,9 +299,16 @@ class Node:
         server = _server()
         command = [str(server.with_name("rabbitmqctl" + server.suffix)), *args]
         try:
-            done = subprocess.run(command, env=self._environment(), stdin=subprocess.DEVNULL,
-                                  capture_output=True, text=True, encoding="utf-8",
-                                  errors="replace", timeout=timeout)
+            done = subprocess.run(
+                command,
+                env=self._environment(),
+                stdin=subprocess.DEVNULL,
+                capture_output=True,
+                text=True,
+                encoding="utf-8",
+                errors="replace",
+                timeout=timeout,
+            )
         except subprocess.TimeoutExpired:
             raise NodeError(f"rabbitmqctl {args[0]} no contestó en {timeout:g} s.") from None
         if done.returncode != 0:
@@ -303,10 +333,15 @@ class Node:
             (self.folder / ".erlang.cookie").chmod(0o600)
         self._old_log = len(self.log())
         with open(self.folder / "console.log", "wb") as console:
-            process = subprocess.Popen([str(server)], env=self._environment(), cwd=self.folder,
-                                       stdin=subprocess.DEVNULL, stdout=console,
-                                       stderr=subprocess.STDOUT,
-                                       **own_group(outlives_terminal=self.folder == KEPT_NODE))
+            process = subprocess.Popen(
+                [str(server)],
+                env=self._environment(),
+                cwd=self.folder,
+                stdin=subprocess.DEVNULL,
+                stdout=console,
+                stderr=subprocess.STDOUT,
+                **own_group(outlives_terminal=self.folder == KEPT_NODE),
+            )
         (self.folder / "pid").write_text(str(process.pid), encoding="utf-8")
         return process
 
@@ -316,56 +351,71 @@ class Node:
             "management.tcp.ip = 127.0.0.1\n"
             f"management.tcp.port = {self.management_port}\n"
             # The default of 512 MiB is too much for a laptop that runs tests.
-            "raft.wal_max_size_bytes = 67108864\n" + self._configuration, encoding="utf-8")
+            "raft.wal_max_size_bytes = 67108864\n" + self._configuration,
+            encoding="utf-8",
+        )
         # In rabbitmq.conf a password could not have every character.
         (self.folder / "advanced.config").write_text(
             f"[{{rabbit, [{{default_user, {_erlang(self._user)}}},"
-            f" {{default_pass, {_erlang(self._password)}}}]}}].\n", encoding="utf-8")
+            f" {{default_pass, {_erlang(self._password)}}}]}}].\n",
+            encoding="utf-8",
+        )
 
     def _environment(self) -> dict[str, str]:
-        inherited = {key: value for key, value in os.environ.items()
-                     if not key.startswith(("RABBITMQ_", "ERL_", "NOTIFY_SOCKET"))}
+        inherited = {
+            key: value
+            for key, value in os.environ.items()
+            if not key.startswith(("RABBITMQ_", "ERL_", "NOTIFY_SOCKET"))
+        }
         folder, at_start = self.folder, _read(self._at_start)
-        return inherited | portable.environment() | {
-            "HOME": str(folder),  # the Erlang cookie is stored here; on Windows, in the next two
-            "HOMEDRIVE": folder.drive, "HOMEPATH": str(folder)[len(folder.drive):],
-            "RABBITMQ_NODENAME": f"{self.name}@localhost",
-            "RABBITMQ_NODE_IP_ADDRESS": "127.0.0.1",
-            "RABBITMQ_NODE_PORT": str(self.inner_port if self.has_made_room() else self.port),
-            "RABBITMQ_DIST_PORT": str(self._ports["distribution"]),
-            "RABBITMQ_MNESIA_BASE": str(folder / "data"),
-            "RABBITMQ_LOG_BASE": str(folder),
-            "RABBITMQ_LOGS": str(folder / "broker.log"),
-            "RABBITMQ_ENABLED_PLUGINS_FILE": str(folder / "enabled_plugins"),
-            "RABBITMQ_CONFIG_FILE": str(folder / "rabbitmq.conf"),
-            "RABBITMQ_ADVANCED_CONFIG_FILE": str(folder / "advanced.config"),
-            "RABBITMQ_CONF_ENV_FILE": str(folder / "not-there.conf"),
-            # Unbound: by default, all nodes of a machine crowd onto its first core.
-            "RABBITMQ_SCHEDULER_BIND_TYPE": "u",
-            "ERL_EPMD_PORT": str(self._ports["epmd"]),
-            "ERL_EPMD_ADDRESS": "127.0.0.1",
-            "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS":
-                "-kernel inet_dist_use_interface {127,0,0,1} +sbwt none"
+        return (
+            inherited
+            | portable.environment()
+            | {
+                "HOME": str(
+                    folder
+                ),  # the Erlang cookie is stored here; on Windows, in the next two
+                "HOMEDRIVE": folder.drive,
+                "HOMEPATH": str(folder)[len(folder.drive) :],
+                "RABBITMQ_NODENAME": f"{self.name}@localhost",
+                "RABBITMQ_NODE_IP_ADDRESS": "127.0.0.1",
+                "RABBITMQ_NODE_PORT": str(self.inner_port if self.has_made_room() else self.port),
+                "RABBITMQ_DIST_PORT": str(self._ports["distribution"]),
+                "RABBITMQ_MNESIA_BASE": str(folder / "data"),
+                "RABBITMQ_LOG_BASE": str(folder),
+                "RABBITMQ_LOGS": str(folder / "broker.log"),
+                "RABBITMQ_ENABLED_PLUGINS_FILE": str(folder / "enabled_plugins"),
+                "RABBITMQ_CONFIG_FILE": str(folder / "rabbitmq.conf"),
+                "RABBITMQ_ADVANCED_CONFIG_FILE": str(folder / "advanced.config"),
+                "RABBITMQ_CONF_ENV_FILE": str(folder / "not-there.conf"),
+                # Unbound: by default, all nodes of a machine crowd onto its first core.
+                "RABBITMQ_SCHEDULER_BIND_TYPE": "u",
+                "ERL_EPMD_PORT": str(self._ports["epmd"]),
+                "ERL_EPMD_ADDRESS": "127.0.0.1",
+                "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS": "-kernel inet_dist_use_interface {127,0,0,1} +sbwt none"
                 f" -rabbit quorum_tick_interval {MAX_COUNT_AGE_MS}"
                 + f" -eval catch{self._port_keeper()}" * self.has_made_room()
                 + f" -eval {at_start}" * bool(at_start),
-            # With this the start script replaces itself with the broker instead of being its
-            # parent: signals and waits then reach the broker.
-            "RUNNING_UNDER_SYSTEMD": "true",
-        }
+                # With this the start script replaces itself with the broker instead of being its
+                # parent: signals and waits then reach the broker.
+                "RUNNING_UNDER_SYSTEMD": "true",
+            }
+        )
 
     def _wait_for_exit(self, timeout: float) -> None:
         deadline = time.monotonic() + timeout
         while self.pid is not None:
             if time.monotonic() > deadline:
-                raise NodeError(f"El nodo privado de RabbitMQ no terminó en {timeout:g} s"
-                                f" (log: {self.folder / 'broker.log'}).")
+                raise NodeError(
+                    f"El nodo privado de RabbitMQ no terminó en {timeout:g} s"
+                    f" (log: {self.folder / 'broker.log'})."
+                )
             time.sleep(POLL_S)
         self._process = None
 
     def _first_error(self) -> str:
         """The first line of the log of the last start that says what is wrong."""
-        lines = (self.log()[self._old_log:] + _read(self.folder / "console.log")).splitlines()
+        lines = (self.log()[self._old_log :] + _read(self.folder / "console.log")).splitlines()
         errors = [line for line in lines if ERROR_MARK.search(line)]
         texts = (ERROR_MARK.sub("", line).strip() for line in errors or reversed(lines))
         return next((text for text in texts if any(map(str.islower, text))), "sin log")
@@ -375,8 +425,10 @@ def _saved_ports(file: Path) -> dict:
     try:
         return json.loads(file.read_text(encoding="utf-8"))
     except ValueError:  # other ports would be another node, without these messages
-        raise NodeError(f"{file} está dañado, quizá por un apagón o un disco lleno: cambia el"
-                        " nombre de su carpeta y el kit creará un broker vacío.") from None
+        raise NodeError(
+            f"{file} está dañado, quizá por un apagón o un disco lleno: cambia el"
+            " nombre de su carpeta y el kit creará un broker vacío."
+        ) from None
 
 
 def kept_node() -> Node | None:

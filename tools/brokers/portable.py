@@ -17,8 +17,10 @@ from terminal.config import ROOT, KitError
 
 FOLDER = ROOT / "paquetes"
 ERLANG, RABBITMQ = "otp_win64_*", "rabbitmq-server-windows-*"
-HOW = (f"sin permisos de administrador, pon {ERLANG}.zip y {RABBITMQ}.zip en la carpeta"
-       f" {FOLDER.name} del kit (docs/plataformas.md)")
+HOW = (
+    f"sin permisos de administrador, pon {ERLANG}.zip y {RABBITMQ}.zip en la carpeta"
+    f" {FOLDER.name} del kit (docs/plataformas.md)"
+)
 
 
 class NotUnpacked(KitError):
@@ -37,8 +39,10 @@ def unpack() -> None:
         if not archive.with_suffix("").exists():
             _unpack(archive)
     if found and not server():
-        raise NotUnpacked(f"En {FOLDER} falta {RABBITMQ if _erl() else ERLANG}.zip: descárgalo como"
-                          " dice docs/plataformas.md y repite la orden.")
+        raise NotUnpacked(
+            f"En {FOLDER} falta {RABBITMQ if _erl() else ERLANG}.zip: descárgalo como"
+            " dice docs/plataformas.md y repite la orden."
+        )
 
 
 def _unpack(archive: Path) -> None:
@@ -52,8 +56,10 @@ def _unpack(archive: Path) -> None:
     except (zipfile.BadZipFile, zlib.error, EOFError):
         raise NotUnpacked(f"{archive} está cortado o dañado: descárgalo otra vez.") from None
     except OSError as error:
-        raise NotUnpacked(f"No se puede descomprimir {archive} ({console.reason(error)}): libera"
-                          " espacio, o lleva el kit a una carpeta de nombre corto.") from None
+        raise NotUnpacked(
+            f"No se puede descomprimir {archive} ({console.reason(error)}): libera"
+            " espacio, o lleva el kit a una carpeta de nombre corto."
+        ) from None
     finally:
         shutil.rmtree(draft, ignore_errors=True)
 
@@ -68,8 +74,10 @@ def environment() -> dict[str, str]:
     erl = _erl()
     if not (erl and server()):
         return {}
-    return {"ERLANG_HOME": str(erl.parents[1]),
-            "PATH": os.pathsep.join([str(erl.parent), os.getenv("PATH", ""), sys.base_prefix])}
+    return {
+        "ERLANG_HOME": str(erl.parents[1]),
+        "PATH": os.pathsep.join([str(erl.parent), os.getenv("PATH", ""), sys.base_prefix]),
+    }
 
 
 def _erl() -> Path | None:
@@ -77,5 +85,8 @@ def _erl() -> Path | None:
 
 
 def _newest(pattern: str) -> Path | None:
-    return max(FOLDER.glob(pattern) if os.name == "nt" else (), default=None,
-               key=lambda path: [int(number) for number in re.findall(r"\d+", str(path))])
+    return max(
+        FOLDER.glob(pattern) if os.name == "nt" else (),
+        default=None,
+        key=lambda path: [int(number) for number in re.findall(r"\d+", str(path))],
+    )

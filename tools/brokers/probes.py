@@ -29,19 +29,23 @@ def known_faults(version: str) -> str:
     numbers = tuple(map(int, re.findall(r"\d+", version)[:3]))
     if not numbers or numbers >= (4, 4, 1) or (4, 3, 8) <= numbers < (4, 4):
         return ""
-    return (f"RabbitMQ {'.'.join(map(str, numbers))} es anterior a los arreglos de 4.3.8 y 4.4.1,"
-            " de fallos que cualquier usuario del broker puede aprovechar: para una clase,"
-            " actualízalo (docker compose pull, brew upgrade rabbitmq) o úsalo solo en el aula.")
+    return (
+        f"RabbitMQ {'.'.join(map(str, numbers))} es anterior a los arreglos de 4.3.8 y 4.4.1,"
+        " de fallos que cualquier usuario del broker puede aprovechar: para una clase,"
+        " actualízalo (docker compose pull, brew upgrade rabbitmq) o úsalo solo en el aula."
+    )
 
 
 def broker_property(host: str, port: int, name: str, tls: ssl.SSLContext | None = None) -> str:
     """What the broker there says of itself, as its version; "" if it does not say."""
     try:
-        with (socket.create_connection((host, port), timeout=2) as plain,
-              tls.wrap_socket(plain, server_hostname=host) if tls else plain as connection):
+        with (
+            socket.create_connection((host, port), timeout=2) as plain,
+            tls.wrap_socket(plain, server_hostname=host) if tls else plain as connection,
+        ):
             connection.sendall(AMQP_HEADER)
             greeting = connection.recv(4096)
     except OSError:
         return ""
     found = re.search(name.encode() + rb"S\0\0\0(.)", greeting, re.DOTALL)  # and its length
-    return greeting[found.end():][:found[1][0]].decode(errors="replace") if found else ""
+    return greeting[found.end() :][: found[1][0]].decode(errors="replace") if found else ""

@@ -52,5 +52,6 @@ class Room(Protocol):
 
     def open(self, administrator: Administrator) -> None:
         """Let the students' computers in. Raises KitError."""
+
     def close(self, administrator: Administrator) -> None:
         """Let them in no more. Raises KitError."""

@@ -49,9 +49,11 @@ def up(yes: bool) -> int:
         return _describe(running)
     configured = configured_url()
     if urlsplit(configured).hostname not in config.LOCAL_HOSTS:
-        raise NoBroker(f"RABBITMQ_URL apunta a {config.masked(configured)}, que no responde y que"
-                       " desde aquí no se puede arrancar: arráncalo en ese equipo o quita"
-                       " RABBITMQ_URL.")
+        raise NoBroker(
+            f"RABBITMQ_URL apunta a {config.masked(configured)}, que no responde y que"
+            " desde aquí no se puede arrancar: arráncalo en ese equipo o quita"
+            " RABBITMQ_URL."
+        )
     if compose_up():
         discovery.COMPOSE_MARK.parent.mkdir(exist_ok=True)
         discovery.COMPOSE_MARK.touch()
@@ -76,17 +78,21 @@ def may_use(broker: Broker, yes: bool) -> bool:
     """Say whose the broker may be that was found; at a terminal, ask."""
     host, port = BrokerUrl(broker.url).address
     name = broker_property(host, port, "cluster_name")
-    console.print_line(f"En {host}:{port} hay un broker que este kit no arrancó"
-                       f"{f', {console.clean(name)}' * bool(name)}. Puede ser un servicio de este"
-                       " equipo, un contenedor de Docker o el de otro proyecto.")
+    console.print_line(
+        f"En {host}:{port} hay un broker que este kit no arrancó"
+        f"{f', {console.clean(name)}' * bool(name)}. Puede ser un servicio de este"
+        " equipo, un contenedor de Docker o el de otro proyecto."
+    )
     if yes or not cli.at_terminal():
         console.print_line("Los scripts lo usarán y crearán en él sus colas.")
         return True
     if cli.confirm("Los scripts crearán en él sus colas. ¿Usarlo?"):
         return True
-    console.print_line("No se usa. Detenlo y repite la orden; o pon otro puerto en .env, como"
-                       " RABBITMQ_URL=amqp://guest:guest@127.0.0.1:5673/%2F, y el kit arrancará ahí"
-                       " el suyo, si RabbitMQ está instalado en este equipo.")
+    console.print_line(
+        "No se usa. Detenlo y repite la orden; o pon otro puerto en .env, como"
+        " RABBITMQ_URL=amqp://guest:guest@127.0.0.1:5673/%2F, y el kit arrancará ahí"
+        " el suyo, si RabbitMQ está instalado en este equipo."
+    )
     return False
 
 
@@ -117,8 +123,10 @@ def status(yes: bool) -> int:
     running = running_broker()
     if running:
         return _describe(running)
-    console.print_line(f"Ningún broker responde en {config.masked(configured_url())}."
-                       " Arráncalo con python kit.py broker up o revisa RABBITMQ_URL.")
+    console.print_line(
+        f"Ningún broker responde en {config.masked(configured_url())}."
+        " Arráncalo con python kit.py broker up o revisa RABBITMQ_URL."
+    )
     return cli.EXIT_NO_BROKER
 
 
@@ -147,7 +155,8 @@ def for_board(yes: bool) -> Behind:
     if urlsplit(running.url).scheme == "amqps":
         raise config.KitError(
             "El tablero lee lo que pasa entre los programas y el broker, y con amqps://"
-            " va cifrado: usa otro broker, como el de kit.py broker up.")
+            " va cifrado: usa otro broker, como el de kit.py broker up."
+        )
     if running.description == FOREIGN and not may_use(running, yes):
         raise config.KitError("El tablero necesita un broker.")
     return ExternalBroker(running)
@@ -163,9 +172,13 @@ def _new_kept_node(configured: str) -> Node:
     parts = urlsplit(configured)
     wanted = BrokerUrl(configured).port if parts.scheme == "amqp" else AMQP_PORT
     port = free_port(wanted)
-    return Node(KEPT_NODE, port, free_port(port + 10_000),  # where setup_queues.py looks for it
-                user=unquote(parts.username or "guest"),
-                password=unquote(parts.password or "guest"))
+    return Node(
+        KEPT_NODE,
+        port,
+        free_port(port + 10_000),  # where setup_queues.py looks for it
+        user=unquote(parts.username or "guest"),
+        password=unquote(parts.password or "guest"),
+    )
 
 
 def _started(node: Node) -> Node:
@@ -181,15 +194,21 @@ def _set_aside(yes: bool) -> None:
     """Rename the folder of an older RabbitMQ. Its messages stay in it, to be read where it was:
     quorum queues know their path."""
     kept = KEPT_NODE.with_name(time.strftime("broker-%Y%m%d-%H%M%S"))
-    console.print_line(f"Los datos de {KEPT_NODE} son de un RabbitMQ más antiguo, y el de ahora no"
-                       " los lee.")
-    if not yes and not cli.confirm(f"¿Apartarlos en {kept.name}, sin borrar nada, y empezar con un"
-                                   " broker vacío?"):
-        raise NoBroker("No se ha cambiado nada. Para empezar con un broker vacío: python kit.py"
-                       " broker up --yes. Para leer esos datos hace falta el RabbitMQ de antes.")
+    console.print_line(
+        f"Los datos de {KEPT_NODE} son de un RabbitMQ más antiguo, y el de ahora no los lee."
+    )
+    if not yes and not cli.confirm(
+        f"¿Apartarlos en {kept.name}, sin borrar nada, y empezar con un broker vacío?"
+    ):
+        raise NoBroker(
+            "No se ha cambiado nada. Para empezar con un broker vacío: python kit.py"
+            " broker up --yes. Para leer esos datos hace falta el RabbitMQ de antes."
+        )
     KEPT_NODE.rename(kept)
-    console.print_line(f"Quedan en {kept}; bórrala cuando no te haga falta. Para leerlos hace"
-                       " falta el RabbitMQ de antes, y que la carpeta tenga otra vez su nombre.")
+    console.print_line(
+        f"Quedan en {kept}; bórrala cuando no te haga falta. Para leerlos hace"
+        " falta el RabbitMQ de antes, y que la carpeta tenga otra vez su nombre."
+    )
 
 
 def _describe(broker: Broker) -> int:
@@ -204,8 +223,9 @@ def _describe(broker: Broker) -> int:
         console.print_line("Para que los scripts lo encuentren, pon en .env (créalo si no existe):")
         console.print_line("\n".join(unknown))
         if os.environ.get("RABBITMQ_URL"):
-            console.print_line("y quita la variable RABBITMQ_URL de cada terminal, que tiene"
-                               " prioridad sobre .env.")
+            console.print_line(
+                "y quita la variable RABBITMQ_URL de cada terminal, que tiene prioridad sobre .env."
+            )
     return cli.EXIT_OK
 
 
@@ -218,6 +238,11 @@ def _account(url: str) -> str:
 def _login(url: str) -> tuple:
     """What the scripts have to know of a broker; two URLs may say the same."""
     parts, (host, port) = urlsplit(url), BrokerUrl(url).address
-    return (parts.scheme, "127.0.0.1" if host in config.LOCAL_HOSTS else host, port,
-            unquote(parts.username or "guest"), unquote(parts.password or "guest"),
-            unquote(parts.path[1:]) or "/")
+    return (
+        parts.scheme,
+        "127.0.0.1" if host in config.LOCAL_HOSTS else host,
+        port,
+        unquote(parts.username or "guest"),
+        unquote(parts.password or "guest"),
+        unquote(parts.path[1:]) or "/",
+    )

@@ -56,9 +56,14 @@ class SyncChannel:
         """basic_publish() does this by itself."""
         self._channel.confirm_delivery(lambda frame: self._answers.put(frame.method))
 
-    def basic_publish(self, exchange: str, routing_key: str, body: bytes,
-                      properties: pika.BasicProperties | None = None, mandatory: bool = False
-                      ) -> None:
+    def basic_publish(
+        self,
+        exchange: str,
+        routing_key: str,
+        body: bytes,
+        properties: pika.BasicProperties | None = None,
+        mandatory: bool = False,
+    ) -> None:
         """Raises Refused, Returned, or what closed the connection or the channel."""
         self.confirm_delivery()
         self._channel.basic_publish(exchange, routing_key, body, properties, mandatory)

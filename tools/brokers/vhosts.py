@@ -41,8 +41,9 @@ def isolated_url(url: str, management_url: str, delays: str) -> Iterator[str]:
             try:
                 management.delete_vhost(vhost)
             except Exception:  # the broker is gone, too
-                console.print_notice(f"Quizá queda el vhost {vhost}: bórralo en su página de"
-                                     " gestión.")
+                console.print_notice(
+                    f"Quizá queda el vhost {vhost}: bórralo en su página de gestión."
+                )
         return
     settings = config.load({"RABBITMQ_URL": url, "RETRY_DELAYS": delays})
     is_own = is_students_own(url)
@@ -75,20 +76,24 @@ def _create(vhost_url: str, management: ManagementClient, vhost: str) -> bool:
 
 def _refuse_if_used(settings: Settings, is_own: bool) -> None:
     with connection.connect(settings) as opened:
-        found = {queue.name: status.sure_depth(opened, queue.name)
-                 for queue in exchange.topology(settings)}
+        found = {
+            queue.name: status.sure_depth(opened, queue.name)
+            for queue in exchange.topology(settings)
+        }
         used = [name for name, depth in found.items() if depth and (any(depth) or not is_own)]
         if status.has_exchange(opened) and not is_own:
             used.append(exchange.EXCHANGE)
     if used and is_own:
         raise IsolationError(
             f"En tu vhost, {used[0]} tiene eventos o un consumidor: para la demo, detén tus"
-            " consumidores y vacíalo con python setup_queues.py --reset.")
+            " consumidores y vacíalo con python setup_queues.py --reset."
+        )
     if used:
         raise IsolationError(
             f"En {masked(settings.urls[0])} ya existe {used[0]} y no se puede crear un vhost aparte"
             " (hace falta el plugin de gestión y un usuario administrador): la demo no toca colas"
-            " ajenas. Activa el plugin o usa otro broker.")
+            " ajenas. Activa el plugin o usa otro broker."
+        )
 
 
 def _delete_all(settings: Settings) -> None:

@@ -18,8 +18,9 @@ from tools.classroom.store import Classroom
 from tools.system.ports import accepts
 
 
-def prepare(kept: Classroom | None, settings: Settings, named: bool, host: str | None, yes: bool
-            ) -> tuple[Room, bool]:
+def prepare(
+    kept: Classroom | None, settings: Settings, named: bool, host: str | None, yes: bool
+) -> tuple[Room, bool]:
     """The broker for `up`, and whether it was started for the class. named: the command line names
     the broker. Raises KitError."""
     is_here = urlsplit(settings.urls[0]).hostname in LOCAL_HOSTS
@@ -27,8 +28,9 @@ def prepare(kept: Classroom | None, settings: Settings, named: bool, host: str |
     if kept and is_other and (named or not is_here or any(map(answers, settings.urls))):
         return _reachable(_of_today(kept, settings, host)), False
     if kept and named:
-        raise KitError(f"Ya hay una clase en {kept.server}: quítala antes con python kit.py"
-                       " classroom down.")
+        raise KitError(
+            f"Ya hay una clase en {kept.server}: quítala antes con python kit.py classroom down."
+        )
     if not kept and (named or not is_here):
         return _reachable(for_class(settings, host)), False
     started = kept.started if kept and not is_other else service.running_broker() is None
@@ -38,14 +40,18 @@ def prepare(kept: Classroom | None, settings: Settings, named: bool, host: str |
 def _of_today(kept: Classroom, settings: Settings, host: str | None) -> ExternalBroker:
     """At another address, if the network has given this computer another one."""
     room = _of_class(kept, settings, host)
-    if (not host and BrokerUrl(room.url).host in LOCAL_HOSTS
-            and not accepts(*BrokerUrl(room.address).address)):
+    if (
+        not host
+        and BrokerUrl(room.url).host in LOCAL_HOSTS
+        and not accepts(*BrokerUrl(room.address).address)
+    ):
         return _of_class(kept, settings, chosen_host(None))
     return room
 
 
-def _on_this_computer(kept: Classroom | None, settings: Settings, host: str | None, yes: bool
-                      ) -> Room:
+def _on_this_computer(
+    kept: Classroom | None, settings: Settings, host: str | None, yes: bool
+) -> Room:
     """The broker that runs, or a new one, as `kit.py broker up` finds it. Raises KitError."""
     chosen = chosen_host(host, kept.host if kept else "")
     allow_many_connections()
@@ -69,9 +75,11 @@ def _reachable(room: ExternalBroker) -> ExternalBroker:
     """Raise KitError if the students would meet a closed port."""
     host, port = BrokerUrl(room.address).address
     if not accepts(host, port):
-        raise KitError(f"El broker no escucha en {host}:{port}, adonde irán los alumnos: ábrelo a"
-                       " la red (listeners.tcp.default en rabbitmq.conf, y el cortafuegos), o"
-                       " páralo y el kit arrancará el suyo.")
+        raise KitError(
+            f"El broker no escucha en {host}:{port}, adonde irán los alumnos: ábrelo a"
+            " la red (listeners.tcp.default en rabbitmq.conf, y el cortafuegos), o"
+            " páralo y el kit arrancará el suyo."
+        )
     return room
 
 
@@ -86,8 +94,10 @@ def running(kept: Classroom, settings: Settings) -> Room:
     elif node and node.running:
         room = LocalBroker(node, kept.host)
     if not room or not answers(room.url):
-        raise NoBroker("El broker de la clase está parado: arráncalo con python kit.py classroom up"
-                       " y repite la orden.")
+        raise NoBroker(
+            "El broker de la clase está parado: arráncalo con python kit.py classroom up"
+            " y repite la orden."
+        )
     return room
 
 
@@ -95,7 +105,9 @@ def _of_class(kept: Classroom, settings: Settings, host: str | None = None) -> E
     """RABBITMQ_URL may name another broker by now."""
     room = for_class(settings, host or kept.host)
     if endpoints([room.url]) != kept.reached:
-        raise KitError(f"La clase está en {kept.reached} y RABBITMQ_URL nombra otro broker,"
-                       f" {endpoints([room.url])}: pon ahí el enlace de un administrador del"
-                       " primero.")
+        raise KitError(
+            f"La clase está en {kept.reached} y RABBITMQ_URL nombra otro broker,"
+            f" {endpoints([room.url])}: pon ahí el enlace de un administrador del"
+            " primero."
+        )
     return room

@@ -22,8 +22,9 @@ class Student:
     password: str
 
 
-def enrol(people: Iterable[Person], known: Iterable[Student], taken: Collection[str]
-          ) -> tuple[list[Student], list[Student]]:
+def enrol(
+    people: Iterable[Person], known: Iterable[Student], taken: Collection[str]
+) -> tuple[list[Student], list[Student]]:
     """The students of a list, the known ones as they were, and those who are no longer in it.
 
     taken: users and vhosts of the broker that are somebody else's.

@@ -36,7 +36,10 @@ def of_class(classroom: Classroom, full: Collection[str] = ()) -> dict[str, Any]
         "users": [_user(teacher, {}), *(_user(student, _user_limits()) for student in students)],
         "permissions": [_permission(teacher, CLASS_VHOST, ALL)],
         "parameters": [_limits(CLASS_VHOST, {"max-queues": MAX_QUEUES * (len(students) + 1)})],
-        "exchanges": [_exchange(CLASS_VHOST)], "queues": [], "bindings": []}
+        "exchanges": [_exchange(CLASS_VHOST)],
+        "queues": [],
+        "bindings": [],
+    }
     queues = _queues()
     for student in (teacher, *students):
         made["permissions"].append(_permission(student, student.user, ALL))
@@ -46,14 +49,19 @@ def of_class(classroom: Classroom, full: Collection[str] = ()) -> dict[str, Any]
         made["permissions"].append(_permission(student, CLASS_VHOST, rights_in_class(student.user)))
         made["parameters"] += [
             _limits(student.user, {"max-connections": MAX_CONNECTIONS, "max-queues": MAX_QUEUES}),
-            _shorter_queues(student.user)]
+            _shorter_queues(student.user),
+        ]
     return made
 
 
 def _user(student: Student, limits: dict[str, int]) -> dict:
     """With the tag, the management API tells the user about the own vhosts: «sin ack»."""
-    return {"name": student.user, "password": student.password, "tags": "management",
-            "limits": limits}
+    return {
+        "name": student.user,
+        "password": student.password,
+        "tags": "management",
+        "limits": limits,
+    }
 
 
 def _user_limits() -> dict[str, int]:
@@ -77,14 +85,29 @@ def _limits(vhost: str, value: dict[str, int]) -> dict:
 def _shorter_queues(vhost: str) -> dict:
     """Who publishes without an end fills the own queues, and not the disk that all share. Not for
     dead letters: a full queue without x-overflow drops its oldest messages."""
-    return {"component": "operator_policy", "name": "classroom", "vhost": vhost, "value": {
-        "pattern": f"^(?!{exchange.DEAD_LETTER_QUEUE}$)", "apply-to": "queues", "priority": 0,
-        "definition": {"max-length-bytes": MAX_BYTES}}}
+    return {
+        "component": "operator_policy",
+        "name": "classroom",
+        "vhost": vhost,
+        "value": {
+            "pattern": f"^(?!{exchange.DEAD_LETTER_QUEUE}$)",
+            "apply-to": "queues",
+            "priority": 0,
+            "definition": {"max-length-bytes": MAX_BYTES},
+        },
+    }
 
 
 def _exchange(vhost: str) -> dict:
-    return {"name": EXCHANGE, "vhost": vhost, "type": "fanout", "durable": True,
-            "auto_delete": False, "internal": False, "arguments": {}}
+    return {
+        "name": EXCHANGE,
+        "vhost": vhost,
+        "type": "fanout",
+        "durable": True,
+        "auto_delete": False,
+        "internal": False,
+        "arguments": {},
+    }
 
 
 def _queues() -> list[Queue]:
@@ -96,9 +119,23 @@ def _queues() -> list[Queue]:
 def _add_topology(made: dict[str, list[dict]], vhost: str, queues: list[Queue]) -> None:
     made["exchanges"].append(_exchange(vhost))
     for queue in queues:
-        made["queues"].append({"name": queue.name, "vhost": vhost, "durable": True,
-                               "auto_delete": False, "arguments": queue.arguments})
+        made["queues"].append(
+            {
+                "name": queue.name,
+                "vhost": vhost,
+                "durable": True,
+                "auto_delete": False,
+                "arguments": queue.arguments,
+            }
+        )
         if queue.bound:
-            made["bindings"].append({"source": EXCHANGE, "vhost": vhost, "destination": queue.name,
-                                     "destination_type": "queue", "routing_key": "",
-                                     "arguments": {}})
+            made["bindings"].append(
+                {
+                    "source": EXCHANGE,
+                    "vhost": vhost,
+                    "destination": queue.name,
+                    "destination_type": "queue",
+                    "routing_key": "",
+                    "arguments": {},
+                }
+            )

@@ -17,8 +17,10 @@ from terminal.config import KitError
 from tools.brokers.node import kept_node
 
 # Interfaces that lead to a container, a virtual machine, a VPN or a telephone, or nowhere.
-VIRTUAL = re.compile(r"lo|docker|br-|bridge|veth|virbr|vmnet|vboxnet|utun|tun|tap|wg|tailscale|zt"
-                     r"|awdl|llw|anpi|ap\d")
+VIRTUAL = re.compile(
+    r"lo|docker|br-|bridge|veth|virbr|vmnet|vboxnet|utun|tun|tap|wg|tailscale|zt"
+    r"|awdl|llw|anpi|ap\d"
+)
 # <net/if.h>: the address of an interface, which has the same place in both answers.
 SIOCGIFADDR = 0xC0206921 if sys.platform == "darwin" else 0x8915
 ADDRESS = slice(20, 24)
@@ -35,8 +37,10 @@ def chosen_host(wanted: str | None, before: str = "") -> str:
     if wanted or _is_one_of(own, before):
         return wanted or before
     if not own:
-        raise KitError("Este equipo no está en ninguna red: conéctalo a la del aula, o di su"
-                       " dirección con --host.")
+        raise KitError(
+            "Este equipo no está en ninguna red: conéctalo a la del aula, o di su"
+            " dirección con --host."
+        )
     return own[0]
 
 
@@ -52,11 +56,13 @@ def own_addresses() -> list[str]:
 
 
 if sys.platform == "win32":
+
     def _found() -> Iterator[str]:
         """First those that lead to the Internet: the last but one number of a line of `route`, in
         whatever language the rest is."""
-        printed = subprocess.run(["route", "print", "-4", "0.0.0.0"], capture_output=True,
-                                 text=True, errors="replace").stdout
+        printed = subprocess.run(
+            ["route", "print", "-4", "0.0.0.0"], capture_output=True, text=True, errors="replace"
+        ).stdout
         yield from re.findall(r"^ *0\.0\.0\.0 +0\.0\.0\.0 .*?([\d.]+) +\d+ *$", printed, re.M)
         yield from socket.gethostbyname_ex(socket.gethostname())[2]
 
@@ -85,11 +91,15 @@ def firewall_commands(ports: list[int]) -> list[str]:
     """What opens the ports on this computer, for an administrator."""
     numbers = ",".join(map(str, ports))
     if sys.platform == "win32":
-        return [f'netsh advfirewall firewall add rule name="{RULE}" dir=in action=allow'
-                f" protocol=TCP localport={numbers} remoteip=localsubnet"]
+        return [
+            f'netsh advfirewall firewall add rule name="{RULE}" dir=in action=allow'
+            f" protocol=TCP localport={numbers} remoteip=localsubnet"
+        ]
     if sys.platform == "darwin":  # by program, not by port
-        return ["sudo /usr/libexec/ApplicationFirewall/socketfilterfw --add "
-                + shlex.quote(broker_program())]
+        return [
+            "sudo /usr/libexec/ApplicationFirewall/socketfilterfw --add "
+            + shlex.quote(broker_program())
+        ]
     return [f"sudo ufw allow {numbers}/tcp"]
 
 

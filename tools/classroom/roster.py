@@ -17,35 +17,90 @@ MAX_LETTERS = 100  # of a name
 END = "\uffff"  # put behind the last line: a quote that is never closed swallows it
 SHOWN = 40  # letters of a value in a sentence
 NO_TEXT = {  # the first two bytes of other kinds of files, in lower case
-    b"pk": "un libro de Excel o de LibreOffice", b"\xd0\xcf": "un libro de Excel",
-    b"%p": "un PDF", b"<h": "una página web", b"<t": "una página web", b"<!": "una página web"}
+    b"pk": "un libro de Excel o de LibreOffice",
+    b"\xd0\xcf": "un libro de Excel",
+    b"%p": "un PDF",
+    b"<h": "una página web",
+    b"<t": "una página web",
+    b"<!": "una página web",
+}
 # What stands above a column, as _plain() writes it; also in the other languages of Spanish schools.
 GIVEN, SURNAMES, WHOLE = "given", "surnames", "whole"
 HEADERS = {
-    GIVEN: {"nombre", "nombres", "nombre s", "nombre de pila", "first name", "given name", "nom",
-            "nome", "izena", "firstname"},
-    SURNAMES: {"apellidos", "apellido s", "last name", "surname", "surnames", "cognoms", "apelidos",
-               "abizenak", "lastname", "family name"},
-    WHOLE: {"alumno", "alumna", "alumnos", "alumnas", "alumnado", "alumno a", "alumna o",
-            "estudiante", "estudiantes", "participante", "participantes", "nombre completo",
-            "nombre y apellidos", "apellidos y nombre", "apellidos nombre", "student", "name",
-            "full name", "cognoms i nom", "nom i cognoms", "alumne", "alumnat",
-            "nombres y apellidos", "apellidos y nombres", "nombre y apellido", "apellido y nombre",
-            "student name"}}
+    GIVEN: {
+        "nombre",
+        "nombres",
+        "nombre s",
+        "nombre de pila",
+        "first name",
+        "given name",
+        "nom",
+        "nome",
+        "izena",
+        "firstname",
+    },
+    SURNAMES: {
+        "apellidos",
+        "apellido s",
+        "last name",
+        "surname",
+        "surnames",
+        "cognoms",
+        "apelidos",
+        "abizenak",
+        "lastname",
+        "family name",
+    },
+    WHOLE: {
+        "alumno",
+        "alumna",
+        "alumnos",
+        "alumnas",
+        "alumnado",
+        "alumno a",
+        "alumna o",
+        "estudiante",
+        "estudiantes",
+        "participante",
+        "participantes",
+        "nombre completo",
+        "nombre y apellidos",
+        "apellidos y nombre",
+        "apellidos nombre",
+        "student",
+        "name",
+        "full name",
+        "cognoms i nom",
+        "nom i cognoms",
+        "alumne",
+        "alumnat",
+        "nombres y apellidos",
+        "apellidos y nombres",
+        "nombre y apellido",
+        "apellido y nombre",
+        "student name",
+    },
+}
 KNOWN = {header: kind for kind, headers in HEADERS.items() for header in headers}
 # «Apellido 1», «1er apellido», «2.º apellido», «Segon cognom»
-ONE_SURNAME = re.compile(r"(\d ?(er|o|r|n) |primer |primeiro |segundo |segon )?"
-                         r"(apellido|cognom|apelido|abizena)( ?\d| paterno| materno)?")
+ONE_SURNAME = re.compile(
+    r"(\d ?(er|o|r|n) |primer |primeiro |segundo |segon )?"
+    r"(apellido|cognom|apelido|abizena)( ?\d| paterno| materno)?"
+)
 OF_THE_STUDENT = re.compile(r" (de |del |de la )?(alumn[oa]|estudiante)( [oa])?$")  # «Nombre del …»
 # A word of the title above the first name, where no header tells where the names begin. Lista is a
 # surname, too.
-TITLE = re.compile(r"^listas?( del? .*)?$|\b(\d[oa]|(19|20)\d\d|listado|relacion|curso|grupo|clase"
-                   r"|aula|asignatura|modulo|profesora?|centro|ies|colegio|instituto|escuela"
-                   r"|alumn\w*|estudiantes?)\b")
+TITLE = re.compile(
+    r"^listas?( del? .*)?$|\b(\d[oa]|(19|20)\d\d|listado|relacion|curso|grupo|clase"
+    r"|aula|asignatura|modulo|profesora?|centro|ies|colegio|instituto|escuela"
+    r"|alumn\w*|estudiantes?)\b"
+)
 # Rows of a gradebook that are no student
-NOBODY = re.compile(r"points( possible)?|puntos( posibles)?|date|fecha|(class|overall) average"
-                    r"|(media|promedio) (de la clase|general)|student test|test student"
-                    r"|(estudiante|alumno) (de )?prueba|(de )?prueba (estudiante|alumno)( de)?")
+NOBODY = re.compile(
+    r"points( possible)?|puntos( posibles)?|date|fecha|(class|overall) average"
+    r"|(media|promedio) (de la clase|general)|student test|test student"
+    r"|(estudiante|alumno) (de )?prueba|(de )?prueba (estudiante|alumno)( de)?"
+)
 # Headers of a meeting's attendance, which has a row for each time that somebody joined
 ATTENDANCE = re.compile(r"\b(join|leave|duration|user action|union|salida|duracion|accion del?)\b")
 REMARK = re.compile(r"\s*[(\[][^)\]]*[)\]]")  # «Leo Ruiz (Invitado)»
@@ -90,8 +145,10 @@ def read_names(file: Path) -> list[Person]:
     if not people:
         raise WrongList(f"En {file} no hay ningún nombre: escribe uno en cada línea.")
     if len(people) > MAX_STUDENTS:
-        raise WrongList(f"En {file} hay {len(people)} nombres, y una clase tiene {MAX_STUDENTS}"
-                       " como mucho: ¿es la lista de otra cosa?")
+        raise WrongList(
+            f"En {file} hay {len(people)} nombres, y una clase tiene {MAX_STUDENTS}"
+            " como mucho: ¿es la lista de otra cosa?"
+        )
     return people
 
 
@@ -107,8 +164,9 @@ def _text(file: Path) -> str:
     try:
         start = file.read_bytes()[:2].lower()
         if start in NO_TEXT:
-            raise WrongList(f"{file} es {NO_TEXT[start]}: ábrelo y guárdalo como CSV, mejor en"
-                            " UTF-8.")
+            raise WrongList(
+                f"{file} es {NO_TEXT[start]}: ábrelo y guárdalo como CSV, mejor en UTF-8."
+            )
         text = read_text(file)
     except OSError as error:
         raise WrongList(f"No se puede leer {file}: {console.reason(error)}.") from None
@@ -128,8 +186,9 @@ def _ansi(text: str) -> str:
 def _delimiter(text: str) -> str:
     """What most lines have; a semicolon before a comma, which may belong to «López García, Ana»."""
     lines = [line for line in text.split("\n") if line.strip(' "\t;,')]
-    return next((sign for sign in "\t;," if sum(sign in line for line in lines) * 2 >= len(lines)),
-                "\t")
+    return next(
+        (sign for sign in "\t;," if sum(sign in line for line in lines) * 2 >= len(lines)), "\t"
+    )
 
 
 def _lines(text: str, delimiter: str) -> Iterator[Line]:
@@ -147,8 +206,10 @@ def _lines(text: str, delimiter: str) -> Iterator[Line]:
                 yield Line(number, cells)
             number = rows.line_num + 1
     except csv.Error:
-        raise WrongList(f"La línea {number} de la lista no se entiende: mira si le sobra o"
-                        " le falta una comilla.") from None
+        raise WrongList(
+            f"La línea {number} de la lista no se entiende: mira si le sobra o"
+            " le falta una comilla."
+        ) from None
 
 
 # ---------------------------------------------------------------- the columns
@@ -176,8 +237,11 @@ def _first_like(header: Line, lines: list[Line]) -> Line:
 
 def _is_like(header: Line, line: Line) -> bool:
     return line.cells == header.cells or (
-        line.cells[0] == header.cells[0] and _known_headers(line) == _known_headers(header)
-        and _is_attendance(header) and sum(map(bool, line.cells)) > 2)
+        line.cells[0] == header.cells[0]
+        and _known_headers(line) == _known_headers(header)
+        and _is_attendance(header)
+        and sum(map(bool, line.cells)) > 2
+    )
 
 
 def _is_attendance(header: Line) -> bool:
@@ -188,7 +252,7 @@ def _below(first: Line, lines: list[Line]) -> Iterator[Person]:
     """Each person once. Prints the lines that are left out."""
     header, attendance = first, _is_attendance(first)
     seen: dict[str, set[str]] = {}  # name -> the e-mail addresses that it came with
-    for line in lines[lines.index(first) + 1:]:
+    for line in lines[lines.index(first) + 1 :]:
         if _is_like(first, line):  # on the next page, or above the next table
             header = line
             continue
@@ -197,7 +261,8 @@ def _below(first: Line, lines: list[Line]) -> Iterator[Person]:
         address = next((cell.lower() for cell in line.cells if "@" in cell), "")
         filled = [cell for cell in line.cells if cell]
         is_heading = len(filled) == 1 < len(header.cells) and (
-            attendance or not (name or address) or TITLE.search(_plain(name)))
+            attendance or not (name or address) or TITLE.search(_plain(name))
+        )
         about_columns = not (name or seen or address or line.cells[0].isdecimal())
         if is_heading or about_columns or NOBODY.fullmatch(_plain(name or filled[0])):
             _leave_out(line, name or " ".join(filled), "no es un estudiante")
@@ -213,9 +278,13 @@ def _below(first: Line, lines: list[Line]) -> Iterator[Person]:
 
 
 def _name_in(line: Line, header: Line) -> str:
-    if any(outside := line.cells[len(header.cells):]):
-        raise _unclear(line, " ".join(outside), "sobra: la cabecera tiene menos columnas; si es"
-                       " parte de un nombre con coma, pon el nombre entre comillas")
+    if any(outside := line.cells[len(header.cells) :]):
+        raise _unclear(
+            line,
+            " ".join(outside),
+            "sobra: la cabecera tiene menos columnas; si es"
+            " parte de un nombre con coma, pon el nombre entre comillas",
+        )
     found = dict.fromkeys(HEADERS, "")
     for kind, cell in zip(map(_kind, header.cells), line.cells):
         if kind:
@@ -243,15 +312,20 @@ def _without_header(lines: list[Line], delimiter: str) -> Iterator[Person]:
     """Each line has a name, and perhaps a number, an e-mail address or a code."""
     started = False
     for line in lines:
-        words = [cell for cell in line.cells
-                 if any(map(str.isalpha, cell)) and not CODE.match(cell)]
+        words = [
+            cell for cell in line.cells if any(map(str.isalpha, cell)) and not CODE.match(cell)
+        ]
         if not started and (not words or TITLE.search(_plain(" ".join(words)))):
             continue
         started = True
         if len(words) > (2 if delimiter == "," else 1):
-            raise _unclear(line, delimiter.join(words), "no dice qué es el nombre y qué los"
-                           " apellidos: pon encima de todo una línea que lo diga, como"
-                           " Apellidos;Nombre")
+            raise _unclear(
+                line,
+                delimiter.join(words),
+                "no dice qué es el nombre y qué los"
+                " apellidos: pon encima de todo una línea que lo diga, como"
+                " Apellidos;Nombre",
+            )
         yield _person(line, ", ".join(words) or " ".join(line.cells))
 
 
@@ -263,15 +337,24 @@ def _person(line: Line, written: str) -> Person:
     surnames, _, given = (part.strip() for part in LIST_MARK.sub("", written).partition(","))
     name = f"{given} {surnames}".strip()
     if not _is_name(name):
-        raise _unclear(line, written, "no parece un nombre: corrígelo o borra la línea; si le"
-                       " faltan las tildes, guarda el archivo en UTF-8")
+        raise _unclear(
+            line,
+            written,
+            "no parece un nombre: corrígelo o borra la línea; si le"
+            " faltan las tildes, guarda el archivo en UTF-8",
+        )
     return Person(name, _short(given, surnames))
 
 
 def _is_name(name: str) -> bool:
-    return any(map(str.isalpha, name)) and len(name) <= MAX_LETTERS and all(
-        letter.isalpha() or unicodedata.category(letter)[0] == "M" or letter in SIGNS
-        for letter in name)
+    return (
+        any(map(str.isalpha, name))
+        and len(name) <= MAX_LETTERS
+        and all(
+            letter.isalpha() or unicodedata.category(letter)[0] == "M" or letter in SIGNS
+            for letter in name
+        )
+    )
 
 
 def _short(given: str, surnames: str) -> str:
@@ -290,5 +373,5 @@ def _plain(text: str) -> str:
 
 
 def _unclear(line: Line, value: str, why: str) -> WrongList:
-    shown = value if len(value) <= SHOWN else value[:SHOWN - 1] + "…"
+    shown = value if len(value) <= SHOWN else value[: SHOWN - 1] + "…"
     return WrongList(f"La línea {line.number} de la lista, «{shown}», {why}.")

@@ -53,15 +53,23 @@ TEACHER = """<section class="teacher">
 
 def sheet(classroom: Classroom, students: list[Student]) -> str:
     """The page, with the passwords of these students."""
-    cards = [_card(TEACHER, classroom, classroom.teacher),
-             *(_card(STUDENT, classroom, student) for student in students)]
+    cards = [
+        _card(TEACHER, classroom, classroom.teacher),
+        *(_card(STUDENT, classroom, student) for student in students),
+    ]
     return PAGE.format(cards="\n".join(cards))
 
 
 def _card(form: str, classroom: Classroom, student: Student) -> str:
-    words = {"name": student.name, "user": student.user, "password": student.password,
-             "url": classroom.url(student), "class_url": classroom.url(student, CLASS_VHOST),
-             "pages": classroom.pages, "show": as_typed_here("python kit.py classroom show")}
+    words = {
+        "name": student.name,
+        "user": student.user,
+        "password": student.password,
+        "url": classroom.url(student),
+        "class_url": classroom.url(student, CLASS_VHOST),
+        "pages": classroom.pages,
+        "show": as_typed_here("python kit.py classroom show"),
+    }
     escaped = {name: escape(word) for name, word in words.items()}
     is_found = classroom.pages == default_address(classroom.address)  # by the scripts themselves
     return form.format(**escaped, setting="" if is_found else SETTING.format(**escaped))

@@ -45,8 +45,9 @@ def main_show(url: str | None = None, management_url: str | None = None) -> int:
     """url: of the administrator, if the class is on another broker than the kit's own."""
     classroom = store.load()
     if not classroom:
-        console.print_line("No hay ninguna clase: python kit.py classroom up --names alumnos.csv la"
-                           " crea.")
+        console.print_line(
+            "No hay ninguna clase: python kit.py classroom up --names alumnos.csv la crea."
+        )
         return cli.EXIT_OK
     settings = config.load({"RABBITMQ_URL": url, "RABBITMQ_MANAGEMENT_URL": management_url})
     room = running(classroom, settings)
@@ -62,9 +63,14 @@ def main_show(url: str | None = None, management_url: str | None = None) -> int:
 def look(administrator: Administrator, students: Iterable[Student]) -> list[State]:
     """Each student's state, some seconds old. Raises KitError."""
     queues, connections = administrator.ask("GET", QUEUES), administrator.ask("GET", CONNECTIONS)
-    return [_state(student, [queue for queue in queues if queue["vhost"] == student.user],
-                   [each for each in connections if each.get("user") == student.user])
-            for student in students]
+    return [
+        _state(
+            student,
+            [queue for queue in queues if queue["vhost"] == student.user],
+            [each for each in connections if each.get("user") == student.user],
+        )
+        for student in students
+    ]
 
 
 def _state(student: Student, queues: list[dict[str, Any]], connections: list[dict]) -> State:
@@ -84,14 +90,24 @@ def _state(student: Student, queues: list[dict[str, Any]], connections: list[dic
             without_consumer.append(queue["name"])
         elif taken >= MANY_UNACKED:
             many_unacked.append(queue["name"])
-    return State(student.name, student.user, _programs(connections), waiting, unacked, dead,
-                 without_consumer, many_unacked)
+    return State(
+        student.name,
+        student.user,
+        _programs(connections),
+        waiting,
+        unacked,
+        dead,
+        without_consumer,
+        many_unacked,
+    )
 
 
 def _programs(connections: list[dict]) -> list[str]:
     """Each program once, however many connections it has; two of one kind as `email (2)`."""
-    running = {(str(properties.get("connection_name") or "sin nombre"), str(properties.get("pid")))
-               for properties in (each.get("client_properties") or {} for each in connections)}
+    running = {
+        (str(properties.get("connection_name") or "sin nombre"), str(properties.get("pid")))
+        for properties in (each.get("client_properties") or {} for each in connections)
+    }
     counts = Counter(name for name, _ in running)
     return [name if count == 1 else f"{name} ({count})" for name, count in sorted(counts.items())]
 
@@ -104,16 +120,26 @@ def _draw(states: list[State]) -> None:
     for state in states:
         name = state.name
         if len(name) > LONGEST_NAME:
-            name = name[:LONGEST_NAME - 1] + "…"
-        rows.append((name, ", ".join(map(short, state.programs)) or "-", state.waiting,
-                     state.unacked, state.dead, state.problems))
+            name = name[: LONGEST_NAME - 1] + "…"
+        rows.append(
+            (
+                name,
+                ", ".join(map(short, state.programs)) or "-",
+                state.waiting,
+                state.unacked,
+                state.dead,
+                state.problems,
+            )
+        )
     colours = ["bold", *("warn" if state.problems else None for state in states)]
     for line, colour in zip(console.table(rows, right={2, 3, 4}), colours):
         console.print_line(line, colour)
     connected = sum(bool(state.programs) for state in states)
     stuck = sum(bool(state.problems) for state in states)
-    console.print_line(f"Conectados: {connected} de {len(states)}. Con algo que mirar: {stuck}."
-                       " Las cifras llegan con unos segundos de retraso.")
+    console.print_line(
+        f"Conectados: {connected} de {len(states)}. Con algo que mirar: {stuck}."
+        " Las cifras llegan con unos segundos de retraso."
+    )
 
 
 def short(program: str) -> str:

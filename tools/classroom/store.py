@@ -55,8 +55,7 @@ class Classroom:
     @property
     def ports(self) -> list[int]:
         """Which the students' computers use."""
-        return [port for address in (self.address, self.pages)
-                if (port := urlsplit(address).port)]
+        return [port for address in (self.address, self.pages) if (port := urlsplit(address).port)]
 
 
 def load() -> Classroom | None:
@@ -64,16 +63,22 @@ def load() -> Classroom | None:
     file = FOLDER / FILE
     try:
         kept = json.loads(file.read_text(encoding="utf-8"))
-        return Classroom(**kept | {"teacher": Student(**kept["teacher"]),
-                                   "students": [Student(**each) for each in kept["students"]]})
+        return Classroom(
+            **kept
+            | {
+                "teacher": Student(**kept["teacher"]),
+                "students": [Student(**each) for each in kept["students"]],
+            }
+        )
     except FileNotFoundError:
         return None
     except OSError as error:
         raise KitError(f"No se puede leer {file}: {console.reason(error)}.") from None
     except (ValueError, TypeError, KeyError):
-        raise KitError(f"{file}, con las contraseñas de la clase, está dañado: recupera una copia,"
-                       " o bórralo y quita los vhosts de la clase en la página de gestión."
-                       ) from None
+        raise KitError(
+            f"{file}, con las contraseñas de la clase, está dañado: recupera una copia,"
+            " o bórralo y quita los vhosts de la clase en la página de gestión."
+        ) from None
 
 
 def save(classroom: Classroom) -> None:
@@ -92,5 +97,7 @@ def who_else_reads() -> str:
     """Where no file mode keeps others out, a sentence for the teacher; else ""."""
     if os.name != "nt" or Path.home() in FOLDER.parents:
         return ""
-    return (f"En Windows también leen {FOLDER} los demás usuarios de este equipo: pon la carpeta"
-            " del kit dentro de la tuya de usuario.")
+    return (
+        f"En Windows también leen {FOLDER} los demás usuarios de este equipo: pon la carpeta"
+        " del kit dentro de la tuya de usuario."
+    )

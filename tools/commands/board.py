@@ -77,8 +77,10 @@ def _serve(port: int | None, board: Board) -> Server:
         server = Server(port or PORT, board.log, board.do, board.students.tell, board.lessons.tell)
     except OSError:
         if port:
-            raise config.ConfigError(f"Otro programa usa el puerto {port}: elige otro con --port, o"
-                                     " quita la opción y el tablero busca uno libre.") from None
+            raise config.ConfigError(
+                f"Otro programa usa el puerto {port}: elige otro con --port, o"
+                " quita la opción y el tablero busca uno libre."
+            ) from None
         server = Server(0, board.log, board.do, board.students.tell, board.lessons.tell)
     threading.Thread(target=server.serve_forever, args=[POLL_S], daemon=True).start()
     return server
@@ -87,6 +89,10 @@ def _serve(port: int | None, board: Board) -> Server:
 def _open(url: str) -> None:
     """In a thread: some browsers are waited for. Without a desktop, it would be one that takes the
     terminal."""
-    if (sys.platform != "linux" or os.environ.get("BROWSER")
-            or os.environ.get("DISPLAY") or os.environ.get("WAYLAND_DISPLAY")):
+    if (
+        sys.platform != "linux"
+        or os.environ.get("BROWSER")
+        or os.environ.get("DISPLAY")
+        or os.environ.get("WAYLAND_DISPLAY")
+    ):
         threading.Thread(target=webbrowser.open, args=[url], daemon=True).start()

@@ -28,11 +28,13 @@ def main(file: Path | None, program: str | None, hints: int, yes: bool) -> int:
         if isinstance(broker, str):
             console.print_line("Ninguna etapa necesita un broker propio: ahí valen las ocho.")
         try:
-            result = judge(broker, command, None if program else file, _passed,
-                           state_dir / "etapa.html")
+            result = judge(
+                broker, command, None if program else file, _passed, state_dir / "etapa.html"
+            )
         except (AMQPError, OSError) as error:
             raise NoBroker(
-                f"El juez no pudo seguir ({describe(error)}): repite la orden.") from None
+                f"El juez no pudo seguir ({describe(error)}): repite la orden."
+            ) from None
     name = str(file.resolve()) if file else f"{Path.cwd()}: {program}"
     best, hints = _remember(state_dir / "etapas.json", name, result, hints)
     if "stage" in result:
@@ -62,15 +64,19 @@ def _command(file: Path | None, program: str | None) -> list[str] | str:
 def _write_skeleton(file: Path) -> None:
     skeleton = SKELETONS / f"consumer{file.suffix.lower()}.txt"
     if not skeleton.exists():
-        cli.wrong_usage(f"solo hay esqueleto para .py y .js: escribe tú {file.name}, como dice"
-                        " docs/construir.md")
+        cli.wrong_usage(
+            f"solo hay esqueleto para .py y .js: escribe tú {file.name}, como dice"
+            " docs/construir.md"
+        )
     try:
         file.parent.mkdir(parents=True, exist_ok=True)
         file.write_bytes(skeleton.read_bytes())
     except OSError as error:
         raise config.ConfigError(f"No se puede escribir {file}: {console.reason(error)}.") from None
-    console.print_line(f"{file} es nuevo: ábrelo, escribe lo que falta y repite esta orden. Las"
-                       " etapas están en docs/construir.md.")
+    console.print_line(
+        f"{file} es nuevo: ábrelo, escribe lo que falta y repite esta orden. Las"
+        " etapas están en docs/construir.md."
+    )
 
 
 def _remember(file: Path, name: str, result: dict[str, Any], hints: int) -> tuple[int, int]:
@@ -97,8 +103,10 @@ def _passed(number: int) -> None:
 
 def _show(result: dict[str, Any]) -> None:
     if "stage" not in result:
-        return console.print_line("\nLas ocho etapas. El mismo servicio, sobre common/: al final de"
-                                  " docs/construir.md.", "ok")
+        return console.print_line(
+            "\nLas ocho etapas. El mismo servicio, sobre common/: al final de docs/construir.md.",
+            "ok",
+        )
     number = result["stage"]
     console.print_line(f"✘ {number}. {STAGES[number - 1][0]}", "error")
     console.print_line(f"\nNo pasa: {result['reason']}.")

@@ -27,13 +27,18 @@ def main_down(yes: bool, url: str | None = None, management_url: str | None = No
     administrator.check()
     vhosts = _there(administrator, "vhosts", classroom.vhosts)
     users = _there(administrator, "users", classroom.users)
-    waiting = sum(queue.get("messages") or 0
-                  for queue in administrator.ask("GET", "queues?columns=vhost,messages")
-                  if queue["vhost"] in vhosts)
-    console.print_line(f"En {classroom.server} se borran {len(vhosts)} vhosts, con sus colas y"
-                       f" {waiting} eventos, y {len(users)} usuarios: los de la clase, y nada más."
-                       " También la hoja y las contraseñas de este equipo."
-                       + " Y se para el broker, que se arrancó para la clase." * classroom.started)
+    waiting = sum(
+        queue.get("messages") or 0
+        for queue in administrator.ask("GET", "queues?columns=vhost,messages")
+        if queue["vhost"] in vhosts
+    )
+    console.print_line(
+        f"En {classroom.server} se borran {len(vhosts)} vhosts, con sus colas y"
+        f" {waiting} eventos, y {len(users)} usuarios: los de la clase, y nada más."
+        " También la hoja y las contraseñas de este equipo."
+        + " Y se para el broker, que se arrancó para la clase."
+        * classroom.started
+    )
     if not yes and not cli.confirm("¿Borrarlo todo?"):
         raise KitError("No se borra nada. Para no preguntar: --yes.")
     room.close(administrator)

@@ -23,8 +23,14 @@ from tools.classroom.store import Classroom
 from tools.system.files import write_private
 
 
-def main_up(names: Path | None, students: int | None, host: str | None, yes: bool,
-            url: str | None = None, management_url: str | None = None) -> int:
+def main_up(
+    names: Path | None,
+    students: int | None,
+    host: str | None,
+    yes: bool,
+    url: str | None = None,
+    management_url: str | None = None,
+) -> int:
     """names or students: who is in the class; neither: who was. url: of an administrator of another
     broker than the kit's own."""
     before = store.load()
@@ -40,8 +46,14 @@ def main_up(names: Path | None, students: int | None, host: str | None, yes: boo
     enrolled, left = enrol(people, before.students if before else [], taken)
     teacher = before.teacher if before else Student("Profesor", TEACHER, new_password())
     classroom = Classroom(
-        where=room.where, reached=endpoints([room.url]), address=room.address, pages=room.pages,
-        started=started, teacher=teacher, students=[*enrolled, *left])
+        where=room.where,
+        reached=endpoints([room.url]),
+        address=room.address,
+        pages=room.pages,
+        started=started,
+        teacher=teacher,
+        students=[*enrolled, *left],
+    )
     # Before the broker has it: `down` deletes what is written here. With the address of the cards.
     store.save(replace(classroom, address=before.address) if before else classroom)
     administrator.ask("POST", "definitions", of_class(classroom, _full(administrator)))
@@ -49,8 +61,12 @@ def main_up(names: Path | None, students: int | None, host: str | None, yes: boo
     write_private(store.FOLDER / store.SHEET, sheet(classroom, enrolled))
     store.save(classroom)
     if console.json_mode:
-        console.print_json(*({"name": student.name, "user": student.user,
-                              "url": classroom.url(student)} for student in enrolled))
+        console.print_json(
+            *(
+                {"name": student.name, "user": student.user, "url": classroom.url(student)}
+                for student in enrolled
+            )
+        )
     _tell(classroom, before, left)
     if faults:
         console.print_line(faults, "warn")
@@ -59,8 +75,9 @@ def main_up(names: Path | None, students: int | None, host: str | None, yes: boo
 
 def _people(names: Path | None, students: int | None, before: Classroom | None) -> list[Person]:
     if names and students:
-        cli.wrong_usage("--names trae los alumnos de una lista y --students los numera: da solo uno"
-                        " de los dos")
+        cli.wrong_usage(
+            "--names trae los alumnos de una lista y --students los numera: da solo uno de los dos"
+        )
     if names:
         return read_names(names)
     if students:
@@ -72,15 +89,18 @@ def _people(names: Path | None, students: int | None, before: Classroom | None) 
 
 def _taken(administrator: Administrator, before: Classroom | None) -> set[str]:
     """The vhosts and users that are somebody else's. Raises KitError."""
-    there = {each["name"] for kind in ("vhosts", "users")
-             for each in administrator.ask("GET", kind)}
+    there = {
+        each["name"] for kind in ("vhosts", "users") for each in administrator.ask("GET", kind)
+    }
     if before:
         return there - {*before.vhosts, *before.users}
     for name in (CLASS_VHOST, TEACHER):
         if name in there:
-            raise KitError(f"En el broker ya hay un vhost o un usuario {name}, de otra clase o de"
-                           " una carpeta del kit que ya no está: quítalo en la página de gestión,"
-                           f" {administrator.address}, si no es de nadie.")
+            raise KitError(
+                f"En el broker ya hay un vhost o un usuario {name}, de otra clase o de"
+                " una carpeta del kit que ya no está: quítalo en la página de gestión,"
+                f" {administrator.address}, si no es de nadie."
+            )
     return there
 
 
@@ -93,26 +113,35 @@ def _full(administrator: Administrator) -> set[str]:
 
 
 def _tell(classroom: Classroom, before: Classroom | None, left: list[Student]) -> None:
-    new = [student for student in classroom.students
-           if not (before and student in before.students)]
+    new = [student for student in classroom.students if not (before and student in before.students)]
     for line in console.table([("  " + student.name, student.user) for student in new]):
         console.print_line(line)
     added = f", {len(new) or 'ninguno'} de ellos nuevo{'s' * (len(new) > 1)}"
-    console.print_line(f"Clase lista en {classroom.server}: {_count(len(classroom.students))}"
-                       f"{added * bool(before)}.", "ok")
+    console.print_line(
+        f"Clase lista en {classroom.server}: {_count(len(classroom.students))}"
+        f"{added * bool(before)}.",
+        "ok",
+    )
     if left:
-        console.print_line("Ya no están en la lista y siguen en la clase:"
-                           f" {', '.join(student.name for student in left)}.")
+        console.print_line(
+            "Ya no están en la lista y siguen en la clase:"
+            f" {', '.join(student.name for student in left)}."
+        )
     if before and before.address != classroom.address:
-        console.print_line(f"El broker estaba antes en {before.server}: reparte la hoja nueva.",
-                           "warn")
-    console.print_line("Hoja para imprimir y recortar, con las contraseñas; la primera ficha es la"
-                       " tuya, con la orden que publica para toda la clase:"
-                       f" {store.FOLDER / store.SHEET}")
+        console.print_line(
+            f"El broker estaba antes en {before.server}: reparte la hoja nueva.", "warn"
+        )
+    console.print_line(
+        "Hoja para imprimir y recortar, con las contraseñas; la primera ficha es la"
+        " tuya, con la orden que publica para toda la clase:"
+        f" {store.FOLDER / store.SHEET}"
+    )
     for line in filter(None, (store.who_else_reads(), *_about_the_network(classroom))):
         console.print_line(line)
-    console.print_line("Quién está conectado: python kit.py classroom show. Para quitarlo todo:"
-                       " python kit.py classroom down.")
+    console.print_line(
+        "Quién está conectado: python kit.py classroom show. Para quitarlo todo:"
+        " python kit.py classroom down."
+    )
 
 
 def _count(students: int) -> str:
@@ -121,9 +150,13 @@ def _count(students: int) -> str:
 
 def _about_the_network(classroom: Classroom) -> Iterator[str]:
     if classroom.where == LocalBroker.where:
-        yield ("Los equipos del aula entran por los puertos {} y {} de este. Si su cortafuegos está"
-               " activo, ábrelos:".format(*classroom.ports))
+        yield (
+            "Los equipos del aula entran por los puertos {} y {} de este. Si su cortafuegos está"
+            " activo, ábrelos:".format(*classroom.ports)
+        )
         yield from (f"  {command}" for command in firewall_commands(classroom.ports))
     if classroom.address.startswith("amqp:"):
-        yield ("Las contraseñas viajan sin cifrar por la red, pues este broker no tiene"
-               " certificado: que nadie use aquí una suya.")
+        yield (
+            "Las contraseñas viajan sin cifrar por la red, pues este broker no tiene"
+            " certificado: que nadie use aquí una suya."
+        )

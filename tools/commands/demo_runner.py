@@ -32,17 +32,31 @@ class Script:
     they fit into 80 columns; if words is None all are shown, as they are.
     """
 
-    def __init__(self, name: str, arguments: tuple[str, ...], environment: dict[str, str],
-                 colour: str, words: str | None):
+    def __init__(
+        self,
+        name: str,
+        arguments: tuple[str, ...],
+        environment: dict[str, str],
+        colour: str,
+        words: str | None,
+    ):
         self.name = name
         self.lines: list[str] = []
         self._words = words
         self._label = _colour(name.split("_")[0].ljust(NAME_WIDTH), colour)
         # In its own group it does not get the terminal's Ctrl-C; the demo sends one instead.
         self._process = subprocess.Popen(
-            [sys.executable, str(LAUNCHER), f"{name}.py", *arguments], cwd=ROOT, env=environment,
-            stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
-            text=True, encoding="utf-8", errors="replace", **own_group())
+            [sys.executable, str(LAUNCHER), f"{name}.py", *arguments],
+            cwd=ROOT,
+            env=environment,
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            text=True,
+            encoding="utf-8",
+            errors="replace",
+            **own_group(),
+        )
         self._reader = threading.Thread(target=self._show_lines, daemon=True)
         self._reader.start()
 
@@ -93,8 +107,13 @@ class DemoRunner:
         self._acts = 0
         self._scripts: list[Script] = []
         self._environment = os.environ | {
-            "RABBITMQ_URL": url, "RETRY_DELAYS": delays, "STATE_DIR": str(folder),
-            "QUEUE_TYPE": "quorum", "PYTHONUNBUFFERED": "1", "PYTHONUTF8": "1"}
+            "RABBITMQ_URL": url,
+            "RETRY_DELAYS": delays,
+            "STATE_DIR": str(folder),
+            "QUEUE_TYPE": "quorum",
+            "PYTHONUNBUFFERED": "1",
+            "PYTHONUTF8": "1",
+        }
 
     def __enter__(self) -> "DemoRunner":
         return self
@@ -122,8 +141,13 @@ class DemoRunner:
         command = f"$ python {name}.py {' '.join(map(_quoted, arguments))}".rstrip()
         console.print_line(console.paint(command, "bold"))
         colour = COLOURS[len(self._scripts) % len(COLOURS)]
-        script = Script(name, (*arguments, "--smtp-url", ""),  # no mail leaves the machine
-                        self._environment, colour, None if self._full else words)
+        script = Script(
+            name,
+            (*arguments, "--smtp-url", ""),  # no mail leaves the machine
+            self._environment,
+            colour,
+            None if self._full else words,
+        )
         self._scripts.append(script)
         return script
 
@@ -138,9 +162,16 @@ class DemoRunner:
     def output(self, name: str, *arguments: str) -> str:
         """Run a script without showing it and return its stdout."""
         return subprocess.run(
-            [sys.executable, str(ROOT / f"{name}.py"), *arguments], cwd=ROOT,
-            env=self._environment, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
-            stderr=subprocess.DEVNULL, text=True, encoding="utf-8", timeout=RUN_TIMEOUT_S).stdout
+            [sys.executable, str(ROOT / f"{name}.py"), *arguments],
+            cwd=ROOT,
+            env=self._environment,
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.DEVNULL,
+            text=True,
+            encoding="utf-8",
+            timeout=RUN_TIMEOUT_S,
+        ).stdout
 
     def check(self, what: str, expected: object, actual: object, shown: bool = True) -> None:
         """Print one line: ✔ (if it is to be shown), or ✘ with the difference."""
@@ -151,8 +182,9 @@ class DemoRunner:
         self.failures += 1
         console.print_line(f"  ✘ {what}: se esperaba {expected!r} y hubo {actual!r}", "error")
 
-    def check_soon(self, what: str, expected: object, look: Callable[[], object],
-                   shown: bool = True) -> None:
+    def check_soon(
+        self, what: str, expected: object, look: Callable[[], object], shown: bool = True
+    ) -> None:
         """Like check, but call `look` until it returns what is expected or the time is over."""
         deadline = time.monotonic() + CHECK_TIMEOUT_S
         actual = look()

@@ -52,9 +52,14 @@ def sqlite() -> Iterator[Finding]:
         yield False, cli.NO_SQLITE
         return
     if sqlite3.sqlite_version_info < OLDEST_SQLITE:
-        yield False, (f"este Python usa SQLite {sqlite3.sqlite_version}, y el kit necesita"
-                      f" {'.'.join(map(str, OLDEST_SQLITE))} o más nuevo: usa un Python de"
-                      " https://www.python.org/downloads/, que trae el suyo")
+        yield (
+            False,
+            (
+                f"este Python usa SQLite {sqlite3.sqlite_version}, y el kit necesita"
+                f" {'.'.join(map(str, OLDEST_SQLITE))} o más nuevo: usa un Python de"
+                " https://www.python.org/downloads/, que trae el suyo"
+            ),
+        )
 
 
 def packages() -> Iterator[Finding]:
@@ -77,8 +82,13 @@ def settings() -> Iterator[Finding]:
         yield False, str(problem)
         return
     delays = ", ".join(f"{delay:g}" for delay in loaded.retry_delays)
-    yield True, (f"los ajustes valen: espera entre reintentos de {delays} s,"
-                 f" colas {loaded.queue_type}, estado en {loaded.state_dir}")
+    yield (
+        True,
+        (
+            f"los ajustes valen: espera entre reintentos de {delays} s,"
+            f" colas {loaded.queue_type}, estado en {loaded.state_dir}"
+        ),
+    )
     yield from state_dir(loaded)
     yield from broker(loaded)
     yield from mail_server(loaded)
@@ -94,16 +104,24 @@ def state_dir(loaded: config.Settings) -> Iterator[Finding]:
         trial.unlink()
         yield True, f"se puede escribir en {folder}"
     except OSError as error:
-        yield False, (f"no se puede escribir en {folder} ({console.reason(error)}):"
-                      " cambia STATE_DIR o sus permisos")
+        yield (
+            False,
+            (
+                f"no se puede escribir en {folder} ({console.reason(error)}):"
+                " cambia STATE_DIR o sus permisos"
+            ),
+        )
 
 
 def broker(loaded: config.Settings) -> Iterator[Finding]:
     for url in loaded.urls:
         host, port = BrokerUrl(url).address
         if not accepts(host, port):
-            advice = ("arráncalo en ese equipo, o corrige RABBITMQ_URL"
-                      if host not in config.LOCAL_HOSTS else how_to_start_a_broker())
+            advice = (
+                "arráncalo en ese equipo, o corrige RABBITMQ_URL"
+                if host not in config.LOCAL_HOSTS
+                else how_to_start_a_broker()
+            )
             yield False, f"ningún broker responde en {host}:{port}; {advice}"
         elif urlsplit(url).scheme == "amqp" and not answers_amqp(host, port):
             yield False, f"en {host}:{port} {what_is_there(host, port)}"
@@ -118,8 +136,10 @@ def what_is_there(host: str, port: int) -> str:
     """It accepts connections, and does not say what a broker does."""
     node = kept_node()
     if node and node.port == port and host in config.LOCAL_HOSTS and node.running:
-        return ("está el broker de kit.py broker up y no contesta: quizá está congelado. Lo"
-                " despierta python kit.py broker up")
+        return (
+            "está el broker de kit.py broker up y no contesta: quizá está congelado. Lo"
+            " despierta python kit.py broker up"
+        )
     return "responde otro programa, no un broker: páralo, o cambia RABBITMQ_URL"
 
 
@@ -161,10 +181,11 @@ def how_to_start_a_broker() -> str:
     if shutil.which("docker"):
         return str(problem)
     if has_apt() or has_brew():
-        return ("no hay ni Docker ni RabbitMQ: python kit.py broker up --yes lo instala y lo"
-                " arranca")
-    return ("no hay ni Docker ni RabbitMQ: instala Docker (https://docs.docker.com/get-docker/)"
-            " o RabbitMQ (https://www.rabbitmq.com/docs/download)")
+        return "no hay ni Docker ni RabbitMQ: python kit.py broker up --yes lo instala y lo arranca"
+    return (
+        "no hay ni Docker ni RabbitMQ: instala Docker (https://docs.docker.com/get-docker/)"
+        " o RabbitMQ (https://www.rabbitmq.com/docs/download)"
+    )
 
 
 def mail_server(loaded: config.Settings) -> Iterator[Finding]:
@@ -175,8 +196,13 @@ def mail_server(loaded: config.Settings) -> Iterator[Finding]:
     if accepts(host, port):
         yield True, f"el servidor de correo acepta conexiones en {host}:{port}"
     else:
-        yield False, (f"el servidor de correo no responde en {host}:{port}: revisa o quita"
-                      " SMTP_URL; Mailpit se arranca con docker compose --profile mailpit up -d")
+        yield (
+            False,
+            (
+                f"el servidor de correo no responde en {host}:{port}: revisa o quita"
+                " SMTP_URL; Mailpit se arranca con docker compose --profile mailpit up -d"
+            ),
+        )
 
 
 def terminal() -> Iterator[Finding]:
@@ -186,15 +212,22 @@ def terminal() -> Iterator[Finding]:
     elif encoding == "utf8":
         yield True, "esta terminal muestra acentos y flechas (UTF-8): á ñ → █"
     else:
-        command = ('$env:PYTHONUTF8 = "1"; [Console]::OutputEncoding = [Text.Encoding]::UTF8'
-                   if os.name == "nt" else "export LANG=C.UTF-8")
+        command = (
+            '$env:PYTHONUTF8 = "1"; [Console]::OutputEncoding = [Text.Encoding]::UTF8'
+            if os.name == "nt"
+            else "export LANG=C.UTF-8"
+        )
         shell = " (PowerShell)" if os.name == "nt" else ""
-        yield False, (f"lo que se imprime va en {encoding}: escribe  {command}  en cada"
-                      f" terminal{shell}")
+        yield (
+            False,
+            (f"lo que se imprime va en {encoding}: escribe  {command}  en cada terminal{shell}"),
+        )
     columns = shutil.get_terminal_size((COLUMNS, 24)).columns
     if columns < COLUMNS:
-        yield False, (f"esta terminal tiene {columns} columnas: con {COLUMNS} caben las líneas"
-                      " enteras")
+        yield (
+            False,
+            (f"esta terminal tiene {columns} columnas: con {COLUMNS} caben las líneas enteras"),
+        )
 
 
 CHECKS = (python, sqlite, packages, settings, terminal)

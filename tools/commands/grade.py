@@ -26,8 +26,14 @@ GAP = "     …"
 WIDTH = 78
 
 
-def main(file: Path | None, command: str | None, challenges: list[int] | None, seed: int | None,
-         yes: bool, table: Path | None = None) -> int:
+def main(
+    file: Path | None,
+    command: str | None,
+    challenges: list[int] | None,
+    seed: int | None,
+    yes: bool,
+    table: Path | None = None,
+) -> int:
     """Grade the program in each of the challenges, or each program of a folder; one broker serves
     them all. table: the CSV file of --csv."""
     seed = random.randrange(10_000) if seed is None else seed
@@ -46,9 +52,18 @@ def main(file: Path | None, command: str | None, challenges: list[int] | None, s
         for number in numbers:
             title = f"Reto {number}: {CHALLENGES[number].title} · semilla {seed}"
             console.print_line("\n" + console.paint(title, "bold"))
-            result = (ungraded(number, seed, why_not) if why_not else
-                      grade(judges, words, number, seed, None if file else Path.cwd(),
-                            picture=PAGES / f"reto{number}.html"))
+            result = (
+                ungraded(number, seed, why_not)
+                if why_not
+                else grade(
+                    judges,
+                    words,
+                    number,
+                    seed,
+                    None if file else Path.cwd(),
+                    picture=PAGES / f"reto{number}.html",
+                )
+            )
             (console.print_json if console.json_mode else show)(result)
             verdicts.append(result["verdict"])
     if "invalid" in verdicts:
@@ -58,7 +73,7 @@ def main(file: Path | None, command: str | None, challenges: list[int] | None, s
 
 def _command(file: Path | None, command: str | None) -> list[str] | str:
     if (file is None) == (command is None):
-        cli.wrong_usage("di qué programa: un archivo .py o --command \"node consumer.js\"")
+        cli.wrong_usage('di qué programa: un archivo .py o --command "node consumer.js"')
     if file:
         if not file.is_file():
             cli.wrong_usage(f"no existe el archivo {file}")
@@ -93,26 +108,36 @@ def show(result: dict[str, Any]) -> None:
     if result["hint"]:
         console.print_line("\n" + textwrap.fill(f"Pista: {result['hint']}", WIDTH))
     words, colour = VERDICTS[result["verdict"]]
-    console.print_line(f"\nVeredicto del reto {result['challenge']}: {words}"
-                       + f": {result['reason']}." * bool(result["reason"]), colour)
+    console.print_line(
+        f"\nVeredicto del reto {result['challenge']}: {words}"
+        + f": {result['reason']}." * bool(result["reason"]),
+        colour,
+    )
 
 
 def show_story(event: str, result: dict[str, Any]) -> None:
     if result.get("history"):
-        _print_block(f"Qué pasó con el evento {console.short(event)}:" if event else "Qué pasó:",
-                     _shortened(result["history"]))
+        _print_block(
+            f"Qué pasó con el evento {console.short(event)}:" if event else "Qué pasó:",
+            _shortened(result["history"]),
+        )
     if result.get("page"):
         console.print_line(f"\nPara verlo paso a paso, abre en el navegador: {result['page']}")
     if result.get("output"):
-        _print_block("Lo último que imprimió el programa (palabras suyas, no del juez):",
-                     [f"│ {part}" for line in result["output"]
-                      for part in textwrap.wrap(console.clean(line), WIDTH - 4) or [""]])
+        _print_block(
+            "Lo último que imprimió el programa (palabras suyas, no del juez):",
+            [
+                f"│ {part}"
+                for line in result["output"]
+                for part in textwrap.wrap(console.clean(line), WIDTH - 4) or [""]
+            ],
+        )
 
 
 def _print_block(title: str, lines: list[str]) -> None:
     console.print_line(f"\n{title}")
     for line in lines:
-        console.print_line(f"  {line[:WIDTH - 2]}")
+        console.print_line(f"  {line[: WIDTH - 2]}")
 
 
 def _shortened(entries: list[dict]) -> list[str]:

@@ -53,8 +53,10 @@ def save(wanted: dict[str, str]) -> None:
     file, shown = config.ROOT / ".env", config.masked(wanted[URL])
     had_another = file.exists() and URL in config.dotenv()
     if dotenv_file.write(file, wanted):
-        console.print_line(f"{file} usa ahora {shown}."
-                           + " Lo que ponía antes sigue ahí, como comentario." * had_another)
+        console.print_line(
+            f"{file} usa ahora {shown}."
+            + " Lo que ponía antes sigue ahí, como comentario." * had_another
+        )
     else:
         console.print_line(f"{file} ya usaba {shown}: no cambia nada.")
 
@@ -74,7 +76,8 @@ def log_in(settings: config.Settings, url: str) -> None:
             raise config.ConfigError(wrong) from None
         raise refusal(error, url) or Unreachable(
             f"No se puede entrar en el broker de {config.endpoints([url])}:"
-            f" {problems.describe(error)}.") from None
+            f" {problems.describe(error)}."
+        ) from None
 
 
 def login_error(url: str, answer: str) -> str:
@@ -84,18 +87,26 @@ def login_error(url: str, answer: str) -> str:
     if "(530)" in answer and not vhost:
         return f"A la URL le falta el final: detrás del puerto va /{user}"
     if "(530)" in answer:
-        return (f"«{user}» no tiene ningún vhost «{vhost}», que es el final de la URL: en tu hoja"
-                f" suele ser /{user}")
+        return (
+            f"«{user}» no tiene ningún vhost «{vhost}», que es el final de la URL: en tu hoja"
+            f" suele ser /{user}"
+        )
     if "(403)" not in answer:
         return ""
     if user == "guest" and parts.hostname not in config.LOCAL_HOSTS:
-        return ("guest solo entra desde el equipo del broker: usa el usuario y la contraseña de tu"
-                " hoja.")
+        return (
+            "guest solo entra desde el equipo del broker: usa el usuario y la contraseña de tu"
+            " hoja."
+        )
     if vhost not in (user, "", "/", CLASS_VHOST):
-        return (f"El broker no deja entrar a «{user}», y la URL acaba en «{vhost}»: suelen ser"
-                " iguales. Revisa cuál de los dos está mal escrito.")
-    return (f"El broker no deja entrar a «{user}» con esa contraseña: revisa los dos, letra a"
-            " letra; van entre amqp:// y la @.")
+        return (
+            f"El broker no deja entrar a «{user}», y la URL acaba en «{vhost}»: suelen ser"
+            " iguales. Revisa cuál de los dos está mal escrito."
+        )
+    return (
+        f"El broker no deja entrar a «{user}» con esa contraseña: revisa los dos, letra a"
+        " letra; van entre amqp:// y la @."
+    )
 
 
 # ---------------------------------------------------------------- the page of the broker
@@ -115,11 +126,16 @@ def clock_problem(url: str, management_url: str | None) -> str:
     gap_s = time.time() - parsedate_to_datetime(date).timestamp() if date else 0
     if abs(gap_s) < CLOCK_GAP_S:
         return ""
-    size = next(f"{abs(gap_s) / unit:.0f} {name}" for unit, name in (
-        (86_400, "días"), (3600, "horas"), (60, "minutos")) if abs(gap_s) >= 2 * unit)
-    return (f"El reloj de este equipo va {size} {'adelantado' if gap_s > 0 else 'atrasado'}, según"
-            " el del broker: pon la fecha y la hora automáticas, o fallará lo que usa certificados,"
-            " como pip, y las horas no cuadrarán.")
+    size = next(
+        f"{abs(gap_s) / unit:.0f} {name}"
+        for unit, name in ((86_400, "días"), (3600, "horas"), (60, "minutos"))
+        if abs(gap_s) >= 2 * unit
+    )
+    return (
+        f"El reloj de este equipo va {size} {'adelantado' if gap_s > 0 else 'atrasado'}, según"
+        " el del broker: pon la fecha y la hora automáticas, o fallará lo que usa certificados,"
+        " como pip, y las horas no cuadrarán."
+    )
 
 
 def page_date(address: str) -> str:
@@ -127,7 +143,8 @@ def page_date(address: str) -> str:
     direct = urllib.request.build_opener(  # a proxy of the school does not know this network
         urllib.request.ProxyHandler({}),
         *[urllib.request.HTTPSHandler(context=ssl.create_default_context())]
-        * address.startswith("https:"))
+        * address.startswith("https:"),
+    )
     try:
         direct.open(f"{address.rstrip('/')}/api/whoami", timeout=PAGE_TIMEOUT_S).close()
     except HTTPError as answer:  # 401: it was asked without a password
@@ -146,8 +163,11 @@ def warn_of_variables(wanted: dict[str, str]) -> None:
     for name, value in wanted.items():
         if os.environ.get(name, "").strip().strip("\"'") not in ("", value):
             unset = f"Remove-Item Env:{name}" if os.name == "nt" else f"unset {name}"
-            console.print_line(f"Cuidado: esta terminal tiene la variable de entorno {name}, que"
-                               f" manda más que .env. Quítala:  {unset}", "warn")
+            console.print_line(
+                f"Cuidado: esta terminal tiene la variable de entorno {name}, que"
+                f" manda más que .env. Quítala:  {unset}",
+                "warn",
+            )
 
 
 def print_next(url: str) -> None:
@@ -160,8 +180,17 @@ def print_next(url: str) -> None:
     console.print_line("\n".join([*begin, "  python loyalty_consumer_simple.py"]))
     if unquote(urlsplit(url).path[1:]) != CLASS_VHOST:  # there only the teacher publishes
         console.print_line("Para publicar uno, en otra:")
-        console.print_line("\n".join([*begin, "  python events_publisher_levels.py --level 3"
-                                      " --nombre Ana --email ana@eco.com"]))
+        console.print_line(
+            "\n".join(
+                [
+                    *begin,
+                    "  python events_publisher_levels.py --level 3"
+                    " --nombre Ana --email ana@eco.com",
+                ]
+            )
+        )
     if windows:
-        console.print_line("Si PowerShell no deja activar el entorno, escribe antes:\n"
-                           "  Set-ExecutionPolicy -Scope Process Bypass -Force")
+        console.print_line(
+            "Si PowerShell no deja activar el entorno, escribe antes:\n"
+            "  Set-ExecutionPolicy -Scope Process Bypass -Force"
+        )

@@ -17,25 +17,53 @@ from terminal.config import ROOT, ConfigError, KitError
 
 SERVICE = ROOT / "tools" / "templates" / "service"
 # By name: a kit that was unpacked over an older one has more files in common/.
-HELPERS = ("__init__.py", "connection.py", "copies.py", "dead_letters.py", "delivery.py",
-           "errors.py", "exchange.py", "message.py", "pika_patches.py", "publish_calls.py",
-           "publishing.py", "retry.py", "settings.py", "sqlite_ledger.py", "subscribing.py",
-           "urls.py", "waiting.py")
+HELPERS = (
+    "__init__.py",
+    "connection.py",
+    "copies.py",
+    "dead_letters.py",
+    "delivery.py",
+    "errors.py",
+    "exchange.py",
+    "message.py",
+    "pika_patches.py",
+    "publish_calls.py",
+    "publishing.py",
+    "retry.py",
+    "settings.py",
+    "sqlite_ledger.py",
+    "subscribing.py",
+    "urls.py",
+    "waiting.py",
+)
 KIT_ONLY = re.compile(r"import importlib\n|from pathlib import Path\n|\n# In the kit only.*", re.S)
 # The kit's pages are not copied, so the comments lose what cites them.
 CITATION = re.compile(r"(\s+#)?\s+\(docs/[^)]*\)|\n+The kit's page docs/.*")
 # What a package beside the service must not hide, apart from the standard library
-IMPORTED = {"pika", "pytest", "py", "pip", "test", "flask", "fastapi", "psycopg", "django",
-            "sqlalchemy"}
+IMPORTED = {
+    "pika",
+    "pytest",
+    "py",
+    "pip",
+    "test",
+    "flask",
+    "fastapi",
+    "psycopg",
+    "django",
+    "sqlalchemy",
+}
 
 
 def main(folder: Path) -> int:
     folder = Path(os.path.expanduser(folder))  # no shell of Windows does it
     package = package_name(Path(os.path.abspath(folder)).name)
     write(folder, files(package))
-    console.print_line(f"Tu servicio está en {os.path.abspath(folder)}, con common/ como el paquete"
-                       f" {package}. Su README.md dice cómo arrancarlo y qué cambiar; hay más"
-                       " ejemplos en docs/en-tu-proyecto.md del kit.", "ok")
+    console.print_line(
+        f"Tu servicio está en {os.path.abspath(folder)}, con common/ como el paquete"
+        f" {package}. Su README.md dice cómo arrancarlo y qué cambiar; hay más"
+        " ejemplos en docs/en-tu-proyecto.md del kit.",
+        "ok",
+    )
     return cli.EXIT_OK
 
 
@@ -43,19 +71,27 @@ def package_name(folder_name: str) -> str:
     """`Mi facturación` -> `mi_facturacion`; `email` -> `rabbit_email`."""
     plain = unicodedata.normalize("NFKD", folder_name).encode("ascii", "ignore").decode()
     name = re.sub(r"\W+", "_", plain.lower()).strip("_")[:100]
-    taken = {*sys.stdlib_module_names, *keyword.kwlist, *IMPORTED,
-             *(file.stem for file in SERVICE.glob("*.py"))}
+    taken = {
+        *sys.stdlib_module_names,
+        *keyword.kwlist,
+        *IMPORTED,
+        *(file.stem for file in SERVICE.glob("*.py")),
+    }
     return name if name.isidentifier() and name not in taken else f"rabbit_{name}".rstrip("_")
 
 
 def files(package: str) -> dict[str, str]:
     """The text of each file, by its path in the folder."""
-    texts = {f"{package}/{name}": CITATION.sub("", _read(ROOT / "common" / name))
-             for name in HELPERS}
+    texts = {
+        f"{package}/{name}": CITATION.sub("", _read(ROOT / "common" / name)) for name in HELPERS
+    }
     texts[f"{package}/__init__.py"] = KIT_ONLY.sub("", texts[f"{package}/__init__.py"])
     texts[f"{package}/LICENSE"] = _read(ROOT / "LICENSE")
-    return texts | {file.name: _read(file).replace("common", package)
-                    for file in sorted(SERVICE.iterdir()) if file.suffix in (".py", ".md", ".txt")}
+    return texts | {
+        file.name: _read(file).replace("common", package)
+        for file in sorted(SERVICE.iterdir())
+        if file.suffix in (".py", ".md", ".txt")
+    }
 
 
 def _read(file: Path) -> str:
@@ -65,8 +101,9 @@ def _read(file: Path) -> str:
 def write(folder: Path, texts: dict[str, str]) -> None:
     """Write all files or none, and never over one that is there."""
     if there := [name for name in texts if os.path.lexists(folder / name)]:
-        raise KitError(f"{folder / there[0]} ya existe, y no se ha escrito nada: elige otra"
-                       " carpeta.")
+        raise KitError(
+            f"{folder / there[0]} ya existe, y no se ha escrito nada: elige otra carpeta."
+        )
     written = []
     try:
         for name, text in texts.items():
@@ -78,5 +115,6 @@ def write(folder: Path, texts: dict[str, str]) -> None:
         for path in written:
             with suppress(OSError):
                 path.unlink()
-        raise ConfigError(f"No se puede escribir en {folder} ({console.reason(error)}): elige otra"
-                          " carpeta.") from None
+        raise ConfigError(
+            f"No se puede escribir en {folder} ({console.reason(error)}): elige otra carpeta."
+        ) from None

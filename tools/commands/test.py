@@ -59,12 +59,15 @@ def main(yes: bool, options: list[str], rerun_failed: bool, pytest_arguments: li
         return EXIT_INTERRUPTED
 
 
-def at_once(command: list[str], environment: dict[str, str], rerun_failed: bool,
-            own_node: bool = True) -> int:
+def at_once(
+    command: list[str], environment: dict[str, str], rerun_failed: bool, own_node: bool = True
+) -> int:
     """Run several pytests that share the files. Print what each printed, and their sum. Without
     own_node, the environment names one."""
-    print(f"Pruebas en {PROCESSES} procesos a la vez: lo que imprime cada uno sale cuando termina.",
-          flush=True)
+    print(
+        f"Pruebas en {PROCESSES} procesos a la vez: lo que imprime cada uno sale cuando termina.",
+        flush=True,
+    )
     started_at = time.monotonic()
     with (
         tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as folder,
@@ -74,8 +77,10 @@ def at_once(command: list[str], environment: dict[str, str], rerun_failed: bool,
         if own_node:
             environment |= {NODE: str(Path(folder, "node"))}
         shares = [*command, "-p", "tools.sharing", f"--taken={folder}"]
-        pytests = [pool.submit(run_pytest, shares, environment, Path(folder, f"{number}.json"))
-                   for number in range(PROCESSES)]
+        pytests = [
+            pool.submit(run_pytest, shares, environment, Path(folder, f"{number}.json"))
+            for number in range(PROCESSES)
+        ]
         try:
             if own_node:  # while they collect
                 node_stack.enter_context(new_node(Path(environment[NODE])))
@@ -99,16 +104,25 @@ def print_each(pytests: list[Future[tuple[str, Run]]]) -> list[Run]:
     return [ended.result()[1] for ended in pytests]
 
 
-def run_again(failures: dict[str, str], command: list[str], environment: dict[str, str],
-              folder: Path) -> Run:
+def run_again(
+    failures: dict[str, str], command: list[str], environment: dict[str, str], folder: Path
+) -> Run:
     """Run failed tests a second time, one after the other. Print what they failed on, and now."""
-    print("\nEstas pruebas fallaron y se repiten una vez, solas:",
-          *(f"  {test}\n    {why}" for test, why in failures.items()), sep="\n", flush=True)
+    print(
+        "\nEstas pruebas fallaron y se repiten una vez, solas:",
+        *(f"  {test}\n    {why}" for test, why in failures.items()),
+        sep="\n",
+        flush=True,
+    )
     with ThreadPoolExecutor(1) as pool:  # after a Ctrl-C, pytest has the time to stop its brokers
-        [second] = print_each([pool.submit(run_pytest, [*command, *failures], environment,
-                                           folder / "second.json")])
-    print("\nA la segunda:", *(f"  {'pasó' if second.passed(test) else 'falló'}: {test}"
-                               for test in failures), sep="\n")
+        [second] = print_each(
+            [pool.submit(run_pytest, [*command, *failures], environment, folder / "second.json")]
+        )
+    print(
+        "\nA la segunda:",
+        *(f"  {'pasó' if second.passed(test) else 'falló'}: {test}" for test in failures),
+        sep="\n",
+    )
     return second
 
 

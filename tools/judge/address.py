@@ -21,17 +21,23 @@ def written_in(file: Path) -> str:
             tree = ast.parse(text)
     except (OSError, ValueError, SyntaxError, RecursionError, MemoryError):
         return ""
-    lines = [node.lineno for node in ast.walk(tree)
-             if isinstance(node, ast.expr) and _is_address(node)]
+    lines = [
+        node.lineno for node in ast.walk(tree) if isinstance(node, ast.expr) and _is_address(node)
+    ]
     if VARIABLE in text or not lines:
         return ""
-    return (f"la línea {min(lines)} lleva escrita la dirección de un broker, y el juez usa el suyo:"
-            f" {ADVICE}")
+    return (
+        f"la línea {min(lines)} lleva escrita la dirección de un broker, y el juez usa el suyo:"
+        f" {ADVICE}"
+    )
 
 
 def _is_address(node: ast.expr) -> bool:
     if isinstance(node, ast.Call):
         name = getattr(node.func, "attr", getattr(node.func, "id", ""))
         return name == "ConnectionParameters"  # of pika, with a host or without: localhost
-    return (isinstance(node, ast.Constant) and isinstance(node.value, str)
-            and bool(re.match("amqps?://", node.value)))
+    return (
+        isinstance(node, ast.Constant)
+        and isinstance(node.value, str)
+        and bool(re.match("amqps?://", node.value))
+    )

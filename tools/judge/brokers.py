@@ -23,8 +23,10 @@ def opened(yes: bool, numbers: Collection[int]) -> Iterator[Node | str]:
     discovery.stop_it_on_signals()
     kill_it = all(CHALLENGES[number].kills_broker for number in numbers)
     if not find_server() and not kill_it and (url := _student_url()):
-        console.print_line("En este equipo no hay RabbitMQ: el juez trabaja en tu vhost,"
-                           f" {config.masked(url)}, con colas suyas, y no toca las tuyas.")
+        console.print_line(
+            "En este equipo no hay RabbitMQ: el juez trabaja en tu vhost,"
+            f" {config.masked(url)}, con colas suyas, y no toca las tuyas."
+        )
         yield url
         return
     try:

@@ -73,8 +73,16 @@ class ChallengeHarness:
     """A `with` block; nothing of it is left afterwards. broker: the judge's node, or the URL of a
     student's vhost. extra: more environment variables."""
 
-    def __init__(self, broker: Node | str, command: list[str] | str, work: Path, cwd: Path | None,
-                 seed: int, most_calls: int, extra: dict[str, str] | None = None):
+    def __init__(
+        self,
+        broker: Node | str,
+        command: list[str] | str,
+        work: Path,
+        cwd: Path | None,
+        seed: int,
+        most_calls: int,
+        extra: dict[str, str] | None = None,
+    ):
         self.rng = random.Random(seed)
         self.journal: list[Entry] = []
         self.events: list[Event] = []
@@ -96,15 +104,27 @@ class ChallengeHarness:
         self._channel: SyncChannel | None = None
         self.service = Service(self._on_call, most_calls)
         settings: dict[str, str | None] = {"RETRY_DELAYS": RETRY_DELAYS, "QUEUE_TYPE": "quorum"}
-        self.place: Sandbox = (StudentVhost(broker, config.load(settings))
-                             if isinstance(broker, str) else PrivateVhost(broker, seed))
+        self.place: Sandbox = (
+            StudentVhost(broker, config.load(settings))
+            if isinstance(broker, str)
+            else PrivateVhost(broker, seed)
+        )
         self.settings = config.load(settings | {"RABBITMQ_URL": self.place.url})
         self.wire = self.place.wire(self._heard, self._passes)
         url = self.place.url_at(self.wire.port)
-        self.program = Program(command, cwd or work, {
-            "RABBITMQ_URL": url, "STATE_DIR": str(self._state), "RETRY_DELAYS": RETRY_DELAYS,
-            "QUEUE_TYPE": "quorum", "SERVICE_URL": self.service.url, **(extra or {})},
-            self._on_claim)
+        self.program = Program(
+            command,
+            cwd or work,
+            {
+                "RABBITMQ_URL": url,
+                "STATE_DIR": str(self._state),
+                "RETRY_DELAYS": RETRY_DELAYS,
+                "QUEUE_TYPE": "quorum",
+                "SERVICE_URL": self.service.url,
+                **(extra or {}),
+            },
+            self._on_claim,
+        )
 
     def __enter__(self) -> "ChallengeHarness":
         return self
@@ -137,8 +157,7 @@ class ChallengeHarness:
         if self.aloud:
             console.print_line(f"  {self.now:4.0f} s  {text}")
 
-    def note(self, kind: str, text: str, event: str | None = None, at: float | None = None
-             ) -> None:
+    def note(self, kind: str, text: str, event: str | None = None, at: float | None = None) -> None:
         if len(self.journal) < MAX_ENTRIES:
             self.journal.append(Entry(self.now if at is None else at, event, kind, text))
 
@@ -163,8 +182,10 @@ class ChallengeHarness:
         """Until the broker has all that the program has published, and the journal, too; then what
         the judge does next comes after it."""
         deadline = time.monotonic() + TOLD_S
-        while (not (self.place.has_told(self.wire.published, self.depth)
-                    and not self.program.unread) and time.monotonic() < deadline):
+        while (
+            not (self.place.has_told(self.wire.published, self.depth) and not self.program.unread)
+            and time.monotonic() < deadline
+        ):
             time.sleep(POLL_S)
 
     def _progress(self) -> str:
@@ -190,8 +211,10 @@ class ChallengeHarness:
         path = self._state / "loyalty.db"
         deadline = time.monotonic() + seconds
         seen, commits = None, -1
-        with suppress(sqlite3.Error), closing(
-                sqlite3.connect(f"{path.as_uri()}?mode=ro", uri=True, timeout=0)) as db:
+        with (
+            suppress(sqlite3.Error),
+            closing(sqlite3.connect(f"{path.as_uri()}?mode=ro", uri=True, timeout=0)) as db,
+        ):
             while commits < number and time.monotonic() < deadline:
                 with suppress(sqlite3.OperationalError):  # locked: in the midst of a commit
                     [version] = db.execute("PRAGMA data_version").fetchone()
@@ -213,8 +236,10 @@ class ChallengeHarness:
         code = self.program.exit_code
         if code is not None and not self.program.killed and not self.ended:
             self.ended = True
-            self.note("ended", f"el proceso {self.program.number} terminó sin que nadie lo parara"
-                               f" (código {code})")
+            self.note(
+                "ended",
+                f"el proceso {self.program.number} terminó sin que nadie lo parara (código {code})",
+            )
         if self.ended:
             raise ProgramEnded
 
@@ -231,8 +256,9 @@ class ChallengeHarness:
                 own = {event.id for event in self.events if event.user == user}
                 of_two = f" (de {len(own)} eventos de su usuario)" * (len(own) > 1)
                 for event in own:
-                    self.note("effect", f"efecto: la cuenta tiene {points} puntos{of_two}", event,
-                              at)
+                    self.note(
+                        "effect", f"efecto: la cuenta tiene {points} puntos{of_two}", event, at
+                    )
                 if own and not any(map(self.service.accepted, own)):
                     self.hasty.add(user)
 
@@ -257,8 +283,9 @@ class ChallengeHarness:
         if not path.is_file():
             return {}
         try:
-            with closing(sqlite3.connect(f"{path.as_uri()}?mode={mode}", uri=True,
-                                         timeout=0.2)) as db:
+            with closing(
+                sqlite3.connect(f"{path.as_uri()}?mode={mode}", uri=True, timeout=0.2)
+            ) as db:
                 rows = db.execute("SELECT user_id, points FROM accounts").fetchall()
         except sqlite3.Error:
             return None
@@ -268,11 +295,15 @@ class ChallengeHarness:
 
     def new_event(self, user: str = "") -> Event:
         """An event of a new user, or of this one; the seed decides its ids and its name."""
-        event_id, fresh = (str(uuid.UUID(int=self.rng.getrandbits(128), version=4))
-                           for _ in range(2))
+        event_id, fresh = (
+            str(uuid.UUID(int=self.rng.getrandbits(128), version=4)) for _ in range(2)
+        )
         user, name = user or fresh, self.rng.choice(NAMES)
-        body = events.encode(events.Event(event_id, events.USER_CREATED, events.now(), user, name,
-                                          f"u{event_id[:6]}@eco.com"))
+        body = events.encode(
+            events.Event(
+                event_id, events.USER_CREATED, events.now(), user, name, f"u{event_id[:6]}@eco.com"
+            )
+        )
         return Event(event_id, user, body)
 
     def publish(self, *new: Event, pace_s: float = 0) -> None:
@@ -293,12 +324,16 @@ class ChallengeHarness:
         connection (docs/facts.md, broker 27): again, as a publisher does. Raises AMQPError if it
         does not help."""
         properties = pika.BasicProperties(
-            content_type="application/cloudevents+json", message_id=event.id,
-            type=events.USER_CREATED, delivery_mode=2)
+            content_type="application/cloudevents+json",
+            message_id=event.id,
+            type=events.USER_CREATED,
+            delivery_mode=2,
+        )
         for tries_left in reversed(range(SENDS)):
             try:
-                return self.channel().basic_publish(exchange.EXCHANGE, "", event.body, properties,
-                                                    mandatory=True)
+                return self.channel().basic_publish(
+                    exchange.EXCHANGE, "", event.body, properties, mandatory=True
+                )
             except (Refused, ConnectionClosedByBroker):
                 if not tries_left:
                     raise
@@ -326,11 +361,14 @@ class ChallengeHarness:
         channel = self.channel()
         for queue in self.place.queues:
             (channel.queue_bind if bound else channel.queue_unbind)(
-                queue=queue, exchange=exchange.EXCHANGE, routing_key="")
+                queue=queue, exchange=exchange.EXCHANGE, routing_key=""
+            )
         self.place.bound = bound
         self.recording.add(Bound(0, 0, bound))
-        self.note("binding", "el exchange tiene colas otra vez" if bound
-                  else "el exchange se queda sin colas")
+        self.note(
+            "binding",
+            "el exchange tiene colas otra vez" if bound else "el exchange se queda sin colas",
+        )
 
     def channel(self) -> SyncChannel:
         """The judge's own, not through the wire."""
@@ -369,8 +407,10 @@ class ChallengeHarness:
     def wait_until_gone(self) -> None:
         """After the program's end: until the broker has noticed and taken back what it held."""
         deadline = time.monotonic() + GONE_S
-        while (any(self._declared(queue)[1] for queue in self.working_queues())
-               and time.monotonic() < deadline):
+        while (
+            any(self._declared(queue)[1] for queue in self.working_queues())
+            and time.monotonic() < deadline
+        ):
             time.sleep(POLL_S)
 
     def drain(self, queue: str) -> list[bytes]:
@@ -407,8 +447,12 @@ class ChallengeHarness:
         self.note(word, text if word != "cut" else "ese ack no llega al broker", event, at)
 
     def _note_delivery(self, again: bool, event: str | None, at: float) -> None:
-        self.note("delivered", f"entregado{' otra vez' * again} al proceso {self.program.number}",
-                  event, at)
+        self.note(
+            "delivered",
+            f"entregado{' otra vez' * again} al proceso {self.program.number}",
+            event,
+            at,
+        )
 
     def _passes(self, move: WireEvent) -> None:
         """In a thread of the wire."""
@@ -438,6 +482,9 @@ class ChallengeHarness:
     def note_copied(self, queues: Collection[str], body: bytes) -> None:
         """The program published a message, and the broker copied it to these queues."""
         where = f"{len(queues)} colas" if len(queues) > 1 else "".join(queues)
-        self.note("copied" if queues else "unroutable", "publicado por el programa; "
-                  + (f"llega a {where}" if queues else "no llega a ninguna cola"),
-                  self.id_of(body))
+        self.note(
+            "copied" if queues else "unroutable",
+            "publicado por el programa; "
+            + (f"llega a {where}" if queues else "no llega a ninguna cola"),
+            self.id_of(body),
+        )

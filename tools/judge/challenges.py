@@ -39,6 +39,7 @@ class Challenge:
 
 def begin(stage: ChallengeHarness) -> None:
     """Start the program and see what it does with the first events. Raises NeverConsumed."""
+
     def shows() -> bool:
         return bool(stage.points or stage.sources)
 
@@ -79,10 +80,12 @@ def settle(stage: ChallengeHarness) -> None:
             note("progress", (sum(stage.points.values()), dead))
             if not _done(stage) or dead < len(stage.poison) or stage.backlog():
                 changed["work left"] = stage.now
-        return (stage.now - changed["work left"] > SETTLED_S
-                or stage.now - changed["sign of life"] > (QUIET_S if works() else FIRST_SIGN_S)
-                or stage.now - changed["progress"] > IN_VAIN_S
-                or len(stage.journal) > LOOPS)
+        return (
+            stage.now - changed["work left"] > SETTLED_S
+            or stage.now - changed["sign of life"] > (QUIET_S if works() else FIRST_SIGN_S)
+            or stage.now - changed["progress"] > IN_VAIN_S
+            or len(stage.journal) > LOOPS
+        )
 
     stage.late = not stage.wait(is_over, 60, "espera a que no quede nada por hacer")
 
@@ -100,8 +103,10 @@ def kill_and_restart(stage: ChallengeHarness, kind: str) -> None:
     stage.wire.release()
     if not trap.caught.is_set():
         stage.kill()
-    stage.say(f"proceso {stage.program.number} matado "
-              + ("a media entrega" if kind == "deliver" else "justo tras un ack"))
+    stage.say(
+        f"proceso {stage.program.number} matado "
+        + ("a media entrega" if kind == "deliver" else "justo tras un ack")
+    )
 
 
 def kill_at_commit(stage: ChallengeHarness) -> None:
@@ -178,16 +183,20 @@ def poisonous(stage: ChallengeHarness) -> tuple[Event, ...]:
     spare = stage.new_event()
     no_data = spare.body.partition(b',"data"')[0] + b"}"
     bodies = (b"{esto no es JSON", b"\xff\xfe\x00 \x80", b"[]", b"", no_data)
-    return tuple(Event(f"veneno {number}", "", body, 0)
-                 for number, body in enumerate(bodies, start=1))
+    return tuple(
+        Event(f"veneno {number}", "", body, 0) for number, body in enumerate(bodies, start=1)
+    )
 
 
 def _patience(stage: ChallengeHarness) -> float:
     """How long to wait for an ack: not long for a program that sends none, or no more."""
     kills = [entry.at for entry in stage.journal if entry.kind == "killed"]
     since = kills[-2] if len(kills) > 1 else 0
-    return _start_s(stage) + (PATIENCE_S if any(entry.kind == "ack" and entry.at >= since
-                              for entry in stage.journal) else 1)
+    return _start_s(stage) + (
+        PATIENCE_S
+        if any(entry.kind == "ack" and entry.at >= since for entry in stage.journal)
+        else 1
+    )
 
 
 def _start_s(stage: ChallengeHarness) -> float:
@@ -272,14 +281,18 @@ def everything(stage: ChallengeHarness) -> None:
 
 def publisher(stage: ChallengeHarness) -> None:
     """Events with no queue, events that do not arrive, confirms that do not arrive."""
+
     def catch(kind: str, skip: int, words: str) -> bool:
         """Whether the traffic is held there. The program may have exited: what it sent is held."""
         trap = stage.wire.catch(kind, skip)
         if not stage.program.number:
             stage.start()
         with suppress(ProgramEnded):
-            stage.wait(trap.caught.is_set, FIRST_SIGN_S if not stage.program.claims else PATIENCE_S,
-                       "cuenta lo que el programa publica")
+            stage.wait(
+                trap.caught.is_set,
+                FIRST_SIGN_S if not stage.program.claims else PATIENCE_S,
+                "cuenta lo que el programa publica",
+            )
         if trap.caught.wait(LOOK_S):
             stage.wait_until_told()
             stage.say(words)
@@ -291,8 +304,10 @@ def publisher(stage: ChallengeHarness) -> None:
     stage.bind_queues(False)
     catch("publish", between(8, 14), "el exchange tiene colas otra vez")
     stage.bind_queues(True)
-    for kind, skip, words in (("publish", between(3, 8), "lo enviado no llega"),
-                              ("confirm", between(3), "la confirmación no llega")):
+    for kind, skip, words in (
+        ("publish", between(3, 8), "lo enviado no llega"),
+        ("confirm", between(3), "la confirmación no llega"),
+    ):
         if catch(kind, skip, f"la conexión se corta: {words}"):
             stage.note("cut", f"la conexión se corta: {words}")
             stage.wire.cut()
@@ -317,11 +332,15 @@ def _rules(*others: str) -> tuple[str, ...]:
 CHALLENGES = {
     1: Challenge("el proceso muere a medio trabajo", acks_too_early, _rules()),
     2: Challenge("un evento llega dos veces", done_twice, _rules("doubled")),
-    3: Challenge("el servicio falla un rato", a_service_fails,
-                 _rules("hot", "service", "neighbours", "doubled")),
+    3: Challenge(
+        "el servicio falla un rato",
+        a_service_fails,
+        _rules("hot", "service", "neighbours", "doubled"),
+    ),
     4: Challenge("llega un mensaje venenoso", poison, _rules("hot", "doubled", "poison")),
-    5: Challenge("el broker se reinicia dos veces", broker_restarts, _rules("doubled"),
-                 kills_broker=True),
+    5: Challenge(
+        "el broker se reinicia dos veces", broker_restarts, _rules("doubled"), kills_broker=True
+    ),
     6: Challenge("un publicador", publisher, ("answers", "confirmed", "unroutable", "ids")),
     7: Challenge("todo a la vez", everything, RULES, kills_broker=True),
 }

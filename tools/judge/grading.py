@@ -21,23 +21,40 @@ MAX_CALLS = 20  # of the service for an event, then it answers 200
 SLOW_S = 0.25  # for an event: more is the program's own pace
 
 
-def grade(judges: Node | str, command: list[str] | str, number: int, seed: int,
-          cwd: Path | None = None, aloud: bool = True, picture: Path | None = None
-          ) -> dict[str, Any]:
+def grade(
+    judges: Node | str,
+    command: list[str] | str,
+    number: int,
+    seed: int,
+    cwd: Path | None = None,
+    aloud: bool = True,
+    picture: Path | None = None,
+) -> dict[str, Any]:
     """One challenge; the object that --json prints. judges: a running node, or the URL of a vhost
     in which nothing may change. cwd: where it runs; by default in a copy of its file's
     folder. aloud: print each second what is done. picture: the HTML file for the first event
     that breaks a rule, if one is wanted."""
     challenge = CHALLENGES[number]
     if isinstance(judges, str) and challenge.kills_broker:
-        return ungraded(number, seed, "este reto mata al broker, y el de la clase es de todos: para"
-                                      " calificarlo, instala RabbitMQ en este equipo")
+        return ungraded(
+            number,
+            seed,
+            "este reto mata al broker, y el de la clase es de todos: para"
+            " calificarlo, instala RabbitMQ en este equipo",
+        )
     rules: dict[str, Broken | bool | None] = dict.fromkeys(challenge.rules)
     trouble, is_elsewhere = "", False
     with (
         tempfile.TemporaryDirectory(prefix="kit-grade-", ignore_cleanup_errors=True) as work,
-        ChallengeHarness(judges, command, Path(work), cwd or _beside(command, Path(work)), seed, MAX_CALLS,
-              {"COUNT": str(COUNT)}) as stage,
+        ChallengeHarness(
+            judges,
+            command,
+            Path(work),
+            cwd or _beside(command, Path(work)),
+            seed,
+            MAX_CALLS,
+            {"COUNT": str(COUNT)},
+        ) as stage,
     ):
         stage.aloud = aloud
         try:
@@ -52,14 +69,19 @@ def grade(judges: Node | str, command: list[str] | str, number: int, seed: int,
             if stage.late and not any(isinstance(rule, Broken) for rule in rules.values()):
                 trouble = _why_late(stage)
         except NeverConsumed:
-            trouble = ("el programa no publicó nada" if number == 6 else
-                       "el programa no consumió ningún evento")
+            trouble = (
+                "el programa no publicó nada"
+                if number == 6
+                else "el programa no consumió ningún evento"
+            )
             is_elsewhere = not stage.wire.accepted and stage.program.exit_code is None
             if is_elsewhere:
                 trouble = f"el programa no se conectó con el broker del juez: {address.ADVICE}"
             elif isinstance(judges, str) and stage.wire.plain:
-                trouble = ("el programa no habla AMQP 0-9-1: para calificarlo, instala RabbitMQ en"
-                           " este equipo")
+                trouble = (
+                    "el programa no habla AMQP 0-9-1: para calificarlo, instala RabbitMQ en"
+                    " este equipo"
+                )
         except (NodeError, AMQPError, OSError) as error:
             words = error if isinstance(error, NodeError) else describe(error)
             trouble = f"falló el broker del juez ({words}): califica otra vez"
@@ -69,19 +91,31 @@ def grade(judges: Node | str, command: list[str] | str, number: int, seed: int,
             return ungraded(number, seed, why)
         broken = [result for result in rules.values() if isinstance(result, Broken)]
         first = broken[0] if broken else None
-        quotes = trouble or (first and (first.hint or first.rule).startswith(
-            ("ended", "answers: died")))
+        quotes = trouble or (
+            first and (first.hint or first.rule).startswith(("ended", "answers: died"))
+        )
         return {
-            "challenge": number, "seed": seed, "reason": trouble,
-            "verdict": ("ungraded" if is_elsewhere else "unknown" if trouble else
-                        "invalid" if broken else "valid"),
-            "rules": {rule: None if result is None else result is True
-                      for rule, result in rules.items()},
+            "challenge": number,
+            "seed": seed,
+            "reason": trouble,
+            "verdict": (
+                "ungraded"
+                if is_elsewhere
+                else "unknown"
+                if trouble
+                else "invalid"
+                if broken
+                else "valid"
+            ),
+            "rules": {
+                rule: None if result is None else result is True for rule, result in rules.items()
+            },
             "broken": {each.rule: {"detail": each.text, "events": each.events} for each in broken},
             "history": history(stage, first) if first else [],
             "hint": HINTS[first.hint or first.rule] if first else "",
             "output": stage.program.last_lines() if quotes else [],
-            "page": report.write(stage, first, picture) if picture else ""}
+            "page": report.write(stage, first, picture) if picture else "",
+        }
 
 
 def _beside(command: list[str] | str, work: Path) -> Path:
@@ -100,21 +134,35 @@ def _why_late(stage: ChallengeHarness) -> str:
             paces.append(entry.at - max(before, delivered.get(entry.event, 0)))
             before = entry.at
     if paces and (pace := median(paces)) > SLOW_S:
-        return (f"no dio tiempo: el programa tarda {pace:.1f} s con cada evento, y el reto le da"
-                f" {len(stage.events)} en {TIME_LIMIT_S} s; quita o acorta sus pausas")
+        return (
+            f"no dio tiempo: el programa tarda {pace:.1f} s con cada evento, y el reto le da"
+            f" {len(stage.events)} en {TIME_LIMIT_S} s; quita o acorta sus pausas"
+        )
     return "no dio tiempo: este equipo está muy ocupado; califica otra vez"
 
 
 def _why_it_could_not(stage: ChallengeHarness) -> str:
     for queue in topology(stage.settings):
         if "inequivalent arg" in stage.wire.refusal and f"'{queue.name}'" in stage.wire.refusal:
-            return (f"{queue.name} ya existe, y el programa la declara de otra manera: no la"
-                    " declares, o hazlo con durable=True y"
-                    f" arguments={json.dumps(queue.arguments)}")
+            return (
+                f"{queue.name} ya existe, y el programa la declara de otra manera: no la"
+                " declares, o hazlo con durable=True y"
+                f" arguments={json.dumps(queue.arguments)}"
+            )
     return submission.why_it_ended(stage.program.tail)
 
 
 def ungraded(number: int, seed: int, reason: str, verdict: str = "ungraded") -> dict[str, Any]:
     """As grade() returns it, for what was not judged."""
-    return {"challenge": number, "seed": seed, "reason": reason, "verdict": verdict, "rules": {},
-            "broken": {}, "history": [], "hint": "", "output": [], "page": ""}
+    return {
+        "challenge": number,
+        "seed": seed,
+        "reason": reason,
+        "verdict": verdict,
+        "rules": {},
+        "broken": {},
+        "history": [],
+        "hint": "",
+        "output": [],
+        "page": "",
+    }

@@ -20,8 +20,14 @@ from tools.wire.events import WireEvent
 from tools.wire.proxy import Wire
 from tools.wire.relay_process import BODY, METHOD
 
-NAMES = {"queue", "exchange", "source", "destination", "x-dead-letter-exchange",
-         "alternate-exchange"}
+NAMES = {
+    "queue",
+    "exchange",
+    "source",
+    "destination",
+    "x-dead-letter-exchange",
+    "alternate-exchange",
+}
 KEYS = {"routing_key", "x-dead-letter-routing-key"}
 
 
@@ -30,8 +36,12 @@ class PrefixingProxy(Wire):
 
     renames = True
 
-    def __init__(self, target: tuple[str, int], heard: Callable[[str, bytes, float], None],
-                 passes: Callable[[WireEvent], None]) -> None:
+    def __init__(
+        self,
+        target: tuple[str, int],
+        heard: Callable[[str, bytes, float], None],
+        passes: Callable[[WireEvent], None],
+    ) -> None:
         self.prefix = f"juez{secrets.token_hex(4)}."
         self.queues: dict[str, Any] = {}
         self.exchanges = {EXCHANGE: "fanout"}
@@ -46,9 +56,12 @@ class PrefixingProxy(Wire):
         return 0 if self._asked else time.monotonic() - self._spoke_at
 
     def topology(self) -> Topology:
-        queues = [BrokerQueue(name, each.arguments or {},
-                              (each.arguments or {}).get("x-queue-type", "classic"))
-                  for name, each in list(self.queues.items())]
+        queues = [
+            BrokerQueue(
+                name, each.arguments or {}, (each.arguments or {}).get("x-queue-type", "classic")
+            )
+            for name, each in list(self.queues.items())
+        ]
         return Topology(queues, self.exchanges, self._bindings, asked_at=math.inf)
 
     def at_broker(self, name: str) -> str:
@@ -99,8 +112,14 @@ class PrefixingProxy(Wire):
                 queue = str(method.queue) or next(reversed(self.queues))
                 self._bindings.append(Binding(str(method.exchange), str(method.routing_key), queue))
         elif isinstance(method, Exchange.Bind):
-            self._bindings.append(Binding(str(method.source), str(method.routing_key),
-                                          str(method.destination), to_exchange=True))
+            self._bindings.append(
+                Binding(
+                    str(method.source),
+                    str(method.routing_key),
+                    str(method.destination),
+                    to_exchange=True,
+                )
+            )
 
 
 def _decoded(frame: bytes) -> Any:

@@ -32,17 +32,30 @@ MARK = "KIT_GRADE"  # an environment variable that all its children inherit
 class Program:
     """`command`, started again after each kill; process 1, 2, 3 … in the history."""
 
-    def __init__(self, command: list[str] | str, folder: Path, environment: dict[str, str],
-                 on_claim: Callable[[str, str], None]):
+    def __init__(
+        self,
+        command: list[str] | str,
+        folder: Path,
+        environment: dict[str, str],
+        on_claim: Callable[[str, str], None],
+    ):
         self.number = 0
         self.killed = False  # by the judge
         self.claims: dict[str, str] = {}  # of a publisher: id -> outcome, from its JSON lines
         self._mark = secrets.token_hex(8)
         self._command, self._folder, self._on_claim = command, folder, on_claim
         path = filter(None, [os.environ.get("PYTHONPATH"), str(ROOT)])  # it may import `common`
-        self._environment = os.environ | environment | {
-            MARK: self._mark, "PYTHONUNBUFFERED": "1", "PYTHONUTF8": "1",
-            "PYTHONDONTWRITEBYTECODE": "1", "PYTHONPATH": os.pathsep.join(path)}
+        self._environment = (
+            os.environ
+            | environment
+            | {
+                MARK: self._mark,
+                "PYTHONUNBUFFERED": "1",
+                "PYTHONUTF8": "1",
+                "PYTHONDONTWRITEBYTECODE": "1",
+                "PYTHONPATH": os.pathsep.join(path),
+            }
+        )
         self._process: subprocess.Popen | None = None
         self._tail, self._line = b"", b""
         self._reading = False
@@ -52,10 +65,17 @@ class Program:
         self.number += 1
         self.killed = False  # before there is a process that a trap of the wire may kill
         self._process = subprocess.Popen(
-            self._command, cwd=self._folder, env=self._environment, stdin=subprocess.DEVNULL,
-            stdout=subprocess.PIPE, stderr=subprocess.STDOUT, **own_group())
-        self._reader = threading.Thread(target=self._read, args=(self._process.stdout,),
-                                        daemon=True)
+            self._command,
+            cwd=self._folder,
+            env=self._environment,
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            **own_group(),
+        )
+        self._reader = threading.Thread(
+            target=self._read, args=(self._process.stdout,), daemon=True
+        )
         self._reader.start()
 
     def hear_out(self) -> None:

@@ -43,8 +43,11 @@ def save(file: Path, page: Callable[[], str] | None) -> str:
 def page_of(stage: ChallengeHarness, broken: Broken) -> str:
     """While the stage is there."""
     event = broken.events[0] if broken.events else _last_taken(stage)
-    ids = {read(message).id for message in stage.recording.messages()
-           if stage.id_of(message.body) == event}
+    ids = {
+        read(message).id
+        for message in stage.recording.messages()
+        if stage.id_of(message.body) == event
+    }
     entries, chosen = story_of(stage), ""
     if not ids and event in stage.program.claims:
         ids = {event}
@@ -55,14 +58,21 @@ def page_of(stage: ChallengeHarness, broken: Broken) -> str:
         life = _life(entries, ids)[:MAX_STEPS]
         last = _breaking(life, broken.rule)
         entries, chosen = _between(entries, life[0], last), last.message
-    return saved_page(entries, message=chosen,
-                      title=f"No se cumple «{RULES[broken.rule]}»: {broken.text}")
+    return saved_page(
+        entries, message=chosen, title=f"No se cumple «{RULES[broken.rule]}»: {broken.text}"
+    )
 
 
 def _last_taken(stage: ChallengeHarness) -> str:
     """The event that the program dealt with last."""
-    return next((entry.event for entry in reversed(stage.journal)
-                 if entry.event and entry.kind in ("delivered", "copied", "unroutable")), "")
+    return next(
+        (
+            entry.event
+            for entry in reversed(stage.journal)
+            if entry.event and entry.kind in ("delivered", "copied", "unroutable")
+        ),
+        "",
+    )
 
 
 def _life(entries: list[Entry], ids: set[str]) -> list[Step]:
@@ -72,15 +82,28 @@ def _life(entries: list[Entry], ids: set[str]) -> list[Step]:
 def _never_sent(stage: ChallengeHarness, event: str) -> Step:
     """Only the program speaks of it."""
     at = min(entry.at for entry in stage.journal if entry.event == event)
-    return Step(0, _time_of(stage, at), "?", event, console.short(event), "", LOST, "exchange",
-                "La conexión se cortó antes de que llegara al broker.")
+    return Step(
+        0,
+        _time_of(stage, at),
+        "?",
+        event,
+        console.short(event),
+        "",
+        LOST,
+        "exchange",
+        "La conexión se cortó antes de que llegara al broker.",
+    )
 
 
 def _breaking(life: list[Step], rule: str) -> Step:
     """The step at which one sees it."""
     effects = [step for step in life if step.word == WORDS["effect"]]
-    shown = {"queue": [step for step in life if step.state == HELD][:1], "doubled": effects[:2],
-             "service": effects[:1], "hot": life[:MAX_ROUNDS]}
+    shown = {
+        "queue": [step for step in life if step.state == HELD][:1],
+        "doubled": effects[:2],
+        "service": effects[:1],
+        "hot": life[:MAX_ROUNDS],
+    }
     return (shown.get(rule) or life)[-1]
 
 
@@ -95,8 +118,11 @@ def _notes(stage: ChallengeHarness, event: str, life: list[Step], broken: Broken
             yield replace(before, at=at, word=WORDS[entry.kind], why=_sentence(entry.text))
         elif entry.kind == broken.rule == "ended":
             yield replace(last, at=max(at, last.at), word="termina", why=_sentence(entry.text))
-    killed = [entry.text for entry in stage.journal if entry.kind == "killed"
-              and -AT_ONCE_S < _time_of(stage, entry.at) - last.at < NEAR_S]
+    killed = [
+        entry.text
+        for entry in stage.journal
+        if entry.kind == "killed" and -AT_ONCE_S < _time_of(stage, entry.at) - last.at < NEAR_S
+    ]
     if killed and last.state in LEAVING:
         yield replace(last, state=FAILED, word="muere", why=_sentence(killed[0]))
     if broken.end:
@@ -122,5 +148,9 @@ def _between(entries: list[Entry], first: Step, last: Step) -> list[Entry]:
             standing.pop(entry.copy, None)
             if entry.state not in LEAVING:
                 standing[entry.copy] = entry
-    return [replace(entry, n=number) for number, entry in enumerate(
-        [scene, *standing.values(), *entries[start:entries.index(last) + 1]], start=1)]
+    return [
+        replace(entry, n=number)
+        for number, entry in enumerate(
+            [scene, *standing.values(), *entries[start : entries.index(last) + 1]], start=1
+        )
+    ]

@@ -32,8 +32,10 @@ FIREHOSE = "amq.rabbitmq.trace"
 START_S = 30
 MANGLED = 8  # letters at the beginning of a name
 PROBE = b"juez"  # a message that tells whether a queue is bound
-DECLARES = {Queue.Declare.INDEX.to_bytes(4, "big"): "queue",
-            Exchange.Declare.INDEX.to_bytes(4, "big"): "exchange"}
+DECLARES = {
+    Queue.Declare.INDEX.to_bytes(4, "big"): "queue",
+    Exchange.Declare.INDEX.to_bytes(4, "big"): "exchange",
+}
 
 
 class Witness(Protocol):
@@ -51,8 +53,9 @@ class Sandbox(Protocol):
     queues: tuple[str, ...]
     bound: bool  # whether the exchange has them now
 
-    def wire(self, heard: Callable[[str, bytes, float], None], passes: Callable[[WireEvent], None]
-             ) -> Wire:
+    def wire(
+        self, heard: Callable[[str, bytes, float], None], passes: Callable[[WireEvent], None]
+    ) -> Wire:
         """What the program is to connect to."""
 
     def url_at(self, port: int) -> str:
@@ -89,8 +92,9 @@ class PrivateVhost:
         self._closed, self._tracing = threading.Event(), threading.Event()
         self._watcher = threading.Thread(target=self._follow, daemon=True)
 
-    def wire(self, heard: Callable[[str, bytes, float], None], passes: Callable[[WireEvent], None]
-             ) -> Wire:
+    def wire(
+        self, heard: Callable[[str, bytes, float], None], passes: Callable[[WireEvent], None]
+    ) -> Wire:
         return Wire(("127.0.0.1", self.node.port), heard, passes)
 
     def url_at(self, port: int) -> str:
@@ -99,8 +103,11 @@ class PrivateVhost:
     def watch(self, witness: Witness) -> None:
         self.node.management.create_vhost(self._vhost)
         self._manage("PUT", f"users/{USER}", {"password": PASSWORD, "tags": ""})
-        self._manage("PUT", f"permissions/{self._vhost}/{USER}",
-                     {"configure": ".*", "write": ".*", "read": ".*"})
+        self._manage(
+            "PUT",
+            f"permissions/{self._vhost}/{USER}",
+            {"configure": ".*", "write": ".*", "read": ".*"},
+        )
         self._witness = witness
         self._watcher.start()
 
@@ -117,14 +124,22 @@ class PrivateVhost:
     def messages(self, depth: Callable[[str], int]) -> dict[str, int]:
         """Up to a second old."""
         others = {exchange.DEAD_LETTER_QUEUE, *self.queues} - {QUEUE}
-        found = self._manage("GET", f"queues/{self._vhost}?columns=name,exclusive,messages"
-                             "&disable_stats=true&enable_queue_totals=true")
-        return {queue["name"]: queue.get("messages", 0) for queue in found
-                if queue["name"] not in others and not queue.get("exclusive")}
+        found = self._manage(
+            "GET",
+            f"queues/{self._vhost}?columns=name,exclusive,messages"
+            "&disable_stats=true&enable_queue_totals=true",
+        )
+        return {
+            queue["name"]: queue.get("messages", 0)
+            for queue in found
+            if queue["name"] not in others and not queue.get("exclusive")
+        }
 
     def is_bound(self, channel: SyncChannel, depth: Callable[[str], int]) -> bool:
-        return any((binding["source"], binding["destination"]) == (exchange.EXCHANGE, QUEUE)
-                   for binding in self._manage("GET", f"bindings/{self._vhost}"))
+        return any(
+            (binding["source"], binding["destination"]) == (exchange.EXCHANGE, QUEUE)
+            for binding in self._manage("GET", f"bindings/{self._vhost}")
+        )
 
     def close(self) -> None:
         self._closed.set()
@@ -140,8 +155,7 @@ class PrivateVhost:
     def _follow(self) -> None:
         """A thread: the firehose, which is off after each start of the broker."""
         while not self._closed.is_set():
-            with (suppress(AMQPError, OSError),
-                  SyncChannel(parameters(self.url, None)) as channel):
+            with suppress(AMQPError, OSError), SyncChannel(parameters(self.url, None)) as channel:
                 self._manage("PUT", f"vhosts/{self._vhost}", {"tracing": True})
                 queue = channel.queue_declare("", exclusive=True).method.queue
                 for key in ("publish.#", "deliver.#"):
@@ -152,8 +166,9 @@ class PrivateVhost:
                     pass
             self._closed.wait(0.1)
 
-    def _on_traced(self, _: object, method: Basic.Deliver, properties: pika.BasicProperties,
-                   body: bytes) -> None:
+    def _on_traced(
+        self, _: object, method: Basic.Deliver, properties: pika.BasicProperties, body: bytes
+    ) -> None:
         """In pika's thread for this channel."""
         headers = properties.headers or {}
         what, _, where = str(method.routing_key).partition(".")
@@ -175,21 +190,29 @@ class StudentVhost:
     def __init__(self, url: str, settings: Settings) -> None:
         parts = urlsplit(url)
         login = parts.netloc.rpartition("@")[0] or "guest:guest"
-        self._address, self._url = BrokerUrl(url).address, f"amqp://{login}@127.0.0.1:PORT{parts.path}"
+        self._address, self._url = (
+            BrokerUrl(url).address,
+            f"amqp://{login}@127.0.0.1:PORT{parts.path}",
+        )
         mangled = f"juez{uuid.uuid4().hex}"[:MANGLED]
-        self._names = {name.encode(): (mangled + name[MANGLED:]).encode() for name in (
-            exchange.EXCHANGE, exchange.DEAD_LETTER_QUEUE, *CONSUMERS.values())}
+        self._names = {
+            name.encode(): (mangled + name[MANGLED:]).encode()
+            for name in (exchange.EXCHANGE, exchange.DEAD_LETTER_QUEUE, *CONSUMERS.values())
+        }
         self._own_wire = Wire(self._address, lambda *_: None, lambda _: None, self._names)
         self.url, self.bound = self.url_at(self._own_wire.port), True
         self.queues: tuple[str, ...] = (QUEUE,)
         # What there is by these names, and is deleted at the end; the program may add some.
-        self._there = {"queue": {queue.name for queue in exchange.topology(settings, QUEUE)},
-                       "exchange": {exchange.EXCHANGE}}
+        self._there = {
+            "queue": {queue.name for queue in exchange.topology(settings, QUEUE)},
+            "exchange": {exchange.EXCHANGE},
+        }
         self._telling = threading.Lock()  # the wire has two threads for each connection
         self._copied = 0  # messages of the program, to loyalty_queue
 
-    def wire(self, heard: Callable[[str, bytes, float], None], passes: Callable[[WireEvent], None]
-             ) -> Wire:
+    def wire(
+        self, heard: Callable[[str, bytes, float], None], passes: Callable[[WireEvent], None]
+    ) -> Wire:
         def tell(move: WireEvent) -> None:
             with self._telling:
                 self._tell(move)
@@ -233,8 +256,13 @@ class StudentVhost:
             self._witness.note_taken(move.queue, move.message.body, move.redelivered)
         elif isinstance(move, Published):
             to, key = move.message.exchange, move.message.routing_key
-            queues = ([key] if not to and key in self._there["queue"] else
-                      self.queues if to == exchange.EXCHANGE and self.bound else [])
+            queues = (
+                [key]
+                if not to and key in self._there["queue"]
+                else self.queues
+                if to == exchange.EXCHANGE and self.bound
+                else []
+            )
             self._copied += QUEUE in queues
             self._witness.note_copied(queues, move.message.body)
 

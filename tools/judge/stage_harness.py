@@ -56,10 +56,17 @@ class StageHarness:
         self._channel.exchange_declare(self._exchange, "fanout", durable=True)
         parts = urlsplit(url)
         login = parts.netloc.rpartition("@")[0] or "guest:guest"
-        self.program = Program(command, cwd, {
-            "RABBITMQ_URL": f"amqp://{login}@127.0.0.1:{self.wire.port}{parts.path}",
-            "EFFECTS_FILE": str(self._file), "STATE_DIR": str(work), "RETRY_DELAYS": RETRY_DELAYS},
-            lambda *_: None)
+        self.program = Program(
+            command,
+            cwd,
+            {
+                "RABBITMQ_URL": f"amqp://{login}@127.0.0.1:{self.wire.port}{parts.path}",
+                "EFFECTS_FILE": str(self._file),
+                "STATE_DIR": str(work),
+                "RETRY_DELAYS": RETRY_DELAYS,
+            },
+            lambda *_: None,
+        )
 
     def __enter__(self) -> "StageHarness":
         return self
@@ -100,8 +107,12 @@ class StageHarness:
         self.recording.publishes(event, body)
         try:
             self._channel.basic_publish(
-                self._exchange, self.wire.prefix, body, mandatory=True,
-                properties=pika.BasicProperties(message_id=event, delivery_mode=2))
+                self._exchange,
+                self.wire.prefix,
+                body,
+                mandatory=True,
+                properties=pika.BasicProperties(message_id=event, delivery_mode=2),
+            )
         except Refused:
             raise Failed("unbound", event) from None
         return event
@@ -169,11 +180,15 @@ class StageHarness:
         self._read_effects()
         event, process = self.event_in(body), f"proceso {self.program.number}"
         if word in ("first", "again"):
-            self._note("delivered", f"entregado{' otra vez' * (word == 'again')} al {process}",
-                       event)
+            self._note(
+                "delivered", f"entregado{' otra vez' * (word == 'again')} al {process}", event
+            )
         else:
-            self._note(word, "ese ack no llega al broker" if word == "cut" else
-                       f"{word} del {process}", event)
+            self._note(
+                word,
+                "ese ack no llega al broker" if word == "cut" else f"{word} del {process}",
+                event,
+            )
 
     def _passes(self, move: WireEvent) -> None:
         """In a thread of the wire."""
@@ -186,5 +201,8 @@ class StageHarness:
             self.acks_itself = move.manual_ack
         elif isinstance(move, Published):
             to = move.message.exchange or move.message.routing_key
-            self._note("shared" if move.message.exchange == EXCHANGE else "copied",
-                       f"el programa publica una copia en {to}", self.event_in(move.message.body))
+            self._note(
+                "shared" if move.message.exchange == EXCHANGE else "copied",
+                f"el programa publica una copia en {to}",
+                self.event_in(move.message.body),
+            )

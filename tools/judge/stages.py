@@ -91,12 +91,18 @@ def retries(trial: StageHarness) -> None:
     trial.wait(lambda: trial.times(failing, "effect"), DELAY_S)
     first, *again = trial.times(failing, "delivered")
     if not again:
-        raise Failed("never failed" if trial.times(failing, "effect") else
-                     "no retry" if trial.times(failing, *SETTLED) else "kept", failing)
+        raise Failed(
+            "never failed"
+            if trial.times(failing, "effect")
+            else "no retry"
+            if trial.times(failing, *SETTLED)
+            else "kept",
+            failing,
+        )
     kinds = [entry.kind for entry in trial.journal if entry.event == failing]
     if "shared" in kinds:
         raise Failed("to everybody", failing)
-    if "copied" in kinds and "ack" in kinds[:kinds.index("copied")]:
+    if "copied" in kinds and "ack" in kinds[: kinds.index("copied")]:
         raise Failed("ack before copy", failing)
     if again[0] - first < PAUSE_S:
         raise Failed("no delay", failing)
@@ -140,7 +146,8 @@ STAGES: list[tuple[str, Callable[[StageHarness], None]]] = [
     ("muere mientras trabaja: nada se pierde", is_killed_at_work),
     ("llega dos veces: un solo efecto", gets_it_twice),
     ("falla: vuelve más tarde, sin detener a los demás", retries),
-    ("veneno: acaba entre los mensajes fallidos, y lo demás sigue", sets_poison_aside)]
+    ("veneno: acaba entre los mensajes fallidos, y lo demás sigue", sets_poison_aside),
+]
 
 
 # ---------------------------------------------------------------- what they are made of
@@ -152,9 +159,14 @@ def _bound(trial: StageHarness) -> set[str]:
 
 def _dead_ends(trial: StageHarness) -> list[str]:
     """Queues in which a message stays, whatever they are called."""
-    return [name for name, declared in list(trial.wire.queues.items())
-            if declared.durable and not declared.exclusive and name not in _bound(trial)
-            and "x-dead-letter-exchange" not in (declared.arguments or {})]
+    return [
+        name
+        for name, declared in list(trial.wire.queues.items())
+        if declared.durable
+        and not declared.exclusive
+        and name not in _bound(trial)
+        and "x-dead-letter-exchange" not in (declared.arguments or {})
+    ]
 
 
 def _listens(trial: StageHarness) -> None:

@@ -22,15 +22,17 @@ OTHER_KINDS = {
     (".ipynb",): "es un cuaderno: descárgalo como archivo .py",
     (".zip", ".rar", ".7z", ".gz"): "es un archivo comprimido: extrae el programa",
     (".pdf", ".doc", ".docx", ".odt", ".rtf", ".png", ".jpg"): "es un documento, no un programa:"
-                                                               " hace falta el archivo .py"}
+    " hace falta el archivo .py",
+}
 ENDINGS = {
     "EOFError: EOF when reading a line": "el programa pregunta algo con input(), y aquí nadie"
-                                         " contesta: quita la pregunta",
+    " contesta: quita la pregunta",
     "name 'get_ipython' is not defined": f"el programa {NOTEBOOK}",
     "Cannot find (module|package) 'amqplib'": "a Node le falta amqplib: en la carpeta del programa,"
-                                              " npm install amqplib",
+    " npm install amqplib",
     "package com.rabbitmq.client does not exist": "a Java le falta el cliente de RabbitMQ: pon sus"
-                                                  " .jar en la carpeta lib, junto al programa"}
+    " .jar en la carpeta lib, junto al programa",
+}
 
 
 def text_of(file: Path) -> str:

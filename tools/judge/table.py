@@ -28,8 +28,7 @@ class Table:
 
     def __enter__(self) -> "Table":
         with self._explained():
-            self._stream = open(
-                self._path, "w", encoding="utf-8-sig", errors="replace", newline="")
+            self._stream = open(self._path, "w", encoding="utf-8-sig", errors="replace", newline="")
         self._writer = csv.writer(self._stream, delimiter=";")
         self._write(COLUMNS)
         return self
@@ -40,8 +39,16 @@ class Table:
     def add(self, file: str, result: dict[str, Any], sentence: str) -> None:
         """result: as grade() returns it."""
         [rule, *_] = result["broken"] or [""]
-        self._write((file, result["challenge"] or "", VERDICTS[result["verdict"]][0],
-                     RULES.get(rule, ""), sentence, result.get("passed", "")))
+        self._write(
+            (
+                file,
+                result["challenge"] or "",
+                VERDICTS[result["verdict"]][0],
+                RULES.get(rule, ""),
+                sentence,
+                result.get("passed", ""),
+            )
+        )
 
     def _write(self, cells: tuple) -> None:
         with self._explained():
@@ -53,11 +60,14 @@ class Table:
         try:
             yield
         except PermissionError:  # what Windows says of a file that a spreadsheet has open
-            raise ConfigError(f"No se puede escribir {self._path}: si está abierto en la hoja de"
-                              " cálculo, ciérralo; si no, elige otra carpeta.") from None
+            raise ConfigError(
+                f"No se puede escribir {self._path}: si está abierto en la hoja de"
+                " cálculo, ciérralo; si no, elige otra carpeta."
+            ) from None
         except OSError as error:
-            raise ConfigError(f"No se puede escribir {self._path} ({console.reason(error)}).") \
-                from None
+            raise ConfigError(
+                f"No se puede escribir {self._path} ({console.reason(error)})."
+            ) from None
 
 
 def _as_text(cell: object) -> str:

@@ -52,8 +52,11 @@ def _counts(tracker: Tracker, at: float) -> Counts:
     """What the broker counted by then: it had returned what a dead program held, and moved on what
     had waited long enough."""
     picture = tracker.picture
-    ready = Counter(copy.queue for copy in picture.copies.all()
-                    if (copy.let_go or not copy.delivery) and not 0 < copy.due < at)
+    ready = Counter(
+        copy.queue
+        for copy in picture.copies.all()
+        if (copy.let_go or not copy.delivery) and not 0 < copy.due < at
+    )
     return Counts(at, {queue: ready[queue] for queue in picture.topology.queues}, {})
 
 
@@ -61,17 +64,26 @@ def _topologies(stage: ChallengeHarness, moves: list[WireEvent]) -> tuple[Topolo
     """The queues that this program needs, bound to the exchange and unbound."""
     taken_from = {move.queue for move in moves if isinstance(move, Delivered)}
     sent_to = {move.message.routing_key for move in moves if isinstance(move, Published)}
-    others = {queue.name for queue in exchange.topology(stage.settings)} - taken_from - sent_to - {
-        queue.name for queue in exchange.topology(stage.settings, QUEUE)}
+    others = (
+        {queue.name for queue in exchange.topology(stage.settings)}
+        - taken_from
+        - sent_to
+        - {queue.name for queue in exchange.topology(stage.settings, QUEUE)}
+    )
     found = supposed(stage.settings, inf, "", QUEUE)
     if isinstance(stage.place, PrivateVhost):
         with suppress(OSError):  # its broker may be dead
-            found = topology_of(replace(stage.settings, management_url=stage.place.node
-                                        .management_url), inf, others)
+            found = topology_of(
+                replace(stage.settings, management_url=stage.place.node.management_url), inf, others
+            )
     kinds = {exchange.EXCHANGE: "fanout"}
     found.queues = {name: queue for name, queue in found.queues.items() if not queue.private}
     if gone := taken_from - found.queues.keys():  # with the program
         bound = found.bound(exchange.EXCHANGE) | gone
-        found = Topology([*found.queues.values(), *map(BrokerQueue, gone)], kinds,
-                         [Binding(exchange.EXCHANGE, "", name) for name in bound], asked_at=inf)
+        found = Topology(
+            [*found.queues.values(), *map(BrokerQueue, gone)],
+            kinds,
+            [Binding(exchange.EXCHANGE, "", name) for name in bound],
+            asked_at=inf,
+        )
     return found, Topology(found.queues.values(), kinds, asked_at=inf)

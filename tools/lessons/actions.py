@@ -9,14 +9,28 @@ from simulate_fail_publisher import MODES
 
 Order = dict[str, Any]
 
-VERBS = {"publicar": "publish", "simular": "fail", "arrancar": "start", "parar": "stop",
-         "matar": "kill", "frenar": "slow", "acelerar": "fast", "cortar": "cut",
-         "reenviar": "replay", "descartar": "discard", "reiniciar": "broker", "ritmo": "rate"}
+VERBS = {
+    "publicar": "publish",
+    "simular": "fail",
+    "arrancar": "start",
+    "parar": "stop",
+    "matar": "kill",
+    "frenar": "slow",
+    "acelerar": "fast",
+    "cortar": "cut",
+    "reenviar": "replay",
+    "descartar": "discard",
+    "reiniciar": "broker",
+    "ritmo": "rate",
+}
 BUTTONS = {do: verb.capitalize() for verb, do in VERBS.items()} | {"fail": "Simular fallo"}
 OF_A_CONSUMER = {"start", "stop", "kill", "slow", "fast", "cut"}
 DEFAULTS: dict[str, Order] = {
-    "publish": {"count": 1, "level": 3}, "broker": {"act": "restart"}, "rate": {"rate": 0},
-    "fail": {"count": 1, "mode": "transient", "consumer": "all"}}
+    "publish": {"count": 1, "level": 3},
+    "broker": {"act": "restart"},
+    "rate": {"rate": 0},
+    "fail": {"count": 1, "mode": "transient", "consumer": "all"},
+}
 NUMBERS = {"cuántos": "count", "nivel": "level", "veces": "times", "prefetch": "prefetch"}
 PACES = {"lento": "slow", "atascado": "stuck"}
 FIELDS = {"count": "Cuántos", "level": "Nivel", "mode": "Fallo simulado", "times": "Fallo simulado"}
@@ -73,10 +87,16 @@ def difference(pressed: Order, wanted: Order) -> str:
     do, who = pressed["do"], pressed.get("consumer")
     if do == "rate":
         return ""  # it passes other values while it is dragged
-    if (do != wanted["do"] or pressed.get("act") != wanted.get("act")
-            or (do in OF_A_CONSUMER and who != wanted["consumer"])):
-        what = ("otro botón del broker" if do == "broker" else
-                f"«{BUTTONS[do]}»" + f" de {who}" * (do in OF_A_CONSUMER))
+    if (
+        do != wanted["do"]
+        or pressed.get("act") != wanted.get("act")
+        or (do in OF_A_CONSUMER and who != wanted["consumer"])
+    ):
+        what = (
+            "otro botón del broker"
+            if do == "broker"
+            else f"«{BUTTONS[do]}»" + f" de {who}" * (do in OF_A_CONSUMER)
+        )
         return f"Has pulsado {what}, y ahora toca otra cosa. Si el paso no sale, «Repetir»."
     if who != wanted.get("consumer"):
         return published_for(str(who), wanted.get("consumer", "all"))

@@ -1,9 +1,9 @@
 """What the broker has shown since a step began, and the facts that a lesson may ask of it.
 
-    email listos 3+              a count, now
-    email: recibe vuelve ack     the way of a message at one consumer, in this order
-    3 eventos                    so many messages must have gone all those ways; else one
-    broker reiniciado
+email listos 3+              a count, now
+email: recibe vuelve ack     the way of a message at one consumer, in this order
+3 eventos                    so many messages must have gone all those ways; else one
+broker reiniciado
 """
 
 import re
@@ -14,9 +14,15 @@ from common.exchange import DEAD_LETTER_QUEUE
 from tools.trace import entries, sentences
 from tools.trace.entries import Entry, Snapshot, Step
 
-WORDS = {entries.QUEUED: "llega", entries.HELD: "recibe", entries.DONE: "ack",
-         entries.WAITING: "espera", entries.DEAD: "fallido", entries.LOST: "perdido",
-         entries.GONE: "borrado"}
+WORDS = {
+    entries.QUEUED: "llega",
+    entries.HELD: "recibe",
+    entries.DONE: "ack",
+    entries.WAITING: "espera",
+    entries.DEAD: "fallido",
+    entries.LOST: "perdido",
+    entries.GONE: "borrado",
+}
 WAY = re.compile(rf"(\S+):((?: (?:{'|'.join(WORDS.values())}|vuelve|reenviado|sigue))+)")
 COUNT = re.compile(r"(\S+ (?:listos|sin-ack|consumidores)|publicadores) (\d+\+?|suben|bajan)")
 EVENTS = re.compile(r"(\d+) eventos?")
@@ -101,10 +107,13 @@ class Seen:
     def shows(self, facts: Facts) -> bool:
         if self.scene.broker != "up" or (facts.restarted and not self._was_down):
             return False
-        went = sum(all(_has_in_order(ways.get(who, []), words) for who, words in facts.ways.items())
-                   for ways in self.ways.values())
+        went = sum(
+            all(_has_in_order(ways.get(who, []), words) for who, words in facts.ways.items())
+            for ways in self.ways.values()
+        )
         return (not facts.ways or went >= facts.events) and all(
-            self._counts_as(name, wanted) for name, wanted in facts.counts.items())
+            self._counts_as(name, wanted) for name, wanted in facts.counts.items()
+        )
 
     def _counts_as(self, name: str, wanted: str) -> bool:
         count = self.counts[name]

@@ -7,8 +7,12 @@ from tools.lessons import parser
 
 PAGE = ROOT / "docs" / "laboratorio.md"
 # What stands before each paragraph there
-MARKS = {"predice": "**Predice.** ", "por qué": "**Por qué.** ", "pregunta": "**Pregunta.** ",
-         "respuesta": "</summary>\n\n"}
+MARKS = {
+    "predice": "**Predice.** ",
+    "por qué": "**Por qué.** ",
+    "pregunta": "**Pregunta.** ",
+    "respuesta": "</summary>\n\n",
+}
 
 
 def with_words(page: str) -> str:
@@ -22,7 +26,7 @@ def _filled(section: str, words: dict[str, str]) -> str:
     for key, mark in MARKS.items():
         before, found, rest = section.partition(mark)
         if found and key in words:
-            section = before + mark + words[key] + rest[rest.index("\n\n"):]
+            section = before + mark + words[key] + rest[rest.index("\n\n") :]
     return section
 
 

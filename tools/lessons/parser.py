@@ -88,9 +88,14 @@ def _step(title: str, keys: dict[str, str]) -> LessonStep:
     if queue_type not in ("quorum", "classic"):
         raise ValueError(queue_type)
     return LessonStep(
-        title, keys.get("pregunta", ""), keys.get("idea", ""), keys.get("notas", ""), queue_type,
+        title,
+        keys.get("pregunta", ""),
+        keys.get("idea", ""),
+        keys.get("notas", ""),
+        queue_type,
         [actions.parse(f"arrancar {who}") for who in keys.get("con", "").split(",") if who.strip()],
-        [_task(line) for line in keys.get("haz", "").splitlines() if line])
+        [_task(line) for line in keys.get("haz", "").splitlines() if line],
+    )
 
 
 def _task(line: str) -> Task:
@@ -101,6 +106,8 @@ def _task(line: str) -> Task:
 def _framed(steps: list[LessonStep], words: dict[str, str]) -> list[LessonStep]:
     """An experiment begins with its prediction, and ends with its reason and its question."""
     steps[0].question = steps[0].question or words.get("predice", "")
-    ending = [LessonStep("Por qué", point=words.get("por qué", "")),
-              LessonStep("Pregunta", words.get("pregunta", ""), words.get("respuesta", ""))]
+    ending = [
+        LessonStep("Por qué", point=words.get("por qué", "")),
+        LessonStep("Pregunta", words.get("pregunta", ""), words.get("respuesta", "")),
+    ]
     return steps + [step for step in ending if step.point]

@@ -10,8 +10,10 @@ from tools.lessons.conditions import Seen, owner
 from tools.lessons.parser import Lesson, Task
 from tools.trace.entries import Entry, Snapshot
 
-BROKER = {"down": "El broker está parado: pulsa su «Arrancar».",
-          "frozen": "El broker está congelado: pulsa «Descongelar»."}
+BROKER = {
+    "down": "El broker está parado: pulsa su «Arrancar».",
+    "frozen": "El broker está congelado: pulsa «Descongelar».",
+}
 UNDER_WAY_S = 20  # after the right button: then the strip points at it again
 
 
@@ -27,7 +29,7 @@ class Playing:
 
     @property
     def task(self) -> Task | None:
-        return next(iter(self.step.tasks[self._done:]), None)
+        return next(iter(self.step.tasks[self._done :]), None)
 
     @property
     def is_done(self) -> bool:
@@ -57,8 +59,14 @@ class Playing:
         """The order of a button, with what the lesson adds to it, as a consumer's prefetch."""
         if not self.task or order.get("act") in ("start", "thaw"):
             return order
-        whose = next((owner(program.queue) for program in self._seen.scene.programs
-                      if program.id == order.get("program")), None)
+        whose = next(
+            (
+                owner(program.queue)
+                for program in self._seen.scene.programs
+                if program.id == order.get("program")
+            ),
+            None,
+        )
         self._mistake = actions.difference({"consumer": whose} | order, self.task.order)
         self._presses += 1
         self._rate = order.get("rate", self._rate)
@@ -72,18 +80,23 @@ class Playing:
     def _detour(self, task: Task) -> str:
         if task.order["do"] == "broker":  # everybody is away for a moment
             return self._mistake
-        return (BROKER.get(self._seen.scene.broker) or self._wrong_consumer() or self._mistake
-                or self._wrong_failure(task.order) or self._wrong_rate(task.order))
+        return (
+            BROKER.get(self._seen.scene.broker)
+            or self._wrong_consumer()
+            or self._mistake
+            or self._wrong_failure(task.order)
+            or self._wrong_rate(task.order)
+        )
 
     def _wrong_rate(self, order: actions.Order) -> str:
-        asked = [task.order for task in self.step.tasks[:self._done] if task.order["do"] == "rate"]
+        asked = [task.order for task in self.step.tasks[: self._done] if task.order["do"] == "rate"]
         if order["do"] == "rate" or not asked or asked[-1]["rate"] == self._rate:
             return ""
         return f"Con ese ritmo puede no salir. {actions.instruction(asked[-1])}"
 
     def _wrong_consumer(self) -> str:
         """Of those that no task has touched yet."""
-        so_far = [task.order for task in self.step.tasks[:self._done + 1]]
+        so_far = [task.order for task in self.step.tasks[: self._done + 1]]
         wanted = {order["consumer"] for order in self.step.consumers}
         for name in CONSUMERS:
             if any(_touches(order, name) for order in so_far):
@@ -108,16 +121,29 @@ class Playing:
     def as_json(self) -> dict[str, Any]:
         step, task = self.step, self.task
         told: dict[str, Any] = {
-            "lesson": self.lesson.name, "step": self.number, "steps": len(self.lesson.steps),
-            "title": step.title, "text": step.point if self.is_done else step.question,
-            "notes": step.notes, "done": self.is_done, "task": self._done, "tasks": len(step.tasks),
-            "presses": self._presses, "go_on": "Ver la respuesta" * self._is_asking,
-            "has_rate": any(each.order["do"] == "rate" for each in step.tasks), "rate": self._rate}
+            "lesson": self.lesson.name,
+            "step": self.number,
+            "steps": len(self.lesson.steps),
+            "title": step.title,
+            "text": step.point if self.is_done else step.question,
+            "notes": step.notes,
+            "done": self.is_done,
+            "task": self._done,
+            "tasks": len(step.tasks),
+            "presses": self._presses,
+            "go_on": "Ver la respuesta" * self._is_asking,
+            "has_rate": any(each.order["do"] == "rate" for each in step.tasks),
+            "rate": self._rate,
+        }
         if task:
-            told |= {"order": task.order, "instruction": actions.instruction(task.order),
-                     "command": _as_typed(task.order.get("command", "")),
-                     "under_way": time.monotonic() < self._under_way_until,
-                     "detour": self._detour(task), "go_on": "" if task.until else "Ya está"}
+            told |= {
+                "order": task.order,
+                "instruction": actions.instruction(task.order),
+                "command": _as_typed(task.order.get("command", "")),
+                "under_way": time.monotonic() < self._under_way_until,
+                "detour": self._detour(task),
+                "go_on": "" if task.until else "Ya está",
+            }
         return told
 
 
@@ -131,4 +157,5 @@ def _touches(order: actions.Order, consumer: str) -> bool:
     """Whether that consumer may come or go by it."""
     return f"{consumer}_consumer" in order.get("command", "") or (
         order.get("consumer") in (consumer, "all")
-        and (order["do"] in actions.OF_A_CONSUMER or order.get("mode") == "crash"))
+        and (order["do"] in actions.OF_A_CONSUMER or order.get("mode") == "crash")
+    )

@@ -15,8 +15,9 @@ class Progress:
         self._file = state_dir / "lecciones.json"
         self._done: dict[str, list[str]] = {}
         with suppress(OSError, ValueError, TypeError, AttributeError):  # none yet, or damaged
-            self._done = {name: list(titles)
-                          for name, titles in json.loads(self._file.read_bytes()).items()}
+            self._done = {
+                name: list(titles) for name, titles in json.loads(self._file.read_bytes()).items()
+            }
 
     def of(self, lesson: Lesson) -> list[bool]:
         return [step.title in self._done.get(lesson.name, ()) for step in lesson.steps]

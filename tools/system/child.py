@@ -26,14 +26,26 @@ class Child:
     Its stdout and stderr go to one pipe, or with `terminal` to a pseudo-terminal (POSIX only).
     With `stdin` it gets a pipe for write_line(). Raises OSError if it cannot be started."""
 
-    def __init__(self, command: list[str] | str, folder: Path, environment: Mapping[str, str],
-                 stdin: bool = False, terminal: bool = False) -> None:
+    def __init__(
+        self,
+        command: list[str] | str,
+        folder: Path,
+        environment: Mapping[str, str],
+        stdin: bool = False,
+        terminal: bool = False,
+    ) -> None:
         self._output, write_end = _open_terminal() if terminal else os.pipe()
         try:
             self._process = subprocess.Popen(
-                command, cwd=folder, env=environment, bufsize=0,
+                command,
+                cwd=folder,
+                env=environment,
+                bufsize=0,
                 stdin=subprocess.PIPE if stdin else subprocess.DEVNULL,
-                stdout=write_end, stderr=write_end, **processes.own_group())
+                stdout=write_end,
+                stderr=write_end,
+                **processes.own_group(),
+            )
         except BaseException:
             os.close(self._output)
             raise
@@ -43,17 +55,20 @@ class Child:
         self._is_reading = False
         self._end_of_output = threading.Event()
 
-    def read_output(self, on_output: Callable[[bytes], None],
-                    on_exit: Callable[[], None] = lambda: None) -> None:
+    def read_output(
+        self, on_output: Callable[[bytes], None], on_exit: Callable[[], None] = lambda: None
+    ) -> None:
         """In a new thread, pass each chunk of output to `on_output`, and b"" at its end. Then wait
         for the process to exit, and call `on_exit`."""
         threading.Thread(target=self._read, args=(on_output, on_exit), daemon=True).start()
 
-    def read_lines(self, on_line: Callable[[str], None],
-                   on_exit: Callable[[], None] = lambda: None) -> None:
+    def read_lines(
+        self, on_line: Callable[[str], None], on_exit: Callable[[], None] = lambda: None
+    ) -> None:
         """Like read_output(), but pass each line as text, without its line end."""
         self.read_output(
-            split_lines(lambda line: on_line(line.decode("utf-8", "replace"))), on_exit)
+            split_lines(lambda line: on_line(line.decode("utf-8", "replace"))), on_exit
+        )
 
     @property
     def exit_code(self) -> int | None:
@@ -114,11 +129,21 @@ class Script(Child):
     script_pid is the id of the Python that runs it. On Windows that differs from `pid`, because the
     Python of a .venv starts another one."""
 
-    def __init__(self, name: str, arguments: tuple[str, ...], settings: Mapping[str, str],
-                 terminal: bool = False) -> None:
+    def __init__(
+        self,
+        name: str,
+        arguments: tuple[str, ...],
+        settings: Mapping[str, str],
+        terminal: bool = False,
+    ) -> None:
         environment = {**os.environ, **settings, "PYTHONUNBUFFERED": "1", "PYTHONUTF8": "1"}
-        super().__init__([sys.executable, str(LAUNCHER), f"{name}.py", *arguments], ROOT,
-                         environment, stdin=True, terminal=terminal)
+        super().__init__(
+            [sys.executable, str(LAUNCHER), f"{name}.py", *arguments],
+            ROOT,
+            environment,
+            stdin=True,
+            terminal=terminal,
+        )
         self.name = name
         with open(self._output, "rb", buffering=0, closefd=False) as output:
             first_line = output.readline().strip()
@@ -135,8 +160,9 @@ class Script(Child):
             super().kill()
 
 
-def split_lines(on_line: Callable[[bytes], None],
-                max_bytes: int = MAX_LINE_BYTES) -> Callable[[bytes], None]:
+def split_lines(
+    on_line: Callable[[bytes], None], max_bytes: int = MAX_LINE_BYTES
+) -> Callable[[bytes], None]:
     """Return a callback for Child.read_output() that calls `on_line` for each line.
 
     Of a line that is not complete yet, only the last `max_bytes` are kept."""

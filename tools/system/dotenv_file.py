@@ -25,8 +25,10 @@ def write(file: Path, wanted: dict[str, str]) -> bool:
             text = with_setting(text, name, value)
         _replace(file.resolve(), text.encode(encoding, "surrogateescape") + end)
     except OSError as error:
-        raise config.ConfigError(f"No se puede escribir el archivo {file} ({console.reason(error)})"
-                                 ": corrígelo y repite la orden.") from None
+        raise config.ConfigError(
+            f"No se puede escribir el archivo {file} ({console.reason(error)})"
+            ": corrígelo y repite la orden."
+        ) from None
     return True
 
 
@@ -39,8 +41,8 @@ def decoded(raw: bytes) -> tuple[str, str, bytes]:
     elif raw[:2] == codecs.BOM_UTF16_BE or raw[:1] == b"\0":
         encoding = "utf-16-be"
     if encoding != "utf-8":
-        body = raw[:len(raw) // 2 * 2]
-    return encoding, body.decode(encoding, "surrogateescape"), raw[len(body):]
+        body = raw[: len(raw) // 2 * 2]
+    return encoding, body.decode(encoding, "surrogateescape"), raw[len(body) :]
 
 
 def with_setting(text: str, name: str, value: str) -> str:
@@ -55,7 +57,7 @@ def with_setting(text: str, name: str, value: str) -> str:
         string = line.original.string
         if line.key == name:
             comment = _commented(string)
-            empty = string[:-len(string.lstrip())]
+            empty = string[: -len(string.lstrip())]
             before, after = before + after + (empty if comment.strip() in noted else comment), ""
         else:
             after += string

@@ -14,10 +14,27 @@ from terminal.config import KitError
 from tools.system.shell import failure_of
 
 PIP_TIMEOUT_S = 600
-KEPT = {f"PIP_{name}" for name in (
-    "INDEX_URL", "EXTRA_INDEX_URL", "NO_INDEX", "FIND_LINKS", "PROXY", "CERT", "CLIENT_CERT",
-    "TRUSTED_HOST", "KEYRING_PROVIDER", "USE_FEATURE", "USE_DEPRECATED", "TIMEOUT",
-    "DEFAULT_TIMEOUT", "RETRIES", "CACHE_DIR", "NO_CACHE_DIR")}
+KEPT = {
+    f"PIP_{name}"
+    for name in (
+        "INDEX_URL",
+        "EXTRA_INDEX_URL",
+        "NO_INDEX",
+        "FIND_LINKS",
+        "PROXY",
+        "CERT",
+        "CLIENT_CERT",
+        "TRUSTED_HOST",
+        "KEYRING_PROVIDER",
+        "USE_FEATURE",
+        "USE_DEPRECATED",
+        "TIMEOUT",
+        "DEFAULT_TIMEOUT",
+        "RETRIES",
+        "CACHE_DIR",
+        "NO_CACHE_DIR",
+    )
+}
 INSTALL_TIMEOUT_S = 1800
 
 
@@ -27,22 +44,36 @@ def pip_install(python: Path, *arguments: str) -> str | None:
     if failure_of([str(python), "-I", "-c", "import pip"], PIP_TIMEOUT_S):  # as uv venv makes it
         failure_of([str(python), "-I", "-m", "ensurepip"], PIP_TIMEOUT_S)
     settings = _of_files(pip) | os.environ
-    environment = {name: value for name, value in settings.items()
-                   if name in KEPT or not name.startswith("PIP_")}
-    return failure_of([*pip, "install", "--quiet", "--no-input", "--disable-pip-version-check",
-                       *arguments], PIP_TIMEOUT_S,
-                      environment=environment | {"PIP_CONFIG_FILE": os.devnull})
+    environment = {
+        name: value
+        for name, value in settings.items()
+        if name in KEPT or not name.startswith("PIP_")
+    }
+    return failure_of(
+        [*pip, "install", "--quiet", "--no-input", "--disable-pip-version-check", *arguments],
+        PIP_TIMEOUT_S,
+        environment=environment | {"PIP_CONFIG_FILE": os.devnull},
+    )
 
 
 def _of_files(pip: list[str]) -> dict[str, str]:
     """What pip.conf and pip.ini set, as variables. [install] is listed last, and so counts."""
     with suppress(OSError, subprocess.TimeoutExpired):
         listed = subprocess.run(
-            [*pip, "config", "list"], stdin=subprocess.DEVNULL, capture_output=True,
-            encoding="utf-8", errors="replace", timeout=PIP_TIMEOUT_S,
-            env=os.environ | {"PIP_QUIET": "0", "PIP_USER": "0"}).stdout  # both shorten the list
-        return {f"PIP_{name.upper().replace('-', '_')}": ast.literal_eval(value) for name, value
-                in re.findall(r"^(?:global|install)\.([\w-]+)=(.+)$", listed, re.MULTILINE)}
+            [*pip, "config", "list"],
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            encoding="utf-8",
+            errors="replace",
+            timeout=PIP_TIMEOUT_S,
+            env=os.environ | {"PIP_QUIET": "0", "PIP_USER": "0"},
+        ).stdout  # both shorten the list
+        return {
+            f"PIP_{name.upper().replace('-', '_')}": ast.literal_eval(value)
+            for name, value in re.findall(
+                r"^(?:global|install)\.([\w-]+)=(.+)$", listed, re.MULTILINE
+            )
+        }
     return {}
 
 
@@ -61,8 +92,19 @@ def has_brew() -> bool:
 def apt_install(package: str) -> None:
     console.print_line(f"Instalando {package} con apt-get…")
     _run([*_sudo(), "apt-get", "-q", "update"], may_fail=True)
-    _run([*_sudo(), "env", "DEBIAN_FRONTEND=noninteractive", "apt-get", "-q", "install", "-y",
-          "--no-install-recommends", package])
+    _run(
+        [
+            *_sudo(),
+            "env",
+            "DEBIAN_FRONTEND=noninteractive",
+            "apt-get",
+            "-q",
+            "install",
+            "-y",
+            "--no-install-recommends",
+            package,
+        ]
+    )
 
 
 def _sudo() -> list[str]:

@@ -19,11 +19,19 @@ if sys.platform == "win32":
 
     class Entry(ctypes.Structure):
         """PROCESSENTRY32W"""
-        _fields_ = (("size", ctypes.c_ulong), ("usage", ctypes.c_ulong), ("pid", ctypes.c_ulong),
-                    ("heap", ctypes.c_void_p), ("module", ctypes.c_ulong),
-                    ("threads", ctypes.c_ulong), ("parent", ctypes.c_ulong),
-                    ("priority", ctypes.c_long), ("flags", ctypes.c_ulong),
-                    ("file", ctypes.c_wchar * 260))
+
+        _fields_ = (
+            ("size", ctypes.c_ulong),
+            ("usage", ctypes.c_ulong),
+            ("pid", ctypes.c_ulong),
+            ("heap", ctypes.c_void_p),
+            ("module", ctypes.c_ulong),
+            ("threads", ctypes.c_ulong),
+            ("parent", ctypes.c_ulong),
+            ("priority", ctypes.c_long),
+            ("flags", ctypes.c_ulong),
+            ("file", ctypes.c_wchar * 260),
+        )
 
     def _call(access: int, pid: int, library: str, name: str, *more: object) -> None:
         """Call a function that takes the process. Raises ProcessLookupError."""
@@ -56,8 +64,13 @@ if sys.platform == "win32":
         family, parents = [pid], _parents()
         for member in family:
             # Ids are used again: an older process only had a parent of the same id.
-            family += [child for child, parent in parents.items() if parent == member
-                       and child not in family and _created(child) >= _created(member) > 0]
+            family += [
+                child
+                for child, parent in parents.items()
+                if parent == member
+                and child not in family
+                and _created(child) >= _created(member) > 0
+            ]
         for member in family:
             with suppress(ProcessLookupError):
                 _call(TERMINATE, member, "kernel32", "TerminateProcess", 1)
@@ -81,6 +94,7 @@ if sys.platform == "win32":
         return found
 
 else:
+
     def exists(pid: int) -> bool:
         try:
             os.kill(pid, 0)

@@ -16,13 +16,24 @@ MAX_CONNECTIONS = 1000  # of them
 # see who it was, and which message it had when it died.
 LINGERS_S = 3.0
 STOPS_S = 2.0  # a broker that stops has closed its connections at most this long before
-SCRIPTS = {"email_consumer_simple.py": "email", "loyalty_consumer_simple.py": "loyalty",
-           "analytics_consumer.py": "analytics"}
+SCRIPTS = {
+    "email_consumer_simple.py": "email",
+    "loyalty_consumer_simple.py": "loyalty",
+    "analytics_consumer.py": "analytics",
+}
 # What a library calls itself, for programs that give their connection no name
-LANGUAGES = {"Pika Python Client Library": "Python", "py-amqp": "Python", "aiormq": "Python",
-             "amqplib": "Node", "RabbitMQ": "Java o .NET", "AMQPLib": "PHP", "Bunny": "Ruby",
-             "AMQP 0.9.1 Client": "Go", "https://github.com/streadway/amqp": "Go",
-             "lapin": "Rust"}
+LANGUAGES = {
+    "Pika Python Client Library": "Python",
+    "py-amqp": "Python",
+    "aiormq": "Python",
+    "amqplib": "Node",
+    "RabbitMQ": "Java o .NET",
+    "AMQPLib": "PHP",
+    "Bunny": "Ruby",
+    "AMQP 0.9.1 Client": "Go",
+    "https://github.com/streadway/amqp": "Go",
+    "lapin": "Rust",
+}
 NOBODY = "Un programa"
 
 
@@ -80,11 +91,18 @@ class Processes:
     def opened(self, move: Opened) -> None:
         """A process that lost its connection and opens another is still the same."""
         label = shown(LANGUAGES.get(move.name, move.name) or NOBODY, MAX_NAME)
-        process = next((known for known in self._known if move.pid and (
-            known.pid, known.label, known.user) == (move.pid, label, move.user)), None)
+        process = next(
+            (
+                known
+                for known in self._known
+                if move.pid and (known.pid, known.label, known.user) == (move.pid, label, move.user)
+            ),
+            None,
+        )
         if not process:
-            process = Process(f"p{move.connection}", label, move.pid, self._free_number(label),
-                              move.user)
+            process = Process(
+                f"p{move.connection}", label, move.pid, self._free_number(label), move.user
+            )
             self._known.append(process)
         process.open.add(move.connection)
         process.gone_at = 0.0
@@ -92,8 +110,9 @@ class Processes:
         self._of[move.connection] = process
 
     def _free_number(self, label: str) -> int:
-        taken = {process.number for process in self._known
-                 if process.label == label and process.open}
+        taken = {
+            process.number for process in self._known if process.label == label and process.open
+        }
         return min(set(range(1, len(taken) + 2)) - taken)
 
     def publishes(self, connection: int) -> None:
@@ -142,11 +161,12 @@ class Processes:
 
     def _forget_old(self) -> None:
         gone = [process for process in self._known if process.gone_at]
-        for process in gone[:max(0, len(self._known) - MAX_KNOWN)]:
+        for process in gone[: max(0, len(self._known) - MAX_KNOWN)]:
             self._known.remove(process)
-        closed = [connection for connection, process in self._of.items()
-                  if connection not in process.open]
-        for connection in closed[:max(0, len(self._of) - MAX_CONNECTIONS)]:
+        closed = [
+            connection for connection, process in self._of.items() if connection not in process.open
+        ]
+        for connection in closed[: max(0, len(self._of) - MAX_CONNECTIONS)]:
             del self._of[connection]
 
     def broker_stopped(self, at: float) -> None:
@@ -169,18 +189,32 @@ class Processes:
 
     def consumer_of(self, queue: str) -> str:
         """The name of one that would take a message of this queue; "" if there is none."""
-        return next((self.of(key[0]).name for key, consumed in self._queues.items()
-                     if consumed == queue), "")
+        return next(
+            (self.of(key[0]).name for key, consumed in self._queues.items() if consumed == queue),
+            "",
+        )
 
-    def programs(self, at: float, ours: Collection[int], slow: Collection[int]
-                 ) -> tuple[Program, ...]:
+    def programs(
+        self, at: float, ours: Collection[int], slow: Collection[int]
+    ) -> tuple[Program, ...]:
         """For a scene at this moment."""
-        return tuple(Program(process.id, process.name, process.role, process.queue,
-                             process.pid in ours, process.pid in slow,
-                             "" if process.open else self._gone(process, ours))
-                     for process in self._known
-                     if process.open or (process.role != "other" and (
-                         at < process.gone_at + LINGERS_S or self._may_return(process, ours))))
+        return tuple(
+            Program(
+                process.id,
+                process.name,
+                process.role,
+                process.queue,
+                process.pid in ours,
+                process.pid in slow,
+                "" if process.open else self._gone(process, ours),
+            )
+            for process in self._known
+            if process.open
+            or (
+                process.role != "other"
+                and (at < process.gone_at + LINGERS_S or self._may_return(process, ours))
+            )
+        )
 
     def _may_return(self, process: Process, ours: Collection[int]) -> bool:
         return process.pid in ours or (bool(self._stopped_at) and process.gone == "broker")

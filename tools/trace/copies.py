@@ -55,8 +55,22 @@ class Copy:
 def step_of(copy: Copy, n: int, why: str, at: float) -> Step:
     """n: the number of the entry."""
     subject = copy.subject
-    return Step(n, at, copy.id, subject.id, subject.short, subject.name, copy.state, copy.place,
-                why, copy.again, copy.due, copy.attempt, copy.replays, copy.origin)
+    return Step(
+        n,
+        at,
+        copy.id,
+        subject.id,
+        subject.short,
+        subject.name,
+        copy.state,
+        copy.place,
+        why,
+        copy.again,
+        copy.due,
+        copy.attempt,
+        copy.replays,
+        copy.origin,
+    )
 
 
 class Recent:
@@ -151,8 +165,11 @@ class Copies:
 
     def held_on(self, connection: int, channel: int | None = None) -> list[Copy]:
         """Of one channel or all."""
-        return [copy for delivery, copy in self._held.items() if delivery[0] == connection
-                and channel in (None, delivery[1])]
+        return [
+            copy
+            for delivery, copy in self._held.items()
+            if delivery[0] == connection and channel in (None, delivery[1])
+        ]
 
     def all(self) -> list[Copy]:
         return list(self._all)

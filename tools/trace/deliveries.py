@@ -31,8 +31,9 @@ class Deliveries:
             picture.ready[queue] -= not is_stream
             if picture.copies.is_full:
                 return
-            copy = picture.copies.new(picture.subjects.of(move.message), move.message.routing_key,
-                                      persistent=True)
+            copy = picture.copies.new(
+                picture.subjects.of(move.message), move.message.routing_key, persistent=True
+            )
             copy.queue = queue
         copy.attempt, copy.replays = attempt_of(headers), replays_of(headers)
         # A dead letter that comes again was only looked at.
@@ -40,8 +41,13 @@ class Deliveries:
         failures = headers.get("x-delivery-count")  # of quorum queues
         copy.failures = failures if isinstance(failures, int) else 0
         if move.manual_ack:
-            picture.hand_over(copy, process, (move.connection, move.channel, move.delivery_tag),
-                              self._why_held(copy, process), move.at)
+            picture.hand_over(
+                copy,
+                process,
+                (move.connection, move.channel, move.delivery_tag),
+                self._why_held(copy, process),
+                move.at,
+            )
         elif queue == REPLY_TO:
             picture.leave(copy, DONE, sentences.replied(process.name), move.at)
         else:
@@ -52,21 +58,30 @@ class Deliveries:
         there since."""
         picture, headers = self._picture, move.message.headers
         attempt, replays = attempt_of(headers), replays_of(headers)
-        found = [copy for copy in picture.copies.of_message(
-                    picture.subjects.of(move.message).id)
-                 if (not copy.delivery or copy.let_go) and move.queue in (
-                     copy.queue, picture.topology.after(copy.queue, copy.routing_key))]
-        return max(found, default=None, key=lambda copy: (
-            copy.queue == move.queue, (copy.attempt, copy.replays) == (attempt, replays),
-            bool(copy.again or copy.let_go) == move.redelivered))
+        found = [
+            copy
+            for copy in picture.copies.of_message(picture.subjects.of(move.message).id)
+            if (not copy.delivery or copy.let_go)
+            and move.queue in (copy.queue, picture.topology.after(copy.queue, copy.routing_key))
+        ]
+        return max(
+            found,
+            default=None,
+            key=lambda copy: (
+                copy.queue == move.queue,
+                (copy.attempt, copy.replays) == (attempt, replays),
+                bool(copy.again or copy.let_go) == move.redelivered,
+            ),
+        )
 
     def _why_held(self, copy: Copy, process: Process) -> str:
         if self._picture.topology.holds_dead_letters(copy.queue):
             return sentences.looked_at(process.name)
         if copy.again:
             before = copy.holder.name if copy.holder else ""
-            return sentences.held_again(process.name, copy.why_again, before,
-                                        is_same=copy.holder is process)
+            return sentences.held_again(
+                process.name, copy.why_again, before, is_same=copy.holder is process
+            )
         return sentences.held(process.name, copy.queue, copy.attempt)
 
     def settled(self, move: Settled) -> None:

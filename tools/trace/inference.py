@@ -38,27 +38,32 @@ class Counting:
         """Whether a count may soon show what the broker did: with what was let go, what has waited
         long enough, or what is missing."""
         return bool(self._copies.let_go() or self._short_since) or any(
-            copy.due and copy.due < at for queue in self._copies.queues()
-            for copy in self._copies.waiting_in(queue)[:1])
+            copy.due and copy.due < at
+            for queue in self._copies.queues()
+            for copy in self._copies.waiting_in(queue)[:1]
+        )
 
     def counted(self, counts: Counts, at: float, compare: bool = True) -> None:
         """compare: not while deliveries are not heard, or late."""
         self._picture.consumers = counts.consumers
         self._return_what_was_let_go(counts, at)
         for queue in self._copies.queues() if compare else ():
-            if queue in counts.ready and not (self._holds_back(queue)
-                                              or self._picture.topology.is_stream(queue)):
+            if queue in counts.ready and not (
+                self._holds_back(queue) or self._picture.topology.is_stream(queue)
+            ):
                 self._compare(queue, counts, at)
         self._picture.ready = Counter(counts.ready)
         for queue in filter(self._picture.topology.is_stream, counts.ready):  # counted late
-            self._picture.ready[queue] = max(counts.ready[queue],
-                                             len(self._copies.waiting_in(queue)))
+            self._picture.ready[queue] = max(
+                counts.ready[queue], len(self._copies.waiting_in(queue))
+            )
 
     def topology_read(self, topology: Topology, at: float) -> None:
         """What is in a queue that is no longer there has gone with it."""
         self._before, self._picture.topology = self._picture.topology, topology
-        self.purged_at = {name: at for name, at in self.purged_at.items()
-                          if name in topology.queues}
+        self.purged_at = {
+            name: at for name, at in self.purged_at.items() if name in topology.queues
+        }
         if topology.problem:
             return
         for queue in self._copies.queues():
@@ -70,14 +75,20 @@ class Counting:
                 self.has_left(copy, at)
 
     def _return_what_was_let_go(self, counts: Counts, at: float) -> None:
-        let_go = [copy for copy in self._copies.let_go()
-                  if copy.since < counts.asked_at and copy.queue in counts.ready]
+        let_go = [
+            copy
+            for copy in self._copies.let_go()
+            if copy.since < counts.asked_at and copy.queue in counts.ready
+        ]
         returned = Counter(copy.queue for copy in let_go)
         for copy in let_go:
             expected = len(self._copies.waiting_in(copy.queue)) + returned[copy.queue]
             waited_s = counts.asked_at - copy.since
-            if (counts.ready[copy.queue] >= expected or waited_s > LATE_S
-                    or self._holds_back(copy.queue)):
+            if (
+                counts.ready[copy.queue] >= expected
+                or waited_s > LATE_S
+                or self._holds_back(copy.queue)
+            ):
                 self.comes_back(copy, at)
             elif self.reaches_limit(copy) and waited_s > LIMIT_S:
                 copy.failures += 1
@@ -94,8 +105,11 @@ class Counting:
         waiting, asked_at = self._copies.waiting_in(queue), counts.asked_at
         missing = len(waiting) - counts.ready[queue]
         for copy in waiting:
-            if copy.due and copy.due < asked_at and (
-                    missing > 0 or (missing < 0 and copy.due + OVERDUE_S < asked_at)):
+            if (
+                copy.due
+                and copy.due < asked_at
+                and (missing > 0 or (missing < 0 and copy.due + OVERDUE_S < asked_at))
+            ):
                 self.has_left(copy, at)
                 missing -= 1
         if missing <= 0:
@@ -155,8 +169,9 @@ class Counting:
         still_there = copy.holder and copy.holder.open  # with another connection
         copy.why_again = "lost" if copy.let_go == "killed" and still_there else copy.let_go
         copy.failures += 1
-        self._picture.enter(copy, queue, sentences.comes_back(program, copy.why_again, queue), at,
-                            again=True)
+        self._picture.enter(
+            copy, queue, sentences.comes_back(program, copy.why_again, queue), at, again=True
+        )
 
     # ------------------------------------------------------------ what leaves a queue
 
@@ -190,13 +205,21 @@ class Counting:
             return target, GONE, sentences.expired_itself(queue, copy.expires_s, target)
         if found.limit is not None and copy.failures > found.limit:
             program = copy.holder.name if copy.holder else ""
-            return target, GONE, sentences.over_limit(program, copy.let_go or copy.why_again, queue,
-                                                      found.limit, target)
+            return (
+                target,
+                GONE,
+                sentences.over_limit(
+                    program, copy.let_go or copy.why_again, queue, found.limit, target
+                ),
+            )
         if queue in self._restarted and copy.since < self._back_at:
             return "", LOST, sentences.lost_by_restart(queue, copy.persistent, copy.confirmed)
         if found.refuses and copy.met_limit:
-            return (topology.after_refusal(queue, copy.routing_key), LOST,
-                    sentences.queue_full(queue, copy.met_limit))
+            return (
+                topology.after_refusal(queue, copy.routing_key),
+                LOST,
+                sentences.queue_full(queue, copy.met_limit),
+            )
         limit = max((other.met_limit for other in self._copies.waiting_in(queue)), default="")
         if limit and not found.refuses:
             return target, GONE, sentences.pushed_out(queue, limit, target)

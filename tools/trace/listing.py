@@ -21,18 +21,32 @@ def topology_of(settings: Settings, asked_at: float, hidden: Collection[str] = (
     raises."""
     policies, listed = _policies(settings), _queues(settings)
     hidden = {*hidden, *(f"{found['name']}.turn" for found in listed)}
-    queues = sorted((_queue(found, policies) for found in listed
-                     if found["name"] not in hidden), key=lambda queue: order(queue.name))
+    queues = sorted(
+        (_queue(found, policies) for found in listed if found["name"] not in hidden),
+        key=lambda queue: order(queue.name),
+    )
     exchanges = _ask(settings, "exchanges/{}?disable_stats=true")
-    alternates = {found["name"]: other for found in exchanges
-                  if (other := _alternate(found, policies))}
-    bindings = [Binding(found["source"], found["routing_key"], found["destination"],
-                        found["destination_type"] == "exchange", found["arguments"])
-                for found in _ask(settings, "bindings/{}")
-                if found["source"] and found["destination"] not in hidden]
-    topology = Topology([*queues[:MAX_QUEUES - 1], *queues[MAX_QUEUES - 1:][-1:]],
-                        {found["name"]: found["type"] for found in exchanges}, bindings,
-                        alternates, asked_at)
+    alternates = {
+        found["name"]: other for found in exchanges if (other := _alternate(found, policies))
+    }
+    bindings = [
+        Binding(
+            found["source"],
+            found["routing_key"],
+            found["destination"],
+            found["destination_type"] == "exchange",
+            found["arguments"],
+        )
+        for found in _ask(settings, "bindings/{}")
+        if found["source"] and found["destination"] not in hidden
+    ]
+    topology = Topology(
+        [*queues[: MAX_QUEUES - 1], *queues[MAX_QUEUES - 1 :][-1:]],
+        {found["name"]: found["type"] for found in exchanges},
+        bindings,
+        alternates,
+        asked_at,
+    )
     topology.unshown = {queue.name for queue in queues} - topology.queues.keys()
     topology.alarm = _has_alarm(settings)
     return topology
@@ -65,17 +79,24 @@ def _queues(settings: Settings) -> list[dict]:
 def _queue(found: dict[str, Any], policies: list[dict] | None) -> BrokerQueue:
     """A policy's settings are named like the arguments, without the x- in front. Of two numbers the
     lower one counts (docs/facts.md, broker 29)."""
-    policy = found.get(POLICY) or _policy_for(found["name"], policies or [], "queues",
-                                              f"{found['type']}_queues")
+    policy = found.get(POLICY) or _policy_for(
+        found["name"], policies or [], "queues", f"{found['type']}_queues"
+    )
     arguments = dict(found["arguments"])
     for name, value in policy.items():
         own = arguments.setdefault(f"x-{name}", value)
         if isinstance(own, int) and isinstance(value, int) and (0 <= value < own or own < 0):
             arguments[f"x-{name}"] = value
     arguments.setdefault("x-delivery-limit", found.get("delivery_limit"))
-    return BrokerQueue(found["name"], arguments, found["type"], found.get("exclusive") is True,
-                       found.get("messages_ready") or 0, found.get("messages_unacknowledged") or 0,
-                       found.get("auto_delete") is True)
+    return BrokerQueue(
+        found["name"],
+        arguments,
+        found["type"],
+        found.get("exclusive") is True,
+        found.get("messages_ready") or 0,
+        found.get("messages_unacknowledged") or 0,
+        found.get("auto_delete") is True,
+    )
 
 
 def _alternate(exchange: dict[str, Any], policies: list[dict] | None) -> str:

@@ -26,8 +26,10 @@ class LiveTracker:
     def __init__(self, settings: Settings, tell: Callable[[Entry], None]) -> None:
         self._lock = threading.Lock()
         self._closed = threading.Event()
-        self.tracker = Tracker(unquote(urlsplit(settings.urls[0]).path[1:]) or "/",
-                                 lambda entry: None if self._closed.is_set() else tell(entry))
+        self.tracker = Tracker(
+            unquote(urlsplit(settings.urls[0]).path[1:]) or "/",
+            lambda entry: None if self._closed.is_set() else tell(entry),
+        )
         self.picture = self.tracker.picture
         # Until a program declares others, these are the delays in use.
         self.picture.declared_at = {queue.name: 0.0 for queue in topology(settings)}
@@ -42,7 +44,8 @@ class LiveTracker:
             if isinstance(move, (TopologyChanged, BrokerBack)):
                 self._readings.topology_changed()
             elif isinstance(move, (Closed, ChannelClosed)) or (
-                    isinstance(move, Settled) and move.requeue):
+                isinstance(move, Settled) and move.requeue
+            ):
                 self._readings.count_soon(self.tracker.counting.waits(move.at))
 
     def close(self) -> None:

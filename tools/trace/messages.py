@@ -19,8 +19,14 @@ MAX_ID = 200
 READ_KEPT = 1000  # subjects kept, since each message passes several times
 READ_BYTES = 2000  # of a body that is kept with its subject
 CUT_BYTES = 16 * 1024  # a body as long as this may have been cut on its way to the board
-PLAIN_ERRORS = {"", "SimulatedFailure", "PermanentError", "MalformedEvent", "CrashLoop",
-                "delivery_limit"}
+PLAIN_ERRORS = {
+    "",
+    "SimulatedFailure",
+    "PermanentError",
+    "MalformedEvent",
+    "CrashLoop",
+    "delivery_limit",
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,8 +78,7 @@ def read(message: Message) -> Subject:
     except MalformedEvent as error:
         event_id = id_of(message.body, properties)
         problem = shown(error, MAX_ERROR) if len(message.body) < CUT_BYTES else ""
-    return Subject(shown(event_id, MAX_ID), console.short(event_id), shown(name, MAX_NAME),
-                   problem)
+    return Subject(shown(event_id, MAX_ID), console.short(event_id), shown(name, MAX_NAME), problem)
 
 
 def failure_in(message: Message) -> Failure | None:
@@ -90,11 +95,14 @@ def failure_in(message: Message) -> Failure | None:
 
 def is_replay(message: Message) -> bool:
     """Whether dead_letter_consumer.py sends a dead letter to its queue again."""
-    return not message.exchange and replays_of(message.headers) > 0 and (
-        "x-source-queue" not in message.headers)
+    return (
+        not message.exchange
+        and replays_of(message.headers) > 0
+        and ("x-source-queue" not in message.headers)
+    )
 
 
 def shown(text: Any, most: int) -> str:
     """On one line, without what hides or reorders, and cut."""
     cleaned = console.clean(text)
-    return cleaned if len(cleaned) <= most else cleaned[:most - 1] + "…"
+    return cleaned if len(cleaned) <= most else cleaned[: most - 1] + "…"

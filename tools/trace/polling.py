@@ -88,8 +88,13 @@ class Readings(threading.Thread):
     def _connect(self) -> None:
         """Raises one of LOST."""
         if self._channel is None:
-            self._channel = SyncChannel(parameters(self._settings.urls[0], self._settings.ca_file,
-                                                   client_properties={"connection_name": NAME}))
+            self._channel = SyncChannel(
+                parameters(
+                    self._settings.urls[0],
+                    self._settings.ca_file,
+                    client_properties={"connection_name": NAME},
+                )
+            )
             if not self._back_at:
                 self._back_at = time.time()
                 if not self._listed_at:  # no queue was seen before, so none is waited for
@@ -115,7 +120,8 @@ class Readings(threading.Thread):
             assert self._channel is not None
             self._channel.exchange_declare("amq.fanout", passive=True)  # LOST if the broker is gone
             if self._topology.queues and asked_at < (
-                    max(self._back_at, self._listed_at) + RECOVERS_S):
+                max(self._back_at, self._listed_at) + RECOVERS_S
+            ):
                 self._changed = True  # a broker that stops or starts has it for a shorter time
                 return
             why = f"da {error.code}" if isinstance(error, HTTPError) else "no responde"

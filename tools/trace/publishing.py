@@ -46,12 +46,21 @@ class Publishing:
 
     def _appears(self, copy: Copy, move: Published) -> None:
         level = 3 if move.delivery_tag else 2 if move.persistent else 1
-        self._picture.publish(copy, sentences.published(
-            self._publisher(move), move.message.exchange, copy.routing_key, level,
-            self._problem(move)), move.at)
+        self._picture.publish(
+            copy,
+            sentences.published(
+                self._publisher(move),
+                move.message.exchange,
+                copy.routing_key,
+                level,
+                self._problem(move),
+            ),
+            move.at,
+        )
 
-    def published(self, move: Published, first: Copy | None = None,
-                  proven: tuple[str, ...] = ()) -> None:
+    def published(
+        self, move: Published, first: Copy | None = None, proven: tuple[str, ...] = ()
+    ) -> None:
         """Each queue that takes it gets a copy. first: one that has appeared already. proven: where
         it was delivered since, from queues that may be gone again."""
         exchange, routing_key = move.message.exchange, move.message.routing_key
@@ -61,12 +70,14 @@ class Publishing:
                 self._undecided.append(copy)
             return
         try:
-            queues = self._picture.topology.route(exchange, routing_key,
-                                                  move.message.headers) or proven
+            queues = (
+                self._picture.topology.route(exchange, routing_key, move.message.headers) or proven
+            )
         except UnknownRoute as kind:
             if copy := first or self.appears(move):
-                self._picture.leave(copy, GONE, sentences.unknown_route(exchange, str(kind)),
-                                    move.at)
+                self._picture.leave(
+                    copy, GONE, sentences.unknown_route(exchange, str(kind)), move.at
+                )
             return
         if not queues:
             self._reaches_no_queue(move, first)
@@ -116,8 +127,9 @@ class Publishing:
         if self._picture.copies.is_full:
             return None
         message = move.message
-        copy = self._picture.copies.new(self._picture.subjects.of(message), message.routing_key,
-                                        move.persistent)
+        copy = self._picture.copies.new(
+            self._picture.subjects.of(message), message.routing_key, move.persistent
+        )
         copy.attempt, copy.replays = attempt_of(message.headers), replays_of(message.headers)
         copy.expires_s, copy.size = message.expires_s, message.size
         self._largest = max(self._largest, copy.size)
@@ -145,8 +157,7 @@ class Publishing:
             return sentences.queued_twice(self._publisher(move), queue)
         if not message.exchange:
             return sentences.queued_by_name(self._publisher(move), queue, self._problem(move))
-        return sentences.queued(message.exchange, queue,
-                                self._picture.processes.consumer_of(queue))
+        return sentences.queued(message.exchange, queue, self._picture.processes.consumer_of(queue))
 
     def _original(self, move: Published) -> Copy | None:
         """A consumer publishes a copy of what failed and then acks the original: so that ack will
@@ -161,12 +172,19 @@ class Publishing:
         else:
             return None
         process = self._picture.processes.of(move.connection)
-        held = [copy for copy in self._picture.copies.of_message(
-                    self._picture.subjects.of(message).id)
-                if copy.delivery and (copy.queue == failure.queue if failure else
-                                      self._picture.topology.holds_dead_letters(copy.queue))]
-        original = min(held, default=None,
-                       key=lambda copy: (copy.end is not None, copy.holder is not process))
+        held = [
+            copy
+            for copy in self._picture.copies.of_message(self._picture.subjects.of(message).id)
+            if copy.delivery
+            and (
+                copy.queue == failure.queue
+                if failure
+                else self._picture.topology.holds_dead_letters(copy.queue)
+            )
+        ]
+        original = min(
+            held, default=None, key=lambda copy: (copy.end is not None, copy.holder is not process)
+        )
         if original:
             original.end = end
         return original
@@ -190,14 +208,21 @@ class Publishing:
     def returned(self, move: Returned) -> None:
         subject = self._picture.subjects.of(move.message)
         unconfirmed = self._unanswered.get((move.connection, move.channel), {}).values()
-        others = [copies for sent, copies in self._recent
-                  if sent.connection == move.connection and sent.mandatory and not sent.delivery_tag]
+        others = [
+            copies
+            for sent, copies in self._recent
+            if sent.connection == move.connection and sent.mandatory and not sent.delivery_tag
+        ]
         for copies in (*unconfirmed, *([copy] for copy in self._undecided), *reversed(others)):
             if copies and copies[0].subject.id == subject.id and copies[0].state not in LEAVING:
                 for copy in copies:
                     if copy.state not in LEAVING:
-                        self._picture.leave(copy, LOST, sentences.returned_to_publisher(
-                            self._publisher(move)), move.at)
+                        self._picture.leave(
+                            copy,
+                            LOST,
+                            sentences.returned_to_publisher(self._publisher(move)),
+                            move.at,
+                        )
                 return
 
     def tick(self, at: float) -> None:
@@ -223,7 +248,8 @@ class Publishing:
         for sent, copies in own[-1:]:
             for copy in copies:
                 if copy.since == sent.at > move.at - BLOCKS_S and not (
-                        copy.confirmed or copy.delivery or copy.state in (PUBLISHED, *LEAVING)):
+                    copy.confirmed or copy.delivery or copy.state in (PUBLISHED, *LEAVING)
+                ):
                     self._stays_unread(copy, sent, move.at)
 
     def _stays_unread(self, copy: Copy, move: Published, at: float) -> None:
@@ -278,8 +304,9 @@ class Publishing:
         publisher = self._picture.processes.of(connection).name
         if channel is None:
             self._blocked.discard(connection)
-        for key in [key for key in self._unanswered
-                    if key[0] == connection and channel in (None, key[1])]:
+        for key in [
+            key for key in self._unanswered if key[0] == connection and channel in (None, key[1])
+        ]:
             for copies in self._unanswered.pop(key).values():
                 for copy in copies:
                     if copy.state == PUBLISHED and copy.queue:

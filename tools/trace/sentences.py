@@ -13,9 +13,11 @@ def seconds(duration_s: float) -> str:
 # ---------------------------------------------------------------- publishing
 
 
-LEVELS = {1: "sin pedir que se guarde en disco (nivel 1)",
-          2: "y pide que se guarde en disco (nivel 2)",
-          3: "y espera la confirmación del broker (nivel 3)"}
+LEVELS = {
+    1: "sin pedir que se guarde en disco (nivel 1)",
+    2: "y pide que se guarde en disco (nivel 2)",
+    3: "y espera la confirmación del broker (nivel 3)",
+}
 
 
 def published(program: str, exchange: str, routing_key: str, level: int, problem: str) -> str:
@@ -39,8 +41,10 @@ def queued_by_name(program: str, queue: str, problem: str) -> str:
 
 
 def queued_twice(program: str, queue: str) -> str:
-    return (f"{program} publica otra vez el mismo evento, con el mismo id: {queue} recibe una"
-            " segunda copia.")
+    return (
+        f"{program} publica otra vez el mismo evento, con el mismo id: {queue} recibe una"
+        " segunda copia."
+    )
 
 
 def no_queue(exchange: str) -> str:
@@ -62,8 +66,10 @@ def returned_to_publisher(program: str) -> str:
 
 
 def unknown_route(exchange: str, kind: str) -> str:
-    return (f"{exchange} es un exchange {kind}: el tablero no sabe a qué colas va. Los"
-            " números de las colas sí lo dicen.")
+    return (
+        f"{exchange} es un exchange {kind}: el tablero no sabe a qué colas va. Los"
+        " números de las colas sí lo dicen."
+    )
 
 
 def confirmed(program: str, queue: str, holder: str) -> str:
@@ -95,8 +101,10 @@ def no_answer() -> str:
 
 
 def never_confirmed(program: str) -> str:
-    return (f"{program} perdió la conexión sin la confirmación del broker: no sabe si llegó, y"
-            " puede enviarlo otra vez.")
+    return (
+        f"{program} perdió la conexión sin la confirmación del broker: no sabe si llegó, y"
+        " puede enviarlo otra vez."
+    )
 
 
 def never_read(program: str) -> str:
@@ -211,14 +219,18 @@ def _moves(target: str) -> str:
 
 def failed(failure: Failure, delay_s: float) -> str:
     if delay_s:
-        return (f"{failure.consumer} falló: {failure.error}. Lo intentará otra vez dentro de"
-                f" {seconds(delay_s)}.")
+        return (
+            f"{failure.consumer} falló: {failure.error}. Lo intentará otra vez dentro de"
+            f" {seconds(delay_s)}."
+        )
     return f"{failure.consumer} falló: {failure.error}. No lo intenta más: es un mensaje fallido."
 
 
 def waiting(failure: Failure, delay_s: float) -> str:
-    return (f"{failure.consumer} falló: {failure.error}. Espera aquí {seconds(delay_s)}, y el"
-            f" broker lo devuelve a {shown(failure.queue, MAX_NAME)}.")
+    return (
+        f"{failure.consumer} falló: {failure.error}. Espera aquí {seconds(delay_s)}, y el"
+        f" broker lo devuelve a {shown(failure.queue, MAX_NAME)}."
+    )
 
 
 def waited(delay_s: float, queue: str, attempt: int) -> str:
@@ -228,8 +240,10 @@ def waited(delay_s: float, queue: str, attempt: int) -> str:
 
 def dead(failure: Failure) -> str:
     times = f" {failure.attempts} veces" if failure.attempts > 1 else ""
-    return (f"{failure.consumer} falló{times}: {failure.error}. No hay más reintentos: aquí espera"
-            " a que una persona lo mire.")
+    return (
+        f"{failure.consumer} falló{times}: {failure.error}. No hay más reintentos: aquí espera"
+        " a que una persona lo mire."
+    )
 
 
 def looked_at(program: str) -> str:
@@ -261,11 +275,15 @@ def survived(queue: str) -> str:
 
 def lost_by_restart(queue: str, persistent: bool, confirmed: bool) -> str:
     if not persistent:
-        return ("El broker se paró y lo ha perdido: se publicó sin pedir que se guardara en disco"
-                f" (nivel 1), y {queue} es una cola clásica.")
+        return (
+            "El broker se paró y lo ha perdido: se publicó sin pedir que se guardara en disco"
+            f" (nivel 1), y {queue} es una cola clásica."
+        )
     if not confirmed:
-        return ("El broker murió antes de escribirlo en disco. Nadie esperaba su confirmación, y"
-                " nadie se ha enterado.")
+        return (
+            "El broker murió antes de escribirlo en disco. Nadie esperaba su confirmación, y"
+            " nadie se ha enterado."
+        )
     return f"El broker se paró, y al volver ya no está en {queue}."
 
 
@@ -296,18 +314,21 @@ def taken_unseen(queue: str) -> str:
 
 
 def expired(queue: str, delay_s: float, target: str) -> str:
-    return (f"Caducó en {queue}, donde nada espera más de {seconds(delay_s)}: el broker"
-            f" {_moves(target)}.")
+    return (
+        f"Caducó en {queue}, donde nada espera más de {seconds(delay_s)}: el broker"
+        f" {_moves(target)}."
+    )
 
 
 def expired_itself(queue: str, life_s: float, target: str) -> str:
-    return (f"Caducó en {queue}: se publicó para esperar {seconds(life_s)} como mucho, y el broker"
-            f" {_moves(target)}.")
+    return (
+        f"Caducó en {queue}: se publicó para esperar {seconds(life_s)} como mucho, y el broker"
+        f" {_moves(target)}."
+    )
 
 
 def pushed_out(queue: str, limit: str, target: str) -> str:
-    return (f"{queue} está llena ({limit}): el broker quita el más antiguo y"
-            f" {_moves(target)}.")
+    return f"{queue} está llena ({limit}): el broker quita el más antiguo y {_moves(target)}."
 
 
 def moved(queue: str) -> str:
@@ -315,16 +336,20 @@ def moved(queue: str) -> str:
 
 
 def uncertain() -> str:
-    return ("Pasaron demasiados mensajes para seguirlos uno a uno: de este ya no se sabe. Los"
-            " números de las colas son exactos.")
+    return (
+        "Pasaron demasiados mensajes para seguirlos uno a uno: de este ya no se sabe. Los"
+        " números de las colas son exactos."
+    )
 
 
 # ---------------------------------------------------------------- for the whole class
 
 
 def no_management(reason: str) -> str:
-    return (f"La página de gestión del broker no contesta ({reason}): el tablero supone los enlaces"
-            " del kit.")
+    return (
+        f"La página de gestión del broker no contesta ({reason}): el tablero supone los enlaces"
+        " del kit."
+    )
 
 
 def alarm() -> str:
@@ -337,7 +362,10 @@ def too_many(queues: int) -> str:
 
 def unreadable(programs: int) -> str:
     if programs == 1:
-        return ("Una conexión va cifrada o en otro protocolo: sus mensajes no se ven, solo se"
-                " cuentan.")
-    return (f"{programs} conexiones van cifradas o en otro protocolo: sus mensajes no se ven, solo"
-            " se cuentan.")
+        return (
+            "Una conexión va cifrada o en otro protocolo: sus mensajes no se ven, solo se cuentan."
+        )
+    return (
+        f"{programs} conexiones van cifradas o en otro protocolo: sus mensajes no se ven, solo"
+        " se cuentan."
+    )

@@ -45,8 +45,9 @@ class Standing:
             case Closed():
                 self._forget(move.connection)
             case Counted():  # the acks of what was held may have passed unread
-                self._moves = {key: each for key, each in moves.items()
-                               if not isinstance(each, Delivered)}
+                self._moves = {
+                    key: each for key, each in moves.items() if not isinstance(each, Delivered)
+                }
             case BrokerGone():
                 self._broker = move
             case BrokerBack():
@@ -54,8 +55,11 @@ class Standing:
 
     def _forget(self, connection: int, channels: set[int] | None = None) -> None:
         """All of a connection, or of some of its channels."""
-        for key in [key for key in self._moves if key[0] == connection
-                    and (channels is None or key[1] in channels)]:
+        for key in [
+            key
+            for key in self._moves
+            if key[0] == connection and (channels is None or key[1] in channels)
+        ]:
             del self._moves[key]
 
     def moves(self) -> list[WireEvent]:

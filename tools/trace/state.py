@@ -68,8 +68,9 @@ class Picture:
         copy.again = again and copy.state == QUEUED
         self.tell(copy, why, at)
 
-    def hand_over(self, copy: Copy, process: Process, delivery: Delivery, why: str, at: float
-                  ) -> None:
+    def hand_over(
+        self, copy: Copy, process: Process, delivery: Delivery, why: str, at: float
+    ) -> None:
         """That process has it, without an ack."""
         self._leave_place(copy)
         self.copies.hand_over(copy, delivery)
@@ -94,17 +95,28 @@ class Picture:
         """If it has changed. One that counts messages without a dot is told twice: the page waits
         until two scenes agree on those."""
         self._layout = self.processes.changes, self.topology.asked_at
-        scene = Snapshot(0, 0, self.broker, EXCHANGE, self._queues(),
-                      self.processes.programs(at, self.ours, self.slow), bool(self.rates),
-                      self.rates, self._notice())
+        scene = Snapshot(
+            0,
+            0,
+            self.broker,
+            EXCHANGE,
+            self._queues(),
+            self.processes.programs(at, self.ours, self.slow),
+            bool(self.rates),
+            self.rates,
+            self._notice(),
+        )
         if self._scenes[-1:] != [scene] or (self._scenes[0] != scene and self._lacks_dots(scene)):
             self._scenes = [*self._scenes[-1:], scene]
             self._tell(replace(scene, n=next(self._numbers), at=at))
 
     def _lacks_dots(self, scene: Snapshot) -> bool:
-        return any(queue.ready > len(self.copies.waiting_in(queue.name))
-                   or queue.unacked > self.copies.held_from[queue.name]
-                   for main in scene.queues for queue in (main, *main.retries))
+        return any(
+            queue.ready > len(self.copies.waiting_in(queue.name))
+            or queue.unacked > self.copies.held_from[queue.name]
+            for main in scene.queues
+            for queue in (main, *main.retries)
+        )
 
     def _queues(self) -> tuple[Queue, ...]:
         topology, on_the_wire = self.topology, self.processes.consumers()
@@ -120,19 +132,29 @@ class Picture:
                 others.append(queue)
             elif queue.ready or not self._is_unused(name):
                 retries.setdefault(topology.after(name), []).append(
-                    replace(queue, delay_s=found.delay_s))
-        others.sort(key=lambda queue: (queue.name == DEAD_LETTER_QUEUE, queue.name not in bound,
-                                       order(queue.name)))
-        return tuple(replace(queue, bound=queue.name in bound,
-                             retries=tuple(retries.get(queue.name, ()))) for queue in others)
+                    replace(queue, delay_s=found.delay_s)
+                )
+        others.sort(
+            key=lambda queue: (
+                queue.name == DEAD_LETTER_QUEUE,
+                queue.name not in bound,
+                order(queue.name),
+            )
+        )
+        return tuple(
+            replace(queue, bound=queue.name in bound, retries=tuple(retries.get(queue.name, ())))
+            for queue in others
+        )
 
     def _is_unused(self, retry: str) -> bool:
         """Whether it is left over from another RETRY_DELAYS: only its siblings are declared."""
         family = retry.rpartition(".")[0]
         used_at = max(times.get(retry, -math.inf) for times in (self.declared_at, self._entered_at))
         return bool(retry_delay_s(retry)) and any(
-            at > used_at + DECLARES_S for name, at in self.declared_at.items()
-            if name.startswith(family) and name in self.topology.queues)
+            at > used_at + DECLARES_S
+            for name, at in self.declared_at.items()
+            if name.startswith(family) and name in self.topology.queues
+        )
 
     def _notice(self) -> str:
         """What the class has to know, or cannot see."""

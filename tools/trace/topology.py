@@ -69,10 +69,15 @@ class Topology:
     """One reading of them. asked_at: time.time() before the broker was asked; what was declared
     later may be missing. problem: why the bindings are only supposed, "" if the broker told."""
 
-    def __init__(self, queues: Iterable[BrokerQueue] = (),
-                 exchanges: Mapping[str, str] | None = None, bindings: Iterable[Binding] = (),
-                 alternates: Mapping[str, str] | None = None, asked_at: float = 0.0,
-                 problem: str = "") -> None:
+    def __init__(
+        self,
+        queues: Iterable[BrokerQueue] = (),
+        exchanges: Mapping[str, str] | None = None,
+        bindings: Iterable[Binding] = (),
+        alternates: Mapping[str, str] | None = None,
+        asked_at: float = 0.0,
+        problem: str = "",
+    ) -> None:
         self.queues = {queue.name: queue for queue in queues}
         self.asked_at, self.problem = asked_at, problem
         self.unshown = set[str]()  # queues that are too many for the page
@@ -88,8 +93,9 @@ class Topology:
     def has_exchange(self, exchange: str) -> bool:
         return not exchange or exchange in self._exchanges
 
-    def route(self, exchange: str, routing_key: str, headers: Mapping | None = None
-              ) -> tuple[str, ...]:
+    def route(
+        self, exchange: str, routing_key: str, headers: Mapping | None = None
+    ) -> tuple[str, ...]:
         """The queues that get a copy. Raises UnknownRoute."""
         key = exchange, routing_key
         if key not in self._routes or self._reads_headers:
@@ -108,8 +114,9 @@ class Topology:
         except UnknownRoute:
             return True
 
-    def _targets(self, exchange: str, routing_key: str, headers: Mapping | None, passed: set[str]
-                 ) -> Iterator[str]:
+    def _targets(
+        self, exchange: str, routing_key: str, headers: Mapping | None, passed: set[str]
+    ) -> Iterator[str]:
         """passed: the exchanges on the way, which may lead in a circle."""
         if not exchange:  # the default exchange: each queue is bound to it by its own name
             yield from (routing_key,) if routing_key in {*self.queues, *self.unshown} else ()
@@ -117,10 +124,16 @@ class Topology:
         kind = self._exchanges.get(exchange, "direct")
         if kind not in ("fanout", "direct", "topic") and (kind != "headers" or headers is None):
             raise UnknownRoute(f"de tipo {kind}")
-        matching = [binding for binding in self._bindings.get(exchange, ())
-                    if kind == "fanout" or (
-                        _has_headers(binding.arguments, headers or {}) if kind == "headers"
-                        else _matches(kind, binding.routing_key, routing_key))]
+        matching = [
+            binding
+            for binding in self._bindings.get(exchange, ())
+            if kind == "fanout"
+            or (
+                _has_headers(binding.arguments, headers or {})
+                if kind == "headers"
+                else _matches(kind, binding.routing_key, routing_key)
+            )
+        ]
         if not matching and self._alternates.get(exchange) == UNKNOWN:
             raise UnknownRoute("con una política que este usuario no puede leer")
         if not matching and exchange in self._alternates:
@@ -132,8 +145,11 @@ class Topology:
                 yield from self._targets(binding.target, routing_key, headers, passed | {exchange})
 
     def bound(self, exchange: str) -> set[str]:
-        return {binding.target for binding in self._bindings.get(exchange, ())
-                if not binding.to_exchange}
+        return {
+            binding.target
+            for binding in self._bindings.get(exchange, ())
+            if not binding.to_exchange
+        }
 
     def after(self, queue: str, routing_key: str = "") -> str:
         """Where the broker moves what expires in this queue or is rejected there; "": nowhere.
@@ -143,8 +159,9 @@ class Topology:
         if not isinstance(exchange, str):
             return ""
         try:
-            targets = self.route(exchange, str(
-                arguments.get("x-dead-letter-routing-key", routing_key)))
+            targets = self.route(
+                exchange, str(arguments.get("x-dead-letter-routing-key", routing_key))
+            )
         except UnknownRoute:
             return ""
         return targets[0] if targets else ""
@@ -158,7 +175,8 @@ class Topology:
     def holds_dead_letters(self, queue: str) -> bool:
         """A service's own dead letter queue is known by the limit that common/ gives it."""
         return queue == DEAD_LETTER_QUEUE or (
-            queue in self.queues and self.queues[queue].limit == DEAD_LETTER_DELIVERY_LIMIT)
+            queue in self.queues and self.queues[queue].limit == DEAD_LETTER_DELIVERY_LIMIT
+        )
 
     def is_stream(self, queue: str) -> bool:
         return queue in self.queues and self.queues[queue].kind == "stream"
@@ -175,9 +193,11 @@ class Topology:
 def _has_headers(wanted: Mapping[str, Any], headers: Mapping) -> bool:
     """x-match is all or any; with -with-x, names that begin with x- count too."""
     how = str(wanted.get("x-match", "all"))
-    found = [name in headers and value in (None, "undefined", headers[name])
-             for name, value in wanted.items()
-             if name != "x-match" and (how.endswith("-with-x") or not name.startswith("x-"))]
+    found = [
+        name in headers and value in (None, "undefined", headers[name])
+        for name, value in wanted.items()
+        if name != "x-match" and (how.endswith("-with-x") or not name.startswith("x-"))
+    ]
     return any(found) if how.startswith("any") else all(found)
 
 
@@ -190,8 +210,11 @@ def _matches(kind: str, pattern: str, routing_key: str) -> bool:
         if part == "#":  # any number of words
             used = set(range(min(used, default=len(words) + 1), len(words) + 1))
         else:
-            used = {number + 1 for number in used
-                    if number < len(words) and part in ("*", words[number])}
+            used = {
+                number + 1
+                for number in used
+                if number < len(words) and part in ("*", words[number])
+            }
     return len(words) in used
 
 
@@ -208,5 +231,8 @@ def supposed(settings: Settings, asked_at: float, problem: str, *queues_of: str)
     return Topology(
         [BrokerQueue(queue.name, queue.arguments, settings.queue_type) for queue in queues],
         {EXCHANGE: "fanout"},
-        [Binding(EXCHANGE, "", queue.name) for queue in queues if queue.bound], {}, asked_at,
-        problem)
+        [Binding(EXCHANGE, "", queue.name) for queue in queues if queue.bound],
+        {},
+        asked_at,
+        problem,
+    )

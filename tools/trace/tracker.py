@@ -41,16 +41,27 @@ class Tracker:
         self._counted = deque[Counted]()  # of the last BUSY_S
         processes = self.picture.processes
         self._at_once: dict[type, Callable[[Any], object]] = {
-            events.Opened: self._opened, events.Closed: processes.closed,
-            events.Unreadable: processes.unreadable, events.ChannelClosed: processes.channel_closed,
-            events.Consuming: processes.consuming, events.Cancelled: processes.cancelled,
-            events.TopologyChanged: self._topology_changed, events.Counted: self._too_many,
-            events.BrokerGone: self._broker_gone, events.BrokerBack: self._broker_back}
+            events.Opened: self._opened,
+            events.Closed: processes.closed,
+            events.Unreadable: processes.unreadable,
+            events.ChannelClosed: processes.channel_closed,
+            events.Consuming: processes.consuming,
+            events.Cancelled: processes.cancelled,
+            events.TopologyChanged: self._topology_changed,
+            events.Counted: self._too_many,
+            events.BrokerGone: self._broker_gone,
+            events.BrokerBack: self._broker_back,
+        }
         self._in_order: dict[type, Callable[[Any], object]] = {
-            events.Published: self._publishing.published, events.Confirmed: self._publishing.answered,
-            events.Returned: self._publishing.returned, events.Delivered: self._deliveries.delivered,
-            events.Settled: self._deliveries.settled, events.ChannelClosed: self._let_go,
-            events.Closed: self._let_go, events.Blocked: self._publishing.blocked}
+            events.Published: self._publishing.published,
+            events.Confirmed: self._publishing.answered,
+            events.Returned: self._publishing.returned,
+            events.Delivered: self._deliveries.delivered,
+            events.Settled: self._deliveries.settled,
+            events.ChannelClosed: self._let_go,
+            events.Closed: self._let_go,
+            events.Blocked: self._publishing.blocked,
+        }
 
     def handle(self, move: WireEvent, at: float | None = None) -> None:
         """at: now, if that is later than the move."""
@@ -73,8 +84,9 @@ class Tracker:
     def _knows_way(self, move: Published) -> bool:
         """A queue that is newer than its reading shows the message by its count."""
         return self.picture.broker != "frozen" and (
-            self._knows_queues() or self.picture.topology.has_way(move.message.exchange,
-                                                                  move.message.routing_key))
+            self._knows_queues()
+            or self.picture.topology.has_way(move.message.exchange, move.message.routing_key)
+        )
 
     def _knows_queues(self) -> bool:
         return self.picture.topology.asked_at > self._changed_at + LISTED_S
@@ -84,8 +96,11 @@ class Tracker:
         while self._waiting:
             move, appeared = self._waiting.popleft()
             if isinstance(move, Published):
-                delivered = [later.queue for later, _ in self._waiting if isinstance(
-                    later, events.Delivered) and later.message.id == move.message.id]
+                delivered = [
+                    later.queue
+                    for later, _ in self._waiting
+                    if isinstance(later, events.Delivered) and later.message.id == move.message.id
+                ]
                 self._publishing.published(move, appeared, tuple(dict.fromkeys(delivered)))
             else:
                 self._in_order[type(move)](move)
@@ -165,8 +180,10 @@ class Tracker:
         """How many a second, while it is busy."""
         if not self._counted:
             return {}
-        return {name: sum(getattr(counted, name) for counted in self._counted) / BUSY_S
-                for name in ("published", "delivered", "settled")}
+        return {
+            name: sum(getattr(counted, name) for counted in self._counted) / BUSY_S
+            for name in ("published", "delivered", "settled")
+        }
 
     def tick(self, at: float) -> None:
         """Some time has passed."""

@@ -43,9 +43,12 @@ class Report:
     at: float = 0.0
     is_brief: bool = False
     counts: dict[str, int] = field(
-        default_factory=lambda: {"published": 0, "delivered": 0, "settled": 0})
+        default_factory=lambda: {"published": 0, "delivered": 0, "settled": 0}
+    )
 
-    def tell(self, move: Callable[..., WireEvent], connection: int, *fields: Any, **more: Any) -> None:
+    def tell(
+        self, move: Callable[..., WireEvent], connection: int, *fields: Any, **more: Any
+    ) -> None:
         self.heard(move(self.at, connection, *fields, **more))
 
 
@@ -72,16 +75,25 @@ class Arriving:
                 self.properties = BasicProperties().decode(without_deep_headers(payload[12:]))
         else:
             self.came += length
-            self.body += payload[:BODY_BYTES - len(self.body)]
+            self.body += payload[: BODY_BYTES - len(self.body)]
         return self.came >= self.size
 
     def message(self) -> Message:
-        found = (text(self.properties.message_id) or events.id_of(self.body, self.properties)
-                 or hashlib.sha256(self.body).hexdigest()[:HASH_DIGITS])
+        found = (
+            text(self.properties.message_id)
+            or events.id_of(self.body, self.properties)
+            or hashlib.sha256(self.body).hexdigest()[:HASH_DIGITS]
+        )
         milliseconds = text(self.properties.expiration)
-        return Message(found, text(self.method.exchange), text(self.method.routing_key),
-                       self.properties.headers or {}, self.body,
-                       int(milliseconds) / 1000 if milliseconds.isdecimal() else 0.0, self.size)
+        return Message(
+            found,
+            text(self.method.exchange),
+            text(self.method.routing_key),
+            self.properties.headers or {},
+            self.body,
+            int(milliseconds) / 1000 if milliseconds.isdecimal() else 0.0,
+            self.size,
+        )
 
 
 class Unanswered:
@@ -134,8 +146,9 @@ class OpenChannel:
             case Basic.Ack():
                 self._at_commit(self._settle, method.delivery_tag, method.multiple, "ack", False)
             case Basic.Nack():
-                self._at_commit(self._settle, method.delivery_tag, method.multiple, "nack",
-                                method.requeue)
+                self._at_commit(
+                    self._settle, method.delivery_tag, method.multiple, "nack", method.requeue
+                )
             case Basic.Reject():
                 self._at_commit(self._settle, method.delivery_tag, False, "reject", method.requeue)
             case Tx.Select():
@@ -150,10 +163,20 @@ class OpenChannel:
                 self._settle(0, True, "nack", True)
             case Confirm.Select():
                 self._confirms = True
-            case (Basic.Get() | Basic.Consume() | Basic.Cancel()
-                  | Exchange.Declare() | Exchange.Delete() | Exchange.Bind() | Exchange.Unbind()
-                  | Queue.Declare() | Queue.Delete() | Queue.Bind() | Queue.Unbind()
-                  | Queue.Purge()):
+            case (
+                Basic.Get()
+                | Basic.Consume()
+                | Basic.Cancel()
+                | Exchange.Declare()
+                | Exchange.Delete()
+                | Exchange.Bind()
+                | Exchange.Unbind()
+                | Queue.Declare()
+                | Queue.Delete()
+                | Queue.Bind()
+                | Queue.Unbind()
+                | Queue.Purge()
+            ):
                 self._requests.append(method)
                 self._finish_silent()
 
@@ -176,11 +199,20 @@ class OpenChannel:
                     self._tell(Confirmed, numbers, isinstance(method, Basic.Ack))
             case Basic.Cancel():
                 self._tell(Cancelled, text(method.consumer_tag))
-            case (Basic.GetEmpty() | Basic.ConsumeOk() | Basic.CancelOk()
-                  | Exchange.DeclareOk() | Exchange.DeleteOk() | Exchange.BindOk()
-                  | Exchange.UnbindOk()
-                  | Queue.DeclareOk() | Queue.DeleteOk() | Queue.BindOk() | Queue.UnbindOk()
-                  | Queue.PurgeOk()):
+            case (
+                Basic.GetEmpty()
+                | Basic.ConsumeOk()
+                | Basic.CancelOk()
+                | Exchange.DeclareOk()
+                | Exchange.DeleteOk()
+                | Exchange.BindOk()
+                | Exchange.UnbindOk()
+                | Queue.DeclareOk()
+                | Queue.DeleteOk()
+                | Queue.BindOk()
+                | Queue.UnbindOk()
+                | Queue.PurgeOk()
+            ):
                 self._done(self._requests.popleft(), method)
                 self._finish_silent()
 
@@ -209,8 +241,12 @@ class OpenChannel:
             case Basic.Get():
                 pass  # the queue was empty
             case Queue.Purge():
-                self._report.tell(TopologyChanged, self._connection, self._vhost,
-                                  purged=text(request.queue) or self._queue)
+                self._report.tell(
+                    TopologyChanged,
+                    self._connection,
+                    self._vhost,
+                    purged=text(request.queue) or self._queue,
+                )
             case _:
                 declared = ""
                 if isinstance(request, Queue.Declare):
@@ -252,15 +288,26 @@ class OpenChannel:
         match method:
             case Basic.Publish():
                 self._unconfirmed.add(arriving.number, is_told=True)
-                self._at_commit(self._tell, Published, message,
-                                arriving.properties.delivery_mode == 2, arriving.number,
-                                method.mandatory)
+                self._at_commit(
+                    self._tell,
+                    Published,
+                    message,
+                    arriving.properties.delivery_mode == 2,
+                    arriving.number,
+                    method.mandatory,
+                )
             case Basic.Return():
                 self._tell(Returned, message, text(method.reply_text))
             case _:
                 self._unacked.add(arriving.number, is_told=True)
-                self._tell(Delivered, method.delivery_tag, arriving.queue, method.redelivered,
-                           message, arriving.number > 0)
+                self._tell(
+                    Delivered,
+                    method.delivery_tag,
+                    arriving.queue,
+                    method.redelivered,
+                    message,
+                    arriving.number > 0,
+                )
 
     def _tell(self, move: Callable[..., WireEvent], *fields: Any) -> None:
         self._report.tell(move, self._connection, self._number, *fields)

@@ -42,7 +42,9 @@ class Reader:
             for dialogue in self._dialogues.values():
                 dialogue.drop_incomplete()
         else:
-            dialogue = self._dialogues.setdefault(connection, ConnectionDecoder(self._report, connection))
+            dialogue = self._dialogues.setdefault(
+                connection, ConnectionDecoder(self._report, connection)
+            )
             if what in (ENDED, CUT):
                 dialogue.close("cut" if what == CUT else "")
                 del self._dialogues[connection]
@@ -84,8 +86,9 @@ class ConnectionDecoder:
             while at < len(frames) and not self._is_over:
                 kind, channel, length = FRAME.unpack_from(frames, at)
                 end = at + copied_size(kind, length)
-                self._read_frame(from_program, kind, channel, length,
-                                 frames[at + FRAME.size:end - 1])
+                self._read_frame(
+                    from_program, kind, channel, length, frames[at + FRAME.size : end - 1]
+                )
                 at = end
         except Exception:  # a broken frame can raise almost anything
             self.give_up()
@@ -109,8 +112,9 @@ class ConnectionDecoder:
             self._is_told = self._is_over = True
             self._channels.clear()
 
-    def _read_frame(self, from_program: bool, kind: int, number: int, length: int,
-                    payload: bytes) -> None:
+    def _read_frame(
+        self, from_program: bool, kind: int, number: int, length: int, payload: bytes
+    ) -> None:
         channel = self._channels.get(number)
         if kind != METHOD:
             if channel:  # else one side has closed it, or this is a heartbeat
@@ -139,8 +143,9 @@ class ConnectionDecoder:
                 self._vhost = text(method.virtual_host)
             case Connection.OpenOk():
                 self._is_told = True
-                self._report.tell(Opened, self._number, self._name, self._vhost, self._user,
-                                  self._pid)
+                self._report.tell(
+                    Opened, self._number, self._name, self._vhost, self._user, self._pid
+                )
             case Connection.Blocked() | Connection.Unblocked():
                 self._report.tell(Blocked, self._number, isinstance(method, Connection.Blocked))
             case Connection.Close():

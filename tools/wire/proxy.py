@@ -21,8 +21,9 @@ from tools.wire.relay_process import BODY, GREETING, METHOD, RESET_AT_CLOSE, cop
 
 CHUNK = 65536
 LINGER_S = 0.3  # a quorum queue drops acks sent right before the close (docs/facts.md, broker 26)
-PUBLISH, DELIVER, ACK = (method.INDEX.to_bytes(4, "big")
-                         for method in (Basic.Publish, Basic.Deliver, Basic.Ack))
+PUBLISH, DELIVER, ACK = (
+    method.INDEX.to_bytes(4, "big") for method in (Basic.Publish, Basic.Deliver, Basic.Ack)
+)
 CLOSES = {method.INDEX.to_bytes(4, "big") for method in (Channel.Close, Connection.Close)}
 
 
@@ -52,13 +53,15 @@ class Pair:
         self._dialogue = ConnectionDecoder(self._report, number)
         self._reading = threading.Lock()  # each direction has a thread
 
-    def read(self, from_program: bool, frame: bytes) -> tuple[list[WireEvent], list[tuple[str, bytes]]]:
+    def read(
+        self, from_program: bool, frame: bytes
+    ) -> tuple[list[WireEvent], list[tuple[str, bytes]]]:
         """What has happened with this frame; and in the words of the wire, with which bodies."""
         if self.plain or frame.startswith(b"AMQP"):
             return [], []
         with self._reading:
             self._report.at = time.time()
-            self._dialogue.read(from_program, frame[:copied_size(frame[0], len(frame) - 8)])
+            self._dialogue.read(from_program, frame[: copied_size(frame[0], len(frame) - 8)])
             moves = self._take_moves()
             return moves, [word for move in moves for word in self._words(move)]
 
@@ -67,8 +70,10 @@ class Pair:
         with self._reading:
             self._report.at = time.time()
             self._dialogue.close()
-            return [replace(move, how="cut") if self.cut and isinstance(move, Closed) else move
-                    for move in self._take_moves()]
+            return [
+                replace(move, how="cut") if self.cut and isinstance(move, Closed) else move
+                for move in self._take_moves()
+            ]
 
     def _take_moves(self) -> list[WireEvent]:
         moves = self._moves.copy()
@@ -100,9 +105,14 @@ class Wire:
     connection that cannot be read is cut. asks(frame): is given each frame of the program before
     it goes on."""
 
-    def __init__(self, target: tuple[str, int], heard: Callable[[str, bytes, float], None],
-                 passes: Callable[[WireEvent], None], names: dict[bytes, bytes] | None = None,
-                 asks: Callable[[bytes], None] = lambda _: None):
+    def __init__(
+        self,
+        target: tuple[str, int],
+        heard: Callable[[str, bytes, float], None],
+        passes: Callable[[WireEvent], None],
+        names: dict[bytes, bytes] | None = None,
+        asks: Callable[[bytes], None] = lambda _: None,
+    ):
         self._target, self._heard, self._passes = target, heard, passes
         self._names, self._asks = names or {}, asks
         assert all(len(name) == len(other) for name, other in self._names.items())
@@ -176,13 +186,15 @@ class Wire:
                 end.settimeout(None)
                 end.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             self._pairs.add(pair)
-            for look, source, sink in ((self._from_program, program, broker),
-                                       (self._from_broker, broker, program)):
-                threading.Thread(target=self._pump, args=(pair, look, source, sink),
-                                 daemon=True).start()
+            for look, source, sink in (
+                (self._from_program, program, broker),
+                (self._from_broker, broker, program),
+            ):
+                threading.Thread(
+                    target=self._pump, args=(pair, look, source, sink), daemon=True
+                ).start()
 
-    def _pump(self, pair: Pair, look: Callable, source: socket.socket,
-              sink: socket.socket) -> None:
+    def _pump(self, pair: Pair, look: Callable, source: socket.socket, sink: socket.socket) -> None:
         """Forward the frames from source to sink, then close both."""
         buffer = bytearray()
         with suppress(OSError):
@@ -238,7 +250,7 @@ class Wire:
     def _from_broker(self, pair: Pair, frame: bytes) -> list[WireEvent]:
         method = _method(pair, frame)
         if method in CLOSES:  # a code of two bytes, then a short string
-            self.refusal = frame[14:14 + frame[13]].decode(errors="replace")
+            self.refusal = frame[14 : 14 + frame[13]].decode(errors="replace")
         if method in (ACK, DELIVER):
             self._hold(self._sprung("confirm" if method == ACK else "deliver"))
         moves, words = pair.read(False, frame)
@@ -282,12 +294,16 @@ def _frames(pair: Pair, buffer: bytearray) -> Iterator[bytes]:
         if not pair.plain:
             if len(buffer) < len(GREETING):
                 return
-            size = (len(GREETING) if buffer[:4] == b"AMQP"
-                    else 8 + int.from_bytes(buffer[3:7], "big"))
+            size = (
+                len(GREETING) if buffer[:4] == b"AMQP" else 8 + int.from_bytes(buffer[3:7], "big")
+            )
             if size > len(buffer):
                 return
-            pair.plain = (bytes(buffer[:size]) != GREETING if buffer[:4] == b"AMQP"
-                          else buffer[size - 1] != 0xCE)
+            pair.plain = (
+                bytes(buffer[:size]) != GREETING
+                if buffer[:4] == b"AMQP"
+                else buffer[size - 1] != 0xCE
+            )
         frame = bytes(buffer[:size])
         del buffer[:size]
         yield frame

@@ -41,17 +41,21 @@ class Relay:
     Move, in one thread and in order. If the process dies, every method but close raises OSError.
     most: connections at once."""
 
-    def __init__(self, heard: Callable[[WireEvent], None], most: int = relay_process.MAX_CONNECTIONS
-                 ) -> None:
+    def __init__(
+        self, heard: Callable[[WireEvent], None], most: int = relay_process.MAX_CONNECTIONS
+    ) -> None:
         self._heard = heard
         self._asking = threading.Lock()
         secret = secrets.token_hex()
         with socket.create_server(("127.0.0.1", 0)) as server:
             server.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, BUFFER)
             self._process = subprocess.Popen(
-                [sys.executable, "-I", relay_process.__file__], stdin=subprocess.PIPE,
-                stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL,
-                **own_group(outlives_terminal=True))
+                [sys.executable, "-I", relay_process.__file__],
+                stdin=subprocess.PIPE,
+                stdout=subprocess.DEVNULL,
+                stderr=subprocess.DEVNULL,
+                **own_group(outlives_terminal=True),
+            )
             try:
                 assert self._process.stdin is not None
                 with self._process.stdin as stdin:
@@ -78,8 +82,9 @@ class Relay:
                 if hmac.compare_digest(_receive(connection, len(secret)), secret.encode()):
                     return connection
                 connection.close()
-        raise KitError("No arrancó el proceso que reenvía las conexiones al broker: repite la"
-                       " orden.")
+        raise KitError(
+            "No arrancó el proceso que reenvía las conexiones al broker: repite la orden."
+        )
 
     def listen(self, port: int, target: tuple[str, int], host: str = "127.0.0.1") -> int:
         """Accept connections to host:port, 0 for any free one; return the port. The relay may
@@ -105,8 +110,10 @@ class Relay:
         """One sentence if no more connections fit, else ""."""
         if self._ask("room"):
             return ""
-        return (f"Por el tablero ya pasan {self.open_connections()} conexiones y no caben más:"
-                " cierra programas que no uses, y entrarán los que esperan.")
+        return (
+            f"Por el tablero ya pasan {self.open_connections()} conexiones y no caben más:"
+            " cierra programas que no uses, y entrarán los que esperan."
+        )
 
     def close(self) -> None:
         """End the process, and with it what is still open."""

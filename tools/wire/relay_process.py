@@ -67,7 +67,7 @@ class Frames:
         """Copies of the frames that are complete now; brief: of methods alone."""
         data = self._rest + chunk
         at = len(self._greeting)
-        if data[:at] != self._greeting[:len(data)]:
+        if data[:at] != self._greeting[: len(data)]:
             raise Unreadable
         if len(data) < at:
             self._rest = data
@@ -87,7 +87,7 @@ class Frames:
             if kind != METHOD and (brief or length > BODY_BYTES):
                 cut = 0 if brief else copied_size(kind, length)
                 if start < at + cut:
-                    copied.append(data[start:at + cut])
+                    copied.append(data[start : at + cut])
                 start = end
             at = end
         copied.append(data[start:at])
@@ -137,7 +137,7 @@ class Copies:
         if self._board and self._unsent and wait_s <= 0:
             self._sent_at, wait_s = time.monotonic(), SEND_S
             try:
-                del self._unsent[:self._board.send(self._unsent)]
+                del self._unsent[: self._board.send(self._unsent)]
             except BlockingIOError:
                 pass
             except OSError:
@@ -168,8 +168,14 @@ class Copies:
 class Way:
     """One direction of a connection."""
 
-    def __init__(self, pair: "Pair", what: int, source: socket.socket, sink: socket.socket,
-                 greeting: bytes = b"") -> None:
+    def __init__(
+        self,
+        pair: "Pair",
+        what: int,
+        source: socket.socket,
+        sink: socket.socket,
+        greeting: bytes = b"",
+    ) -> None:
         self.pair, self.what, self.source, self.sink = pair, what, source, sink
         self.frames = Frames(greeting)
         self.waiting = b""  # what the sink has not taken; until then, nothing more is read
@@ -194,8 +200,9 @@ class Way:
 class Pair:
     """A connection: the program's socket, and the one to the broker."""
 
-    def __init__(self, relay: "Relay", number: int, program: socket.socket,
-                 broker: socket.socket) -> None:
+    def __init__(
+        self, relay: "Relay", number: int, program: socket.socket, broker: socket.socket
+    ) -> None:
         self.number = number
         self.unread = False  # nothing more is copied
         self._relay = relay
@@ -260,13 +267,15 @@ class Pair:
     def _watch(self) -> None:
         """Let the selector wait for what can be done next."""
         for way, back in ((self._up, self._down), (self._down, self._up)):
-            events = ((EVENT_READ if not way.ended and not way.waiting else 0)
-                      | (EVENT_WRITE if back.waiting else 0))
+            events = (EVENT_READ if not way.ended and not way.waiting else 0) | (
+                EVENT_WRITE if back.waiting else 0
+            )
             if events != way.watched:
                 self._unwatch(way)
                 if events:
-                    self._relay.selector.register(way.source, events,
-                                                  partial(self._ready, way, back))
+                    self._relay.selector.register(
+                        way.source, events, partial(self._ready, way, back)
+                    )
                 way.watched = events
 
     def _unwatch(self, way: Way) -> None:
@@ -303,9 +312,13 @@ class Relay:
         self._board = board
         self._request = b""  # as much as has arrived of it
         self._answers: dict[str, Callable] = {
-            "listen": self._listen, "release": self._release, "aim": self._aim,
-            "cut": self._cut, "count": lambda: len(self._pairs),
-            "room": lambda: self._most - len(self._pairs)}
+            "listen": self._listen,
+            "release": self._release,
+            "aim": self._aim,
+            "cut": self._cut,
+            "count": lambda: len(self._pairs),
+            "room": lambda: self._most - len(self._pairs),
+        }
         self._watch(board, EVENT_READ, self._answer)
 
     def run(self) -> None:
@@ -406,6 +419,7 @@ def fitting(most: int) -> int:
     if sys.platform == "win32":
         return most
     import resource
+
     wanted = 2 * most + OWN_FILES
     files, allowed = resource.getrlimit(resource.RLIMIT_NOFILE)
     if files != resource.RLIM_INFINITY and files < wanted:

@@ -24,8 +24,13 @@ with Subscriber("tasks", settings) as consumer, ConfirmedChannel(settings) as an
         asked = delivery.properties
         try:
             trouble.cause(json.loads(delivery.body)["value"])
-            answers.publish(delivery.body, delivery.event_id, routing_key=asked.reply_to,
-                            correlation_id=asked.correlation_id, priority=asked.priority)
+            answers.publish(
+                delivery.body,
+                delivery.event_id,
+                routing_key=asked.reply_to,
+                correlation_id=asked.correlation_id,
+                priority=asked.priority,
+            )
         except Exception as error:
             consumer.retry(delivery, error)
         else:

@@ -36,8 +36,9 @@ class Ledger(SQLiteLedger):
         if found := self._rows_of(event):
             require_same(event, found[0][0])
             return False
-        self.execute("INSERT INTO done_events VALUES (?, ?, ?)",
-                     id_of(event), self.queue, digest_of(event))
+        self.execute(
+            "INSERT INTO done_events VALUES (?, ?, ?)", id_of(event), self.queue, digest_of(event)
+        )
         return True
 
     def knows(self, event: object) -> bool:
@@ -46,7 +47,9 @@ class Ledger(SQLiteLedger):
     def _rows_of(self, event: object) -> list[tuple[str | None]]:
         found = self.execute(
             "SELECT digest FROM done_events WHERE id = ? AND (queue = '' OR ? IN (queue, ''))",
-            id_of(event), self.queue).fetchall()
+            id_of(event),
+            self.queue,
+        ).fetchall()
         if not found and self._has_bare_ids:
             return self.execute("SELECT NULL FROM done WHERE id = ?", id_of(event)).fetchall()
         return found
@@ -57,8 +60,11 @@ def locate(path: Path) -> Path:
     if str(path) == ":memory:":
         return path
     if path.is_file() and path.resolve() != (FOLDER / path).resolve():
-        raise ConfigError(f"{path.resolve()} exists, but the ledger is {FOLDER / path}: give"
-                          " Ledger the absolute path of the one to use", "settings")
+        raise ConfigError(
+            f"{path.resolve()} exists, but the ledger is {FOLDER / path}: give"
+            " Ledger the absolute path of the one to use",
+            "settings",
+        )
     return FOLDER / path
 
 
@@ -76,7 +82,10 @@ def digest_of(event: object) -> str:
 def require_same(event: object, digest: str | None) -> None:
     """Raise PermanentError unless this is the event whose digest is stored under its id."""
     if digest is None:
-        log.warning("%s is taken for a duplicate by its id alone: it was noted without a digest",
-                    id_of(event), extra={"code": "no_digest"})
+        log.warning(
+            "%s is taken for a duplicate by its id alone: it was noted without a digest",
+            id_of(event),
+            extra={"code": "no_digest"},
+        )
     elif digest != digest_of(event):
         raise PermanentError(f'another event had the id "{id_of(event)}": give each its own')

@@ -20,8 +20,11 @@ def event_of_the_command_line() -> dict[str, str]:
     given = parser.parse_args()
     if not re.fullmatch(r"-?[0-9]+(\.[0-9]+)?", given.total):
         parser.error("escribe el total con cifras y punto decimal: 19.90")
-    return {"id": given.id or str(uuid.uuid4()),
-            "order_id": given.order or given.id or uuid.uuid4().hex[:8], "total": given.total}
+    return {
+        "id": given.id or str(uuid.uuid4()),
+        "order_id": given.order or given.id or uuid.uuid4().hex[:8],
+        "total": given.total,
+    }
 
 
 if __name__ == "__main__":
@@ -33,6 +36,8 @@ if __name__ == "__main__":
     except (MessageRefused, FatalError) as error:
         sys.exit(f"Rechazado ({error}): corrígelo antes de repetir la orden.")
     except NotConfirmed as error:
-        sys.exit(f"Sin confirmar ({error.code}): revisa el broker y RABBITMQ_URL, y repite la"
-                 f" orden con --id {event['id']} --order {event['order_id']}")
+        sys.exit(
+            f"Sin confirmar ({error.code}): revisa el broker y RABBITMQ_URL, y repite la"
+            f" orden con --id {event['id']} --order {event['order_id']}"
+        )
     print(f"confirmado por el broker: {event['id']}")
