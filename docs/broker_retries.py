@@ -14,7 +14,6 @@ import time
 from contextlib import contextmanager, nullcontext
 from pathlib import Path
 from queue import Empty, SimpleQueue
-from urllib.parse import unquote, urlsplit
 
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent))
 
@@ -26,7 +25,8 @@ from common.exchange import (
     dead_lettering,
 )
 from ecomarket import events
-from tools.brokers.node import ask_management
+from terminal.management import ManagementClient, segment
+from terminal.urls import BrokerUrl
 
 QUEUE = "broker_retry_queue"
 LIMIT = 3  # retries; the next reject makes it a dead letter
@@ -41,12 +41,11 @@ POLICY = {"pattern": f"^{QUEUE}$", "apply-to": "quorum_queues",
 @contextmanager
 def policy(management_url, amqp_url):
     """The policy of the queue, while it is needed."""
-    parts = urlsplit(amqp_url)
-    login = [unquote(part or "guest") for part in (parts.username,
-                                                   parts.password)]
-    path = f"policies/{parts.path.removeprefix('/') or '%2F'}/broker-retries"
+    management = ManagementClient.for_url(amqp_url, management_url,
+                                          timeout_s=30)
+    path = f"policies/{segment(BrokerUrl(amqp_url).vhost)}/broker-retries"
     try:
-        ask_management("PUT", management_url, *login, path, POLICY)
+        management.request("PUT", path, POLICY)
     except OSError as error:
         raise config.KitError(
             f"El broker no admite la política ({error}): hace falta RabbitMQ"
@@ -54,7 +53,7 @@ def policy(management_url, amqp_url):
     try:
         yield
     finally:
-        ask_management("DELETE", management_url, *login, path)
+        management.request("DELETE", path)
 
 
 def reject_until_dead(channel):

@@ -26,8 +26,8 @@ def parser() -> ArgumentParser:
         prog="kit.py init",
         allow_abbrev=False,
         description=(
-            "Copia los scripts, los retos y las páginas del kit a una carpeta. No cambia ningún archivo"
-            " que ya esté ahí."
+            "Copia los scripts, los retos y las páginas del kit a una carpeta. No cambia ningún"
+            " archivo que ya esté ahí."
         ),
     )
     made.add_argument(

@@ -14,7 +14,9 @@ _SPANISH = {
     "expected one argument": "le falta un valor",
     "ignored explicit argument %r": "no admite el valor %r",
     "argument %(argument_name)s: %(message)s": "%(argument_name)s: %(message)s",
-    "invalid choice: %(value)r (choose from %(choices)s)": "%(value)r no vale; elige entre %(choices)s",
+    "invalid choice: %(value)r (choose from %(choices)s)": (
+        "%(value)r no vale; elige entre %(choices)s"
+    ),
 }
 
 

@@ -13,12 +13,12 @@ from tests.support.kit import succeeded
 from tests.support.teacher import ROOM, teachers_computer
 from tests.support.waiting import wait_until
 from tests.support.written_board import WrittenBoard, WrittenLog
+from tools.board import classroom
 from tools.board.app import Board
 from tools.brokers.probes import answers_amqp
 from tools.brokers.sync_channel import SyncChannel
 from tools.classroom import store
 from tools.commands import board
-from tools.commands.board import classroom
 
 pytestmark = pytest.mark.any_broker
 

@@ -8,9 +8,9 @@ from dataclasses import replace
 import pytest
 
 from tests.support.board_client import Page
+from tools.board import log
 from tools.board.log import Log
 from tools.board.server import MAX_BODY, Server
-from tools.commands.board import log
 from tools.trace.entries import DONE, HELD, QUEUED, Snapshot, Step, as_json
 
 pytestmark = pytest.mark.any_broker

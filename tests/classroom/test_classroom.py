@@ -22,11 +22,10 @@ from tests.support.teacher import ROOM, teachers_computer
 from tests.support.waiting import wait_until
 from tools import environment
 from tools.board.classroom import _titles
+from tools.brokers import compose, node, service
 from tools.brokers import discovery as broker
-from tools.brokers import node, service
 from tools.brokers.local import MAX_BYTES
 from tools.brokers.probes import known_faults
-from tools.brokers.protocols import compose
 from tools.brokers.sync_channel import SyncChannel
 from tools.brokers.vhosts import IsolationError, isolated_url
 from tools.classroom import access, accounts, network, passwords, roster, status, store

@@ -95,4 +95,5 @@ def totals(kit) -> dict[str, int]:
     The number includes unacked messages, and expired ones that are not dead-lettered yet.
     """
     vhost = kit.url.rpartition("/")[2]
-    return {queue["name"]: queue.get("messages", 0) for queue in kit.node.management.request("GET", f"queues/{vhost}?disable_stats=true&enable_queue_totals=true")}
+    return {queue["name"]: queue.get("messages", 0) for queue in kit.node.management.request(
+        "GET", f"queues/{vhost}?disable_stats=true&enable_queue_totals=true")}

@@ -106,7 +106,8 @@ def observe_from(scene: Scene, node: Node) -> None:
 
 def queues(scene: Scene) -> list[dict]:
     """Return the name, leader and message counts of each queue."""
-    return scene.node.management.request("GET", f"queues/{vhost_of(scene)}?disable_stats=true&enable_queue_totals=true")
+    return scene.node.management.request(
+        "GET", f"queues/{vhost_of(scene)}?disable_stats=true&enable_queue_totals=true")
 
 
 def make_leader(scene: Scene, node: Node, *names: str) -> None:

@@ -120,8 +120,11 @@ def test_the_same_service_on_common_passes_all(kit, tmp_path):
 
 
 def test_in_a_students_vhost_a_queue_of_the_same_name_keeps_its_messages(
-    laptop, tmp_path, monkeypatch, capsys
-):  # noqa: F811
+    laptop,  # noqa: F811
+    tmp_path,
+    monkeypatch,
+    capsys,
+):
     def names():
         return [
             {
@@ -145,8 +148,11 @@ def test_in_a_students_vhost_a_queue_of_the_same_name_keeps_its_messages(
 
 @pytest.mark.any_broker
 def test_hints_come_in_two_steps_and_a_stage_that_was_passed_is_named(
-    laptop, tmp_path, monkeypatch, capsys
-):  # noqa: F811
+    laptop,  # noqa: F811
+    tmp_path,
+    monkeypatch,
+    capsys,
+):
     def said(hints=0):
         assert build.main(tmp_path / "mío.py", None, hints, False) == 1
         return capsys.readouterr().out

@@ -1,4 +1,4 @@
-"""Make the files of a released version that tests/released/test_released.py opens, by running that version.
+"""Make the files of a released version that test_released.py opens, by running that version.
 
   python tests/released/record.py cb83851 PYTHON     PYTHON has the packages of that version
 
@@ -50,7 +50,8 @@ def record(version: str, python: str) -> None:
         archive = subprocess.run(
             ["git", "archive", version], cwd=ROOT, check=True, capture_output=True
         ).stdout
-        tarfile.open(fileobj=BytesIO(archive)).extractall(kit)
+        with tarfile.open(fileobj=BytesIO(archive)) as files:
+            files.extractall(kit)
         environment = os.environ | {
             "RABBITMQ_URL": node.url,
             "STATE_DIR": str(state),

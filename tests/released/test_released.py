@@ -390,7 +390,8 @@ def test_a_script_of_the_first_version_that_cannot_run_says_what_to_use(first, s
         ("from common.state import unwritable", "common.state.unwritable"),
         ("from common import cli\ncli.run(lambda: cli.parser(''))", "common.terminal.cli.parser"),
         (
-            "from common import cli\ndef main():\n    from common.publishing import ConfirmedConnection\n"
+            "from common import cli\ndef main():\n"
+            "    from common.publishing import ConfirmedConnection\n"
             "cli.run(main)",
             "common.publishing.ConfirmedConnection",
         ),

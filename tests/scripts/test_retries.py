@@ -12,7 +12,6 @@ import pytest
 from common import exchange
 from ecomarket import events
 from tests.support.waiting import wait_until
-from tools.brokers.node import ask_management
 from tools.brokers.sync_channel import Refused
 
 LOYALTY = "loyalty_consumer_simple.py"
@@ -277,8 +276,8 @@ FAILS_ONCE = {"x-simulate": {"consumer": "loyalty", "mode": "flaky", "number": 1
 @pytest.mark.parametrize("end", ["room again", "killed", "Ctrl-C"])
 def test_events_whose_copies_are_refused_wait_without_an_ack_and_hold_nobody_up(kit, end):
     kit.delays, full = "600", "loyalty_queue.retry.600s"
-    policy = partial(ask_management, address=kit.node.management_url, user="guest",
-                     password="guest", path=f"policies/{kit.url.rpartition('/')[2]}/full")
+    policy = partial(kit.node.management.request,
+                     path=f"policies/{kit.url.rpartition('/')[2]}/full")
     policy("PUT", body={"pattern": "retry", "definition": {"max-length": 0}})
     kit.declare()
 

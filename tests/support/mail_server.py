@@ -12,7 +12,7 @@ from tools.system.ports import free_port
 
 
 class MailServer:
-    """tests/support/smtp_server.py as a process. A test may stop it and start it again on its port."""
+    """smtp_server.py as a process. A test may stop it and start it again on its port."""
 
     def __init__(self, python: str, maildir: Path, certificate: tuple = (), scheme: str = "smtp"):
         self.python, self.maildir, self.scheme = python, maildir, scheme

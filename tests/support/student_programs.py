@@ -335,7 +335,8 @@ def kit_with_service() -> str:
             (
                 "def report(db):",
                 "def ask(event):\n"
-                "    urlopen(f\"{os.environ['SERVICE_URL']}/?id={event.id}\", timeout=5).close()\n\n\n"
+                "    urlopen(f\"{os.environ['SERVICE_URL']}/?id={event.id}\", timeout=5).close()"
+                "\n\n\n"
                 "def report(db):",
             ),
             (

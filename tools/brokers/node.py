@@ -392,7 +392,8 @@ class Node:
                 "RABBITMQ_SCHEDULER_BIND_TYPE": "u",
                 "ERL_EPMD_PORT": str(self._ports["epmd"]),
                 "ERL_EPMD_ADDRESS": "127.0.0.1",
-                "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS": "-kernel inet_dist_use_interface {127,0,0,1} +sbwt none"
+                "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS": "+sbwt none"
+                " -kernel inet_dist_use_interface {127,0,0,1}"
                 f" -rabbit quorum_tick_interval {MAX_COUNT_AGE_MS}"
                 + f" -eval catch{self._port_keeper()}" * self.has_made_room()
                 + f" -eval {at_start}" * bool(at_start),

@@ -1,5 +1,5 @@
 """A class for each kind of broker: kept_node.py, compose.py, and other.py for one that the kit did
-not start. Each can stand behind the board (Behind) and serve a class (Room). tools/brokers/service.py finds
+not start. Each can stand behind the board (Behind) and serve a class (Room). service.py finds
 the one that runs."""
 
 from typing import Protocol
