@@ -14,6 +14,7 @@
 Standard library only. An old Python 3 must be able to parse this file, to print that it is too old.
 """
 
+import importlib
 import sys
 
 if sys.version_info < (3, 10):
@@ -30,73 +31,20 @@ from tools import environment
 from tools.commands.arguments import parser
 
 NEEDS = {"test": "tests", "bench": "benchmarks"}  # command -> a folder that is not installed
+WITHOUT_VENV = ("doctor", "join", "take")  # they need only the standard library
 
 
 def main(argv=None):
     arguments = parse(sys.argv[1:] if argv is None else argv)
-    if arguments.command == "doctor":
-        return run_doctor()
-    if arguments.command == "take":
-        from tools.commands import take
-
-        return take.main(arguments.folder)
-    if arguments.command == "join":  # it makes .venv itself, once the URL is right
-        from tools.commands import join
-
-        return join.main(" ".join(arguments.url), arguments.management_url, arguments.yes)
-    check_folder(ROOT, arguments.command)
-    environment.enter(arguments.yes)
-    # From here on this process runs inside .venv: the modules imported below may import pika.
-    if arguments.command == "demo":
-        from tools.commands import demo
-
-        return demo.main(arguments.yes, arguments.full)
-    if arguments.command == "board":
-        from tools.commands import board
-
-        return board.main(arguments.port, arguments.browser, arguments.yes)
-    if arguments.command == "test":
-        from tools.commands import test as run_tests
-
-        options = ["--faults"] * arguments.faults + ["--only-broker"] * arguments.only_broker
-        return run_tests.main(arguments.yes, options, arguments.rerun_failed, arguments.pytest)
-    if arguments.command == "bench":
-        from benchmarks import bench
-
-        return bench.main(
-            arguments.parts, arguments.rounds, arguments.quick, arguments.out, arguments.yes
-        )
-    if arguments.command == "grade":
-        from tools.commands import grade
-
-        return grade.main(
-            arguments.file,
-            arguments.program,
-            arguments.challenge,
-            arguments.seed,
-            arguments.yes,
-            arguments.csv,
-        )
-    if arguments.command == "build":
-        from tools.commands import build
-
-        return build.main(arguments.file, arguments.program, arguments.hint, arguments.yes)
-    if arguments.command == "classroom":
-        from tools.classroom import status
-        from tools.commands import classroom_down, classroom_up
-
-        broker = arguments.url, arguments.management_url
-        if arguments.action == "up":
-            return classroom_up.main_up(
-                arguments.names, arguments.students, arguments.host, arguments.yes, *broker
-            )
-        if arguments.action == "down":
-            return classroom_down.main_down(arguments.yes, *broker)
-        return status.main_show(*broker)
-    from tools.brokers import service
-
-    actions = {"up": service.up, "down": service.down, "status": service.status}
-    return actions[arguments.action](arguments.yes)
+    command = arguments.command
+    check_folder(ROOT, command)
+    # doctor changes nothing, so it uses .venv only if there is one.
+    if command not in WITHOUT_VENV or (
+        command == "doctor" and environment.is_current(environment.VENV, environment.REQUIREMENTS)
+    ):
+        environment.enter(arguments.yes)
+    # The import comes last, because most commands import pika, which is in .venv.
+    return importlib.import_module("tools.commands." + command).run(arguments)
 
 
 def check_folder(folder, command):
@@ -107,15 +55,6 @@ def check_folder(folder, command):
             f"«{command}» necesita la carpeta {needed}, que solo tiene el repositorio"
             " del kit: descárgalo, con git clone o como zip, y repite ahí la orden."
         )
-
-
-def run_doctor():
-    """Run inside .venv if it exists; doctor changes nothing, so it does not create it."""
-    if environment.is_current(environment.VENV, environment.REQUIREMENTS):
-        environment.enter(yes=False)
-    from tools.commands import doctor
-
-    return doctor.main()
 
 
 def parse(argv):

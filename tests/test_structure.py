@@ -1,6 +1,7 @@
 """The layout that the design promises: files that a class knows, imports one way, narrow lines."""
 
 import ast
+import re
 import subprocess
 import sys
 from importlib.util import resolve_name
@@ -72,32 +73,33 @@ MODULES = {
     for name in [*SCRIPTS, "kit.py", *SHARED, *python_files("tools")]
 }
 
-# From top to bottom; a module imports from its own layer and from those below. The longest of these
-# paths that a file begins with says which layer is its own.
-LAYERS = {
-    "": -2,  # kit.py and the rest of tools/
-    "tools/story/": -1,
-    **dict.fromkeys(
-        [
-            f"tools/{name}"
-            for name in ("wire/", "sync_channel", "node", "command", "processes", "portable")
-        ],
-        0,
-    ),
-    "ecomarket/released/": 1,  # the names of earlier versions lead anywhere
-    **dict.fromkeys(SCRIPTS, 2),
-    "terminal/views/": 3,
-    "ecomarket/": 4,
-    "ecomarket/released/emails.py": 4,
-    "terminal/": 5,
-    "ecomarket/__init__.py": 6,
-    "ecomarket/released/__init__.py": 6,  # lists of names
-    "common/": 7,
-}
+# From top to bottom. A module imports from its own layer and from those below it. The longest of
+# these paths that a file begins with says which layer the file is in.
+LAYERS = [
+    ["kit.py", "tools/"],
+    ["tools/commands/"],
+    ["tools/judge/"],
+    ["tools/board/"],
+    ["tools/lessons/"],
+    ["tools/classroom/"],
+    ["tools/trace/"],
+    ["tools/wire/"],
+    ["tools/brokers/"],
+    ["tools/environment.py"],
+    ["tools/system/"],
+    ["ecomarket/released/"],  # the names of earlier versions lead anywhere
+    SCRIPTS,
+    ["terminal/views/"],
+    ["ecomarket/", "ecomarket/released/emails.py"],
+    ["terminal/"],
+    ["ecomarket/__init__.py"],  # the names of the consumers
+    ["common/"],
+]
+DEPTHS = {path: depth for depth, paths in enumerate(LAYERS) for path in paths}
 
 
 def layer_of(module: str) -> int:
-    return LAYERS[max(filter(MODULES[module].startswith, LAYERS), key=len)]
+    return DEPTHS[max(filter(MODULES[module].startswith, DEPTHS), key=len)]
 
 
 def imports_of(module: str) -> set[str]:
@@ -130,11 +132,17 @@ def test_no_import_makes_a_circle():
     assert len(done) == len(MODULES)
 
 
-@pytest.mark.parametrize("module", [name for name in MODULES if layer_of(name) > LAYERS[""]])
+@pytest.mark.parametrize("module", MODULES)
 def test_imports_run_one_way(module):
     """So common imports no script, and neither imports tools or kit.py."""
     upward = [imported for imported in imports_of(module) if layer_of(imported) < layer_of(module)]
     assert upward == []
+
+
+def test_no_test_imports_from_another_test_or_from_conftest():
+    """What tests share is in tests/support."""
+    wrong = re.compile(r"^\s*(from|import) tests\b.*\b(test_\w+|conftest)\b", re.MULTILINE)
+    assert [name for name in python_files("tests") if wrong.search(text_of(name))] == []
 
 
 @pytest.mark.parametrize("name", [name for name in [*SHARED, *SCRIPTS] if "/released/" not in name])

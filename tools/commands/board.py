@@ -21,6 +21,7 @@ import sys
 import threading
 import time
 import webbrowser
+from argparse import Namespace
 from contextlib import ExitStack
 
 from terminal import cli, config, console
@@ -31,6 +32,10 @@ from tools.brokers import discovery
 PORT = 8672
 POLL_S = 0.1
 LOOK_S = 0.5
+
+
+def run(arguments: Namespace) -> int:
+    return main(arguments.port, arguments.browser, arguments.yes)
 
 
 def main(port: int | None, browser: bool, yes: bool) -> int:

@@ -1,6 +1,7 @@
 """The command: write a skeleton, check the stages, and remember how far each program has come."""
 
 import json
+from argparse import Namespace
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
@@ -19,6 +20,10 @@ from tools.judge.stages import STAGES
 from tools.system.files import write_private
 
 SKELETONS = ROOT / "tools" / "templates" / "skeletons"
+
+
+def run(arguments: Namespace) -> int:
+    return main(arguments.file, arguments.program, arguments.hint, arguments.yes)
 
 
 def main(file: Path | None, program: str | None, hints: int, yes: bool) -> int:

@@ -3,6 +3,7 @@
 import json
 import sys
 import tempfile
+from argparse import Namespace
 from pathlib import Path
 
 from terminal import cli, config, console
@@ -17,6 +18,10 @@ TRIES = 4  # the first attempt and one after each delay
 CONSUMERS = ("email_consumer_simple", "loyalty_consumer_simple", "analytics_consumer")
 OUTCOME = " · intento "  # in the line that a consumer prints for each event
 NOTHING = "(?!)"  # matches no line
+
+
+def run(arguments: Namespace) -> int:
+    return main(arguments.yes, arguments.full)
 
 
 def main(yes: bool, full: bool) -> int:

@@ -7,6 +7,7 @@ import os
 import shutil
 import ssl
 import sys
+from argparse import Namespace
 from collections.abc import Iterator
 from urllib.parse import urlsplit
 
@@ -24,6 +25,10 @@ OLDEST_SQLITE = (3, 24)  # ON CONFLICT … DO UPDATE (https://www.sqlite.org/lan
 COLUMNS = 80  # the width of the scripts' tables and event lines
 
 Finding = tuple[bool, str]  # (whether the check passed, the text to print)
+
+
+def run(arguments: Namespace) -> int:
+    return main()
 
 
 def main() -> int:

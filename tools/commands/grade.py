@@ -9,6 +9,7 @@ import shlex
 import shutil
 import sys
 import textwrap
+from argparse import Namespace
 from pathlib import Path
 from typing import Any
 
@@ -24,6 +25,17 @@ WITHOUT_SERVICE = (1, 2, 4, 5)  # ask nothing of a consumer but the kit's own co
 SHOWN_FIRST, SHOWN_LAST = 7, 4  # entries of a history
 GAP = "     …"
 WIDTH = 78
+
+
+def run(arguments: Namespace) -> int:
+    return main(
+        arguments.file,
+        arguments.program,
+        arguments.challenge,
+        arguments.seed,
+        arguments.yes,
+        arguments.csv,
+    )
 
 
 def main(

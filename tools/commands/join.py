@@ -4,6 +4,7 @@ import os
 import ssl
 import time
 import urllib.request
+from argparse import Namespace
 from email.utils import parsedate_to_datetime
 from http.client import HTTPException
 from pathlib import Path
@@ -22,6 +23,10 @@ EXAMPLE = "amqp://ana-lopez:luna-mesa-472@192.168.1.20:5672/ana-lopez"
 PAGE_TIMEOUT_S = 2
 CLOCK_GAP_S = 120
 URL, MANAGEMENT_URL = "RABBITMQ_URL", "RABBITMQ_MANAGEMENT_URL"
+
+
+def run(arguments: Namespace) -> int:
+    return main(" ".join(arguments.url), arguments.management_url, arguments.yes)
 
 
 def main(url: str, management_url: str | None, yes: bool) -> int:

@@ -9,6 +9,7 @@ import os
 import re
 import sys
 import unicodedata
+from argparse import Namespace
 from contextlib import suppress
 from pathlib import Path
 
@@ -52,6 +53,10 @@ IMPORTED = {
     "django",
     "sqlalchemy",
 }
+
+
+def run(arguments: Namespace) -> int:
+    return main(arguments.folder)
 
 
 def main(folder: Path) -> int:

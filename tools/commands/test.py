@@ -13,6 +13,7 @@ import subprocess
 import sys
 import tempfile
 import time
+from argparse import Namespace
 from concurrent.futures import Future, ThreadPoolExecutor, as_completed
 from contextlib import ExitStack
 from pathlib import Path
@@ -33,6 +34,15 @@ PROCESSES = 6  # on two cores: most of a test is a wait
 MAX_RERUN = 20  # failed tests: more of them are no accident
 NODE = "KIT_TEST_NODE"  # environment: the folder of the node that all share
 STARTED, FAILED = "started", "failed"  # files beside that folder: the node has, or could not
+
+
+def run(arguments: Namespace) -> int:
+    return main(
+        arguments.yes,
+        ["--faults"] * arguments.faults + ["--only-broker"] * arguments.only_broker,
+        arguments.rerun_failed,
+        arguments.pytest,
+    )
 
 
 def main(yes: bool, options: list[str], rerun_failed: bool, pytest_arguments: list[str]) -> int:
