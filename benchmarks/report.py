@@ -1,4 +1,4 @@
-"""The results of `kit.py bench` as Markdown tables, for the screen and docs/performance.md."""
+"""The results of `kit.py bench` as Markdown tables, for the screen and docs/dev/performance.md."""
 
 import re
 from functools import partial

@@ -21,8 +21,8 @@ from tests.support.pages import blocks, parts, pattern, read
 from tests.support.paths import ROOT, copy_packages
 
 README = (ROOT / "README.md", ROOT / "README.en.md")
-LAB = (ROOT / "docs" / "laboratorio.md", ROOT / "docs" / "laboratorio.en.md")
-NEW_CONSUMER = (ROOT / "docs" / "nuevo-consumidor.md", ROOT / "docs" / "nuevo-consumidor.en.md")
+LAB = (ROOT / "docs" / "laboratorio.md", ROOT / "docs" / "en" / "laboratorio.md")
+NEW_CONSUMER = (ROOT / "docs" / "nuevo-consumidor.md", ROOT / "docs" / "en" / "nuevo-consumidor.md")
 PLAYED = [README, LAB, NEW_CONSUMER]
 NATIVE = "10"  # the experiment that needs RabbitMQ 4.3
 
@@ -128,12 +128,12 @@ def test_both_languages_have_the_same_steps(pages):
     assert english == spanish
 
 
-@pytest.mark.parametrize("path", LAB, ids=lambda path: path.name)
+@pytest.mark.parametrize("path", LAB, ids=["Spanish", "English"])
 def test_each_experiment_has_six_steps_and_a_folded_answer(path):
     steps = {
-        "laboratorio.md": ("Predice", "Ejecuta", "Debes ver", "Por qué", "Rómpelo", "Pregunta"),
-        "laboratorio.en.md": ("Predict", "Run", "You should see", "Why", "Break it", "Question"),
-    }[path.name]
+        LAB[0]: ("Predice", "Ejecuta", "Debes ver", "Por qué", "Rómpelo", "Pregunta"),
+        LAB[1]: ("Predict", "Run", "You should see", "Why", "Break it", "Question"),
+    }[path]
     experiments = [part for part in parts(read(path)) if f"**{steps[0]}.**" in part]
     assert [re.match(r"## (\d*)", part)[1] for part in experiments] == [*map(str, range(1, 11)), ""]
     for part in experiments:

@@ -1,6 +1,7 @@
 """The README and the pages of docs/: their text, flags, tables and pictures are compared with the
 kit. What their commands print is compared in test_lab.py."""
 
+import posixpath
 import re
 import subprocess
 import sys
@@ -18,16 +19,17 @@ from tools import pictures
 
 PAGES = {
     path.relative_to(ROOT).as_posix(): read(path)
-    for path in sorted([*ROOT.glob("*.md"), *(ROOT / "docs").glob("*.md")])
+    for path in sorted([*ROOT.glob("*.md"), *(ROOT / "docs").rglob("*.md")])
 }
 TWINS = [
-    (name, name.replace(".md", ".en.md"))
+    (name, twin)
     for name in PAGES
-    if name.replace(".md", ".en.md") in PAGES
+    for twin in (name.replace(".md", ".en.md"), name.replace("docs/", "docs/en/"))
+    if twin != name and twin in PAGES
 ]
-REFERENCE = {name: PAGES[name] for name in ("docs/referencia.md", "docs/referencia.en.md")}
-GUARANTEES = {"docs/niveles.md": "Qué se garantiza", "docs/niveles.en.md": "What is guaranteed"}
-TOPOLOGY = {name: PAGES[name] for name in ("docs/topologia.md", "docs/topologia.en.md")}
+REFERENCE = {name: PAGES[name] for name in ("docs/referencia.md", "docs/en/referencia.md")}
+GUARANTEES = {"docs/niveles.md": "Qué se garantiza", "docs/en/niveles.md": "What is guaranteed"}
+TOPOLOGY = {name: PAGES[name] for name in ("docs/topologia.md", "docs/en/topologia.md")}
 ONLY_ENGLISH = "In English only"
 SCRIPTS = sorted(path.name for path in ROOT.glob("*.py"))
 FLAG = re.compile(r"(?<![\w-])--[a-z][a-z-]*")
@@ -172,7 +174,7 @@ def test_both_languages_have_the_same_sections_and_tables(spanish, english):
 @twins
 def test_the_twins_link_to_each_other(spanish, english):
     for name, other in ((spanish, english), (english, spanish)):
-        target = other.rpartition("/")[2]
+        target = posixpath.relpath(other, posixpath.dirname(name) or ".")
         assert f"]({target})" in "".join(PAGES[name].splitlines(keepends=True)[:60]), name
 
 
@@ -203,7 +205,7 @@ def words(svg: str) -> list[str]:
 
 @pytest.mark.skipif(sys.platform == "win32", reason="needs a pseudo-terminal")
 def test_the_pictures_show_what_the_scripts_print(kit, tmp_path, request):
-    docs = ROOT / "docs"
+    docs = ROOT / "docs" / "img"
     made = docs if request.config.getoption("--record") else tmp_path
     pictures.make(kit.url, kit.node.management_url, made)
     for name in ("terminales.svg", "watch.svg"):
@@ -320,7 +322,7 @@ def test_every_test_named_on_a_page_exists(page):
 
 
 def test_the_reliability_page_names_exactly_the_existing_fault_tests():
-    page = PAGES["docs/reliability.md"]
+    page = PAGES["docs/dev/reliability.md"]
     named = set(re.findall(r"`(?:tests/faults/)?(test_\w+\.py::test_\w+)`", page))
     existing = {
         f"{file.name}::{name}"
