@@ -52,7 +52,7 @@ class Copy:
     end: tuple[str, str] | None = None  # what its ack means, if the work was not done
 
 
-def step_of(copy: Copy, n: int, why: str, at: float) -> Step:
+def step_of(copy: Copy, n: int, why: str, at: float, reason: str) -> Step:
     """n: the number of the entry."""
     subject = copy.subject
     return Step(
@@ -70,6 +70,7 @@ def step_of(copy: Copy, n: int, why: str, at: float) -> Step:
         copy.attempt,
         copy.replays,
         copy.origin,
+        reason=reason,
     )
 
 

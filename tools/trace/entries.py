@@ -21,6 +21,10 @@ LOST = "lost"  # no queue took it, or the broker lost it. It leaves
 GONE = "gone"  # purged, discarded, or the queue was deleted. It leaves
 LEAVING = {DONE, FAILED, LOST, GONE}
 
+# Values of Step.reason. Code tests these, and never the Spanish text of `why` or `word`.
+SURVIVED = "survived"  # The copy is still in its queue after a restart of the broker.
+EFFECT = "effect"  # The consumer did the work for the message. Only the judge can see that.
+
 
 @dataclass(frozen=True)
 class Step:
@@ -42,6 +46,7 @@ class Step:
     replays: int = 0
     origin: str = ""  # the copy that this one was made from: one that failed, or a dead letter
     word: str = ""
+    reason: str = ""  # SURVIVED or EFFECT; empty if the state says enough
 
 
 @dataclass(frozen=True)

@@ -8,7 +8,7 @@ from collections import Counter
 
 from tools.trace import sentences
 from tools.trace.copies import Copy
-from tools.trace.entries import GONE, LOST
+from tools.trace.entries import GONE, LOST, SURVIVED
 from tools.trace.polling import Counts
 from tools.trace.state import Picture
 from tools.trace.topology import Topology
@@ -256,7 +256,7 @@ class Counting:
             self._restarted.discard(queue)
             for copy in self._copies.waiting_in(queue):
                 if copy.since < self._back_at:
-                    self._picture.tell(copy, sentences.survived(queue), at)
+                    self._picture.tell(copy, sentences.survived(queue), at, SURVIVED)
 
     # ------------------------------------------------------------ after too much
 

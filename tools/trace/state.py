@@ -37,10 +37,10 @@ class Picture:
 
     # ------------------------------------------------------------ steps
 
-    def tell(self, copy: Copy, why: str, at: float) -> None:
+    def tell(self, copy: Copy, why: str, at: float, reason: str = "") -> None:
         if self._layout != (self.processes.changes, self.topology.asked_at):
             self.tell_scene(at)  # the page must know the places that a step names
-        self._tell(step_of(copy, next(self._numbers), why, at))
+        self._tell(step_of(copy, next(self._numbers), why, at, reason))
 
     def publish(self, copy: Copy, why: str, at: float) -> None:
         """It is on its way to the exchange."""
