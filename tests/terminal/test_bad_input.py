@@ -213,7 +213,7 @@ def test_an_invalid_name_or_address_exits_with_65_without_a_broker(offline_kit, 
     ],
 )
 def test_an_invalid_setting_of_the_environment_exits_with_78(offline_kit, name, value):
-    """Many more values: tests/terminal/test_config_and_events.py."""
+    """Many more values: tests/terminal/test_settings.py."""
     assert_refused(offline_kit.call(SETUP, **{name: value}), 78, name)
     assert not offline_kit.state.exists()
 
