@@ -2,25 +2,20 @@
 
     python -m tools.pictures
 
-docs/terminales.svg has two consumers that get the same events, docs/watch.svg is
+docs/img/terminales.svg has two consumers that get the same events, docs/img/watch.svg is
 `setup_queues.py --watch`. POSIX only: it needs a pseudo-terminal.
 """
 
-import os
 import re
-import signal
-import subprocess
-import sys
 import tempfile
-import threading
-import time
 from pathlib import Path
 from xml.sax.saxutils import escape
 
 from terminal import cli, console
 from terminal.config import DEFAULTS, ROOT
 from tools.brokers.node import Node
-from tools.system.processes import own_group
+from tools.system.child import Script
+from tools.system.wait import wait_until
 
 COLUMNS, ROWS = 84, 24
 CHARACTER, LINE, MARGIN, TITLE = 9, 20, 14, 30  # in units of the picture
@@ -30,77 +25,39 @@ COLOUR = re.compile(r"\x1b\[([\d;]*)m")
 FILLS = {"1;38;5;28": "#5fd787", "1;38;5;130": "#ffaf5f", "1;38;5;196": "#ff8787"}
 
 
-class Screen:
-    """A script on a terminal of its own; `lines` is what it shows now."""
+class Screen(Script):
+    """A script on a terminal of its own. `lines` is what that terminal shows now."""
 
     def __init__(self, broker: dict[str, str], state: Path, command: str):
-        import pty  # not available on Windows
-
-        self.command = command
-        self._output = b""
-        self._reading, terminal = pty.openpty()
         script, *arguments = command.split()
-        environment = (
-            os.environ
-            | DEFAULTS
-            | {
-                **broker,
-                "STATE_DIR": str(state),
-                "COLUMNS": str(COLUMNS),
-                "LINES": str(ROWS),
-                "TERM": "xterm-256color",
-                "PYTHONUTF8": "1",
-            }
-        )
-        environment.pop("NO_COLOR", None)
-        self._process = subprocess.Popen(
-            [sys.executable, str(ROOT / script), *arguments],
-            cwd=state,
-            env=environment,
-            stdin=subprocess.DEVNULL,
-            stdout=terminal,
-            stderr=terminal,
-            **own_group(),
-        )
-        os.close(terminal)
-        self._reader = threading.Thread(target=self._read, daemon=True)
-        self._reader.start()
-
-    def _read(self) -> None:
-        try:
-            while part := os.read(self._reading, 65536):
-                self._output += part
-        except OSError:  # the script has ended
-            pass
+        settings = {
+            **DEFAULTS,
+            **broker,
+            "STATE_DIR": str(state),
+            "COLUMNS": str(COLUMNS),
+            "LINES": str(ROWS),
+            "TERM": "xterm-256color",
+            "NO_COLOR": "",
+        }
+        super().__init__(script.removesuffix(".py"), tuple(arguments), settings, terminal=True)
+        self.command = command
+        self._printed = bytearray()
+        self.read_output(self._printed.extend)
 
     @property
     def lines(self) -> list[str]:
-        text = self._output.decode("utf-8", "replace")
+        text = self._printed.decode("utf-8", "replace")
         text = re.sub(r"127\.0\.0\.1:\d+", "127.0.0.1:5672", text)
         if "\x1b[J" in text:  # the last frame that is complete
             text = text.rpartition("\x1b[J")[0].rpartition("\x1b[H")[2]
         return text.replace("\x1b[K", "").replace("\r", "").splitlines()
 
     def wait_for(self, words: str) -> None:
-        deadline = time.monotonic() + WAIT_S
-        while not re.search(words, COLOUR.sub("", "\n".join(self.lines))):
-            if time.monotonic() > deadline:
-                raise TimeoutError(f"{self.command}: {words!r}\n" + "\n".join(self.lines))
-            time.sleep(0.05)
-
-    def end(self) -> int:
-        code = self._process.wait(WAIT_S)
-        self._reader.join(WAIT_S)
-        return code
-
-    def close(self) -> None:
-        if self._process.poll() is None:
-            self._process.send_signal(signal.SIGINT)
-        self.end()
-        os.close(self._reading)
+        if not wait_until(lambda: re.search(words, COLOUR.sub("", "\n".join(self.lines))), WAIT_S):
+            raise TimeoutError(f"{self.command}: {words!r}\n" + "\n".join(self.lines))
 
 
-class Scene:
+class Screens:
     """Screens on one broker; on exit all are closed."""
 
     def __init__(self, broker: dict[str, str]):
@@ -115,24 +72,26 @@ class Scene:
         return self._screens[-1]
 
     def run(self, command: str) -> None:
-        assert self.start(command, "").end() == 0, command
+        assert self.start(command, "").wait(WAIT_S) == 0, command
 
-    def __enter__(self) -> "Scene":
+    def __enter__(self) -> "Screens":
         return self
 
     def __exit__(self, *_: object) -> None:
         for screen in self._screens:
-            screen.close()
+            screen.interrupt()
+            screen.wait(WAIT_S)
         self._folder.cleanup()
 
 
 def two_consumers(broker: dict[str, str]) -> list[tuple[str, list[str]]]:
-    with Scene(broker) as scene:
+    with Screens(broker) as terminals:
         screens = [
-            scene.start(f"{name}_consumer_simple.py", "escucha") for name in ("email", "loyalty")
+            terminals.start(f"{name}_consumer_simple.py", "escucha")
+            for name in ("email", "loyalty")
         ]
         for name in ("Juan", "Ana", "Zoe"):
-            scene.run(
+            terminals.run(
                 f"events_publisher_levels.py --level 3 --nombre {name}"
                 f" --email {name.lower()}@eco.com"
             )
@@ -146,15 +105,15 @@ def two_consumers(broker: dict[str, str]) -> list[tuple[str, list[str]]]:
 
 def flow(broker: dict[str, str]) -> list[tuple[str, list[str]]]:
     """Events that wait for a consumer, retries under way, dead letters."""
-    with Scene(broker) as scene:
-        scene.run("setup_queues.py")
+    with Screens(broker) as terminals:
+        terminals.run("setup_queues.py")
         for name in ("email", "loyalty"):
-            scene.start(f"{name}_consumer_simple.py", "escucha")
-        screen = scene.start("setup_queues.py --watch", "user_events")
-        scene.run("simulate_fail_publisher.py --mode permanent --consumer loyalty --count 2")
-        scene.run("simulate_fail_publisher.py --consumer email --count 5")
+            terminals.start(f"{name}_consumer_simple.py", "escucha")
+        screen = terminals.start("setup_queues.py --watch", "user_events")
+        terminals.run("simulate_fail_publisher.py --mode permanent --consumer loyalty --count 2")
+        terminals.run("simulate_fail_publisher.py --consumer email --count 5")
         screen.wait_for(r"retry\.30s +5 .*vuelve")
-        scene.run("simulate_fail_publisher.py --consumer email --count 3")
+        terminals.run("simulate_fail_publisher.py --consumer email --count 3")
         screen.wait_for(r"retry\.5s +3 +0 .*vuelve")
         return [("python setup_queues.py --watch", screen.lines)]
 
@@ -201,15 +160,15 @@ def _line(line: str, y: int) -> str:
 def make(url: str, management_url: str, folder: Path) -> None:
     """Write the pictures; the queues at `url` must not exist yet."""
     broker = {"RABBITMQ_URL": url, "RABBITMQ_MANAGEMENT_URL": management_url}
-    for name, scene in (("terminales.svg", two_consumers), ("watch.svg", flow)):
-        (folder / name).write_text(svg(scene(broker)), encoding="utf-8")
+    for name, draw in (("terminales.svg", two_consumers), ("watch.svg", flow)):
+        (folder / name).write_text(svg(draw(broker)), encoding="utf-8")
 
 
 def main() -> int:
     with tempfile.TemporaryDirectory(prefix="kit-node-") as folder, Node(Path(folder)) as node:
         node.start()
-        make(node.url, node.management_url, ROOT / "docs")
-    console.print_line("docs/terminales.svg, docs/watch.svg", "ok")
+        make(node.url, node.management_url, ROOT / "docs" / "img")
+    console.print_line("docs/img/terminales.svg, docs/img/watch.svg", "ok")
     return cli.EXIT_OK
 
 

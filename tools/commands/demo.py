@@ -11,7 +11,7 @@ from common.connection import connect
 from terminal.config import Settings
 from terminal.views import status
 from tools.brokers import discovery
-from tools.commands.demo_runner import DemoRunner, Script
+from tools.commands.demo_runner import DemoRunner, ShownScript
 
 DELAYS = "1,2,4"
 TRIES = 4  # the first attempt and one after each delay
@@ -57,7 +57,7 @@ def run_all(runner: DemoRunner, settings: Settings) -> None:
         )
 
 
-def one_event(runner: DemoRunner, settings: Settings) -> list[Script]:
+def one_event(runner: DemoRunner, settings: Settings) -> list[ShownScript]:
     runner.act(
         "Un evento, dos consumidores",
         "el id. Los dos reciben el mismo evento, cada uno en su cola.",
@@ -154,7 +154,7 @@ def repair(runner: DemoRunner, settings: Settings) -> None:
     )
 
 
-def permanent(runner: DemoRunner, settings: Settings) -> Script:
+def permanent(runner: DemoRunner, settings: Settings) -> ShownScript:
     runner.act(
         "Lo que no tiene arreglo no se reintenta",
         "intento 1, y ya es un mensaje fallido. 3 eventos × 3 consumidores = 9.",
@@ -177,7 +177,7 @@ def permanent(runner: DemoRunner, settings: Settings) -> Script:
     return analytics
 
 
-def start_consumer(runner: DemoRunner, settings: Settings, number: int, words: str) -> Script:
+def start_consumer(runner: DemoRunner, settings: Settings, number: int, words: str) -> ShownScript:
     script = runner.start(CONSUMERS[number], words=words)
     queue = f"{script.name.split('_')[0]}_queue"
     runner.check_soon(

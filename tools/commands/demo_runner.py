@@ -4,17 +4,13 @@ import os
 import re
 import subprocess
 import sys
-import threading
-import time
 from collections.abc import Callable
-from itertools import islice
 from pathlib import Path
 
 from terminal import console
 from terminal.config import ROOT
-from tools.system import processes
-from tools.system.launcher import LAUNCHER
-from tools.system.processes import own_group
+from tools.system.child import Script
+from tools.system.wait import wait_until
 
 RUN_TIMEOUT_S = 60
 EXIT_TIMEOUT_S = 15
@@ -25,74 +21,42 @@ NAME_WIDTH = 9
 CLOCK = re.compile(r"^\d\d:\d\d:\d\d ")
 
 
-class Script:
-    """A script of the kit as a process; `lines` holds what it has printed so far.
+class ShownScript(Script):
+    """A script whose lines appear in the demo, behind its name. `lines` has all of them.
 
-    Those with `words` (a regular expression) in them are shown, without their time of day so that
-    they fit into 80 columns; if words is None all are shown, as they are.
+    `words` is a regular expression. The lines that match it are shown, without their time of day so
+    that they fit into 80 columns. If it is None, every line is shown as it is.
     """
 
     def __init__(
         self,
         name: str,
         arguments: tuple[str, ...],
-        environment: dict[str, str],
+        settings: dict[str, str],
         colour: str,
         words: str | None,
     ):
-        self.name = name
+        super().__init__(name, arguments, settings)
         self.lines: list[str] = []
         self._words = words
         self._label = _colour(name.split("_")[0].ljust(NAME_WIDTH), colour)
-        # In its own group it does not get the terminal's Ctrl-C; the demo sends one instead.
-        self._process = subprocess.Popen(
-            [sys.executable, str(LAUNCHER), f"{name}.py", *arguments],
-            cwd=ROOT,
-            env=environment,
-            stdin=subprocess.PIPE,
-            stdout=subprocess.PIPE,
-            stderr=subprocess.STDOUT,
-            text=True,
-            encoding="utf-8",
-            errors="replace",
-            **own_group(),
-        )
-        self._reader = threading.Thread(target=self._show_lines, daemon=True)
-        self._reader.start()
+        self.read_lines(self._show)
 
-    def _show_lines(self) -> None:
-        for line in islice(self._process.stdout or (), 1, None):  # the first is its pid
-            text = line.rstrip("\n")
-            # A notice: if stdout is gone, it is for the main thread to end the demo.
-            if self._words is None:
-                console.print_notice(f"{self._label}│ {text}")
-            elif re.search(self._words, text):
-                console.print_notice(f"{self._label}│ {CLOCK.sub('', text)}")
-            self.lines.append(text)  # only now: a check that waits for it prints below it
+    def _show(self, line: str) -> None:
+        # print_notice() ignores a closed stdout, which the main thread has to handle.
+        if self._words is None:
+            console.print_notice(f"{self._label}│ {line}")
+        elif re.search(self._words, line):
+            console.print_notice(f"{self._label}│ {CLOCK.sub('', line)}")
+        self.lines.append(line)  # last, so that a check that waits for the line prints below it
 
     def text(self) -> str:
         return "\n".join(self.lines)
 
-    def wait(self, timeout: float = EXIT_TIMEOUT_S) -> int | None:
-        """The exit code, after reading all output; None if the script does not exit in time."""
-        deadline = time.monotonic() + timeout
-        while (code := self._process.poll()) is None:  # a wait() hears no Ctrl-C on Windows
-            if time.monotonic() > deadline:
-                return None
-            time.sleep(POLL_S)
-        self._reader.join(timeout)
-        return code
-
     def ctrl_c(self) -> int | None:
-        """Interrupt the script as Ctrl-C does, and return its exit code."""
-        if self._process.stdin:
-            self._process.stdin.close()  # the launcher makes a Ctrl-C of that
-        return self.wait()
-
-    def kill(self) -> None:
-        if self._process.poll() is None:
-            processes.kill(self._process.pid)
-        self.wait()
+        """Interrupt the script, and return its exit code or None if it does not exit in time."""
+        self.interrupt()
+        return self.wait(EXIT_TIMEOUT_S)
 
 
 class DemoRunner:
@@ -105,7 +69,7 @@ class DemoRunner:
         self.failures = 0
         self._full, self._pauses = full, pauses
         self._acts = 0
-        self._scripts: list[Script] = []
+        self._scripts: list[ShownScript] = []
         self._environment = os.environ | {
             "RABBITMQ_URL": url,
             "RETRY_DELAYS": delays,
@@ -121,6 +85,7 @@ class DemoRunner:
     def __exit__(self, *_: object) -> None:
         for script in self._scripts:
             script.kill()
+            script.wait(EXIT_TIMEOUT_S)
 
     def act(self, title: str, look_at: str) -> None:
         """Begin an act, after a pause."""
@@ -136,12 +101,12 @@ class DemoRunner:
         console.print_line(f"\n{console.paint(f'{self._acts}. {title}', 'bold')}")
         console.print_line(f"   Mira: {look_at}")
 
-    def start(self, name: str, *arguments: str, words: str = "") -> Script:
+    def start(self, name: str, *arguments: str, words: str = "") -> ShownScript:
         """Start a script and leave it running."""
         command = f"$ python {name}.py {' '.join(map(_quoted, arguments))}".rstrip()
         console.print_line(console.paint(command, "bold"))
         colour = COLOURS[len(self._scripts) % len(COLOURS)]
-        script = Script(
+        script = ShownScript(
             name,
             (*arguments, "--smtp-url", ""),  # no mail leaves the machine
             self._environment,
@@ -151,7 +116,7 @@ class DemoRunner:
         self._scripts.append(script)
         return script
 
-    def run(self, name: str, *arguments: str, words: str = "") -> Script:
+    def run(self, name: str, *arguments: str, words: str = "") -> ShownScript:
         """Run a script until it exits; an exit code other than 0 is a failed check."""
         script = self.start(name, *arguments, words=words)
         code = script.wait(RUN_TIMEOUT_S)
@@ -186,16 +151,19 @@ class DemoRunner:
         self, what: str, expected: object, look: Callable[[], object], shown: bool = True
     ) -> None:
         """Like check, but call `look` until it returns what is expected or the time is over."""
-        deadline = time.monotonic() + CHECK_TIMEOUT_S
-        actual = look()
-        while actual != expected and time.monotonic() < deadline:
-            time.sleep(POLL_S)
+        actual = None
+
+        def is_as_expected() -> bool:
+            nonlocal actual
             actual = look()
+            return actual == expected
+
+        wait_until(is_as_expected, CHECK_TIMEOUT_S, POLL_S)
         self.check(what, expected, actual, shown)
 
 
 def _forget_what_was_typed() -> None:
-    """Or an Enter pressed while an act was playing would skip the pause after it."""
+    """Discard typed input, so that an Enter pressed during an act does not skip the next pause."""
     if sys.platform == "win32":
         import msvcrt
 
