@@ -1,15 +1,8 @@
 """The kit's entry point: each command prepares what it needs and runs.
 
-    python3 kit.py demo --yes       the class in five acts, played by the real scripts
-    python3 kit.py board            the real broker at work in a browser, to be broken by buttons
-    python3 kit.py test --yes       the tests, on private brokers; --faults adds the fault tests
-    python3 kit.py bench --yes      the kit's speed, compared with other libraries
-    python3 kit.py broker up        a broker for the terminals of the class
-    python3 kit.py grade FILE.py    judge a student's program while things break (retos/)
-    python3 kit.py classroom up     one broker for a whole class, and a card for each student
-    python3 kit.py join URL         a student's folder, on the broker of the class
-    python3 kit.py take FOLDER      a service of your own, on a copy of common/
-    python3 kit.py doctor           what this machine lacks
+    python3 kit.py --help
+
+tools/commands/arguments.py lists the commands, and each has a module beside it.
 
 Standard library only. An old Python 3 must be able to parse this file, to print that it is too old.
 """
@@ -64,8 +57,6 @@ def parse(argv):
     arguments = parser().parse_args(own)
     if rest and arguments.command != "test":
         parser().error("solo test admite opciones detrás de --")
-    if rest and arguments.rerun_failed:
-        parser().error("--rerun-failed no admite opciones detrás de --")
     arguments.pytest = rest
     return arguments
 

@@ -1,4 +1,4 @@
-"""Fixtures and helpers: private brokers, and the kit's scripts, as processes and in this one.
+"""Options and fixtures of all tests. Their helpers are in tests/support.
 
 A test uses only brokers that the test run started, so it may kill them. Without a rabbitmq-server
 on this machine, the tests that need one are skipped, or fail if KIT_REQUIRE_BROKER or CI is set
@@ -9,25 +9,30 @@ the board, which must not change what they find.
 """
 
 import os
+import random
 import signal
+import uuid
 from pathlib import Path
 
 import pytest
 
+pytest.register_assert_rewrite("tests.support")  # before the imports, for readable failures
+
+from tests.support import selection
 from tests.support.kit import own_vhost
 from tests.support.nodes import SharedNode, perhaps_relayed
 from tests.support.paths import WINDOWS
-from tests.support.waiting import wait_until
 from tests.windows import choice
 from tools.brokers.node import find_server, new_node
-from tools.commands import test as run_tests
+from tools.commands.test import SHARED_NODE
+from tools.system import dev_tools
 from tools.system.packages import has_apt
+
+SEED = os.environ.get("KIT_SEED") or uuid.uuid4().hex
 
 
 def pytest_addoption(parser):
-    parser.addoption(
-        "--faults", action="store_true", help="also tests/faults: some ten minutes more"
-    )
+    parser.addoption("--faults", action="store_true", help="also run the tests marked `faults`")
     parser.addoption(
         "--only-broker",
         action="store_true",
@@ -40,28 +45,32 @@ def pytest_addoption(parser):
 
 
 def pytest_configure():
-    """The scripts under test hear Ctrl-C, also if a shell started this with & and so ignores it."""
+    # A shell that starts pytest with & ignores Ctrl-C, and the scripts would inherit that.
     signal.signal(signal.SIGINT, signal.default_int_handler)
+    # No test may touch the container or the volume of the developer's own `docker compose up`.
+    os.environ["COMPOSE_PROJECT_NAME"] = f"kit-test-{os.getpid()}"
 
 
-def pytest_ignore_collect(collection_path, config):
-    """Ignore tests/faults without --faults. None leaves the decision to pytest."""
-    return True if collection_path.name == "faults" and not config.getoption("--faults") else None
-
-
+@pytest.hookimpl(tryfirst=True)  # before -m reads the markers
 def pytest_collection_modifyitems(config, items):
-    """With --only-broker, leave out the tests that need no second version of it."""
-    if config.getoption("--only-broker"):
-        items[:] = [
-            item
-            for item in items
-            if {"server", "shared_node"} & {*item.fixturenames}
-            and not item.get_closest_marker("any_broker")
-        ]
+    for item in items:
+        selection.add_markers(item)
+        selection.check_flaky(item)
+    wanted = [item for item in items if selection.is_wanted(item, config)]
     if config.getoption("--windows"):
-        items[:] = choice.chosen(items)
+        wanted = choice.chosen(wanted)
     if WINDOWS:
-        choice.skip_what_cannot_run(items)
+        choice.skip_what_cannot_run(wanted)
+    config.hook.pytest_deselected(items=list(set(items) - set(wanted)))
+    items[:] = wanted
+    if hasattr(config, "workerinput"):  # under pytest-xdist
+        selection.longest_files_first(items)
+
+
+@pytest.fixture(autouse=True)
+def seeded(request):
+    """Give a test that is repeated the same random numbers as the first time."""
+    random.seed(f"{SEED} {request.node.nodeid}")
 
 
 @pytest.fixture(scope="session")
@@ -79,14 +88,7 @@ def server():
 def shared_node(request, tmp_path_factory):
     """A node for the tests that do not kill it: that of this test run, or one of its own. Each test
     uses its own vhost."""
-    if folder := os.environ.get(run_tests.NODE):
-        beside = Path(folder).with_name
-        started, failed = beside(run_tests.STARTED), beside(run_tests.FAILED)
-        wait_until(
-            lambda: started.exists() or failed.exists(), "the node that all share", timeout=120
-        )
-        if failed.exists():
-            pytest.exit("The node that all share did not start.", 1)
+    if folder := os.environ.get(SHARED_NODE):
         with perhaps_relayed(SharedNode(Path(folder))) as node:
             yield node
     else:
@@ -146,10 +148,10 @@ def page(browser):
 @pytest.fixture(scope="session")
 def smtp_python():
     """Return the path of a Python that can run tests/support/smtp_server.py."""
-    if not run_tests.has_smtp_server():
+    if not dev_tools.has_smtp_server():
         reason = (
-            f"no {run_tests.SMTP_PACKAGE} on this machine:"
-            " python kit.py test --yes installs it on Debian"
+            f"no {dev_tools.SMTP_PACKAGE} on this machine:"
+            " python kit.py test --yes --all installs it on Debian"
         )
         (pytest.fail if os.environ.get("CI") and has_apt() else pytest.skip)(reason)
-    return run_tests.SMTP_PYTHON
+    return dev_tools.SMTP_PYTHON

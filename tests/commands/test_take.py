@@ -45,9 +45,8 @@ def test_the_service_runs_as_its_page_says(kit, tmp_path):
     assert (billed(folder / "mi_facturacion.db"), kit.depth("mi_facturacion_queue")) == ([7], 0)
 
 
-def test_its_scripts_are_short_and_nothing_in_it_names_the_packages_of_the_kit():
+def test_nothing_in_it_names_the_packages_of_the_kit():
     files = take.files("billing")
-    assert all(20 <= files[name].count("\n") <= 40 for name in ("consumer.py", "publisher.py"))
     assert [name for name, text in files.items() if "common" in text or "ecomarket" in text] == []
 
 

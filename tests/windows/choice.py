@@ -1,40 +1,37 @@
-"""Which tests run on Windows."""
+"""Which tests run on Windows. The paths are relative to tests/."""
 
 import pytest
 
+from tests.support.paths import ROOT
 from tools.brokers.node import find_server
 
-# With --windows: all tests of these files, and every third test function of the sample
-WHOLE = {
-    f"test_{name}"
-    for name in (
-        "windows",
-        "consumers",
-        "publishing",
-        "dead_letters",
-        "config_and_events",
-        "ledger",
-        "console",
-        "join",
-        "board_server",
-        "grade",
-    )
-}
-SAMPLE = {
-    f"test_{name}"
-    for name in (
-        "bad_input",
-        "retries",
-        "outbox",
-        "setup_queues",
-        "foreign_events",
-        "machines",
-        "grade_folder",
-        "common_alone",
-        "take",
-        "pika_traps",
-    )
-}
+# With --windows, all tests of these files run.
+WHOLE = (
+    "board/test_server.py",
+    "commands/test_join.py",
+    "common/test_publishing.py",
+    "ecomarket/test_events.py",
+    "ecomarket/test_ledger.py",
+    "judge/test_grade.py",
+    "scripts/test_consumers.py",
+    "scripts/test_dead_letters.py",
+    "terminal/test_console.py",
+    "terminal/test_settings.py",
+    "windows/test_windows.py",
+)
+# Of these files, every third test function runs.
+SAMPLE = (
+    "commands/test_take.py",
+    "common/test_alone.py",
+    "common/test_pika_traps.py",
+    "ecomarket/test_foreign_events.py",
+    "ecomarket/test_outbox.py",
+    "judge/test_grade_folder.py",
+    "scripts/test_retries.py",
+    "scripts/test_setup_queues.py",
+    "terminal/test_bad_input.py",
+    "terminal/test_machines.py",
+)
 ALSO = {
     "test_a_second_ctrl_c_ends_a_wait_for_a_mail_server",
     "test_a_package_that_the_folder_lacks_is_named",
@@ -42,18 +39,19 @@ ALSO = {
 
 
 def chosen(items: list) -> list:
-    def in_sample(item) -> bool:
-        return [name for name in vars(item.module) if name.startswith("test_")].index(
-            item.originalname
-        ) % 3 == 0
-
+    whole, sample = ({ROOT / "tests" / name for name in names} for names in (WHOLE, SAMPLE))
+    if missing := [path for path in whole | sample if not path.exists()]:
+        raise pytest.UsageError(f"tests/windows/choice.py names a missing file: {missing[0]}")
     return [
         item
         for item in items
-        if item.path.stem in WHOLE
-        or item.name in ALSO
-        or (item.path.stem in SAMPLE and in_sample(item))
+        if item.path in whole or item.name in ALSO or (item.path in sample and is_in_sample(item))
     ]
+
+
+def is_in_sample(item) -> bool:
+    functions = [name for name in vars(item.module) if name.startswith("test_")]
+    return functions.index(item.originalname) % 3 == 0
 
 
 def skip_what_cannot_run(items: list) -> None:

@@ -1,9 +1,10 @@
 """Run the tests on a Windows Python under Wine, with a broker that Linux starts.
 
-    python tests/windows/run.py WINDOWS-PYTHON                  those that CI runs there
-    python tests/windows/run.py WINDOWS-PYTHON ARGUMENTS…       pytest with these
+    python tests/windows/run.py                  those that CI runs there
+    python tests/windows/run.py ARGUMENTS…       pytest with these
 
-They run in a copy of the kit, which gets a .venv of Windows.
+They run in a copy of the kit, which gets a .venv of Windows. .ci/windows-python installs Wine and
+that Python at its first call.
 """
 
 import os
@@ -17,39 +18,35 @@ ROOT = Path(__file__).resolve().parents[2]
 sys.path[0] = str(ROOT)
 
 from tools import environment  # noqa: E402
-from tools.brokers.node import new_node  # noqa: E402
+
+WINDOWS_PYTHON = ROOT / ".ci" / "windows-python"
+NOT_COPIED = ".git", ".venv", ".state", ".env", "*_cache", "__pycache__", "node_modules"
 
 
-def on_linux(python: str, *arguments: str) -> int:
-    from tools.commands.test import NODE, STARTED
+def on_linux(*arguments: str) -> int:
+    from tools.brokers.node import new_node
+    from tools.commands.test import SHARED_NODE
 
     with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as folder:
         copy = shutil.copytree(
-            ROOT,
-            Path(folder, "mi código"),
-            ignore=shutil.ignore_patterns(
-                ".git", ".venv", ".state", ".env", "*_cache", "__pycache__", "node_modules"
-            ),
+            ROOT, Path(folder, "mi código"), ignore=shutil.ignore_patterns(*NOT_COPIED)
         )
-        settings = os.environ | {NODE: f"Z:{folder}/node", "PYTHONUTF8": "1"}
+        settings = os.environ | {SHARED_NODE: f"Z:{folder}/node", "PYTHONUTF8": "1"}
         settings.pop("PYTHONDONTWRITEBYTECODE", None)  # each start would compile the library
         with new_node(Path(folder, "node")):
-            Path(folder, STARTED).touch()
             return subprocess.call(
-                [os.path.abspath(python), "tests/windows/run.py", *arguments],
-                cwd=copy,
-                env=settings,
+                [WINDOWS_PYTHON, "tests/windows/run.py", *arguments], cwd=copy, env=settings
             )
 
 
 def on_windows(*arguments: str) -> int:
     environment.enter(yes=True)
-    from tools.commands.test import at_once
+    from tools.commands.test import parallel_options, rerun_options
+    from tools.system import dev_tools
 
-    pytest = [sys.executable, "-m", "pytest"]
-    if arguments:
-        return subprocess.call([*pytest, *arguments])
-    return at_once([*pytest, "--windows"], dict(os.environ), rerun_failed=True, own_node=False)
+    dev_tools.install([], dev_tools.missing_packages(dev_tools.XDIST | dev_tools.RERUNS))
+    options = arguments or ["--windows", *parallel_options(), *rerun_options()]
+    return subprocess.call([sys.executable, "-m", "pytest", *options])
 
 
 if __name__ == "__main__":

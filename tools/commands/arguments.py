@@ -4,9 +4,10 @@ Standard library only: it is read before any package is installed.
 """
 
 import argparse
+import textwrap
 from collections.abc import Callable
 from pathlib import Path
-from typing import NoReturn
+from typing import NamedTuple, NoReturn
 
 from terminal import cli
 from terminal.config import ROOT
@@ -16,122 +17,92 @@ BENCH_PARTS = (
     " board, scale, memory, ledger, retries o start_up"
 )
 MAX_STUDENTS = 200
+HELP_COLUMNS = 78
 
 
 class Parser(argparse.ArgumentParser):
-    """Of kit.py and of each of its commands: a wrong one is one sentence and exit code 2."""
+    """A parser that answers a wrong argument with one sentence and exit code 2."""
 
     def error(self, message: str) -> NoReturn:
         cli.wrong_usage(message)
 
 
-def parser() -> Parser:
-    kit = Parser(
-        prog="kit.py",
-        description="Prepara lo necesario (.venv, un broker) y lo pone en marcha.",
-        allow_abbrev=False,
-    )
-    commands = kit.add_subparsers(dest="command", required=True, metavar="ORDEN")
+class Command(NamedTuple):
+    """A command of kit.py, which calls run(arguments) of the module tools/commands/<name>.py."""
 
-    def add(
-        name: str,
-        text: str,
-        yes: str | None = "instala lo que falte sin preguntar",
-        to: "argparse._SubParsersAction[Parser]" = commands,
-    ) -> Parser:
-        command = to.add_parser(
-            name, help=text, description=text[0].upper() + text[1:] + ".", allow_abbrev=False
-        )
-        command.set_defaults(yes=False)
-        if yes:
-            command.add_argument("--yes", action="store_true", help=yes)
-        return command
+    name: str
+    summary: str
+    add_flags: Callable[[Parser], object] = lambda parser: None
 
-    demo = add(
-        "demo",
-        "la clase en cinco actos, comprobados paso a paso",
-        "instala lo que falte sin preguntar; no espera a Enter entre los actos",
-    )
-    demo.add_argument(
+
+def add_yes(parser: Parser, meaning: str = "instala lo que falte sin preguntar") -> None:
+    parser.add_argument("--yes", action="store_true", help=meaning)
+
+
+def demo_flags(parser: Parser) -> None:
+    add_yes(parser, "instala lo que falte sin preguntar; no espera a Enter entre los actos")
+    parser.add_argument(
         "--full",
         action="store_true",
         help="todas las líneas de los scripts y todas las comprobaciones",
     )
-    board = add(
-        "board", "el broker de verdad en el navegador: se ve cada mensaje, y se rompe con botones"
-    )
-    board.add_argument(
+
+
+def board_flags(parser: Parser) -> None:
+    add_yes(parser)
+    parser.add_argument(
         "--port",
         type=cli.whole(1024, 65_535),
         metavar="N",
         help="el puerto de la página (por defecto, 8672 si está libre)",
     )
-    board.add_argument(
+    parser.add_argument(
         "--no-browser",
         dest="browser",
         action="store_false",
         help="no abre el navegador: la dirección se imprime",
     )
-    test = add("test", "las pruebas, en brokers privados; detrás de -- van opciones de pytest")
-    test.add_argument(
-        "--faults",
-        action="store_true",
-        help="también los fallos de tests/faults: unos diez minutos más",
-    )
-    test.add_argument(
-        "--only-broker",
-        action="store_true",
-        help="solo las del broker: para repetirlas con otra versión",
-    )
-    test.add_argument(
-        "--rerun-failed",
-        action="store_true",
-        help="al final repite una vez, sola, cada prueba que falló, y cuenta lo que haga entonces",
-    )
-    bench = add("bench", "el kit al lado de otras bibliotecas, medido en un broker privado")
-    bench.add_argument(
-        "parts",
-        nargs="*",
-        metavar="PARTE",
-        help=BENCH_PARTS + "; por defecto todas (con --rounds 3, veinte minutos)",
-    )
-    bench.add_argument(
-        "--rounds",
-        type=cli.whole(1, 100),
-        default=5,
-        metavar="N",
-        help="cuántas veces cada medida; cuenta la mediana (por defecto, 5)",
-    )
-    bench.add_argument("--quick", action="store_true", help="pocos eventos, para ver que funciona")
-    bench.add_argument(
-        "--out",
+
+
+def build_flags(parser: Parser) -> None:
+    add_yes(parser)
+    parser.add_argument(
+        "file",
+        nargs="?",
         type=Path,
-        default=ROOT / ".state" / "bench",
-        metavar="CARPETA",
-        help="dónde se guardan las cifras y el gráfico (por defecto, .state/bench)",
+        metavar="ARCHIVO",
+        help="mi_consumidor.py o .js; si no existe, se crea con un esqueleto",
     )
-    broker = add("broker", "un broker para las terminales de la clase")
-    broker.add_argument(
-        "action",
-        choices=("up", "down", "status"),
-        metavar="up|down|status",
-        help="arrancarlo, pararlo o ver cómo está",
+    parser.add_argument(
+        "--program",
+        metavar="ORDEN",
+        help='cómo se ejecuta, en cualquier lenguaje: "node mi_consumidor.js"',
     )
-    grade = add("grade", "califica un programa de los retos (carpeta retos) mientras todo falla")
-    grade.add_argument(
+    parser.add_argument(
+        "--hint",
+        action="count",
+        default=0,
+        help="una pista: dónde mirar; la segunda vez, qué escribir",
+    )
+    parser.add_argument("--json", action="store_true", help="el resultado, como un JSON")
+
+
+def grade_flags(parser: Parser) -> None:
+    add_yes(parser)
+    parser.add_argument(
         "file",
         nargs="?",
         type=Path,
         metavar="ARCHIVO.py",
         help="el programa, o una carpeta con los de toda la clase",
     )
-    grade.add_argument(
+    parser.add_argument(
         "--command",
         dest="program",
         metavar="ORDEN",
         help='en vez de un archivo: un programa en cualquier lenguaje, como "node consumer.js"',
     )
-    grade.add_argument(
+    parser.add_argument(
         "--challenge",
         type=cli.whole(1, 7),
         action="append",
@@ -139,63 +110,41 @@ def parser() -> Parser:
         help="qué reto, de 1 a 7; se puede repetir (por defecto, el del nombre del"
         " archivo; si no lo dice, 1, 2, 4 y 5)",
     )
-    grade.add_argument(
+    parser.add_argument(
         "--seed",
         type=cli.whole(0, 10**9),
         metavar="N",
         help="repite una calificación con sus mismos eventos y fallos",
     )
-    grade.add_argument(
+    parser.add_argument(
         "--csv",
         type=Path,
         metavar="ARCHIVO.csv",
         help="de una carpeta: una tabla para la hoja de cálculo, una fila por programa",
     )
-    grade.add_argument("--json", action="store_true", help="el veredicto, como un JSON por línea")
-    build = add("build", "escribe un consumidor tuyo, y el juez lo comprueba etapa por etapa")
-    build.add_argument(
-        "file",
-        nargs="?",
-        type=Path,
-        metavar="ARCHIVO",
-        help="mi_consumidor.py o .js; si no existe, se crea con un esqueleto",
-    )
-    build.add_argument(
-        "--program",
-        metavar="ORDEN",
-        help='cómo se ejecuta, en cualquier lenguaje: "node mi_consumidor.js"',
-    )
-    build.add_argument(
-        "--hint",
-        action="count",
-        default=0,
-        help="una pista: dónde mirar; la segunda vez, qué escribir",
-    )
-    build.add_argument("--json", action="store_true", help="el resultado, como un JSON")
-    _add_classroom(add)
-    join = add("join", "esta carpeta usa desde ahora el broker de la clase")
-    join.usage = "%(prog)s [--yes] [--management-url URL] URL"
-    join.add_argument(
-        "url",
-        metavar="URL",
-        nargs="+",  # with a space in it, it is several words
-        help="la de tu hoja, amqp://…",
-    )
-    join.add_argument(
+    parser.add_argument("--json", action="store_true", help="el veredicto, como un JSON por línea")
+
+
+def join_flags(parser: Parser) -> None:
+    add_yes(parser)
+    parser.usage = "%(prog)s [--yes] [--management-url URL] URL"
+    # A URL that was typed with a space arrives as several words, and gets a sentence of its own.
+    parser.add_argument("url", metavar="URL", nargs="+", help="la de tu hoja, amqp://…")
+    parser.add_argument(
         "--management-url", metavar="URL", help="la página de gestión, si la hoja la trae"
     )
-    take = add("take", "escribe un servicio tuyo, con una copia de common/", yes=None)
-    take.add_argument("folder", type=Path, metavar="CARPETA", help="dónde; da nombre al paquete")
-    add("doctor", "qué falta en este equipo y qué hacer; no cambia nada", yes=None)
-    return kit
 
 
-def _add_classroom(add: Callable[..., Parser]) -> None:
-    room = add(
-        "classroom", "un broker para toda la clase, con un sitio para cada estudiante", yes=None
-    )
-    actions = room.add_subparsers(dest="action", required=True, metavar="up|show|down")
-    up = add("up", "crea la clase, o añade a quien falte", to=actions)
+def classroom_flags(parser: Parser) -> None:
+    actions = parser.add_subparsers(dest="action", required=True, metavar="up|show|down")
+
+    def add_action(name: str, summary: str) -> Parser:
+        return actions.add_parser(
+            name, help=summary, description=as_sentence(summary), allow_abbrev=False
+        )
+
+    up = add_action("up", "crea la clase, o añade a quien falte")
+    add_yes(up)
     up.add_argument(
         "--names",
         type=Path,
@@ -213,15 +162,9 @@ def _add_classroom(add: Callable[..., Parser]) -> None:
         metavar="DIRECCIÓN",
         help="la de este equipo en la red del aula, si la que encuentra no es esa",
     )
-    show = add(
-        "show",
-        "quién está conectado, qué tiene en marcha y quién está atascado",
-        yes=None,
-        to=actions,
-    )
-    down = add(
-        "down", "borra la clase: vhosts, usuarios y colas", "lo borra sin preguntar", to=actions
-    )
+    show = add_action("show", "quién está conectado, qué tiene en marcha y quién está atascado")
+    down = add_action("down", "borra la clase: vhosts, usuarios y colas")
+    add_yes(down, "lo borra sin preguntar")
     for action in up, show, down:
         action.add_argument(
             "--url",
@@ -233,3 +176,140 @@ def _add_classroom(add: Callable[..., Parser]) -> None:
         )
     for action in up, show:
         action.add_argument("--json", action="store_true", help="un JSON por estudiante")
+
+
+def broker_flags(parser: Parser) -> None:
+    add_yes(parser)
+    parser.add_argument(
+        "action",
+        choices=("up", "down", "status"),
+        metavar="up|down|status",
+        help="arrancarlo, pararlo o ver cómo está",
+    )
+
+
+def take_flags(parser: Parser) -> None:
+    parser.add_argument("folder", type=Path, metavar="CARPETA", help="dónde; da nombre al paquete")
+
+
+def test_flags(parser: Parser) -> None:
+    add_yes(parser)
+    parser.epilog = "Lo que escribas detrás de -- son opciones para pytest."
+    parser.add_argument(
+        "--all",
+        action="store_true",
+        help="todas las pruebas, no solo las rápidas; antes dice qué instala para ellas",
+    )
+    parser.add_argument(
+        "--faults",
+        action="store_true",
+        help="también las que matan procesos y brokers: unos diez minutos más",
+    )
+    parser.add_argument(
+        "--only-broker",
+        action="store_true",
+        help="las que dependen del broker, para repetirlas con otra versión",
+    )
+    parser.add_argument(
+        "--rerun-failed",
+        action="store_true",
+        help="repite una vez, con la misma semilla, cada prueba marcada como flaky que falle",
+    )
+
+
+def bench_flags(parser: Parser) -> None:
+    add_yes(parser)
+    parser.add_argument(
+        "parts",
+        nargs="*",
+        metavar="PARTE",
+        help=BENCH_PARTS + "; por defecto todas (con --rounds 3, veinte minutos)",
+    )
+    parser.add_argument(
+        "--rounds",
+        type=cli.whole(1, 100),
+        default=5,
+        metavar="N",
+        help="cuántas veces cada medida; cuenta la mediana (por defecto, 5)",
+    )
+    parser.add_argument("--quick", action="store_true", help="pocos eventos, para ver que funciona")
+    parser.add_argument(
+        "--out",
+        type=Path,
+        default=ROOT / ".state" / "bench",
+        metavar="CARPETA",
+        help="dónde se guardan las cifras y el gráfico (por defecto, .state/bench)",
+    )
+
+
+# The commands under their headings, as --help lists them
+COMMANDS = {
+    "Estoy aprendiendo": [
+        Command(
+            "board", "muestra cada mensaje en el navegador, con lecciones guiadas", board_flags
+        ),
+        Command("build", "comprueba, etapa por etapa, un consumidor que escribes tú", build_flags),
+        Command("grade", "califica un programa de los retos mientras provoca fallos", grade_flags),
+        Command("join", "conecta esta carpeta con el broker de tu clase", join_flags),
+    ],
+    "Doy una clase": [
+        Command("demo", "presenta el tema en cinco actos y comprueba cada paso", demo_flags),
+        Command(
+            "classroom", "prepara un broker con una cuenta para cada estudiante", classroom_flags
+        ),
+    ],
+    "Compruebo un broker": [
+        Command("doctor", "dice qué falta en este equipo y qué hacer; no cambia nada"),
+        Command("broker", "arranca, para o consulta un broker para los scripts", broker_flags),
+    ],
+    "Tengo un servicio": [
+        Command("take", "escribe un servicio tuyo, con una copia de common/", take_flags),
+    ],
+    "Modifico el kit": [
+        Command("test", "ejecuta las pruebas en brokers privados", test_flags),
+        Command("bench", "mide la velocidad del kit junto a otras bibliotecas", bench_flags),
+    ],
+}
+
+
+def parser() -> Parser:
+    kit = Parser(
+        prog="kit.py",
+        description=overview(),
+        formatter_class=argparse.RawDescriptionHelpFormatter,
+        allow_abbrev=False,
+    )
+    kit.set_defaults(yes=False)
+    commands = kit.add_subparsers(
+        dest="command",
+        required=True,
+        metavar="ORDEN",
+        help="una de las de arriba; ORDEN --help explica sus opciones",
+    )
+    for group in COMMANDS.values():
+        for command in group:
+            command.add_flags(
+                commands.add_parser(
+                    command.name, description=as_sentence(command.summary), allow_abbrev=False
+                )
+            )
+    return kit
+
+
+def overview() -> str:
+    lines = ["Cada orden prepara lo que necesita (.venv, un broker) y se pone en marcha."]
+    for heading, group in COMMANDS.items():
+        lines += ["", f"{heading}:"]
+        for command in group:
+            name = f"  {command.name:<11}"
+            lines += textwrap.wrap(
+                command.summary,
+                HELP_COLUMNS,
+                initial_indent=name,
+                subsequent_indent=" " * len(name),
+            )
+    return "\n".join(lines)
+
+
+def as_sentence(summary: str) -> str:
+    return f"{summary[0].upper()}{summary[1:]}."

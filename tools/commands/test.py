@@ -1,10 +1,6 @@
-"""`kit.py test`: run the tests on private brokers, which the tests may kill.
+"""`kit.py test`: run pytest on private brokers, which the tests may kill.
 
-Most tests wait for a broker or a delay. So several pytests run at once; each takes one file after
-the other that no other has taken (tools/sharing.py). They share the node that no test kills: a
-start costs as much as fifty tests.
-
-With `rerun_failed`, a test that failed runs once more when all others have ended, and that counts.
+The markers that select the tests are set in tests/support/selection.py.
 """
 
 import compileall
@@ -12,130 +8,103 @@ import os
 import subprocess
 import sys
 import tempfile
-import time
 from argparse import Namespace
-from concurrent.futures import Future, ThreadPoolExecutor, as_completed
-from contextlib import ExitStack
 from pathlib import Path
 
-from terminal.cli import EXIT_INTERRUPTED
+from terminal import cli, console
 from terminal.config import ROOT
 from tools.brokers import discovery
-from tools.brokers.install import install_browser, install_examples
-from tools.brokers.node import NodeError, new_node
-from tools.results import Run, run_pytest, together
-from tools.system.packages import apt_install, has_apt
-from tools.system.shell import failure_of
+from tools.brokers.node import new_node
+from tools.system import dev_tools
 
-SMTP_PYTHON = "/usr/bin/python3"  # Debian's packages are for Debian's Python
-SMTP_PACKAGE, SMTP_MODULE = "python3-aiosmtpd", "aiosmtpd"
+WORKERS = 6  # also on two cores, because most of a test is a wait
+SHARED_NODE = "KIT_TEST_NODE"  # environment variable: the folder of the node that workers share
 COMPILED = ("common", "ecomarket", "terminal", "tools")
-PROCESSES = 6  # on two cores: most of a test is a wait
-MAX_RERUN = 20  # failed tests: more of them are no accident
-NODE = "KIT_TEST_NODE"  # environment: the folder of the node that all share
-STARTED, FAILED = "started", "failed"  # files beside that folder: the node has, or could not
+LEFT_OUT = """No se han ejecutado estas pruebas:
+  - las lentas, y las que necesitan Chromium, PostgreSQL, Docker o un servidor de correo;
+  - las que prueban con un broker el tablero, el juez, la clase, las órdenes y las páginas{faults}.
+Para ejecutarlas todas: python3 kit.py test --yes --all"""
+FAULTS = ";\n  - las que matan procesos y brokers para buscar pérdidas (--faults las añade)"
 
 
 def run(arguments: Namespace) -> int:
-    return main(
-        arguments.yes,
-        ["--faults"] * arguments.faults + ["--only-broker"] * arguments.only_broker,
-        arguments.rerun_failed,
-        arguments.pytest,
-    )
-
-
-def main(yes: bool, options: list[str], rerun_failed: bool, pytest_arguments: list[str]) -> int:
-    """Run pytest and return its exit code; its closing line is the last one printed."""
-    discovery.require_server(yes)
-    if yes and has_apt() and not has_smtp_server():
-        apt_install(SMTP_PACKAGE)
-    if yes:
-        install_browser()
-        install_examples()
-    for package in COMPILED:  # with PYTHONDONTWRITEBYTECODE, each script would do it anew
+    """Run pytest and return its exit code."""
+    install_tools(arguments)
+    discovery.require_server(arguments.yes)
+    for package in COMPILED:  # with PYTHONDONTWRITEBYTECODE, each script would compile it again
         compileall.compile_dir(ROOT / package, quiet=2)
+    options = pytest_options(arguments)
+    if arguments.pytest and not arguments.all:  # a few chosen tests: workers would not pay off
+        return run_pytest(options)
+    # Starting a node costs as much as fifty tests, so the workers share one that no test kills.
+    console.print_line(discovery.STARTING)
+    with new_node(Path(tempfile.mkdtemp(prefix="kit-test-"))) as node:
+        code = run_pytest([*parallel_options(), *options], {SHARED_NODE: str(node.folder)})
+    if is_quick(arguments) and code != cli.EXIT_INTERRUPTED:
+        console.print_line(LEFT_OUT.format(faults="" if arguments.faults else FAULTS))
+    return code
+
+
+def is_quick(arguments: Namespace) -> bool:
+    return not (arguments.all or arguments.only_broker or arguments.pytest)
+
+
+def install_tools(arguments: Namespace) -> None:
+    """Install what this run needs besides RabbitMQ, with --yes or after asking."""
+    wanted = dev_tools.XDIST | (dev_tools.RERUNS if arguments.rerun_failed else {})
+    programs = []
+    if arguments.all or arguments.only_broker:
+        wanted |= dev_tools.EXTRAS
+        programs = dev_tools.missing_programs()
+    packages = dev_tools.missing_packages(wanted)
+    if programs:
+        console.print_line(f"Estas pruebas instalan con apt-get: {', '.join(programs)}.")
+    if packages:
+        console.print_line(f"Estas pruebas instalan en .venv, con pip: {', '.join(packages)}.")
+    if (programs or packages) and (arguments.yes or cli.confirm("¿Instalarlo?")):
+        dev_tools.install(programs, packages)
+    elif programs or packages:
+        console.print_line("No se instala nada; con --yes se instala sin preguntar.")
+
+
+def pytest_options(arguments: Namespace) -> list[str]:
+    options = []
+    if is_quick(arguments):
+        options += ["-m", "quick or faults"]
+    if arguments.faults or arguments.all:
+        options.append("--faults")
+    if arguments.only_broker:
+        options.append("--only-broker")
+    if arguments.rerun_failed:
+        options += rerun_options()
+    return options + arguments.pytest
+
+
+def rerun_options() -> list[str]:
+    """Enable the plugin that repeats the tests marked `flaky`; pyproject.toml disables it."""
+    if dev_tools.missing_packages(dev_tools.RERUNS):
+        console.print_line("Falta pytest-rerunfailures: no se repite ninguna prueba.")
+        return []
+    return ["-p", "rerunfailures", "-raR"]
+
+
+def parallel_options() -> list[str]:
+    """Give each worker one whole file after another, in the order of collection."""
+    if dev_tools.missing_packages(dev_tools.XDIST):
+        console.print_line("Falta pytest-xdist: las pruebas van una tras otra, y tardan más.")
+        return []
+    return [f"-n{WORKERS}", "--dist=loadfile", "--no-loadscope-reorder", "--max-worker-restart=0"]
+
+
+def run_pytest(options: list[str], variables: dict[str, str] | None = None) -> int:
+    # With KIT_REQUIRE_BROKER a missing broker fails the tests instead of skipping them.
+    environment = os.environ | {"KIT_REQUIRE_BROKER": "1", "PYTHONUTF8": "1"} | (variables or {})
     sys.stdout.flush()
-    # With this variable a missing broker fails the tests instead of skipping them.
-    environment = os.environ | {"KIT_REQUIRE_BROKER": "1"}
-    command = [sys.executable, "-m", "pytest", *options, *pytest_arguments]
-    if not pytest_arguments:
-        return at_once(command, environment | {"PYTHONUTF8": "1"}, rerun_failed)
-    process = subprocess.Popen(command, cwd=ROOT, env=environment)
+    process = subprocess.Popen(
+        [sys.executable, "-m", "pytest", *options], cwd=ROOT, env=environment
+    )
     try:
         return process.wait()
     except KeyboardInterrupt:
-        process.wait()  # pytest also receives the Ctrl-C and stops its brokers
-        return EXIT_INTERRUPTED
-
-
-def at_once(
-    command: list[str], environment: dict[str, str], rerun_failed: bool, own_node: bool = True
-) -> int:
-    """Run several pytests that share the files. Print what each printed, and their sum. Without
-    own_node, the environment names one."""
-    print(
-        f"Pruebas en {PROCESSES} procesos a la vez: lo que imprime cada uno sale cuando termina.",
-        flush=True,
-    )
-    started_at = time.monotonic()
-    with (
-        tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as folder,
-        ExitStack() as node_stack,
-        ThreadPoolExecutor(PROCESSES) as pool,
-    ):
-        if own_node:
-            environment |= {NODE: str(Path(folder, "node"))}
-        shares = [*command, "-p", "tools.sharing", f"--taken={folder}"]
-        pytests = [
-            pool.submit(run_pytest, shares, environment, Path(folder, f"{number}.json"))
-            for number in range(PROCESSES)
-        ]
-        try:
-            if own_node:  # while they collect
-                node_stack.enter_context(new_node(Path(environment[NODE])))
-            Path(folder, STARTED).touch()
-            run = together(print_each(pytests))
-            if rerun_failed and run.only_tests_failed and len(run.failures) <= MAX_RERUN:
-                run = run.corrected(run_again(run.failures, command, environment, Path(folder)))
-        except KeyboardInterrupt:  # each pytest also receives it and stops its brokers
-            return EXIT_INTERRUPTED
-        except NodeError:
-            Path(folder, FAILED).touch()
-            raise
-    print(run.closing_line(time.monotonic() - started_at))
-    return run.exit_code
-
-
-def print_each(pytests: list[Future[tuple[str, Run]]]) -> list[Run]:
-    """Print what each pytest printed when it ends, and return how they ended."""
-    for ended in as_completed(pytests):
-        print(ended.result()[0], flush=True)
-    return [ended.result()[1] for ended in pytests]
-
-
-def run_again(
-    failures: dict[str, str], command: list[str], environment: dict[str, str], folder: Path
-) -> Run:
-    """Run failed tests a second time, one after the other. Print what they failed on, and now."""
-    print(
-        "\nEstas pruebas fallaron y se repiten una vez, solas:",
-        *(f"  {test}\n    {why}" for test, why in failures.items()),
-        sep="\n",
-        flush=True,
-    )
-    with ThreadPoolExecutor(1) as pool:  # after a Ctrl-C, pytest has the time to stop its brokers
-        [second] = print_each(
-            [pool.submit(run_pytest, [*command, *failures], environment, folder / "second.json")]
-        )
-    print(
-        "\nA la segunda:",
-        *(f"  {'pasó' if second.passed(test) else 'falló'}: {test}" for test in failures),
-        sep="\n",
-    )
-    return second
-
-
-def has_smtp_server() -> bool:
-    """Whether this machine can run tests/support/smtp_server.py."""
-    return failure_of([SMTP_PYTHON, "-c", f"import {SMTP_MODULE}"], 60) is None
+        process.wait()  # pytest also receives the Ctrl-C, and stops its brokers
+        return cli.EXIT_INTERRUPTED

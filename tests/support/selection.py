@@ -1,0 +1,65 @@
+"""Which tests a run has, and in which order. pyproject.toml describes the markers."""
+
+from collections import Counter
+
+import pytest
+
+from tests.support.paths import ROOT
+
+# A test that uses one of these fixtures gets the marker.
+MARKER_FIXTURES = {
+    "broker": {"server", "shared_node"},
+    "own_node": {"server"},
+    "browser": {"browser"},
+    "extras": {"smtp_python", "class_path"},
+}
+# The scripts and what they import. Their tests are quick ones also if they need a broker.
+CORE_FOLDERS = {"scripts", "common", "ecomarket", "terminal"}
+NOT_QUICK = {"slow", "faults", "browser", "extras", "docker"}
+
+
+def markers_of(item) -> set[str]:
+    return {marker.name for marker in item.iter_markers()}
+
+
+def folder_of(item) -> str:
+    return item.path.parent.name if item.path.is_relative_to(ROOT / "tests") else ""
+
+
+def add_markers(item) -> None:
+    """Add the markers that follow from a test's fixtures and from its folder."""
+    for marker, fixtures in MARKER_FIXTURES.items():
+        if fixtures & set(item.fixturenames):
+            item.add_marker(marker)
+    if folder_of(item) == "faults":
+        item.add_marker("faults")
+    markers = markers_of(item)
+    if not markers & NOT_QUICK and ("broker" not in markers or folder_of(item) in CORE_FOLDERS):
+        item.add_marker("quick")
+
+
+def check_flaky(item) -> None:
+    """Refuse a `flaky` marker that has no reason, or that could hide a lost or doubled event."""
+    flaky = item.get_closest_marker("flaky")
+    if flaky and (flaky.args or set(flaky.kwargs) != {"reason"} or not flaky.kwargs["reason"]):
+        raise pytest.UsageError(f'{item.nodeid}: write @pytest.mark.flaky(reason="…")')
+    if flaky and (folder_of(item) == "faults" or item.path.name == "test_guarantees.py"):
+        raise pytest.UsageError(f"{item.nodeid} accounts for events, so it cannot be flaky")
+
+
+def is_wanted(item, config) -> bool:
+    markers = markers_of(item)
+    if "faults" in markers and not config.getoption("--faults"):
+        return False
+    if config.getoption("--only-broker"):
+        return "broker" in markers and "any_broker" not in markers
+    return True
+
+
+def longest_files_first(items: list) -> None:
+    """Sort the files by their number of slow tests, so that no worker starts a long one last."""
+    weights = Counter()
+    for item in items:
+        markers = markers_of(item)
+        weights[item.path] += 3 if "faults" in markers else len(markers & {"slow", "own_node"})
+    items.sort(key=lambda item: (-weights[item.path], item.path))

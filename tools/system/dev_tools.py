@@ -1,0 +1,87 @@
+"""Find and install what only the tests need."""
+
+import importlib.util
+import shutil
+import sys
+from pathlib import Path
+
+from terminal import console
+from terminal.config import ROOT
+from tools.system.packages import InstallError, apt_install, has_apt, pip_install
+from tools.system.shell import failure_of
+
+BROWSERS = ("chromium", "chromium-browser", "google-chrome", "google-chrome-stable", "chrome")
+DRIVER = "playwright"
+SMTP_PYTHON = "/usr/bin/python3"  # Debian's packages are for Debian's Python
+SMTP_PACKAGE = "python3-aiosmtpd"
+# Python packages, each with the module that it installs
+XDIST = {"pytest-xdist": "xdist"}
+RERUNS = {"pytest-rerunfailures": "pytest_rerunfailures"}
+EXTRAS = RERUNS | {
+    DRIVER: DRIVER,
+    "mypy": "mypy",
+    # The examples of docs/en-tu-proyecto.md run on these.
+    "fastapi": "fastapi",
+    "uvicorn": "uvicorn",
+    "flask": "flask",
+    "gunicorn": "gunicorn",
+    "psycopg": "psycopg",
+    "psycopg-binary": "psycopg_binary",
+    "django": "django",
+    "sqlalchemy": "sqlalchemy",
+}
+
+
+def find_browser() -> str | None:
+    """Return the path of a Chromium."""
+    return next(filter(None, map(shutil.which, BROWSERS)), None)
+
+
+def has_driver() -> bool:
+    return importlib.util.find_spec(DRIVER) is not None
+
+
+def find_postgres() -> Path | None:
+    """Return the folder with PostgreSQL's initdb and postgres."""
+    debian = sorted(Path("/usr/lib/postgresql").glob("*/bin/initdb"))
+    found = debian[-1] if debian else shutil.which("initdb")
+    return Path(found).parent if found else None
+
+
+def has_smtp_server() -> bool:
+    """Return whether this machine can run tests/support/smtp_server.py."""
+    return failure_of([SMTP_PYTHON, "-c", "import aiosmtpd"], 60) is None
+
+
+def missing_programs() -> list[str]:
+    """Return the Debian packages that the tests lack. Without apt-get, return none."""
+    if not has_apt():
+        return []
+    found = {
+        "chromium": find_browser(),
+        "postgresql": find_postgres(),
+        SMTP_PACKAGE: has_smtp_server(),
+    }
+    return [package for package, is_there in found.items() if not is_there]
+
+
+def missing_packages(wanted: dict[str, str]) -> list[str]:
+    """Return those of the Python packages that are not installed."""
+    importlib.invalidate_caches()
+    return [package for package, module in wanted.items() if not importlib.util.find_spec(module)]
+
+
+def install(programs: list[str], packages: list[str]) -> None:
+    """Install Debian packages, and Python packages in the versions of requirements-dev.txt.
+
+    A failure is only printed: each test that lacks something says so itself."""
+    for program in programs:
+        try:
+            apt_install(program)
+        except InstallError as error:
+            console.print_error(str(error))
+    if packages:
+        console.print_line(f"Instalando en .venv: {', '.join(packages)}…")
+        constraints = str(ROOT / "requirements-dev.txt")
+        if failure := pip_install(Path(sys.executable), "-c", constraints, *packages):
+            console.print_error(f"pip no pudo instalarlo:\n{failure}")
