@@ -40,7 +40,7 @@ def pytest_in(folder, *options: str) -> subprocess.CompletedProcess:
 
 @pytest.fixture
 def run(tmp_path, monkeypatch):
-    """Return a function that runs files with the kit's options, and returns exit code and totals."""
+    """Return a function that runs test files, and returns the exit code and the totals."""
     monkeypatch.setattr(command, "WORKERS", 2)
     if missing := dev_tools.missing_packages(dev_tools.XDIST | dev_tools.RERUNS):
         (pytest.fail if os.environ.get("CI") else pytest.skip)(f"no {missing[0]}")
