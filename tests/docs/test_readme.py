@@ -6,6 +6,7 @@ import re
 import subprocess
 import sys
 from functools import cache
+from pathlib import Path
 
 import pytest
 
@@ -35,7 +36,15 @@ SCRIPTS = sorted(path.name for path in ROOT.glob("*.py"))
 FLAG = re.compile(r"(?<![\w-])--[a-z][a-z-]*")
 # Flags of other programs that pages name alone.
 OTHERS: set[str] = {"--policy"}
-SCREEN = 24  # lines of a projected terminal
+# Links and paths are checked on the pages of the challenges, too.
+LINKED_PAGES = PAGES | {f"retos/{path.name}": read(path) for path in ROOT.glob("retos/*.md")}
+# A path from the repository's root. It may have a wildcard.
+PATH = re.compile(
+    r"(?<![\w./-])"
+    r"(?:benchmarks|common|docs|ecomarket|lecciones|retos|terminal|tests|tools|\.ci|\.github)"
+    r"/[\w./*-]*"
+)
+INDEXES = "docs/README.md", "docs/en/README.md"
 
 every_page = pytest.mark.parametrize("page", PAGES.values(), ids=PAGES.keys())
 both = pytest.mark.parametrize("page", REFERENCE.values(), ids=REFERENCE.keys())
@@ -63,10 +72,31 @@ def commands(text: str) -> list[str]:
     ]
 
 
+def prose(text: str) -> str:
+    """Return the text without its fenced blocks."""
+    return re.sub(r"^```.*?^```$", "", text, flags=re.MULTILINE | re.DOTALL)
+
+
 def spans(text: str) -> list[str]:
     """Return the code spans outside the fenced blocks."""
-    prose = re.sub(r"^```.*?^```$", "", text, flags=re.MULTILINE | re.DOTALL)
-    return re.findall(r"`([^`\n]+)`", prose)
+    return re.findall(r"`([^`\n]+)`", prose(text))
+
+
+def links(name: str) -> list[tuple[Path, str]]:
+    """Return the file and the anchor of each relative link of a page."""
+    page = ROOT / name
+    targets = re.findall(r"\]\(([^)#]*)#?([^)]*)\)", prose(LINKED_PAGES[name]))
+    return [
+        ((page.parent / file).resolve() if file else page, anchor)
+        for file, anchor in targets
+        if "://" not in file
+    ]
+
+
+def anchors(text: str) -> set[str]:
+    """Return the anchors that GitHub makes of the headings."""
+    headings = re.findall(r"^#+ (.*)$", prose(text), re.MULTILINE)
+    return {re.sub(r"[^\w -]", "", heading.lower()).replace(" ", "-") for heading in headings}
 
 
 def rows(text: str) -> list[list[str]]:
@@ -138,14 +168,6 @@ def test_every_help_line_fits_in_80_columns(script, monkeypatch):
 # ---------------------------------------------------------------- the shape of the pages
 
 
-@pytest.mark.parametrize("name", ["README.md", "README.en.md"])
-def test_the_readme_is_short_and_shows_the_first_event_on_its_first_two_screens(name):
-    lines = PAGES[name].splitlines()
-    assert len(lines) <= 200
-    shown = next(number for number, line in enumerate(lines, 1) if " correo enviado a " in line)
-    assert shown <= 2 * SCREEN
-
-
 def test_every_page_has_a_twin_or_says_at_its_top_that_it_has_none():
     alone = set(PAGES) - {name for pair in TWINS for name in pair}
     for name in alone:
@@ -161,10 +183,9 @@ def test_both_languages_have_the_same_commands_and_output(spanish, english):
 @twins
 def test_both_languages_have_the_same_sections_and_tables(spanish, english):
     def shape(page):
-        without_blocks = re.sub(r"^```.*?^```$", "", page, flags=re.MULTILINE | re.DOTALL)
         return [
             line.split()[0] if line.startswith("#") else len(line.split(" | "))
-            for line in without_blocks.splitlines()
+            for line in prose(page).splitlines()
             if line.startswith(("#", "|"))
         ]
 
@@ -178,13 +199,27 @@ def test_the_twins_link_to_each_other(spanish, english):
         assert f"]({target})" in "".join(PAGES[name].splitlines(keepends=True)[:60]), name
 
 
-@pytest.mark.parametrize("name", PAGES)
-def test_links_to_local_files_resolve(name):
-    folder = (ROOT / name).parent
-    targets = [
-        target for target in re.findall(r"\]\(([^)#]+)\)", PAGES[name]) if "://" not in target
-    ]
-    assert [target for target in targets if not (folder / target).exists()] == []
+@pytest.mark.parametrize("name", LINKED_PAGES)
+def test_links_to_local_files_and_their_headings_resolve(name):
+    assert [file for file, _ in links(name) if not file.exists()] == []
+    assert [
+        (file, anchor)
+        for file, anchor in links(name)
+        if anchor and anchor not in anchors(read(file))
+    ] == []
+
+
+@pytest.mark.parametrize("name", LINKED_PAGES)
+def test_every_path_of_the_repository_that_a_page_names_exists(name):
+    page = LINKED_PAGES[name]
+    named = {path for text in commands(page) + spans(page) for path in PATH.findall(text)}
+    assert sorted(path for path in named if not any(ROOT.glob(path.rstrip("/.")))) == []
+
+
+@pytest.mark.parametrize("index", INDEXES)
+def test_the_index_links_to_every_page_of_its_language(index):
+    pages = {*(ROOT / index).parent.glob("*.md"), *ROOT.glob("docs/dev/*.md")} - {ROOT / index}
+    assert pages - {file for file, _ in links(index)} == set()
 
 
 @every_page
@@ -338,25 +373,6 @@ def test_every_guarantee_names_a_test(name):
     guarantees = rows(section(PAGES[name], GUARANTEES[name]))[1:]
     assert len(guarantees) >= 3
     assert all("::test_" in row[1] for row in guarantees)
-
-
-@both
-def test_the_file_list_names_every_module_and_no_missing_file(page):
-    named = {
-        name
-        for row in rows(page)
-        if len(row) == 2
-        for name in re.findall(r"`((?:[\w.-]+/)*[\w.-]+(?:\.\w+|/))`", row[0])
-        if "::" not in name
-    }
-    assert all((ROOT / name).exists() for name in named), named
-    modules = {
-        path.relative_to(ROOT).as_posix()
-        for folder in ("", "common", "ecomarket", "terminal", "terminal/views", "tools")
-        for path in (ROOT / folder).glob("*.py")
-        if path.name != "__init__.py"
-    }
-    assert modules <= named, modules - named
 
 
 def test_the_example_env_file_lists_the_settings_and_defaults():

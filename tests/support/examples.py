@@ -26,7 +26,7 @@ COMMANDS = {body.split()[0]: body for language, body in BLOCKS if language == "b
 def require(found, name: str) -> None:
     if not found:
         (pytest.fail if os.environ.get("CI") and has_apt() else pytest.skip)(
-            f"no {name}: python kit.py test --yes installs it"
+            f"no {name}: python kit.py test --yes --all installs it"
         )
 
 
