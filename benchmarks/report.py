@@ -1,19 +1,80 @@
 """The results of `kit.py bench` as Markdown tables, for the screen and docs/dev/performance.md."""
 
 import re
+from collections.abc import Callable
+from dataclasses import dataclass
 from functools import partial
+from operator import itemgetter
 
 KIT = "kit"
 NOTHING = "Not measured in this run."
 ONE_BY_ONE, BATCHES = "one by one", "batches"  # how a peer commits, or publishes
-GOALS = (  # what, part, end of the peers' names, factor asked for
-    ("consuming, a commit for each event", "work", ONE_BY_ONE, 3),
-    ("consuming, in batches", "work", BATCHES, 0.75),
-    ("publishing with an outbox, one by one", "outbox", ONE_BY_ONE, 3),
-    ("publishing with an outbox, in batches", "outbox", BATCHES, 0),
-    ("publishing from 32 threads", "threads", "", 0.8),
-    ("the same, 20 ms away", "distant", "", 1),
-    ("everything at once", "flow", "", 0),
+
+
+@dataclass(frozen=True)
+class Target:
+    """A limit that the kit should reach in one part of the benchmark."""
+
+    what: str
+    part: str
+    figure: Callable[[dict], float]  # picks it from the results of the part
+    limit: float
+    unit: str
+    at_most: bool = False
+
+    def verdict(self, results: dict) -> str:
+        figure = self.figure(results[self.part])
+        shortfall = figure - self.limit if self.at_most else self.limit - figure
+        if shortfall <= 0:
+            return "met"
+        return f"**missed** by {max(1, round(100 * shortfall / self.limit))} %"
+
+
+def _best_peer(kind: str = "") -> Callable[[dict], float]:
+    """Pick the kit's rate divided by that of the fastest peer whose name ends in `kind`."""
+    return lambda found: min(
+        one["kit_is"] for name, one in found.items() if name != KIT and name.endswith(kind)
+    )
+
+
+def _largest(*endings: str) -> Callable[[dict], float]:
+    """Pick the largest of the figures whose names have one of the endings."""
+    return lambda found: max(value for name, value in found.items() if name.endswith(endings))
+
+
+def _start_up_ms(found: dict) -> float:
+    return _largest("--help")(found) - found["python -c pass"]
+
+
+OF_PEER = "× the best peer"
+TARGETS = (
+    Target("consuming, a commit for each event", "work", _best_peer(ONE_BY_ONE), 3, OF_PEER),
+    Target("consuming, in batches", "work", _best_peer(BATCHES), 0.75, OF_PEER),
+    Target("publishing with an outbox, one by one", "outbox", _best_peer(ONE_BY_ONE), 3, OF_PEER),
+    Target("publishing from 32 threads", "threads", _best_peer(), 0.8, OF_PEER),
+    Target("publishing from 32 threads, 20 ms away", "distant", _best_peer(), 1, OF_PEER),
+    Target(
+        "latency of 99 % of the events", "latency", itemgetter("p99_ms"), 25, "ms", at_most=True
+    ),
+    Target("memory of a script", "memory", _largest("_mb"), 80, "MB", at_most=True),
+    Target("start-up, beyond Python's own", "start_up", _start_up_ms, 120, "ms", at_most=True),
+    Target(
+        "speed with the board",
+        "board",
+        itemgetter("kept with it, median"),
+        0.8,
+        "× the speed without it",
+    ),
+    Target(
+        "counting dead letters", "letters", itemgetter("summary, messages/s"), 15_000, "a second"
+    ),
+    Target(
+        "exporting dead letters", "letters", itemgetter("export, messages/s"), 15_000, "a second"
+    ),
+    Target(
+        "replaying dead letters", "letters", itemgetter("replay, messages/s"), 5_000, "a second"
+    ),
+    Target("memory for dead letters", "letters", _largest("MB at most"), 80, "MB", at_most=True),
 )
 
 
@@ -60,21 +121,18 @@ def run(results: dict) -> list[str]:
 
 
 def goals(results: dict) -> list[str]:
-    """What the kit does of the best peer of a kind, beside what was asked for."""
+    """Return the table that says which targets are met, of the parts that were measured."""
     rows: list[tuple] = [
-        (what, f"{asked} ×" if asked else "", f"{ratio} ×", name)
-        for what, part, kind, asked in GOALS
-        if part in results
-        for ratio, name in [
-            min(
-                (one["kit_is"], name)
-                for name, one in results[part].items()
-                if name != KIT and name.endswith(kind)
-            )
-        ]
+        (
+            target.what,
+            f"`{target.part}`",
+            f"at {'most' if target.at_most else 'least'} {target.limit:,} {target.unit}",
+            target.verdict(results),
+        )
+        for target in TARGETS
+        if target.part in results
     ]
-    head = ("the kit, of the best peer", "asked for", "is", "the peer")
-    return _lines(head, rows) if rows else []
+    return _lines(("what", "part", "target", "result"), rows) if rows else []
 
 
 def _lines(head: tuple, body: list[tuple]) -> list[str]:
