@@ -69,7 +69,7 @@ BOARD = """if True:
     node.KEPT_NODE = service.KEPT_NODE = Path(sys.argv[1])
     sys.exit(board.main(port=None, browser=False, yes=True))
 """
-DOCS = ROOT / "docs"
+DOCS = ROOT / "docs" / "dev"
 PAGE = "performance.md"
 
 

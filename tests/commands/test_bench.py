@@ -16,13 +16,13 @@ pytestmark = pytest.mark.any_broker
 EVENTS = 60
 PIKA = Peer("pika (blocking)", "", [sys.executable, str(HERE / "peers" / "with_pika.py")], False)
 PAGES = {  # the marks that each must have
-    "docs/performance.md": [f"<!-- {part} -->\n\n" for part in ("run", "goals", *bench.PARTS)],
+    "docs/dev/performance.md": [f"<!-- {part} -->\n\n" for part in ("run", "goals", *bench.PARTS)],
     **{
         page: [f"<!-- flow of {name} -->" for name in (report.KIT, "aio-pika")]
         for page in ("README.md", "README.en.md")
     },
 }
-RESULTS = json.loads((ROOT / "docs" / "performance.json").read_text(encoding="utf-8"))
+RESULTS = json.loads((ROOT / "docs" / "dev" / "performance.json").read_text(encoding="utf-8"))
 
 
 @pytest.fixture
@@ -142,7 +142,7 @@ def test_no_retry_arrives_before_its_delay_is_over(measured):
 
 
 def test_a_page_of_a_run_of_one_part_says_that_the_others_were_not_measured():
-    page = (ROOT / "docs" / "performance.md").read_text(encoding="utf-8")
+    page = (ROOT / "docs" / "dev" / "performance.md").read_text(encoding="utf-8")
     others = set(bench.PARTS) - {"ledger"}
     alone = report.fill(page, {name: RESULTS[name] for name in set(RESULTS) - others})
     assert alone.count(report.NOTHING) == len(others) + 1  # no goal is about the ledger

@@ -120,7 +120,15 @@ def test_one_id_of_two_sources_is_two_e_mails_and_each_of_them_comes_once(kit):
 
 
 @pytest.mark.parametrize(
-    "event_id", ["A-1", "a\r\nBcc: x@y.com", "<>@", "niño 🎉", "x" * 10_000, str(uuid.uuid4())]
+    "event_id",
+    [
+        "A-1",
+        "a\r\nBcc: x@y.com",
+        "<>@",
+        "niño 🎉",
+        "x" * 10_000,
+        "4032e6be-d56c-4429-9dfc-8b04ab533e8a",
+    ],
 )
 def test_the_message_id_of_an_e_mail_is_valid_whatever_the_id_of_the_event(event_id):
     made = events.user_created("Ana", "ana@eco.com")._replace(id=event_id)

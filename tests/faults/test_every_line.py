@@ -256,7 +256,7 @@ def drain(kit, name: str, done: set[str], dead: set[str]) -> None:
     """Start the consumer again until nothing is left, and check the account.
 
     Each death may double a dead letter: between the confirm of a copy and the ack of its original
-    (docs/reliability.md, known limits).
+    (docs/dev/reliability.md, known limits).
     """
     queues = [queue.name for queue in topology(kit.settings, CONSUMERS[name])[1:]]
     found: Counter = Counter()
