@@ -216,12 +216,12 @@ class Dots {
     }
     this._changed.clear();
     if (entering.length) {
-      entering.forEach((dot) => moveTo(dot.element, dot.at));
+      entering.forEach((dot) => translateTo(dot.element, dot.at));
       this._layer.getBoundingClientRect(); // so that the browser has seen them where they start
     }
     for (const [dot, spot] of spots) {
       dot.at = spot;
-      moveTo(dot.element, spot);
+      translateTo(dot.element, spot);
     }
     if (spots.size) {
       this._countDown();
@@ -299,7 +299,7 @@ class Dots {
       this._layer.append(counter);
     }
     setText(counter, `+${count.toLocaleString("es")}`);
-    moveTo(counter, spot);
+    translateTo(counter, spot);
   }
 
   _countDown() {
@@ -323,6 +323,6 @@ class Dots {
   }
 }
 
-function moveTo(element, {x, y}) {
+function translateTo(element, {x, y}) {
   element.style.transform = `translate(${x.toFixed(1)}px, ${y.toFixed(1)}px)`;
 }
