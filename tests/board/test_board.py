@@ -19,7 +19,7 @@ from tests.support.nodes import relayed
 from tests.support.paths import ROOT
 from tests.support.running import Running
 from tests.support.waiting import wait_until
-from tools.board import scripts as programs
+from tools.board import scripts
 from tools.board.actions import Actions
 from tools.board.log import Log
 from tools.board.scripts import Scripts
@@ -49,8 +49,8 @@ def desk(kit):
     kit.declare()
     own = Desk(kit)
     yield own
-    own.scripts.end()
-    assert own.ours == set()
+    own.scripts.stop_all()
+    assert own.scripts.pids == set()
 
 
 def names_in(kit, queue: str) -> list[str]:
@@ -84,15 +84,15 @@ def test_a_name_that_no_event_may_carry_is_one_sentence(desk):
 
 
 def test_events_that_may_be_lost_on_their_way_are_not_called_sent(desk, shared_node):
-    heard: list[WireEvent] = []
-    with relayed(shared_node, heard.append) as behind:
-        settings = desk.scripts.settings
+    events: list[WireEvent] = []
+    with relayed(shared_node, events.append) as behind:
+        settings = desk.scripts.environment
         settings["RABBITMQ_URL"] = settings["RABBITMQ_URL"].replace(
             f":{shared_node.port}/", f":{behind.port}/"
         )
 
         def cut() -> None:
-            wait_until(lambda: {Published, Counted} & {*map(type, heard)}, "an event")
+            wait_until(lambda: {Published, Counted} & {*map(type, events)}, "an event")
             behind.relay.cut(1)
 
         threading.Thread(target=cut).start()
@@ -112,51 +112,50 @@ def test_a_double_click_counts_once_and_a_second_click_again(desk, kit):
     for thread in clicks:
         thread.join()
     assert answers == ["email está en marcha."] * 2
-    assert len(desk.ours) == kit.consumers("email_queue") == 1
+    assert len(desk.scripts.pids) == kit.consumers("email_queue") == 1
     click()
-    assert len(desk.ours) == kit.consumers("email_queue") == 2
+    assert len(desk.scripts.pids) == kit.consumers("email_queue") == 2
 
 
 def test_a_consumer_is_stopped_as_with_ctrl_c(desk, kit):
     desk.do({"do": "start", "consumer": "loyalty"})
-    program = desk.connect(1, *desk.ours)
+    program = desk.connect(1, *desk.scripts.pids)
     desk.do({"do": "publish", "level": 3, "nombre": "Ana"})
     kit.wait_for_depth("loyalty_queue", 0)
     line = desk.do({"do": "stop", "program": program})
     assert line.endswith("ha terminado bien. loyalty: procesados 1.")
-    assert desk.ours == set()
+    assert desk.scripts.pids == set()
     assert kit.report("loyalty_consumer_simple.py")["accounts"] == 1
 
 
 def test_a_slow_consumer_holds_events_without_ack_and_a_killed_one_returns_them(desk, kit):
     desk.do({"do": "start", "consumer": "loyalty"})
-    [pid] = desk.ours
+    [pid] = desk.scripts.pids
     program = desk.connect(1, pid)
     desk.do({"do": "slow", "program": program})
-    assert desk.slow == {pid}
+    assert desk.scripts.slow_pids == {pid}
     desk.do({"do": "publish", "level": 3, "nombre": "Ana", "count": 8})
     wait_until(lambda: kit.depth("loyalty_queue") == 0, "the consumer to take all eight")
     desk.do({"do": "kill", "program": program})
-    assert desk.ours == desk.slow == set()
+    assert desk.scripts.pids == desk.scripts.slow_pids == set()
     wait_until(lambda: kit.depth("loyalty_queue") > 3, "what was held, in the queue again")
 
 
 def test_a_slow_consumer_can_be_fast_again(desk, kit):
     desk.do({"do": "start", "consumer": "loyalty"})
-    program = desk.connect(1, *desk.ours)
+    program = desk.connect(1, *desk.scripts.pids)
     for act in ("slow", "fast", "slow"):
         desk.do({"do": act, "program": program})
     desk.do({"do": "publish", "level": 3, "nombre": "Ana", "count": 100})
     desk.do({"do": "fast", "program": program})
     wait_until(
         lambda: kit.report("loyalty_consumer_simple.py")["accounts"] == 100,
-        "a hundred accounts",
-        timeout=15,
+        "a hundred accounts, which would take a slow consumer 100 s",
     )
 
 
 def test_a_consumer_that_cannot_start_says_why(desk, kit):
-    desk.scripts.settings["QUEUE_TYPE"] = "classic"  # the queues are there already
+    desk.scripts.environment["QUEUE_TYPE"] = "classic"  # the queues are there already
     with pytest.raises(KitError, match="^email terminó nada más arrancar: .*QUEUE_TYPE"):
         desk.do({"do": "start", "consumer": "email"})
 
@@ -170,7 +169,7 @@ def test_a_consumer_that_its_first_event_kills_is_not_called_running(desk):
 def test_a_class_may_print_what_it_likes_in_its_scripts(tmp_path):
     script = tmp_path / "consumer.py"
     script.write_text("print('{\"a\": 1}'); print({'b': 2}); print('fin')", encoding="utf-8")
-    running = Scripts(set(), set(), {}, lambda _: None).start(str(script.with_suffix("")))
+    running = Scripts(lambda run: None).start(str(script.with_suffix("")))
     assert (running.wait(10), running.last_line) == (0, "fin")
 
 
@@ -225,8 +224,15 @@ def test_dead_letters_are_replayed_and_discarded(desk, kit):
     ],
 )
 def test_a_request_that_no_button_makes_starts_nothing(request_, monkeypatch):
-    monkeypatch.setattr(programs, "Script", None)
-    do = Actions(Log(), Scripts(set(), set(), {}, print), {}.get, [].append, [].append).do
+    monkeypatch.setattr(scripts, "Script", None)
+    do = Actions(
+        Log(),
+        Scripts(print),
+        find_program={}.get,
+        is_consuming=bool,
+        cut_connection=print,
+        control_broker=print,
+    ).do
     with pytest.raises(KitError, match="[.]$"):
         do(request_)
 
@@ -268,6 +274,15 @@ def test_what_terminals_and_buttons_start_is_on_the_page(up):
             200 if program["ours"] else 409,
             True,
         )
+
+
+def test_a_consumer_that_cannot_reach_the_broker_is_started_with_its_warning(up):
+    board = Board(up)
+    assert board.page.do(do="start", consumer="email") == (200, "email está en marcha.")
+    assert board.page.do(do="broker", act="kill")[0] == 200
+    status, line = board.page.do(do="start", consumer="loyalty")
+    assert status == 200
+    assert re.fullmatch(r"loyalty está en marcha\. .*broker.*", line)
 
 
 def test_ctrl_c_ends_what_the_board_started_and_lets_the_others_go_on(up):

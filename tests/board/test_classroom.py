@@ -45,25 +45,25 @@ class Front:
 
     def __init__(self):
         self.board = Board(yes=True)
-        self.server = board._serve(0, self.board)
-        self.board.look_for_broker()
+        self.server = board.serve(0, self.board)
+        self.board.attach_if_running()
         self.page = Page(self.server.url)
 
     def tiles(self) -> dict[str, dict]:
-        told = json.loads(self.page.ask(name="class?look")[1])
-        assert not told["problem"]
-        return {each["user"]: each for each in told["students"]}
+        status = json.loads(self.page.ask(name="class?look")[1])
+        assert not status["problem"]
+        return {each["user"]: each for each in status["students"]}
 
-    def told(self, kind: str) -> list[dict]:
-        """The steps or the scenes of the log."""
-        entries = [json.loads(entry.text) for entry in self.board.log.whole()]
+    def entries(self, kind: str) -> list[dict]:
+        """Return the entries of the log that have this JSON key: "step" or "scene"."""
+        entries = [json.loads(entry.text) for entry in self.board.log.read_all()]
         return [entry[kind] for entry in entries if kind in entry]
 
     def wait_for(self, name: str) -> None:
         wait_until(
-            lambda: name in {step["name"] for step in self.told("step")},
+            lambda: name in {step["name"] for step in self.entries("step")},
             name,
-            lambda: str(self.told("step") or self.told("scene")),
+            lambda: str(self.entries("step") or self.entries("scene")),
         )
 
     def end(self) -> None:
@@ -107,7 +107,7 @@ class Student:
 @pytest.fixture
 def students(front):
     """Return the program of each student, by user."""
-    wait_until(lambda: front.board.place.sees_class, "the board to stand before the class")
+    wait_until(lambda: front.board.interception.sees_class, "the board to stand before the class")
     connected = {user: Student(user) for user in ("ana", "eva", "ivan")}
     yield connected
     for each in connected.values():
@@ -149,14 +149,14 @@ def test_the_diagram_shows_the_vhost_of_the_student_who_is_chosen_and_no_other(f
     students["eva"].publish("de Eva")
     students["ana"].publish("de Ana")
     front.wait_for("de Ana")
-    assert "de Eva" not in {step["name"] for step in front.told("step")}
-    assert front.told("step")[0]["state"] == "held"
-    [program] = front.told("scene")[-1]["programs"]
+    assert "de Eva" not in {step["name"] for step in front.entries("step")}
+    assert front.entries("step")[0]["state"] == "held"
+    [program] = front.entries("scene")[-1]["programs"]
     assert (program["name"], program["queue"]) == ("de_ana", "email_queue")
     assert front.page.do(do="publish", level=3, nombre="Luis")[0] == 200
     front.wait_for("Luis")
     assert front.page.do(do="watch", user="")[0] == 200
-    assert front.told("step") == []
+    assert front.entries("step") == []
     assert front.page.do(do="watch", user="pepe") == (409, "Ese alumno no está en la clase.")
 
 
@@ -167,7 +167,7 @@ def test_without_a_class_the_board_is_as_it_was(front, students, tmp_path, monke
     monkeypatch.setattr(store, "FOLDER", tmp_path)
     monkeypatch.setattr(classroom, "look", None)
     assert front.page.ask(name="class?look")[1] == b"null"
-    assert front.told("step") == []
+    assert front.entries("step") == []
 
 
 def test_a_cut_hits_one_student_only(front, students):
@@ -213,7 +213,7 @@ def test_forty_students_can_be_read_on_a_projector(page):
         "dead": 12,
         "problems": "sin consumidor: analytics; mensajes fallidos",
     }
-    board.students = lambda look: {
+    board.students = lambda with_students: {
         "watched": "",
         "students": [
             student | {"name": f"María Ángeles García {number}", "user": f"maria-{number}"}
@@ -238,7 +238,7 @@ def test_after_a_restart_the_class_finds_the_board_and_after_its_end_the_broker(
 ):
     def is_seen() -> bool:
         """Whether a program of Eva's that connects now passes through the board."""
-        return front.board._connected() != []
+        return front.board._connected_programs() != []
 
     for act in ("kill", "start"):
         assert front.page.do(do="broker", act=act)[0] == 200
@@ -250,4 +250,4 @@ def test_after_a_restart_the_class_finds_the_board_and_after_its_end_the_broker(
     front.end()
     wait_until(lambda: answers_amqp(ROOM, teacher.node.port), "the broker at the room's address")
     Student("eva").channel.close()
-    assert not front.board._connected()
+    assert not front.board._connected_programs()

@@ -6,9 +6,9 @@ import pytest
 
 from terminal.config import ROOT, KitError
 from tools.lessons import page, parser
-from tools.lessons.player import Playing
+from tools.lessons.player import StepPlayer
 from tools.lessons.progress import Progress
-from tools.trace.entries import DONE, QUEUED, Program, Snapshot, Step
+from tools.trace.entries import DONE, QUEUED, SURVIVED, Program, Snapshot, Step
 
 [EXAMPLE] = re.findall(r"```ini\n(.*?)```", (ROOT / "docs/lecciones.md").read_text("utf-8"), re.S)
 
@@ -18,21 +18,21 @@ def lesson_of(tmp_path, text, encoding="utf-8"):
     return parser.read(tmp_path / "mía.ini")
 
 
-def playing(name, *consumers):
+def player_of(name, *consumers):
     programs = tuple(Program(who, who, "consumer", f"{who}_queue") for who in consumers)
-    return Playing(parser.read(parser.FOLDER / name), 0, Snapshot(0, 0, "up", "", (), programs))
+    return StepPlayer(parser.read(parser.FOLDER / name), 0, Snapshot(0, 0, "up", "", (), programs))
 
 
 def test_the_laboratory_has_the_words_of_the_lessons():
     """python -m tools.lessons.page writes them there."""
     text = page.PAGE.read_text(encoding="utf-8")
-    assert page.with_words(text.replace("**Predice.** ", "**Predice.** Otra cosa. ")) == text
+    assert page.update(text.replace("**Predice.** ", "**Predice.** Otra cosa. ")) == text
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
 def test_the_example_of_the_page_is_read_as_editors_save_it(tmp_path, encoding):
     [step] = lesson_of(tmp_path, EXAMPLE, encoding).steps
-    assert [task.order["do"] for task in step.tasks] == ["publish", "cut"]
+    assert [task.action["do"] for task in step.tasks] == ["publish", "cut"]
 
 
 @pytest.mark.parametrize(
@@ -57,13 +57,24 @@ def test_a_wrong_file_gets_a_sentence_that_says_where(tmp_path, text, words):
 
 
 @pytest.mark.parametrize("messages, is_done", [("aaa", True), ("aba", False)])
-def test_the_ways_of_a_step_are_those_of_one_event(messages, is_done):
-    played = playing("01-dos-consumidores.ini", "email", "loyalty")
+def test_the_paths_of_a_task_must_be_those_of_one_event(messages, is_done):
+    player = player_of("01-dos-consumidores.ini", "email", "loyalty")
     for who, message in zip(("email", "loyalty", "analytics"), messages):
         for state in QUEUED, DONE:
-            played.handle(Step(0, 0, who, message, message, "", state, f"queue:{who}_queue", ""))
-    played.look()
-    assert played.is_done == is_done
+            player.handle(Step(0, 0, who, message, message, "", state, f"queue:{who}_queue", ""))
+    player.advance()
+    assert player.is_done == is_done
+
+
+@pytest.mark.parametrize("reason, is_done", [(SURVIVED, True), ("", False)])
+def test_a_message_has_survived_a_restart_only_if_its_step_has_that_reason(
+    tmp_path, reason, is_done
+):
+    lesson = lesson_of(tmp_path, "[a]\nhaz = reiniciar -> email: sigue")
+    player = StepPlayer(lesson, 0, Snapshot(0, 0, "up", "", (), ()))
+    player.handle(Step(0, 0, "c", "m", "m", "", QUEUED, "queue:email_queue", "", reason=reason))
+    player.advance()
+    assert player.is_done == is_done
 
 
 @pytest.mark.parametrize(
@@ -71,7 +82,7 @@ def test_the_ways_of_a_step_are_those_of_one_event(messages, is_done):
     [(["email"], "necesita a loyalty"), (["email", "loyalty", "analytics"], "es sin analytics")],
 )
 def test_a_consumer_too_few_or_too_many_is_named(consumers, words):
-    assert words in playing("01-dos-consumidores.ini", *consumers).as_json()["detour"]
+    assert words in player_of("01-dos-consumidores.ini", *consumers).status()["detour"]
 
 
 @pytest.mark.parametrize(
@@ -79,15 +90,15 @@ def test_a_consumer_too_few_or_too_many_is_named(consumers, words):
     [({"consumer": "all"}, "para todos; repítelo solo para email"), ({"count": 2}, "«Cuántos»")],
 )
 def test_a_changed_field_is_named_until_it_is_done_right(changed, words):
-    played = playing("05-reintento.ini", "email", "loyalty")
-    played.pressed(played.task.order | changed)
-    assert words in played.as_json()["detour"]
-    played.pressed(played.task.order)
-    assert not played.as_json()["detour"]
+    player = player_of("05-reintento.ini", "email", "loyalty")
+    player.on_button(player.task.action | changed)
+    assert words in player.status()["detour"]
+    player.on_button(player.task.action)
+    assert not player.status()["detour"]
 
 
 def test_progress_outlives_the_board_and_a_damaged_file(tmp_path):
     lesson = parser.read(parser.FOLDER / "12-demasiados.ini")
     (tmp_path / "lecciones.json").write_text("[1")
-    Progress(tmp_path).note(lesson, 1)
-    assert Progress(tmp_path).of(lesson) == [False, True, False]
+    Progress(tmp_path).mark_completed(lesson, 1)
+    assert Progress(tmp_path).completed(lesson) == [False, True, False]

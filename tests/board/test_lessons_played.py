@@ -1,6 +1,6 @@
-"""Every lesson is played to its end in a real Chromium, by somebody who reads only the strip.
+"""Play every lesson to its end in a real Chromium, following only the instructions on the page.
 
-KIT_PICTURES=FOLDER keeps a picture of each task; with --record, one of them is docs/leccion.png.
+KIT_PICTURES=FOLDER saves a screenshot of each task. --record writes docs/img/leccion.png.
 """
 
 import os
@@ -17,10 +17,10 @@ from tests.support.paths import ROOT
 from tests.support.waiting import wait_until
 from tools.brokers.node import new_node
 from tools.lessons import parser
-from tools.lessons.player import UNDER_WAY_S
+from tools.lessons.player import TASK_TIMEOUT_S
 
 LESSONS = {lesson.name: lesson for lesson in map(parser.read, parser.files())}
-TASK_S = 120  # a broker restarts on a busy machine
+WAIT_S = 120  # a broker restarts on a busy machine
 STRIP = """() => {
     const strip = byId("lesson");
     return !strip.inert && ["title", "task", "text", "done"].map((name) => byId(`lesson-${name}`))
@@ -39,8 +39,8 @@ class Reader:
         page.goto(board.url)
 
     def press(self, name):
-        """And agree to what it deletes. Return the question, if there was one."""
-        with self.page.expect_response("**/do", timeout=TASK_S * 1000) as answer:
+        """Press a button, and confirm what it deletes. Return the question, if there was one."""
+        with self.page.expect_response("**/do", timeout=WAIT_S * 1000) as answer:
             self.page.get_by_role("button", name=name).click()
         if question := answer.value.json().get("question"):
             self.press("Sí, vaciarlas")
@@ -78,7 +78,7 @@ class Reader:
             wait_until(lambda: self.page.evaluate(FITS), "all to fit on the wall", self.text)
 
     def do_task(self):
-        """False: this broker cannot, and the program has said so."""
+        """Perform the current task. Return False if its program says it needs a newer broker."""
         wait_until(self.strip, "the strip")
         before = self.strip()
         instruction = before[1]
@@ -103,13 +103,13 @@ class Reader:
             ),
             f"the end of {before}",
             self.text,
-            timeout=TASK_S,
+            timeout=WAIT_S,
         )
         return True
 
     def press_again_if_asked(self, instruction):
         """A quorum queue of 3.10 may lose what has no confirm (docs/facts.md, broker 25)."""
-        ends_at = time.monotonic() + UNDER_WAY_S
+        ends_at = time.monotonic() + TASK_TIMEOUT_S
         asked = self.page.locator("#lesson-task").filter(has_text=instruction)
         wait_until(
             lambda: not asked.count() or time.monotonic() > ends_at,
@@ -132,7 +132,7 @@ class Reader:
 
 @pytest.fixture(scope="module")
 def classroom(server, tmp_path_factory):
-    """With the delays of a kit that nobody has set up."""
+    """Return a Kit with the default retry delays, and its Board."""
     folder = tmp_path_factory.mktemp("lessons")
     with new_node(folder / "node") as node:
         kit = Kit(node.url, folder / "state", "5,30,120", node=node)
@@ -159,7 +159,7 @@ def test_two_clicks_lead_to_the_first_event(reader, request):
     reader.kit.wait_for_depth("analytics_queue", 1)
     if request.config.getoption("--record"):
         page.wait_for_timeout(1500)  # the dots arrive
-        page.screenshot(path=ROOT / "docs" / "leccion.png")
+        page.screenshot(path=ROOT / "docs" / "img" / "leccion.png")
     expect(page.get_by_text("Cuenta el caso")).to_be_hidden()
     page.get_by_role("button", name="Notas").click()
     expect(page.get_by_text("Cuenta el caso")).to_be_visible()
@@ -176,7 +176,7 @@ def test_a_lesson_is_played_to_its_end_from_its_strip(reader, lesson, smtp_pytho
                 assert "4.3" in step.question and reader.kit.node.ctl("version") < "4.3", skipped
             else:
                 assert reader.strip()[2:] == [
-                    step.point.replace("`", ""),
+                    step.conclusion.replace("`", ""),
                     "✓ hecho" * bool(step.tasks),
                 ]
             reader.press("Siguiente")
@@ -187,14 +187,14 @@ def test_a_lesson_is_played_to_its_end_from_its_strip(reader, lesson, smtp_pytho
 @pytest.mark.any_broker
 def test_who_fails_everybody_is_told_so_and_a_terminal_completes_the_step(reader):
     reader.open("05-reintento.ini")
-    told = reader.page.get_by_text("Lo has publicado para todos; repítelo solo para email.")
+    hint = reader.page.get_by_text("Lo has publicado para todos; repítelo solo para email.")
     reader.kit.run_ok("simulate_fail_publisher.py")
-    expect(told).to_be_visible()
+    expect(hint).to_be_visible()
     reader.kit.wait_for_depth("dead_letter_queue", 2)
     assert not reader.strip()[3]
     reader.kit.run_ok("simulate_fail_publisher.py", "--mode=flaky", "--times=2", "--consumer=email")
     expect(reader.page.get_by_text("✓ hecho")).to_be_visible()
-    expect(told).to_be_hidden()
+    expect(hint).to_be_hidden()
 
 
 @pytest.mark.any_broker

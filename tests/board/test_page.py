@@ -1,4 +1,4 @@
-"""The page of the board in a real Chromium, told by logs that are written here."""
+"""The board's page in a real Chromium, driven by logs that the tests write."""
 
 import re
 import threading
@@ -31,7 +31,7 @@ def shown(page):
     boards = []
 
     def show(log: WrittenLog) -> WrittenBoard:
-        log.scene()
+        log.snapshot()
         boards.append(WrittenBoard(log))
         page.goto(boards[-1].url)
         expect(page.get_by_role("heading", name="user_events")).to_be_visible()
@@ -51,14 +51,14 @@ def test_a_published_message_goes_to_each_queue_and_waits_where_nobody_listens(p
     board = shown(log)
     copies = log.publish("Juan")
     log.deliver(copies["email"], email)
-    log.scene()
-    board.tell()
-    for place in (EMAIL, "loyalty_queue", "analytics_queue"):
-        comes_into(page, "Juan", place)
+    log.snapshot()
+    board.flush()
+    for region in (EMAIL, "loyalty_queue", "analytics_queue"):
+        comes_into(page, "Juan", region)
     expect(box(page, "analytics_queue")).to_contain_text("1 listo")
     expect(box(page, EMAIL)).to_contain_text("1 sin ack")
     log.ack(copies["email"])
-    board.tell()
+    board.flush()
     expect(dot(page, "Juan")).to_have_count(2)
 
 
@@ -68,11 +68,11 @@ def test_a_message_whose_consumer_dies_is_back_in_its_queue_and_marked(page, sho
     log.deliver(copies["email"], email)
     board = shown(log)
     log.end(email)
-    board.tell()
+    board.flush()
     comes_into(page, "Ana.*reentregado", "email_queue")
     expect(page.get_by_label("Qué pasa")).to_contain_text("murió antes del ack")
     log.deliver(copies["email"], log.start("email"), again=True)
-    board.tell()
+    board.flush()
     comes_into(page, "Ana.*reentregado", EMAIL)
 
 
@@ -84,7 +84,7 @@ def test_a_retry_counts_down_and_its_life_goes_on_until_it_is_a_dead_letter(page
     dot(page, "Teo.*sin ack").click()
     log.at = time.time()
     waiting = log.fail(copies["loyalty"])
-    board.tell()
+    board.flush()
     ring = dot(page, "Teo.*espera").locator(".seconds")
     expect(ring).to_have_text(re.compile("[345]"))
     before = int(ring.inner_text())
@@ -93,7 +93,7 @@ def test_a_retry_counts_down_and_its_life_goes_on_until_it_is_a_dead_letter(page
         log.back(waiting, "loyalty")
         log.deliver(waiting, loyalty)
         waiting = log.fail(waiting)
-    board.tell()
+    board.flush()
     life = page.locator("#life")
     expect(life).to_contain_text("falló 3 veces", timeout=20_000)  # when the dot is there
     assert [name.split(",")[0] for name in life.locator(".what").all_inner_texts()] == [
@@ -122,7 +122,7 @@ def test_a_wait_that_is_over_before_its_dot_has_come_still_counts_down(page, sho
     copy = log.publish("Pol")["email"]
     log.deliver(copy, email)
     log.back(log.fail(copy), "email")
-    board.tell()
+    board.flush()
     was_shown(page, r"Pol.*espera.*, 2 s\n", r"Pol.*espera.*, 1 s\n", "Pol.*intento 2")
 
 
@@ -133,7 +133,7 @@ def test_a_consumer_that_dies_at_once_is_seen_with_its_message(page, shown):
     email, copy = log.start("email"), log.publish("Ana")["email"]
     log.deliver(copy, email)
     log.end(email, "murió")
-    board.tell()
+    board.flush()
     was_shown(page, "Ana.*sin ack en email", "email✕ murió", "Ana.*reentregado")
     expect(page.get_by_role("button", name="Matar email")).to_be_disabled()
 
@@ -141,13 +141,13 @@ def test_a_consumer_that_dies_at_once_is_seen_with_its_message(page, shown):
 def test_the_usual_queues_can_be_started_also_when_the_broker_has_none(page, shown):
     log = WrittenLog()
     board = shown(log)
-    log.scene(queues=())
-    board.tell()
+    log.snapshot(queues=())
+    board.flush()
     for consumer in CONSUMERS:
         expect(box(page, f"{consumer}_queue")).to_contain_text("todavía no existe")
         page.get_by_role("button", name=f"Arrancar {consumer}").click()
-    wait_until(lambda: len(board.orders) == 3, "the orders")
-    assert board.orders == [{"do": "start", "consumer": consumer} for consumer in CONSUMERS]
+    wait_until(lambda: len(board.requests) == 3, "the requests")
+    assert board.requests == [{"do": "start", "consumer": consumer} for consumer in CONSUMERS]
 
 
 def test_of_many_messages_the_first_are_drawn_and_the_others_counted(page, shown):
@@ -165,12 +165,12 @@ def test_when_too_much_passes_numbers_take_the_place_of_dots(page, shown):
     log = WrittenLog()
     log.publish("Juan")
     board = shown(log)
-    log.scene(busy=True, rates={"published": 2000.0, "delivered": 5990.0, "settled": 5800.0})
-    board.tell()
+    log.snapshot(busy=True, rates={"published": 2000.0, "delivered": 5990.0, "settled": 5800.0})
+    board.flush()
     expect(page.get_by_text("2000 publicados, 5990 entregados, 5800 con ack")).to_be_visible()
     expect(dot(page, "Juan")).to_have_count(0)
-    log.scene()
-    board.tell()
+    log.snapshot()
+    board.flush()
     expect(dot(page, "Juan")).to_have_count(3)
 
 
@@ -179,8 +179,8 @@ def test_a_broker_that_does_not_answer_is_unmistakable(page, shown, broker, word
     log = WrittenLog()
     board = shown(log)
     log.broker = broker
-    log.scene()
-    board.tell()
+    log.snapshot()
+    board.flush()
     expect(page.locator("#broker-state")).to_contain_text(words)
     expect(page.get_by_label("Qué pasa")).to_contain_text(f"El broker está {words}")
 
@@ -194,7 +194,7 @@ def test_each_button_says_what_it_does_and_sends_it(page, shown):
     email = log.start("email", ours=False)
     board = shown(log)
     page.get_by_role("button", name="Preguntar antes").click()
-    for name, order in {
+    for name, request in {
         "Publicar": {"do": "publish", "level": 3, "count": 1, "nombre": "Juan"},
         "Simular fallo": {"do": "fail", "mode": "transient", "count": 1, "consumer": "all"},
         "Arrancar analytics": {"do": "start", "consumer": "analytics"},
@@ -207,23 +207,23 @@ def test_each_button_says_what_it_does_and_sends_it(page, shown):
         "Matar broker": {"do": "broker", "act": "kill"},
     }.items():
         page.get_by_role("button", name=name, exact=True).click()
-        wait_until(lambda: order in board.orders, name)
+        wait_until(lambda: request in board.requests, name)
     expect(page.get_by_text("Hecho.")).to_be_visible()
     board.error = "El broker no es del kit: no se puede matar."
     page.get_by_role("button", name="Matar broker").click()
     expect(page.get_by_role("status").get_by_text(board.error)).to_be_visible()
 
 
-def test_orders_without_an_answer_hold_no_other_up(page, shown):
-    """As those to publish while the broker is frozen."""
+def test_requests_without_an_answer_hold_no_other_up(page, shown):
+    """Requests to publish get no answer while the broker is frozen."""
     board, thawed = shown(WrittenLog()), threading.Event()
     note = board.do
-    board.do = lambda order: note(order) if order["do"] == "broker" else str(thawed.wait())
+    board.do = lambda request: note(request) if request["do"] == "broker" else str(thawed.wait())
     for _ in range(6):
         page.get_by_role("button", name="Publicar").click()
     page.get_by_role("button", name="Congelar broker").click()
     try:
-        wait_until(lambda: board.orders, "the order", timeout=5)
+        wait_until(lambda: board.requests, "the request")
     finally:
         thawed.set()
 
@@ -235,8 +235,8 @@ def test_what_is_new_takes_the_place_of_an_older_answer(page, shown):
     page.get_by_role("button", name="Arrancar email").click()
     expect(page.get_by_role("status").get_by_text(board.answer)).to_be_visible()
     log.notice = "email ha terminado."
-    log.scene()
-    board.tell()
+    log.snapshot()
+    board.flush()
     expect(page.get_by_role("status").get_by_text(log.notice)).to_be_visible()
 
 
@@ -250,14 +250,14 @@ def test_a_button_that_does_not_apply_says_why(page, shown):
     expect(page.get_by_text("se arrancó en una terminal")).to_be_visible()
     page.get_by_role("button", name="Descartar mensajes fallidos").click(force=True)
     expect(page.get_by_text("No hay mensajes fallidos.")).to_be_visible()
-    assert board.orders == []
+    assert board.requests == []
 
 
 def test_a_failure_is_only_offered_for_consumers_that_can_simulate_it(page, shown):
     log = WrittenLog()
     board = shown(log)
-    log.scene(queues=(Queue("coupons"),))
-    board.tell()
+    log.snapshot(queues=(Queue("coupons"),))
+    board.flush()
     expect(box(page, "coupons")).to_be_visible()
     offered = page.get_by_label("Falla en").locator("option").all_inner_texts()
     assert offered == ["todos", *CONSUMERS]
@@ -280,8 +280,8 @@ def test_every_button_has_a_key_of_its_own_that_rests_while_one_types(page, show
     assert page.get_by_role("textbox", name="Nombre").input_value() == "Anapx"
     page.keyboard.press("Escape")
     page.keyboard.press("p")
-    wait_until(lambda: board.orders, "the order")
-    assert board.orders == [{"do": "publish", "level": 3, "count": 1, "nombre": "Anapx"}]
+    wait_until(lambda: board.requests, "the request")
+    assert board.requests == [{"do": "publish", "level": 3, "count": 1, "nombre": "Anapx"}]
 
 
 @pytest.mark.parametrize("name", ["Lucía", "pablo gil"])
@@ -295,8 +295,8 @@ def test_a_name_typed_beside_its_field_does_nothing_and_a_letter_with_enter_acts
     page.keyboard.press("k")
     expect(page.locator("#line")).to_have_text("Enter: Congelar broker.")
     page.keyboard.press("Enter")
-    wait_until(lambda: board.orders, "the order")
-    assert board.orders == [{"do": "broker", "act": "freeze"}]
+    wait_until(lambda: board.requests, "the request")
+    assert board.requests == [{"do": "broker", "act": "freeze"}]
 
 
 def test_the_big_sentence_is_about_the_queue_whose_consumer_was_stopped(page, shown):
@@ -309,7 +309,7 @@ def test_the_big_sentence_is_about_the_queue_whose_consumer_was_stopped(page, sh
         copy = log.publish()["loyalty"]
         log.deliver(copy, loyalty)
         log.ack(copy)
-    board.tell()
+    board.flush()
     was_shown(page, "ack en loyalty")
     expect(dot(page, "loyalty")).to_have_count(0)
     wait_until(lambda: page.evaluate("news._next === null"), "the last sentence")
@@ -337,7 +337,7 @@ def test_what_came_while_the_page_was_hidden_has_its_buttons(page, shown):
     page.evaluate("isHidden = true")
     for _ in range(2):
         log.start("email")
-    board.tell()
+    board.flush()
     wait_until(lambda: page.evaluate("log.latest.scene.programs.length") == 2, "the consumers")
     page.evaluate("isHidden = false; document.dispatchEvent(new Event('visibilitychange'))")
     page.get_by_role("button", name="email 2", exact=True).click()
@@ -355,8 +355,8 @@ def test_dead_letters_are_only_discarded_after_a_question(page, shown):
     page.get_by_role("button", name="Cancelar").click()
     discard.click()
     page.get_by_role("button", name="Sí, borrarlos").click()
-    wait_until(lambda: board.orders, "the order")
-    assert board.orders == [{"do": "discard"}]
+    wait_until(lambda: board.requests, "the request")
+    assert board.requests == [{"do": "discard"}]
 
 
 # ---------------------------------------------------------------- predictions
@@ -370,11 +370,11 @@ def test_the_log_tells_whether_a_prediction_was_right(page, shown, said, verdict
     board = shown(log)
     page.get_by_role("button", name="Matar email").click()
     expect(page.get_by_role("dialog")).to_contain_text("Noa")
-    assert board.orders == []
+    assert board.requests == []
     page.get_by_role("dialog").get_by_role("button", name=said).click()
-    wait_until(lambda: board.orders, "the order")
+    wait_until(lambda: board.requests, "the request")
     log.end(email)
-    board.tell()
+    board.flush()
     found = page.locator("#prediction")
     expect(found).to_contain_text(verdict)
     expect(found).to_contain_text("email murió antes del ack: el broker lo devuelve a email_queue.")
@@ -387,7 +387,7 @@ def test_a_message_that_is_done_before_the_class_answers_is_not_waited_for(page,
     board = shown(log)
     page.get_by_role("button", name="Matar email").click()
     log.ack(copies["email"])
-    board.tell()
+    board.flush()
     wait_until(lambda: page.evaluate("log.latest.copies.size") == 2, "the ack")
     page.get_by_role("dialog").get_by_role("button", name="Se pierde").click()
     expect(page.get_by_text("Hecho.")).to_be_visible()
@@ -404,7 +404,7 @@ def test_an_answer_that_is_pressed_twice_switches_nothing(page, shown, key):
     # It ends there after all: no vote for that may be called wrong.
     expect(page.get_by_role("dialog")).not_to_contain_text("dead_letter_queue")
     page.keyboard.type(key * 2)
-    wait_until(lambda: board.orders, "the order")
+    wait_until(lambda: board.requests, "the request")
     assert page.evaluate("localStorage.length") == 0
 
 
@@ -421,7 +421,7 @@ def test_a_prediction_ends_also_when_the_message_fails_more_often_than_asked(pag
         copy = log.fail(copy)
         if log.copies[copy].state == "waiting":
             log.back(copy, "email")
-    board.tell()
+    board.flush()
     expect(page.locator("#prediction")).to_contain_text(
         "No: ha pasado otra cosa. Acaba en dead_letter_queue.Por qué: email falló 3 veces"
     )
@@ -436,7 +436,7 @@ def test_the_page_remembers_that_it_should_not_ask(page, shown):
     page.reload()
     expect(page.locator("#line")).to_contain_text("Las preguntas están desactivadas")
     page.get_by_role("button", name="Matar email").click()
-    wait_until(lambda: board.orders, "the order")
+    wait_until(lambda: board.requests, "the request")
 
 
 # ---------------------------------------------------------------- time
@@ -448,8 +448,8 @@ def test_a_pause_shows_any_moment_while_the_log_goes_on(page, shown):
     board = shown(log)
     page.get_by_role("button", name="Pausa").click()
     log.publish("Leo")
-    log.scene()
-    board.tell()
+    log.snapshot()
+    board.flush()
     for _ in range(2):
         page.get_by_role("button", name="Paso atrás").click()
     expect(dot(page, "Eva")).to_have_count(2)
@@ -471,8 +471,8 @@ def test_a_lost_connection_is_told_and_comes_back_without_doubled_dots(page, sho
     board.hang_up(True)
     expect(page.get_by_text("Sin conexión con el tablero")).to_be_visible()
     log.publish("Luz")
-    log.scene()
-    board.tell()
+    log.snapshot()
+    board.flush()
     board.hang_up(False)
     expect(dot(page, "Luz")).to_have_count(3)
     expect(dot(page, "Pol")).to_have_count(3)
@@ -483,7 +483,7 @@ def test_a_wrong_or_lost_entry_breaks_nothing(page, shown):
     log = WrittenLog()
     shown(log)
     log.publish("Eva")
-    log.scene()
+    log.snapshot()
     right = [as_json(entry) for entry in log.entries]
     wrong = [
         None,
@@ -525,7 +525,7 @@ def test_a_saved_file_opens_anywhere_plays_again_and_has_no_buttons_that_act(pag
     log = WrittenLog()
     copies = log.publish("Juan")
     log.publish("Eva")
-    log.scene()
+    log.snapshot()
     file = tmp_path / "tablero.html"
     file.write_text(
         saved_page(
@@ -549,7 +549,7 @@ def test_the_end_of_a_saved_file_is_as_it_was_also_much_later(page, tmp_path):
     email, copies = log.start("email"), log.publish("Juan")
     log.deliver(copies["email"], email)
     log.fail(copies["email"])
-    log.scene()
+    log.snapshot()
     file = tmp_path / "tablero.html"
     file.write_text(saved_page(log.entries), encoding="utf-8")
     page.goto(file.as_uri())

@@ -10,13 +10,13 @@ import pytest
 from tests.support.board_client import Page
 from tools.board import log
 from tools.board.log import Log
-from tools.board.server import MAX_BODY, Server
+from tools.board.server import MAX_BODY_BYTES, SOCKET_TIMEOUT_S, Server
 from tools.trace.entries import DONE, HELD, QUEUED, Snapshot, Step, as_json
 
 pytestmark = pytest.mark.any_broker
 
 
-def scene(n: int) -> Snapshot:
+def snapshot(n: int) -> Snapshot:
     return Snapshot(n, float(n), "up", "user_events", (), ())
 
 
@@ -28,7 +28,7 @@ def step(n: int, copy: str = "a", state: str = QUEUED) -> Step:
 
 
 def numbers(found) -> list[int]:
-    return [noted.n for noted in found]
+    return [record.n for record in found]
 
 
 def written(entry: Snapshot | Step) -> dict:
@@ -37,44 +37,51 @@ def written(entry: Snapshot | Step) -> dict:
 
 def test_a_page_that_comes_back_gets_what_it_missed():
     kept = Log()
-    for entry in (scene(1), step(2), step(3), scene(4)):
+    for entry in (snapshot(1), step(2), step(3), snapshot(4)):
         kept.add(entry)
     assert numbers(kept.read()) == [1, 2, 3, 4]
     assert numbers(kept.read(after=2)) == [3, 4]
     assert kept.read(after=4) == []
 
 
-def test_a_log_begins_with_a_scene():
+def test_a_log_begins_with_a_snapshot():
     kept = Log()
-    for entry in (step(1), scene(1), step(2)):
+    for entry in (step(1), snapshot(1), step(2)):
         kept.add(entry)
-    assert [json.loads(noted.text) for noted in kept.read()] == [
-        written(entry) for entry in (scene(1), step(2))
+    assert [json.loads(record.text) for record in kept.read()] == [
+        written(entry) for entry in (snapshot(1), step(2))
     ]
 
 
-def test_a_lasting_notice_of_the_scenes_hides_none_of_the_board():
+def test_a_lasting_notice_of_the_snapshots_hides_none_of_the_board():
     kept = Log()
-    kept.add(replace(scene(1), notice="Sin página de gestión."))
-    kept.add_notice("email ha terminado.")
-    assert kept.scene.notice == "Sin página de gestión. email ha terminado."
-    kept.add_notice("")
-    assert kept.scene.notice == "Sin página de gestión."
+    kept.add(replace(snapshot(1), notice="Sin página de gestión."))
+    kept.set_notice("email ha terminado.")
+    assert kept.snapshot.notice == "Sin página de gestión. email ha terminado."
+    kept.set_notice("")
+    assert kept.snapshot.notice == "Sin página de gestión."
 
 
 def test_a_full_log_still_draws_the_present(monkeypatch):
     """Copy a is in its queue from the start, b was moved on and on, c has left."""
     monkeypatch.setattr(log, "MAX_BYTES", 20_000)
     kept = Log()
-    for entry in (scene(1), step(2, "a"), step(3, "b"), step(4, "c"), scene(5), step(6, "c", DONE)):
+    for entry in (
+        snapshot(1),
+        step(2, "a"),
+        step(3, "b"),
+        step(4, "c"),
+        snapshot(5),
+        step(6, "c", DONE),
+    ):
         kept.add(entry)
     for n in range(7, 1000):
         kept.add(step(n, "b", HELD))
-    found = [json.loads(noted.text) for noted in kept.read()]
-    assert found[0] == written(replace(scene(5), n=0, at=2.0))
+    found = [json.loads(record.text) for record in kept.read()]
+    assert found[0] == written(replace(snapshot(5), n=0, at=2.0))
     assert found[1] == written(step(2, "a"))
     assert {entry["step"]["copy"] for entry in found[2:]} == {"b"}
-    assert sum(len(noted.text) for noted in kept.whole()) < 21_000
+    assert sum(len(record.text) for record in kept.read_all()) < 21_000
     assert numbers(kept.read(after=998)) == [999]
     anew = kept.read(after=500)  # what comes next is no longer there
     assert anew[1:] == kept.read()[1:]
@@ -85,10 +92,10 @@ def test_of_too_many_copies_the_oldest_are_forgotten(monkeypatch):
     monkeypatch.setattr(log, "MAX_BYTES", 20_000)
     monkeypatch.setattr(log, "MAX_COPIES", 10)
     kept = Log()
-    kept.add(scene(1))
+    kept.add(snapshot(1))
     for n in range(2, 1000):
         kept.add(step(n, f"copy-{n}"))
-    found = numbers(kept.whole())
+    found = numbers(kept.read_all())
     assert found[0] == 0
     assert found[1:] == list(range(found[1], 1000))
 
@@ -148,7 +155,7 @@ def test_another_page_cannot_press_a_button(web, page, origin):
         ("POST", "do", b"{}", {"Content_Type": "text/plain"}, 415),
         ("POST", "do", b"{}", {"Content_Length": None}, 411),
         ("POST", "do", b"{}", {"Content_Length": "-2"}, 411),
-        ("POST", "do", b"x" * (MAX_BODY + 1), {}, 413),
+        ("POST", "do", b"x" * (MAX_BODY_BYTES + 1), {}, 413),
         ("POST", "", b"{}", {}, 404),
         ("GET", "do", b"", {}, 404),
         ("GET", "../server.py", b"", {}, 404),
@@ -186,42 +193,38 @@ def test_every_answer_forbids_other_pages_to_use_it(page):
 
 
 def test_several_pages_follow_the_log_each_from_where_it_was(web, page):
-    told = web.log
-    for entry in (scene(1), step(2), step(3)):
-        told.add(entry)
+    for entry in (snapshot(1), step(2), step(3)):
+        web.log.add(entry)
     pages = [
         page.listen(),
         page.listen(after=2),
         page.listen(Last_Event_ID="x"),
         page.listen(after=1, **{"Last-Event-ID": "2"}),
     ]
-    told.add(step(4))
+    web.log.add(step(4))
     assert [each.until(4) for each in pages] == [[1, 2, 3, 4], [3, 4], [1, 2, 3, 4], [3, 4]]
     for each in pages:
         each.close()
 
 
 def test_a_page_that_reads_nothing_holds_no_other_up(web, page):
-    told = web.log
-    told.add(scene(1))
+    web.log.add(snapshot(1))
     dead, alive = page.listen(), page.listen()
     started_at = time.monotonic()
     for n in range(2, 60_000):  # more than the buffers of a connection take
-        told.add(step(n))
+        web.log.add(step(n))
     assert alive.until(59_999)[-1] == 59_999
-    assert time.monotonic() - started_at < 30
+    assert time.monotonic() - started_at < SOCKET_TIMEOUT_S  # which would drop the dead page
     dead.close()
     alive.close()
 
 
-def test_an_entry_is_on_the_page_within_a_moment(web, page):
-    web.log.add(scene(1))
-    stream, waits = page.listen(), []
+def test_an_entry_is_sent_without_waiting_for_later_ones(web, page):
+    """benchmarks/board_latency.py measures how long it takes."""
+    web.log.add(snapshot(1))
+    stream = page.listen()
     stream.until(1)
     for n in range(2, 32):
-        added_at = time.monotonic()
         web.log.add(step(n))
-        stream.until(n)
-        waits.append(time.monotonic() - added_at)
-    assert sorted(waits)[15] < 0.05
+        assert stream.until(n) == [n]
     stream.close()

@@ -1,4 +1,4 @@
-"""The page's side of the board's server: what a browser sends, or somebody who is not the page."""
+"""An HTTP client for the board's server. It sends what a browser would, or invalid requests."""
 
 import http.client
 import json
@@ -11,7 +11,7 @@ TIMEOUT_S = 60
 
 
 class Page:
-    """A page at this address."""
+    """A client of the board at this URL."""
 
     def __init__(self, url: str):
         parts = urlsplit(url)
@@ -25,7 +25,7 @@ class Page:
         path: str = "",
         **headers: str | None,
     ) -> tuple[int, bytes, http.client.HTTPMessage]:
-        """Headers with _ for -; None leaves one out."""
+        """Send a request. In a header's name, _ stands for -. A value of None omits the header."""
         data = body if isinstance(body, bytes) else json.dumps(body).encode()
         given: dict[str, str | None] = {"Host": self.host}
         if method == "POST":
@@ -58,7 +58,7 @@ class Page:
 
 
 class Stream:
-    """The log, as an EventSource reads it. entries: all until now."""
+    """Reads the log as an EventSource does. `entries` holds everything received so far."""
 
     def __init__(self, page: Page, after: int | None, headers: dict[str, str]):
         self.entries: list[dict] = []
@@ -69,9 +69,9 @@ class Stream:
         assert self._answer.headers["Content-Type"] == "text/event-stream"
 
     def next(self) -> list[dict]:
-        """The entries of the next message."""
+        """Wait for the next message, and return its entries."""
         fields, ends_at = {}, time.monotonic() + TIMEOUT_S
-        while "data" not in fields:  # signs of life keep the socket from timing out
+        while "data" not in fields:  # keepalive comments keep the socket from timing out
             assert time.monotonic() < ends_at, f"nothing came after {self.entries[-3:]}"
             while line := self._answer.readline().decode().rstrip("\n"):
                 name, _, value = line.partition(": ")
@@ -83,7 +83,7 @@ class Stream:
         return new
 
     def until(self, n: int) -> list[int]:
-        """The numbers of all entries up to this one."""
+        """Read up to entry `n`, and return the numbers of the entries that were read."""
         found: list[int] = []
         while not found or found[-1] < n:
             found += [entry["n"] for each in self.next() for entry in each.values()]

@@ -12,12 +12,12 @@ from contextlib import contextmanager
 import pytest
 
 from tests.support.waiting import wait_until
-from tools.brokers.install import DRIVER, find_browser, has_driver
+from tools.system.dev_tools import DRIVER, find_browser, has_driver
 
 PROJECTOR = {"width": 1280, "height": 720}
-PATIENCE_MS = 20_000
+TIMEOUT_MS = 20_000
 EMAIL = "Consumidores de email_queue"
-# Each text that is on the page, if only for a moment: what the dots are called, and the sentences.
+# Collects every dot label and sentence that appears on the page, however briefly.
 NOTE_WHAT_IS_SHOWN = """
 window.shown = new Set();
 window.noting = new MutationObserver(() => {
@@ -73,7 +73,7 @@ HOSTILE = [
 
 
 def expect(found):
-    """playwright's own, which waits."""
+    """Return playwright's expect(), whose assertions wait."""
     from playwright.sync_api import expect
 
     return expect(found)
@@ -85,11 +85,11 @@ def chromium() -> Iterator:
     if not (path and has_driver()):
         missing = f"{DRIVER} in this Python" if path else "Chromium on PATH"
         (pytest.fail if os.environ.get("KIT_REQUIRE_BROWSER") else pytest.skip)(
-            f"no {missing}: python kit.py test --yes installs it"
+            f"no {missing}: python kit.py test --all installs it"
         )
     from playwright.sync_api import expect, sync_playwright
 
-    expect.set_options(timeout=PATIENCE_MS)
+    expect.set_options(timeout=TIMEOUT_MS)
     with sync_playwright() as playwright:
         browser = playwright.chromium.launch(executable_path=path)
         yield browser
@@ -102,7 +102,7 @@ def projector(browser) -> Iterator:
     errors: list = []
     context = browser.new_context(viewport=PROJECTOR, locale="es-ES")
     page = context.new_page()
-    page.set_default_timeout(PATIENCE_MS)
+    page.set_default_timeout(TIMEOUT_MS)
     page.add_init_script(NOTE_WHAT_IS_SHOWN)
     page.on("pageerror", errors.append)
     page.on(
@@ -119,7 +119,7 @@ def projector(browser) -> Iterator:
 
 
 def box(page, name: str):
-    """A queue, or the consumers of one."""
+    """Return the region of a queue, or of its consumers."""
     return page.get_by_role("region", name=name, exact=True)
 
 
@@ -140,10 +140,10 @@ def inside(inner, outer) -> bool:
     )
 
 
-def comes_into(page, message: str, place: str) -> None:
+def comes_into(page, message: str, region: str) -> None:
     wait_until(
-        lambda: any(inside(each, box(page, place)) for each in dot(page, message).all()),
-        f"{message} in {place}",
+        lambda: any(inside(each, box(page, region)) for each in dot(page, message).all()),
+        f"{message} in {region}",
     )
 
 

@@ -1,6 +1,6 @@
-"""Logs that are written by hand, and the board's server with one of them: for tests of the page.
+"""Scripted logs, and a board server that serves one, for the tests of the page.
 
-WrittenLog plays a small broker, so that its steps and counts agree, as those of a real one do.
+WrittenLog simulates a small broker, so that its steps and counts agree as those of a real one do.
 """
 
 import threading
@@ -12,7 +12,7 @@ from typing import Any
 from common.exchange import DEAD_LETTER_QUEUE, EXCHANGE, retry_queue
 from ecomarket import CONSUMERS
 from terminal.config import KitError
-from tools.board.log import Log, Noted
+from tools.board.log import Log, Record
 from tools.board.server import Server
 from tools.trace.entries import LEAVING, Entry, Program, Queue, Snapshot, Step
 
@@ -20,7 +20,7 @@ DELAYS_S = (5.0, 30.0, 120.0)
 
 
 class WrittenLog:
-    """Each method adds to `entries` what it says, at the time `at`, which goes on."""
+    """Each method appends to `entries`. Their time is `at`, which advances with each step."""
 
     def __init__(self, at: float | None = None, delays: tuple[float, ...] = DELAYS_S) -> None:
         self.at = at or time.time()
@@ -30,7 +30,7 @@ class WrittenLog:
         self.programs: dict[str, Program] = {}
         self.broker, self.notice, self.rates = "up", "", {}
         self._ids, self._copy_ids = count(0x6705EC63, 7919 * 65537), count(1)
-        self.scene()
+        self.snapshot()
 
     def step(self, copy: str, state: str, place: str, why: str, **more: Any) -> None:
         before = self.copies.get(copy)
@@ -55,7 +55,7 @@ class WrittenLog:
         self.copies[copy] = step
         self.entries.append(step)
 
-    def scene(self, **changes: Any) -> None:
+    def snapshot(self, **changes: Any) -> None:
         standing = [step for step in self.copies.values() if step.state not in LEAVING]
 
         def named(name: str, delay_s: float = 0, retries: tuple[Queue, ...] = ()) -> Queue:
@@ -92,7 +92,7 @@ class WrittenLog:
             **more,
         )
         self.programs[program.id] = program
-        self.scene()
+        self.snapshot()
         return program
 
     def publish(self, name: str = "Juan", **more: Any) -> dict[str, str]:
@@ -140,7 +140,7 @@ class WrittenLog:
         )
 
     def fail(self, copy: str) -> str:
-        """Its next copy waits, or is a dead letter. Return that copy."""
+        """Fail a copy, and return the new one in a retry queue or in the dead letter queue."""
         old = self.copies[copy]
         [program] = [each for each in self.programs.values() if old.place == f"program:{each.id}"]
         message = {
@@ -191,7 +191,7 @@ class WrittenLog:
         )
 
     def end(self, program: Program, gone: str = "") -> None:
-        """What it held returns to its queue. gone: as long as it is still seen."""
+        """End a program and requeue its messages. With `gone`, it stays visible with that text."""
         del self.programs[program.id]
         if gone:
             self.programs[program.id] = replace(program, gone=gone, ours=False)
@@ -205,34 +205,34 @@ class WrittenLog:
                     why=f"{program.name} murió antes del ack: el broker lo devuelve a"
                     f" {program.queue}.",
                 )
-        self.scene()
+        self.snapshot()
 
 
 class WrittenBoard(Server):
-    """The board's own server, with a written log, and with orders that are only noted."""
+    """The board's real server with a scripted log. It records requests and executes none."""
 
     def __init__(self, log: WrittenLog) -> None:
-        self.written, self._told = log, 0
-        self.orders: list[dict[str, Any]] = []
+        self.written, self._flushed = log, 0
+        self.requests: list[dict[str, Any]] = []
         self.answer = "Hecho."
         self.error = ""
-        super().__init__(0, _Log(), self._note)
-        self.tell()
+        super().__init__(0, _Log(), self._record)
+        self.flush()
         threading.Thread(target=self.serve_forever, args=(0.02,), daemon=True).start()
 
-    def tell(self) -> None:
-        """What has been written since."""
-        new = self.written.entries[self._told :]
-        self._told += len(new)
+    def flush(self) -> None:
+        """Send the entries that were written since the last call."""
+        new = self.written.entries[self._flushed :]
+        self._flushed += len(new)
         for entry in new:
             self.log.add(entry)
 
     def hang_up(self, is_off: bool) -> None:
-        """Leave all pages alone, or hear them again."""
+        """Disconnect all pages, or accept them again."""
         self.log.is_off = is_off  # type: ignore[attr-defined]
 
-    def _note(self, order: dict[str, Any]) -> str:
-        self.orders.append(order)
+    def _record(self, request: dict[str, Any]) -> str:
+        self.requests.append(request)
         if self.error:
             raise KitError(self.error)
         return self.answer
@@ -241,8 +241,8 @@ class WrittenBoard(Server):
 class _Log(Log):
     is_off = False
 
-    def read(self, after: int = 0, wait_s: float = 0) -> list[Noted]:
-        for _ in range(round(wait_s / 0.05)):
+    def read(self, after: int = 0, timeout_s: float = 0) -> list[Record]:
+        for _ in range(round(timeout_s / 0.05)):
             if self.is_off:
                 raise ConnectionAbortedError
             if found := super().read(after, 0.05):

@@ -1,1 +1,31 @@
-"""The board: a web page that shows the real broker at work, with buttons that break it."""
+"""The board: a web page that shows the real broker at work, with buttons that break it.
+
+    programs <-> tools/wire/ <-> broker
+                     |
+                     v
+                 tools/trace/ -> log.py -> server.py <-> page/
+                                               |
+                                               v
+          scripts.py, interception.py  <-  actions.py
+
+app.py                    connects the parts; tools/commands/board.py runs it
+interception.py           puts the relay between the programs and the broker
+beginning.py              starts a broker and declares the queues if there are none
+log.py                    stores the trace for the pages that are open
+server.py                 serves the page, the log and the buttons' requests
+validation.py             checks the fields of a request
+actions.py                executes a request
+scripts.py                runs the kit's scripts as child processes
+lessons.py                sets up the broker and the scripts for a lesson step (tools/lessons/)
+classroom.py              lists the students of a class, and shows one student's virtual host
+export.py                 saves the page and a log as one HTML file
+page/                     the HTML, CSS and JavaScript; .ci/eslint/ has their linter
+
+To add a button, put its label, key and request in page/acts.js, and its handler in actions.Actions.
+The two forms that publish are in page/index.html and page/buttons.js. List the key in
+docs/tablero.md.
+
+To add an explanation of what happens to a message, write a function in tools/trace/sentences.py.
+Call it where the copy changes state: in publishing.py, in deliveries.py (which includes acks), or
+in inference.py (what the broker does by itself).
+"""

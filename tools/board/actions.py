@@ -1,6 +1,7 @@
-"""What the buttons of the page do, to real programs and to the broker. Each answers in a sentence.
+"""Execute the requests of the page's buttons, on real programs and on the real broker.
 
-Many threads call do(): who waits for its answer holds no other up.
+Each request runs in its own thread, so a slow one does not block the others. Each returns one
+sentence for the page.
 """
 
 import json
@@ -8,7 +9,8 @@ import re
 import threading
 import time
 import unicodedata
-from collections.abc import Callable, Collection, Mapping
+from collections import Counter
+from collections.abc import Callable, Mapping
 from concurrent.futures import Future
 from types import MappingProxyType
 from typing import Any
@@ -16,27 +18,34 @@ from typing import Any
 from ecomarket import CONSUMERS
 from ecomarket.formats.fields import BAD_NAME, NAME
 from simulate_fail_publisher import MODES
-from terminal.cli import EXIT_BAD_CONFIG, EXIT_BAD_DATA, EXIT_USAGE
+from terminal.cli import EXIT_BAD_CONFIG, EXIT_BAD_DATA
 from terminal.config import KitError
 from tools.board.log import Log
-from tools.board.scripts import STOP_S, Script, Scripts
+from tools.board.scripts import STOP_TIMEOUT_S, ScriptRun, Scripts
+from tools.board.validation import (
+    MAX_EVENTS,
+    InvalidRequest,
+    Request,
+    RequestHandler,
+    choice,
+    event_count,
+    integer_flag,
+)
 from tools.system.launcher import PAUSES_S
 from tools.trace.clients import Process
 
-DOUBLE_CLICK_S = 0.5  # what Windows takes for one
-START_S = 20  # until a consumer says something
-SURVIVES_S = 0.5  # the first event may kill it
-TROUBLE_S = 1  # until one that says what is wrong has ended
-SLOW_S = 30  # of the simulated failure: time to ask the class, and to kill the consumer
-MAX_EVENTS = 100_000  # of one click
-RATES = [half / 2 for half in range(21)]  # events a second, of the slider
-SCRIPTS = {
+DOUBLE_CLICK_S = 0.5  # the default of Windows
+START_TIMEOUT_S = 20  # for the first line of a consumer
+START_GRACE_S = 0.5  # how long a new consumer is watched, in case it exits at once
+SLOW_FAILURE_S = 30  # long enough to ask the class a question and then kill the consumer
+RATES = [half / 2 for half in range(21)]  # the values of the slider, in events per second
+CONSUMER_SCRIPTS = {
     "email": "email_consumer_simple",
     "loyalty": "loyalty_consumer_simple",
     "analytics": "analytics_consumer",
 }
-LISTENS = ": escucha "  # in the line that a consumer prints once it consumes
-OUTCOMES = {  # of events and of dead letters; lo: one, or many
+# By the `outcome` of a --json line. {lo} is the pronoun: "lo" for one message, "los" for several.
+OUTCOME_TEXTS = {
     "sent": "no se pide confirmación",
     "confirmed": "el broker {lo} confirmó",
     "returned": "ninguna cola {lo} recibe",
@@ -47,7 +56,7 @@ OUTCOMES = {  # of events and of dead letters; lo: one, or many
     "refused": "dead_letter_queue {lo} conserva, porque su cola falta o está llena",
     "unknown_queue": "dead_letter_queue {lo} conserva, porque no se sabe de qué cola vino",
 }
-BROKER = {
+BROKER_REPLIES = {
     "restart": "El broker se ha reiniciado.",
     "kill": "El broker ha muerto de golpe.",
     "start": "El broker está en marcha.",
@@ -56,249 +65,258 @@ BROKER = {
 }
 
 
-class WrongRequest(KitError):
-    """No button asks for this."""
-
-    exit_code = EXIT_USAGE
-
-
-class Unsure(KitError):
-    """What the order would delete. The page asks, and sends it again with "sure"."""
-
-
 class Actions:
-    """find: a program, by its id on the page. cut: closes a connection, by its number. act: does
-    one of BROKER to the broker. more: other actions, by name."""
+    """Dispatches each request by its "do" field.
+
+    find_program(id) returns the program that has this id on the page.
+    is_consuming(pid) returns whether that process consumes from a queue.
+    cut_connection(number) drops a connection that passes through the relay.
+    control_broker(operation) performs one of the operations in BROKER_REPLIES.
+    extra_handlers adds handlers for other values of "do"."""
 
     def __init__(
         self,
         log: Log,
         scripts: Scripts,
-        find: Callable[[str], Process | None],
-        cut: Callable[[int], None],
-        act: Callable[[str], None],
-        more: Mapping[str, Callable[[dict[str, Any]], str]] = MappingProxyType({}),
-    ):
-        self._log, self._scripts, self._find, self._cut = log, scripts, find, cut
-        self._act, self._one_act = act, threading.Lock()
-        self._actions = {
+        *,
+        find_program: Callable[[str], Process | None],
+        is_consuming: Callable[[int], bool],
+        cut_connection: Callable[[int], None],
+        control_broker: Callable[[str], None],
+        extra_handlers: Mapping[str, RequestHandler] = MappingProxyType({}),
+    ) -> None:
+        self._log, self._scripts = log, scripts
+        self._find_program, self._is_consuming = find_program, is_consuming
+        self._cut_connection, self._control_broker = cut_connection, control_broker
+        self._handlers: dict[str, RequestHandler] = {
             "publish": self._publish,
-            "fail": self._fail,
+            "fail": self._publish_failure,
             "replay": self._replay,
             "discard": self._discard,
             "start": self._start,
             "stop": self._stop,
             "kill": self._kill,
-            "slow": self._slow,
-            "fast": self._fast,
-            "cut": self._cut_off,
-            "broker": self._break,
-            "rate": self._keep_publishing,
-            **more,
+            "slow": self._slow_down,
+            "fast": self._speed_up,
+            "cut": self._disconnect,
+            "broker": self._operate_broker,
+            "rate": self._set_rate,
+            **extra_handlers,
         }
-        self._stream, self._one_stream = list[Script](), threading.Lock()  # the slider's publisher
-        self._clicks: dict[str, tuple[float, Future[str]]] = {}  # the last ones
-        self._clicks_lock = threading.Lock()
+        self._broker_lock = threading.Lock()
+        self._rate_publisher: ScriptRun | None = None  # controlled by the slider
+        self._rate_lock = threading.Lock()
+        # The time and the reply of each recent request, by its JSON text
+        self._recent: dict[str, tuple[float, Future[str]]] = {}
+        self._recent_lock = threading.Lock()
 
-    def do(self, request: dict[str, Any]) -> str:
-        """The same request again within DOUBLE_CLICK_S is a double click: it does nothing, and gets
-        the first one's answer. Raises KitError."""
-        now, click = time.monotonic(), json.dumps(request, sort_keys=True)
-        with self._clicks_lock:
-            self._clicks = {
-                click: (at, answer)
-                for click, (at, answer) in self._clicks.items()
+    def do(self, request: Request) -> str:
+        """Execute a request and return the reply. Raises KitError.
+
+        An identical request within DOUBLE_CLICK_S is a double click. It is not executed, and gets
+        the reply of the first one."""
+        now, key = time.monotonic(), json.dumps(request, sort_keys=True)
+        with self._recent_lock:
+            self._recent = {
+                text: (at, reply)
+                for text, (at, reply) in self._recent.items()
                 if now - at < DOUBLE_CLICK_S
             }
-            is_first = click not in self._clicks
-            _, answer = self._clicks.setdefault(click, (now, Future()))
+            is_first = key not in self._recent
+            _, reply = self._recent.setdefault(key, (now, Future()))
         if is_first:
             try:
-                answer.set_result(self._actions[_one_of(request, "do", self._actions)](request))
+                reply.set_result(self._handlers[choice(request, "do", self._handlers)](request))
             except BaseException as error:
-                answer.set_exception(error)
-        return answer.result()
+                reply.set_exception(error)
+        return reply.result()
 
-    # ------------------------------------------------------------ publishing
+    # ------------------------------------------------------------ events and dead letters
 
-    def _publish(self, request: dict[str, Any]) -> str:
-        level, count = _one_of(request, "level", (1, 2, 3)), _count(request)
+    def _publish(self, request: Request) -> str:
+        level, count = choice(request, "level", (1, 2, 3)), event_count(request)
         nombre = request.get("nombre")
         if not isinstance(nombre, str) or not NAME.fullmatch(nombre):
-            raise WrongRequest(f"{BAD_NAME}.")
-        # With =, also a name that begins with a dash is one.
-        return self._run(
-            f"{_events(count)} con el nivel {level}",
-            count,
+            raise InvalidRequest(f"{BAD_NAME}.")
+        # The form --flag=value also accepts a name that begins with a dash.
+        outcomes = self._run_to_completion(
             "events_publisher_levels",
             f"--level={level}",
             f"--count={count}",
             f"--nombre={nombre}",
-            f"--email={email_of(nombre)}",
+            f"--email={_email_for(nombre)}",
         )
+        return f"{_events(count)} con el nivel {level}: {_describe(outcomes, count)}."
 
-    def _fail(self, request: dict[str, Any]) -> str:
-        mode, count = _one_of(request, "mode", MODES), _count(request)
-        consumer = _one_of({"consumer": "all"} | request, "consumer", (*CONSUMERS, "all"))
-        more = [f"--seconds={SLOW_S}"] if mode == "slow" else _flag(request, "times")
-        return self._run(
-            f"{_events(count)} con un fallo simulado",
-            count,
+    def _publish_failure(self, request: Request) -> str:
+        mode, count = choice(request, "mode", MODES), event_count(request)
+        consumer = choice(request, "consumer", (*CONSUMERS, "all"), default="all")
+        if mode == "slow":
+            mode_flags = [f"--seconds={SLOW_FAILURE_S}"]
+        else:
+            mode_flags = integer_flag(request, "times")
+        outcomes = self._run_to_completion(
             "simulate_fail_publisher",
             f"--mode={mode}",
             f"--count={count}",
             f"--consumer={consumer}",
-            *more,
+            *mode_flags,
         )
+        return f"{_events(count)} con un fallo simulado: {_describe(outcomes, count)}."
 
-    def _keep_publishing(self, request: dict[str, Any]) -> str:
-        """With "times", each event fails so often in "consumer"."""
+    def _set_rate(self, request: Request) -> str:
+        """Publish continuously at the given rate, or stop publishing if it is 0.
+
+        If the request has "times", each event fails that many times in "consumer"."""
         rate = request.get("rate")
         if type(rate) not in (int, float) or rate not in RATES:
-            raise WrongRequest(f"El ritmo va de 0 a {RATES[-1]:g} eventos por segundo.")
+            raise InvalidRequest(f"El ritmo va de 0 a {RATES[-1]:g} eventos por segundo.")
         command = ["events_publisher_levels", "--level=3", "--nombre=Eva", "--email=eva@eco.com"]
         if "times" in request:
             command = [
                 "simulate_fail_publisher",
                 "--mode=flaky",
-                *_flag(request, "times"),
-                f"--consumer={_one_of(request, 'consumer', CONSUMERS)}",
+                *integer_flag(request, "times"),
+                f"--consumer={choice(request, 'consumer', CONSUMERS)}",
             ]
-        with self._one_stream:
-            self._scripts.end(self._stream)
-            confirmed = sum(script.outcomes["confirmed"] for script in self._stream)
-            self._stream.clear()
+        with self._rate_lock:
+            confirmed = 0
+            if self._rate_publisher:
+                self._scripts.stop([self._rate_publisher])
+                confirmed = self._rate_publisher.outcomes["confirmed"]
+                self._rate_publisher = None
             if not rate:
                 return f"Ya no se publica. Eventos que confirmó el broker: {confirmed}."
-            self._stream.append(
-                self._scripts.start(*command, "--json", f"--rate={rate}", f"--count={MAX_EVENTS}")
+            self._rate_publisher = self._scripts.start(
+                *command, "--json", f"--rate={rate}", f"--count={MAX_EVENTS}"
             )
         return f"Eventos por segundo: {rate:g}".replace(".", ",") + "."
 
-    def _replay(self, _: dict[str, Any]) -> str:
-        return self._run("", 0, "dead_letter_consumer", "--replay")
+    def _replay(self, _: Request) -> str:
+        return self._process_dead_letters("--replay")
 
-    def _discard(self, _: dict[str, Any]) -> str:
-        return self._run("", 0, "dead_letter_consumer", "--discard", "--yes")
+    def _discard(self, _: Request) -> str:
+        return self._process_dead_letters("--discard", "--yes")
 
-    def _run(self, subject: str, count: int, script: str, *arguments: str) -> str:
-        """Run a script to its end. count: of the events that it publishes; 0 for dead letters."""
-        if self._log.scene and self._log.scene.broker == "down":
-            raise KitError("El broker está parado. Arráncalo antes.")
-        ended = self._scripts.start(script, "--json", *arguments)
-        code, outcomes = ended.wait(), ended.outcomes
-        if code and outcomes.keys() == {"sent"}:  # the connection broke: nobody knows what arrived
-            raise KitError(ended.last_line)
-        if code in (EXIT_BAD_CONFIG, EXIT_BAD_DATA) and ended.last_line:  # it says what was refused
-            raise KitError(ended.last_line)
-        if not outcomes and (code or subject):
-            raise KitError(ended.last_line or f"{script}.py terminó sin decir nada.")
-        if not outcomes:
+    def _process_dead_letters(self, *flags: str) -> str:
+        outcomes = self._run_to_completion("dead_letter_consumer", *flags, allow_empty=True)
+        count = outcomes.total()
+        if not count:
             return "No hay mensajes fallidos."
-        count = count or outcomes.total()
-        if not subject:
-            subject = "Un mensaje fallido" if count == 1 else f"{count} mensajes fallidos"
-        shown = [
-            OUTCOMES.get(outcome, outcome).format(lo="lo" if count == 1 else "los")
-            + f" ({number})" * (len(outcomes) > 1)
-            for outcome, number in outcomes.items()
-        ]
-        return f"{subject}: {'; '.join(shown)}."
+        subject = "Un mensaje fallido" if count == 1 else f"{count} mensajes fallidos"
+        return f"{subject}: {_describe(outcomes, count)}."
+
+    def _run_to_completion(self, name: str, *flags: str, allow_empty: bool = False) -> Counter[str]:
+        """Run a script with --json, and return how many messages had each outcome.
+
+        Raises KitError with the script's last line if the outcomes do not explain what happened.
+        With `allow_empty`, a script that succeeds without any outcome is not an error."""
+        if self._log.snapshot and self._log.snapshot.broker == "down":
+            raise KitError("El broker está parado. Arráncalo antes.")
+        run = self._scripts.start(name, "--json", *flags)
+        exit_code = run.wait()
+        if exit_code and run.outcomes.keys() == {"sent"}:
+            # The connection was lost, and without confirms it is unknown which events arrived.
+            raise KitError(run.last_line)
+        if exit_code in (EXIT_BAD_CONFIG, EXIT_BAD_DATA) and run.last_line:
+            raise KitError(run.last_line)  # the line names what was refused
+        if not run.outcomes and (exit_code or not allow_empty):
+            raise KitError(run.last_line or f"{name}.py terminó sin decir nada.")
+        return run.outcomes
 
     # ------------------------------------------------------------ programs
 
-    def _start(self, request: dict[str, Any]) -> str:
-        name = _one_of(request, "consumer", SCRIPTS)
-        pace = _one_of({"pace": "fast"} | request, "pace", PAUSES_S)
-        script = self._scripts.start(*consumer_command(request))
-        self._scripts.set_pace(script, pace)
-        script.wait_for_a_line(START_S)
-        listens = LISTENS in script.first_line
-        if script.wait(SURVIVES_S if listens else TROUBLE_S) is not None:
-            raise KitError(f"{name} terminó nada más arrancar: {script.last_line}")
-        return f"{name} está en marcha. {'' if listens else script.last_line}".strip()
+    def _start(self, request: Request) -> str:
+        name = choice(request, "consumer", CONSUMER_SCRIPTS)
+        pace = choice(request, "pace", PAUSES_S, default="fast")
+        run = self._scripts.start(*consumer_command(request))
+        self._scripts.set_pace(run, pace)
+        run.wait_for_output(START_TIMEOUT_S)
+        run.wait(START_GRACE_S)  # its first event may crash it
+        if not self._is_consuming(run.script.script_pid):
+            run.wait(START_GRACE_S)  # it has reported a problem, and may be about to exit
+        if run.has_exited:
+            raise KitError(f"{name} terminó nada más arrancar: {run.last_line}")
+        if self._is_consuming(run.script.script_pid):
+            return f"{name} está en marcha."
+        return f"{name} está en marcha. {run.last_line}".strip()
 
-    def _stop(self, request: dict[str, Any]) -> str:
-        name, script = self._ours(request)
-        script.stop()
-        if script.wait(STOP_S) is None:
-            return f"{name} termina lo que tiene en curso."
-        return f"{name} ha terminado bien. {script.last_line}"
+    def _stop(self, request: Request) -> str:
+        program, run = self._own_program(request)
+        run.stop()
+        if run.wait(STOP_TIMEOUT_S) is None:
+            return f"{program.name} termina lo que tiene en curso."
+        return f"{program.name} ha terminado bien. {run.last_line}"
 
-    def _kill(self, request: dict[str, Any]) -> str:
-        name, script = self._ours(request)
-        what_returns = self._what_returns(request)
-        script.kill()
-        script.wait(STOP_S)
-        return f"{name} ha muerto de golpe: {what_returns}."
+    def _kill(self, request: Request) -> str:
+        program, run = self._own_program(request)
+        unacked = self._describe_unacked(program)
+        run.kill()
+        return f"{program.name} ha muerto de golpe: {unacked}."
 
-    def _slow(self, request: dict[str, Any]) -> str:
-        name, script = self._ours(request)
-        self._scripts.set_pace(script, "slow")
-        return f"{name} tarda ahora un segundo más con cada evento."
+    def _slow_down(self, request: Request) -> str:
+        program, run = self._own_program(request)
+        self._scripts.set_pace(run, "slow")
+        return f"{program.name} tarda ahora un segundo más con cada evento."
 
-    def _fast(self, request: dict[str, Any]) -> str:
-        name, script = self._ours(request)
-        self._scripts.set_pace(script, "fast")
-        return f"{name} trabaja otra vez tan deprisa como puede."
+    def _speed_up(self, request: Request) -> str:
+        program, run = self._own_program(request)
+        self._scripts.set_pace(run, "fast")
+        return f"{program.name} trabaja otra vez tan deprisa como puede."
 
-    def _cut_off(self, request: dict[str, Any]) -> str:
-        name, program = self._program(request)
+    def _disconnect(self, request: Request) -> str:
+        program = self._program(request)
         if not program.open:
-            raise KitError(f"{name} no está conectado ahora.")
-        what_returns = self._what_returns(request)
-        for number in list(program.open):
-            self._cut(number)
-        return f"La conexión de {name} está cortada: {what_returns}."
+            raise KitError(f"{program.name} no está conectado ahora.")
+        unacked = self._describe_unacked(program)
+        for connection in list(program.open):
+            self._cut_connection(connection)
+        return f"La conexión de {program.name} está cortada: {unacked}."
 
-    def _what_returns(self, request: dict[str, Any]) -> str:
-        _, program = self._program(request)
-        scene = self._log.scene
+    def _describe_unacked(self, program: Process) -> str:
+        """Describe what happens to the program's unacked messages when it loses its connection."""
+        snapshot = self._log.snapshot
         if (
-            scene
-            and not scene.busy
-            and not any(queue.unacked for queue in scene.queues if queue.name == program.queue)
+            snapshot
+            and not snapshot.busy
+            and not any(queue.unacked for queue in snapshot.queues if queue.name == program.queue)
         ):
             return "no tenía nada sin ack"
         return "lo que tenía sin ack vuelve a su cola"
 
-    def _program(self, request: dict[str, Any]) -> tuple[str, Process]:
-        program = self._find(str(request.get("program")))
+    def _program(self, request: Request) -> Process:
+        program = self._find_program(str(request.get("program")))
         if not program:
             raise KitError("Ese programa ya no está.")
-        return program.name, program
+        return program
 
-    def _ours(self, request: dict[str, Any]) -> tuple[str, Script]:
-        name, program = self._program(request)
-        script = self._scripts.get(program.pid)
-        if not script:
+    def _own_program(self, request: Request) -> tuple[Process, ScriptRun]:
+        """Return the requested program. Raises KitError unless the board started it."""
+        program = self._program(request)
+        run = self._scripts.get(program.pid)
+        if not run:
             raise KitError(
-                f"{name} no lo arrancó el tablero: desde aquí solo se puede cortar su conexión."
+                f"{program.name} no lo arrancó el tablero: desde aquí solo se puede cortar su"
+                " conexión."
             )
-        return name, script
+        return program, run
 
     # ------------------------------------------------------------ the broker
 
-    def _break(self, request: dict[str, Any]) -> str:
-        act = _one_of(request, "act", BROKER)
-        with self._one_act:
-            self._act(act)
-        return BROKER[act]
+    def _operate_broker(self, request: Request) -> str:
+        operation = choice(request, "act", BROKER_REPLIES)
+        with self._broker_lock:
+            self._control_broker(operation)
+        return BROKER_REPLIES[operation]
 
 
-def consumer_command(request: dict[str, Any]) -> tuple[str, ...]:
-    return SCRIPTS[request["consumer"]], *_flag(request, "prefetch")
+def consumer_command(request: Mapping[str, Any]) -> tuple[str, ...]:
+    """Return the script and the arguments for a request, or a lesson's action, to start one."""
+    return CONSUMER_SCRIPTS[request["consumer"]], *integer_flag(request, "prefetch")
 
 
-def _flag(request: dict[str, Any], name: str) -> list[str]:
-    """For a number that the request may have. The script checks its range."""
-    if type(request.get(name, 0)) is not int:
-        raise WrongRequest(f"El valor de {name} tiene que ser un número entero.")
-    return [f"--{name}={request[name]}"] if name in request else []
-
-
-def email_of(nombre: str) -> str:
-    """An address that an event may carry, whatever the name is."""
+def _email_for(nombre: str) -> str:
+    """Derive a valid e-mail address from any name."""
     letters = unicodedata.normalize("NFKD", nombre).encode("ascii", "ignore").decode().lower()
     return f"{re.sub('[^a-z0-9]', '', letters)[:40] or 'usuario'}@eco.com"
 
@@ -307,18 +325,11 @@ def _events(count: int) -> str:
     return "Un evento" if count == 1 else f"{count} eventos"
 
 
-def _count(request: dict[str, Any]) -> int:
-    count = request.get("count", 1)
-    if type(count) is not int or not 1 <= count <= MAX_EVENTS:
-        raise WrongRequest(f"El número de eventos va de 1 a {MAX_EVENTS}.")
-    return count
-
-
-def _one_of(request: dict[str, Any], name: str, choices: Collection[Any]) -> Any:
-    value = request.get(name)
-    if type(value) not in (str, int) or value not in choices:
-        raise WrongRequest(
-            f"El tablero no conoce ese valor de {name}. Vale uno de estos:"
-            f" {', '.join(map(str, choices))}."
-        )
-    return value
+def _describe(outcomes: Counter[str], message_count: int) -> str:
+    """Describe the outcomes. If there are several kinds, add how many messages had each."""
+    pronoun = "lo" if message_count == 1 else "los"
+    parts = []
+    for outcome, count in outcomes.items():
+        text = OUTCOME_TEXTS.get(outcome, outcome).format(lo=pronoun)
+        parts.append(f"{text} ({count})" if len(outcomes) > 1 else text)
+    return "; ".join(parts)

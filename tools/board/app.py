@@ -1,28 +1,32 @@
-"""The parts of the board, put together: from the wire to the log, from the buttons to the programs.
+"""Connect the parts of the board: wire events to the log, and requests to scripts and the broker.
 
-It works without a broker, too: then the page says so, until there is one."""
+The board also runs without a broker. The page then shows a notice until one appears.
+"""
 
+import math
 import threading
 import time
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import replace
-from typing import Any, TypeVar
+from typing import TypeVar
 
 from terminal import config, console
 from common.exchange import EXCHANGE
 from terminal.problems import sentence
 from terminal.windows import as_typed_here
-from tools.board.actions import SCRIPTS, Actions
+from tools.board.actions import CONSUMER_SCRIPTS, Actions
 from tools.board.beginning import create_queues, start_broker
 from tools.board.classroom import Students
 from tools.board.interception import Interception, find
 from tools.board.lessons import Lessons
 from tools.board.log import Log
-from tools.board.scripts import Script, Scripts
+from tools.board.scripts import ScriptRun, Scripts
+from tools.board.validation import Request
 from tools.brokers import service
 from tools.brokers.discovery import NoBroker, answers
 from tools.brokers.node import kept_node
+from tools.system.wait import wait_until
 from tools.trace.clients import Process, Processes
 from tools.trace.entries import Entry, Snapshot
 from tools.trace.live import LiveTracker
@@ -31,116 +35,174 @@ from tools.wire.events import Opened, WireEvent
 from tools.wire.relay import Relay
 
 POLL_S = 0.1
-NEWS_S = 15  # how long the page tells why a consumer has ended
-SEEN_S = 10  # until the board stands in front of a broker that it has started
+EXIT_NOTICE_S = 15  # how long the page shows why a consumer exited
+ATTACH_TIMEOUT_S = 10  # for the board to attach to a broker that it has started
+SEEN_S = ATTACH_TIMEOUT_S  # TEMPORARY ALIAS
 NO_BROKER = as_typed_here(
     "No hay ningún broker. Arráncalo en la página o con python kit.py broker up."
 )
-# These connect again by themselves after a loss. Of the last two only the views do, and what else
-# they can be asked for is done sooner than VIEW_S.
-CONSUMERS = {f"{script}.py" for script in SCRIPTS.values()}
-VIEWS = {"dead_letter_consumer.py", "setup_queues.py"}
-VIEW_S = 3
+# These scripts reconnect by themselves when they lose their connection.
+RECONNECTING_SCRIPTS = {f"{script}.py" for script in CONSUMER_SCRIPTS.values()}
+# These reconnect only while they show a live view. Their other commands take less than COMMAND_S.
+VIEW_SCRIPTS = {"dead_letter_consumer.py", "setup_queues.py"}
+COMMAND_S = 3
 
-Answer = TypeVar("Answer")
+T = TypeVar("T")
 
 
 class Board:
-    """yes: it may install RabbitMQ, and use a broker that the kit did not start, without asking."""
+    """The application behind the page.
+
+    With `yes`, it does not ask before it installs RabbitMQ or uses a broker that the kit did not
+    start."""
 
     def __init__(self, yes: bool) -> None:
         self._yes = yes
+        self._configured_urls = config.load().urls  # where a broker may appear later
+        self.interception: Interception | None = None  # None until there is a broker
+        self._broker_start_lock = threading.Lock()
+        self._has_started_broker = False
+
         self.log = Log()
-        self.place: Interception | None = None
-        self._starting = threading.Lock()  # a broker
-        self._started_broker = False
-        self._story: LiveTracker | None = None
-        self._standing, self._hearing = Standing(), threading.Lock()  # for the next story
-        self.students = Students(self.log, lambda: self.place, self._show)
-        self._urls = config.load().urls  # of a broker that may come
-        self._notice = ""  # the last one
-        self._news, self._news_until = "", 0.0
-        self._ours, self._slow = set[int](), set[int]()
-        self._settings: dict[str, str] = {}  # of the programs that it starts
-        self._scripts = Scripts(self._ours, self._slow, self._settings, self._died)
-        self._relay = Relay(self._heard)
-        self.lessons = Lessons(self.log, self._scripts, self._running_broker)
+        self._notice = ""  # the one that is shown
+        self._exit_notice, self._exit_notice_until = "", 0.0
+
+        self._tracker: LiveTracker | None = None  # of the virtual host that is shown
+        self._standing = Standing()  # the state of all virtual hosts, replayed to a new tracker
+        self._events_lock = threading.Lock()
+        self._relay = Relay(self._handle_event)
+
+        self._scripts = Scripts(self._handle_unexpected_exit)
+        self.students = Students(self.log, lambda: self.interception, self._track)
+        self.lessons = Lessons(self.log, self._scripts, self._ensure_broker)
         self._actions = Actions(
             self.log,
             self._scripts,
-            self._find,
-            self._relay.cut,
-            self._act,
-            self.students.actions | self.lessons.actions,
+            find_program=self._find_program,
+            is_consuming=self._is_consuming,
+            cut_connection=self._relay.cut,
+            control_broker=self._control_broker,
+            extra_handlers=self.students.actions | self.lessons.handlers,
         )
 
     def open(self) -> None:
-        """Find a broker, or start one. Raises KitError."""
+        """Attach to a running broker, or start one. Raises KitError."""
         try:
-            self._stand(find(self._yes))
+            self._attach(find(self._yes))
         except NoBroker:
-            with suppress(config.KitError):  # the terminal has said why not
+            with suppress(config.KitError):  # the reason has been printed
                 self._start_broker()
-            self.look_for_broker()
+            self.attach_if_running()
 
-    # ------------------------------------------------------------ while it runs
+    def do(self, request: Request) -> str:
+        """Execute a button's request, and return the reply. Raises KitError."""
+        return self._actions.do(self.lessons.on_request(request))
 
-    def do(self, request: dict[str, Any]) -> str:
-        """What a button asks for. Raises KitError."""
-        return self._actions.do(self.lessons.pressed(request))
+    def refresh(self) -> None:
+        """Update the notice or, without a broker, check whether one has appeared.
 
-    def look_for_broker(self) -> None:
-        """Stand in front of it, if there is one. Raises KitError."""
+        Call it periodically. Raises KitError."""
+        if self.interception:
+            if relay_notice := self._call_relay(self._relay.notice):
+                self._show_notice(relay_notice)
+            elif time.monotonic() < self._exit_notice_until:
+                self._show_notice(self._exit_notice)
+            else:
+                self._show_notice(self.interception.notice)
+        else:
+            node = kept_node()
+            if any(map(answers, (*self._configured_urls, *([node.url] if node else [])))):
+                self._yes = True  # a user who has just started a broker wants the board to use it
+                self.attach_if_running()
+
+    # ------------------------------------------------------------ the broker
+
+    def attach_if_running(self) -> None:
+        """Attach to a running broker, or show that there is none. Raises KitError."""
         try:
-            self._stand(find(self._yes))
+            self._attach(find(self._yes))
         except NoBroker:
             self.log.add(Snapshot(0, time.time(), "down", EXCHANGE, (), ()))
             self._show_notice(NO_BROKER)
 
-    def _stand(self, place: Interception) -> None:
-        settings = _settings_of(place)
-        self._show(settings, place.programs_url)
-        place.stand(self._relay, self._heard)
-        console.print_line(f"Broker: {place.description}.")
+    def _attach(self, interception: Interception) -> None:
+        """Put the relay between the programs and the broker, and start tracking."""
+        settings = _broker_settings(interception)
+        self._track(settings, interception.programs_url)
+        interception.stand(self._relay, self._handle_event)
+        console.print_line(f"Broker: {interception.description}.")
         create_queues(settings)
-        self.place = place
-        self.look_around()
+        self.interception = interception
+        self.refresh()
 
-    def _show(self, settings: config.Settings, programs_url: str) -> None:
-        """Tell the story of the vhost of settings.url from now on. programs_url: for the programs
-        that the buttons start, which belong there."""
-        with self._hearing:
-            if self._story:
-                self._story.close()
-                self.log.begin_anew()
-            self._story = LiveTracker(settings, self._tell)
-            self._story.picture.ours, self._story.picture.slow = self._ours, self._slow
-            for move in self._standing.moves():
-                self._story.heard(move)
-        self._settings["RABBITMQ_URL"] = programs_url
+    def _control_broker(self, operation: str) -> None:
+        """Call the method of Interception with this name. Without a broker, only "start" works."""
+        if self.interception:
+            getattr(self.interception, operation)()
+        elif operation == "start":
+            self._start_broker()
+            wait_until(lambda: self.interception, ATTACH_TIMEOUT_S)  # refresh() attaches to it
+        else:
+            raise config.KitError(NO_BROKER)
 
-    def _tell(self, entry: Entry) -> None:
+    def _start_broker(self) -> None:
+        with self._broker_start_lock:
+            # A broker that was just started in a terminal must outlive the board.
+            was_running = service.is_up()
+            start_broker(self._yes)
+            self._has_started_broker = self._has_started_broker or not was_running
+
+    def _ensure_broker(self) -> config.Settings:
+        """Start or thaw the broker for a lesson, and return its settings. Raises KitError."""
+        if self.students.watched:
+            raise config.KitError("Las lecciones son para tu vhost: pulsa «Ver al profesor».")
+        if self.log.snapshot and self.log.snapshot.broker != "up":
+            self._control_broker("thaw" if self.log.snapshot.broker == "frozen" else "start")
+        if not self.interception:
+            raise config.KitError(NO_BROKER)
+        return _broker_settings(self.interception)
+
+    # ------------------------------------------------------------ tracking
+
+    def _track(self, settings: config.Settings, programs_url: str) -> None:
+        """Show the virtual host of `settings` from now on.
+
+        Scripts that the buttons start connect to `programs_url`, which is the same virtual host
+        reached through the relay."""
+        with self._events_lock:
+            if self._tracker:
+                self._tracker.close()
+                self.log.reset()
+            self._tracker = LiveTracker(settings, self._handle_entry)
+            self._tracker.picture.ours = self._scripts.pids
+            self._tracker.picture.slow = self._scripts.slow_pids
+            for event in self._standing.moves():
+                self._tracker.heard(event)
+        self._scripts.environment["RABBITMQ_URL"] = programs_url
+
+    def _handle_event(self, event: WireEvent) -> None:
+        with self._events_lock:
+            self._standing.heard(event)
+            if self._tracker:
+                self._tracker.heard(event)
+
+    def _handle_entry(self, entry: Entry) -> None:
         self.log.add(entry)
         if not self.students.watched:
             self.lessons.handle(entry)
 
-    def look_around(self) -> None:
-        """Say what somebody has to know or to do; without a broker, look whether there is one.
-        Raises KitError."""
-        if self.place:
-            is_full = self._ask(self._relay.notice)
-            is_new = time.monotonic() < self._news_until
-            self._show_notice(is_full or (self._news if is_new else self.place.notice))
-        else:
-            node = kept_node()
-            if any(map(answers, (*self._urls, *([node.url] if node else [])))):
-                self._yes = True  # who has started it just now wants it to be used
-                self.look_for_broker()
+    def _find_program(self, program_id: str) -> Process | None:
+        return self._tracker.picture.processes.get(program_id) if self._tracker else None
 
-    def _ask(self, relay: Callable[[], Answer]) -> Answer:
-        """What this method of the relay returns. Raises KitError."""
+    def _is_consuming(self, pid: int) -> bool:
+        with self._events_lock:
+            programs = self._tracker.picture.processes.connected() if self._tracker else []
+        return any(program.pid == pid and program.queue for program in programs)
+
+    def _call_relay(self, method: Callable[[], T]) -> T:
+        """Call a method of the relay. Raises KitError if the relay's process has exited."""
         try:
-            return relay()
+            return method()
         except OSError:
             raise config.KitError(
                 "Ha terminado el proceso por el que pasan los programas hacia el"
@@ -148,121 +210,101 @@ class Board:
                 " kit.py board."
             ) from None
 
+    # ------------------------------------------------------------ notices
+
     def _show_notice(self, notice: str) -> None:
-        """In the terminal and on the page."""
+        """Show a notice on the page and in the terminal, unless it is already shown."""
         if notice != self._notice:
             self._notice = notice
-            self.log.add_notice(notice)
+            self.log.set_notice(notice)
             if notice:
                 console.print_line(notice)
 
-    def _died(self, script: Script) -> None:
-        """Nobody asked for its end."""
-        for consumer, name in SCRIPTS.items():
-            if script.name == name:
-                self._news = f"{consumer} ha terminado. Lo último que dijo: {script.last_line}"
-                self._news_until = time.monotonic() + NEWS_S
+    def _handle_unexpected_exit(self, run: ScriptRun) -> None:
+        for consumer, script in CONSUMER_SCRIPTS.items():
+            if run.script.name == script:
+                self._exit_notice = f"{consumer} ha terminado. Lo último que dijo: {run.last_line}"
+                self._exit_notice_until = time.monotonic() + EXIT_NOTICE_S
 
-    def _heard(self, move: WireEvent) -> None:
-        with self._hearing:
-            self._standing.heard(move)
-            if self._story:
-                self._story.heard(move)
+    # ------------------------------------------------------------ shutdown
 
-    def _find(self, program_id: str) -> Process | None:
-        return self._story.picture.processes.get(program_id) if self._story else None
+    def leave(self, is_cancelled: Callable[[], bool]) -> bool:
+        """Stop the board's scripts, return the port to the broker, and wait for other programs.
 
-    def _act(self, act: str) -> None:
-        """What a button does to the broker: a method of its place."""
-        if self.place:
-            getattr(self.place, act)()
-        elif act == "start":
-            self._start_broker()
-            ends_at = time.monotonic() + SEEN_S
-            while not self.place and time.monotonic() < ends_at:
-                time.sleep(POLL_S)
-        else:
-            raise config.KitError(NO_BROKER)
-
-    def _start_broker(self) -> None:
-        with self._starting:
-            was_up = service.is_up()  # a terminal has just started it, and goes on needing it
-            start_broker(self._yes)
-            self._started_broker = self._started_broker or not was_up
-
-    def _running_broker(self) -> config.Settings:
-        if self.students.watched:
-            raise config.KitError("Las lecciones son para tu vhost: pulsa «Ver al profesor».")
-        if self.log.scene and self.log.scene.broker != "up":
-            self._act("thaw" if self.log.scene.broker == "frozen" else "start")
-        if not self.place:
-            raise config.KitError(NO_BROKER)
-        return _settings_of(self.place)
-
-    # ------------------------------------------------------------ the end
-
-    def leave(self, is_hurried: Callable[[], bool]) -> bool:
-        """Give the broker its port back, and end what the board has started. False: somebody was
-        hurried, and cut off programs that went on."""
-        self._scripts.end()
-        self.lessons.give_queues_back()
+        Return False if `is_cancelled` ended the wait while programs were still connected."""
+        self._scripts.stop_all()
+        self.lessons.restore_queues()
         try:
-            if self.place:
-                self.place.leave()
+            if self.interception:
+                self.interception.leave()
         except config.KitError as error:
             console.print_error(sentence(error))
-        return self._wait_for_others(is_hurried)
-
-    def _wait_for_others(self, is_hurried: Callable[[], bool]) -> bool:
-        """The kit's consumers need no waiting: they connect to the broker by themselves."""
-        left_at, told = time.monotonic(), ""
-        while self._ask(self._relay.open_connections):
-            if is_hurried():
-                return False
-            names = set()
-            for program in self._connected():
-                if _connects_again(program, time.monotonic() - left_at):
-                    self._cut_off(program)
-                elif program.label not in VIEWS or time.monotonic() - left_at > VIEW_S:
-                    names.add(program.name)
-            if names and told != (told := ", ".join(sorted(names))):
-                console.print_line(
-                    f"Siguen conectados a través del tablero: {told}. Se espera a"
-                    " que terminen; otro Ctrl-C corta sus conexiones."
-                )
-            time.sleep(POLL_S)
-        return True
-
-    def _connected(self) -> list[Process]:
-        """Those of all vhosts; the story has only those of one."""
-        processes = Processes()
-        with self._hearing:
-            for move in self._standing.moves():
-                if isinstance(move, Opened):
-                    processes.opened(move)
-        return processes.connected()
-
-    def _cut_off(self, program: Process) -> None:
-        for number in list(program.open):
-            self._relay.cut(number)
+        return self._drain_connections(is_cancelled)
 
     def close(self) -> None:
-        """Whatever goes on. A broker that the board has started ends with it."""
-        self._scripts.end()
-        if self._story:
-            self._story.close()
+        """Stop everything that still runs, including a broker that the board started."""
+        self._scripts.stop_all()
+        if self._tracker:
+            self._tracker.close()
         self._relay.close()
-        with self._starting:
-            if self._started_broker:
+        with self._broker_start_lock:
+            if self._has_started_broker:
                 service.down(self._yes)
 
+    def _drain_connections(self, is_cancelled: Callable[[], bool]) -> bool:
+        """Wait until no connection passes through the relay, and return whether none does."""
+        started_at, announced = time.monotonic(), ""
 
-def _settings_of(place: Interception) -> config.Settings:
-    return replace(config.load(), urls=(place.url,), management_url=place.management_url)
+        def is_drained() -> bool:
+            return not self._call_relay(self._relay.open_connections)
+
+        def is_finished() -> bool:
+            nonlocal announced
+            if is_drained() or is_cancelled():
+                return True
+            names = ", ".join(self._disconnect_reconnecting(time.monotonic() - started_at))
+            if names and names != announced:
+                announced = names
+                console.print_line(
+                    f"Siguen conectados a través del tablero: {names}. Se espera a"
+                    " que terminen; otro Ctrl-C corta sus conexiones."
+                )
+            return False
+
+        wait_until(is_finished, math.inf, POLL_S)
+        return is_drained()
+
+    def _disconnect_reconnecting(self, waited_s: float) -> list[str]:
+        """Disconnect the programs that will reconnect to the broker by themselves.
+
+        Return the names of the others, except for commands that are about to finish."""
+        names = set()
+        for program in self._connected_programs():
+            if _will_reconnect(program, waited_s):
+                for connection in list(program.open):
+                    self._relay.cut(connection)
+            elif program.label not in VIEW_SCRIPTS or waited_s > COMMAND_S:
+                names.add(program.name)
+        return sorted(names)
+
+    def _connected_programs(self) -> list[Process]:
+        """Return the programs of all virtual hosts. The tracker knows only those of one."""
+        processes = Processes()
+        with self._events_lock:
+            for event in self._standing.moves():
+                if isinstance(event, Opened):
+                    processes.opened(event)
+        return processes.connected()
 
 
-def _connects_again(program: Process, waited_s: float) -> bool:
-    """A replay has a second connection."""
-    return program.label in CONSUMERS or (
-        program.label in VIEWS and waited_s > VIEW_S and len(program.open) == 1
+def _broker_settings(interception: Interception) -> config.Settings:
+    """Return settings that connect to the broker directly, not through the relay."""
+    return replace(
+        config.load(), urls=(interception.url,), management_url=interception.management_url
     )
+
+
+def _will_reconnect(program: Process, waited_s: float) -> bool:
+    # A live view has one connection. A replay, which must not be interrupted, has two.
+    is_live_view = program.label in VIEW_SCRIPTS and waited_s > COMMAND_S and len(program.open) == 1
+    return is_live_view or program.label in RECONNECTING_SCRIPTS

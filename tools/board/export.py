@@ -1,4 +1,4 @@
-"""The page with a log in it: one HTML file that opens anywhere, also without the board."""
+"""Export the page and a log as one self-contained HTML file that opens without the board."""
 
 import base64
 import hashlib
@@ -15,33 +15,37 @@ STYLE = re.compile(r'<link rel="stylesheet" href="([^"]+)">')
 ICON = '<link rel="icon" href="icon.svg">\n'
 SCRIPT = re.compile(r'<script src="([^"]+)"></script>')
 POLICY = re.compile(r'(http-equiv="Content-Security-Policy" content=")[^"]*')
-# Text that would end the element, begin a comment in it, or be a line end for an older browser.
+# Characters that could close the <script> element, open a comment in it, or be read as a line end
+# by an older browser
 ESCAPED = {"<": "\\u003c", ">": "\\u003e", "&": "\\u0026", "\u2028": "\\u2028", "\u2029": "\\u2029"}
 
 
 def saved_page(
     entries: Iterable[Entry | dict[str, Any]], *, title: str = "", message: str = ""
 ) -> str:
-    """Return the HTML file. entries: of the log, from a scene on, as entries or as their JSON.
-    title: one sentence above the picture. message: the id of the one whose life is shown first."""
-    data = _embedded(
+    """Return the text of the HTML file.
+
+    `entries` are trace entries or their JSON objects, and must begin with a snapshot. `title` is a
+    sentence shown above the diagram. `message` is the id of the message whose history is open at
+    first."""
+    data = _embedded_json(
         {
             "title": title,
             "message": message,
             "entries": [entry if isinstance(entry, dict) else as_json(entry) for entry in entries],
         }
     )
-    html = _text_of("index.html").replace(ICON, "")
+    html = _read_asset("index.html").replace(ICON, "")
     scripts: list[str] = []
 
-    def style(link: re.Match[str]) -> str:
-        return f"<style>{_text_of(link[1])}</style>"
+    def inline_style(link: re.Match[str]) -> str:
+        return f"<style>{_read_asset(link[1])}</style>"
 
-    def script(link: re.Match[str]) -> str:
-        scripts.append(_text_of(link[1]))
+    def inline_script(link: re.Match[str]) -> str:
+        scripts.append(_read_asset(link[1]))
         return f"<script>{scripts[-1]}</script>"
 
-    html = SCRIPT.sub(script, STYLE.sub(style, html))
+    html = SCRIPT.sub(inline_script, STYLE.sub(inline_style, html))
     log_element = f'<script type="application/json" id="log">{data}</script>\n'
     html = html.replace("<script>", f"{log_element}<script>", 1)
     allowed = " ".join(f"'sha256-{_digest(script)}'" for script in scripts)
@@ -52,11 +56,11 @@ def saved_page(
     )
 
 
-def _text_of(name: str) -> str:
+def _read_asset(name: str) -> str:
     return (PAGE / name).read_text(encoding="utf-8")
 
 
-def _embedded(value: Any) -> str:
+def _embedded_json(value: Any) -> str:
     text = json.dumps(value, ensure_ascii=False, separators=(",", ":"))
     return "".join(ESCAPED.get(character, character) for character in text)
 

@@ -1,267 +1,313 @@
-"""The buttons of a lesson. Before a step they set the scene: a broker, its queues, its consumers.
+"""Handle the lesson buttons, and set up the broker, the queues and the consumers for each step.
 
-One step follows another on what that one left. Any other way into a step begins with empty queues,
-and asks first if there is something in them.
+A step that directly follows a completed one keeps the messages that it left. A step that is entered
+in any other way starts with empty queues, and asks for confirmation before it deletes a message.
 """
 
 import threading
-import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from typing import Any
+from typing import TypedDict
 
 from terminal import config, console
 from common.connection import connect
 from terminal.config import KitError, Settings
 from terminal.views import status
 from terminal.views.management import Management
-from tools.board.actions import SCRIPTS, Unsure, WrongRequest, consumer_command
+from tools.board.actions import CONSUMER_SCRIPTS, consumer_command
 from tools.board.log import Log
 from tools.board.scripts import Scripts
-from tools.lessons import actions, parser
-from tools.lessons.conditions import owner
+from tools.board.validation import ConfirmationRequired, InvalidRequest, Request, RequestHandler
+from tools.lessons import parser
+from tools.lessons.actions import BUTTON_LABELS
+from tools.lessons.conditions import queue_alias
 from tools.lessons.parser import Lesson, LessonStep
-from tools.lessons.player import Playing
+from tools.lessons.player import StepPlayer, StepStatus
 from tools.lessons.progress import Progress
+from tools.system.wait import wait_until
 from tools.trace.entries import Entry, Snapshot
 
-DELAYS = "1,2,4"
-READY_S = 30
-POLL_S = 0.05
+RETRY_DELAYS_S = (1, 2, 4)
+SETUP_TIMEOUT_S = 30
+
+
+class LessonSummary(TypedDict, total=False):
+    """An item in the list of lessons. For a file that is not valid, it has only `problem`."""
+
+    name: str
+    title: str
+    done: list[bool]  # for each step
+    problem: str
+
+
+class LessonsStatus(TypedDict, total=False):
+    """The response to GET /lesson."""
+
+    chosen: bool  # the user has chosen between a lesson and the free board
+    changing: bool  # a step is being set up
+    management: str  # the URL of the management UI
+    playing: StepStatus  # only during a lesson
+    lessons: list[LessonSummary]  # only on request
 
 
 class Lessons:
-    """broker(): the settings of the teacher's vhost on a broker that runs; it starts one."""
+    """The board's lesson mode.
 
-    def __init__(self, log: Log, scripts: Scripts, broker: Callable[[], Settings]) -> None:
-        self.actions = {
-            "lesson": self._enter,
-            "go on": self._go_on,
+    ensure_broker() starts the broker if necessary, and returns the settings of the teacher's
+    virtual host."""
+
+    def __init__(self, log: Log, scripts: Scripts, ensure_broker: Callable[[], Settings]) -> None:
+        self.handlers: dict[str, RequestHandler] = {
+            "lesson": self._enter_step,
+            "go on": self._confirm,
             "leave": self._leave,
-            "prepare": self._prepare,
+            "prepare": self._prepare_class,
         }
-        self._log, self._scripts, self._broker = log, scripts, broker
+        self._log, self._scripts, self._ensure_broker = log, scripts, ensure_broker
         settings = config.load()
-        self._progress, self._usual_type = Progress(settings.state_dir), settings.queue_type
-        self._playing: Playing | None = None
-        self._has_chosen = False  # a lesson or the free board
+        self._progress = Progress(settings.state_dir)
+        self._configured_queue_type = settings.queue_type
+        self._player: StepPlayer | None = None
+        self._has_chosen = False
         self._management_url = ""
-        self._lock, self._changing = threading.Lock(), threading.Lock()
+        self._player_lock, self._setup_lock = threading.Lock(), threading.Lock()
 
     def handle(self, entry: Entry) -> None:
-        with self._lock:
-            if self._playing:
-                self._playing.handle(entry)
+        """Pass an entry of the trace to the current step."""
+        with self._player_lock:
+            if self._player:
+                self._player.handle(entry)
 
-    def pressed(self, order: actions.Order) -> actions.Order:
-        with self._lock:
-            if self._playing and str(order.get("do")) in actions.BUTTONS:
-                return self._playing.pressed(order)
-        return order
+    def on_request(self, request: Request) -> Request:
+        """Show a request to the current step, and return it with the options that the step adds."""
+        with self._player_lock:
+            if self._player and str(request.get("do")) in BUTTON_LABELS:
+                return self._player.on_button(request)
+        return request
 
-    def give_queues_back(self) -> None:
-        """When the board ends. Nobody can be asked, so only empty queues are replaced."""
-        if not self._has_other_queues:
+    def restore_queues(self) -> None:
+        """Restore the configured queue type when the board exits.
+
+        The user cannot be asked at that point, so only empty queues are replaced."""
+        if not self._has_changed_queue_type:
             return
-        self._scripts.settings.update(QUEUE_TYPE=self._usual_type)
-        self._scripts.settings.pop("RETRY_DELAYS")
+        self._scripts.environment["QUEUE_TYPE"] = self._configured_queue_type
+        del self._scripts.environment["RETRY_DELAYS"]
         if (
-            self._scene.broker != "up"
-            or self._scripts.start("setup_queues", "--reset", "--yes").wait(READY_S) != 0
+            self._snapshot.broker != "up"
+            or self._scripts.start("setup_queues", "--reset", "--yes").wait(SETUP_TIMEOUT_S) != 0
         ):
             console.print_line(
-                f"La lección deja colas que no son {self._usual_type}. Para borrarlas, con sus"
-                " mensajes, y crear las de siempre: python setup_queues.py --reset --force."
+                f"La lección deja colas que no son {self._configured_queue_type}. Para borrarlas,"
+                " con sus mensajes, y crear las de siempre: python setup_queues.py --reset --force."
             )
 
-    # ------------------------------------------------------------ what the page is told
+    # ------------------------------------------------------------ status for the page
 
-    def tell(self, with_list: bool) -> dict[str, Any]:
-        told: dict[str, Any] = {
+    def status(self, with_list: bool) -> LessonsStatus:
+        """Return the state of the lesson mode, and save the progress if the step is complete."""
+        result: LessonsStatus = {
             "chosen": self._has_chosen,
-            "changing": self._changing.locked(),
+            "changing": self._setup_lock.locked(),
             "management": self._management_url,
         }
-        with self._lock:
-            if playing := self._playing:
-                playing.look()
-                told["playing"] = playing.as_json()
-        if playing and playing.is_done:
-            self._progress.note(playing.lesson, playing.number)
-        return told | {"lessons": list(self._list())} if with_list else told
+        with self._player_lock:
+            if player := self._player:
+                player.advance()
+                result["playing"] = player.status()
+        if player and player.is_done:
+            self._progress.mark_completed(player.lesson, player.number)
+        if with_list:
+            result["lessons"] = list(self._summaries())
+        return result
 
-    def _list(self) -> Iterator[dict[str, Any]]:
+    def _summaries(self) -> Iterator[LessonSummary]:
         for file in parser.files():
             try:
                 lesson = parser.read(file)
-                yield {"name": file.name, "title": lesson.title, "done": self._progress.of(lesson)}
             except KitError as error:
                 yield {"problem": str(error)}
+            else:
+                completed = self._progress.completed(lesson)
+                yield {"name": file.name, "title": lesson.title, "done": completed}
 
-    # ------------------------------------------------------------ what its buttons do
+    # ------------------------------------------------------------ request handlers
 
-    def _enter(self, request: dict[str, Any]) -> str:
-        lesson, number = _asked_for(request)
+    def _enter_step(self, request: Request) -> str:
+        lesson, number = _requested_step(request)
         step = lesson.steps[number]
-        with self._change():
-            before = self._playing
-            follows = (
-                before
-                and before.is_done
-                and before.step.tasks
-                and (before.lesson.name, before.number + 1, before.step.queue_type)
-                == (lesson.name, number, step.queue_type)
-            )
+        with self._exclusive_setup():
+            keeps_messages = self._follows_completed_step(lesson, number)
             if step.tasks:
-                settings = self._broker()
+                settings = self._ensure_broker()
                 self._management_url = settings.management_url
-                if not follows:
-                    self._empty(settings, step.queue_type, request)
-                self._arrange(step)
-            with self._lock:
-                self._playing = Playing(lesson, number, self._scene)
+                if not keeps_messages:
+                    self._reset_queues(settings, step.queue_type, request)
+                self._start_consumers(step)
+            with self._player_lock:
+                self._player = StepPlayer(lesson, number, self._snapshot)
         return lesson.title
 
-    def _go_on(self, _: dict[str, Any]) -> str:
-        with self._lock:
-            if self._playing:
-                self._playing.go_on()
+    def _confirm(self, _: Request) -> str:
+        with self._player_lock:
+            if self._player:
+                self._player.confirm()
         return ""
 
-    def _leave(self, request: dict[str, Any]) -> str:
-        with self._change():
-            if self._has_other_queues:
-                self._empty(self._broker(), self._usual_type, request)
-            if self._playing:
-                self._scripts.end()
-            with self._lock:
-                self._playing = None
+    def _leave(self, request: Request) -> str:
+        with self._exclusive_setup():
+            if self._has_changed_queue_type:
+                self._reset_queues(self._ensure_broker(), self._configured_queue_type, request)
+            if self._player:
+                self._scripts.stop_all()
+            with self._player_lock:
+                self._player = None
         return "Tablero libre: «Lecciones» las abre cuando quieras."
 
-    def _prepare(self, request: dict[str, Any]) -> str:
-        with self._change():
-            self._empty(self._broker(), self._usual_type, request, always_asks=True)
-            with self._lock:
-                self._playing = None
-        return f"Las colas están vacías, y lo que arranques aquí espera 1, 2 y 4 s.{self._others()}"
+    def _prepare_class(self, request: Request) -> str:
+        with self._exclusive_setup():
+            self._reset_queues(
+                self._ensure_broker(), self._configured_queue_type, request, always_confirm=True
+            )
+            with self._player_lock:
+                self._player = None
+        return (
+            "Las colas están vacías, y lo que arranques aquí espera 1, 2 y 4 s."
+            + self._external_consumers_notice()
+        )
+
+    # ------------------------------------------------------------ setting up a step
 
     @contextmanager
-    def _change(self) -> Iterator[None]:
-        if not self._changing.acquire(blocking=False):
+    def _exclusive_setup(self) -> Iterator[None]:
+        """Hold the setup lock. Raises KitError if another setup is in progress."""
+        if not self._setup_lock.acquire(blocking=False):
             raise KitError("Se está preparando un paso: espera un momento.")
         self._has_chosen = True
         try:
             yield
         finally:
-            self._changing.release()
-
-    # ------------------------------------------------------------ setting the scene
+            self._setup_lock.release()
 
     @property
-    def _scene(self) -> Snapshot:
-        assert self._log.scene
-        return self._log.scene
+    def _snapshot(self) -> Snapshot:
+        assert self._log.snapshot
+        return self._log.snapshot
 
     @property
-    def _has_other_queues(self) -> bool:
-        """Of another QUEUE_TYPE than the terminals' consumers need."""
-        return self._scripts.settings.get("QUEUE_TYPE", self._usual_type) != self._usual_type
+    def _has_changed_queue_type(self) -> bool:
+        """Whether a lesson has left queues of a type that consumers in a terminal cannot use."""
+        configured = self._configured_queue_type
+        return self._scripts.environment.get("QUEUE_TYPE", configured) != configured
 
-    def _empty(
-        self,
-        settings: Settings,
-        queue_type: str,
-        request: dict[str, Any],
-        always_asks: bool = False,
+    def _follows_completed_step(self, lesson: Lesson, number: int) -> bool:
+        """Return whether this step can continue on the queues that the current one leaves."""
+        current = self._player
+        return bool(
+            current
+            and current.is_done
+            and current.step.tasks
+            and current.lesson.name == lesson.name
+            and current.number + 1 == number
+            and current.step.queue_type == lesson.steps[number].queue_type
+        )
+
+    def _reset_queues(
+        self, settings: Settings, queue_type: str, request: Request, always_confirm: bool = False
     ) -> None:
+        """Stop the board's scripts, and recreate the kit's queues with the lessons' delays."""
         if request.get("sure") is not True:
-            self._ask_first(settings, always_asks)
-        self._scripts.end(patience_s=1)
-        self._scripts.settings.update(RETRY_DELAYS=DELAYS, QUEUE_TYPE=queue_type)
+            self._require_confirmation(settings, always_confirm)
+        self._scripts.stop_all(timeout_s=1)
+        self._scripts.environment.update(
+            RETRY_DELAYS=",".join(map(str, RETRY_DELAYS_S)), QUEUE_TYPE=queue_type
+        )
         reset = self._scripts.start("setup_queues", "--reset", "--yes", "--force")
         if reset.wait():
             raise KitError(reset.last_line)
-        self._wait_until(
-            lambda scene: (
-                SCRIPTS.keys()
-                <= {
-                    owner(queue.name)
-                    for queue in scene.queues
-                    if queue.bound and {retry.delay_s for retry in queue.retries} >= {1, 2, 4}
-                }
-            )
-        )
+        # A timeout is not an error: the lesson's hints then say what is missing.
+        wait_until(lambda: _has_lesson_queues(self._snapshot), SETUP_TIMEOUT_S)
 
-    def _ask_first(self, settings: Settings, always: bool) -> None:
-        """Raises Unsure."""
+    def _require_confirmation(self, settings: Settings, always: bool) -> None:
+        """Raise ConfirmationRequired if a reset would delete messages or affect other consumers."""
         with connect(settings) as connection:
             states = status.look(connection, settings, Management(settings), surely=True)
-        held = {queue.name: queue.unacked for queue in self._scene.queues}  # the broker's is late
-        full = [
-            f"{count} en {state.queue.name}"
-            for state in states
-            if (count := max(state.messages, (state.ready or 0) + held.get(state.queue.name, 0)))
-        ]
-        ours = sum(program.ours and program.role == "consumer" for program in self._scene.programs)
-        if always or full or sum(state.consumers or 0 for state in states) > ours:
-            raise Unsure(
+        # The broker's own count of unacked messages is some seconds old.
+        unacked = {queue.name: queue.unacked for queue in self._snapshot.queues}
+        losses = []
+        for state in states:
+            name = state.queue.name
+            if count := max(state.messages, (state.ready or 0) + unacked.get(name, 0)):
+                losses.append(f"{count} en {name}")
+        own_consumers = sum(
+            program.ours and program.role == "consumer" for program in self._snapshot.programs
+        )
+        if always or losses or sum(state.consumers or 0 for state in states) > own_consumers:
+            raise ConfirmationRequired(
                 "Se paran los programas del tablero, y las colas del kit se crean de"
-                f" nuevo. Mensajes que se borran: {', '.join(full) or 'ninguno'}." + self._others()
+                f" nuevo. Mensajes que se borran: {', '.join(losses) or 'ninguno'}."
+                + self._external_consumers_notice()
             )
 
-    def _others(self) -> str:
+    def _external_consumers_notice(self) -> str:
+        """Ask the user to stop the consumers that the board did not start, if there are any."""
         names = [
             program.name
-            for program in self._scene.programs
+            for program in self._snapshot.programs
             if program.role == "consumer" and not (program.ours or program.gone)
         ]
-        return f" Detén tú, con Ctrl-C en su terminal: {', '.join(names)}." * bool(names)
+        return f" Detén tú, con Ctrl-C en su terminal: {', '.join(names)}." if names else ""
 
-    def _arrange(self, step: LessonStep) -> None:
-        """Of the board's programs, only the step's consumers run. One in a terminal stands in for
-        an ordinary one."""
-        spare, kept = self._scripts.running(), []
+    def _start_consumers(self, step: LessonStep) -> None:
+        """Run the step's consumers, and stop the board's other scripts.
+
+        A consumer that runs in a terminal is used instead if the step sets no options for it."""
+        unneeded, needed = self._scripts.running(), []
         in_terminals = [
-            {"do": "start", "consumer": owner(program.queue)}
-            for program in self._scene.programs
+            {"do": "start", "consumer": queue_alias(program.queue)}
+            for program in self._snapshot.programs
             if not (program.ours or program.gone)
         ]
-        for order in step.consumers:
-            command = consumer_command(order)
-            if script := next((each for each in spare if each.command == command), None):
-                spare.remove(script)
-            elif order not in in_terminals:
-                script = self._scripts.start(*command)
-            if script:
-                self._scripts.set_pace(script, order.get("pace", "fast"))
-                kept.append(script)
-        self._scripts.end(spare)
-        for script in kept:
-            script.wait_for_a_line(READY_S)
-            if script.wait(0) is not None:
-                raise KitError(script.last_line)
-        self._wait_until(
-            lambda scene: (
-                len(kept)
-                == sum(
-                    program.ours and program.role == "consumer" and not program.gone
-                    for program in scene.programs
-                )
-            )
-        )
-
-    def _wait_until(self, shows: Callable[[Snapshot], bool]) -> None:
-        """If it never does, the strip says what is missing."""
-        ends_at = time.monotonic() + READY_S
-        while not shows(self._scene) and time.monotonic() < ends_at:
-            time.sleep(POLL_S)
+        for action in step.consumers:
+            command = consumer_command(action)
+            if run := next((each for each in unneeded if each.command == command), None):
+                unneeded.remove(run)
+            elif dict(action) not in in_terminals:
+                run = self._scripts.start(*command)
+            if run:
+                self._scripts.set_pace(run, action.get("pace", "fast"))
+                needed.append(run)
+        self._scripts.stop(unneeded)
+        for run in needed:
+            run.wait_for_output(SETUP_TIMEOUT_S)
+            if run.has_exited:
+                raise KitError(run.last_line)
+        # A timeout is not an error: the lesson's hints then say what is missing.
+        wait_until(lambda: _connected_own_consumers(self._snapshot) == len(needed), SETUP_TIMEOUT_S)
 
 
-def _asked_for(request: dict[str, Any]) -> tuple[Lesson, int]:
+def _has_lesson_queues(snapshot: Snapshot) -> bool:
+    """Return whether each consumer has a bound queue with the lessons' retry queues."""
+    return CONSUMER_SCRIPTS.keys() <= {
+        queue_alias(queue.name)
+        for queue in snapshot.queues
+        if queue.bound and {retry.delay_s for retry in queue.retries}.issuperset(RETRY_DELAYS_S)
+    }
+
+
+def _connected_own_consumers(snapshot: Snapshot) -> int:
+    return sum(
+        program.ours and program.role == "consumer" and not program.gone
+        for program in snapshot.programs
+    )
+
+
+def _requested_step(request: Request) -> tuple[Lesson, int]:
+    """Return the lesson and the step number that a request names. Raises KitError."""
     number = request.get("step", 0)
     for file in parser.files():
         if file.name == request.get("lesson"):
             lesson = parser.read(file)
             if type(number) is int and 0 <= number < len(lesson.steps):
                 return lesson, number
-    raise WrongRequest("Ese paso no está en la carpeta lecciones: elige otro en «Lecciones».")
+    raise InvalidRequest("Ese paso no está en la carpeta lecciones: elige otro en «Lecciones».")

@@ -1,7 +1,8 @@
-"""The log of what the page is told: each page reads it from where it is, at its own pace.
+"""The log of trace entries. Each open page reads it from its own position, at its own pace.
 
-It is bounded. The oldest entries go first, but for what is needed to draw the present: the last
-scene before them, and the last step of each copy that is still somewhere.
+The size of the log is limited, and the oldest entries are evicted first. What is needed to draw the
+current state is retained: the last evicted snapshot, and the last step of each live copy (one that
+is still in a queue or a consumer).
 """
 
 import json
@@ -12,124 +13,133 @@ from dataclasses import dataclass, replace
 from common.exchange import EXCHANGE
 from tools.trace.entries import LEAVING, Entry, Snapshot, Step, as_json
 
-MAX_BYTES = 16_000_000  # of entries, as JSON; at 100 events a second, half a minute
-MAX_COPIES = 5_000  # whose last step is kept beyond that
-MAX_AT_ONCE = 1_000  # entries that a page gets in one message
+MAX_BYTES = 16_000_000  # of JSON: half a minute at 100 events per second
+MAX_COPIES = 5_000  # live copies whose last step is retained after its eviction
+MAX_BATCH = 1_000  # entries that a page receives in one message
 
 _to_json = json.JSONEncoder(ensure_ascii=False, separators=(",", ":")).encode
 
 
 @dataclass(frozen=True, slots=True)
-class Noted:
-    """An entry, with its number in this log. copy: "" of a scene."""
+class Record:
+    """A serialized entry."""
 
-    n: int
+    n: int  # its sequence number in the log
     at: float
-    copy: str
+    copy: str  # the copy id of a step; "" for a snapshot
     text: bytes
 
 
 class Log:
-    """scene: the last that was told."""
+    """A thread-safe, bounded sequence of records. It always begins with a snapshot."""
 
     def __init__(self) -> None:
-        self.scene: Snapshot | None = None
-        self._notice = ""  # the board's
-        self._scenes_notice = ""  # the one that the last scene came with
+        self.snapshot: Snapshot | None = None  # the latest
+        self._board_notice = ""
+        self._snapshot_notice = ""  # the latest snapshot's own, without the board's
         self._changed = threading.Condition()
-        self._entries: list[Noted] = []
-        self._count = self._bytes = 0  # of all entries; of those that are here
-        self._last: dict[str, int] = {}  # a copy that is still somewhere -> n of its last step
-        # Of what has left _entries:
-        self._old_scene: Noted | None = None  # the last one
-        self._kept: dict[str, Noted] = {}  # copy -> its last step, the oldest first
+        self._records: list[Record] = []
+        self._sequence = 0  # the number of the latest record
+        self._bytes = 0  # the size of _records
+        self._last_steps: dict[str, int] = {}  # live copy -> the number of its last step
+        self._evicted_snapshot: Record | None = None  # the latest
+        self._evicted_steps: dict[str, Record] = {}  # live copy -> its last step, oldest first
 
-    def add_notice(self, notice: str) -> None:
-        """From now on, scenes have this notice after their own; "" for none."""
+    scene = property(lambda self: self.snapshot)  # TEMPORARY ALIAS
+
+    def set_notice(self, notice: str) -> None:
+        """Append this text to the notice of every snapshot from now on. Pass "" to remove it."""
         with self._changed:
-            self._notice = notice
-            if self.scene:
-                self.add(replace(self.scene, at=time.time(), notice=self._scenes_notice))
+            self._board_notice = notice
+            if self.snapshot:
+                self.add(replace(self.snapshot, at=time.time(), notice=self._snapshot_notice))
 
     def add(self, entry: Entry) -> None:
+        """Append an entry. Steps that arrive before the first snapshot are dropped."""
         with self._changed:
             if isinstance(entry, Snapshot):
-                self._scenes_notice = entry.notice
-                entry = replace(entry, notice=f"{entry.notice} {self._notice}".strip())
+                self._snapshot_notice = entry.notice
+                entry = replace(entry, notice=f"{entry.notice} {self._board_notice}".strip())
             copy = entry.copy if isinstance(entry, Step) else ""
-            if copy and not self._count:
-                return  # a log begins with a scene
-            self._count += 1
-            # A step is flat: as_json() would take three times as long, thousands of times a second.
+            if copy and not self._sequence:
+                return
+            self._sequence += 1
+            # A step has no nested fields, and there can be thousands per second. vars() is three
+            # times as fast as as_json().
             fields = {"step": dict(vars(entry))} if copy else as_json(entry)
-            fields["step" if copy else "scene"]["n"] = self._count
-            # What an event carries may hold half a character, which no UTF-8 has.
+            fields["step" if copy else "scene"]["n"] = self._sequence
+            # Text from an event may contain a lone surrogate, which UTF-8 cannot encode.
             text = _to_json(fields).encode("utf-8", "replace")
-            noted = Noted(self._count, entry.at, copy, text)
-            self._entries.append(noted)
-            self._bytes += len(noted.text)
+            self._records.append(Record(self._sequence, entry.at, copy, text))
+            self._bytes += len(text)
             if isinstance(entry, Snapshot):
-                self.scene = entry
+                self.snapshot = entry
             else:
-                self._kept.pop(copy, None)
-                self._last[copy] = noted.n
+                self._evicted_steps.pop(copy, None)
+                self._last_steps[copy] = self._sequence
                 if entry.state in LEAVING:
-                    del self._last[copy]
+                    del self._last_steps[copy]
             if self._bytes > MAX_BYTES:
-                self._drop_a_tenth()
+                self._evict()
             self._changed.notify_all()
 
-    def begin_anew(self) -> None:
-        """Forget all of it, for what comes next is about another vhost."""
+    def reset(self) -> None:
+        """Discard all records, because the next entries describe another virtual host."""
         with self._changed:
-            self._entries.clear()
-            self._kept.clear()
-            self._last.clear()
+            self._records.clear()
+            self._evicted_steps.clear()
+            self._last_steps.clear()
             self._bytes = 0
-            self._count += 1  # so no page finds the entry that it waits for: it gets all, anew
+            self._sequence += 1  # the gap in the numbers makes every page start over
             self.add(Snapshot(0, time.time(), "up", EXCHANGE, (), ()))
-            self._old_scene = self._entries[0]
+            self._evicted_snapshot = self._records[0]
 
-    def _drop_a_tenth(self) -> None:
+    def read(self, after: int = 0, timeout_s: float = 0) -> list[Record]:
+        """Return up to MAX_BATCH records that follow number `after`, or [] after the timeout.
+
+        If `after` is 0, or the next record has been evicted, start over with a snapshot."""
+        with self._changed:
+            if not self._records or after == self._records[-1].n:
+                self._changed.wait(timeout_s)
+            if not self._records or after == self._records[-1].n:
+                return []
+            if self._records[0].n <= after + 1 <= self._records[-1].n:
+                first = after + 1 - self._records[0].n
+                return self._records[first : first + MAX_BATCH]
+            return self._retained(is_restart=after > 0) + self._records[:MAX_BATCH]
+
+    def read_all(self) -> list[Record]:
+        with self._changed:
+            return self._retained() + self._records
+
+    def _evict(self) -> None:
+        """Remove the oldest records until a tenth of the capacity is free."""
         count = 0
         while self._bytes > MAX_BYTES * 0.9:
-            old = self._entries[count]
+            record = self._records[count]
             count += 1
-            self._bytes -= len(old.text)
-            if not old.copy:
-                self._old_scene = old
-            elif self._last.get(old.copy) == old.n:
-                self._kept[old.copy] = old
-        del self._entries[:count]
-        while len(self._kept) > MAX_COPIES:
-            copy = next(iter(self._kept))
-            del self._kept[copy], self._last[copy]
+            self._bytes -= len(record.text)
+            if not record.copy:
+                self._evicted_snapshot = record
+            elif self._last_steps.get(record.copy) == record.n:
+                self._evicted_steps[record.copy] = record
+        del self._records[:count]
+        while len(self._evicted_steps) > MAX_COPIES:
+            copy = next(iter(self._evicted_steps))
+            del self._evicted_steps[copy], self._last_steps[copy]
 
-    def read(self, after: int = 0, wait_s: float = 0) -> list[Noted]:
-        """What follows entry `after`, at most MAX_AT_ONCE; [] if nothing comes in time. If that is
-        no longer here, and at 0, all that there is, anew: it begins with a scene."""
-        with self._changed:
-            if not self._entries or after == self._entries[-1].n:
-                self._changed.wait(wait_s)
-            if not self._entries or after == self._entries[-1].n:
-                return []
-            if self._entries[0].n <= after + 1 <= self._entries[-1].n:
-                first = after + 1 - self._entries[0].n
-                return self._entries[first : first + MAX_AT_ONCE]
-            return self._beginning(anew=after > 0) + self._entries[:MAX_AT_ONCE]
+    def _retained(self, is_restart: bool = False) -> list[Record]:
+        """Return the records that were retained after eviction, with the snapshot first as n = 0.
 
-    def whole(self) -> list[Noted]:
-        """All that there is."""
-        with self._changed:
-            return self._beginning() + self._entries
-
-    def _beginning(self, anew: bool = False) -> list[Noted]:
-        """What is kept of the entries that have gone. Its scene is number 0, as it comes first. By
-        a later time with a lower number a page knows that it begins anew."""
-        if not self._old_scene:
+        With `is_restart` the snapshot gets the current time. A page starts over when it receives a
+        later time with a lower number."""
+        if not self._evicted_snapshot:
             return []
-        kept = list(self._kept.values())
-        at = time.time() if anew else min(noted.at for noted in (self._old_scene, *kept[:1]))
-        scene = json.loads(self._old_scene.text)
-        scene["scene"] |= {"n": 0, "at": at}
-        return [Noted(0, at, "", json.dumps(scene).encode()), *kept]
+        steps = list(self._evicted_steps.values())
+        if is_restart:
+            at = time.time()
+        else:
+            at = min(record.at for record in (self._evicted_snapshot, *steps[:1]))
+        fields = json.loads(self._evicted_snapshot.text)
+        fields["scene"] |= {"n": 0, "at": at}
+        return [Record(0, at, "", json.dumps(fields).encode()), *steps]

@@ -1,155 +1,121 @@
-"""The programs that the board starts: the kit's own scripts, each a process with the user's own
-settings. None outlives the board (tools/system/launcher.py)."""
+"""Run the kit's scripts for the board.
+
+Each script is a child process with the user's own settings. None outlives the board (see
+tools/system/launcher.py).
+"""
 
 import json
 import math
-import os
-import subprocess
-import sys
-import threading
+import re
 import time
 from collections import Counter
 from collections.abc import Callable
 from contextlib import suppress
+from dataclasses import dataclass, field
 
-from terminal.config import ROOT
-from tools.commands.demo_runner import CLOCK
-from tools.system import processes
-from tools.system.launcher import LAUNCHER
-from tools.system.processes import own_group
+from tools.system.child import Script
+from tools.system.wait import wait_until
 
-POLL_S = 0.05
-STOP_S = 10  # what a clean end may take
+STOP_TIMEOUT_S = 10  # for a clean shutdown
+TIMESTAMP = re.compile(r"^\d\d:\d\d:\d\d ")  # console.clock() at the start of a line
 
 
-class Script:
-    """A script of the kit, from its start to its end. What it prints is read here: the outcomes in
-    its JSON lines are counted, and of its other lines two are kept."""
+@dataclass(eq=False)
+class ScriptRun:
+    """A script that the board has started, and a summary of its output so far."""
 
-    def __init__(self, name: str, arguments: tuple[str, ...], settings: dict[str, str]):
-        self.name, self.command = name, (name, *arguments)
-        self.end_wanted = False
-        self.outcomes = Counter[str]()
-        self.first_line = self.last_line = ""
-        # In a group of its own: Ctrl-C at the terminal is for the board, which ends it then.
-        self._process = subprocess.Popen(
-            [sys.executable, str(LAUNCHER), f"{name}.py", *arguments],
-            cwd=ROOT,
-            env=os.environ | settings | {"PYTHONUNBUFFERED": "1", "PYTHONUTF8": "1"},
-            stdin=subprocess.PIPE,
-            stdout=subprocess.PIPE,
-            stderr=subprocess.STDOUT,
-            text=True,
-            encoding="utf-8",
-            errors="replace",
-            **own_group(),
-        )
-        assert self._process.stdin
-        assert self._process.stdout
-        self._orders, self._output = self._process.stdin, self._process.stdout
-        first = self._output.readline().strip()
-        self.pid = int(first) if first.isdecimal() else self._process.pid  # no Python started
-        self._reader = threading.Thread(target=self._read, daemon=True)
-
-    def follow(self, ended: Callable[["Script"], None]) -> None:
-        """Read what it prints; at its end, call ended(self)."""
-        self._ended = ended
-        self._reader.start()
-
-    def _read(self) -> None:
-        for line in self._output:
-            if outcome := _outcome_in(line):
-                self.outcomes[outcome] += 1
-            elif line.strip():
-                self.last_line = CLOCK.sub("", line.strip())
-                self.first_line = self.first_line or self.last_line
-        self._process.wait()
-        self._ended(self)
+    script: Script
+    command: tuple[str, ...]  # the script's name and its arguments
+    outcomes: Counter[str] = field(default_factory=Counter)  # of its --json lines
+    last_line: str = ""  # of its other lines, without the timestamp
+    is_exit_expected: bool = False
+    has_exited: bool = False  # set once all its output is read and Scripts has removed it
 
     def wait(self, timeout_s: float = math.inf) -> int | None:
-        """Its exit code; None if it still runs then."""
-        ends_at = time.monotonic() + timeout_s
-        while self._reader.is_alive() and time.monotonic() < ends_at:
-            self._reader.join(POLL_S)  # no long wait: on Windows it would hear no Ctrl-C
-        return None if self._reader.is_alive() else self._process.returncode
+        """Return the exit code, or None if the script is still running after the timeout."""
+        return self.script.exit_code if wait_until(lambda: self.has_exited, timeout_s) else None
 
-    def wait_for_a_line(self, timeout_s: float) -> None:
-        """Until it has printed something, or has ended."""
-        ends_at = time.monotonic() + timeout_s
-        while not self.first_line and self._reader.is_alive() and time.monotonic() < ends_at:
-            self._reader.join(POLL_S)
-
-    def set_pace(self, pace: str) -> None:
-        """One of launcher.PAUSES_S."""
-        with suppress(OSError, ValueError):  # it has just ended
-            self._orders.write(f"{pace}\n")
-            self._orders.flush()
+    def wait_for_output(self, timeout_s: float) -> None:
+        """Wait until the script prints a line of text or exits."""
+        wait_until(lambda: self.last_line or self.has_exited, timeout_s)
 
     def stop(self) -> None:
-        """Ctrl-C: it finishes what is under way."""
-        self.end_wanted = True
-        with suppress(OSError):
-            self._orders.close()
+        """Interrupt the script as Ctrl-C does, so that it finishes its work in progress."""
+        self.is_exit_expected = True
+        self.script.interrupt()
 
     def kill(self) -> None:
-        """At once, in the middle of whatever it does."""
-        self.end_wanted = True
-        if self._process.poll() is None:
-            processes.kill(self._process.pid)
+        """Kill the script at once, and wait until it is gone."""
+        self.is_exit_expected = True
+        self.script.kill()
+        self.wait(STOP_TIMEOUT_S)
 
-
-def _outcome_in(line: str) -> str:
-    """Of a line of --json; "" of others, also if a class prints a dict or JSON in its script."""
-    with suppress(ValueError, LookupError, TypeError):
-        return str(json.loads(line)["outcome"])
-    return ""
+    def handle_line(self, line: str) -> None:
+        if outcome := _parse_outcome(line):
+            self.outcomes[outcome] += 1
+        elif line.strip():
+            self.last_line = TIMESTAMP.sub("", line.strip())
 
 
 class Scripts:
-    """Those that run. ours, slow: their pids, which the story reads. settings: variables that they
-    need beside the user's own. died(script): it ended, and the board had not ended it."""
+    """The scripts that are running. `on_unexpected_exit` is called for each one that exits without
+    having been stopped or killed by the board."""
 
-    def __init__(
-        self,
-        ours: set[int],
-        slow: set[int],
-        settings: dict[str, str],
-        died: Callable[[Script], None],
-    ):
-        self._ours, self._slow, self.settings, self._died = ours, slow, settings, died
-        self._running: dict[int, Script] = {}
+    def __init__(self, on_unexpected_exit: Callable[[ScriptRun], None]) -> None:
+        self.environment: dict[str, str] = {}  # added to the user's own for each new script
+        # The tracker holds references to these two sets, so they are never replaced.
+        self.pids: set[int] = set()
+        self.slow_pids: set[int] = set()
+        self._on_unexpected_exit = on_unexpected_exit
+        self._runs: dict[int, ScriptRun] = {}
 
-    def start(self, name: str, *arguments: str) -> Script:
-        script = Script(name, arguments, self.settings)
-        self._running[script.pid] = script
-        self._ours.add(script.pid)
-        script.follow(self._forget)
-        return script
+    def start(self, name: str, *arguments: str) -> ScriptRun:
+        script = Script(name, arguments, self.environment)
+        run = self._runs[script.script_pid] = ScriptRun(script, (name, *arguments))
+        self.pids.add(script.script_pid)
+        script.read_lines(run.handle_line, lambda: self._handle_exit(run))
+        return run
 
-    def _forget(self, script: Script) -> None:
-        self._running.pop(script.pid, None)
-        self._ours.discard(script.pid)
-        self._slow.discard(script.pid)
-        if not script.end_wanted:
-            self._died(script)
+    def get(self, pid: int) -> ScriptRun | None:
+        return self._runs.get(pid)
 
-    def get(self, pid: int) -> Script | None:
-        return self._running.get(pid)
+    def running(self) -> list[ScriptRun]:
+        return list(self._runs.values())
 
-    def running(self) -> list[Script]:
-        return list(self._running.values())
+    def set_pace(self, run: ScriptRun, pace: str) -> None:
+        """Set how long a consumer pauses before each event. `pace` is in launcher.PAUSES_S."""
+        run.script.write_line(pace)
+        if pace == "fast":
+            self.slow_pids.discard(run.script.script_pid)
+        else:
+            self.slow_pids.add(run.script.script_pid)
 
-    def set_pace(self, script: Script, pace: str) -> None:
-        script.set_pace(pace)
-        (self._slow.discard if pace == "fast" else self._slow.add)(script.pid)
+    def stop(self, runs: list[ScriptRun], timeout_s: float = STOP_TIMEOUT_S) -> None:
+        """Interrupt these scripts, and kill those that are still running after the timeout."""
+        for run in runs:
+            run.stop()
+        deadline = time.monotonic() + timeout_s
+        for run in runs:
+            if run.wait(deadline - time.monotonic()) is None:
+                run.kill()
 
-    def end(self, chosen: list[Script] | None = None, patience_s: float = STOP_S) -> None:
-        """End these, or all, as Ctrl-C does; kill what takes too long."""
-        running = self.running() if chosen is None else chosen
-        for script in running:
-            script.stop()
-        ends_at = time.monotonic() + patience_s
-        for script in running:
-            if script.wait(ends_at - time.monotonic()) is None:
-                script.kill()
-                script.wait(STOP_S)
+    def stop_all(self, timeout_s: float = STOP_TIMEOUT_S) -> None:
+        self.stop(self.running(), timeout_s)
+
+    def _handle_exit(self, run: ScriptRun) -> None:
+        pid = run.script.script_pid
+        self._runs.pop(pid, None)
+        self.pids.discard(pid)
+        self.slow_pids.discard(pid)
+        if not run.is_exit_expected:
+            self._on_unexpected_exit(run)
+        run.has_exited = True
+
+
+def _parse_outcome(line: str) -> str:
+    """Return the outcome of a --json line, or "" for any other line.
+
+    Students edit the scripts, so a line may also be a printed dict or unrelated JSON."""
+    with suppress(ValueError, LookupError, TypeError):
+        return str(json.loads(line)["outcome"])
+    return ""

@@ -1,9 +1,9 @@
-"""The lessons of the board, a file each in lecciones/ (docs/lecciones.md has the format).
+"""The board's lessons. Each is a file in lecciones/, in the format of docs/lecciones.md.
 
-reading.py    a file, as steps and their tasks
-orders.py     what a task asks for: a button, or a command for a terminal
-facts.py      what the broker has to show for it
-playing.py    a step under way: which task is next, and what went another way
-progress.py   which steps are done, kept on disk
-page.py       the words of an experiment, written into docs/laboratorio.md
+parser.py        reads a file into steps and their tasks
+actions.py       what a task asks the user to do: press a button, or type a command
+conditions.py    what must happen on the broker for a task to be complete
+player.py        runs one step: tracks the current task, and gives hints after a mistake
+progress.py      stores which steps are complete
+page.py          copies the text of each experiment into docs/laboratorio.md
 """

@@ -1,13 +1,33 @@
-"""What a task asks for. In a file it is words, as `publicar cuántos=3`; on the board it is the
-order that a button sends (tools/board/actions.py); in the strip it is a sentence."""
+"""The action that a task asks the user to perform.
+
+A lesson file spells an action in words, such as `publicar cuántos=3`. Parsed, it has the same keys
+as the request that the matching button sends (see tools/board/actions.py).
+"""
 
 import shlex
-from typing import Any
+from collections.abc import Mapping
+from typing import Any, TypedDict, cast
 
 from ecomarket import CONSUMERS
 from simulate_fail_publisher import MODES
 
-Order = dict[str, Any]
+
+class Action(TypedDict, total=False):
+    """`do` is always present, and determines which of the other keys apply."""
+
+    do: str  # a value of VERBS, or "type" or "interrupt" for an action in a terminal
+    command: str  # what to type
+    act: str  # what to do to the broker
+    consumer: str
+    pace: str
+    prefetch: int
+    nombre: str
+    count: int
+    level: int
+    mode: str
+    times: int
+    rate: float
+
 
 VERBS = {
     "publicar": "publish",
@@ -23,89 +43,101 @@ VERBS = {
     "reiniciar": "broker",
     "ritmo": "rate",
 }
-BUTTONS = {do: verb.capitalize() for verb, do in VERBS.items()} | {"fail": "Simular fallo"}
-OF_A_CONSUMER = {"start", "stop", "kill", "slow", "fast", "cut"}
-DEFAULTS: dict[str, Order] = {
+BUTTON_LABELS = {do: verb.capitalize() for verb, do in VERBS.items()} | {"fail": "Simular fallo"}
+CONSUMER_ACTIONS = {"start", "stop", "kill", "slow", "fast", "cut"}
+DEFAULTS: dict[str, Action] = {
     "publish": {"count": 1, "level": 3},
     "broker": {"act": "restart"},
     "rate": {"rate": 0},
     "fail": {"count": 1, "mode": "transient", "consumer": "all"},
 }
-NUMBERS = {"cuántos": "count", "nivel": "level", "veces": "times", "prefetch": "prefetch"}
+INTEGER_OPTIONS = {"cuántos": "count", "nivel": "level", "veces": "times", "prefetch": "prefetch"}
 PACES = {"lento": "slow", "atascado": "stuck"}
-FIELDS = {"count": "Cuántos", "level": "Nivel", "mode": "Fallo simulado", "times": "Fallo simulado"}
+FIELD_LABELS = {
+    "count": "Cuántos",
+    "level": "Nivel",
+    "mode": "Fallo simulado",
+    "times": "Fallo simulado",
+}
 
 
-def parse(text: str) -> Order:
-    """Raises ValueError with the word that is not understood."""
+def parse(text: str) -> Action:
+    """Parse an action of a lesson file. Raises ValueError with the word that is not valid."""
     if text.startswith("$"):
         return {"do": "type", "command": text[1:].strip()}
     if text == "ctrl-c":
         return {"do": "interrupt"}
     try:
         verb, *words = shlex.split(text)
-    except ValueError:  # no word, or a quote that is not closed
+    except ValueError:  # the text is empty, or has an unclosed quote
         raise ValueError(text) from None
     if verb not in VERBS:
         raise ValueError(verb)
-    order: Order = {"do": VERBS[verb]} | DEFAULTS.get(VERBS[verb], {})
+    do = VERBS[verb]
+    action: dict[str, object] = {"do": do, **DEFAULTS.get(do, {})}
     for word in words:
         name, _, value = word.partition("=")
-        if name in NUMBERS and value.isdecimal():
-            order[NUMBERS[name]] = int(value)
+        if name in INTEGER_OPTIONS and value.isdecimal():
+            action[INTEGER_OPTIONS[name]] = int(value)
         elif name == "nombre":
-            order["nombre"] = value
+            action["nombre"] = value
         elif word in CONSUMERS:
-            order["consumer"] = word
+            action["consumer"] = word
         elif word in MODES:
-            order["mode"] = word
+            action["mode"] = word
         elif word in PACES:
-            order["pace"] = PACES[word]
-        elif verb == "ritmo" and word.replace(".", "", 1).isdecimal():
-            order["rate"] = float(word)
+            action["pace"] = PACES[word]
+        elif do == "rate" and word.replace(".", "", 1).isdecimal():
+            action["rate"] = float(word)
         else:
             raise ValueError(word)
-    if order["do"] in OF_A_CONSUMER and "consumer" not in order:
+    if do in CONSUMER_ACTIONS and "consumer" not in action:
         raise ValueError(text)
-    return order
+    return cast(Action, action)
 
 
-def instruction(order: Order) -> str:
-    do = order["do"]
+def instruction(action: Action) -> str:
+    """Return the sentence that asks the user to perform the action."""
+    do = action["do"]
     if do == "type":
         return "Escribe en otra terminal, en la carpeta del kit:"
     if do == "interrupt":
         return "Detén con Ctrl-C el consumidor de la terminal."
     if do == "rate":
-        return f"Lleva el ritmo a {order['rate']:g}".replace(".", ",") + "."
-    whose = f" de {order['consumer']}" if do in OF_A_CONSUMER else " del broker" * (do == "broker")
-    return f"Pulsa «{BUTTONS[do]}»{whose}."
+        return f"Lleva el ritmo a {action['rate']:g}".replace(".", ",") + "."
+    return f"Pulsa {_button_name(do, action.get('consumer'))}."
 
 
-def difference(pressed: Order, wanted: Order) -> str:
-    """What somebody has done instead, and how to go on; "" if it is what was wanted."""
-    do, who = pressed["do"], pressed.get("consumer")
+def mismatch_hint(request: Mapping[str, Any], expected: Action) -> str:
+    """Explain how a button's request differs from the expected action, and how to continue.
+
+    Return "" if the request matches."""
+    do, consumer = request["do"], request.get("consumer")
     if do == "rate":
-        return ""  # it passes other values while it is dragged
+        return ""  # the slider sends intermediate values while it is dragged
     if (
-        do != wanted["do"]
-        or pressed.get("act") != wanted.get("act")
-        or (do in OF_A_CONSUMER and who != wanted["consumer"])
+        do != expected["do"]
+        or request.get("act") != expected.get("act")
+        or (do in CONSUMER_ACTIONS and consumer != expected["consumer"])
     ):
-        what = (
-            "otro botón del broker"
-            if do == "broker"
-            else f"«{BUTTONS[do]}»" + f" de {who}" * (do in OF_A_CONSUMER)
-        )
-        return f"Has pulsado {what}, y ahora toca otra cosa. Si el paso no sale, «Repetir»."
-    if who != wanted.get("consumer"):
-        return published_for(str(who), wanted.get("consumer", "all"))
-    for name, label in FIELDS.items():
-        if pressed.get(name) != wanted.get(name):
+        button = "otro botón del broker" if do == "broker" else _button_name(do, consumer)
+        return f"Has pulsado {button}, y ahora toca otra cosa. Si el paso no sale, «Repetir»."
+    if consumer != expected.get("consumer"):
+        return wrong_target_hint(str(consumer), expected.get("consumer", "all"))
+    for name, label in FIELD_LABELS.items():
+        if request.get(name) != expected.get(name):
             return f"Has cambiado «{label}»; repítelo con lo que pone ahora."
     return ""
 
 
-def published_for(who: str, wanted: str) -> str:
-    right = "para todos" if wanted == "all" else f"solo para {wanted}"
-    return f"Lo has publicado para {'todos' if who == 'all' else who}; repítelo {right}."
+def wrong_target_hint(actual: str, expected: str) -> str:
+    """Explain that a simulated failure targeted the wrong consumer. Either may be "all"."""
+    target = "para todos" if expected == "all" else f"solo para {expected}"
+    return f"Lo has publicado para {'todos' if actual == 'all' else actual}; repítelo {target}."
+
+
+def _button_name(do: str, consumer: str | None) -> str:
+    label = f"«{BUTTON_LABELS[do]}»"
+    if do in CONSUMER_ACTIONS:
+        return f"{label} de {consumer}"
+    return f"{label} del broker" if do == "broker" else label

@@ -1,9 +1,11 @@
-"""What the broker has shown since a step began, and the facts that a lesson may ask of it.
+"""The conditions that complete a task, and the observer that checks them against the trace.
 
-email listos 3+              a count, now
-email: recibe vuelve ack     the way of a message at one consumer, in this order
-3 eventos                    so many messages must have gone all those ways; else one
-broker reiniciado
+A lesson file has four kinds of condition:
+
+    email listos 3+             a current count
+    email: recibe vuelve ack    the path of a message at one consumer, in this order
+    3 eventos                   how many messages must have taken all the paths; one by default
+    broker reiniciado           the broker has stopped and started again
 """
 
 import re
@@ -11,10 +13,11 @@ from collections import Counter
 from dataclasses import dataclass, field
 
 from common.exchange import DEAD_LETTER_QUEUE
-from tools.trace import entries, sentences
+from tools.trace import entries
 from tools.trace.entries import Entry, Snapshot, Step
 
-WORDS = {
+# The keywords of a path in a lesson file. Most of them name a state of the message.
+STATE_KEYWORDS = {
     entries.QUEUED: "llega",
     entries.HELD: "recibe",
     entries.DONE: "ack",
@@ -23,132 +26,162 @@ WORDS = {
     entries.LOST: "perdido",
     entries.GONE: "borrado",
 }
-WAY = re.compile(rf"(\S+):((?: (?:{'|'.join(WORDS.values())}|vuelve|reenviado|sigue))+)")
+REQUEUED, REPLAYED, SURVIVED_RESTART = "vuelve", "reenviado", "sigue"
+KEYWORDS = (*STATE_KEYWORDS.values(), REQUEUED, REPLAYED, SURVIVED_RESTART)
+FAILURE_KEYWORDS = {STATE_KEYWORDS[entries.WAITING], STATE_KEYWORDS[entries.DEAD]}
+
+PATH = re.compile(rf"(\S+):((?: (?:{'|'.join(KEYWORDS)}))+)")
 COUNT = re.compile(r"(\S+ (?:listos|sin-ack|consumidores)|publicadores) (\d+\+?|suben|bajan)")
 EVENTS = re.compile(r"(\d+) eventos?")
-TREND = 3  # messages more or fewer
-MAX_MESSAGES, MAX_WORDS = 500, 200  # that are remembered; of a way
+MIN_TREND = 3  # how much a count must change to be rising or falling
+MAX_MESSAGES = 500  # the observer keeps the paths of this many messages
+MAX_PATH_LENGTH = 200
 
 
 @dataclass
-class Facts:
-    counts: dict[str, str] = field(default_factory=dict)
-    ways: dict[str, list[str]] = field(default_factory=dict)
+class Conditions:
+    """Everything that must be true for a task to be complete."""
+
+    counts: dict[str, str] = field(default_factory=dict)  # such as {"email listos": "3+"}
+    paths: dict[str, list[str]] = field(default_factory=dict)  # keywords, by queue alias
     events: int = 1
     restarted: bool = False
 
 
-def parse(text: str) -> Facts:
-    """Raises ValueError with the fact that is not understood."""
-    facts = Facts()
-    for fact in (" ".join(part.split()) for part in text.split(",")):
-        if found := WAY.fullmatch(fact):
-            facts.ways[found[1]] = found[2].split()
-        elif found := COUNT.fullmatch(fact):
-            facts.counts[found[1]] = found[2]
-        elif found := EVENTS.fullmatch(fact):
-            facts.events = int(found[1])
-        elif fact == "broker reiniciado":
-            facts.restarted = True
+def parse(text: str) -> Conditions:
+    """Parse comma-separated conditions. Raises ValueError with the one that is not valid."""
+    conditions = Conditions()
+    for condition in (" ".join(part.split()) for part in text.split(",")):
+        if match := PATH.fullmatch(condition):
+            conditions.paths[match[1]] = match[2].split()
+        elif match := COUNT.fullmatch(condition):
+            conditions.counts[match[1]] = match[2]
+        elif match := EVENTS.fullmatch(condition):
+            conditions.events = int(match[1])
+        elif condition == "broker reiniciado":
+            conditions.restarted = True
         else:
-            raise ValueError(fact)
-    return facts
+            raise ValueError(condition)
+    return conditions
 
 
-def owner(queue: str) -> str:
-    """What a lesson calls a queue and its retry queues."""
+def queue_alias(queue: str) -> str:
+    """Return the name that lesson files use for a queue and its retry queues, such as "email"."""
     if queue == DEAD_LETTER_QUEUE:
         return "fallidos"
     return "efímera" if queue.startswith("amq.gen") else queue.partition("_queue")[0]
 
 
-class Seen:
-    """ways: message -> owner -> words; the newest message is the last."""
+class Observer:
+    """Records what has happened on the broker since a lesson step began."""
 
-    def __init__(self, scene: Snapshot) -> None:
-        self.ways: dict[str, dict[str, list[str]]] = {}
-        self._copies: dict[str, tuple[str, str]] = {}  # owner and last state
+    def __init__(self, snapshot: Snapshot) -> None:
+        # Message id -> queue alias -> keywords. The newest message is the last.
+        self._paths: dict[str, dict[str, list[str]]] = {}
+        self._copies: dict[str, tuple[str, str]] = {}  # copy id -> queue alias and last state
         self.begin_task()
-        self.handle(scene)
+        self.handle(snapshot)
 
     def begin_task(self) -> None:
-        """Trends and restarts count from here."""
-        self._ranges: dict[str, tuple[int, int]] = {}
+        """Measure trends and detect restarts from this moment on."""
+        self._ranges: dict[str, tuple[int, int]] = {}  # the minimum and maximum of each count
         self._was_down = False
 
     def handle(self, entry: Entry) -> None:
         if isinstance(entry, Step):
-            return self._moved(entry)
-        self.scene, self.counts = entry, _counts(entry)
-        self._was_down |= entry.broker == "down"
-        for name, count in self.counts.items():
-            least, most = self._ranges.get(name, (count, count))
-            self._ranges[name] = min(least, count), max(most, count)
+            self._handle_step(entry)
+        else:
+            self._handle_snapshot(entry)
 
-    def _moved(self, step: Step) -> None:
-        who, state = self._copies.pop(step.copy, ("", ""))
-        who = who or self._owner(step)
+    def satisfies(self, conditions: Conditions) -> bool:
+        """Return whether all the conditions are true now."""
+        if self.snapshot.broker != "up" or (conditions.restarted and not self._was_down):
+            return False
+        matching_messages = sum(
+            all(
+                _is_subsequence(keywords, paths.get(alias, []))
+                for alias, keywords in conditions.paths.items()
+            )
+            for paths in self._paths.values()
+        )
+        return (not conditions.paths or matching_messages >= conditions.events) and all(
+            self._count_matches(name, expected) for name, expected in conditions.counts.items()
+        )
+
+    def has_consumer(self, alias: str) -> bool:
+        return self._counts[f"{alias} consumidores"] > 0
+
+    def latest_failures(self) -> set[str]:
+        """Return the aliases of the queues whose consumers failed to process the newest message."""
+        paths = next(reversed(self._paths.values()), {})
+        return {alias for alias, path in paths.items() if FAILURE_KEYWORDS.intersection(path)}
+
+    def _handle_snapshot(self, snapshot: Snapshot) -> None:
+        self.snapshot, self._counts = snapshot, _counts(snapshot)
+        self._was_down |= snapshot.broker == "down"
+        for name, count in self._counts.items():
+            minimum, maximum = self._ranges.get(name, (count, count))
+            self._ranges[name] = min(minimum, count), max(maximum, count)
+
+    def _handle_step(self, step: Step) -> None:
+        alias, previous_state = self._copies.pop(step.copy, ("", ""))
+        alias = alias or self._alias_of(step)
         if step.state not in entries.LEAVING:
-            self._copies[step.copy] = who, step.state
-        if word := _word(step, state):
-            way = self.ways.setdefault(step.message, {}).setdefault(who, [])
-            way[:] = [*way[-MAX_WORDS:], word]
-        if len(self.ways) > MAX_MESSAGES:
-            del self.ways[next(iter(self.ways))]
+            self._copies[step.copy] = alias, step.state
+        if keyword := _keyword(step, previous_state):
+            path = self._paths.setdefault(step.message, {}).setdefault(alias, [])
+            path[:] = [*path[-MAX_PATH_LENGTH:], keyword]
+        if len(self._paths) > MAX_MESSAGES:
+            del self._paths[next(iter(self._paths))]
 
-    def _owner(self, step: Step) -> str:
-        """A dead letter stays with the consumer in which it failed."""
+    def _alias_of(self, step: Step) -> str:
+        """Return the queue alias of a new copy. A dead letter belongs to the queue it failed in."""
         if step.state == entries.DEAD and step.origin in self._copies:
             return self._copies[step.origin][0]
         kind, _, name = step.place.partition(":")
-        queues = {program.id: program.queue for program in self.scene.programs}
-        return owner(queues.get(name, "") if kind == "program" else name)
+        queues = {program.id: program.queue for program in self.snapshot.programs}
+        return queue_alias(queues.get(name, "") if kind == "program" else name)
 
-    def shows(self, facts: Facts) -> bool:
-        if self.scene.broker != "up" or (facts.restarted and not self._was_down):
-            return False
-        went = sum(
-            all(_has_in_order(ways.get(who, []), words) for who, words in facts.ways.items())
-            for ways in self.ways.values()
-        )
-        return (not facts.ways or went >= facts.events) and all(
-            self._counts_as(name, wanted) for name, wanted in facts.counts.items()
-        )
-
-    def _counts_as(self, name: str, wanted: str) -> bool:
-        count = self.counts[name]
-        least, most = self._ranges.get(name, (count, count))
-        if wanted == "suben":
-            return count >= least + TREND
-        if wanted == "bajan":
-            return count <= max(0, most - TREND)
-        return count >= int(wanted[:-1]) if wanted.endswith("+") else count == int(wanted)
+    def _count_matches(self, name: str, expected: str) -> bool:
+        count = self._counts[name]
+        minimum, maximum = self._ranges.get(name, (count, count))
+        if expected == "suben":
+            return count >= minimum + MIN_TREND
+        if expected == "bajan":
+            return count <= max(0, maximum - MIN_TREND)
+        return count >= int(expected[:-1]) if expected.endswith("+") else count == int(expected)
 
 
-def _counts(scene: Snapshot) -> Counter[str]:
+def _counts(snapshot: Snapshot) -> Counter[str]:
+    """Return the counts of a snapshot, under the names that lesson files use."""
     counts = Counter[str]()
-    for queue in scene.queues:
-        counts[f"{owner(queue.name)} listos"] += queue.ready
-        counts[f"{owner(queue.name)} sin-ack"] += queue.unacked
-    for program in scene.programs:
-        if not program.gone:
-            counts[f"{owner(program.queue)} consumidores"] += program.role == "consumer"
-            counts["publicadores"] += program.role == "publisher"
+    for queue in snapshot.queues:
+        counts[f"{queue_alias(queue.name)} listos"] += queue.ready
+        counts[f"{queue_alias(queue.name)} sin-ack"] += queue.unacked
+    for program in snapshot.programs:
+        if program.gone:
+            continue
+        if program.role == "consumer":
+            counts[f"{queue_alias(program.queue)} consumidores"] += 1
+        elif program.role == "publisher":
+            counts["publicadores"] += 1
     return counts
 
 
-def _word(step: Step, state_before: str) -> str:
-    if step.why == sentences.survived(step.place.removeprefix("queue:")):
-        return "sigue"
-    if step.state == state_before:
-        return ""  # a remark, as that it was confirmed
+def _keyword(step: Step, previous_state: str) -> str:
+    """Return the keyword that a step adds to the path of its message, or "" for none."""
+    if step.reason == entries.SURVIVED:
+        return SURVIVED_RESTART
+    if step.state == previous_state:
+        return ""  # the step only adds information, such as a publisher confirm
     if step.state == entries.QUEUED and step.again:
-        return "vuelve"
+        return REQUEUED
     if step.state == entries.QUEUED and step.replays and step.attempt == 1:
-        return "reenviado"
-    return WORDS.get(step.state, "")
+        return REPLAYED
+    return STATE_KEYWORDS.get(step.state, "")
 
 
-def _has_in_order(way: list[str], words: list[str]) -> bool:
-    rest = iter(way)
-    return all(word in rest for word in words)
+def _is_subsequence(keywords: list[str], path: list[str]) -> bool:
+    """Return whether the keywords occur in the path in this order, with or without gaps."""
+    remaining = iter(path)
+    return all(keyword in remaining for keyword in keywords)

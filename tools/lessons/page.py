@@ -1,4 +1,4 @@
-"""Write the words of each experiment into docs/laboratorio.md: python -m tools.lessons.page"""
+"""Copy the text of each experiment into docs/laboratorio.md: python -m tools.lessons.page"""
 
 import re
 
@@ -6,8 +6,8 @@ from terminal.config import ROOT
 from tools.lessons import parser
 
 PAGE = ROOT / "docs" / "laboratorio.md"
-# What stands before each paragraph there
-MARKS = {
+# The markup that precedes each paragraph on the page, by its key in the lesson file
+MARKERS = {
     "predice": "**Predice.** ",
     "por qué": "**Por qué.** ",
     "pregunta": "**Pregunta.** ",
@@ -15,20 +15,22 @@ MARKS = {
 }
 
 
-def with_words(page: str) -> str:
-    """An experiment is the section that has a lesson's title."""
-    words = {f"## {lesson.title}": lesson.words for lesson in map(parser.read, parser.files())}
+def update(page: str) -> str:
+    """Return the page with the text of each lesson in the section that has the lesson's title."""
+    texts = {f"## {lesson.title}": lesson.texts for lesson in map(parser.read, parser.files())}
     sections = re.split(r"^(?=## )", page, flags=re.MULTILINE)
-    return "".join(_filled(part, words.get(part.partition("\n")[0], {})) for part in sections)
+    return "".join(
+        _update_section(part, texts.get(part.partition("\n")[0], {})) for part in sections
+    )
 
 
-def _filled(section: str, words: dict[str, str]) -> str:
-    for key, mark in MARKS.items():
-        before, found, rest = section.partition(mark)
-        if found and key in words:
-            section = before + mark + words[key] + rest[rest.index("\n\n") :]
+def _update_section(section: str, texts: dict[str, str]) -> str:
+    for key, marker in MARKERS.items():
+        before, found, rest = section.partition(marker)
+        if found and key in texts:
+            section = before + marker + texts[key] + rest[rest.index("\n\n") :]
     return section
 
 
 if __name__ == "__main__":
-    PAGE.write_bytes(with_words(PAGE.read_text(encoding="utf-8")).encode())
+    PAGE.write_bytes(update(PAGE.read_text(encoding="utf-8")).encode())

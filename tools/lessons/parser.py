@@ -1,4 +1,4 @@
-"""A file of lecciones/, as steps and their tasks."""
+"""Read a file of lecciones/ into steps and their tasks."""
 
 import configparser
 import unicodedata
@@ -11,48 +11,51 @@ from terminal.text_files import is_readable, read_text
 from tools.lessons import actions, conditions
 
 FOLDER = ROOT / "lecciones"
-HEAD = "lección"
-HEAD_KEYS = {"título", "predice", "por qué", "pregunta", "respuesta"}
+HEADER_SECTION = "lección"
+HEADER_KEYS = {"título", "predice", "por qué", "pregunta", "respuesta"}
 STEP_KEYS = {"con", "colas", "pregunta", "haz", "idea", "notas"}
 
 
 @dataclass
 class Task:
-    """until: None for what the broker cannot show. Then the person says when it is done."""
+    """An action, and the conditions that complete it.
 
-    order: actions.Order
-    until: conditions.Facts | None
+    `until` is None if the result cannot be observed on the broker. The user then confirms it."""
+
+    action: actions.Action
+    until: conditions.Conditions | None
 
 
 @dataclass
 class LessonStep:
-    """consumers: the orders that start those with which it begins."""
+    """A section of a lesson file."""
 
     title: str
     question: str = ""
-    point: str = ""
+    conclusion: str = ""  # shown when the step is complete
     notes: str = ""
     queue_type: str = "quorum"
-    consumers: list[actions.Order] = field(default_factory=list)
+    consumers: list[actions.Action] = field(default_factory=list)  # started before the first task
     tasks: list[Task] = field(default_factory=list)
 
 
 @dataclass
 class Lesson:
-    """name: of its file. words: its section [lección]."""
+    """A lesson file."""
 
-    name: str
+    name: str  # of the file
     title: str
-    words: dict[str, str]
+    texts: dict[str, str]  # the section [lección]
     steps: list[LessonStep]
 
 
 def files() -> list[Path]:
-    return sorted(FOLDER.glob("[!.]*.ini")) + sorted(FOLDER.glob("[!.]*.ini.txt"))  # Notepad's
+    """Return the lesson files, including those to whose name Notepad has appended .txt."""
+    return sorted(FOLDER.glob("[!.]*.ini")) + sorted(FOLDER.glob("[!.]*.ini.txt"))
 
 
 def read(file: Path) -> Lesson:
-    """Raises KitError."""
+    """Parse a lesson file. Raises KitError if it cannot be read or is not valid."""
     parser = configparser.ConfigParser(delimiters="=", interpolation=None)
     try:
         text = read_text(file)
@@ -60,10 +63,14 @@ def read(file: Path) -> Lesson:
             raise UnicodeError
         parser.read_string(unicodedata.normalize("NFC", text))
         sections = {title: dict(parser[title]) for title in parser.sections()}
-        words = _known(sections.pop(HEAD, {}), HEAD_KEYS)
-        steps = [_step(title, _known(keys, STEP_KEYS)) for title, keys in sections.items()]
+        texts = _check_keys(sections.pop(HEADER_SECTION, {}), HEADER_KEYS)
+        steps = [
+            _parse_step(title, _check_keys(keys, STEP_KEYS)) for title, keys in sections.items()
+        ]
         if steps:
-            return Lesson(file.name, words.get("título", file.stem), words, _framed(steps, words))
+            return Lesson(
+                file.name, texts.get("título", file.stem), texts, _add_header_texts(steps, texts)
+            )
         problem = "no hay ningún paso"
     except OSError as error:
         raise KitError(f"No se puede leer {file.name}: {console.reason(error)}.") from None
@@ -77,13 +84,14 @@ def read(file: Path) -> Lesson:
     raise KitError(f"En {file.name} {problem}: docs/lecciones.md dice cómo se escribe.")
 
 
-def _known(keys: dict[str, str], known: set[str]) -> dict[str, str]:
+def _check_keys(keys: dict[str, str], known: set[str]) -> dict[str, str]:
+    """Return the section unchanged. Raises ValueError with a key that is not known."""
     if unknown := keys.keys() - known:
         raise ValueError(min(unknown))
     return keys
 
 
-def _step(title: str, keys: dict[str, str]) -> LessonStep:
+def _parse_step(title: str, keys: dict[str, str]) -> LessonStep:
     queue_type = keys.get("colas", "quorum")
     if queue_type not in ("quorum", "classic"):
         raise ValueError(queue_type)
@@ -93,21 +101,25 @@ def _step(title: str, keys: dict[str, str]) -> LessonStep:
         keys.get("idea", ""),
         keys.get("notas", ""),
         queue_type,
-        [actions.parse(f"arrancar {who}") for who in keys.get("con", "").split(",") if who.strip()],
-        [_task(line) for line in keys.get("haz", "").splitlines() if line],
+        [
+            actions.parse(f"arrancar {name}")
+            for name in keys.get("con", "").split(",")
+            if name.strip()
+        ],
+        [_parse_task(line) for line in keys.get("haz", "").splitlines() if line],
     )
 
 
-def _task(line: str) -> Task:
-    order, _, until = line.partition("->")
-    return Task(actions.parse(order.strip()), conditions.parse(until) if until else None)
+def _parse_task(line: str) -> Task:
+    action, _, until = line.partition("->")
+    return Task(actions.parse(action.strip()), conditions.parse(until) if until else None)
 
 
-def _framed(steps: list[LessonStep], words: dict[str, str]) -> list[LessonStep]:
-    """An experiment begins with its prediction, and ends with its reason and its question."""
-    steps[0].question = steps[0].question or words.get("predice", "")
+def _add_header_texts(steps: list[LessonStep], texts: dict[str, str]) -> list[LessonStep]:
+    """Open an experiment with its prediction, and close it with its explanation and question."""
+    steps[0].question = steps[0].question or texts.get("predice", "")
     ending = [
-        LessonStep("Por qué", point=words.get("por qué", "")),
-        LessonStep("Pregunta", words.get("pregunta", ""), words.get("respuesta", "")),
+        LessonStep("Por qué", conclusion=texts.get("por qué", "")),
+        LessonStep("Pregunta", texts.get("pregunta", ""), texts.get("respuesta", "")),
     ]
-    return steps + [step for step in ending if step.point]
+    return steps + [step for step in ending if step.conclusion]

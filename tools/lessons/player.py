@@ -1,161 +1,205 @@
-"""A step under way. The broker completes its tasks, whoever did them: a button or a terminal."""
+"""Run one step of a lesson.
+
+A task is complete when its conditions are true on the broker, whether the user acted with a button
+or in a terminal.
+"""
 
 import time
-from typing import Any
+from typing import Any, TypedDict
 
 from ecomarket import CONSUMERS
 from terminal.windows import IS_WINDOWS
 from tools.lessons import actions
-from tools.lessons.conditions import Seen, owner
+from tools.lessons.actions import Action
+from tools.lessons.conditions import Observer, queue_alias
 from tools.lessons.parser import Lesson, Task
 from tools.trace.entries import Entry, Snapshot
 
-BROKER = {
+BROKER_HINTS = {
     "down": "El broker está parado: pulsa su «Arrancar».",
     "frozen": "El broker está congelado: pulsa «Descongelar».",
 }
-UNDER_WAY_S = 20  # after the right button: then the strip points at it again
+TASK_TIMEOUT_S = 20  # this long after the right button was pressed, the page highlights it again
 
 
-class Playing:
-    def __init__(self, lesson: Lesson, number: int, scene: Snapshot) -> None:
+class TaskStatus(TypedDict, total=False):
+    """The keys of StepStatus that are present only while a task is open."""
+
+    order: Action
+    instruction: str
+    command: str  # what to type in a terminal
+    under_way: bool  # the right button was pressed, and its result is awaited
+    detour: str  # a hint after a mistake
+
+
+class StepStatus(TaskStatus):
+    """The state of a step, as the page receives it (tools/board/page/lesson.js)."""
+
+    lesson: str
+    step: int
+    steps: int
+    title: str
+    text: str
+    notes: str
+    done: bool
+    task: int
+    tasks: int
+    presses: int
+    go_on: str  # the label of the button that calls confirm(), or "" to hide it
+    has_rate: bool
+    rate: float
+
+
+class StepPlayer:
+    """Tracks the user's progress through the tasks of step `number` of a lesson."""
+
+    def __init__(self, lesson: Lesson, number: int, snapshot: Snapshot) -> None:
         self.lesson, self.number, self.step = lesson, number, lesson.steps[number]
-        self._seen = Seen(scene)
-        self._done = 0  # tasks
-        self._is_asking = bool(self.step.question and not self.step.tasks)
-        self._mistake, self._presses, self._rate = "", 0, 0
-        self._under_way_until = 0.0
-        self.look()
+        self._observer = Observer(snapshot)
+        self._completed_tasks = 0
+        self._is_answer_hidden = bool(self.step.question and not self.step.tasks)
+        self._button_hint = ""  # what was wrong with the last button that was pressed
+        self._presses = 0
+        self._rate = 0
+        self._task_deadline = 0.0
+        self.advance()
 
     @property
     def task(self) -> Task | None:
-        return next(iter(self.step.tasks[self._done :]), None)
+        """The current task, or None once all are complete."""
+        return next(iter(self.step.tasks[self._completed_tasks :]), None)
 
     @property
     def is_done(self) -> bool:
-        return not self.task and not self._is_asking
+        return not self.task and not self._is_answer_hidden
 
     def handle(self, entry: Entry) -> None:
+        """Process an entry of the trace."""
         if self.task:
-            self._seen.handle(entry)
-            if isinstance(entry, Snapshot):  # a count may hold only for a moment
-                self.look()
+            self._observer.handle(entry)
+            if isinstance(entry, Snapshot):  # check now, because a count may match only briefly
+                self.advance()
 
-    def look(self) -> None:
-        while self.task and self.task.until and self._seen.shows(self.task.until):
-            self._next_task()
+    def advance(self) -> None:
+        """Complete tasks for as long as their conditions are true."""
+        while self.task and self.task.until and self._observer.satisfies(self.task.until):
+            self._complete_task()
 
-    def go_on(self) -> None:
-        """The person has done what the broker cannot show, or wants the answer."""
-        self._is_asking = False
+    def confirm(self) -> None:
+        """Reveal the step's answer, or complete a task that cannot be observed on the broker."""
+        self._is_answer_hidden = False
         if self.task and not self.task.until:
-            self._next_task()
+            self._complete_task()
 
-    def _next_task(self) -> None:
-        self._done, self._mistake, self._under_way_until = self._done + 1, "", 0
-        self._seen.begin_task()
+    def on_button(self, request: dict[str, Any]) -> dict[str, Any]:
+        """Compare a button's request with the current task, and return the request to execute.
 
-    def pressed(self, order: actions.Order) -> actions.Order:
-        """The order of a button, with what the lesson adds to it, as a consumer's prefetch."""
-        if not self.task or order.get("act") in ("start", "thaw"):
-            return order
-        whose = next(
-            (
-                owner(program.queue)
-                for program in self._seen.scene.programs
-                if program.id == order.get("program")
-            ),
-            None,
-        )
-        self._mistake = actions.difference({"consumer": whose} | order, self.task.order)
+        A matching request gains the task's other options, such as a consumer's prefetch."""
+        if not self.task or request.get("act") in ("start", "thaw"):
+            return request
+        expected = self.task.action
+        consumer = self._consumer_of(request.get("program"))
+        self._button_hint = actions.mismatch_hint({"consumer": consumer} | request, expected)
         self._presses += 1
-        self._rate = order.get("rate", self._rate)
-        is_wanted = not self._mistake and order["do"] == self.task.order["do"]
-        if is_wanted and order.get("rate") == self.task.order.get("rate"):
-            self._under_way_until = time.monotonic() + UNDER_WAY_S
-        return self.task.order | order if is_wanted else order
+        self._rate = request.get("rate", self._rate)
+        if self._button_hint or request["do"] != expected["do"]:
+            return request
+        if request.get("rate") == expected.get("rate"):
+            self._task_deadline = time.monotonic() + TASK_TIMEOUT_S
+        return {**expected, **request}
 
-    # ------------------------------------------------------------ what went another way
-
-    def _detour(self, task: Task) -> str:
-        if task.order["do"] == "broker":  # everybody is away for a moment
-            return self._mistake
-        return (
-            BROKER.get(self._seen.scene.broker)
-            or self._wrong_consumer()
-            or self._mistake
-            or self._wrong_failure(task.order)
-            or self._wrong_rate(task.order)
-        )
-
-    def _wrong_rate(self, order: actions.Order) -> str:
-        asked = [task.order for task in self.step.tasks[: self._done] if task.order["do"] == "rate"]
-        if order["do"] == "rate" or not asked or asked[-1]["rate"] == self._rate:
-            return ""
-        return f"Con ese ritmo puede no salir. {actions.instruction(asked[-1])}"
-
-    def _wrong_consumer(self) -> str:
-        """Of those that no task has touched yet."""
-        so_far = [task.order for task in self.step.tasks[: self._done + 1]]
-        wanted = {order["consumer"] for order in self.step.consumers}
-        for name in CONSUMERS:
-            if any(_touches(order, name) for order in so_far):
-                continue
-            listens = self._seen.counts[f"{name} consumidores"]
-            if name in wanted and not listens:
-                return f"Este paso necesita a {name}, que no escucha: pulsa su «Arrancar»."
-            if name not in wanted and listens:
-                return f"Este paso es sin {name}: páralo aquí o en su terminal, y «Repetir»."
-        return ""
-
-    def _wrong_failure(self, order: actions.Order) -> str:
-        newest = next(reversed(self._seen.ways.values()), {})
-        failed = {who for who, way in newest.items() if {"espera", "fallido"} & set(way)}
-        failed &= CONSUMERS.keys()
-        if order["do"] != "fail" or order["consumer"] == "all" or failed <= {order["consumer"]}:
-            return ""
-        return actions.published_for("all" if len(failed) > 1 else min(failed), order["consumer"])
-
-    # ------------------------------------------------------------ for the strip
-
-    def as_json(self) -> dict[str, Any]:
+    def status(self) -> StepStatus:
         step, task = self.step, self.task
-        told: dict[str, Any] = {
+        status: StepStatus = {
             "lesson": self.lesson.name,
             "step": self.number,
             "steps": len(self.lesson.steps),
             "title": step.title,
-            "text": step.point if self.is_done else step.question,
+            "text": step.conclusion if self.is_done else step.question,
             "notes": step.notes,
             "done": self.is_done,
-            "task": self._done,
+            "task": self._completed_tasks,
             "tasks": len(step.tasks),
             "presses": self._presses,
-            "go_on": "Ver la respuesta" * self._is_asking,
-            "has_rate": any(each.order["do"] == "rate" for each in step.tasks),
+            "go_on": "Ver la respuesta" if self._is_answer_hidden else "",
+            "has_rate": any(each.action["do"] == "rate" for each in step.tasks),
             "rate": self._rate,
         }
         if task:
-            told |= {
-                "order": task.order,
-                "instruction": actions.instruction(task.order),
-                "command": _as_typed(task.order.get("command", "")),
-                "under_way": time.monotonic() < self._under_way_until,
-                "detour": self._detour(task),
-                "go_on": "" if task.until else "Ya está",
-            }
-        return told
+            status["order"] = task.action
+            status["instruction"] = actions.instruction(task.action)
+            status["command"] = _with_venv_python(task.action.get("command", ""))
+            status["under_way"] = time.monotonic() < self._task_deadline
+            status["detour"] = self._hint(task.action)
+            status["go_on"] = "" if task.until else "Ya está"
+        return status
+
+    def _complete_task(self) -> None:
+        self._completed_tasks += 1
+        self._button_hint, self._task_deadline = "", 0.0
+        self._observer.begin_task()
+
+    def _consumer_of(self, program_id: object) -> str | None:
+        for program in self._observer.snapshot.programs:
+            if program.id == program_id:
+                return queue_alias(program.queue)
+        return None
+
+    # ------------------------------------------------------------ hints
+
+    def _hint(self, action: Action) -> str:
+        """Return what keeps the current task from completing, or "" if nothing is known to."""
+        if action["do"] == "broker":  # a restart takes the broker and its clients away briefly
+            return self._button_hint
+        return (
+            BROKER_HINTS.get(self._observer.snapshot.broker)
+            or self._consumer_hint()
+            or self._button_hint
+            or self._failure_hint(action)
+            or self._rate_hint(action)
+        )
+
+    def _consumer_hint(self) -> str:
+        """Name a missing or extra consumer, unless a task so far may have started or stopped it."""
+        actions_so_far = [task.action for task in self.step.tasks[: self._completed_tasks + 1]]
+        required = {action["consumer"] for action in self.step.consumers}
+        for name in CONSUMERS:
+            if any(_may_start_or_stop(action, name) for action in actions_so_far):
+                continue
+            is_consuming = self._observer.has_consumer(name)
+            if name in required and not is_consuming:
+                return f"Este paso necesita a {name}, que no escucha: pulsa su «Arrancar»."
+            if name not in required and is_consuming:
+                return f"Este paso es sin {name}: páralo aquí o en su terminal, y «Repetir»."
+        return ""
+
+    def _failure_hint(self, action: Action) -> str:
+        """Point out that the newest message failed in a consumer other than the expected one."""
+        if action["do"] != "fail" or action["consumer"] == "all":
+            return ""
+        failed = self._observer.latest_failures() & CONSUMERS.keys()
+        if failed <= {action["consumer"]}:
+            return ""
+        actual = "all" if len(failed) > 1 else min(failed)
+        return actions.wrong_target_hint(actual, action["consumer"])
+
+    def _rate_hint(self, action: Action) -> str:
+        """Point out that the publishing rate is no longer the one that an earlier task set."""
+        completed = [task.action for task in self.step.tasks[: self._completed_tasks]]
+        rate_actions = [each for each in completed if each["do"] == "rate"]
+        if action["do"] == "rate" or not rate_actions or rate_actions[-1]["rate"] == self._rate:
+            return ""
+        return f"Con ese ritmo puede no salir. {actions.instruction(rate_actions[-1])}"
 
 
-def _as_typed(command: str) -> str:
-    """In a terminal in which nobody has activated .venv."""
+def _with_venv_python(command: str) -> str:
+    """Make a `python` command work in a terminal in which .venv has not been activated."""
     folder = ".venv\\Scripts\\" if IS_WINDOWS else ".venv/bin/"
     return folder + command if command.startswith("python ") else command
 
 
-def _touches(order: actions.Order, consumer: str) -> bool:
-    """Whether that consumer may come or go by it."""
-    return f"{consumer}_consumer" in order.get("command", "") or (
-        order.get("consumer") in (consumer, "all")
-        and (order["do"] in actions.OF_A_CONSUMER or order.get("mode") == "crash")
+def _may_start_or_stop(action: Action, consumer: str) -> bool:
+    return f"{consumer}_consumer" in action.get("command", "") or (
+        action.get("consumer") in (consumer, "all")
+        and (action["do"] in actions.CONSUMER_ACTIONS or action.get("mode") == "crash")
     )

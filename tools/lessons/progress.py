@@ -1,4 +1,7 @@
-"""Which steps of each lesson are done, by their titles: a file may gain a step meanwhile."""
+"""Store which steps of each lesson are complete.
+
+Steps are identified by title, not by number, because a lesson file may gain a step later.
+"""
 
 import json
 from contextlib import suppress
@@ -13,19 +16,20 @@ from tools.system.files import write_private
 class Progress:
     def __init__(self, state_dir: Path) -> None:
         self._file = state_dir / "lecciones.json"
-        self._done: dict[str, list[str]] = {}
-        with suppress(OSError, ValueError, TypeError, AttributeError):  # none yet, or damaged
-            self._done = {
+        self._titles: dict[str, list[str]] = {}
+        with suppress(OSError, ValueError, TypeError, AttributeError):  # missing or damaged
+            self._titles = {
                 name: list(titles) for name, titles in json.loads(self._file.read_bytes()).items()
             }
 
-    def of(self, lesson: Lesson) -> list[bool]:
-        return [step.title in self._done.get(lesson.name, ()) for step in lesson.steps]
+    def completed(self, lesson: Lesson) -> list[bool]:
+        """Return whether each step of the lesson is complete."""
+        return [step.title in self._titles.get(lesson.name, ()) for step in lesson.steps]
 
-    def note(self, lesson: Lesson, number: int) -> None:
-        if not self.of(lesson)[number]:
-            self._done.setdefault(lesson.name, []).append(lesson.steps[number].title)
+    def mark_completed(self, lesson: Lesson, number: int) -> None:
+        if not self.completed(lesson)[number]:
+            self._titles.setdefault(lesson.name, []).append(lesson.steps[number].title)
             try:
-                write_private(self._file, json.dumps(self._done))
-            except KitError as error:  # the lesson goes on
+                write_private(self._file, json.dumps(self._titles))
+            except KitError as error:  # the lesson can continue without saved progress
                 console.print_error(str(error))

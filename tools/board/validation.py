@@ -1,0 +1,54 @@
+"""Validate the requests that the page's buttons send."""
+
+from collections.abc import Callable, Collection, Mapping
+from typing import Any
+
+from terminal.cli import EXIT_USAGE
+from terminal.config import KitError
+
+MAX_EVENTS = 100_000  # published by one request
+
+# The JSON object of a POST to /do. It is untrusted: any key may be missing or have any type.
+Request = dict[str, Any]
+# Executes a request, and returns one sentence for the page. Raises KitError.
+RequestHandler = Callable[[Request], str]
+
+
+class InvalidRequest(KitError):
+    """The request is not one that a button of the page sends."""
+
+    exit_code = EXIT_USAGE
+
+
+class ConfirmationRequired(KitError):
+    """The request would delete something, which the message describes.
+
+    The page asks the user, and repeats the request with "sure": true."""
+
+
+def choice(request: Request, name: str, choices: Collection[Any], default: Any = None) -> Any:
+    """Return the value of a field, which must be one of `choices`."""
+    value = request.get(name, default)
+    if type(value) not in (str, int) or value not in choices:
+        raise InvalidRequest(
+            f"El tablero no conoce ese valor de {name}. Vale uno de estos:"
+            f" {', '.join(map(str, choices))}."
+        )
+    return value
+
+
+def event_count(request: Request) -> int:
+    """Return how many events to publish."""
+    count = request.get("count", 1)
+    if type(count) is not int or not 1 <= count <= MAX_EVENTS:
+        raise InvalidRequest(f"El número de eventos va de 1 a {MAX_EVENTS}.")
+    return count
+
+
+def integer_flag(request: Mapping[str, Any], name: str) -> list[str]:
+    """Return the command-line flag for an optional integer field. The script checks its range."""
+    if name not in request:
+        return []
+    if type(request[name]) is not int:
+        raise InvalidRequest(f"El valor de {name} tiene que ser un número entero.")
+    return [f"--{name}={request[name]}"]
