@@ -1,16 +1,13 @@
 """The board as a class uses it: a teacher presses the buttons of the page, in a real Chromium, and
 real programs and a real broker do the rest.
 
-With --record, the same run makes the pictures of the pages: docs/tablero.png and
-docs/tablero-reintento.png.
+With --record, the same run makes the screenshots of the pages: docs/img/tablero.png and
+docs/img/tablero-reintento.png.
 """
-
-import math
-import os
-import statistics
 
 import pytest
 
+from ecomarket import CONSUMERS
 from terminal.console import clean
 from tests.support.board_process import Board
 from tests.support.browser import EMAIL, PROJECTOR, box, comes_into, dot, expect, was_shown
@@ -22,9 +19,8 @@ from tools.brokers.node import new_node
 pytestmark = pytest.mark.any_broker
 
 DELAYS = "1,2,4"  # as in the README
-EVENTS, RATE = 400, 100  # a second
-NEAR_MS, ROUNDS = 100, 3
-BUSY = 5  # programs for each processor: more than the tests themselves need
+EVENTS = 400
+RATE = 100  # events per second
 HOSTILE = ["<b>Ana</b>", "\"Ana\" & 'Eva'</script>", "\u200fשלום\u200e", "👩‍🚀 Zoë", "ñ" * 200]
 
 # As soon as there is a dot with each of these words in its name, all dots stand still.
@@ -35,6 +31,8 @@ HOLD = """words => {
     }
     return found;
 }"""
+COPIES_IN_STATE = """([name, state]) => log.entries
+    .filter(({step}) => step?.name === name && step.state === state).map(({step}) => step.copy)"""
 
 
 @pytest.fixture(scope="module")
@@ -70,15 +68,15 @@ def wall(page, classroom):
 
 
 @pytest.fixture
-def picture(wall, request):
-    """Return a function that, with --record, writes a picture of the page once it has dots with
+def screenshot(wall, request):
+    """Return a function that, with --record, writes a screenshot of the page once it has dots with
     these words in their names."""
 
     def take(name: str, *words: str) -> None:
         if request.config.getoption("--record"):
             wall.wait_for_function(HOLD, arg=words)
             wall.wait_for_timeout(600)  # what is on its way arrives
-            wall.screenshot(path=ROOT / "docs" / name)
+            wall.screenshot(path=ROOT / "docs" / "img" / name)
             wall.evaluate("delete dots._moveAll; dots._drawSoon()")
 
     return take
@@ -97,12 +95,12 @@ def fail(page, mode: str, consumer: str, answer: str) -> None:
     press(page, "Simular fallo", answer)
 
 
-def test_the_demo_of_five_minutes(wall, picture):
+def test_the_demo_of_five_minutes(wall, screenshot):
     for consumer in ("email", "loyalty"):
         press(wall, f"Arrancar {consumer}")
         expect(wall.get_by_text(f"{consumer} está en marcha.")).to_be_visible()
     press(wall, "Publicar")
-    picture("tablero.png", "sin ack en email", "sin ack en loyalty")
+    screenshot("tablero.png", "sin ack en email", "sin ack en loyalty")
     for consumer in ("email", "loyalty"):
         was_shown(wall, f"Juan, .*, sin ack en {consumer}", f"Juan, .*, ack en {consumer}")
     expect(dot(wall, "Juan")).to_have_count(1)
@@ -128,7 +126,7 @@ def test_what_a_killed_consumer_had_is_in_its_queue_again_and_the_page_says_why(
     was_shown(wall, "email lo recibe otra vez .reentregado., porque el proceso anterior murió")
 
 
-def test_a_message_that_fails_waits_dies_and_is_replayed(wall, picture):
+def test_a_message_that_fails_waits_dies_and_is_replayed(wall, screenshot):
     press(wall, "Arrancar email")
     expect(box(wall, EMAIL)).to_contain_text("email")
     fail(wall, "permanent", "email", "Lo aparta sin más intentos en dead_letter_queue.")
@@ -136,7 +134,7 @@ def test_a_message_that_fails_waits_dies_and_is_replayed(wall, picture):
     fail(wall, "transient", "email", "Lo deja esperar en una cola de reintento.")
     was_shown(wall, "Así es. Lo deja esperar")
     press(wall, "Cerrar")
-    picture("tablero-reintento.png", "espera en email_queue.retry.4s", "mensaje fallido en")
+    screenshot("tablero-reintento.png", "espera en email_queue.retry.4s", "mensaje fallido en")
     was_shown(
         wall,
         *(rf"espera en email_queue.retry.{delay}s" for delay in DELAYS.split(",")),
@@ -158,45 +156,24 @@ def test_names_stay_text(wall):
     assert wall.evaluate("document.body.scrollWidth") <= PROJECTOR["width"]
 
 
-def test_from_the_wire_to_the_screen_it_takes_less_than_100_ms(wall, classroom):
-    """Of each copy of an event, from when its publisher sent it to the frame that shows it. Others
-    may use the machine, too: one round that is fast enough counts."""
+def test_at_100_events_a_second_the_page_gets_every_copy_and_its_ack(wall, classroom):
+    """benchmarks/board_latency.py measures how long they take to reach the screen."""
     kit, board = classroom
-    for consumer in ("email", "loyalty", "analytics"):
-        board.page.do(do="start", consumer=consumer)
-    wall.evaluate("""() => {
-        noting.disconnect();
-        window.delays = [];
-        const go = dots.go.bind(dots);
-        dots.go = (step) => {
-            go(step);
-            if (step.state === "published") {
-                requestAnimationFrame(() => setTimeout(
-                    () => delays.push(Date.now() - step.at * 1000)));
-            }
-        };
-    }""")
-    medians: list[float] = []
-    while len(medians) < ROUNDS and min(medians, default=math.inf) > NEAR_MS:
-        wall.evaluate("delays = []")
-        kit.run_ok(
-            "events_publisher_levels.py",
-            "--level",
-            "3",
-            "--count",
-            str(EVENTS),
-            "--rate",
-            str(RATE),
-            "--nombre",
-            "Juan",
-            "--email",
-            "juan@eco.com",
-        )
-        try:
-            wait_until(lambda: wall.evaluate("delays.length") >= 3 * EVENTS, "all", timeout=10)
-            medians.append(statistics.median(wall.evaluate("delays")))
-        except pytest.fail.Exception:  # some came so late that the page drew them as already there
-            medians.append(math.inf)
-    if min(medians) > NEAR_MS and os.getloadavg()[0] > BUSY * (os.cpu_count() or 1):
-        pytest.skip(f"this machine has too much else to do: {medians} ms")
-    assert min(medians) <= NEAR_MS, medians
+    for consumer in CONSUMERS:
+        assert board.page.do(do="start", consumer=consumer)[0] == 200
+    wall.evaluate("noting.disconnect()")
+    kit.run_ok(
+        "events_publisher_levels.py",
+        "--level=3",
+        f"--count={EVENTS}",
+        f"--rate={RATE}",
+        "--nombre=Rita",
+        "--email=rita@eco.com",
+    )
+
+    def copies(state: str) -> set[str]:
+        return set(wall.evaluate(COPIES_IN_STATE, ["Rita", state]))
+
+    wait_until(lambda: len(copies("done")) == EVENTS * len(CONSUMERS), "the ack of every copy")
+    assert copies("published") == copies("done")
+    expect(dot(wall, "Rita")).to_have_count(0)
