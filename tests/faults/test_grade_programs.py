@@ -1,5 +1,7 @@
-"""More programs before the judge of retos/: solutions, the kit's own consumer, wrong and hostile
-ones. KIT_SEEDS: with how many seeds the solutions are graded; more than one adds the slow ones."""
+"""Grade the solutions, the kit's own consumer, and wrong and misbehaving programs.
+
+KIT_SEEDS sets how many seeds are used. With more than one, the slow cases run too.
+"""
 
 import os
 import time
@@ -34,7 +36,7 @@ by_seed = pytest.mark.parametrize("seed", range(1, SEEDS + 1))
 def test_a_solution_of_the_teachers_page_passes(number, seed, mortal_node, tmp_path):
     mortal_node.start()
     result = judged(mortal_node, solution(number), number, tmp_path, seed)
-    assert result["verdict"] == "valid", result
+    assert result.verdict == "valid", result
 
 
 @by_seed
@@ -48,7 +50,7 @@ def test_the_kits_own_consumer_passes_as_it_is_or_with_one_call(
         file = tmp_path / "loyalty.py"
         file.write_text(kit_with_service(), encoding="utf-8")
     result = judged_file(mortal_node, file, number, seed)
-    assert result["verdict"] == "valid", result
+    assert result.verdict == "valid", result
 
 
 @pytest.mark.any_broker
@@ -57,7 +59,7 @@ def test_the_kits_own_consumer_passes_as_it_is_or_with_one_call(
 def test_a_starter_breaks_the_rule_it_is_meant_to_and_no_other(number, seed, mortal_node, tmp_path):
     mortal_node.start()
     result = judged(mortal_node, starter(number).read_text("utf-8"), number, tmp_path, seed)
-    assert (result["verdict"], list(result["broken"])) == ("invalid", [STARTER_FAILS[number]])
+    assert (result.verdict, list(result.broken)) == ("invalid", [STARTER_FAILS[number]])
 
 
 @pytest.mark.any_broker
@@ -67,8 +69,8 @@ def test_a_wrong_program_is_caught_with_the_right_rule(name, seed, mortal_node, 
     mortal_node.start()
     number, rule, changes = WRONG[name]
     result = judged(mortal_node, changed(solution(number), changes), number, tmp_path, seed)
-    assert result["verdict"] == "invalid", result
-    assert rule in result["broken"], result
+    assert result.verdict == "invalid", result
+    assert rule in result.broken, result
 
 
 @pytest.mark.any_broker
@@ -78,7 +80,7 @@ def test_a_wrong_program_is_caught_with_the_right_rule(name, seed, mortal_node, 
 def test_a_slow_machine_changes_no_verdict_on_a_publisher(
     text, first, mortal_node, tmp_path, monkeypatch
 ):
-    """The judge hears late what the broker has, and what the program says."""
+    """The broker's routing events and the program's claims reach the judge late."""
 
     def slowed(function):
         def late(*arguments):
@@ -87,19 +89,19 @@ def test_a_slow_machine_changes_no_verdict_on_a_publisher(
 
         return late
 
-    monkeypatch.setattr(ChallengeHarness, "note_copied", slowed(ChallengeHarness.note_copied))
-    monkeypatch.setattr(Program, "_note_claim", slowed(Program._note_claim))
+    monkeypatch.setattr(ChallengeHarness, "on_routed", slowed(ChallengeHarness.on_routed))
+    monkeypatch.setattr(Program, "_read_claim", slowed(Program._read_claim))
     mortal_node.start()
     result = judged(mortal_node, text, 6, tmp_path)
-    assert result["verdict"] == ("invalid" if first else "valid"), result
-    assert next(iter(result["broken"]), None) == first, result
+    assert result.verdict == ("invalid" if first else "valid"), result
+    assert next(iter(result.broken), None) == first, result
 
 
 @pytest.mark.any_broker
 def test_a_publisher_that_counts_a_multiple_ack_once_is_caught(mortal_node, tmp_path):
     mortal_node.start()
     result = judged(mortal_node, COUNTS_A_MULTIPLE_ACK_ONCE, 6, tmp_path)
-    assert "answers" in result["broken"]
+    assert "answers" in result.broken
 
 
 @pytest.mark.any_broker
@@ -107,7 +109,7 @@ def test_a_judge_whose_broker_does_not_answer_says_so(mortal_node, tmp_path):
     mortal_node.start()
     mortal_node.kill()
     result = judged(mortal_node, solution(1), 1, tmp_path)
-    assert result["verdict"] == "unknown" and "falló el broker del juez" in result["reason"]
+    assert result.verdict == "unknown" and "falló el broker del juez" in result.reason
 
 
 @pytest.mark.any_broker
@@ -116,7 +118,7 @@ def test_nothing_is_left_of_a_hostile_program(name, mortal_node, tmp_path):
     mortal_node.start()
     text, verdict, rule = HOSTILE[name]
     result = judged(mortal_node, text.replace("LEFT", str(tmp_path / "left")), 1, tmp_path)
-    assert (result["verdict"], next(iter(result["broken"]), None)) == (verdict, rule), result
+    assert (result.verdict, next(iter(result.broken), None)) == (verdict, rule), result
     for pid in (tmp_path / "left").read_text("utf-8").split() if "LEFT" in text else ():
         state = Path(f"/proc/{pid}/stat")
         assert not state.exists() or ") Z " in state.read_text("utf-8")

@@ -1,4 +1,4 @@
-"""`kit.py build`: the solutions of the teacher's page pass, and each fault is told by its name."""
+"""`kit.py build`: the solutions of the teacher's page pass, and each fault is reported by name."""
 
 import json
 import os
@@ -9,25 +9,25 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from tests.support.grading import grade_all, laptop, rows  # noqa: F401  (a fixture)
-from tests.support.other_languages import class_path, node  # noqa: F401  (fixtures)
+from tests.support.grading import grade_all, rows
 from tests.support.pages import blocks, read
 from tests.support.paths import ROOT
 from tools.commands import build
 from tools.judge.hints import REASONS
-from tools.judge.stage_grading import check, judge
+from tools.judge.skeleton import SKELETONS
+from tools.judge.stage_grading import check_stage, check_stages
 from tools.judge.submission import command_for
 
 SOLUTIONS = blocks(read(ROOT / "docs" / "soluciones.md").partition("## Las etapas")[2])
-SKELETON = read(build.SKELETONS / "consumer.py.txt")
+SKELETON = read(SKELETONS / "consumer.py.txt")
 ALL = {"passed": 8, "of": 8}
 ACK = "channel.basic_ack(method.delivery_tag)"
 WORK = "work(json.loads(body))"
-MOVE = 'move_to("mi_espera", method, properties, body)'
+MOVE_TO_RETRY = 'move_to("mi_espera", method, properties, body)'
 NACK = "channel.basic_nack(method.delivery_tag)"
 COPY = 'channel.basic_publish("", "mi_espera", body)'
 BIND = 'channel.queue_bind("mi_cola", "user_events")'
-# why: the stage, whose solution it starts from, and what is changed in that
+# reason -> (the stage that fails, the stage whose solution is used, old text, new text)
 FAULTS = {
     "cannot run": (1, 1, "tries =", "input(); tries ="),
     "ended": (1, 1, "import pika", "import pica"),
@@ -49,11 +49,11 @@ FAULTS = {
     "forgets": (6, 6, "effects.read()", "tries"),
     "kept": (7, 6),
     "never failed": (7, 7, '"falla"', '"otra"'),
-    "no retry": (7, 7, MOVE, ACK),
-    "no delay": (7, 7, MOVE, NACK),
-    "holds up": (7, 7, MOVE, f"time.sleep(1), {NACK}"),
+    "no retry": (7, 7, MOVE_TO_RETRY, ACK),
+    "no delay": (7, 7, MOVE_TO_RETRY, NACK),
+    "holds up": (7, 7, MOVE_TO_RETRY, f"time.sleep(1), {NACK}"),
     "to everybody": (7, 7, '("", queue,', '("user_events", "",'),
-    "ack before copy": (7, 7, MOVE, f"{ACK}, {COPY}"),
+    "ack before copy": (7, 7, MOVE_TO_RETRY, f"{ACK}, {COPY}"),
     "for ever": (8, 7),
     "not aside": (8, 8, '"mis_fallidos" if', '"ninguna" if'),
 }
@@ -76,54 +76,52 @@ def written(file, text):
 
 @pytest.mark.parametrize("stage", range(1, 9))
 def test_the_solution_of_a_stage_passes_it(kit, tmp_path, stage):
-    assert check(stage, kit.url, *written(tmp_path / "mío.py", solution(stage))) == {}
+    assert check_stage(stage, kit.url, *written(tmp_path / "mío.py", solution(stage))) is None
 
 
 @pytest.mark.any_broker
 @pytest.mark.parametrize("stage", range(1, 9))
-def test_each_fault_of_a_stage_is_told_by_its_name(kit, tmp_path, stage):
-    """They run side by side in one vhost, with queues of one name."""
+def test_each_fault_of_a_stage_is_reported_by_its_name(kit, tmp_path, stage):
+    """The programs run at the same time in one vhost, and their queues have the same names."""
 
-    def told(why):
+    def reported(why):
         _, solved, *change = FAULTS[why]
         text = solution(solved).replace(*change or ("", ""))
-        return check(stage, kit.url, *written(tmp_path / f"{why}.py", text)).get("why")
+        failure = check_stage(stage, kit.url, *written(tmp_path / f"{why}.py", text))
+        return failure and failure.why
 
     faults = [why for why, fault in FAULTS.items() if fault[0] == stage]
     with ThreadPoolExecutor(3) as pool:
-        assert list(pool.map(told, faults)) == faults
+        assert list(pool.map(reported, faults)) == faults
     assert FAULTS.keys() == REASONS.keys()
 
 
 @pytest.mark.any_broker
-def test_the_solution_in_node_passes_all(kit, node):  # noqa: F811
-    text = read(build.SKELETONS / "consumer.js.txt").replace(
+def test_the_solution_in_node_passes_all(kit, node):
+    text = read(SKELETONS / "consumer.js.txt").replace(
         "// Aquí va lo tuyo.", dict(SOLUTIONS)["javascript"]
     )
-    assert judge(kit.url, *written(node / "mío.js", text)) == ALL
+    assert check_stages(kit.url, *written(node / "mío.js", text)).as_json() == ALL
 
 
 @pytest.mark.any_broker
-def test_the_solution_in_java_passes_all(kit, tmp_path, class_path):  # noqa: F811
+def test_the_solution_in_java_passes_all(kit, tmp_path, class_path):
     if not shutil.which("javac"):
         pytest.skip("no javac on this machine")
     _, file = written(tmp_path / "Consumidor.java", dict(SOLUTIONS)["java"])
     subprocess.run(["javac", "-cp", class_path, file], check=True)  # once, not at each start
     command = ["java", "-cp", f"{class_path}{os.pathsep}{tmp_path}", "Consumidor"]
-    assert judge(kit.url, command, None) == ALL
+    assert check_stages(kit.url, command, None).as_json() == ALL
 
 
 def test_the_same_service_on_common_passes_all(kit, tmp_path):
     written(tmp_path / "trabajo.py", SKELETON.partition("channel =")[0])
     text = dict(blocks(read(ROOT / "docs" / "construir.md")))["python"]
-    assert judge(kit.url, *written(tmp_path / "mío.py", text)) == ALL
+    assert check_stages(kit.url, *written(tmp_path / "mío.py", text)).as_json() == ALL
 
 
 def test_in_a_students_vhost_a_queue_of_the_same_name_keeps_its_messages(
-    laptop,  # noqa: F811
-    tmp_path,
-    monkeypatch,
-    capsys,
+    laptop, tmp_path, monkeypatch, capsys
 ):
     def names():
         return [
@@ -148,10 +146,7 @@ def test_in_a_students_vhost_a_queue_of_the_same_name_keeps_its_messages(
 
 @pytest.mark.any_broker
 def test_hints_come_in_two_steps_and_a_stage_that_was_passed_is_named(
-    laptop,  # noqa: F811
-    tmp_path,
-    monkeypatch,
-    capsys,
+    laptop, tmp_path, monkeypatch, capsys
 ):
     def said(hints=0):
         assert build.main(tmp_path / "mío.py", None, hints, False) == 1
@@ -190,10 +185,7 @@ def test_the_command_writes_a_skeleton_and_ends_its_json_with_the_stage(server, 
 
 
 @pytest.mark.any_broker
-def test_the_table_of_a_folder_has_the_stage_and_says_what_is_no_program(
-    laptop,  # noqa: F811
-    tmp_path,
-):
+def test_the_table_of_a_folder_has_the_stage_and_says_what_is_no_program(laptop, tmp_path):
     (folder := tmp_path / "entregas").mkdir()
     written(folder / "ana.py", 'open("datos.json")\n' + solution(2))
     for name in "datos.json", "reto1_eva.ipynb", "leo.docx", "reto2.go":

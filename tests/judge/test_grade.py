@@ -17,7 +17,7 @@ from tests.support.grading import judged
 from tests.support.paths import ROOT
 from tests.support.student_programs import FAKE, NUMBERS, STARTER_FAILS, solution, starter
 from tests.support.waiting import wait_until
-from tools.commands.grade import show
+from tools.commands.grade import print_result
 from tools.judge.challenges import CHALLENGES
 from tools.judge.program import Program
 
@@ -55,14 +55,14 @@ def test_judge_and_solutions_give_a_challenge_the_same_title(number):
 @pytest.mark.parametrize("number", [6])
 def test_a_starter_breaks_the_rule_it_is_meant_to_and_no_other(number, shared_node, tmp_path):
     result = judged(shared_node, starter(number).read_text("utf-8"), number, tmp_path)
-    assert (result["verdict"], list(result["broken"])) == ("invalid", [STARTER_FAILS[number]])
-    assert result["hint"]
-    assert len(result["history"]) >= 3
+    assert (result.verdict, list(result.broken)) == ("invalid", [STARTER_FAILS[number]])
+    assert result.hint
+    assert len(result.evidence.history) >= 3
 
 
 def test_the_verdict_shows_the_second_effect_and_why(shared_node, tmp_path, capsys):
     result = judged(shared_node, starter(2).read_text("utf-8"), 2, tmp_path)
-    show(result)
+    print_result(result)
     text = capsys.readouterr().out
     assert "otra vez" not in re.search("entregado.*", text)[0]
     end = 0
@@ -80,8 +80,8 @@ def test_the_verdict_shows_the_second_effect_and_why(shared_node, tmp_path, caps
         assert found, (words, text)
         end = found.end()
     assert max(map(len, text.splitlines())) <= 80
-    assert [entry["at"] for entry in result["history"]] == sorted(
-        entry["at"] for entry in result["history"]
+    assert [entry["at"] for entry in result.evidence.history] == sorted(
+        entry["at"] for entry in result.evidence.history
     )
 
 
@@ -111,7 +111,7 @@ def ended(folder: Path, text: str) -> Program:
     program = Program([sys.executable, "program.py"], folder, {}, lambda *_: None)
     program.start()
     wait_until(lambda: program.exit_code is not None, "its end")
-    program.hear_out()
+    program.drain_output()
     return program
 
 

@@ -93,21 +93,20 @@ def test_of_a_whole_kit_only_the_programs_with_a_number_are_graded(tmp_path):
     ):
         (tmp_path / "reto1" / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / "reto1" / name).write_text("print()")
-    found = batch.entries(tmp_path, None)
+    found = batch.find_jobs(tmp_path, None)
     assert [(each.file.name, each.number) for each in found] == [("reto2_ana.py", 2)]
-    assert [each.number for each in batch.entries(tmp_path, [1, 4])] == [1, 4]
+    assert [each.number for each in batch.find_jobs(tmp_path, [1, 4])] == [1, 4]
 
 
-def test_only_an_unchanged_starter_is_taken_for_one(tmp_path, monkeypatch):
-    """In the kit's own folder, too, in which a student works: what is there may be changed."""
-    monkeypatch.setattr(batch, "ROOT", tmp_path, raising=False)
+def test_only_an_unchanged_starter_is_taken_for_one(tmp_path):
+    """A student may have edited a starter in retos/ itself."""
     (tmp_path / "retos").mkdir()
     for number in NUMBERS:
         shutil.copy(starter(number), tmp_path / "retos")
     changed_there = tmp_path / "retos" / starter(1).name
     changed_there.write_text(solution(1), encoding="utf-8")
-    found = batch.entries(tmp_path, None)
-    assert [each.why_not for each in found] == ["", *[batch.UNCHANGED] * 6]
+    found = batch.find_jobs(tmp_path, None)
+    assert [each.skip_reason for each in found] == ["", *[batch.UNCHANGED] * 6]
 
 
 def test_a_table_that_a_spreadsheet_has_open_is_told_before_anything_is_graded(

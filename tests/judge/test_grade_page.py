@@ -8,8 +8,8 @@ import pytest
 from terminal import console
 from tests.support.browser import HOSTILE as HOSTILE_NAMES
 from tests.support.student_programs import solution, starter
-from tools.commands.grade import show
-from tools.judge import challenge_harness as stage
+from tools.commands.grade import print_result
+from tools.judge import challenge_harness
 from tools.judge.challenges import CHALLENGES, Challenge, begin, kill_before_ack, settle
 from tools.judge.grading import grade
 
@@ -22,15 +22,15 @@ HOSTILE = HOSTILE_NAMES[:2]
 def graded(shared_node, tmp_path, monkeypatch):
     """Grade a program that is killed once, between its commit and its ack."""
 
-    def acts(stage):
-        begin(stage)
-        kill_before_ack(stage)
-        settle(stage)
+    def kill_once(harness):
+        begin(harness)
+        kill_before_ack(harness)
+        settle(harness)
 
-    monkeypatch.setattr(stage, "NAMES", HOSTILE)
-    monkeypatch.setitem(CHALLENGES, 2, Challenge("muere una vez", acts, ("queue", "doubled")))
+    monkeypatch.setattr(challenge_harness, "NAMES", HOSTILE)
+    monkeypatch.setitem(CHALLENGES, 2, Challenge("muere una vez", kill_once, ("queue", "doubled")))
 
-    def judged(text: str) -> dict:
+    def judged(text):
         file = tmp_path / "program.py"
         file.write_text(text, encoding="utf-8")
         return grade(
@@ -38,7 +38,7 @@ def graded(shared_node, tmp_path, monkeypatch):
             [sys.executable, str(file)],
             2,
             1,
-            picture=tmp_path / ".state" / "reto2.html",
+            page_file=tmp_path / ".state" / "reto2.html",
         )
 
     return judged
@@ -50,14 +50,14 @@ def test_a_broken_rule_leaves_a_page_of_its_first_event_and_a_valid_program_none
     monkeypatch.chdir(tmp_path)
     file = Path(".state") / "reto2.html"
     result = graded(starter(2).read_text("utf-8"))
-    assert (result["verdict"], result["page"]) == ("invalid", str(file))
-    show(result)
+    assert (result.verdict, result.evidence.page) == ("invalid", str(file))
+    print_result(result)
     assert f"abre en el navegador: {file}\n" in capsys.readouterr().out
 
     page.goto(file.absolute().as_uri())
     page.get_by_text("No se cumple «ningún efecto ocurre dos veces»").wait_for()
     life = page.locator("#life")
-    [event] = result["broken"]["doubled"]["events"][:1]
+    [event] = result.broken["doubled"].events[:1]
     assert life.locator(".id").inner_text() == console.short(event)
     assert any(name in life.locator(".news-line").inner_text() for name in HOSTILE)
     assert life.locator(".what").all_inner_texts() == [
@@ -73,5 +73,5 @@ def test_a_broken_rule_leaves_a_page_of_its_first_event_and_a_valid_program_none
     assert page.locator("main b, main img, #life img, #life b").count() == 0
 
     result = graded(solution(2))
-    assert (result["verdict"], result["page"]) == ("valid", "")
+    assert (result.verdict, result.evidence.page) == ("valid", "")
     assert not file.exists()

@@ -1,4 +1,4 @@
-"""`kit.py grade`, with programs as people hand them in."""
+"""`kit.py grade`, with programs as students submit them."""
 
 import os
 import shutil
@@ -21,7 +21,7 @@ def test_a_program_finds_the_file_beside_it_and_leaves_none_there(shared_node, t
     (tmp_path / "datos").mkdir()
     (tmp_path / "datos" / "puntos.json").write_text("100")
     text = 'open("datos/puntos.json"); open("nuevo.txt", "w")\n' + solution(4)
-    assert judged(shared_node, text, 4, tmp_path)["verdict"] == "valid"
+    assert judged(shared_node, text, 4, tmp_path).verdict == "valid"
     assert not (tmp_path / "nuevo.txt").exists()
 
 
@@ -30,7 +30,8 @@ def test_a_right_and_slow_program_is_told_its_pace(shared_node, tmp_path, monkey
     (file := tmp_path / "lento.py").write_text(
         solution(1).replace("WORK_S = 0.02", "WORK_S = 1.2"), encoding="utf-8"
     )
-    assert "el programa tarda 1." in grade(shared_node, [sys.executable, str(file)], 1, 1)["reason"]
+    result = grade(shared_node, [sys.executable, str(file)], 1, 1)
+    assert result.cause == "timeout" and "el programa tarda 1." in result.reason
 
 
 @pytest.mark.parametrize(
@@ -43,13 +44,15 @@ def test_a_right_and_slow_program_is_told_its_pace(shared_node, tmp_path, monkey
 )
 def test_what_keeps_a_program_from_working_is_one_sentence(shared_node, tmp_path, line, words):
     result = judged(shared_node, solution(1).replace(CONSUMES, f"{line}\n{CONSUMES}"), 1, tmp_path)
-    assert words in result["reason"] and (result["verdict"], result["output"]) == ("ungraded", [])
+    assert words in result.reason and (result.verdict, result.evidence.output) == ("ungraded", [])
 
 
 @pytest.mark.parametrize("line", ["!pip install pika", "%pip install pika"])
 def test_the_command_of_a_notebook_is_named_by_its_line(tmp_path, line):
     (tmp_path / "reto1.py").write_text(f"import os\n{line}\n")
-    assert submission.why_not(tmp_path / "reto1.py").startswith("la línea 2 lleva órdenes de un")
+    assert submission.why_cannot_run(tmp_path / "reto1.py").startswith(
+        "la línea 2 lleva órdenes de un"
+    )
 
 
 def test_a_challenge_that_is_run_by_hand_finds_the_broker_of_its_env_file(kit, tmp_path):

@@ -1,8 +1,6 @@
-"""What the tests have graded: each starter mended as docs/soluciones.md shows it, and broken in
-other ways.
+"""Programs for the judge's tests: the solutions of docs/soluciones.md, and wrong variants.
 
-A program is a starter of retos/ with pieces of its text replaced, so a change reads as what a
-student would do.
+Each is a starter of retos/ with parts of its text replaced, as a student would edit it.
 """
 
 import re
@@ -27,7 +25,7 @@ def changed(text: str, changes: Changes) -> str:
 
 
 def solution(number: int) -> str:
-    """The starter with the changes of its diff in docs/soluciones.md."""
+    """Return the starter with its diff from docs/soluciones.md applied."""
     page = (ROOT / "docs" / "soluciones.md").read_text("utf-8")
     [section] = re.findall(rf"^## Reto {number}: (.*?)(?=^## |\Z)", page, re.DOTALL | re.MULTILINE)
     [diff] = re.findall(r"```diff\n(.*?)```", section, re.DOTALL)
@@ -38,7 +36,7 @@ def solution(number: int) -> str:
 
 
 def _without(sign: str, part: str) -> str:
-    """The text before ("+") or after ("-") the change."""
+    """Return the text before the change (without "+" lines) or after it (without "-" lines)."""
     return "".join(line[1:] for line in part.splitlines(keepends=True) if line[0] != sign)
 
 
@@ -236,10 +234,10 @@ NEVER_ASKS = changed(
     ((ASK, ""), (WAIT, "    return channel.is_open\n"), ('else "confirmed"', 'else "unconfirmed"')),
 )
 
-# Slow, and much like another: only with KIT_SEEDS.
+# These are slow and resemble other cases, so they run only with KIT_SEEDS.
 SIMILAR = {"forgets the ack", "no ack for a duplicate", "skips what is redelivered"}
 
-# The events are under way together, and one ack answers for several.
+# This publisher has many events in flight, so one ack confirms several of them.
 COUNTS_A_MULTIPLE_ACK_ONCE = """
 import json, os, time, uuid
 import pika
@@ -322,7 +320,7 @@ while True:
 
 
 def kit_with_service() -> str:
-    """loyalty_consumer_simple.py with one call of the service before the effect."""
+    """Return loyalty_consumer_simple.py with a call to the service before the effect."""
     text = (ROOT / "loyalty_consumer_simple.py").read_text(encoding="utf-8")
     return changed(
         text,

@@ -1,126 +1,104 @@
-"""The command: write a skeleton, check the stages, and remember how far each program has come."""
+"""`kit.py build`: check a student's own consumer, stage by stage (docs/construir.md)."""
 
-import json
 from argparse import Namespace
-from contextlib import suppress
 from pathlib import Path
-from typing import Any
 
 from pika.exceptions import AMQPError
 
 from terminal import cli, config, console
-from terminal.config import ROOT
 from terminal.problems import describe
 from tools.brokers.discovery import NoBroker
-from tools.commands import grade
-from tools.judge import brokers, submission
+from tools.judge import brokers, progress, submission
+from tools.judge.display import print_evidence
 from tools.judge.hints import REASONS
-from tools.judge.stage_grading import judge
+from tools.judge.results import BuildResult, StageFailure
+from tools.judge.skeleton import write_skeleton
+from tools.judge.stage_grading import check_stages
 from tools.judge.stages import STAGES
-from tools.system.files import write_private
 
-SKELETONS = ROOT / "tools" / "templates" / "skeletons"
+ALL_PASSED = "Las ocho etapas. El mismo servicio, sobre common/: al final de docs/construir.md."
+HINT_TITLES = "Dónde mirar", "Qué escribir"
+# By the number of hints that are already shown
+NEXT_HINT = " Con --hint, una pista.", " Otra vez con --hint, qué escribir.", ""
 
 
 def run(arguments: Namespace) -> int:
     return main(arguments.file, arguments.program, arguments.hint, arguments.yes)
 
 
-def main(file: Path | None, program: str | None, hints: int, yes: bool) -> int:
-    command = _command(file, program)
+def main(file: Path | None, program: str | None, new_hints: int, yes: bool) -> int:
+    if file:
+        _create_if_empty(file)
+    command = _parse_command(file, program)
     state_dir = config.load().state_dir
-    with brokers.opened(yes, [1]) as broker:  # as for a challenge that kills no broker
+    result = _check(command, None if program else file, state_dir / "etapa.html", yes)
+    name = str(file.resolve()) if file else f"{Path.cwd()}: {program}"
+    stored = progress.update(state_dir / "etapas.json", name, result, new_hints)
+    failure = result.failure
+    if not failure:
+        if console.json_mode:
+            console.print_json(result.as_json())
+        else:
+            console.print_line(f"\n{ALL_PASSED}", "ok")
+        return cli.EXIT_OK
+    is_node = file.suffix in submission.NODE if file else "node" in str(program)
+    hints = REASONS[failure.why].hints(is_node)[: stored.hints] if new_hints else []
+    passed_before = stored.best >= failure.stage
+    if console.json_mode:
+        console.print_json(result.as_json() | {"passed_before": passed_before, "hints": hints})
+    else:
+        _print_failure(failure, passed_before, hints)
+        console.print_line(f"Etapas: {result.passed} de {result.total}.{NEXT_HINT[len(hints)]}")
+    return cli.EXIT_CHECK_FAILED
+
+
+def _create_if_empty(file: Path) -> None:
+    if file.is_dir():
+        cli.wrong_usage(f"{file} es una carpeta: di un archivo, o usa grade para todos los suyos")
+    if not file.exists() or not file.stat().st_size:
+        write_skeleton(file)
+        console.print_line(
+            f"{file} es nuevo: ábrelo, escribe lo que falta y repite esta orden. Las"
+            " etapas están en docs/construir.md."
+        )
+
+
+def _parse_command(file: Path | None, program: str | None) -> list[str] | str:
+    try:
+        if program:
+            return submission.split_command(program, "--program")
+        if file:
+            return submission.command_for(file)
+    except ValueError as error:
+        cli.wrong_usage(str(error))
+    cli.wrong_usage("di qué archivo, como mi_consumidor.py")
+
+
+def _check(command: list[str] | str, file: Path | None, page_file: Path, yes: bool) -> BuildResult:
+    # The stages need the same broker as challenge 1, which does not kill it.
+    with brokers.opened(yes, [1]) as broker:
         if isinstance(broker, str):
             console.print_line("Ninguna etapa necesita un broker propio: ahí valen las ocho.")
         try:
-            result = judge(
-                broker, command, None if program else file, _passed, state_dir / "etapa.html"
-            )
+            return check_stages(broker, command, file, _print_passed, page_file)
         except (AMQPError, OSError) as error:
             raise NoBroker(
                 f"El juez no pudo seguir ({describe(error)}): repite la orden."
             ) from None
-    name = str(file.resolve()) if file else f"{Path.cwd()}: {program}"
-    best, hints = _remember(state_dir / "etapas.json", name, result, hints)
-    if "stage" in result:
-        reason = REASONS[result["why"]]
-        is_node = file.suffix in submission.NODE if file else "node" in str(program)
-        write = reason.in_node if is_node and reason.in_node else reason.write
-        result |= {"passed_before": best >= result["stage"], "hints": [reason.look, write][:hints]}
-    (console.print_json if console.json_mode else _show)(result)
-    return cli.EXIT_CHECK_FAILED if "stage" in result else cli.EXIT_OK
 
 
-def _command(file: Path | None, program: str | None) -> list[str] | str:
-    if file and file.is_dir():
-        cli.wrong_usage(f"{file} es una carpeta: di un archivo, o usa grade para todos los suyos")
-    if file and (not file.exists() or not file.stat().st_size):
-        _write_skeleton(file)
-    if program:
-        return grade.split(program, "--program")
-    if not file:
-        cli.wrong_usage("di qué archivo, como mi_consumidor.py")
-    try:
-        return submission.command_for(file)
-    except ValueError as why:
-        cli.wrong_usage(str(why))
+def _print_passed(number: int) -> None:
+    console.print_line(f"✔ {number}. {STAGES[number - 1].title}", "ok")
 
 
-def _write_skeleton(file: Path) -> None:
-    skeleton = SKELETONS / f"consumer{file.suffix.lower()}.txt"
-    if not skeleton.exists():
-        cli.wrong_usage(
-            f"solo hay esqueleto para .py y .js: escribe tú {file.name}, como dice"
-            " docs/construir.md"
-        )
-    try:
-        file.parent.mkdir(parents=True, exist_ok=True)
-        file.write_bytes(skeleton.read_bytes())
-    except OSError as error:
-        raise config.ConfigError(f"No se puede escribir {file}: {console.reason(error)}.") from None
-    console.print_line(
-        f"{file} es nuevo: ábrelo, escribe lo que falta y repite esta orden. Las"
-        " etapas están en docs/construir.md."
-    )
-
-
-def _remember(file: Path, name: str, result: dict[str, Any], hints: int) -> tuple[int, int]:
-    """Return the most stages that it has passed, and how many hints to show: one more each time
-    that they are asked for at the same failure."""
-    kept: dict[str, Any] = {}
-    best, failure, shown = result["passed"], [result.get("stage"), result.get("why")], hints
-    with suppress(OSError, ValueError, LookupError, TypeError):  # nothing yet, or damaged
-        kept = dict(json.loads(file.read_bytes()))
-        best = max(best, kept[name]["best"])
-        if kept[name]["failure"] == failure:
-            shown += kept[name]["hints"]
-    kept[name] = {"best": best, "failure": failure, "hints": shown}
-    try:
-        write_private(file, json.dumps(kept))
-    except config.KitError as error:  # the verdict holds all the same
-        console.print_error(str(error))
-    return best, shown if hints else 0
-
-
-def _passed(number: int) -> None:
-    console.print_line(f"✔ {number}. {STAGES[number - 1][0]}", "ok")
-
-
-def _show(result: dict[str, Any]) -> None:
-    if "stage" not in result:
-        return console.print_line(
-            "\nLas ocho etapas. El mismo servicio, sobre common/: al final de docs/construir.md.",
-            "ok",
-        )
-    number = result["stage"]
-    console.print_line(f"✘ {number}. {STAGES[number - 1][0]}", "error")
-    console.print_line(f"\nNo pasa: {result['reason']}.")
-    if result["passed_before"]:
-        console.print_line(f"La etapa {number} ya la pasabas: la ha roto un cambio.", "warn")
-    grade.show_story(result.get("event", ""), result)
+def _print_failure(failure: StageFailure, passed_before: bool, hints: list[str]) -> None:
+    console.print_line(f"✘ {failure.stage}. {STAGES[failure.stage - 1].title}", "error")
+    console.print_line(f"\nNo pasa: {failure.reason}.")
+    if passed_before:
+        console.print_line(f"La etapa {failure.stage} ya la pasabas: la ha roto un cambio.", "warn")
+    if failure.evidence:
+        print_evidence(failure.evidence)
     console.print_line("")
-    for title, hint in zip(("Dónde mirar", "Qué escribir"), result["hints"]):
+    for title, hint in zip(HINT_TITLES, hints):
         for line in f"{title}: {hint}".splitlines():
             console.print_line(line)
-    more = [" Con --hint, una pista.", " Otra vez con --hint, qué escribir.", ""]
-    console.print_line(f"Etapas: {result['passed']} de {result['of']}.{more[len(result['hints'])]}")

@@ -1,30 +1,24 @@
-"""`kit.py grade`: run a student's program on a private broker, break things, and judge it.
+"""`kit.py grade`: grade a student's program in the challenges, or every program of a folder."""
 
-A folder is for the teacher: every program in it, and a table (folder.py).
-"""
-
-import os
 import random
-import shlex
-import shutil
 import sys
 import textwrap
 from argparse import Namespace
+from collections import Counter
 from pathlib import Path
-from typing import Any
 
 from terminal import cli, console
 from terminal.config import ROOT
 from tools.judge import batch, brokers, submission
 from tools.judge.challenges import CHALLENGES
-from tools.judge.grading import grade, ungraded
-from tools.judge.rules import RULES, VERDICTS
+from tools.judge.display import WIDTH, print_evidence
+from tools.judge.grading import grade
+from tools.judge.results import VERDICTS, ChallengeResult, cannot_run
+from tools.judge.rules import RULES
+from tools.judge.table import Table
 
-PAGES = ROOT / ".state"  # each challenge has one, of its last grading
-WITHOUT_SERVICE = (1, 2, 4, 5)  # ask nothing of a consumer but the kit's own contract
-SHOWN_FIRST, SHOWN_LAST = 7, 4  # entries of a history
-GAP = "     …"
-WIDTH = 78
+PAGES = ROOT / ".state"  # holds one page for each challenge, from its latest run
+DEFAULT_CHALLENGES = (1, 2, 4, 5)  # those for a consumer that does not call the service
 
 
 def run(arguments: Namespace) -> int:
@@ -44,124 +38,112 @@ def main(
     challenges: list[int] | None,
     seed: int | None,
     yes: bool,
-    table: Path | None = None,
+    csv_file: Path | None = None,
 ) -> int:
-    """Grade the program in each of the challenges, or each program of a folder; one broker serves
-    them all. table: the CSV file of --csv."""
     seed = random.randrange(10_000) if seed is None else seed
     if file and file.is_dir():
-        return batch.grade_folder(file, challenges, seed, yes, table)
-    if table:
+        return _grade_folder(file, challenges, seed, yes, csv_file)
+    if csv_file:
         cli.wrong_usage("--csv va con una carpeta de programas")
-    words = _command(file, command)
-    number = batch.challenge_of(file.name) if file else None
-    numbers = challenges or ([number] if number else WITHOUT_SERVICE)
-    why_not = submission.why_not(Path(words[-1])) if isinstance(words, list) else ""
-    if file and submission.is_built(file):
-        why_not = f"este consumidor va por etapas: python kit.py build {file}"
-    verdicts = []
-    with brokers.opened(yes, () if why_not else numbers) as judges:
-        for number in numbers:
-            title = f"Reto {number}: {CHALLENGES[number].title} · semilla {seed}"
-            console.print_line("\n" + console.paint(title, "bold"))
-            result = (
-                ungraded(number, seed, why_not)
-                if why_not
-                else grade(
-                    judges,
-                    words,
-                    number,
-                    seed,
-                    None if file else Path.cwd(),
-                    picture=PAGES / f"reto{number}.html",
-                )
-            )
-            (console.print_json if console.json_mode else show)(result)
-            verdicts.append(result["verdict"])
-    if "invalid" in verdicts:
-        return cli.EXIT_CHECK_FAILED
-    return cli.EXIT_OK if set(verdicts) == {"valid"} else cli.EXIT_PARTLY
+    return _grade_program(file, _parse_command(file, command), challenges, seed, yes)
 
 
-def _command(file: Path | None, command: str | None) -> list[str] | str:
+def _parse_command(file: Path | None, command: str | None) -> list[str] | str:
     if (file is None) == (command is None):
         cli.wrong_usage('di qué programa: un archivo .py o --command "node consumer.js"')
     if file:
         if not file.is_file():
             cli.wrong_usage(f"no existe el archivo {file}")
         return [sys.executable, str(file.resolve())]
-    return split(command or "", "--command")
-
-
-def split(command: str, flag: str) -> list[str] | str:
-    """As the shell of this system does it."""
     try:
-        words = shlex.split(command, posix=os.name != "nt")
-    except ValueError:
-        cli.wrong_usage(f"a {flag} le falta cerrar una comilla")
-    if not words or not shutil.which(words[0].strip('"')):
-        cli.wrong_usage(f"no se encuentra el programa de {flag}: {' '.join(words[:1])}")
-    return command if os.name == "nt" else words
+        return submission.split_command(command or "", "--command")
+    except ValueError as error:
+        cli.wrong_usage(str(error))
 
 
-def show(result: dict[str, Any]) -> None:
-    """For people: the rules, the history of the first event that breaks one, and a hint."""
+def _grade_program(
+    file: Path | None, command: list[str] | str, challenges: list[int] | None, seed: int, yes: bool
+) -> int:
+    """Grade one program in each of the challenges, all on one broker."""
+    named = batch.challenge_of(file.name) if file else None
+    numbers = challenges or ([named] if named else DEFAULT_CHALLENGES)
+    problem = submission.why_cannot_run(Path(command[-1])) if isinstance(command, list) else ""
+    if file and submission.is_for_build(file):
+        problem = f"este consumidor va por etapas: python kit.py build {file}"
+    cwd = None if file else Path.cwd()
+    verdicts = set()
+    with brokers.opened(yes, () if problem else numbers) as broker:
+        for number in numbers:
+            _print_title(f"Reto {number}: {CHALLENGES[number].title} · semilla {seed}")
+            if problem:
+                result = cannot_run(number, seed, problem)
+            else:
+                page_file = PAGES / f"reto{number}.html"
+                result = grade(broker, command, number, seed, cwd, page_file=page_file)
+            if console.json_mode:
+                console.print_json(result.as_json())
+            else:
+                print_result(result)
+            verdicts.add(result.verdict)
+    if "invalid" in verdicts:
+        return cli.EXIT_CHECK_FAILED
+    return cli.EXIT_OK if verdicts == {"valid"} else cli.EXIT_PARTLY
+
+
+def _grade_folder(
+    folder: Path, challenges: list[int] | None, seed: int, yes: bool, csv_file: Path | None
+) -> int:
+    """Print a line, and write a row of the CSV file, for each program and challenge."""
+    jobs = batch.find_jobs(folder, challenges)
+    if not jobs:
+        cli.wrong_usage(f"en la carpeta {folder} no hay ningún programa .py")
+    table = Table(csv_file)
+    counts: Counter[str] = Counter()
+    # The stages need the same broker as challenge 1, which does not kill it.
+    numbers = {job.number or 1 for job in jobs if not job.skip_reason}
+    with brokers.opened(yes, numbers) as broker, table:
+        for position, job in enumerate(jobs, start=1):
+            name = str(job.file.relative_to(folder))
+            _print_title(f"{position} de {len(jobs)}: {console.clean(name)}")
+            result = batch.run_job(broker, job, seed)
+            label, colour = VERDICTS[result.verdict]
+            sentence = batch.summarize(result)
+            counts[label] += 1
+            table.add(name, result, sentence)
+            if console.json_mode:
+                console.print_json({"file": name} | result.as_json())
+            line = f"Reto {job.number}: {label}" if job.number else label
+            console.print_line(f"  {line}: {sentence}" if sentence else f"  {line}", colour)
+    summary = ", ".join(f"{label}: {count}" for label, count in sorted(counts.items())) + "."
+    if csv_file:
+        summary += f" La tabla está en {csv_file}."
+    console.print_line(f"\n{summary}")
+    return cli.EXIT_OK
+
+
+def print_result(result: ChallengeResult) -> None:
+    """Print the rules, the evidence of the first violation, a hint and the verdict."""
     console.print_line("")
-    for rule, holds in result["rules"].items() if not result["reason"] else ():
+    if not result.cause:
+        _print_rules(result)
+    print_evidence(result.evidence)
+    if result.hint:
+        console.print_line("\n" + textwrap.fill(f"Pista: {result.hint}", WIDTH))
+    label, colour = VERDICTS[result.verdict]
+    line = f"\nVeredicto del reto {result.challenge}: {label}"
+    console.print_line(f"{line}: {result.reason}." if result.reason else line, colour)
+
+
+def _print_rules(result: ChallengeResult) -> None:
+    for rule, holds in result.rules.items():
         if holds:
             console.print_line(f"  ✔ {RULES[rule]}", "ok")
         elif holds is None:
             console.print_line(f"  · {RULES[rule]}: sin juzgar")
         else:
-            text = f"  ✘ {RULES[rule]}: {result['broken'][rule]['detail']}"
+            text = f"  ✘ {RULES[rule]}: {result.broken[rule].detail}"
             console.print_line(textwrap.fill(text, WIDTH, subsequent_indent="    "), "error")
-    [first, *_] = result["broken"].values() or [{"events": []}]
-    show_story("".join(first["events"][:1]), result)
-    if result["hint"]:
-        console.print_line("\n" + textwrap.fill(f"Pista: {result['hint']}", WIDTH))
-    words, colour = VERDICTS[result["verdict"]]
-    console.print_line(
-        f"\nVeredicto del reto {result['challenge']}: {words}"
-        + f": {result['reason']}." * bool(result["reason"]),
-        colour,
-    )
 
 
-def show_story(event: str, result: dict[str, Any]) -> None:
-    if result.get("history"):
-        _print_block(
-            f"Qué pasó con el evento {console.short(event)}:" if event else "Qué pasó:",
-            _shortened(result["history"]),
-        )
-    if result.get("page"):
-        console.print_line(f"\nPara verlo paso a paso, abre en el navegador: {result['page']}")
-    if result.get("output"):
-        _print_block(
-            "Lo último que imprimió el programa (palabras suyas, no del juez):",
-            [
-                f"│ {part}"
-                for line in result["output"]
-                for part in textwrap.wrap(console.clean(line), WIDTH - 4) or [""]
-            ],
-        )
-
-
-def _print_block(title: str, lines: list[str]) -> None:
-    console.print_line(f"\n{title}")
-    for line in lines:
-        console.print_line(f"  {line[: WIDTH - 2]}")
-
-
-def _shortened(entries: list[dict]) -> list[str]:
-    """A line for each entry; of many, the first and the last ones, and those around an effect."""
-    kept = {*range(SHOWN_FIRST), *range(len(entries) - SHOWN_LAST, len(entries))}
-    for number, entry in enumerate(entries):
-        if entry["kind"] == "effect":
-            kept |= {number - 1, number, number + 1, number + 2}
-    lines: list[str] = []
-    for number, entry in enumerate(entries):
-        if number in kept:
-            lines.append(f"{entry['at']:6.2f} s  {console.clean(entry['what'])}")
-        elif lines[-1] != GAP:
-            lines.append(GAP)
-    return lines
+def _print_title(title: str) -> None:
+    console.print_line("\n" + console.paint(title, "bold"))

@@ -1,4 +1,4 @@
-"""A program with its broker's address written in it never meets the judge's."""
+"""Detect a hard-coded broker address. Such a program never connects to the judge's broker."""
 
 import ast
 import re
@@ -11,12 +11,14 @@ VARIABLE = "RABBITMQ_URL"
 ADVICE = f'su URL está en la variable de entorno {VARIABLE} (en Python, os.environ["{VARIABLE}"])'
 
 
-def written_in(file: Path) -> str:
-    """Why such a Python program cannot be graded; "" if it may ask for its address, or if only a
-    run can tell."""
+def why_hard_coded(file: Path) -> str:
+    """Return why a Python program with a hard-coded address cannot be graded.
+
+    Return an empty string if it may read RABBITMQ_URL, or if only running it can tell.
+    """
     try:
         text = read_text(file)
-        with warnings.catch_warnings():  # those of a newer Python about its strings
+        with warnings.catch_warnings():  # newer Pythons warn about invalid escape sequences
             warnings.simplefilter("ignore")
             tree = ast.parse(text)
     except (OSError, ValueError, SyntaxError, RecursionError, MemoryError):
@@ -35,7 +37,7 @@ def written_in(file: Path) -> str:
 def _is_address(node: ast.expr) -> bool:
     if isinstance(node, ast.Call):
         name = getattr(node.func, "attr", getattr(node.func, "id", ""))
-        return name == "ConnectionParameters"  # of pika, with a host or without: localhost
+        return name == "ConnectionParameters"  # pika's class; its default host is localhost
     return (
         isinstance(node, ast.Constant)
         and isinstance(node.value, str)

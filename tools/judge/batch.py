@@ -1,24 +1,22 @@
-"""The programs that a class hands in: each is graded, and none of them stops the others."""
+"""Find and grade the programs that a class has submitted in one folder."""
 
 import hashlib
 import re
 import sys
-from collections import Counter
 from contextlib import suppress
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
-from terminal import cli, console
+from terminal import console
 from tools.brokers.node import Node
-from tools.judge import brokers, submission
-from tools.judge.grading import grade, ungraded
-from tools.judge.rules import VERDICTS
-from tools.judge.stage_grading import judge
-from tools.judge.table import Table
+from tools.judge import submission
+from tools.judge.grading import grade
+from tools.judge.results import ChallengeResult, Verdict, cannot_run
+from tools.judge.stage_grading import check_stages
 
 NO_PYTHON = "no es un programa .py: si es de otro lenguaje, califícalo con --command"
-# What comes with a program, and the table of an earlier grading
-BESIDE = (
+# Files that accompany a program, and the table of an earlier run. They get no row.
+SUPPORT_FILES = (
     ".csv",
     ".jar",
     ".class",
@@ -33,16 +31,16 @@ BESIDE = (
 )
 NO_NUMBER = "su nombre no dice qué reto es: llámalo reto1_… o elige el reto con --challenge"
 UNCHANGED = "es el programa de partida, sin cambios"
-# The words of retos/reto1_muerte.py to reto7_todo.py, as _digest() has them. The files themselves
-# may have been changed there, and have others beside them.
-STARTERS = {
+# The _digest() of retos/reto1_muerte.py to reto7_todo.py. The digests are stored because a student
+# may have edited those files, or added others to retos/.
+STARTER_DIGESTS = {
     "bd64149970ecef31",
     "446f879d41e57cb6",
     "d1fa57d970c22319",
     "c52da50e82ba66e8",
     "94f29fc5fd8f01ab",
     "6c1c7b1c51ceefa1",
-    "db7aa9f70c3dcdfa",  # of earlier versions
+    "db7aa9f70c3dcdfa",  # this one and the following are from earlier releases
     "ad712379f63a5218",
     "740351b8ca3d4c99",
     "aa8ff7667b65a15e",
@@ -53,147 +51,129 @@ STARTERS = {
 }
 
 
-class Entry(NamedTuple):
-    """A program and a challenge for it. why_not: the reason not to run it, or ""."""
+class Job(NamedTuple):
+    """One program to grade in one challenge."""
 
     file: Path
-    number: int  # 0: nobody knows, or it goes by the stages of `kit.py build`
-    why_not: str
+    number: int  # 0 if the challenge is unknown, or if the program is checked by stages
+    skip_reason: str  # why the program is not run; empty if it is
 
 
-def grade_folder(
-    folder: Path, challenges: list[int] | None, seed: int, yes: bool, path: Path | None
-) -> int:
-    """A line for each program and challenge, and a row in the table at `path`, if given."""
-    found = entries(folder, challenges)
-    if not found:
-        cli.wrong_usage(f"en la carpeta {folder} no hay ningún programa .py")
-    table = Table(path)
-    counts: Counter[str] = Counter()
-    numbers = {each.number or 1 for each in found if not each.why_not}  # 1 kills no broker
-    with brokers.opened(yes, numbers) as judges, table:
-        for place, (file, number, why_not) in enumerate(found, start=1):
-            name = str(file.relative_to(folder))
-            title = f"{place} de {len(found)}: {console.clean(name)}"
-            console.print_line("\n" + console.paint(title, "bold"))
-            result = (
-                ungraded(number, seed, why_not)
-                if why_not
-                else _grade_any(judges, file, number, seed)
-            )
-            verdict, colour = VERDICTS[result["verdict"]]
-            sentence = _sentence(result)
-            counts[verdict] += 1
-            table.add(name, result, sentence)
-            if console.json_mode:
-                console.print_json({"file": name} | result)
-            console.print_line(
-                f"  {f'Reto {number}: ' * bool(number)}{verdict}"
-                + f": {sentence}" * bool(sentence),
-                colour,
-            )
-    summary = ", ".join(f"{verdict}: {count}" for verdict, count in sorted(counts.items()))
-    console.print_line(f"\n{summary}." + f" La tabla está en {path}." * bool(path))
-    return cli.EXIT_OK
-
-
-def _grade_any(judges: Node | str, file: Path, number: int, seed: int) -> dict[str, Any]:
-    """Whatever the program does to the judge."""
+def run_job(broker: Node | str, job: Job, seed: int) -> ChallengeResult:
+    """Grade one program. Any error becomes its result, so that the other programs are graded."""
+    if job.skip_reason:
+        return cannot_run(job.number, seed, job.skip_reason)
     try:
-        if isinstance(judges, Node) and not judges.running:  # an earlier program killed it
-            judges.start()
-        if not number:
-            return _by_stages(judges, file, seed)
-        return grade(judges, [sys.executable, str(file.resolve())], number, seed, aloud=False)
+        if not isinstance(broker, str) and not broker.running:  # an earlier program killed it
+            broker.start()
+        if not job.number:
+            return _grade_by_stages(broker, job.file, seed)
+        command = [sys.executable, str(job.file.resolve())]
+        return grade(broker, command, job.number, seed, verbose=False)
     except Exception as error:
-        return ungraded(
-            number, seed, f"el juez falló con él ({type(error).__name__}: {error})", "unknown"
-        )
+        reason = f"el juez falló con él ({type(error).__name__}: {error})"
+        return ChallengeResult(job.number, seed, "unknown", "judge failed", reason)
 
 
-def _by_stages(judges: Node | str, file: Path, seed: int) -> dict[str, Any]:
+def _grade_by_stages(broker: Node | str, file: Path, seed: int) -> ChallengeResult:
     try:
         command = submission.command_for(file)
-    except ValueError as why:
-        return ungraded(0, seed, str(why))
-    result = judge(judges, command, file)
-    reached = f"pasa {result['passed']} de {result['of']} etapas"
-    if "stage" in result:
-        reached += f"; en la {result['stage']}, {result['reason']}"
-    return result | ungraded(0, seed, reached, "invalid" if "stage" in result else "valid")
+    except ValueError as error:
+        return cannot_run(0, seed, str(error))
+    stages = check_stages(broker, command, file)
+    reason = f"pasa {stages.passed} de {stages.total} etapas"
+    if stages.failure:
+        reason += f"; en la {stages.failure.stage}, {stages.failure.reason}"
+    verdict: Verdict = "invalid" if stages.failure else "valid"
+    return ChallengeResult(0, seed, verdict, reason=reason, stages=stages)
 
 
-def _sentence(result: dict[str, Any]) -> str:
-    """Why it is not valid, with the program's last words if they may tell."""
-    [broken, *_] = result["broken"].values() or [{"detail": result["reason"]}]
-    last = next((line for line in reversed(result["output"]) if line.strip()), "")
-    quoted = f" (lo último que imprimió: «{console.clean(last.strip())}»)" * bool(last)
-    return broken["detail"] + quoted
+def summarize(result: ChallengeResult) -> str:
+    """Explain the verdict in one sentence, with the program's last line of output if it helps."""
+    first = next(iter(result.broken.values()), None)
+    sentence = first.detail if first else result.reason
+    lines = [line.strip() for line in result.evidence.output if line.strip()]
+    if lines:
+        sentence += f" (lo último que imprimió: «{console.clean(lines[-1])}»)"
+    return sentence
 
 
-# ---------------------------------------------------------------- what is in the folder
+# ---------------------------------------------------------------- finding the programs
 
 
-def entries(folder: Path, challenges: list[int] | None) -> list[Entry]:
-    """Each file in it and in its folders, but those that a program needs beside it. Of a whole kit,
-    only those with a number, and consumers of `kit.py build`."""
+def find_jobs(folder: Path, challenges: list[int] | None) -> list[Job]:
+    """Return the jobs for all files in the folder and below it, except a program's support files.
+
+    Inside a copy of the whole kit, only consumers for `kit.py build` and files whose path names a
+    challenge are graded.
+    """
     files = [
         file
         for file in sorted(folder.rglob("*"))
-        if not _is_not_theirs(file.relative_to(folder)) and file.is_file()
+        if not _is_generated(file.relative_to(folder)) and file.is_file()
     ]
     texts = {file: submission.text_of(file) for file in files}
-    found = []
+    jobs = []
     for file in files:
-        inside, name = file.relative_to(folder), file.name.lower()
-        number = challenge_of(str(inside))
-        in_kit = next(
-            (
-                inside.relative_to(above)
-                for above in inside.parents
-                if (folder / above / "kit.py").exists()
-            ),
-            None,
-        )
-        if submission.is_built(file) and not (in_kit and in_kit.parts[0] in ("tools", "tests")):
-            found.append(Entry(file, 0, ""))
+        name = file.name.lower()
+        number = challenge_of(str(file.relative_to(folder))) or 0
+        in_kit = _path_in_kit(file, folder)
+        is_kit_source = in_kit and in_kit.parts[0] in ("tools", "tests")
+        if submission.is_for_build(file) and not is_kit_source:
+            jobs.append(Job(file, 0, ""))
         elif in_kit and not challenge_of(str(in_kit)):
             continue
         elif name.endswith(submission.PYTHON):
-            numbers = challenges or [number or 0]
-            why_not = (
-                UNCHANGED
-                if _is_starter(file)
-                else NO_NUMBER
-                if numbers == [0]
-                else submission.why_not(file)
-            )
-            found += [Entry(file, each, why_not) for each in numbers]
-        elif not name.endswith(BESIDE) and not any(
-            file.name in text and other != file and other.parent in file.parents
-            for other, text in texts.items()
-        ):
-            found.append(Entry(file, number or 0, submission.why_not(file) or NO_PYTHON))
-    return found
+            reason = _skip_reason(file, has_challenge=bool(challenges or number))
+            jobs += [Job(file, each, reason) for each in challenges or [number]]
+        elif not name.endswith(SUPPORT_FILES) and not _is_mentioned(file, texts):
+            jobs.append(Job(file, number, submission.why_cannot_run(file) or NO_PYTHON))
+    return jobs
+
+
+def _path_in_kit(file: Path, folder: Path) -> Path | None:
+    """Return the file's path within a copy of the kit, or None if it is not in one."""
+    relative = file.relative_to(folder)
+    for parent in relative.parents:
+        if (folder / parent / "kit.py").exists():
+            return relative.relative_to(parent)
+    return None
+
+
+def _skip_reason(file: Path, has_challenge: bool) -> str:
+    if _is_starter(file):
+        return UNCHANGED
+    return submission.why_cannot_run(file) if has_challenge else NO_NUMBER
+
+
+def _is_mentioned(file: Path, texts: dict[Path, str]) -> bool:
+    """Return whether a program in the file's folder, or in one above it, mentions its name."""
+    return any(
+        file.name in text and other != file and other.parent in file.parents
+        for other, text in texts.items()
+    )
 
 
 def challenge_of(path: str) -> int | None:
-    """reto1_ana.py, «Reto 1 - Ana.py», reto-01/ana.py: 1. The last that the path names."""
+    """Return the last challenge that the path names.
+
+    For example, reto1_ana.py, «Reto 1 - Ana.py» and reto-01/ana.py all name challenge 1.
+    """
     numbers = re.findall(r"(?<![^\W\d_])reto[ _-]*0?([1-7])(?![0-9])", path, re.IGNORECASE)
     return int(numbers[-1]) if numbers else None
 
 
-def _is_not_theirs(inside: Path) -> bool:
-    """What other programs put there: .venv, __pycache__, a Mac's ._reto1.py."""
-    return inside.name[0] == "." or any(
-        part[0] in "._" or part in submission.NOT_THEIRS for part in inside.parent.parts
+def _is_generated(relative: Path) -> bool:
+    """Return whether a tool created the file: .venv, __pycache__, or ._reto1.py on macOS."""
+    return relative.name[0] == "." or any(
+        part[0] in "._" or part in submission.DEPENDENCY_FOLDERS for part in relative.parent.parts
     )
 
 
 def _is_starter(file: Path) -> bool:
-    """By any name, and with other spaces."""
-    with suppress(OSError):  # Python will say why it cannot read it
-        return _digest(file.read_text("utf-8", errors="replace")) in STARTERS
+    """Return whether the file is an unchanged starter, ignoring its name and whitespace."""
+    with suppress(OSError):  # running the file reports why it cannot be read
+        return _digest(file.read_text("utf-8", errors="replace")) in STARTER_DIGESTS
     return False
 
 

@@ -1,4 +1,4 @@
-"""The seven challenges: what is done to the program in each of them."""
+"""The seven challenges: what the judge publishes and breaks in each."""
 
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
@@ -8,179 +8,188 @@ from dataclasses import dataclass
 from common import exchange
 from tools.judge.challenge_harness import TIME_LIMIT_S, ChallengeHarness, Event, ProgramEnded
 
-COUNT = 120  # events that the publisher of challenge 6 is asked for
-FAILS_S = 2.5  # how long the service fails for an event, from its first call on
-FIRST_SIGN_S = 15  # from the start of the program
-KILLS = 8  # each may or may not hit a moment of a few milliseconds
-BURST = 8  # events that wait when the program starts again
-QUIET_S = 6  # nothing new for so long: nothing more will come
-IN_VAIN_S = 15  # no effect and no dead letter for so long, whatever else the program does
-LOOPS = 4000  # entries of the journal: it goes round in circles
-LOOK_S = 0.4
-PATIENCE_S = 5
-SETTLED_S = 1.2  # the broker's counts are up to a second old
-PUBLISHER_S = 20
+COUNT = 120  # how many events the publisher of challenge 6 must publish
+FAILURE_S = 2.5  # how long the service fails for an event, from its first call
+KILLS = 8  # several are needed, because each may miss a window of a few milliseconds
+BURST = 8  # how many events are waiting when the program restarts
+START_TIMEOUT_S = 15  # from the program's start to its first activity
+ACK_TIMEOUT_S = 5
+PUBLISHER_TIMEOUT_S = 20  # without a new claim
+CHECK_INTERVAL_S = 0.4
+
+# settle() stops waiting at the first of these limits.
+SETTLED_S = 1.2  # without work left; the broker's counts are up to one second old
+IDLE_TIMEOUT_S = 6  # without a new journal entry
+PROGRESS_TIMEOUT_S = 15  # without a new effect or dead letter, however busy the program is
+LOOP_ENTRIES = 4000  # a journal of this length means that the program is looping
 
 
-class NeverConsumed(Exception):
-    """The program took no event: there is nothing to judge."""
+class NoActivity(Exception):
+    """The program consumed or published nothing, so there is nothing to judge."""
 
 
 @dataclass(frozen=True)
 class Challenge:
     title: str
-    acts: Callable[[ChallengeHarness], None]
+    run: Callable[[ChallengeHarness], None]
     rules: tuple[str, ...]
     kills_broker: bool = False
 
 
-# ---------------------------------------------------------------- what a challenge is made of
+# ---------------------------------------------------------------- building blocks
 
 
-def begin(stage: ChallengeHarness) -> None:
-    """Start the program and see what it does with the first events. Raises NeverConsumed."""
+def begin(harness: ChallengeHarness) -> None:
+    """Start the program, and wait for its first effects. Raises NoActivity."""
 
-    def shows() -> bool:
-        return bool(stage.points or stage.sources)
+    def has_consumed() -> bool:
+        return bool(harness.points or harness.consumed_queues)
 
-    stage.start()
-    started_at = stage.now
-    stage.publish(*(stage.new_event() for _ in range(2)))
+    harness.start()
+    started_at = harness.now
+    harness.publish(*(harness.new_event() for _ in range(2)))
     try:
-        while not stage.wait(shows, 2, "espera a que el programa consuma"):
-            if stage.now > started_at + FIRST_SIGN_S:
-                raise NeverConsumed
-            stage.publish(stage.new_event())  # its own queue, if it has one, did not exist yet
-        stage.wait(lambda: _done(stage), 5, "espera los primeros efectos")
+        while not harness.wait(has_consumed, 2, "espera a que el programa consuma"):
+            if harness.now > started_at + START_TIMEOUT_S:
+                raise NoActivity
+            harness.publish(harness.new_event())  # it may have declared its own queue by now
+        harness.wait(lambda: _has_all_effects(harness), 5, "espera los primeros efectos")
     except ProgramEnded:
-        if not shows():
-            raise NeverConsumed from None
+        if not has_consumed():
+            raise NoActivity from None
         raise
 
 
-def settle(stage: ChallengeHarness) -> None:
-    """Wait until everything is done, or nothing more will come of what the program does."""
-    changed = dict.fromkeys(("work left", "sign of life", "progress", "looked"), stage.now)
+def settle(harness: ChallengeHarness) -> None:
+    """Wait until all work is done, or until the program has stopped making progress."""
+    changed = dict.fromkeys(("work left", "activity", "progress", "checked"), harness.now)
     seen: dict[str, object] = {}
 
-    def note(what: str, state: object) -> None:
+    def observe(what: str, state: object) -> None:
         if seen.get(what) != state:
-            seen[what], changed[what] = state, stage.now
+            seen[what], changed[what] = state, harness.now
 
-    def works() -> bool:
-        """Whether the last process has taken anything yet."""
-        since = max(entry.at for entry in stage.journal if entry.kind == "started")
-        return any(entry.kind == "delivered" and entry.at > since for entry in stage.journal)
+    def last_process_has_consumed() -> bool:
+        """Return whether the newest process has received a message."""
+        since = max(entry.at for entry in harness.journal if entry.kind == "started")
+        return any(entry.kind == "delivered" and entry.at > since for entry in harness.journal)
 
     def is_over() -> bool:
-        note("sign of life", len(stage.journal))
-        if stage.now - changed["looked"] > LOOK_S:
-            changed["looked"] = stage.now
-            dead = stage.depth(exchange.DEAD_LETTER_QUEUE)
-            note("progress", (sum(stage.points.values()), dead))
-            if not _done(stage) or dead < len(stage.poison) or stage.backlog():
-                changed["work left"] = stage.now
+        observe("activity", len(harness.journal))
+        if harness.now - changed["checked"] > CHECK_INTERVAL_S:
+            changed["checked"] = harness.now
+            dead = harness.depth(exchange.DEAD_LETTER_QUEUE)
+            observe("progress", (sum(harness.points.values()), dead))
+            if not _has_all_effects(harness) or dead < len(harness.poison) or harness.backlog():
+                changed["work left"] = harness.now
         return (
-            stage.now - changed["work left"] > SETTLED_S
-            or stage.now - changed["sign of life"] > (QUIET_S if works() else FIRST_SIGN_S)
-            or stage.now - changed["progress"] > IN_VAIN_S
-            or len(stage.journal) > LOOPS
+            harness.now - changed["work left"] > SETTLED_S
+            or harness.now - changed["activity"]
+            > (IDLE_TIMEOUT_S if last_process_has_consumed() else START_TIMEOUT_S)
+            or harness.now - changed["progress"] > PROGRESS_TIMEOUT_S
+            or len(harness.journal) > LOOP_ENTRIES
         )
 
-    stage.late = not stage.wait(is_over, 60, "espera a que no quede nada por hacer")
+    harness.timed_out = not harness.wait(is_over, 60, "espera a que no quede nada por hacer")
 
 
-def kill_and_restart(stage: ChallengeHarness, kind: str) -> None:
-    """Kill at a delivery or right behind an ack, with events that wait for the program."""
-    stage.look()
-    stage.kill()
-    stage.publish(*(stage.new_event() for _ in range(BURST)))
-    skip = stage.rng.randrange(3, BURST) if kind == "deliver" else stage.rng.randrange(3)
-    trap = stage.wire.catch(kind, skip, stage.kill)
-    stage.program.end()
-    stage.start()
-    stage.wait(trap.caught.is_set, _patience(stage), "el proceso trabaja, hasta que lo matan")
-    stage.wire.release()
-    if not trap.caught.is_set():
-        stage.kill()
-    stage.say(
-        f"proceso {stage.program.number} matado "
+def kill_and_restart(harness: ChallengeHarness, kind: str) -> None:
+    """Restart the program with events waiting, and kill it at a delivery or right after an ack."""
+    harness.poll()
+    harness.kill()
+    harness.publish(*(harness.new_event() for _ in range(BURST)))
+    skip = harness.rng.randrange(3, BURST) if kind == "deliver" else harness.rng.randrange(3)
+    breakpoint = harness.proxy.catch(kind, skip, harness.kill)
+    harness.program.end()
+    harness.start()
+    harness.wait(
+        breakpoint.caught.is_set, _ack_timeout_s(harness), "el proceso trabaja, hasta que lo matan"
+    )
+    harness.proxy.release()
+    if not breakpoint.caught.is_set():
+        harness.kill()
+    harness.announce(
+        f"proceso {harness.program.number} matado "
         + ("a media entrega" if kind == "deliver" else "justo tras un ack")
     )
 
 
-def kill_at_commit(stage: ChallengeHarness) -> None:
-    """Kill right behind a commit: what the program meant to write in another one is missing."""
-    stage.look()
-    stage.kill()
-    stage.publish(*(stage.new_event() for _ in range(BURST)))
-    stage.program.end()
-    stage.start()
-    stage.kill_at_commit(stage.rng.randrange(1, BURST), _patience(stage))
-    stage.say(f"proceso {stage.program.number} matado justo tras un commit")
+def kill_at_commit(harness: ChallengeHarness) -> None:
+    """Kill the program right after a commit, so that a second transaction would be lost."""
+    harness.poll()
+    harness.kill()
+    harness.publish(*(harness.new_event() for _ in range(BURST)))
+    harness.program.end()
+    harness.start()
+    harness.kill_at_commit(harness.rng.randrange(1, BURST), _ack_timeout_s(harness))
+    harness.announce(f"proceso {harness.program.number} matado justo tras un commit")
 
 
-def kill_before_ack(stage: ChallengeHarness, *more: Event) -> None:
-    """Let it commit, and kill it before the broker gets its ack."""
-    trap = stage.wire.catch("ack", stage.rng.randrange(2))
-    stage.publish(*(stage.new_event() for _ in range(4)), *more)
-    caught = stage.wait(trap.caught.is_set, _patience(stage), "retiene el próximo ack")
-    users = {event.user for event in stage.events if event.body in trap.bodies}
+def kill_before_ack(harness: ChallengeHarness, *more: Event) -> None:
+    """Let the program commit, and kill it before its ack reaches the broker."""
+    breakpoint = harness.proxy.catch("ack", harness.rng.randrange(2))
+    harness.publish(*(harness.new_event() for _ in range(4)), *more)
+    caught = harness.wait(
+        breakpoint.caught.is_set, _ack_timeout_s(harness), "retiene el próximo ack"
+    )
+    users = {event.user for event in harness.events if event.body in breakpoint.bodies}
     if caught:
-        stage.wait(lambda: users <= set(stage.points), 2, "el ack está retenido")
-    stage.kill()
-    stage.program.end()
-    stage.wire.cut()
-    stage.say(f"proceso {stage.program.number} matado entre su commit y su ack")
-    stage.restart()
+        harness.wait(lambda: users <= set(harness.points), 2, "el ack está retenido")
+    harness.kill()
+    harness.program.end()
+    harness.proxy.cut()
+    harness.announce(f"proceso {harness.program.number} matado entre su commit y su ack")
+    harness.restart()
 
 
-def fail_for_some(stage: ChallengeHarness, seconds: float, poison: tuple[Event, ...] = ()) -> None:
-    """The service fails for four events, while others are published."""
-    failing = [stage.new_event() for _ in range(4)]
+def fail_for_some(
+    harness: ChallengeHarness, seconds: float, poison: tuple[Event, ...] = ()
+) -> None:
+    """Make the service fail for four events while healthy ones are published."""
+    failing = [harness.new_event() for _ in range(4)]
     for event in failing:
-        stage.service.failing[event.id] = seconds
-    stage.say(f"el servicio falla {seconds:g} s para 4 eventos; siguen llegando otros")
-    stage.neighbours = [stage.new_event() for _ in range(30)]
-    late = list(stage.neighbours)
+        harness.service.failing[event.id] = seconds
+    harness.announce(f"el servicio falla {seconds:g} s para 4 eventos; siguen llegando otros")
+    harness.neighbours = [harness.new_event() for _ in range(30)]
+    events = list(harness.neighbours)
     for event in (*failing, *poison):
-        late.insert(stage.rng.randrange(4), event)
-    stage.publish(*late, pace_s=0.06)
+        events.insert(harness.rng.randrange(4), event)
+    harness.publish(*events, pace_s=0.06)
 
 
-def kill_while_it_calls(stage: ChallengeHarness) -> None:
-    """The service does not answer; the program is killed while it waits."""
-    event = stage.new_event()
-    stage.service.hold(event.id)
-    stage.publish(event)
-    stage.wait(stage.service.holding.is_set, 5, "el servicio no contesta")
-    stage.kill()
-    stage.program.end()
-    stage.service.let_go()
-    stage.say(f"proceso {stage.program.number} matado mientras esperaba al servicio")
-    stage.restart()
+def kill_while_it_calls(harness: ChallengeHarness) -> None:
+    """Kill the program while it waits for the service's answer."""
+    event = harness.new_event()
+    harness.service.hold(event.id)
+    harness.publish(event)
+    harness.wait(harness.service.is_holding.is_set, 5, "el servicio no contesta")
+    harness.kill()
+    harness.program.end()
+    harness.service.release()
+    harness.announce(f"proceso {harness.program.number} matado mientras esperaba al servicio")
+    harness.restart()
 
 
-def restart_broker(stage: ChallengeHarness, kill: bool) -> None:
-    """With events on their way; afterwards, some more."""
-    stage.publish(*(stage.new_event() for _ in range(10)))
-    stage.say("el broker muere (SIGKILL) y vuelve" if kill else "el broker se para y vuelve")
+def restart_broker(harness: ChallengeHarness, kill: bool) -> None:
+    """Restart the broker with events in flight, and publish more afterwards."""
+    harness.publish(*(harness.new_event() for _ in range(10)))
+    harness.announce("el broker muere (SIGKILL) y vuelve" if kill else "el broker se para y vuelve")
 
     def work() -> None:
-        stage.stop_broker(kill)
-        stage.start_broker()
+        harness.stop_broker(kill)
+        harness.start_broker()
 
     with ThreadPoolExecutor(1) as pool:
         done = pool.submit(work)
-        stage.wait(done.done, 60, "el broker arranca")
+        harness.wait(done.done, 60, "el broker arranca")
     done.result()
-    stage.wait(lambda: stage.consumers() > 0, 12, "espera a que el programa vuelva")
-    stage.publish(*(stage.new_event() for _ in range(5)))
+    harness.wait(lambda: harness.consumers() > 0, 12, "espera a que el programa vuelva")
+    harness.publish(*(harness.new_event() for _ in range(5)))
 
 
-def poisonous(stage: ChallengeHarness) -> tuple[Event, ...]:
-    """Messages that no program can turn into an effect."""
-    spare = stage.new_event()
+def poison_messages(harness: ChallengeHarness) -> tuple[Event, ...]:
+    """Return messages that no program can process."""
+    spare = harness.new_event()
     no_data = spare.body.partition(b',"data"')[0] + b"}"
     bodies = (b"{esto no es JSON", b"\xff\xfe\x00 \x80", b"[]", b"", no_data)
     return tuple(
@@ -188,21 +197,18 @@ def poisonous(stage: ChallengeHarness) -> tuple[Event, ...]:
     )
 
 
-def _patience(stage: ChallengeHarness) -> float:
-    """How long to wait for an ack: not long for a program that sends none, or no more."""
-    kills = [entry.at for entry in stage.journal if entry.kind == "killed"]
+def _ack_timeout_s(harness: ChallengeHarness) -> float:
+    """Return how long to wait for an ack. The wait is short if the program has not been acking."""
+    kills = [entry.at for entry in harness.journal if entry.kind == "killed"]
     since = kills[-2] if len(kills) > 1 else 0
-    return _start_s(stage) + (
-        PATIENCE_S
-        if any(entry.kind == "ack" and entry.at >= since for entry in stage.journal)
-        else 1
-    )
+    has_acked = any(entry.kind == "ack" and entry.at >= since for entry in harness.journal)
+    return _startup_s(harness) + (ACK_TIMEOUT_S if has_acked else 1)
 
 
-def _start_s(stage: ChallengeHarness) -> float:
-    """The longest that a process took from its start to its first delivery."""
+def _startup_s(harness: ChallengeHarness) -> float:
+    """Return the longest time that a process took from its start to its first delivery."""
     longest, began = 0.0, None
-    for entry in list(stage.journal):
+    for entry in list(harness.journal):
         if entry.kind == "started":
             began = entry.at
         elif entry.kind == "delivered" and began is not None:
@@ -210,123 +216,139 @@ def _start_s(stage: ChallengeHarness) -> float:
     return longest
 
 
-def _done(stage: ChallengeHarness) -> bool:
-    return all(stage.points.get(user, 0) >= points for user, points in stage.expected().items())
+def _has_all_effects(harness: ChallengeHarness) -> bool:
+    return all(harness.points.get(user, 0) >= points for user, points in harness.expected().items())
 
 
-# ---------------------------------------------------------------- the seven
+# ---------------------------------------------------------------- the challenges
 
 
-def acks_too_early(stage: ChallengeHarness) -> None:
-    begin(stage)
+def acks_too_early(harness: ChallengeHarness) -> None:
+    begin(harness)
     for kind in ("ack", "deliver", "ack", "ack", "deliver", "ack", "ack", "ack"):
-        kill_and_restart(stage, kind)
-    stage.restart()
-    settle(stage)
+        kill_and_restart(harness, kind)
+    harness.restart()
+    settle(harness)
 
 
-def done_twice(stage: ChallengeHarness) -> None:
-    begin(stage)
+def done_twice(harness: ChallengeHarness) -> None:
+    begin(harness)
     for _ in range(3):
-        first = stage.new_event()
-        kill_before_ack(stage, first, stage.new_event(first.user))
+        first = harness.new_event()
+        kill_before_ack(harness, first, harness.new_event(first.user))
     for _ in range(KILLS):
-        stage.kill()  # and wait: else the broker delivers the next events to the dead process
-        stage.wait(lambda: not stage.consumers(), 1, "el broker nota que ha muerto")
-        kill_at_commit(stage)
-    stage.restart()
-    copies = stage.rng.sample(stage.events, 6)
-    stage.say("publica otra vez 6 eventos, con el mismo id")
-    stage.publish(*copies, *copies[:2])
-    settle(stage)
+        harness.kill()
+        # Without this wait, the broker would deliver the next events to the dead process.
+        harness.wait(lambda: not harness.consumers(), 1, "el broker nota que ha muerto")
+        kill_at_commit(harness)
+    harness.restart()
+    copies = harness.rng.sample(harness.events, 6)
+    harness.announce("publica otra vez 6 eventos, con el mismo id")
+    harness.publish(*copies, *copies[:2])
+    settle(harness)
 
 
-def a_service_fails(stage: ChallengeHarness) -> None:
-    begin(stage)
-    fail_for_some(stage, FAILS_S)
-    settle(stage)
+def a_service_fails(harness: ChallengeHarness) -> None:
+    begin(harness)
+    fail_for_some(harness, FAILURE_S)
+    settle(harness)
 
 
-def poison(stage: ChallengeHarness) -> None:
-    begin(stage)
-    messages = [stage.new_event() for _ in range(20)]
-    for message in poisonous(stage):
-        messages.insert(stage.rng.randrange(len(messages)), message)
-    stage.say("publica 20 eventos y, entre ellos, 5 mensajes venenosos")
-    stage.publish(*messages, pace_s=0.05)
-    settle(stage)
+def poison(harness: ChallengeHarness) -> None:
+    begin(harness)
+    messages = [harness.new_event() for _ in range(20)]
+    for message in poison_messages(harness):
+        messages.insert(harness.rng.randrange(len(messages)), message)
+    harness.announce("publica 20 eventos y, entre ellos, 5 mensajes venenosos")
+    harness.publish(*messages, pace_s=0.05)
+    settle(harness)
 
 
-def broker_restarts(stage: ChallengeHarness) -> None:
-    begin(stage)
+def broker_restarts(harness: ChallengeHarness) -> None:
+    begin(harness)
     for kill in (False, True):
-        restart_broker(stage, kill)
-    settle(stage)
+        restart_broker(harness, kill)
+    settle(harness)
 
 
-def everything(stage: ChallengeHarness) -> None:
-    begin(stage)
-    fail_for_some(stage, 2 * FAILS_S, poisonous(stage))
-    kill_while_it_calls(stage)
-    kill_before_ack(stage)
-    kill_and_restart(stage, "ack")
+def everything(harness: ChallengeHarness) -> None:
+    begin(harness)
+    fail_for_some(harness, 2 * FAILURE_S, poison_messages(harness))
+    kill_while_it_calls(harness)
+    kill_before_ack(harness)
+    kill_and_restart(harness, "ack")
     for _ in range(KILLS):
-        kill_at_commit(stage)
-    stage.restart()
-    restart_broker(stage, kill=True)
-    stage.say("publica otra vez 6 eventos, con el mismo id")
-    stage.publish(*stage.rng.sample(stage.events, 6))
-    settle(stage)
+        kill_at_commit(harness)
+    harness.restart()
+    restart_broker(harness, kill=True)
+    harness.announce("publica otra vez 6 eventos, con el mismo id")
+    harness.publish(*harness.rng.sample(harness.events, 6))
+    settle(harness)
 
 
-def publisher(stage: ChallengeHarness) -> None:
-    """Events with no queue, events that do not arrive, confirms that do not arrive."""
+def publisher(harness: ChallengeHarness) -> None:
+    """Make events unroutable, then drop published events, then drop confirms."""
 
-    def catch(kind: str, skip: int, words: str) -> bool:
-        """Whether the traffic is held there. The program may have exited: what it sent is held."""
-        trap = stage.wire.catch(kind, skip)
-        if not stage.program.number:
-            stage.start()
+    def catch(kind: str, skip: int, text: str) -> bool:
+        """Hold the traffic at a breakpoint, and return whether it was reached.
+
+        The program may have exited meanwhile; the proxy still holds what it sent.
+        """
+        breakpoint = harness.proxy.catch(kind, skip)
+        if not harness.program.number:
+            harness.start()
         with suppress(ProgramEnded):
-            stage.wait(
-                trap.caught.is_set,
-                FIRST_SIGN_S if not stage.program.claims else PATIENCE_S,
+            harness.wait(
+                breakpoint.caught.is_set,
+                START_TIMEOUT_S if not harness.program.claims else ACK_TIMEOUT_S,
                 "cuenta lo que el programa publica",
             )
-        if trap.caught.wait(LOOK_S):
-            stage.wait_until_told()
-            stage.say(words)
-        return trap.caught.is_set()
+        if breakpoint.caught.wait(CHECK_INTERVAL_S):
+            harness.wait_until_recorded()
+            harness.announce(text)
+        return breakpoint.caught.is_set()
 
-    between = stage.rng.randrange
+    between = harness.rng.randrange
     if not catch("publish", between(10, 20), "el exchange se queda sin colas"):
-        raise NeverConsumed
-    stage.bind_queues(False)
+        raise NoActivity
+    harness.bind_queues(False)
     catch("publish", between(8, 14), "el exchange tiene colas otra vez")
-    stage.bind_queues(True)
-    for kind, skip, words in (
+    harness.bind_queues(True)
+    for kind, skip, text in (
         ("publish", between(3, 8), "lo enviado no llega"),
         ("confirm", between(3), "la confirmación no llega"),
     ):
-        if catch(kind, skip, f"la conexión se corta: {words}"):
-            stage.note("cut", f"la conexión se corta: {words}")
-            stage.wire.cut()
-    stage.wire.release()
-    said = -1
-    with suppress(ProgramEnded):  # as it should, in the end
-        while said < len(stage.program.claims) <= COUNT and stage.now < TIME_LIMIT_S:
-            said = len(stage.program.claims)  # slow, but it goes on
-            stage.wait(bool, PUBLISHER_S, "espera a que el programa termine")
-        stage.late = said < len(stage.program.claims) < COUNT
+        if catch(kind, skip, f"la conexión se corta: {text}"):
+            harness.record("cut", f"la conexión se corta: {text}")
+            harness.proxy.cut()
+    harness.proxy.release()
+    claims_seen = -1
+    with suppress(ProgramEnded):  # a publisher is expected to exit
+        while claims_seen < len(harness.program.claims) <= COUNT and harness.now < TIME_LIMIT_S:
+            claims_seen = len(harness.program.claims)  # keep waiting while it makes progress
+            harness.pause(PUBLISHER_TIMEOUT_S, "espera a que el programa termine")
+        harness.timed_out = claims_seen < len(harness.program.claims) < COUNT
 
 
-# The order in which they are shown: what may be the reason of another comes first.
-RULES = ("queue", "ended", "hot", "service", "neighbours", "lost", "doubled", "poison", "stuck")
+# In display order: a rule whose violation may cause that of another comes first.
+CONSUMER_RULES = (
+    "queue",
+    "ended",
+    "hot",
+    "service",
+    "neighbours",
+    "lost",
+    "doubled",
+    "poison",
+    "stuck",
+)
 
 
 def _rules(*others: str) -> tuple[str, ...]:
-    """Those of every consumer, and these."""
-    return tuple(rule for rule in RULES if rule in ("queue", "ended", "lost", "stuck", *others))
+    """Return the rules that apply to every consumer, and these others."""
+    return tuple(
+        rule for rule in CONSUMER_RULES if rule in ("queue", "ended", "lost", "stuck", *others)
+    )
 
 
 CHALLENGES = {
@@ -342,5 +364,5 @@ CHALLENGES = {
         "el broker se reinicia dos veces", broker_restarts, _rules("doubled"), kills_broker=True
     ),
     6: Challenge("un publicador", publisher, ("answers", "confirmed", "unroutable", "ids")),
-    7: Challenge("todo a la vez", everything, RULES, kills_broker=True),
+    7: Challenge("todo a la vez", everything, CONSUMER_RULES, kills_broker=True),
 }

@@ -6,26 +6,27 @@ from collections.abc import Callable
 from contextlib import suppress
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
-HOLD_S = 10
+HOLD_TIMEOUT_S = 10
 
 
-class Service:
-    """Answers 200, or 503 for the events in `failing`: id -> seconds from its first call on.
+class FakeService:
+    """An HTTP server that answers 200, or 503 while an event is set to fail.
 
-    calls: id -> [(time.monotonic(), status)]. An event called `most_calls` times gets a 200: the
-    hot loop is proved, and must not go on until the broker gives the event up.
+    After `max_calls` calls for one event it answers 200. By then the hot loop is proven, and it
+    must stop before the broker's delivery limit is reached.
     """
 
-    def __init__(self, on_call: Callable[[str, int], None], most_calls: int):
-        self.failing: dict[str, float] = {}
-        self.calls: dict[str, list[tuple[float, int]]] = {}
-        self.held, self.holding, self._let_go = "", threading.Event(), threading.Event()
-        self._on_call, self._most_calls, self._lock = on_call, most_calls, threading.Lock()
+    def __init__(self, on_call: Callable[[str, int], None], max_calls: int):
+        self.failing: dict[str, float] = {}  # event id -> seconds of failure from its first call
+        self.calls: dict[str, list[tuple[float, int]]] = {}  # event id -> (monotonic time, status)
+        self.is_holding = threading.Event()
+        self._held_event, self._released = "", threading.Event()
+        self._on_call, self._max_calls, self._lock = on_call, max_calls, threading.Lock()
         service = self
 
         class Handler(BaseHTTPRequestHandler):
             def do_GET(self) -> None:
-                with suppress(OSError):  # killed while it waits
+                with suppress(OSError):  # the program was killed while it waited
                     self.send_response(service.answer(self.path.rpartition("=")[2].lower()))
                     self.send_header("Content-Length", "0")
                     self.end_headers()
@@ -33,13 +34,13 @@ class Service:
             do_POST = do_PUT = do_GET
 
             def log_message(self, *_: object) -> None:
-                """Nothing on the screen."""
+                """Do not log requests."""
 
         class Server(ThreadingHTTPServer):
             request_queue_size = 128
 
             def handle_error(self, *_: object) -> None:
-                """The program was killed while it sent."""
+                """Ignore the error: the program was killed while it sent a request."""
 
         self._server = Server(("127.0.0.1", 0), Handler)
         self.url = f"http://127.0.0.1:{self._server.server_address[1]}"
@@ -50,31 +51,31 @@ class Service:
             calls = self.calls.setdefault(event_id, [])
             moment = time.monotonic()
             until = (calls[0][0] if calls else moment) + self.failing.get(event_id, -1)
-            status = 503 if moment < until and len(calls) < self._most_calls else 200
-            holds = event_id == self.held
+            status = 503 if moment < until and len(calls) < self._max_calls else 200
+            holds = event_id == self._held_event
             calls.append((moment, 0 if holds else status))
         self._on_call(event_id, 0 if holds else status)
         if holds:
-            self.held = ""
-            self.holding.set()
-            self._let_go.wait(HOLD_S)
+            self._held_event = ""
+            self.is_holding.set()
+            self._released.wait(HOLD_TIMEOUT_S)
         return status
 
     def hold(self, event_id: str) -> None:
-        """Do not answer the next call of this event until let_go(); holding: it has come."""
-        self.holding.clear()
-        self._let_go.clear()
-        self.held = event_id
+        """Leave the event's next call unanswered until release(). That call sets `is_holding`."""
+        self.is_holding.clear()
+        self._released.clear()
+        self._held_event = event_id
 
-    def let_go(self) -> None:
-        self.held = ""
-        self._let_go.set()
+    def release(self) -> None:
+        self._held_event = ""
+        self._released.set()
 
     def accepted(self, event_id: str) -> bool:
-        """Whether the service has ever answered 200 for it."""
+        """Return whether the service has ever answered 200 for the event."""
         return any(status == 200 for _, status in self.calls.get(event_id, ()))
 
     def close(self) -> None:
-        self.let_go()
+        self.release()
         self._server.shutdown()
         self._server.server_close()

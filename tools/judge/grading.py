@@ -1,11 +1,10 @@
-"""One program in one challenge: run it, break things, and judge what is left."""
+"""Grade one program in one challenge: run it, inject the faults, and check the rules."""
 
 import json
 import os
 import tempfile
 from pathlib import Path
 from statistics import median
-from typing import Any
 
 from pika.exceptions import AMQPChannelError, AMQPError
 
@@ -14,155 +13,160 @@ from terminal.problems import describe
 from tools.brokers.node import Node, NodeError
 from tools.judge import address, report, submission
 from tools.judge.challenge_harness import TIME_LIMIT_S, ChallengeHarness, ProgramEnded
-from tools.judge.challenges import CHALLENGES, COUNT, NeverConsumed
-from tools.judge.rules import HINTS, Broken, history, judge
+from tools.judge.challenges import CHALLENGES, COUNT, NoActivity
+from tools.judge.results import Cause, ChallengeResult, Evidence, Verdict, Violation, cannot_run
+from tools.judge.rules import HINTS, check_rules, history
 
-MAX_CALLS = 20  # of the service for an event, then it answers 200
-SLOW_S = 0.25  # for an event: more is the program's own pace
+MAX_CALLS = 20  # to the service for one event; further calls get a 200
+SLOW_EVENT_S = 0.25  # above this time for each event, a timeout is blamed on the program
+HINTS_WITH_OUTPUT = ("ended", "ended: broker", "ended: poison", "answers: died")
+NEEDS_OWN_BROKER = (
+    "este reto mata al broker, y el de la clase es de todos: para calificarlo, instala RabbitMQ en"
+    " este equipo"
+)
 
 
 def grade(
-    judges: Node | str,
+    broker: Node | str,
     command: list[str] | str,
     number: int,
     seed: int,
     cwd: Path | None = None,
-    aloud: bool = True,
-    picture: Path | None = None,
-) -> dict[str, Any]:
-    """One challenge; the object that --json prints. judges: a running node, or the URL of a vhost
-    in which nothing may change. cwd: where it runs; by default in a copy of its file's
-    folder. aloud: print each second what is done. picture: the HTML file for the first event
-    that breaks a rule, if one is wanted."""
-    challenge = CHALLENGES[number]
-    if isinstance(judges, str) and challenge.kills_broker:
-        return ungraded(
-            number,
-            seed,
-            "este reto mata al broker, y el de la clase es de todos: para"
-            " calificarlo, instala RabbitMQ en este equipo",
-        )
-    rules: dict[str, Broken | bool | None] = dict.fromkeys(challenge.rules)
-    trouble, is_elsewhere = "", False
+    verbose: bool = True,
+    page_file: Path | None = None,
+) -> ChallengeResult:
+    """Grade a program in one challenge.
+
+    `broker` is a running node, or the URL of a virtual host that must be left unchanged. The
+    program runs in `cwd`, by default in a copy of its folder. With `verbose`, progress is printed
+    each second. With `page_file`, an HTML page shows the first event that breaks a rule.
+    """
+    if isinstance(broker, str) and CHALLENGES[number].kills_broker:
+        return ChallengeResult(number, seed, "ungraded", "needs own broker", NEEDS_OWN_BROKER)
     with (
         tempfile.TemporaryDirectory(prefix="kit-grade-", ignore_cleanup_errors=True) as work,
         ChallengeHarness(
-            judges,
+            broker,
             command,
             Path(work),
-            cwd or _beside(command, Path(work)),
+            cwd or _working_folder(command, Path(work)),
             seed,
             MAX_CALLS,
             {"COUNT": str(COUNT)},
-        ) as stage,
+        ) as harness,
     ):
-        stage.aloud = aloud
-        try:
-            stage.prepare()
-            try:
-                challenge.acts(stage)
-            except ProgramEnded:
-                pass
-            except AMQPChannelError:  # it deleted what the judge declared
-                stage.late = True
-            rules = judge(stage, challenge)
-            if stage.late and not any(isinstance(rule, Broken) for rule in rules.values()):
-                trouble = _why_late(stage)
-        except NeverConsumed:
-            trouble = (
-                "el programa no publicó nada"
-                if number == 6
-                else "el programa no consumió ningún evento"
-            )
-            is_elsewhere = not stage.wire.accepted and stage.program.exit_code is None
-            if is_elsewhere:
-                trouble = f"el programa no se conectó con el broker del juez: {address.ADVICE}"
-            elif isinstance(judges, str) and stage.wire.plain:
-                trouble = (
-                    "el programa no habla AMQP 0-9-1: para calificarlo, instala RabbitMQ en"
-                    " este equipo"
-                )
-        except (NodeError, AMQPError, OSError) as error:
-            words = error if isinstance(error, NodeError) else describe(error)
-            trouble = f"falló el broker del juez ({words}): califica otra vez"
-        stage.program.end()
-        stage.program.hear_out()  # its last words may be quoted
-        if (stage.ended or trouble) and (why := _why_it_could_not(stage)):
-            return ungraded(number, seed, why)
-        broken = [result for result in rules.values() if isinstance(result, Broken)]
-        first = broken[0] if broken else None
-        quotes = trouble or (
-            first and (first.hint or first.rule).startswith(("ended", "answers: died"))
+        harness.verbose = verbose
+        rules, cause, reason = _run(harness, number, in_student_vhost=isinstance(broker, str))
+        harness.program.end()
+        harness.program.drain_output()  # its last lines may be quoted
+        if (harness.ended or cause) and (why := _why_it_could_not_run(harness)):
+            return cannot_run(number, seed, why)
+        broken = {rule: found for rule, found in rules.items() if isinstance(found, Violation)}
+        first = next(iter(broken.values()), None)
+        hint = (first.hint or first.rule) if first else ""
+        evidence = Evidence(
+            event=first.events[0] if first and first.events else "",
+            history=history(harness, first) if first else [],
+            output=harness.program.last_lines() if cause or hint in HINTS_WITH_OUTPUT else [],
+            page=report.write(harness, first, page_file) if page_file else "",
         )
-        return {
-            "challenge": number,
-            "seed": seed,
-            "reason": trouble,
-            "verdict": (
-                "ungraded"
-                if is_elsewhere
-                else "unknown"
-                if trouble
-                else "invalid"
-                if broken
-                else "valid"
-            ),
-            "rules": {
-                rule: None if result is None else result is True for rule, result in rules.items()
-            },
-            "broken": {each.rule: {"detail": each.text, "events": each.events} for each in broken},
-            "history": history(stage, first) if first else [],
-            "hint": HINTS[first.hint or first.rule] if first else "",
-            "output": stage.program.last_lines() if quotes else [],
-            "page": report.write(stage, first, picture) if picture else "",
-        }
+    return ChallengeResult(
+        number,
+        seed,
+        _verdict(cause, broken),
+        cause,
+        reason,
+        rules={rule: None if found is None else found is True for rule, found in rules.items()},
+        broken=broken,
+        hint=HINTS[hint] if hint else "",
+        evidence=evidence,
+    )
 
 
-def _beside(command: list[str] | str, work: Path) -> Path:
+def _run(
+    harness: ChallengeHarness, number: int, in_student_vhost: bool
+) -> tuple[dict[str, Violation | bool | None], Cause | None, str]:
+    """Run the challenge. Return the checked rules, and the cause and reason if it is undecided."""
+    challenge = CHALLENGES[number]
+    unchecked: dict[str, Violation | bool | None] = dict.fromkeys(challenge.rules)
+    try:
+        harness.prepare()
+        try:
+            challenge.run(harness)
+        except ProgramEnded:
+            pass
+        except AMQPChannelError:  # the program deleted something that the judge had declared
+            harness.timed_out = True
+        rules = check_rules(harness, challenge)
+    except NoActivity:
+        return unchecked, *_why_no_activity(harness, number, in_student_vhost)
+    except (NodeError, AMQPError, OSError) as error:
+        detail = error if isinstance(error, NodeError) else describe(error)
+        return unchecked, "judge failed", f"falló el broker del juez ({detail}): califica otra vez"
+    if harness.timed_out and not any(isinstance(found, Violation) for found in rules.values()):
+        return rules, "timeout", _why_timed_out(harness)
+    return rules, None, ""
+
+
+def _verdict(cause: Cause | None, broken: dict[str, Violation]) -> Verdict:
+    if cause:
+        return "ungraded" if cause == "no connection" else "unknown"
+    return "invalid" if broken else "valid"
+
+
+def _working_folder(command: list[str] | str, work: Path) -> Path:
     is_file = isinstance(command, list) and os.path.isfile(command[-1])
     return submission.copy_folder(Path(command[-1]), work) if is_file else work
 
 
-def _why_late(stage: ChallengeHarness) -> str:
-    """The pace is the time from an event's delivery, or from the effect before it, to its own."""
+def _why_no_activity(
+    harness: ChallengeHarness, number: int, in_student_vhost: bool
+) -> tuple[Cause, str]:
+    if not harness.proxy.accepted and harness.program.exit_code is None:
+        reason = f"el programa no se conectó con el broker del juez: {address.ADVICE}"
+        return "no connection", reason
+    if in_student_vhost and harness.proxy.plain:
+        reason = (
+            "el programa no habla AMQP 0-9-1: para calificarlo, instala RabbitMQ en este equipo"
+        )
+        return "needs own broker", reason
+    if number == 6:
+        return "no activity", "el programa no publicó nada"
+    return "no activity", "el programa no consumió ningún evento"
+
+
+def _why_timed_out(harness: ChallengeHarness) -> str:
+    """Explain a timeout by the program's pace, or else by a busy machine.
+
+    An event's time runs from its delivery, or from the previous effect if that is later, to its
+    own effect.
+    """
     delivered: dict[str | None, float] = {}
     paces, before = [], 0.0
-    for entry in stage.journal:
+    for entry in harness.journal:
         if entry.kind == "delivered":
             delivered[entry.event] = entry.at
         elif entry.kind == "effect":
             paces.append(entry.at - max(before, delivered.get(entry.event, 0)))
             before = entry.at
-    if paces and (pace := median(paces)) > SLOW_S:
+    if paces and (pace := median(paces)) > SLOW_EVENT_S:
         return (
             f"no dio tiempo: el programa tarda {pace:.1f} s con cada evento, y el reto le da"
-            f" {len(stage.events)} en {TIME_LIMIT_S} s; quita o acorta sus pausas"
+            f" {len(harness.events)} en {TIME_LIMIT_S} s; quita o acorta sus pausas"
         )
     return "no dio tiempo: este equipo está muy ocupado; califica otra vez"
 
 
-def _why_it_could_not(stage: ChallengeHarness) -> str:
-    for queue in topology(stage.settings):
-        if "inequivalent arg" in stage.wire.refusal and f"'{queue.name}'" in stage.wire.refusal:
+def _why_it_could_not_run(harness: ChallengeHarness) -> str:
+    """Explain a known mistake that kept the program from working, or return an empty string."""
+    for queue in topology(harness.settings):
+        if (
+            "inequivalent arg" in harness.proxy.refusal
+            and f"'{queue.name}'" in harness.proxy.refusal
+        ):
             return (
                 f"{queue.name} ya existe, y el programa la declara de otra manera: no la"
                 " declares, o hazlo con durable=True y"
                 f" arguments={json.dumps(queue.arguments)}"
             )
-    return submission.why_it_ended(stage.program.tail)
-
-
-def ungraded(number: int, seed: int, reason: str, verdict: str = "ungraded") -> dict[str, Any]:
-    """As grade() returns it, for what was not judged."""
-    return {
-        "challenge": number,
-        "seed": seed,
-        "reason": reason,
-        "verdict": verdict,
-        "rules": {},
-        "broken": {},
-        "history": [],
-        "hint": "",
-        "output": [],
-        "page": "",
-    }
+    return submission.explain_error(harness.program.tail)

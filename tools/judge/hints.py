@@ -1,13 +1,19 @@
-"""Why a stage fails: one sentence, where to look, and what to write, with pika and with amqplib."""
+"""The reasons why a stage fails, each with its two hints."""
 
 from typing import NamedTuple
 
 
 class Reason(NamedTuple):
-    sentence: str
-    look: str
-    write: str
-    in_node: str = ""
+    sentence: str  # a template, filled with StageFailed.details
+    where_to_look: str
+    what_to_write: str  # with pika
+    what_to_write_in_node: str = ""  # with amqplib, if it differs
+
+    def hints(self, for_node: bool) -> list[str]:
+        """Return the hints in the order in which they are revealed."""
+        if for_node and self.what_to_write_in_node:
+            return [self.where_to_look, self.what_to_write_in_node]
+        return [self.where_to_look, self.what_to_write]
 
 
 DECLARE = (
@@ -18,7 +24,7 @@ ACK = (
     "Al final de tu función, después del trabajo: channel.basic_ack(method.delivery_tag)",
     "Al final de tu función, después del trabajo: channel.ack(message);",
 )
-REMEMBER = (
+DEDUPLICATE = (
     'Llama a work() solo si event["id"] not in open(os.environ["EFFECTS_FILE"]).read()',
     'Llama a work() solo si !fs.readFileSync(process.env.EFFECTS_FILE, "utf8").includes(event.id)',
 )
@@ -39,14 +45,16 @@ WHERE_TO_WAIT = (
     "Un evento puede esperar en el broker: en una cola sin consumidor, cuyos mensajes"
     " caducan y pasan a la tuya (docs/topologia.md)."
 )
-COUNTS = 'Declara una cola durable "mis_fallidos", lee el JSON dentro del try, y publica así:'
-ASIDE = (
-    COUNTS
+DEAD_LETTER_INTRO = (
+    'Declara una cola durable "mis_fallidos", lee el JSON dentro del try, y publica así:'
+)
+DEAD_LETTER = (
+    DEAD_LETTER_INTRO
     + """
   attempt = (properties.headers or {}).get("intento", 1)
   properties.headers = {"intento": attempt + 1}
   channel.basic_publish("", "mi_espera" if attempt < 3 else "mis_fallidos", body, properties)""",
-    COUNTS
+    DEAD_LETTER_INTRO
     + """
   const attempt = message.properties.headers?.intento ?? 1;
   channel.sendToQueue(attempt < 3 ? "mi_espera" : "mis_fallidos", message.content,
@@ -150,17 +158,17 @@ REASONS = {
     "skipped": Reason(
         "un evento a medias llegó otra vez, y el programa lo dio por hecho",
         "Reentregado no quiere decir hecho. ¿Cuándo apuntas que un evento lo está?",
-        *REMEMBER,
+        *DEDUPLICATE,
     ),
     "twice": Reason(
         "el mismo evento llegó dos veces, y su efecto ocurrió dos veces",
         "Las dos copias tienen el mismo id. ¿Dónde están los ids de lo que ya hiciste?",
-        *REMEMBER,
+        *DEDUPLICATE,
     ),
     "forgets": Reason(
         "murió entre el efecto y el ack, y el proceso siguiente repitió el efecto",
         "Una variable muere con su proceso. ¿Qué queda en el disco?",
-        *REMEMBER,
+        *DEDUPLICATE,
     ),
     "never failed": Reason(
         "el evento que tenía que fallar se hizo sin volver al broker",
@@ -193,11 +201,11 @@ REASONS = {
     "for ever": Reason(
         "un mensaje sin arreglo se entregó más de {tries} veces",
         "Hay que contar los intentos, y tener una cola donde dejar lo que ya no se intenta.",
-        *ASIDE,
+        *DEAD_LETTER,
     ),
     "not aside": Reason(
         "un mensaje sin arreglo no acabó en una cola de mensajes fallidos",
         "Lo que no se puede leer o falla siempre no se tira: una persona tendrá que verlo.",
-        *ASIDE,
+        *DEAD_LETTER,
     ),
 }

@@ -1,7 +1,7 @@
-"""A wire that keeps a program apart from all else in its vhost, and reads what it declares.
+"""A proxy that isolates a program from everything else in its virtual host.
 
-The broker gets every name and routing key with a prefix, and the program never sees that prefix. So
-its queues may have any name, also one that has messages there.
+Every name and routing key reaches the broker with a prefix that the program never sees. The
+program may therefore give a queue any name, even that of an existing queue with messages.
 """
 
 import math
@@ -20,7 +20,7 @@ from tools.wire.events import WireEvent
 from tools.wire.proxy import Wire
 from tools.wire.relay_process import BODY, METHOD
 
-NAMES = {
+NAME_FIELDS = {
     "queue",
     "exchange",
     "source",
@@ -28,32 +28,32 @@ NAMES = {
     "x-dead-letter-exchange",
     "alternate-exchange",
 }
-KEYS = {"routing_key", "x-dead-letter-routing-key"}
+KEY_FIELDS = {"routing_key", "x-dead-letter-routing-key"}
 
 
 class PrefixingProxy(Wire):
-    """queues: the program's declarations, by name. exchanges: their types."""
+    """Adds and removes the prefix, and keeps track of what the program declares."""
 
     renames = True
 
     def __init__(
         self,
         target: tuple[str, int],
-        heard: Callable[[str, bytes, float], None],
-        passes: Callable[[WireEvent], None],
+        on_message: Callable[[str, bytes, float], None],
+        on_event: Callable[[WireEvent], None],
     ) -> None:
         self.prefix = f"juez{secrets.token_hex(4)}."
-        self.queues: dict[str, Any] = {}
-        self.exchanges = {EXCHANGE: "fanout"}
+        self.queues: dict[str, Any] = {}  # name -> the program's Queue.Declare
+        self.exchanges = {EXCHANGE: "fanout"}  # name -> type
         self._bindings: list[Binding] = []
-        self._asked: dict[int, Any] = {}  # by channel: what the broker has not answered yet
-        self._spoke_at = time.monotonic()
-        super().__init__(target, heard, passes)
+        self._pending: dict[int, Any] = {}  # channel -> request that the broker has not answered
+        self._active_at = time.monotonic()
+        super().__init__(target, on_message, on_event)
 
     @property
-    def silent_s(self) -> float:
-        """For how long the program has done nothing. Waiting for the broker does not count."""
-        return 0 if self._asked else time.monotonic() - self._spoke_at
+    def idle_s(self) -> float:
+        """Seconds since the program's last activity, or 0 while it waits for the broker."""
+        return 0 if self._pending else time.monotonic() - self._active_at
 
     def topology(self) -> Topology:
         queues = [
@@ -65,33 +65,35 @@ class PrefixingProxy(Wire):
         return Topology(queues, self.exchanges, self._bindings, asked_at=math.inf)
 
     def at_broker(self, name: str) -> str:
+        """Return the name that a queue or an exchange has at the broker."""
         return name if not name or name.startswith("amq.") else self.prefix + name
 
     def for_broker(self, frame: bytes) -> bytes:
         if frame[0] != METHOD or frame[1:3] == b"\0\0":
             return frame
-        asked, sent = _decoded(frame), _decoded(frame)
-        self._spoke_at = time.monotonic()
-        self._note(asked.method)
-        if asked.method.synchronous and not getattr(asked.method, "nowait", False):
-            self._asked[asked.channel_number] = asked.method
+        request, sent = _decoded(frame), _decoded(frame)
+        self._active_at = time.monotonic()
+        self._track_declaration(request.method)
+        if request.method.synchronous and not getattr(request.method, "nowait", False):
+            self._pending[request.channel_number] = request.method
         for fields in vars(sent.method), getattr(sent.method, "arguments", None) or {}:
             for field, value in fields.items():
-                if isinstance(value, str) and field in NAMES | KEYS:
-                    fields[field] = self.at_broker(value) or self.prefix * (field in KEYS)
+                if isinstance(value, str) and field in NAME_FIELDS | KEY_FIELDS:
+                    is_empty_key = not value and field in KEY_FIELDS
+                    fields[field] = self.prefix if is_empty_key else self.at_broker(value)
         return sent.marshal()
 
     def for_program(self, frame: bytes) -> bytes:
         if frame[0] == BODY or (frame[0] != METHOD and self.prefix.encode() not in frame):
             return frame
-        told = _decoded(frame)
-        fields = vars(told.method if frame[0] == METHOD else told.properties)
+        received = _decoded(frame)
+        fields = vars(received.method if frame[0] == METHOD else received.properties)
         fields.update(self._without_prefix(fields))
-        self._spoke_at = time.monotonic()
-        asked = self._asked.pop(told.channel_number, None)
-        if isinstance(asked, Queue.Declare) and not asked.queue and "queue" in fields:
-            self.queues[fields["queue"]] = asked  # the broker has named it
-        return told.marshal() if self.prefix.encode() in frame else frame
+        self._active_at = time.monotonic()
+        request = self._pending.pop(received.channel_number, None)
+        if isinstance(request, Queue.Declare) and not request.queue and "queue" in fields:
+            self.queues[fields["queue"]] = request  # a server-named queue
+        return received.marshal() if self.prefix.encode() in frame else frame
 
     def _without_prefix(self, value: Any) -> Any:
         if isinstance(value, dict):
@@ -100,7 +102,7 @@ class PrefixingProxy(Wire):
             return [self._without_prefix(each) for each in value]
         return value.replace(self.prefix, "") if isinstance(value, str) else value
 
-    def _note(self, method: Any) -> None:
+    def _track_declaration(self, method: Any) -> None:
         if getattr(method, "passive", False):
             return
         if isinstance(method, Queue.Declare) and method.queue:
@@ -108,7 +110,7 @@ class PrefixingProxy(Wire):
         elif isinstance(method, Exchange.Declare):
             self.exchanges.setdefault(str(method.exchange), str(method.type))
         elif isinstance(method, Queue.Bind):
-            with suppress(StopIteration):  # without a name, it is the one declared last
+            with suppress(StopIteration):  # an empty name means the last declared queue
                 queue = str(method.queue) or next(reversed(self.queues))
                 self._bindings.append(Binding(str(method.exchange), str(method.routing_key), queue))
         elif isinstance(method, Exchange.Bind):

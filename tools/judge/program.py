@@ -1,36 +1,38 @@
-"""The graded program as a process: started, killed with all its children, and not trusted.
+"""The process of the program under test.
 
-What it prints never reaches the judge's own output; its last lines are kept to be quoted.
+The program is not trusted. Its output never reaches the judge's own output: only its last lines are
+kept, to be quoted.
 """
 
 import json
+import math
 import os
 import secrets
-import select
 import signal
-import subprocess
-import threading
 import time
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 
 from terminal.config import ROOT
-from tools.system import processes
-from tools.system.processes import own_group
+from tools.system.child import CHUNK_BYTES, Child, split_lines
+from tools.system.wait import wait_until
 
 TAIL_BYTES = 4096
 TAIL_LINES = 8
 MAX_CLAIMS = 10_000
-CHUNK = 65536
-FLOOD_PAUSE_S = 0.02  # after a full chunk: a program that floods stdout waits, the judge does not
-SWEEPS = 20
-HEAR_S = 5
-MARK = "KIT_GRADE"  # an environment variable that all its children inherit
+FLOOD_PAUSE_S = 0.02  # after a full chunk, so that a flood slows the program and not the judge
+EXIT_POLL_S = 0.001
+MAX_SWEEPS = 20  # searches for stray children; a program may keep forking
+MARKER = "KIT_GRADE"  # an environment variable that identifies all of the program's children
 
 
 class Program:
-    """`command`, started again after each kill; process 1, 2, 3 … in the history."""
+    """A command that can be killed and started again. Its processes are numbered from 1.
+
+    A publisher reports the outcome of each event in a line of JSON, called a claim. `on_claim`
+    receives the event's id and the outcome.
+    """
 
     def __init__(
         self,
@@ -40,126 +42,99 @@ class Program:
         on_claim: Callable[[str, str], None],
     ):
         self.number = 0
-        self.killed = False  # by the judge
-        self.claims: dict[str, str] = {}  # of a publisher: id -> outcome, from its JSON lines
-        self._mark = secrets.token_hex(8)
+        self.killed = False  # whether the judge killed the current process
+        self.claims: dict[str, str] = {}  # event id -> outcome
+        self._marker = secrets.token_hex(8)
         self._command, self._folder, self._on_claim = command, folder, on_claim
         path = filter(None, [os.environ.get("PYTHONPATH"), str(ROOT)])  # it may import `common`
         self._environment = (
             os.environ
             | environment
             | {
-                MARK: self._mark,
+                MARKER: self._marker,
                 "PYTHONUNBUFFERED": "1",
                 "PYTHONUTF8": "1",
                 "PYTHONDONTWRITEBYTECODE": "1",
                 "PYTHONPATH": os.pathsep.join(path),
             }
         )
-        self._process: subprocess.Popen | None = None
-        self._tail, self._line = b"", b""
-        self._reading = False
+        self._child: Child | None = None
+        self._tail = b""
 
     def start(self) -> None:
-        """Raises OSError if there is no such program."""
+        """Start a new process. Raises OSError if the command cannot be run."""
         self.number += 1
-        self.killed = False  # before there is a process that a trap of the wire may kill
-        self._process = subprocess.Popen(
-            self._command,
-            cwd=self._folder,
-            env=self._environment,
-            stdin=subprocess.DEVNULL,
-            stdout=subprocess.PIPE,
-            stderr=subprocess.STDOUT,
-            **own_group(),
-        )
-        self._reader = threading.Thread(
-            target=self._read, args=(self._process.stdout,), daemon=True
-        )
-        self._reader.start()
+        self.killed = False  # reset first: a breakpoint may kill the process as soon as it exists
+        self._child = Child(self._command, self._folder, self._environment)
+        read_claims = split_lines(self._read_claim, TAIL_BYTES)
 
-    def hear_out(self) -> None:
-        """After its end: until all that it printed is read."""
-        if self._process:
-            self._reader.join(HEAR_S)
+        def on_output(chunk: bytes) -> None:
+            self._tail = (self._tail + chunk)[-TAIL_BYTES:]
+            read_claims(chunk)
+            if len(chunk) == CHUNK_BYTES:
+                time.sleep(FLOOD_PAUSE_S)
+
+        self._child.read_output(on_output)
 
     @property
     def exit_code(self) -> int | None:
-        """None while it runs."""
-        return self._process.poll() if self._process else None
+        """None until the process has exited."""
+        return self._child.exit_code if self._child else None
 
     def kill(self) -> bool:
-        """SIGKILL to its process group: no handler runs, nothing is finished. False: it was dead
-        already."""
-        if not self._process:
+        """Send SIGKILL to the process group, and return whether the process was still running."""
+        if not self._child:
             return False
-        lived = self.exit_code is None and not self.killed
-        self.killed = self.killed or lived
-        processes.kill(self._process.pid)
-        return lived
+        was_running = self.exit_code is None and not self.killed
+        self.killed = self.killed or was_running
+        self._child.kill()
+        return was_running
 
     def end(self) -> None:
-        """Kill it, with the children that left its group."""
+        """Kill the process, wait for its exit, and kill the children that left its group."""
         self.kill()
-        if self._process:
-            self._process.wait()
-        for _ in range(SWEEPS):  # a program that forks all the time
-            strays = self._strays()
+        if self._child:
+            # Child.wait() would also wait for the pipe, which a stray child may be keeping open.
+            wait_until(lambda: self.exit_code is not None, math.inf, EXIT_POLL_S)
+        for _ in range(MAX_SWEEPS):
+            strays = self._stray_children()
+            if not strays:
+                return
             for pid in strays:
                 with suppress(ProcessLookupError, PermissionError):
                     os.kill(pid, signal.SIGKILL)
-            if not strays:
-                return
 
-    def _strays(self) -> list[int]:
-        """Processes with the mark in their environment. Only Linux shows it to other programs."""
-        mark, found = f"{MARK}={self._mark}".encode(), []
-        for file in Path("/proc").glob("[0-9]*/environ"):
-            with suppress(OSError):
-                if mark in file.read_bytes():
-                    found.append(int(file.parent.name))
-        return found
+    def drain_output(self) -> None:
+        """Wait until the output of a process that has exited is read to its end."""
+        if self._child:
+            self._child.wait(timeout_s=0)
+
+    @property
+    def has_unread_output(self) -> bool:
+        return bool(self._child and self._child.has_unread_output)
 
     @property
     def tail(self) -> str:
         return self._tail.decode("utf-8", "replace")
 
     def last_lines(self) -> list[str]:
-        """Its last lines, whole or cut; the caller cleans them for the terminal."""
+        """Return the last lines, which may be incomplete. Clean them before printing them."""
         return self.tail.splitlines()[-TAIL_LINES:]
 
-    @property
-    def unread(self) -> bool:
-        """Whether it has printed what is not noted yet. Windows does not tell."""
-        with suppress(OSError, ValueError):  # closed
-            if self._process and _readable(self._process.stdout, 0):
-                return True
-        return self._reading  # asked last: it is set before the pipe is emptied
+    def _stray_children(self) -> list[int]:
+        """Return the processes that have the marker. Only Linux exposes their environment."""
+        marker, found = f"{MARKER}={self._marker}".encode(), []
+        for file in Path("/proc").glob("[0-9]*/environ"):
+            with suppress(OSError):
+                if marker in file.read_bytes():
+                    found.append(int(file.parent.name))
+        return found
 
-    def _read(self, stream) -> None:  # type: ignore[no-untyped-def]  # a BufferedReader
-        with suppress(OSError, ValueError):
-            while True:
-                self._reading = _readable(stream, None)
-                chunk = os.read(stream.fileno(), CHUNK)
-                self._reading = True
-                if not chunk:
-                    break
-                self._tail = (self._tail + chunk)[-TAIL_BYTES:]
-                *lines, self._line = (self._line + chunk).split(b"\n")
-                self._line = self._line[-TAIL_BYTES:]
-                for line in lines:
-                    self._note_claim(line)
-                self._reading = False
-                if len(chunk) == CHUNK:
-                    time.sleep(FLOOD_PAUSE_S)
-        self._note_claim(self._line)  # its last line may have no end
-        self._line = b""
-        self._reading = False
-        stream.close()
+    def _read_claim(self, line: bytes) -> None:
+        """Read a line {"id": …, "outcome": …}, as `events_publisher_levels.py --json` prints it.
 
-    def _note_claim(self, line: bytes) -> None:
-        """A line {"id": …, "outcome": …}, as events_publisher_levels.py --json prints it. In front
-        of it may stand what went to stderr without a line end: a progress bar."""
+        Text before the brace is ignored, because a progress bar on stderr has no line end.
+        """
         _, brace, rest = line.partition(b"{")
         if not brace or len(line) > TAIL_BYTES or len(self.claims) > MAX_CLAIMS:
             return
@@ -168,8 +143,3 @@ class Program:
             event, outcome = str(claim["id"]).lower(), str(claim["outcome"])
             self.claims[event] = outcome
             self._on_claim(event, outcome)
-
-
-def _readable(stream, seconds: float | None) -> bool:  # type: ignore[no-untyped-def]
-    """Wait until there is something to read. False: there was nothing, or this is Windows."""
-    return os.name != "nt" and bool(select.select([stream], [], [], seconds)[0])

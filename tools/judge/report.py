@@ -1,4 +1,4 @@
-"""The page of the first event that broke a rule: the board's picture, at the step that broke it."""
+"""The HTML page that shows, on the board's diagram, the first event that broke a rule."""
 
 from collections.abc import Callable, Iterator
 from dataclasses import replace
@@ -8,25 +8,30 @@ from pathlib import Path
 from terminal import console
 from tools.board.export import saved_page
 from tools.judge.challenge_harness import ChallengeHarness
-from tools.judge.rules import RULES, Broken
-from tools.judge.tracking import story_of
+from tools.judge.results import Violation
+from tools.judge.rules import RULES
+from tools.judge.tracking import trace_of
 from tools.trace.entries import FAILED, HELD, LEAVING, LOST, Entry, Snapshot, Step
 from tools.trace.messages import read
 
-# Entries of the journal about an event, as its line of steps calls them
-WORDS = {"effect": "efecto", "call": "servicio", "claim": "dice"}
-MAX_STEPS, MAX_ROUNDS = 80, 16  # steps of the event; of one that goes round in circles
-NEAR_S = 1.0  # a process that dies so soon after the event's last step may explain it
-AT_ONCE_S = 0.05  # it is killed at an ack, which is recorded a moment later
+# The kinds of journal entries that become steps, and their labels on the page
+LABELS = {"effect": "efecto", "call": "servicio", "claim": "dice"}
+MAX_STEPS = 80
+MAX_LOOP_STEPS = 16  # for an event in a hot loop
+KILL_WINDOW_S = 1.0  # a kill this soon after the event's last step may explain the violation
+RECORDING_LAG_S = 0.05  # a kill at an ack is recorded just before that ack
 
 
-def write(stage: ChallengeHarness, broken: Broken | None, file: Path) -> str:
-    return save(file, partial(page_of, stage, broken) if broken else None)
+def write(harness: ChallengeHarness, violation: Violation | None, file: Path) -> str:
+    """Save the page of a violation. Without one, only delete the previous page."""
+    return save(file, partial(render, harness, violation) if violation else None)
 
 
 def save(file: Path, page: Callable[[], str] | None) -> str:
-    """Return where it is, as one types it here. "" without a page, or if it cannot be written: the
-    verdict holds all the same. The page of the last grading is deleted."""
+    """Replace the previous page, and return the path to show to the user.
+
+    Return an empty string if there is no page or it cannot be written. The verdict stays valid.
+    """
     try:
         file.unlink(missing_ok=True)
         if not page:
@@ -40,51 +45,53 @@ def save(file: Path, page: Callable[[], str] | None) -> str:
     return str(file.relative_to(Path.cwd()) if file.is_relative_to(Path.cwd()) else file)
 
 
-def page_of(stage: ChallengeHarness, broken: Broken) -> str:
-    """While the stage is there."""
-    event = broken.events[0] if broken.events else _last_taken(stage)
+def render(harness: ChallengeHarness, violation: Violation) -> str:
+    """Return the page's HTML. The harness must still be open."""
+    event = violation.events[0] if violation.events else _last_handled_event(harness)
     ids = {
         read(message).id
-        for message in stage.recording.messages()
-        if stage.id_of(message.body) == event
+        for message in harness.recording.messages()
+        if harness.id_of(message.body) == event
     }
-    entries, chosen = story_of(stage), ""
-    if not ids and event in stage.program.claims:
+    entries, chosen = trace_of(harness), ""
+    if not ids and event in harness.program.claims:
         ids = {event}
-        entries.append(_never_sent(stage, event))
-    if life := _life(entries, ids):
-        entries += _notes(stage, event, life, broken)
+        entries.append(_never_sent(harness, event))
+    if steps := _steps_of(entries, ids):
+        added = list(_journal_steps(harness, event, steps, violation))
+        entries += [step for _, step in added]
+        effects = [step for kind, step in added if kind == "effect"]
         entries.sort(key=lambda entry: entry.at)
-        life = _life(entries, ids)[:MAX_STEPS]
-        last = _breaking(life, broken.rule)
-        entries, chosen = _between(entries, life[0], last), last.message
+        steps = _steps_of(entries, ids)[:MAX_STEPS]
+        last = _violating_step(steps, [step for step in steps if step in effects], violation.rule)
+        entries, chosen = _between(entries, steps[0], last), last.message
     return saved_page(
-        entries, message=chosen, title=f"No se cumple «{RULES[broken.rule]}»: {broken.text}"
+        entries, message=chosen, title=f"No se cumple «{RULES[violation.rule]}»: {violation.detail}"
     )
 
 
-def _last_taken(stage: ChallengeHarness) -> str:
-    """The event that the program dealt with last."""
+def _last_handled_event(harness: ChallengeHarness) -> str:
+    """Return the id of the event that the program last received or published."""
     return next(
         (
             entry.event
-            for entry in reversed(stage.journal)
+            for entry in reversed(harness.journal)
             if entry.event and entry.kind in ("delivered", "copied", "unroutable")
         ),
         "",
     )
 
 
-def _life(entries: list[Entry], ids: set[str]) -> list[Step]:
+def _steps_of(entries: list[Entry], ids: set[str]) -> list[Step]:
     return [entry for entry in entries if isinstance(entry, Step) and entry.message in ids]
 
 
-def _never_sent(stage: ChallengeHarness, event: str) -> Step:
-    """Only the program speaks of it."""
-    at = min(entry.at for entry in stage.journal if entry.event == event)
+def _never_sent(harness: ChallengeHarness, event: str) -> Step:
+    """Return the step of an event that the program claimed but the broker never received."""
+    at = min(entry.at for entry in harness.journal if entry.event == event)
     return Step(
         0,
-        _time_of(stage, at),
+        _wall_time(harness, at),
         "?",
         event,
         console.short(event),
@@ -95,43 +102,53 @@ def _never_sent(stage: ChallengeHarness, event: str) -> Step:
     )
 
 
-def _breaking(life: list[Step], rule: str) -> Step:
-    """The step at which one sees it."""
-    effects = [step for step in life if step.word == WORDS["effect"]]
+def _violating_step(steps: list[Step], effects: list[Step], rule: str) -> Step:
+    """Return the step at which the violation becomes visible."""
     shown = {
-        "queue": [step for step in life if step.state == HELD][:1],
+        "queue": [step for step in steps if step.state == HELD][:1],
         "doubled": effects[:2],
         "service": effects[:1],
-        "hot": life[:MAX_ROUNDS],
+        "hot": steps[:MAX_LOOP_STEPS],
     }
-    return (shown.get(rule) or life)[-1]
+    return (shown.get(rule) or steps)[-1]
 
 
-def _notes(stage: ChallengeHarness, event: str, life: list[Step], broken: Broken) -> Iterator[Step]:
-    """What no wire shows, as steps of its life: effects, calls of the service, claims; and what
-    became of the process."""
-    last = life[-1]
-    for entry in stage.journal:
-        at = _time_of(stage, entry.at)
-        if entry.event == event and entry.kind in WORDS and at >= life[0].at:
-            before = [step for step in life if step.at <= at][-1]
-            yield replace(before, at=at, word=WORDS[entry.kind], why=_sentence(entry.text))
-        elif entry.kind == broken.rule == "ended":
-            yield replace(last, at=max(at, last.at), word="termina", why=_sentence(entry.text))
+def _journal_steps(
+    harness: ChallengeHarness, event: str, steps: list[Step], violation: Violation
+) -> Iterator[tuple[str, Step]]:
+    """Yield the kind and the step of everything that the AMQP traffic does not show.
+
+    These are the event's effects, service calls and claims, and the end of the process.
+    """
+    last = steps[-1]
+    for entry in harness.journal:
+        at = _wall_time(harness, entry.at)
+        if entry.event == event and entry.kind in LABELS and at >= steps[0].at:
+            before = [step for step in steps if step.at <= at][-1]
+            yield (
+                entry.kind,
+                replace(before, at=at, word=LABELS[entry.kind], why=_sentence(entry.text)),
+            )
+        elif entry.kind == violation.rule == "ended":
+            yield (
+                entry.kind,
+                replace(last, at=max(at, last.at), word="termina", why=_sentence(entry.text)),
+            )
     killed = [
         entry.text
-        for entry in stage.journal
-        if entry.kind == "killed" and -AT_ONCE_S < _time_of(stage, entry.at) - last.at < NEAR_S
+        for entry in harness.journal
+        if entry.kind == "killed"
+        and -RECORDING_LAG_S < _wall_time(harness, entry.at) - last.at < KILL_WINDOW_S
     ]
     if killed and last.state in LEAVING:
-        yield replace(last, state=FAILED, word="muere", why=_sentence(killed[0]))
-    if broken.end:
-        yield replace(last, state=LOST, why=_sentence(broken.end))
+        yield "killed", replace(last, state=FAILED, word="muere", why=_sentence(killed[0]))
+    if violation.final_state:
+        yield "end", replace(last, state=LOST, why=_sentence(violation.final_state))
 
 
-def _time_of(stage: ChallengeHarness, at: float) -> float:
-    """As the recording has it, which began with the stage. at: as the journal does."""
-    return stage.recording.moves[0].at + at
+def _wall_time(harness: ChallengeHarness, at: float) -> float:
+    """Convert a journal time to the recording's clock. Both start with the harness."""
+    return harness.recording.events[0].at + at
 
 
 def _sentence(text: str) -> str:
@@ -139,18 +156,21 @@ def _sentence(text: str) -> str:
 
 
 def _between(entries: list[Entry], first: Step, last: Step) -> list[Entry]:
-    """Both included; before them a scene, and what stood there already."""
+    """Return the entries from `first` to `last`, both included.
+
+    They are preceded by the latest snapshot and by the messages that were already present.
+    """
     start = entries.index(first)
-    scene = next(entry for entry in reversed(entries[:start]) if isinstance(entry, Snapshot))
-    standing: dict[str, Step] = {}
+    snapshot = next(entry for entry in reversed(entries[:start]) if isinstance(entry, Snapshot))
+    present: dict[str, Step] = {}
     for entry in entries[:start]:
         if isinstance(entry, Step):
-            standing.pop(entry.copy, None)
+            present.pop(entry.copy, None)
             if entry.state not in LEAVING:
-                standing[entry.copy] = entry
+                present[entry.copy] = entry
     return [
         replace(entry, n=number)
         for number, entry in enumerate(
-            [scene, *standing.values(), *entries[start : entries.index(last) + 1]], start=1
+            [snapshot, *present.values(), *entries[start : entries.index(last) + 1]], start=1
         )
     ]

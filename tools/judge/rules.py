@@ -1,24 +1,22 @@
-"""The rules of the challenges: which the program broke, with which event, and why that may be."""
+"""The rules of the challenges: which ones a program broke, with which events, and a hint."""
 
+import math
 from collections import Counter
 from collections.abc import Collection, Iterator
-from dataclasses import dataclass, field
 
 from common import exchange
-from tools.judge.challenge_harness import POINTS, QUEUE, ChallengeHarness, Entry
+from tools.judge.challenge_harness import POINTS, ChallengeHarness
 from tools.judge.challenges import COUNT, Challenge
+from tools.judge.history import JournalEntry
+from tools.judge.results import HistoryItem, Violation
+from tools.judge.sandbox import QUEUE
 
-MAX_CALLS = 3  # of the service, a second, for one event
-MAX_DELIVERIES = 10  # a second, of one event
-MAX_SHOWN = 300  # entries of a history, with --json
-MAX_HELD_S, SLACK_S = 1.0, 0.5  # slack: of a busy machine
+MAX_CALLS_PER_S = 3  # to the service, for one event
+MAX_DELIVERIES_PER_S = 10  # of one event
+MAX_HISTORY_ENTRIES = 300
+MAX_DELAY_S = 1.0  # how long a failing event may delay a healthy one
+SLACK_S = 0.5  # allowance for a busy machine
 
-VERDICTS = {
-    "valid": ("VÁLIDO", "ok"),
-    "invalid": ("NO VÁLIDO", "error"),
-    "unknown": ("DESCONOCIDO", "warn"),
-    "ungraded": ("SIN CALIFICAR", "warn"),
-}
 RULES = {
     "ended": "el programa no termina por su cuenta",
     "queue": f"consume de {QUEUE} y deja las colas como estaban",
@@ -78,33 +76,29 @@ HINTS = {
 }
 
 
-@dataclass
-class Broken:
-    """A rule that does not hold. events: ids, the first one first; hint: a key of HINTS; end: what
-    closes the history of the first."""
-
-    rule: str
-    text: str
-    events: list[str] = field(default_factory=list)
-    hint: str = ""
-    end: str = ""
-
-
-def judge(stage: ChallengeHarness, challenge: Challenge) -> dict[str, Broken | bool | None]:
-    """rule -> True, how it is broken, or None if it cannot be judged: the program had ended."""
-    publishes = "answers" in challenge.rules
-    found = list(_publisher(stage) if publishes else _consumer(stage))
-    broken = {each.rule: each for each in reversed(found) if each.rule in challenge.rules}
-    unclear = stage.late or (stage.ended and (not publishes or stage.program.exit_code))
-    unclear = unclear or (not publishes and QUEUE not in stage.sources)  # nothing was at stake
-    return {rule: broken.get(rule) or (None if unclear else True) for rule in challenge.rules}
+def check_rules(
+    harness: ChallengeHarness, challenge: Challenge
+) -> dict[str, Violation | bool | None]:
+    """Map each rule to its violation, to True if it holds, or to None if it cannot be judged."""
+    is_publisher = "answers" in challenge.rules
+    found = list(_check_publisher(harness) if is_publisher else _check_consumer(harness))
+    first_violations = {violation.rule: violation for violation in reversed(found)}
+    if is_publisher:
+        is_incomplete = harness.ended and bool(harness.program.exit_code)
+    else:  # a program that did not consume from the queue has not been put to the test
+        is_incomplete = harness.ended or QUEUE not in harness.consumed_queues
+    default = None if harness.timed_out or is_incomplete else True
+    return {rule: first_violations.get(rule, default) for rule in challenge.rules}
 
 
-def history(stage: ChallengeHarness, broken: Broken) -> list[dict]:
-    """What happened to its first event, and to all between the first entry and the one after the
-    last; what happened to all, if it names no event."""
-    event = broken.events[0] if broken.events else None
-    entries = sorted(stage.journal, key=lambda entry: entry.at)
+def history(harness: ChallengeHarness, violation: Violation) -> list[HistoryItem]:
+    """Return the journal entries of the violation's first event.
+
+    Entries that concern all events are included from the event's first entry up to the first one
+    after its last. If the violation names no event, only those entries are returned.
+    """
+    event = violation.events[0] if violation.events else None
+    entries = sorted(harness.journal, key=lambda entry: entry.at)
     own = [entry for entry in entries if entry.event == event]
     first, last = (own[0].at, own[-1].at) if own else (0, 0)
     later = [entry.at for entry in entries if entry.event is None and entry.at > last]
@@ -114,69 +108,69 @@ def history(stage: ChallengeHarness, broken: Broken) -> list[dict]:
         if entry.event == event
         or (entry.event is None and first <= entry.at <= min(later, default=last))
     ]
-    if broken.end:
-        shown.append(Entry(stage.now, event, "end", broken.end))
-    return [
-        {"at": round(entry.at, 3), "kind": entry.kind, "what": entry.text}
-        for entry in shown[:MAX_SHOWN]
-    ]
+    if violation.final_state:
+        shown.append(JournalEntry(harness.now, event, "end", violation.final_state))
+    return [entry.as_json() for entry in shown[:MAX_HISTORY_ENTRIES]]
 
 
-def _consumer(stage: ChallengeHarness) -> Iterator[Broken]:
-    """Ends the program: what it holds without an ack returns to its queue, and is counted."""
-    code = stage.program.exit_code
-    stage.program.end()
-    stage.wire.cut()
-    stage.wait_until_gone()
-    if stage.ended:
-        yield Broken(
+def _check_consumer(harness: ChallengeHarness) -> Iterator[Violation]:
+    """End the program, so that its unacked messages are requeued and counted, and check it."""
+    code = harness.program.exit_code
+    harness.program.end()
+    harness.proxy.cut()
+    harness.wait_until_disconnected()
+    if harness.ended:
+        yield Violation(
             "ended",
-            f"el proceso {stage.program.number} terminó con código {code}",
-            hint=_why_ended(stage),
+            f"el proceso {harness.program.number} terminó con código {code}",
+            hint=_why_ended(harness),
         )
-    if not stage.topology_is_intact():
-        yield Broken("queue", "una cambió o falta")
-    elif QUEUE not in stage.sources:
-        yield Broken("queue", f"de {QUEUE} no tomó nada")
+    if not harness.topology_is_intact():
+        yield Violation("queue", "una cambió o falta")
+    elif QUEUE not in harness.consumed_queues:
+        yield Violation("queue", f"de {QUEUE} no tomó nada")
     left = {
-        queue: [stage.id_of(body) or "?" for body in stage.drain(queue)]
-        for queue in stage.working_queues()
+        queue: [harness.id_of(body) or "?" for body in harness.drain(queue)]
+        for queue in harness.working_queues()
     }
-    dead = stage.drain(exchange.DEAD_LETTER_QUEUE)
-    points = stage.final_points()
-    yield from _doubled(stage, points)
-    if not (stage.ended or stage.late):
+    dead = harness.drain(exchange.DEAD_LETTER_QUEUE)
+    points = harness.final_points()
+    yield from _doubled(harness, points)
+    if not (harness.ended or harness.timed_out):
         yield from _lost(
-            stage,
+            harness,
             points,
             {event for ids in left.values() for event in ids},
-            {stage.id_of(body) for body in dead},
+            {harness.id_of(body) for body in dead},
         )
         yield from _stuck(left)
-        yield from _poison(stage, dead)
-    yield from _service(stage)
-    yield from _hot(stage)
-    yield from _neighbours(stage)
+        yield from _poison(harness, dead)
+    yield from _service(harness)
+    yield from _hot(harness)
+    yield from _neighbours(harness)
 
 
-def _why_ended(stage: ChallengeHarness) -> str:
-    last = [entry for entry in stage.journal if entry.kind in ("delivered", "broker")][-1:]
-    if last and last[0].event in {event.id for event in stage.poison}:
+def _why_ended(harness: ChallengeHarness) -> str:
+    """Return the key of the hint for a program that exited."""
+    last = [entry for entry in harness.journal if entry.kind in ("delivered", "broker")][-1:]
+    if last and last[0].event in {event.id for event in harness.poison}:
         return "ended: poison"
     return "ended: broker" if last and last[0].kind == "broker" else "ended"
 
 
-def _doubled(stage: ChallengeHarness, points: dict[str, int]) -> Iterator[Broken]:
-    users = {user for user, right in stage.expected().items() if points.get(user, 0) > right}
+def _doubled(harness: ChallengeHarness, points: dict[str, int]) -> Iterator[Violation]:
+    users = {
+        user for user, expected in harness.expected().items() if points.get(user, 0) > expected
+    }
     if users:
-        found = _clear_first(stage, [event.id for event in stage.events if event.user in users])
+        found = _clearest_first(
+            harness, [event.id for event in harness.events if event.user in users]
+        )
         sent_again = {
-            entry.event
-            for entry in stage.journal
-            if entry.kind == "published" and "otra vez" in entry.text
+            entry.event for entry in harness.journal if entry.kind == "published" and entry.repeated
         }
         remembers = sent_again and not sent_again & set(found)
-        yield Broken(
+        yield Violation(
             "doubled",
             _count(users, "usuario con puntos de más", "usuarios con puntos de más"),
             found,
@@ -184,165 +178,182 @@ def _doubled(stage: ChallengeHarness, points: dict[str, int]) -> Iterator[Broken
         )
 
 
-def _clear_first(stage: ChallengeHarness, ids: list[str]) -> list[str]:
-    """First those whose history is easy to read: their user has no other event, and the wire saw
-    their first delivery, which may have been on its way when a process was killed."""
-    first = {
-        entry.event: entry.text for entry in reversed(stage.journal) if entry.kind == "delivered"
+def _clearest_first(harness: ChallengeHarness, ids: list[str]) -> list[str]:
+    """Sort events so that those with the clearest history come first.
+
+    A history is clearest if the user has no other event and the proxy saw the first delivery.
+    The proxy misses a delivery that was in flight when a process was killed.
+    """
+    began_redelivered = {
+        entry.event: entry.repeated
+        for entry in reversed(harness.journal)
+        if entry.kind == "delivered"
     }
-    owner = {event.id: event.user for event in stage.events}
+    owner = {event.id: event.user for event in harness.events}
     shared = Counter(owner.values())
     return sorted(
         dict.fromkeys(ids),
-        key=lambda event: ("otra vez" in first.get(event, ""), shared[owner[event]] > 1),
+        key=lambda event: (began_redelivered.get(event, False), shared[owner[event]] > 1),
     )
 
 
 def _lost(
-    stage: ChallengeHarness, points: dict[str, int], left: set[str], dead: set[str | None]
-) -> Iterator[Broken]:
+    harness: ChallengeHarness, points: dict[str, int], left: set[str], dead: set[str | None]
+) -> Iterator[Violation]:
     lost: list[str] = []
-    for user, right in stage.expected().items():
-        ids = list(dict.fromkeys(event.id for event in stage.events if event.user == user))
-        elsewhere = [event for event in ids if event not in left]
-        missing = -((points.get(user, 0) - right) // POINTS) - (len(ids) - len(elsewhere))
-        lost += elsewhere[-missing:] if missing > 0 else []
+    for user, expected in harness.expected().items():
+        ids = list(dict.fromkeys(event.id for event in harness.events if event.user == user))
+        not_queued = [event for event in ids if event not in left]
+        missing_effects = math.ceil((expected - points.get(user, 0)) / POINTS)
+        missing = missing_effects - (len(ids) - len(not_queued))  # a queued event is not lost
+        if missing > 0:
+            lost += not_queued[-missing:]
     if lost:
-        lost = _clear_first(stage, lost)
-        [user] = {event.user for event in stage.events if event.id == lost[0]}
-        end = f"al final: la cuenta tiene {points.get(user, 0)} puntos de {stage.expected()[user]}"
-        yield Broken(
+        lost = _clearest_first(harness, lost)
+        [user] = {event.user for event in harness.events if event.id == lost[0]}
+        end = (
+            f"al final: la cuenta tiene {points.get(user, 0)} puntos de {harness.expected()[user]}"
+        )
+        yield Violation(
             "lost",
             _count(lost, "perdido", "perdidos"),
             lost,
-            _why_lost(stage, lost[0], points, dead),
+            _why_lost(harness, lost[0], points, dead),
             end,
         )
 
 
 def _why_lost(
-    stage: ChallengeHarness, event: str, points: dict[str, int], dead: set[str | None]
+    harness: ChallengeHarness, event: str, points: dict[str, int], dead: set[str | None]
 ) -> str:
-    own = [entry for entry in stage.journal if entry.event == event]
+    """Return the key of the hint for a lost event."""
+    own = [entry for entry in harness.journal if entry.event == event]
     kinds = [entry.kind for entry in own]
     if event in dead:
         return "lost: dead"
-    if any(points.get(each.user) for each in stage.events if each.id == event):
+    if any(points.get(each.user) for each in harness.events if each.id == event):
         return "lost: user"
     if "ack" not in kinds:
         return "lost: no ack"
     acked_at = own[kinds.index("ack")].at
-    again = kinds.count("delivered") > 1
-    near_s = 0.05 if again else 1  # a second process may skip it, and be killed soon after
+    redelivered = kinds.count("delivered") > 1
+    # A second process may have skipped a redelivered event, and been killed soon afterwards.
+    near_s = 0.05 if redelivered else 1
     if any(
         entry.kind in ("killed", "broker") and abs(entry.at - acked_at) < near_s
-        for entry in stage.journal
+        for entry in harness.journal
     ):
         return "lost"
-    return "lost: again" if again else "lost: alive"
+    return "lost: again" if redelivered else "lost: alive"
 
 
-def _stuck(left: dict[str, list[str]]) -> Iterator[Broken]:
+def _stuck(left: dict[str, list[str]]) -> Iterator[Violation]:
     where = [f"{len(ids)} en {queue}" for queue, ids in left.items() if ids]
     if where:
-        yield Broken("stuck", ", ".join(where), [event for ids in left.values() for event in ids])
-
-
-def _poison(stage: ChallengeHarness, dead: list[bytes]) -> Iterator[Broken]:
-    missing = [event.id for event in stage.poison if event.body not in dead]
-    if missing:
-        changed = sum(stage.id_of(body) is None for body in dead)
-        yield Broken(
-            "poison",
-            f"faltan {len(missing)} de {len(stage.poison)}"
-            + f"; cambiados: {changed}" * bool(changed),
-            missing,
+        yield Violation(
+            "stuck", ", ".join(where), [event for ids in left.values() for event in ids]
         )
 
 
-def _service(stage: ChallengeHarness) -> Iterator[Broken]:
-    hasty = [event.id for event in stage.events if event.user in stage.hasty]
-    if hasty:
-        yield Broken("service", _count(hasty, "efecto sin su 200", "efectos sin su 200"), hasty)
+def _poison(harness: ChallengeHarness, dead: list[bytes]) -> Iterator[Violation]:
+    missing = [event.id for event in harness.poison if event.body not in dead]
+    if missing:
+        changed = sum(harness.id_of(body) is None for body in dead)
+        detail = f"faltan {len(missing)} de {len(harness.poison)}"
+        if changed:
+            detail += f"; cambiados: {changed}"
+        yield Violation("poison", detail, missing)
 
 
-def _hot(stage: ChallengeHarness) -> Iterator[Broken]:
-    for kind, most, words in (
-        ("call", MAX_CALLS, "llamadas"),
-        ("delivered", MAX_DELIVERIES, "entregas"),
+def _service(harness: ChallengeHarness) -> Iterator[Violation]:
+    premature = [event.id for event in harness.events if event.user in harness.premature]
+    if premature:
+        yield Violation(
+            "service", _count(premature, "efecto sin su 200", "efectos sin su 200"), premature
+        )
+
+
+def _hot(harness: ChallengeHarness) -> Iterator[Violation]:
+    for kind, limit, noun in (
+        ("call", MAX_CALLS_PER_S, "llamadas"),
+        ("delivered", MAX_DELIVERIES_PER_S, "entregas"),
     ):
         times: dict[str, list[float]] = {}
-        for entry in stage.journal:
+        for entry in harness.journal:
             if entry.kind == kind and entry.event:
                 times.setdefault(entry.event, []).append(entry.at)
         hot = {
             event: busiest
             for event, moments in times.items()
-            if (busiest := _in_a_second(moments)) > most
+            if (busiest := _peak_per_second(moments)) > limit
         }
         if hot:
-            poison = next(iter(hot)) in {event.id for event in stage.poison}
-            yield Broken(
+            poison = next(iter(hot)) in {event.id for event in harness.poison}
+            yield Violation(
                 "hot",
-                f"{max(hot.values())} {words} en un segundo",
+                f"{max(hot.values())} {noun} en un segundo",
                 list(hot),
                 "poison" if poison else "",
             )
 
 
-def _in_a_second(times: list[float]) -> int:
-    """The most of them within one second."""
+def _peak_per_second(times: list[float]) -> int:
+    """Return the largest number of these times that fall within one second."""
     return max(sum(start <= each < start + 1 for each in times) for start in times)
 
 
-def _neighbours(stage: ChallengeHarness) -> Iterator[Broken]:
-    held: dict[str, float] = {}
-    for event in stage.neighbours:
-        times = {
-            entry.kind: entry.at for entry in reversed(stage.journal) if entry.event == event.id
-        }  # the first of each kind
+def _neighbours(harness: ChallengeHarness) -> Iterator[Violation]:
+    delays: dict[str, float] = {}
+    for event in harness.neighbours:
+        times = _first_times(harness, event.id)
         if "call" in times and "published" in times:
-            held[event.id] = times["call"] - times["published"]
+            delays[event.id] = times["call"] - times["published"]
     late = sorted(
-        (event for event, seconds in held.items() if seconds > MAX_HELD_S + SLACK_S),
-        key=lambda event: -held[event],
+        (event for event, seconds in delays.items() if seconds > MAX_DELAY_S + SLACK_S),
+        key=lambda event: -delays[event],
     )
-    if late and held[late[0]] - stage.stall <= MAX_HELD_S + SLACK_S:
-        stage.late = True  # the machine or the broker stood still, not the program
+    if late and delays[late[0]] - harness.stall_s <= MAX_DELAY_S + SLACK_S:
+        harness.timed_out = True  # the machine or the broker stalled, not the program
     elif late:
-        at = {entry.kind: entry.at for entry in reversed(stage.journal) if entry.event == late[0]}
+        at = _first_times(harness, late[0])
         failed = sum(
-            entry.kind == "call" and "503" in entry.text and at["published"] < entry.at < at["call"]
-            for entry in stage.journal
+            entry.kind == "call" and entry.status == 503 and at["published"] < entry.at < at["call"]
+            for entry in harness.journal
         )
-        yield Broken(
+        yield Violation(
             "neighbours",
-            f"{held[late[0]]:.1f} s el que más; entre tanto, el servicio"
+            f"{delays[late[0]]:.1f} s el que más; entre tanto, el servicio"
             f" contestó 503 a otros {failed} veces",
             late,
         )
 
 
-def _publisher(stage: ChallengeHarness) -> Iterator[Broken]:
-    stage.program.end()
-    stage.program.hear_out()
-    stage.wire.cut()
-    claims = stage.program.claims
-    in_queue = {stage.id_of(body) or "?" for body in stage.drain(QUEUE)}
-    no_queue = {entry.event for entry in stage.journal if entry.kind == "unroutable"} - in_queue
+def _first_times(harness: ChallengeHarness, event: str) -> dict[str, float]:
+    """Return the time of the event's first journal entry of each kind."""
+    return {entry.kind: entry.at for entry in reversed(harness.journal) if entry.event == event}
+
+
+def _check_publisher(harness: ChallengeHarness) -> Iterator[Violation]:
+    harness.program.end()
+    harness.program.drain_output()
+    harness.proxy.cut()
+    claims = harness.program.claims
+    in_queue = {harness.id_of(body) or "?" for body in harness.drain(QUEUE)}
+    no_queue = {entry.event for entry in harness.journal if entry.kind == "unroutable"} - in_queue
     answered = [
         event
         for event, outcome in claims.items()
-        if outcome == "unconfirmed" and _was_answered(stage, event)
+        if outcome == "unconfirmed" and _was_answered(harness, event)
     ]
-    if not stage.late and (not stage.ended or len(claims) != COUNT):
-        yield Broken(
+    if not harness.timed_out and (not harness.ended or len(claims) != COUNT):
+        detail = f"respuestas: {len(claims)}"
+        yield Violation(
             "answers",
-            f"respuestas: {len(claims)}" + "; no terminó" * (not stage.ended),
-            hint="answers: died" if stage.ended and stage.program.exit_code else "",
+            detail if harness.ended else f"{detail}; no terminó",
+            hint="answers: died" if harness.ended and harness.program.exit_code else "",
         )
     elif queued := [event for event in answered if event not in no_queue]:
-        yield Broken(
+        yield Violation(
             "answers",
             f"de {len(queued)} dice que no se sabe, y nada se cortó entre tanto",
             queued,
@@ -355,25 +366,25 @@ def _publisher(stage: ChallengeHarness) -> Iterator[Broken]:
     ]
     unseen = [event for event in gone + answered if event in no_queue]
     if unseen:
-        yield Broken("unroutable", f"{len(unseen)} sin cola, y no lo dijo", unseen)
+        yield Violation("unroutable", f"{len(unseen)} sin cola, y no lo dijo", unseen)
     lost = [event for event in gone if event not in no_queue]
     if lost:
-        yield Broken(
+        yield Violation(
             "confirmed", _count(lost, "confirmado y perdido", "confirmados y perdidos"), lost
         )
     extra = len(in_queue | set(claims)) - COUNT
     if extra > 0:
-        yield Broken("ids", f"{extra} ids de más", [*(in_queue - set(claims)), *claims])
+        yield Violation("ids", f"{extra} ids de más", [*(in_queue - set(claims)), *claims])
 
 
-def _was_answered(stage: ChallengeHarness, event: str) -> bool:
-    """Whether the broker had it, and nothing was cut before the program said what it knows."""
-    own = [entry for entry in stage.journal if entry.event == event]
+def _was_answered(harness: ChallengeHarness, event: str) -> bool:
+    """Return whether the event reached the broker, with no fault before the program's claim."""
+    own = [entry for entry in harness.journal if entry.event == event]
     if not any(entry.kind in ("copied", "unroutable") for entry in own):
         return False
     first, last = min(entry.at for entry in own), max(entry.at for entry in own)
     return not any(
-        entry.kind in ("cut", "binding") and first < entry.at < last for entry in stage.journal
+        entry.kind in ("cut", "binding") and first < entry.at < last for entry in harness.journal
     )
 
 

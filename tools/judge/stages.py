@@ -1,206 +1,217 @@
-"""The eight stages: what is done to the program in each, and what it has to do. They raise Failed.
+"""The eight stages of `kit.py build`. Each one raises StageFailed if the program fails it.
 
-An event says how its work goes: it takes `tarda` seconds, and its first `falla` tries fail.
+An event controls its own processing: the work takes `tarda` seconds, and its first `falla`
+attempts fail.
 """
 
 import time
 import uuid
 from collections.abc import Callable
+from typing import NamedTuple
 
 from common.exchange import EXCHANGE
 from ecomarket import CONSUMERS
-from tools.judge.stage_harness import Failed, StageHarness
+from tools.judge.stage_harness import StageFailed, StageHarness
 
-# How long a program may be silent
-START_S, NEXT_S, WORK_S, DELAY_S = 20, 3, 8, 12
-SLOW_S = 0.6  # the work on an event that the judge wants to see under way
-PAUSE_S = 0.5  # less is no delay
-HELD_UP_S = 2
-ALWAYS = 1000  # failures
+# How long a program may be idle before the stage fails
+START_TIMEOUT_S = 20
+STEP_TIMEOUT_S = 3
+WORK_TIMEOUT_S = 8
+RETRY_TIMEOUT_S = 12
+
+SLOW_WORK_S = 0.6  # long enough for the judge to act while the work is in progress
+MIN_DELAY_S = 0.5  # a retry that comes sooner counts as immediate
+MAX_HOLD_S = 2  # how long a program may keep a failed event while others wait
+ALWAYS = 1000  # a value of `falla` for an event that never succeeds
 MAX_TRIES = 10
 SETTLED = "ack", "nack", "reject"
 
 
-def connects(trial: StageHarness) -> None:
-    before = trial.connections
-    trial.start()
-    if not trial.wait(lambda: trial.connections > before, START_S):
-        raise Failed("no connection")
+class Stage(NamedTuple):
+    title: str
+    run: Callable[[StageHarness], None]
 
 
-def has_a_queue(trial: StageHarness) -> None:
-    connects(trial)
-    if not trial.wait(lambda: _bound(trial) and trial.wire.silent_s, NEXT_S):
-        raise Failed("unbound" if trial.wire.queues else "no queue")
-    for name in _bound(trial):
-        declared = trial.wire.queues[name]
+def connects(harness: StageHarness) -> None:
+    before = harness.connections
+    harness.start()
+    if not harness.wait(lambda: harness.connections > before, START_TIMEOUT_S):
+        raise StageFailed("no connection")
+
+
+def has_a_queue(harness: StageHarness) -> None:
+    connects(harness)
+    if not harness.wait(lambda: _bound_queues(harness) and harness.proxy.idle_s, STEP_TIMEOUT_S):
+        raise StageFailed("unbound" if harness.proxy.queues else "no queue")
+    for name in _bound_queues(harness):
+        declared = harness.proxy.queues[name]
         if not declared.queue or not declared.durable or declared.exclusive or declared.auto_delete:
-            raise Failed("not durable", queue=name)
+            raise StageFailed("not durable", queue=name)
         if name in CONSUMERS.values():
-            raise Failed("not its own", queue=name)
-    trial.publish()
+            raise StageFailed("not its own", queue=name)
+    harness.publish()
 
 
-def works(trial: StageHarness) -> None:
-    _listens(trial)
-    _done(trial, trial.publish())
+def works(harness: StageHarness) -> None:
+    _start_consumer(harness)
+    _expect_effect(harness, harness.publish())
 
 
-def acks_after_the_work(trial: StageHarness) -> None:
-    _listens(trial)
-    event = _done(trial, trial.publish(tarda=SLOW_S))
-    _acked(trial, event)
-    kinds = [entry.kind for entry in trial.journal if entry.event == event]
+def acks_after_the_work(harness: StageHarness) -> None:
+    _start_consumer(harness)
+    event = _expect_effect(harness, harness.publish(tarda=SLOW_WORK_S))
+    _expect_ack(harness, event)
+    kinds = [entry.kind for entry in harness.journal if entry.event == event]
     if kinds.index("ack") < kinds.index("effect"):
-        raise Failed("early ack", event)
-    _acked(trial, _done(trial, trial.publish()))
-    if not trial.has_effect(event):
-        raise Failed("overwritten", event)
+        raise StageFailed("early ack", event)
+    _expect_ack(harness, _expect_effect(harness, harness.publish()))
+    if not harness.has_effect(event):
+        raise StageFailed("overwritten", event)
 
 
-def is_killed_at_work(trial: StageHarness) -> None:
-    _listens(trial)
-    at_work = _delivered(trial, trial.publish(tarda=SLOW_S))
-    time.sleep(SLOW_S / 2)
-    trial.kill()
-    meanwhile = trial.publish()
-    _listens(trial)
+def is_killed_at_work(harness: StageHarness) -> None:
+    _start_consumer(harness)
+    at_work = _expect_delivery(harness, harness.publish(tarda=SLOW_WORK_S))
+    time.sleep(SLOW_WORK_S / 2)
+    harness.kill()
+    meanwhile = harness.publish()
+    _start_consumer(harness)
     for event in at_work, meanwhile:
-        if not trial.wait(lambda: trial.times(event, "effect"), WORK_S):
-            raise Failed("skipped" if trial.times(event, *SETTLED) else "lost", event)
+        if not harness.wait(lambda: harness.times(event, "effect"), WORK_TIMEOUT_S):
+            raise StageFailed("skipped" if harness.times(event, *SETTLED) else "lost", event)
 
 
-def gets_it_twice(trial: StageHarness) -> None:
-    _listens(trial)
-    event = _done(trial, trial.publish())
-    _acked(trial, event)
-    trial.send(event, trial.bodies[event])
-    _once(trial, event, "twice")
-    trap = trial.wire.catch("ack")
-    event = _done(trial, trial.publish())
-    trial.wait(trap.caught.is_set, NEXT_S)
-    trial.kill()
-    _listens(trial)
-    _once(trial, event, "forgets")
+def gets_it_twice(harness: StageHarness) -> None:
+    _start_consumer(harness)
+    event = _expect_effect(harness, harness.publish())
+    _expect_ack(harness, event)
+    harness.send(event, harness.bodies[event])
+    _expect_one_effect(harness, event, "twice")
+    breakpoint = harness.proxy.catch("ack")
+    event = _expect_effect(harness, harness.publish())
+    harness.wait(breakpoint.caught.is_set, STEP_TIMEOUT_S)
+    harness.kill()
+    _start_consumer(harness)
+    _expect_one_effect(harness, event, "forgets")
 
 
-def retries(trial: StageHarness) -> None:
-    _listens(trial)
-    failing = _delivered(trial, trial.publish(falla=1))
-    other = trial.publish()
-    trial.wait(lambda: trial.times(failing, "effect"), DELAY_S)
-    first, *again = trial.times(failing, "delivered")
+def retries(harness: StageHarness) -> None:
+    _start_consumer(harness)
+    failing = _expect_delivery(harness, harness.publish(falla=1))
+    other = harness.publish()
+    harness.wait(lambda: harness.times(failing, "effect"), RETRY_TIMEOUT_S)
+    first, *again = harness.times(failing, "delivered")
     if not again:
-        raise Failed(
-            "never failed"
-            if trial.times(failing, "effect")
-            else "no retry"
-            if trial.times(failing, *SETTLED)
-            else "kept",
-            failing,
-        )
-    kinds = [entry.kind for entry in trial.journal if entry.event == failing]
+        if harness.times(failing, "effect"):
+            raise StageFailed("never failed", failing)
+        raise StageFailed("no retry" if harness.times(failing, *SETTLED) else "kept", failing)
+    kinds = [entry.kind for entry in harness.journal if entry.event == failing]
     if "shared" in kinds:
-        raise Failed("to everybody", failing)
+        raise StageFailed("to everybody", failing)
     if "copied" in kinds and "ack" in kinds[: kinds.index("copied")]:
-        raise Failed("ack before copy", failing)
-    if again[0] - first < PAUSE_S:
-        raise Failed("no delay", failing)
-    let_go = min(trial.times(failing, "copied", *SETTLED), default=again[0])
-    other_done = trial.times(_done(trial, other), "effect")[0]
-    if other_done > let_go and (again[0] - let_go < PAUSE_S or let_go - first > HELD_UP_S):
-        raise Failed("holds up", failing)
-    _once(trial, _done(trial, failing), "twice")
+        raise StageFailed("ack before copy", failing)
+    if again[0] - first < MIN_DELAY_S:
+        raise StageFailed("no delay", failing)
+    released_at = min(harness.times(failing, "copied", *SETTLED), default=again[0])
+    other_done_at = harness.times(_expect_effect(harness, other), "effect")[0]
+    if other_done_at > released_at and (
+        again[0] - released_at < MIN_DELAY_S or released_at - first > MAX_HOLD_S
+    ):
+        raise StageFailed("holds up", failing)
+    _expect_one_effect(harness, _expect_effect(harness, failing), "twice")
 
 
-def sets_poison_aside(trial: StageHarness) -> None:
-    _listens(trial)
-    broken = str(uuid.uuid4())
-    trial.send(broken, f"{{esto no es JSON: {broken}".encode())
-    hopeless, healthy = trial.publish(falla=ALWAYS), trial.publish()
-    missing = [broken, hopeless]
+def sets_poison_aside(harness: StageHarness) -> None:
+    _start_consumer(harness)
+    malformed = str(uuid.uuid4())
+    harness.send(malformed, f"{{esto no es JSON: {malformed}".encode())
+    always_failing, healthy = harness.publish(falla=ALWAYS), harness.publish()
+    missing = [malformed, always_failing]
 
-    def are_aside() -> bool:
-        for body in filter(None, map(trial.take_from, _dead_ends(trial))):
-            if trial.event_in(body) in missing:
-                missing.remove(trial.event_in(body))
+    def are_dead_lettered() -> bool:
+        for body in filter(None, map(harness.take_from, _dead_letter_queues(harness))):
+            if harness.event_in(body) in missing:
+                missing.remove(harness.event_in(body))
         for event in missing:
-            if len(trial.times(event, "delivered")) > MAX_TRIES:
-                raise Failed("for ever", event, tries=MAX_TRIES)
+            if len(harness.times(event, "delivered")) > MAX_TRIES:
+                raise StageFailed("for ever", event, tries=MAX_TRIES)
         return not missing
 
-    if not trial.wait(are_aside, DELAY_S):
-        raise Failed("not aside", missing[0])
-    for event in broken, hopeless:
-        if not trial.wait(lambda: _is_settled(trial, event), NEXT_S):
-            raise Failed("kept", event)
-    for event in healthy, trial.publish():
-        _done(trial, event)
+    if not harness.wait(are_dead_lettered, RETRY_TIMEOUT_S):
+        raise StageFailed("not aside", missing[0])
+    for event in malformed, always_failing:
+        if not harness.wait(lambda: _is_settled(harness, event), STEP_TIMEOUT_S):
+            raise StageFailed("kept", event)
+    for event in healthy, harness.publish():
+        _expect_effect(harness, event)
 
 
-STAGES: list[tuple[str, Callable[[StageHarness], None]]] = [
-    ("se conecta", connects),
-    (f"una cola durable y suya, enlazada a {EXCHANGE}", has_a_queue),
-    ("el primer evento, y su efecto", works),
-    ("el ack, después del trabajo", acks_after_the_work),
-    ("muere mientras trabaja: nada se pierde", is_killed_at_work),
-    ("llega dos veces: un solo efecto", gets_it_twice),
-    ("falla: vuelve más tarde, sin detener a los demás", retries),
-    ("veneno: acaba entre los mensajes fallidos, y lo demás sigue", sets_poison_aside),
+STAGES = [
+    Stage("se conecta", connects),
+    Stage(f"una cola durable y suya, enlazada a {EXCHANGE}", has_a_queue),
+    Stage("el primer evento, y su efecto", works),
+    Stage("el ack, después del trabajo", acks_after_the_work),
+    Stage("muere mientras trabaja: nada se pierde", is_killed_at_work),
+    Stage("llega dos veces: un solo efecto", gets_it_twice),
+    Stage("falla: vuelve más tarde, sin detener a los demás", retries),
+    Stage("veneno: acaba entre los mensajes fallidos, y lo demás sigue", sets_poison_aside),
 ]
 
 
-# ---------------------------------------------------------------- what they are made of
+# ---------------------------------------------------------------- building blocks
 
 
-def _bound(trial: StageHarness) -> set[str]:
-    return set(trial.wire.topology().bound(EXCHANGE)) & trial.wire.queues.keys()
+def _bound_queues(harness: StageHarness) -> set[str]:
+    return set(harness.proxy.topology().bound(EXCHANGE)) & harness.proxy.queues.keys()
 
 
-def _dead_ends(trial: StageHarness) -> list[str]:
-    """Queues in which a message stays, whatever they are called."""
+def _dead_letter_queues(harness: StageHarness) -> list[str]:
+    """Return the queues in which a message would stay, whatever their names are."""
     return [
         name
-        for name, declared in list(trial.wire.queues.items())
+        for name, declared in list(harness.proxy.queues.items())
         if declared.durable
         and not declared.exclusive
-        and name not in _bound(trial)
+        and name not in _bound_queues(harness)
         and "x-dead-letter-exchange" not in (declared.arguments or {})
     ]
 
 
-def _listens(trial: StageHarness) -> None:
-    connects(trial)
-    if not trial.wait(lambda: _bound(trial) & set(trial.consumed) and trial.wire.silent_s, NEXT_S):
-        raise Failed("no consumer")
+def _start_consumer(harness: StageHarness) -> None:
+    connects(harness)
+    if not harness.wait(
+        lambda: _bound_queues(harness) & set(harness.consumed) and harness.proxy.idle_s,
+        STEP_TIMEOUT_S,
+    ):
+        raise StageFailed("no consumer")
 
 
-def _delivered(trial: StageHarness, event: str) -> str:
-    if not trial.wait(lambda: trial.times(event, "delivered"), WORK_S):
-        raise Failed("no consumer", event)
+def _expect_delivery(harness: StageHarness, event: str) -> str:
+    if not harness.wait(lambda: harness.times(event, "delivered"), WORK_TIMEOUT_S):
+        raise StageFailed("no consumer", event)
     return event
 
 
-def _done(trial: StageHarness, event: str) -> str:
-    if not trial.wait(lambda: trial.times(event, "effect"), WORK_S):
-        raise Failed("no effect", event, seconds=WORK_S)
+def _expect_effect(harness: StageHarness, event: str) -> str:
+    if not harness.wait(lambda: harness.times(event, "effect"), WORK_TIMEOUT_S):
+        raise StageFailed("no effect", event, seconds=WORK_TIMEOUT_S)
     return event
 
 
-def _acked(trial: StageHarness, event: str) -> None:
-    if not trial.acks_itself:
-        raise Failed("auto ack", event)
-    if not trial.wait(lambda: trial.times(event, "ack"), NEXT_S):
-        raise Failed("no ack", event)
+def _expect_ack(harness: StageHarness, event: str) -> None:
+    if not harness.manual_ack:
+        raise StageFailed("auto ack", event)
+    if not harness.wait(lambda: harness.times(event, "ack"), STEP_TIMEOUT_S):
+        raise StageFailed("no ack", event)
 
 
-def _is_settled(trial: StageHarness, event: str) -> bool:
-    return len(trial.times(event, *SETTLED)) >= len(trial.times(event, "delivered"))
+def _is_settled(harness: StageHarness, event: str) -> bool:
+    return len(harness.times(event, *SETTLED)) >= len(harness.times(event, "delivered"))
 
 
-def _once(trial: StageHarness, event: str, why: str) -> None:
-    """It comes twice: both deliveries are answered, and there is one effect."""
-    if not trial.wait(lambda: len(trial.times(event, *SETTLED)) > 1, WORK_S):
-        raise Failed("no ack", event)
-    if len(trial.times(event, "effect")) > 1:
-        raise Failed(why, event)
+def _expect_one_effect(harness: StageHarness, event: str, why: str) -> None:
+    """Expect both deliveries of a duplicate to be answered, with only one effect."""
+    if not harness.wait(lambda: len(harness.times(event, *SETTLED)) > 1, WORK_TIMEOUT_S):
+        raise StageFailed("no ack", event)
+    if len(harness.times(event, "effect")) > 1:
+        raise StageFailed(why, event)

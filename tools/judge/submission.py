@@ -1,7 +1,8 @@
-"""A program as people hand it in: how it is run, beside which files, and why it cannot be."""
+"""A submitted program: how to run it, which files it needs, and why it may be unable to run."""
 
 import os
 import re
+import shlex
 import shutil
 import sys
 import warnings
@@ -12,19 +13,20 @@ from pathlib import Path
 from terminal.text_files import read_text
 from tools.judge import address
 
-PYTHON = ".py", ".pyw", ".py.txt"  # Windows hides the last
+PYTHON = ".py", ".pyw", ".py.txt"  # Windows hides the .txt that an editor appends
 NODE = ".js", ".mjs", ".cjs"
 SOURCES = (*PYTHON, *NODE, ".java")
-NOT_THEIRS = {"venv", "env", "node_modules", "site-packages"}  # beside .venv and __pycache__
-MAX_FILES, MAX_BYTES = 500, 50_000_000  # that are copied: it may lie among all downloads
+DEPENDENCY_FOLDERS = {"venv", "env", "node_modules", "site-packages"}  # also .venv, __pycache__
+# Limits of copy_folder(): the program may be in a large folder, such as Downloads.
+MAX_FILES, MAX_BYTES = 500, 50_000_000
 NOTEBOOK = "lleva órdenes de un cuaderno (las que empiezan por ! o %), que no son Python: quítalas"
-OTHER_KINDS = {
+NOT_PROGRAMS = {
     (".ipynb",): "es un cuaderno: descárgalo como archivo .py",
     (".zip", ".rar", ".7z", ".gz"): "es un archivo comprimido: extrae el programa",
     (".pdf", ".doc", ".docx", ".odt", ".rtf", ".png", ".jpg"): "es un documento, no un programa:"
     " hace falta el archivo .py",
 }
-ENDINGS = {
+KNOWN_ERRORS = {
     "EOFError: EOF when reading a line": "el programa pregunta algo con input(), y aquí nadie"
     " contesta: quita la pregunta",
     "name 'get_ipython' is not defined": f"el programa {NOTEBOOK}",
@@ -36,33 +38,47 @@ ENDINGS = {
 
 
 def text_of(file: Path) -> str:
-    """Empty for what is no program."""
+    """Return the source code, or an empty string if the file is not a readable program."""
     with suppress(OSError, ValueError):
         return read_text(file) if file.name.lower().endswith(SOURCES) else ""
     return ""
 
 
-def is_built(file: Path) -> bool:
-    """Whether it is one for `kit.py build`."""
+def is_for_build(file: Path) -> bool:
+    """Return whether the file is a consumer for `kit.py build`."""
     return "EFFECTS_FILE" in text_of(file)
 
 
 def command_for(file: Path) -> list[str]:
-    """Raises ValueError with the reason."""
+    """Return the command that runs the file. Raises ValueError with a sentence for the user."""
     name, file = file.name.lower(), file.resolve()
     if name.endswith(PYTHON):
         return [sys.executable, str(file)]
     if not name.endswith(SOURCES):
-        raise ValueError(why_not(file) or f"di con --program cómo se ejecuta {file.name}")
+        raise ValueError(why_cannot_run(file) or f"di con --program cómo se ejecuta {file.name}")
     words = ["node"] if name.endswith(NODE) else ["java", "-cp", str(file.parent / "lib" / "*")]
     if not shutil.which(words[0]):
         raise ValueError(f"para {file.name} hace falta {words[0]}, que no está en este equipo")
     return [*words, str(file)]
 
 
-def why_not(file: Path) -> str:
-    """What shows without running it; "" for nothing."""
-    for suffixes, sentence in OTHER_KINDS.items():
+def split_command(command: str, flag: str) -> list[str] | str:
+    """Split the value of `flag` as this system's shell would. Windows takes it as one string.
+
+    Raises ValueError with a sentence for the user.
+    """
+    try:
+        words = shlex.split(command, posix=os.name != "nt")
+    except ValueError:
+        raise ValueError(f"a {flag} le falta cerrar una comilla") from None
+    if not words or not shutil.which(words[0].strip('"')):
+        raise ValueError(f"no se encuentra el programa de {flag}: {' '.join(words[:1])}")
+    return command if os.name == "nt" else words
+
+
+def why_cannot_run(file: Path) -> str:
+    """Return a problem that is visible without running the file, or an empty string."""
+    for suffixes, sentence in NOT_PROGRAMS.items():
         if file.suffix.lower() in suffixes:
             return sentence
     try:
@@ -72,32 +88,37 @@ def why_not(file: Path) -> str:
     except SyntaxError as error:
         if file.name.lower().endswith(PYTHON) and re.match(r"\s*[!%]", error.text or ""):
             return f"la línea {error.lineno} {NOTEBOOK}"
-    return address.written_in(file)
+    return address.why_hard_coded(file)
 
 
-def why_it_ended(output: str) -> str:
-    """A sentence in the place of its error; "" for an error of its own."""
-    return next((words for sign, words in ENDINGS.items() if re.search(sign, output)), "")
+def explain_error(output: str) -> str:
+    """Return the explanation of a known error in the program's output, or an empty string."""
+    return next(
+        (words for pattern, words in KNOWN_ERRORS.items() if re.search(pattern, output)), ""
+    )
 
 
 def copy_folder(file: Path, work: Path) -> Path:
-    """Where to run it: a copy of its folder. It finds what lies beside it, and what it writes
-    reaches neither the next grading nor another student's. What it names is copied first."""
-    home, copy, text = file.resolve().parent, work / "carpeta", text_of(file)
-    waiting, room = deque([home]), MAX_BYTES
+    """Copy the program's folder into `work`, and return the copy.
+
+    The program runs there, so it finds its own files, and what it writes affects neither the
+    next run nor another student. Files that its source mentions are copied first.
+    """
+    source, copy, text = file.resolve().parent, work / "carpeta", text_of(file)
+    pending, bytes_left = deque([source]), MAX_BYTES
     for _ in range(MAX_FILES):
-        if not waiting:
+        if not pending:
             break
-        path = waiting.popleft()
+        path = pending.popleft()
         with suppress(OSError):
             if path.is_dir():
-                (copy / path.relative_to(home)).mkdir()
-                for name in sorted(set(os.listdir(path)) - NOT_THEIRS - {work.name}):
-                    if name in text and name != ".state":  # the judge gives it an empty one
-                        waiting.appendleft(path / name)
+                (copy / path.relative_to(source)).mkdir()
+                for name in sorted(set(os.listdir(path)) - DEPENDENCY_FOLDERS - {work.name}):
+                    if name in text and name != ".state":  # it gets an empty state folder
+                        pending.appendleft(path / name)
                     elif not name.startswith((".", "__")):
-                        waiting.append(path / name)
-            elif path.is_file() and path.stat().st_size <= room:
-                room -= path.stat().st_size
-                shutil.copy(path, copy / path.relative_to(home))
+                        pending.append(path / name)
+            elif path.is_file() and path.stat().st_size <= bytes_left:
+                bytes_left -= path.stat().st_size
+                shutil.copy(path, copy / path.relative_to(source))
     return copy

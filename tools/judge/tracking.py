@@ -1,6 +1,7 @@
-"""What the board would have told of a grading: its story hears the judge's recording.
+"""Replay a recording through the board's tracker, to get the entries that the page shows.
 
-The broker's own part is known from the recording, too: nobody else takes messages there.
+The broker's counts are derived from the recording too, because no other client consumes from the
+sandbox.
 """
 
 from collections import Counter
@@ -10,7 +11,7 @@ from math import inf
 
 from common import exchange
 from tools.judge.challenge_harness import ChallengeHarness
-from tools.judge.history import VHOST, Bound
+from tools.judge.history import VHOST, BindingChanged
 from tools.judge.sandbox import QUEUE, PrivateVhost
 from tools.trace.entries import Entry
 from tools.trace.listing import topology_of
@@ -19,38 +20,41 @@ from tools.trace.topology import Binding, BrokerQueue, Topology, supposed
 from tools.trace.tracker import Tracker
 from tools.wire.events import Closed, Delivered, Published, WireEvent
 
-SCENE_S = 0.1  # between two scenes, at least
+SNAPSHOT_INTERVAL_S = 0.1
 
 
-def story_of(stage: ChallengeHarness) -> list[Entry]:
-    """Until the judge ended the program."""
-    moves = stage.recording.moves.copy()
-    while isinstance(moves[-1], Closed) and not stage.ended:
-        moves.pop()
-    return told(moves, *_topologies(stage, moves))
+def trace_of(harness: ChallengeHarness) -> list[Entry]:
+    """Return the entries up to the moment when the judge ended the program."""
+    wire_events = harness.recording.events.copy()
+    while isinstance(wire_events[-1], Closed) and not harness.ended:
+        wire_events.pop()
+    return replay(wire_events, *_topologies(harness, wire_events))
 
 
-def told(moves: list[WireEvent], bound: Topology, unbound: Topology) -> list[Entry]:
+def replay(wire_events: list[WireEvent], bound: Topology, unbound: Topology) -> list[Entry]:
+    """Return the tracker's entries. `bound` and `unbound` are the two states of the topology."""
     entries: list[Entry] = []
     tracker, shown_at = Tracker(VHOST, entries.append), 0.0
-    tracker.picture.tell_scene(moves[0].at)
-    tracker.topology_read(bound, moves[0].at)
-    for move in moves:
-        tracker.tick(move.at)
-        if tracker.counting.waits(move.at):
-            tracker.counted(_counts(tracker, move.at), move.at)
-        if isinstance(move, Bound):
-            tracker.topology_read(bound if move.is_bound else unbound, move.at)
-        tracker.handle(move)
-        if move.at > shown_at + SCENE_S:
-            shown_at = move.at
-            tracker.picture.tell_scene(move.at)
+    tracker.picture.tell_scene(wire_events[0].at)
+    tracker.topology_read(bound, wire_events[0].at)
+    for wire_event in wire_events:
+        tracker.tick(wire_event.at)
+        if tracker.counting.waits(wire_event.at):
+            tracker.counted(_counts(tracker, wire_event.at), wire_event.at)
+        if isinstance(wire_event, BindingChanged):
+            tracker.topology_read(bound if wire_event.is_bound else unbound, wire_event.at)
+        tracker.handle(wire_event)
+        if wire_event.at > shown_at + SNAPSHOT_INTERVAL_S:
+            shown_at = wire_event.at
+            tracker.picture.tell_scene(wire_event.at)
     return entries
 
 
 def _counts(tracker: Tracker, at: float) -> Counts:
-    """What the broker counted by then: it had returned what a dead program held, and moved on what
-    had waited long enough."""
+    """Return what the broker would have counted at that time.
+
+    By then it had requeued the deliveries of a dead process, and dead-lettered expired messages.
+    """
     picture = tracker.picture
     ready = Counter(
         copy.queue
@@ -60,30 +64,40 @@ def _counts(tracker: Tracker, at: float) -> Counts:
     return Counts(at, {queue: ready[queue] for queue in picture.topology.queues}, {})
 
 
-def _topologies(stage: ChallengeHarness, moves: list[WireEvent]) -> tuple[Topology, Topology]:
-    """The queues that this program needs, bound to the exchange and unbound."""
-    taken_from = {move.queue for move in moves if isinstance(move, Delivered)}
-    sent_to = {move.message.routing_key for move in moves if isinstance(move, Published)}
+def _topologies(
+    harness: ChallengeHarness, wire_events: list[WireEvent]
+) -> tuple[Topology, Topology]:
+    """Return the topology that this program uses, with and without its bindings."""
+    taken_from = {
+        wire_event.queue for wire_event in wire_events if isinstance(wire_event, Delivered)
+    }
+    sent_to = {
+        wire_event.message.routing_key
+        for wire_event in wire_events
+        if isinstance(wire_event, Published)
+    }
     others = (
-        {queue.name for queue in exchange.topology(stage.settings)}
+        {queue.name for queue in exchange.topology(harness.settings)}
         - taken_from
         - sent_to
-        - {queue.name for queue in exchange.topology(stage.settings, QUEUE)}
+        - {queue.name for queue in exchange.topology(harness.settings, QUEUE)}
     )
-    found = supposed(stage.settings, inf, "", QUEUE)
-    if isinstance(stage.place, PrivateVhost):
-        with suppress(OSError):  # its broker may be dead
+    found = supposed(harness.settings, inf, "", QUEUE)
+    if isinstance(harness.sandbox, PrivateVhost):
+        with suppress(OSError):  # the broker may be down
             found = topology_of(
-                replace(stage.settings, management_url=stage.place.node.management_url), inf, others
+                replace(harness.settings, management_url=harness.sandbox.node.management.address),
+                inf,
+                others,
             )
-    kinds = {exchange.EXCHANGE: "fanout"}
+    exchange_types = {exchange.EXCHANGE: "fanout"}
     found.queues = {name: queue for name, queue in found.queues.items() if not queue.private}
-    if gone := taken_from - found.queues.keys():  # with the program
+    if gone := taken_from - found.queues.keys():  # deleted when the program ended
         bound = found.bound(exchange.EXCHANGE) | gone
         found = Topology(
             [*found.queues.values(), *map(BrokerQueue, gone)],
-            kinds,
+            exchange_types,
             [Binding(exchange.EXCHANGE, "", name) for name in bound],
             asked_at=inf,
         )
-    return found, Topology(found.queues.values(), kinds, asked_at=inf)
+    return found, Topology(found.queues.values(), exchange_types, asked_at=inf)

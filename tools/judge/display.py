@@ -1,0 +1,49 @@
+"""Print the evidence of a failure: the event's history, its page, and the program's output."""
+
+import textwrap
+
+from terminal import console
+from tools.judge.results import Evidence, HistoryItem
+
+SHOWN_FIRST, SHOWN_LAST = 7, 4  # entries of a long history
+GAP = "     …"
+WIDTH = 78
+
+
+def print_evidence(evidence: Evidence) -> None:
+    if evidence.history:
+        event = evidence.event
+        title = f"Qué pasó con el evento {console.short(event)}:" if event else "Qué pasó:"
+        _print_block(title, _history_lines(evidence.history))
+    if evidence.page:
+        console.print_line(f"\nPara verlo paso a paso, abre en el navegador: {evidence.page}")
+    if evidence.output:
+        _print_block(
+            "Lo último que imprimió el programa (palabras suyas, no del juez):",
+            [
+                f"│ {part}"
+                for line in evidence.output
+                for part in textwrap.wrap(console.clean(line), WIDTH - 4) or [""]
+            ],
+        )
+
+
+def _print_block(title: str, lines: list[str]) -> None:
+    console.print_line(f"\n{title}")
+    for line in lines:
+        console.print_line(f"  {line[: WIDTH - 2]}")
+
+
+def _history_lines(history: list[HistoryItem]) -> list[str]:
+    """Format the first entries, the last entries, and those around an effect."""
+    shown = {*range(SHOWN_FIRST), *range(len(history) - SHOWN_LAST, len(history))}
+    for index, item in enumerate(history):
+        if item["kind"] == "effect":
+            shown |= {index - 1, index, index + 1, index + 2}
+    lines: list[str] = []
+    for index, item in enumerate(history):
+        if index in shown:
+            lines.append(f"{item['at']:6.2f} s  {console.clean(item['what'])}")
+        elif lines[-1] != GAP:
+            lines.append(GAP)
+    return lines

@@ -1,0 +1,35 @@
+"""Store how far each program has come in `kit.py build`."""
+
+import json
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from terminal import config, console
+from tools.judge.results import BuildResult
+from tools.system.files import write_private
+
+
+@dataclass(frozen=True)
+class Progress:
+    best: int  # the most stages that the program has ever passed
+    hints: int  # how many hints have been requested for its current failure
+
+
+def update(file: Path, program: str, result: BuildResult, new_hints: int) -> Progress:
+    """Store a result. Requests for hints add up for as long as the failure stays the same."""
+    failure = [result.failure.stage, result.failure.why] if result.failure else [None, None]
+    best, hints = result.passed, new_hints
+    stored: dict[str, Any] = {}
+    with suppress(OSError, ValueError, LookupError, TypeError):  # the record is missing or damaged
+        stored = dict(json.loads(file.read_bytes()))
+        best = max(best, stored[program]["best"])
+        if stored[program]["failure"] == failure:
+            hints += stored[program]["hints"]
+    stored[program] = {"best": best, "failure": failure, "hints": hints}
+    try:
+        write_private(file, json.dumps(stored))
+    except config.KitError as error:  # the result is still valid
+        console.print_error(str(error))
+    return Progress(best, hints)

@@ -1,0 +1,116 @@
+"""The results of `grade` and `build`, and the JSON that --json prints for them."""
+
+from dataclasses import dataclass, field
+from typing import Any, Literal, TypedDict
+
+Verdict = Literal["valid", "invalid", "unknown", "ungraded"]
+# Why a program is neither valid nor invalid.
+Cause = Literal[
+    "cannot run", "needs own broker", "no connection", "no activity", "timeout", "judge failed"
+]
+
+VERDICTS: dict[Verdict, tuple[str, str]] = {  # the words on the screen, and their colour
+    "valid": ("VÁLIDO", "ok"),
+    "invalid": ("NO VÁLIDO", "error"),
+    "unknown": ("DESCONOCIDO", "warn"),
+    "ungraded": ("SIN CALIFICAR", "warn"),
+}
+
+
+class HistoryItem(TypedDict):
+    """A journal entry as --json prints it."""
+
+    at: float
+    kind: str
+    what: str
+
+
+@dataclass(frozen=True)
+class Evidence:
+    """What is shown to explain a failure."""
+
+    event: str = ""  # id of the event that shows the failure
+    history: list[HistoryItem] = field(default_factory=list)
+    output: list[str] = field(default_factory=list)  # the program's last lines
+    page: str = ""  # path of the HTML page
+
+
+@dataclass(frozen=True)
+class Violation:
+    """A rule that the program broke."""
+
+    rule: str  # a key of rules.RULES
+    detail: str
+    events: list[str] = field(default_factory=list)  # ids; the history shows the first one
+    hint: str = ""  # a key of rules.HINTS, if it differs from `rule`
+    final_state: str = ""  # the closing line of the history
+
+
+@dataclass(frozen=True)
+class StageFailure:
+    """Why a stage of `build` failed. A program that cannot run leaves no evidence."""
+
+    stage: int
+    why: str  # a key of hints.REASONS
+    reason: str
+    evidence: Evidence | None = None
+
+
+@dataclass(frozen=True)
+class BuildResult:
+    """How many stages a program passed, and why it failed the next one."""
+
+    passed: int
+    total: int
+    failure: StageFailure | None = None
+
+    def as_json(self) -> dict[str, Any]:
+        fields: dict[str, Any] = {"passed": self.passed, "of": self.total}
+        if failure := self.failure:
+            fields |= {"stage": failure.stage, "why": failure.why, "reason": failure.reason}
+            if evidence := failure.evidence:
+                fields |= {
+                    "event": evidence.event,
+                    "history": evidence.history,
+                    "output": evidence.output,
+                    "page": evidence.page,
+                }
+        return fields
+
+
+@dataclass(frozen=True)
+class ChallengeResult:
+    """The verdict on one program in one challenge."""
+
+    challenge: int  # 0 if it is unknown, or if the program was checked by stages
+    seed: int
+    verdict: Verdict
+    cause: Cause | None = None
+    reason: str = ""  # for the screen; code reads `cause`
+    rules: dict[str, bool | None] = field(default_factory=dict)  # None: not judged
+    broken: dict[str, Violation] = field(default_factory=dict)  # by rule, in the order shown
+    hint: str = ""
+    evidence: Evidence = field(default_factory=Evidence)
+    stages: BuildResult | None = None  # for a consumer of `build` in a folder of submissions
+
+    def as_json(self) -> dict[str, Any]:
+        return (self.stages.as_json() if self.stages else {}) | {
+            "challenge": self.challenge,
+            "seed": self.seed,
+            "reason": self.reason,
+            "verdict": self.verdict,
+            "rules": self.rules,
+            "broken": {
+                rule: {"detail": violation.detail, "events": violation.events}
+                for rule, violation in self.broken.items()
+            },
+            "history": self.evidence.history,
+            "hint": self.hint,
+            "output": self.evidence.output,
+            "page": self.evidence.page,
+        }
+
+
+def cannot_run(challenge: int, seed: int, reason: str) -> ChallengeResult:
+    """Return the result of a program that cannot be graded as it is."""
+    return ChallengeResult(challenge, seed, "ungraded", "cannot run", reason)
