@@ -1,7 +1,7 @@
-"""The judge of retos/ is judged: what a starter is meant to fail for, and what a class would do.
+"""`kit.py grade`: each starter fails for its intended reason, and usual mistakes are explained.
 
-More programs are in tests/faults/test_grade_programs.py. By hand, each solution with 20 seeds:
-KIT_SEEDS=20 python -m pytest --faults tests/faults/test_grade_programs.py -k solution
+More programs are in test_grade_programs.py. To grade each solution with 20 seeds:
+KIT_SEEDS=20 python -m pytest --faults tests/judge/test_grade_programs.py -k solution
 """
 
 import json
@@ -106,7 +106,7 @@ def test_a_program_in_any_language_is_graded_from_its_own_folder(server, tmp_pat
 
 
 def ended(folder: Path, text: str) -> Program:
-    """A program that has run in this folder."""
+    """Run a program in this folder until it exits, and return it."""
     (folder / "program.py").write_text(text, encoding="utf-8")
     program = Program([sys.executable, "program.py"], folder, {}, lambda *_: None)
     program.start()
@@ -135,7 +135,7 @@ def test_a_publisher_may_show_its_progress_on_stderr(tmp_path):
 
 
 def test_a_program_that_was_written_beside_the_kits_scripts_is_graded_elsewhere_too(tmp_path):
-    """A consumer with the kit's verbs, handed in to the teacher."""
+    """A submitted consumer may import the kit's `common` package."""
     assert ended(tmp_path, "import common, json\nprint(json)").exit_code == 0
 
 

@@ -27,6 +27,8 @@ from tests.support.student_programs import (
 from tools.judge.challenge_harness import ChallengeHarness
 from tools.judge.program import Program
 
+pytestmark = pytest.mark.faults
+
 SEEDS = int(os.environ.get("KIT_SEEDS", "1"))
 by_seed = pytest.mark.parametrize("seed", range(1, SEEDS + 1))
 

@@ -277,8 +277,9 @@ class ChallengeHarness:
         return points
 
     def final_points(self) -> dict[str, int]:
-        """Read the points from a copy of the database, where SQLite can roll back a transaction
-        that the kill interrupted.
+        """Return the points of each user after the program's end.
+
+        They are read from a copy, in which SQLite can roll back an interrupted transaction.
         """
         copy = self._work / "copy"
         with suppress(OSError, shutil.Error):
@@ -389,8 +390,8 @@ class ChallengeHarness:
             self._channel = SyncChannel(parameters(self.sandbox.url, None))
         return self._channel
 
-    def consumers(self) -> int:
-        return self._message_and_consumer_count(QUEUE)[1]
+    def consumers(self, queue: str = QUEUE) -> int:
+        return self._message_and_consumer_count(queue)[1]
 
     def depth(self, queue: str) -> int:
         return self._message_and_consumer_count(queue)[0]
@@ -407,9 +408,7 @@ class ChallengeHarness:
         return sum(self.sandbox.message_counts(self.depth).values())
 
     def topology_is_intact(self) -> bool:
-        """Return whether loyalty_queue and dead_letter_queue are unchanged, and the former is
-        bound.
-        """
+        """Return whether the kit's queues are unchanged and loyalty_queue is still bound."""
         try:
             self.channel().queue_declare(QUEUE, passive=True)
             bound = self.sandbox.is_bound(self.channel(), self.depth)
@@ -420,14 +419,7 @@ class ChallengeHarness:
 
     def wait_until_disconnected(self) -> None:
         """Wait until the broker has noticed the program's end and requeued its unacked messages."""
-        wait_until(
-            lambda: (
-                not any(
-                    self._message_and_consumer_count(queue)[1] for queue in self.working_queues()
-                )
-            ),
-            CATCH_UP_TIMEOUT_S,
-        )
+        wait_until(lambda: not any(map(self.consumers, self.working_queues())), CATCH_UP_TIMEOUT_S)
 
     def drain(self, queue: str) -> list[bytes]:
         """Remove and return all messages of a queue."""
@@ -454,8 +446,7 @@ class ChallengeHarness:
     def _on_message(self, kind: str, body: bytes, moment: float) -> None:
         """Record a delivery or the program's answer to it. Runs in a proxy thread.
 
-        Effects are read before an ack is recorded: whatever is committed by now preceded the
-        ack.
+        Effects are read first, because whatever is committed by now preceded the ack.
         """
         at, event = moment - self._started_at, self.id_of(body)
         if kind in ("first", "again"):

@@ -125,15 +125,11 @@ def _journal_steps(
         at = _wall_time(harness, entry.at)
         if entry.event == event and entry.kind in LABELS and at >= steps[0].at:
             before = [step for step in steps if step.at <= at][-1]
-            yield (
-                entry.kind,
-                replace(before, at=at, word=LABELS[entry.kind], why=_sentence(entry.text)),
-            )
+            step = replace(before, at=at, word=LABELS[entry.kind], why=_sentence(entry.text))
+            yield entry.kind, step
         elif entry.kind == violation.rule == "ended":
-            yield (
-                entry.kind,
-                replace(last, at=max(at, last.at), word="termina", why=_sentence(entry.text)),
-            )
+            step = replace(last, at=max(at, last.at), word="termina", why=_sentence(entry.text))
+            yield entry.kind, step
     killed = [
         entry.text
         for entry in harness.journal
