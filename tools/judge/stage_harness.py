@@ -103,8 +103,9 @@ class StageHarness:
         self.proxy.cut()
 
     def publish(self, **fields: float) -> str:
-        """Publish a new event with these extra fields, and return its id. All have the same
-        user.
+        """Publish a new event with these extra fields, and return its id.
+
+        All events belong to the same user.
         """
         event = events.user_created("Ana", "ana@eco.com")._replace(user_id=self._user)
         return self.send(event.id, json.dumps(json.loads(events.encode(event)) | fields).encode())
