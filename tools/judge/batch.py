@@ -8,10 +8,10 @@ from pathlib import Path
 from typing import NamedTuple
 
 from terminal import console
-from tools.brokers.node import Node
 from tools.judge import submission
 from tools.judge.grading import grade
 from tools.judge.results import ChallengeResult, Verdict, cannot_run
+from tools.judge.sandbox import DisposableBroker
 from tools.judge.stage_grading import check_stages
 
 NO_PYTHON = "no es un programa .py: si es de otro lenguaje, califícalo con --command"
@@ -59,7 +59,7 @@ class Job(NamedTuple):
     skip_reason: str  # why the program is not run; empty if it is
 
 
-def run_job(broker: Node | str, job: Job, seed: int) -> ChallengeResult:
+def run_job(broker: DisposableBroker | str, job: Job, seed: int) -> ChallengeResult:
     """Grade one program. Any error becomes its result, so that the other programs are graded."""
     if job.skip_reason:
         return cannot_run(job.number, seed, job.skip_reason)
@@ -75,7 +75,7 @@ def run_job(broker: Node | str, job: Job, seed: int) -> ChallengeResult:
         return ChallengeResult(job.number, seed, "unknown", "judge failed", reason)
 
 
-def _grade_by_stages(broker: Node | str, file: Path, seed: int) -> ChallengeResult:
+def _grade_by_stages(broker: DisposableBroker | str, file: Path, seed: int) -> ChallengeResult:
     try:
         command = submission.command_for(file)
     except ValueError as error:

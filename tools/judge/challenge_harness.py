@@ -25,12 +25,11 @@ from terminal import config, console
 from common import exchange
 from common.connection import parameters
 from ecomarket import events
-from tools.brokers.node import Node
 from tools.brokers.sync_channel import Refused, SyncChannel
 from tools.judge.fake_service import FakeService
 from tools.judge.history import MAX_ENTRIES, BindingChanged, JournalEntry, Recording
 from tools.judge.program import Program
-from tools.judge.sandbox import PROBE, QUEUE, PrivateVhost, Sandbox, StudentVhost
+from tools.judge.sandbox import PROBE, QUEUE, DisposableBroker, PrivateVhost, Sandbox, StudentVhost
 from tools.system.wait import wait_until
 from tools.wire.events import BrokerBack, BrokerGone, WireEvent
 
@@ -67,7 +66,7 @@ class ChallengeHarness:
 
     def __init__(
         self,
-        broker: Node | str,
+        broker: DisposableBroker | str,
         command: list[str] | str,
         work: Path,
         cwd: Path | None,

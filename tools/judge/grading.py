@@ -10,12 +10,13 @@ from pika.exceptions import AMQPChannelError, AMQPError
 
 from common.exchange import topology
 from terminal.problems import describe
-from tools.brokers.node import Node, NodeError
+from tools.brokers.node import NodeError
 from tools.judge import address, report, submission
 from tools.judge.challenge_harness import TIME_LIMIT_S, ChallengeHarness, ProgramEnded
 from tools.judge.challenges import CHALLENGES, COUNT, NoActivity
 from tools.judge.results import Cause, ChallengeResult, Evidence, Verdict, Violation, cannot_run
 from tools.judge.rules import HINTS, check_rules, history
+from tools.judge.sandbox import DisposableBroker
 
 MAX_CALLS = 20  # to the service for one event; further calls get a 200
 SLOW_EVENT_S = 0.25  # above this time for each event, a timeout is blamed on the program
@@ -27,7 +28,7 @@ NEEDS_OWN_BROKER = (
 
 
 def grade(
-    broker: Node | str,
+    broker: DisposableBroker | str,
     command: list[str] | str,
     number: int,
     seed: int,

@@ -19,9 +19,8 @@ from common import exchange
 from common.connection import parameters
 from ecomarket import CONSUMERS
 from terminal.config import Settings
-from terminal.management import ALL_PERMISSIONS
+from terminal.management import ALL_PERMISSIONS, ManagementClient
 from terminal.urls import BrokerUrl
-from tools.brokers.node import Node
 from tools.brokers.sync_channel import SyncChannel
 from tools.system.wait import wait_until
 from tools.wire.events import Delivered, Message, Published, WireEvent
@@ -40,6 +39,25 @@ DECLARES = {
     Queue.Declare.INDEX.to_bytes(4, "big"): "queue",
     Exchange.Declare.INDEX.to_bytes(4, "big"): "exchange",
 }
+
+
+class DisposableBroker(Protocol):
+    """A broker that belongs to the judge, which may stop it and kill it."""
+
+    @property
+    def url(self) -> str: ...
+
+    @property
+    def management(self) -> ManagementClient: ...
+
+    @property
+    def running(self) -> bool: ...
+
+    def start(self) -> None: ...
+
+    def stop(self) -> None: ...
+
+    def kill(self) -> None: ...
 
 
 class SandboxListener(Protocol):
@@ -94,7 +112,7 @@ def proxied_url(url: str, port: int) -> str:
 class PrivateVhost:
     """A new virtual host, observed with the firehose: https://www.rabbitmq.com/docs/firehose."""
 
-    def __init__(self, node: Node, seed: int) -> None:
+    def __init__(self, node: DisposableBroker, seed: int) -> None:
         self.node, self.bound = node, True
         self._vhost = f"reto-{seed}-{uuid.uuid4().hex[:6]}"
         self.url = BrokerUrl(node.url).with_vhost(self._vhost)

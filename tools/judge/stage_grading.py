@@ -7,10 +7,10 @@ from pathlib import Path
 
 from terminal import console
 from tools.board.export import saved_page
-from tools.brokers.node import Node
 from tools.judge import report, submission
 from tools.judge.hints import REASONS
 from tools.judge.results import BuildResult, Evidence, StageFailure
+from tools.judge.sandbox import DisposableBroker
 from tools.judge.stage_harness import StageFailed, StageHarness
 from tools.judge.stages import STAGES
 from tools.judge.tracking import replay
@@ -21,7 +21,7 @@ MAX_HISTORY_ENTRIES = 100
 
 
 def check_stages(
-    broker: Node | str,
+    broker: DisposableBroker | str,
     command: list[str] | str,
     file: Path | None,
     on_passed: Callable[[int], None] = lambda _: None,
