@@ -1,14 +1,13 @@
 """A TCP proxy in front of a broker: it resets, delays, cuts and blocks connections."""
 
+import math
 import socket
 import threading
 import time
 from contextlib import suppress
 
-from tools.wire.relay_process import RESET_AT_CLOSE
-
-CHUNK = 65536
-POLL_S = 0.05
+from tools.system.wait import wait_until
+from tools.wire.sockets import CHUNK_BYTES, Listener, close_sockets, connect_upstream, reset_sockets
 
 
 class Proxy:
@@ -35,10 +34,8 @@ class Proxy:
         self._swallowed: set[tuple[socket.socket, socket.socket]] = set()
         self._muted: set[tuple[socket.socket, socket.socket]] = set()
         self._counting = threading.Lock()
-        self._server = socket.create_server(("127.0.0.1", 0))
-        self.port = self._server.getsockname()[1]
-        self._acceptor = threading.Thread(target=self._accept, daemon=True)
-        self._acceptor.start()
+        self._listener = Listener(self._serve)
+        self.port = self._listener.port
 
     @property
     def open(self) -> int:
@@ -51,71 +48,53 @@ class Proxy:
         return len(self._muted)
 
     def reset(self) -> None:
-        """End every connection with a RST."""
+        """End every connection with a TCP reset."""
         for pair in list(self._open):
-            self._open.discard(pair)  # its threads no longer touch the sockets
-            for end in pair:
-                with suppress(OSError):
-                    end.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, RESET_AT_CLOSE)
-                    end.shutdown(socket.SHUT_RD)  # wakes the thread that reads from the socket
-                end.close()
+            self._open.discard(pair)  # From now on, its threads do not touch the sockets.
+            reset_sockets(*pair)
 
     def swallow(self) -> None:
         """Forward nothing more on the open connections, without closing them. New ones work."""
         self._swallowed |= self._open
 
     def close(self) -> None:
-        with suppress(OSError):
-            self._server.shutdown(socket.SHUT_RDWR)  # wakes the thread that accepts
-        self._server.close()
-        self._acceptor.join()
+        self._listener.close()
+        self._listener.join()
         self.reset()
 
-    def _accept(self) -> None:
-        while True:
-            try:
-                script, _ = self._server.accept()
-            except OSError:
-                return  # closed
-            try:
-                broker = socket.create_connection(("127.0.0.1", self._target), 5)
-            except OSError:
-                script.close()
-                continue
-            for end in (script, broker):
-                end.settimeout(None)
-                end.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            self.accepted += 1
-            pair = script, broker
-            self._open.add(pair)
-            for direction in (("up", script, broker), ("down", broker, script)):
-                threading.Thread(target=self._pump, args=(pair, *direction), daemon=True).start()
+    def _serve(self, script: socket.socket) -> None:
+        broker = connect_upstream(script, ("127.0.0.1", self._target))
+        if not broker:
+            return
+        self.accepted += 1
+        pair = script, broker
+        self._open.add(pair)
+        for direction in (("up", script, broker), ("down", broker, script)):
+            threading.Thread(target=self._forward, args=(pair, *direction), daemon=True).start()
 
-    def _pump(
+    def _forward(
         self, pair: tuple, direction: str, source: socket.socket, sink: socket.socket
     ) -> None:
         """Forward the bytes from source to sink, then close both."""
-        with suppress(OSError):  # sink is closed
+        with suppress(OSError):  # The sink is closed.
             while chunk := self._receive(pair, direction, source):
-                self._pass_on(chunk, sink)
+                self._send(chunk, sink)
         if pair in self._open:
             self._open.discard(pair)
-            for end in pair:
-                with suppress(OSError):
-                    end.shutdown(socket.SHUT_RDWR)  # wakes the thread of the other direction
-                end.close()
+            close_sockets(*pair)
 
     def _receive(self, pair: tuple, direction: str, source: socket.socket) -> bytes:
         try:
-            chunk = source.recv(CHUNK)
-        except OSError:  # a RST counts as the end of the stream
+            chunk = source.recv(CHUNK_BYTES)
+        except OSError:  # A reset counts as the end of the stream.
             chunk = b""
         if self.hold_at and self.hold_at in chunk:
             self.held = {"up", "down"}
         if self.mute_at and self.mute_at in chunk:
             self._muted.add(pair)
-        while pair in self._open and self._is_blocked(pair, direction):
-            time.sleep(POLL_S)
+        wait_until(
+            lambda: pair not in self._open or not self._is_blocked(pair, direction), math.inf
+        )
         return chunk
 
     def _is_blocked(self, pair: tuple, direction: str) -> bool:
@@ -125,7 +104,7 @@ class Proxy:
             or (direction == "down" and pair in self._muted)
         )
 
-    def _pass_on(self, chunk: bytes, sink: socket.socket) -> None:
+    def _send(self, chunk: bytes, sink: socket.socket) -> None:
         with self._counting:
             chunk = chunk[: self.cut_after]
             if self.cut_after is not None:

@@ -1,17 +1,26 @@
-"""A wire that is written out: it tells the board's story what passes, without a broker."""
+"""Drive a Tracker with hand-written wire events, without a broker."""
 
 from terminal import config
 from common.exchange import DEAD_LETTER_QUEUE, EXCHANGE
 from ecomarket import CONSUMERS, events
 from tests.support.kit import failed_headers
 from tools.trace.entries import Step
-from tools.trace.polling import LISTED_S, Counts
-from tools.trace.topology import Topology, supposed
+from tools.trace.polling import LISTING_DELAY_S, Counts
+from tools.trace.topology import Topology, assumed_topology
 from tools.trace.tracker import Tracker
-from tools.wire import events as moves
-from tools.wire.events import Message
+from tools.wire.events import (
+    Closed,
+    Confirmed,
+    Consuming,
+    Delivered,
+    Message,
+    Opened,
+    Published,
+    Settled,
+    WireEvent,
+)
 
-MOMENT_S = 0.01  # between two moves
+EVENT_INTERVAL_S = 0.01
 SCRIPTS = {
     "email": "email_consumer_simple.py",
     "loyalty": "loyalty_consumer_simple.py",
@@ -22,78 +31,77 @@ SCRIPTS = {
 
 
 def event_message(nombre: str = "Juan", queue: str = "", **headers) -> Message:
-    """An event of the kit, for the exchange or for one queue."""
+    """Return an event of the kit, addressed to the exchange or to one queue."""
     event = events.user_created(nombre, "juan@eco.com")
     return Message(event.id, "" if queue else EXCHANGE, queue, headers, events.encode(event))
 
 
 def failed_copy(message: Message, error: Exception, delay_s: float | None, queue: str) -> Message:
-    """What the loyalty consumer publishes to that queue when an event failed."""
+    """Return what the loyalty consumer publishes to `queue` when the event fails."""
     headers = failed_headers(message.headers, error, delay_s, consumer="loyalty")
     return Message(message.id, "", queue, headers, message.body)
 
 
 class WrittenWire:
-    """Each method is something that happens, a moment after the one before. at: the time, which a
-    test may put forward."""
+    """A tracker with a simulated clock, `at`. Each event advances the clock, and so may a test."""
 
     def __init__(self, topology: Topology | None = None) -> None:
         self.at = 1000.0
         self.steps: list[Step] = []
-        self.tracker = Tracker("/", self._tell)
-        self.processes = self.tracker.picture.processes
-        self._last: dict[int, int] = {}  # of each connection, its last message or delivery
-        self.read(topology or supposed(config.load({"RETRY_DELAYS": "5,30"}), 0.0, ""))
+        self.tracker = Tracker("/", self._on_entry)
+        self.processes = self.tracker.state.processes
+        self._last_tag: dict[int, int] = {}  # By connection.
+        self.set_topology(
+            topology or assumed_topology(config.load({"RETRY_DELAYS": "5,30"}), 0.0, "")
+        )
 
-    def _tell(self, entry) -> None:
+    def _on_entry(self, entry) -> None:
         if isinstance(entry, Step):
             self.steps.append(entry)
 
-    def handle(self, move: type[moves.WireEvent], connection: int, *fields, **more) -> None:
-        self.at += MOMENT_S
-        self.tracker.handle(move(self.at, connection, *fields, **more))
+    def handle(self, event_type: type[WireEvent], connection: int, *args, **kwargs) -> None:
+        self.at += EVENT_INTERVAL_S
+        self.tracker.handle(event_type(self.at, connection, *args, **kwargs))
 
-    # ------------------------------------------------------------ what was told
+    # ------------------------------------------------------------ the steps so far
 
-    def life(self, copy: str) -> list[str]:
-        """The states of a copy, one after the other."""
+    def history(self, copy: str) -> list[str]:
+        """Return the states that a copy went through."""
         return [step.state for step in self.steps if step.copy == copy]
 
-    def last(self, place: str) -> Step:
-        """The last step there: "loyalty_queue", "exchange", or "program:p1"."""
+    def last(self, location: str) -> Step:
+        """Return the last step at a location such as "email_queue", "exchange" or "program:p1"."""
         return next(
-            step for step in reversed(self.steps) if step.place in (place, f"queue:{place}")
+            step for step in reversed(self.steps) if step.place in (location, f"queue:{location}")
         )
 
-    # ------------------------------------------------------------ programs
+    # ------------------------------------------------------------ traffic
 
     def connect(self, name: str, pid: int = 0, vhost: str = "/") -> int:
-        """Return the number of the connection."""
-        connection = len(self._last) + 1
-        self._last[connection] = 0
-        self.handle(moves.Opened, connection, SCRIPTS.get(name, name), vhost, "guest", pid)
+        """Open a connection and return its number."""
+        connection = len(self._last_tag) + 1
+        self._last_tag[connection] = 0
+        self.handle(Opened, connection, SCRIPTS.get(name, name), vhost, "guest", pid)
         return connection
 
     def consume(self, name: str, queue: str = "", pid: int = 0) -> int:
+        """Open a connection with a consumer, and return its number."""
         connection = self.connect(name, pid)
-        self.handle(
-            moves.Consuming, connection, 1, "tag", queue or CONSUMERS.get(name, DEAD_LETTER_QUEUE)
-        )
+        queue = queue or CONSUMERS.get(name, DEAD_LETTER_QUEUE)
+        self.handle(Consuming, connection, 1, "tag", queue)
         return connection
 
-    def close(self, connection: int, how: str = "") -> None:
-        self.handle(moves.Closed, connection, how)
+    def close(self, connection: int, cause: str = "killed") -> None:
+        self.handle(Closed, connection, cause)
 
     def publish(self, connection: int, message: Message, *, level: int = 2) -> int:
-        """Return the number that its confirm has, 0 without one."""
-        number = 0
-        if level == 3:
-            number = self._last[connection] = self._last[connection] + 1
-        self.handle(moves.Published, connection, 1, message, level > 1, number)
-        return number
+        """Return the delivery tag of the confirm, or 0 below level 3."""
+        tag = self._next_tag(connection) if level == 3 else 0
+        self.handle(Published, connection, 1, message, level > 1, tag)
+        return tag
 
-    def answer(self, connection: int, *numbers: int, confirmed: bool = True) -> None:
-        self.handle(moves.Confirmed, connection, 1, numbers, confirmed)
+    def confirm(self, connection: int, *tags: int, confirmed: bool = True) -> None:
+        self.handle(Confirmed, connection, 1, tags, confirmed)
 
     def deliver(
         self,
@@ -101,32 +109,35 @@ class WrittenWire:
         queue: str,
         message: Message,
         *,
-        again: bool = False,
-        held: bool = True,
+        redelivered: bool = False,
+        manual_ack: bool = True,
     ) -> int:
         """Return the delivery tag."""
-        self._last[connection] += 1
-        self.handle(
-            moves.Delivered, connection, 1, self._last[connection], queue, again, message, held
-        )
-        return self._last[connection]
+        tag = self._next_tag(connection)
+        self.handle(Delivered, connection, 1, tag, queue, redelivered, message, manual_ack)
+        return tag
 
-    def settle(
-        self, connection: int, *numbers: int, verb: str = "ack", requeue: bool = False
-    ) -> None:
-        self.handle(moves.Settled, connection, 1, numbers, verb, requeue)
+    def settle(self, connection: int, *tags: int, verb: str = "ack", requeue: bool = False) -> None:
+        self.handle(Settled, connection, 1, tags, verb, requeue)
 
-    # ------------------------------------------------------------ the broker
+    def _next_tag(self, connection: int) -> int:
+        self._last_tag[connection] += 1
+        return self._last_tag[connection]
 
-    def read(self, topology: Topology) -> None:
-        """The board asks which queues there are."""
-        self.at += MOMENT_S + LISTED_S
+    # ------------------------------------------------------------ results of polling
+
+    def set_topology(self, topology: Topology) -> None:
+        """Report a topology, as if the management API had just listed it."""
+        self.at += EVENT_INTERVAL_S + LISTING_DELAY_S
         topology.asked_at = self.at
-        self.tracker.topology_read(topology, self.at)
+        self.tracker.handle_topology(topology, self.at)
 
     def count(
-        self, after_s: float = MOMENT_S, consumers: dict[str, int] | None = None, **ready: int
+        self,
+        after_s: float = EVENT_INTERVAL_S,
+        consumers: dict[str, int] | None = None,
+        **ready: int,
     ) -> None:
-        """The board counts the messages of these queues."""
+        """Report the number of ready messages in these queues."""
         self.at += after_s
-        self.tracker.counted(Counts(self.at, ready, consumers or {}), self.at)
+        self.tracker.handle_counts(Counts(self.at, ready, consumers or {}), self.at)

@@ -1,4 +1,4 @@
-"""The board tells what a real broker did with a message, also where that is not what was asked."""
+"""The tracker reports what a real broker did with a message, also in the unusual cases."""
 
 import time
 from contextlib import closing
@@ -7,12 +7,14 @@ import pika
 import pytest
 
 from common import exchange
+from terminal.management import segment
+from terminal.urls import BrokerUrl
 from tests.support.waiting import wait_until
 from tests.support.watched_broker import watched
 from tools.trace import listing
-from tools.trace.entries import DEAD, DONE, GONE, HELD, LOST, PUBLISHED, QUEUED, Snapshot
+from tools.trace.entries import DEAD, DONE, GONE, HELD, LOST, PUBLISHED, QUEUED
 
-# As the tutorials do; it alone has transactions.
+# These tests use BlockingConnection, as RabbitMQ's tutorials do. Only it supports transactions.
 pytestmark = pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")
 
 
@@ -30,10 +32,10 @@ def channel(board):
         connection.close()
 
 
-def has_read(board) -> None:
-    """Wait until the board has asked the broker again."""
+def wait_for_topology(board) -> None:
+    """Wait until the tracker has read the topology again."""
     now = time.time()
-    wait_until(lambda: board.story.picture.topology.asked_at > now + 0.05, "a reading")
+    wait_until(lambda: board.tracker.state.topology.asked_at > now + 0.05, "a new topology")
 
 
 def declare(board, channel, name: str = "q", **arguments) -> None:
@@ -42,7 +44,7 @@ def declare(board, channel, name: str = "q", **arguments) -> None:
         durable=True,
         arguments={f"x-{key.replace('_', '-')}": value for key, value in arguments.items()},
     )
-    wait_until(lambda: name in board.story.picture.topology.queues, name)
+    wait_until(lambda: name in board.tracker.state.topology.queues, name)
 
 
 def send(channel, name: str, key: str = "q", exchange: str = "", mandatory=False, **more) -> None:
@@ -54,7 +56,7 @@ def send(channel, name: str, key: str = "q", exchange: str = "", mandatory=False
 def set_policy(kit, pattern: str, **definition) -> None:
     kit.node.management.request(
         "PUT",
-        f"policies/{kit.url.rpartition('/')[2]}/p",
+        f"policies/{segment(BrokerUrl(kit.url).vhost)}/p",
         {
             "pattern": pattern,
             "definition": {name.replace("_", "-"): value for name, value in definition.items()},
@@ -66,25 +68,19 @@ def states(board, message: str) -> list[str]:
     return list(dict.fromkeys(step.state for step in board.steps(message=message)))
 
 
-def test_messages_that_were_there_before_it_are_counted_in_two_scenes_as_the_page_needs(kit):
+def test_messages_that_were_there_before_it_are_counted_in_two_snapshots_as_the_page_needs(kit):
     kit.declare()
     for _ in range(5):
         kit.publish_event()
     with watched(kit) as board:
-        wait_until(
-            lambda: (
-                [
-                    told.queues[0].ready
-                    for told in board.told
-                    if isinstance(told, Snapshot) and told.queues
-                ][-2:]
-                == [5, 5]
-            ),
-            "5 listos",
-        )
+
+        def ready_counts() -> list[int]:
+            return [snapshot.queues[0].ready for snapshot in board.snapshots() if snapshot.queues]
+
+        wait_until(lambda: ready_counts()[-2:] == [5, 5], "two snapshots with 5 ready messages")
 
 
-@pytest.mark.parametrize("known", [True, False], ids=["known before", "told by the broker"])
+@pytest.mark.parametrize("known", [True, False], ids=["known before", "reported by the broker"])
 def test_in_an_alarm_the_event_waits_at_the_exchange_and_then_enters(own_kit, monkeypatch, known):
     if not known:
         monkeypatch.setattr(listing, "_has_alarm", lambda _: False)
@@ -92,11 +88,11 @@ def test_in_an_alarm_the_event_waits_at_the_exchange_and_then_enters(own_kit, mo
     with watched(own_kit) as board:
         own_kit.node.ctl("set_disk_free_limit", "100000GB")
         try:
-            has_read(board)
-            wait_until(lambda: not known or "alarma" in board.scene().notice, "the notice")
+            wait_for_topology(board)
+            wait_until(lambda: not known or "alarma" in board.snapshot().notice, "the notice")
             publisher = board.kit.start("simulate_fail_publisher.py")
             publisher.wait_for("alarma")
-            has_read(board)
+            wait_for_topology(board)
             last = {step.copy: step for step in board.steps()}.values()
             assert [(step.state, "espera." in step.why) for step in last] == [(PUBLISHED, True)] * 3
             assert own_kit.depth("email_queue") == 0 and not (known and board.steps(state=QUEUED))
@@ -174,7 +170,7 @@ def test_headers_and_an_alternate_exchange_by_policy_lead_to_their_queues(board,
             "amq.fanout" if name == "rest" else "x",
             arguments={"x-match": name, "a": 1, "b": "2"},
         )
-    has_read(board)
+    wait_for_topology(board)
     for name, headers in {"both": {"a": 1, "b": "2"}, "one": {"a": 1}, "none": {"a": 2}}.items():
         send(channel, name, exchange="x", headers=headers)
     assert {(step.message, step.place) for step in board.wait_for(4, state=QUEUED)} == {
@@ -196,7 +192,7 @@ def test_a_shorter_life_by_policy_counts_before_the_argument(board, channel):
 def test_a_lower_delivery_limit_by_policy_counts_before_the_argument(board, channel):
     set_policy(board.kit, "^email_queue$", delivery_limit=1)
     board.kit.declare()
-    has_read(board)
+    wait_for_topology(board)
     send(channel, "twice", "email_queue")
     for _ in range(2):
         channel.basic_reject(next(channel.consume("email_queue"))[0].delivery_tag)
@@ -211,14 +207,14 @@ def test_after_its_ack_a_message_is_still_in_its_stream(board, channel):
     method, *_ = next(channel.consume("q", arguments={"x-stream-offset": "first"}))
     channel.basic_ack(method.delivery_tag)
     assert "sigue en q: un stream no borra" in board.wait_for(state=DONE)[0].why
-    has_read(board)
-    assert board.scene().queues[0].ready == 1 and not board.steps(state=GONE)
+    wait_for_topology(board)
+    assert board.snapshot().queues[0].ready == 1 and not board.steps(state=GONE)
 
 
 def test_an_exclusive_queue_goes_with_its_connection(board, channel):
     with closing(channel.connection):
         channel.queue_declare("q", exclusive=True)
-        has_read(board)
+        wait_for_topology(board)
         send(channel, "mine")
     assert "se ha ido con su conexión" in board.wait_for(state=GONE)[0].why
 
@@ -226,7 +222,7 @@ def test_an_exclusive_queue_goes_with_its_connection(board, channel):
 def test_a_queue_beyond_the_sixty_is_said_not_to_be_shown(board, channel):
     for number in range(62):
         channel.queue_declare(f"q{number:02}", exclusive=True)
-    wait_until(lambda: board.scene().notice.endswith("no se muestran: 2."), "the notice")
+    wait_until(lambda: board.snapshot().notice.endswith("no se muestran: 2."), "the notice")
     send(channel, "far", "q60")
     assert board.wait_for(message="far", state=GONE)[0].why.startswith("Está en q60, que no se")
 
@@ -241,9 +237,9 @@ def test_a_purge_is_named_when_the_board_has_seen_it(board, channel):
 
 def test_of_other_retry_delays_only_a_queue_with_messages_is_shown(board, kit):
     def delays() -> list[float]:
-        return [retry.delay_s for queue in board.scene().queues[:1] for retry in queue.retries]
+        return [retry.delay_s for queue in board.snapshot().queues[:1] for retry in queue.retries]
 
-    for own in kit, kit.using(delays="100,200"):  # past the board
+    for own in kit, kit.using(delays="100,200"):  # These connections bypass the relay.
         with own.channel() as channel:
             exchange.declare(channel, own.settings, "email_queue")
     kit.publish(b"waits", queue="email_queue.retry.200s")

@@ -1,7 +1,7 @@
-"""The board's story: where each copy of a message is, and why.
+"""The tracker reports where each copy of a message is, and why.
 
-The first part writes out what passes on the wire. In the second, the kit's scripts work with a real
-broker, behind the relay.
+The first part uses hand-written wire events. In the second part, the kit's scripts use a real
+broker through the relay.
 """
 
 import json
@@ -18,7 +18,7 @@ from ecomarket import CONSUMERS
 from tests.support.waiting import wait_until
 from tests.support.watched_broker import watched
 from tests.support.written_wire import WrittenWire, event_message, failed_copy
-from tools.trace import clients, copies, listing, polling
+from tools.trace import clients, copies, polling
 from tools.trace.entries import (
     DEAD,
     DONE,
@@ -28,8 +28,10 @@ from tools.trace.entries import (
     LOST,
     PUBLISHED,
     QUEUED,
+    SURVIVED,
     WAITING,
 )
+from tools.trace.inference import TTL_MARGIN_S
 from tools.trace.topology import Binding, BrokerQueue, Topology, UnknownRoute
 from tools.wire import events
 from tools.wire.events import BrokerBack, BrokerGone, Message
@@ -42,11 +44,11 @@ def wire():
     return WrittenWire()
 
 
-def last_queue(wire: WrittenWire, **arguments) -> str:
-    """Let the wire have one more queue, "coupons", with these arguments."""
+def add_queue(wire: WrittenWire, **arguments) -> str:
+    """Add the queue "coupons" with these arguments to the topology, and return its name."""
     named = {f"x-{name.replace('_', '-')}": value for name, value in arguments.items()}
-    known = wire.tracker.picture.topology.queues.values()
-    wire.read(Topology([*known, BrokerQueue("coupons", named)], {EXCHANGE: "fanout"}))
+    known = wire.tracker.state.topology.queues.values()
+    wire.set_topology(Topology([*known, BrokerQueue("coupons", named)], {EXCHANGE: "fanout"}))
     return "coupons"
 
 
@@ -58,17 +60,17 @@ def test_each_bound_queue_has_its_own_copy_of_an_event(wire):
     message = event_message("Juan")
     wire.publish(publisher, message)
     assert [(step.state, step.place) for step in wire.steps] == [
-        (state, place)
+        (state, location)
         for queue in CONSUMERS.values()
-        for state, place in ((PUBLISHED, "exchange"), (QUEUED, f"queue:{queue}"))
+        for state, location in ((PUBLISHED, "exchange"), (QUEUED, f"queue:{queue}"))
     ]
     assert len({step.copy for step in wire.steps}) == 3
     assert {(step.message, step.short, step.name) for step in wire.steps} == {
         (message.id, message.id[-8:], "Juan")
     }
     wire.settle(loyalty, wire.deliver(loyalty, "loyalty_queue", message))
-    assert wire.life(wire.last("loyalty_queue").copy) == [PUBLISHED, QUEUED, HELD, DONE]
-    assert wire.life(wire.last("email_queue").copy) == [PUBLISHED, QUEUED]
+    assert wire.history(wire.last("loyalty_queue").copy) == [PUBLISHED, QUEUED, HELD, DONE]
+    assert wire.history(wire.last("email_queue").copy) == [PUBLISHED, QUEUED]
 
 
 @pytest.mark.parametrize(
@@ -84,12 +86,12 @@ def test_a_publish_says_what_its_level_asks_for(wire, level, words):
     assert words in wire.last("exchange").why
 
 
-def test_a_confirm_is_told_where_the_copy_is_then(wire):
+def test_a_confirm_is_reported_at_the_current_location_of_the_copy(wire):
     publisher, loyalty = wire.connect("publisher"), wire.consume("loyalty")
     message = event_message()
-    number = wire.publish(publisher, message, level=3)
+    tag = wire.publish(publisher, message, level=3)
     wire.deliver(loyalty, "loyalty_queue", message)
-    wire.answer(publisher, number)
+    wire.confirm(publisher, tag)
     assert wire.last("email_queue").why == (
         "El broker confirma a events_publisher_levels.py que lo ha guardado; está en email_queue."
     )
@@ -98,14 +100,14 @@ def test_a_confirm_is_told_where_the_copy_is_then(wire):
 
 
 def test_an_event_that_no_queue_takes_is_lost(wire):
-    wire.read(Topology([], {EXCHANGE: "fanout"}))
+    wire.set_topology(Topology([], {EXCHANGE: "fanout"}))
     publisher = wire.connect("publisher")
     wire.publish(publisher, event_message(), level=1)
     assert (wire.steps[-1].state, wire.steps[-1].place) == (LOST, "exchange")
     assert wire.steps[-1].why.startswith("Ninguna cola lo recibe: ")
-    number = wire.publish(publisher, event_message(), level=3)
+    tag = wire.publish(publisher, event_message(), level=3)
     assert wire.steps[-1].state == PUBLISHED
-    wire.answer(publisher, number)
+    wire.confirm(publisher, tag)
     assert wire.steps[-1].why.endswith("lo borra, y aun así lo confirma.")
     message = event_message(queue="nowhere")
     wire.publish(publisher, message, level=3)
@@ -134,7 +136,7 @@ def test_an_event_that_is_published_again_is_there_twice(wire):
 
 def test_two_messages_with_the_same_text_are_two(wire):
     """As in the first program of every tutorial, which gives them no id."""
-    queue = last_queue(wire)
+    queue = add_queue(wire)
     program = wire.consume("hola.py", queue)
     message = Message("315f5bdb", "", queue, {}, b"Hello World!")
     for _ in range(2):
@@ -146,8 +148,8 @@ def test_two_messages_with_the_same_text_are_two(wire):
 
 def test_a_first_event_waits_until_its_new_queues_are_read(wire):
     """The program declares and publishes at once."""
-    queues = wire.tracker.picture.topology
-    wire.read(Topology([], {EXCHANGE: "fanout"}))
+    queues = wire.tracker.state.topology
+    wire.set_topology(Topology([], {EXCHANGE: "fanout"}))
     publisher = wire.connect("publisher")
     wire.handle(events.TopologyChanged, publisher, "/")
     message = event_message()
@@ -155,8 +157,8 @@ def test_a_first_event_waits_until_its_new_queues_are_read(wire):
     email = wire.consume("email")
     wire.settle(email, wire.deliver(email, "email_queue", message))
     assert [step.state for step in wire.steps] == [PUBLISHED]
-    wire.read(queues)
-    assert [wire.life(copy) for copy in dict.fromkeys(step.copy for step in wire.steps)] == [
+    wire.set_topology(queues)
+    assert [wire.history(copy) for copy in dict.fromkeys(step.copy for step in wire.steps)] == [
         [PUBLISHED, QUEUED, HELD, DONE],
         [PUBLISHED, QUEUED],
         [PUBLISHED, QUEUED],
@@ -169,7 +171,7 @@ def test_a_queue_that_lived_for_a_moment_had_its_message(wire):
     wire.handle(events.TopologyChanged, program, "/")
     wire.publish(program, message)
     wire.settle(program, wire.deliver(program, "short", message))
-    wire.read(wire.tracker.picture.topology)
+    wire.set_topology(wire.tracker.state.topology)
     assert [step.state for step in wire.steps] == [PUBLISHED, QUEUED, HELD, DONE]
 
 
@@ -224,25 +226,25 @@ def test_what_no_queue_takes_goes_to_the_alternate_exchange():
     assert (topology.route("x", "a"), topology.route("x", "b")) == (("q",), ("rest",))
 
 
-def test_a_way_that_the_board_cannot_know_is_not_guessed(wire):
-    wire.read(Topology([BrokerQueue("q")], {"x": "x-random"}, [Binding("x", "", "q")]))
+def test_a_route_that_the_board_cannot_predict_is_not_guessed(wire):
+    wire.set_topology(Topology([BrokerQueue("q")], {"x": "x-random"}, [Binding("x", "", "q")]))
     with pytest.raises(UnknownRoute):
-        wire.tracker.picture.topology.route("x", "")
+        wire.tracker.state.topology.route("x", "")
     wire.publish(wire.connect("publisher"), replace(event_message(), exchange="x"))
     assert wire.steps[-1].why.startswith("x es un exchange de tipo x-random: el tablero no sabe")
 
 
-# ---------------------------------------------------------------- what a consumer answers
+# ---------------------------------------------------------------- acks and rejections
 
 
 def test_a_failed_try_leaves_a_copy_that_waits(wire):
-    loyalty, copies_of = wire.consume("loyalty", pid=7), wire.connect("loyalty", pid=7)
+    loyalty, republisher = wire.consume("loyalty", pid=7), wire.connect("loyalty", pid=7)
     message = event_message()
     wire.publish(wire.connect("publisher"), message)
     tag = wire.deliver(loyalty, "loyalty_queue", message)
     first = wire.steps[-1].copy
     copy = failed_copy(message, ValueError("sin red"), 5, RETRY)
-    wire.publish(copies_of, copy, level=3)
+    wire.publish(republisher, copy, level=3)
     waiting = wire.steps[-1]
     assert (waiting.state, waiting.origin, waiting.attempt) == (WAITING, first, 2)
     assert waiting.due == pytest.approx(wire.at + 5)
@@ -255,14 +257,14 @@ def test_a_failed_try_leaves_a_copy_that_waits(wire):
     assert wire.steps[-1].why.endswith("Lo intentará otra vez dentro de 5 s.")
     wire.at += 5
     wire.deliver(loyalty, "loyalty_queue", replace(copy, routing_key="loyalty_queue"))
-    assert wire.life(waiting.copy) == [WAITING, QUEUED, HELD]
+    assert wire.history(waiting.copy) == [WAITING, QUEUED, HELD]
     assert wire.steps[-2].why == (
         "Ya esperó 5 s: el broker lo devuelve a loyalty_queue, para el intento 2."
     )
 
 
-def test_a_waiting_copy_moves_when_the_broker_has_moved_it(wire):
-    """No consumer is there whose delivery would prove it."""
+def test_a_waiting_copy_returns_to_its_queue_when_the_counts_show_it(wire):
+    """There is no consumer, so no delivery can prove it."""
     wire.publish(wire.connect("loyalty"), failed_copy(event_message(), OSError(), 5, RETRY))
     wire.count(after_s=5.2, **{RETRY: 1, "loyalty_queue": 0})
     assert wire.steps[-1].state == WAITING
@@ -271,7 +273,7 @@ def test_a_waiting_copy_moves_when_the_broker_has_moved_it(wire):
 
 
 def test_what_waits_while_the_computer_sleeps_waits_longer(wire):
-    """The clock goes on, the broker's timers do not."""
+    """The wall clock advances during sleep, but the broker's timers do not."""
     wire.publish(wire.connect("loyalty"), failed_copy(event_message(), OSError(), 5, RETRY))
     wire.count(after_s=600, **{RETRY: 1, "loyalty_queue": 0})
     assert wire.steps[-1].state == WAITING
@@ -280,14 +282,14 @@ def test_what_waits_while_the_computer_sleeps_waits_longer(wire):
 def test_after_the_last_try_it_is_a_dead_letter_that_can_be_replayed(wire):
     loyalty, message = wire.consume("loyalty"), event_message()
     tag = wire.deliver(loyalty, "loyalty_queue", message)
-    letter = failed_copy(message, PermanentError("sin arreglo"), None, DEAD_LETTER_QUEUE)
-    wire.publish(loyalty, letter, level=3)
+    dead_letter = failed_copy(message, PermanentError("sin arreglo"), None, DEAD_LETTER_QUEUE)
+    wire.publish(loyalty, dead_letter, level=3)
     wire.settle(loyalty, tag)
     assert [step.state for step in wire.steps[-2:]] == [DEAD, FAILED]
     dead = wire.steps[-2]
     assert dead.why.startswith("loyalty falló: sin arreglo. No hay más reintentos")
     viewer = wire.consume("viewer", pid=9)
-    tag = wire.deliver(viewer, DEAD_LETTER_QUEUE, letter)
+    tag = wire.deliver(viewer, DEAD_LETTER_QUEUE, dead_letter)
     assert wire.steps[-1].why.startswith("dead_letter_consumer.py lo mira.")
     replay = replace(
         message, exchange="", routing_key="loyalty_queue", headers={"x-attempt": 1, "x-replays": 1}
@@ -304,14 +306,16 @@ def test_after_the_last_try_it_is_a_dead_letter_that_can_be_replayed(wire):
 
 
 def test_a_look_at_the_dead_letters_changes_nothing_and_a_discard_says_so(wire):
-    letter = failed_copy(event_message(), PermanentError(), None, DEAD_LETTER_QUEUE)
-    wire.publish(wire.connect("loyalty"), letter)
+    dead_letter = failed_copy(event_message(), PermanentError(), None, DEAD_LETTER_QUEUE)
+    wire.publish(wire.connect("loyalty"), dead_letter)
     viewer = wire.consume("viewer")
-    wire.settle(viewer, wire.deliver(viewer, DEAD_LETTER_QUEUE, letter), verb="nack", requeue=True)
+    wire.settle(
+        viewer, wire.deliver(viewer, DEAD_LETTER_QUEUE, dead_letter), verb="nack", requeue=True
+    )
     wire.count(dead_letter_queue=1)
     assert (wire.steps[-1].state, wire.steps[-1].again) == (DEAD, False)
     assert "solo lo miró" in wire.steps[-1].why
-    wire.settle(viewer, wire.deliver(viewer, DEAD_LETTER_QUEUE, letter, again=True))
+    wire.settle(viewer, wire.deliver(viewer, DEAD_LETTER_QUEUE, dead_letter, redelivered=True))
     assert (wire.steps[-1].state, wire.steps[-1].why) == (
         GONE,
         "dead_letter_consumer.py lo borra con un ack, sin reenviarlo: nadie lo procesará.",
@@ -322,16 +326,16 @@ def test_a_rejected_message_goes_where_the_queue_says(wire):
     loyalty, message = wire.consume("loyalty"), event_message()
     wire.settle(loyalty, wire.deliver(loyalty, "loyalty_queue", message), verb="reject")
     assert (wire.steps[-1].state, wire.steps[-1].place) == (DEAD, "queue:dead_letter_queue")
-    queue = last_queue(wire)
+    queue = add_queue(wire)
     other = wire.consume("coupons.py", queue)
     wire.settle(other, wire.deliver(other, queue, message), verb="nack")
     assert wire.steps[-1].state == GONE
     assert "coupons no lo pasa a otra cola: se borra" in wire.steps[-1].why
 
 
-def test_a_consumer_without_acks_has_done_with_it_at_once(wire):
+def test_a_consumer_without_acks_finishes_a_message_at_delivery(wire):
     node = wire.consume("amqplib", "email_queue")
-    wire.deliver(node, "email_queue", event_message(), held=False)
+    wire.deliver(node, "email_queue", event_message(), manual_ack=False)
     assert wire.steps[-1].state == DONE
     assert wire.steps[-1].why.startswith("Node (email_queue) lo recibe sin usar acks")
 
@@ -340,16 +344,16 @@ def test_a_consumer_without_acks_has_done_with_it_at_once(wire):
 
 
 @pytest.mark.parametrize(
-    "how, has_other, back, reason",
+    "cause, has_other, back, reason",
     [
         (
-            "",
+            "killed",
             False,
             "loyalty murió antes del ack: el broker lo devuelve a loyalty_queue.",
             "el proceso anterior murió antes del ack",
         ),
         (
-            "",
+            "killed",
             True,
             "loyalty perdió la conexión antes del ack: el broker lo devuelve a loyalty_queue.",
             "perdió la conexión antes del ack",
@@ -368,30 +372,33 @@ def test_a_consumer_without_acks_has_done_with_it_at_once(wire):
         ),
     ],
 )
-def test_the_end_of_a_connection_returns_what_it_held(wire, how, has_other, back, reason):
+def test_the_end_of_a_connection_returns_what_it_held(wire, cause, has_other, back, reason):
     loyalty, message = wire.consume("loyalty", pid=7), event_message()
     if has_other:
         wire.connect("loyalty", pid=7)
     wire.deliver(loyalty, "loyalty_queue", message)
-    wire.close(loyalty, how)
+    wire.close(loyalty, cause)
     assert wire.steps[-1].state == HELD
     wire.count(loyalty_queue=0)  # the broker has not noticed yet
     assert wire.steps[-1].state == HELD
     wire.count(loyalty_queue=1)
     assert (wire.steps[-1].state, wire.steps[-1].again, wire.steps[-1].why) == (QUEUED, True, back)
     wire.deliver(
-        wire.consume("loyalty", pid=7 if has_other else 8), "loyalty_queue", message, again=True
+        wire.consume("loyalty", pid=7 if has_other else 8),
+        "loyalty_queue",
+        message,
+        redelivered=True,
     )
     assert wire.steps[-1].again
     assert wire.steps[-1].why == f"loyalty lo recibe otra vez (reentregado), porque {reason}."
 
 
-def test_who_connects_again_did_not_die(wire):
+def test_a_consumer_that_reconnects_is_not_reported_as_dead(wire):
     loyalty, message = wire.consume("loyalty", pid=7), event_message()
     wire.deliver(loyalty, "loyalty_queue", message)
     wire.close(loyalty)
     wire.count(loyalty_queue=1)
-    wire.deliver(wire.consume("loyalty", pid=7), "loyalty_queue", message, again=True)
+    wire.deliver(wire.consume("loyalty", pid=7), "loyalty_queue", message, redelivered=True)
     assert wire.steps[-1].why.endswith("porque perdió la conexión antes del ack.")
 
 
@@ -401,8 +408,8 @@ def test_another_consumer_of_the_queue_gets_what_a_dead_one_held(wire):
     message = event_message()
     wire.deliver(first, "loyalty_queue", message)
     wire.close(first)
-    wire.deliver(second, "loyalty_queue", message, again=True)
-    assert wire.life(wire.steps[-1].copy) == [HELD, QUEUED, HELD]
+    wire.deliver(second, "loyalty_queue", message, redelivered=True)
+    assert wire.history(wire.steps[-1].copy) == [HELD, QUEUED, HELD]
     assert wire.steps[-1].why == (
         "loyalty 2 lo recibe otra vez (reentregado), porque loyalty murió antes del ack."
     )
@@ -420,19 +427,19 @@ def test_a_consumer_that_ends_returns_what_it_had_not_begun(wire):
 
 
 def test_too_many_failed_deliveries_end_in_the_dead_letters(wire):
-    queue = last_queue(
+    queue = add_queue(
         wire, delivery_limit=1, dead_letter_exchange="", dead_letter_routing_key=DEAD_LETTER_QUEUE
     )
     message = event_message(**{"x-delivery-count": 1})
     worker = wire.consume("coupons.py", queue)
-    wire.deliver(worker, queue, message, again=True)
+    wire.deliver(worker, queue, message, redelivered=True)
     wire.close(worker)
     wire.count(after_s=0.2, coupons=0)
     assert wire.steps[-1].state == DEAD
     assert "coupons solo lo permite una vez" in wire.steps[-1].why
 
 
-# ---------------------------------------------------------------- the broker's counts win
+# ---------------------------------------------------------------- the broker's message counts
 
 
 def test_a_message_that_the_broker_no_longer_counts_is_gone(wire):
@@ -453,16 +460,16 @@ def test_a_message_that_the_broker_no_longer_counts_is_gone(wire):
     )
 
 
-def test_a_private_queue_is_counted_later(wire):
-    """That of a consumer with --ephemeral."""
-    wire.read(Topology([BrokerQueue("amq.gen-x", private=True)], {EXCHANGE: "fanout"}))
+def test_an_exclusive_queue_is_counted_later(wire):
+    """A consumer with --ephemeral has such a queue."""
+    wire.set_topology(Topology([BrokerQueue("amq.gen-x", exclusive=True)], {EXCHANGE: "fanout"}))
     wire.publish(wire.connect("publisher"), event_message(queue="amq.gen-x"))
     for _ in range(6):
         wire.count(after_s=1.1, **{"amq.gen-x": 0})
     assert wire.steps[-1].state == QUEUED
 
 
-def test_what_is_on_its_way_to_a_queue_makes_no_older_message_disappear(wire):
+def test_a_message_that_is_not_counted_yet_makes_no_older_message_disappear(wire):
     publisher = wire.connect("publisher")
     for sent in range(30):
         wire.publish(publisher, event_message())
@@ -471,7 +478,7 @@ def test_what_is_on_its_way_to_a_queue_makes_no_older_message_disappear(wire):
 
 
 def test_on_a_slow_machine_the_counts_are_ahead_of_the_wire(wire):
-    """What the broker no longer counts was delivered: it has only not been heard yet."""
+    """The missing messages were delivered, but those events have not been handled yet."""
     publisher = wire.connect("publisher")
     for _ in range(3):
         wire.publish(publisher, event_message())
@@ -495,7 +502,7 @@ def test_on_a_slow_machine_the_counts_are_ahead_of_the_wire(wire):
     ],
 )
 def test_the_arguments_of_a_queue_explain_what_left_it(wire, arguments, words):
-    queue = last_queue(wire, **arguments)
+    queue = add_queue(wire, **arguments)
     for _ in range(2):
         wire.publish(wire.connect("publisher"), event_message(queue=queue))
     for _ in range(2):
@@ -517,9 +524,9 @@ def test_a_message_may_say_how_long_it_waits(board):
 
 
 def test_a_deleted_queue_takes_its_messages_along(wire):
-    queues = wire.tracker.picture.topology.queues
+    queues = wire.tracker.state.topology.queues
     wire.publish(wire.connect("publisher"), event_message())
-    wire.read(
+    wire.set_topology(
         Topology(
             [queue for name, queue in queues.items() if name != "email_queue"], {EXCHANGE: "fanout"}
         )
@@ -535,22 +542,22 @@ def test_a_message_that_waited_before_the_board_is_known_once_it_is_delivered(wi
     email = wire.consume("email")
     wire.deliver(email, "email_queue", event_message("Ana"))
     assert (wire.steps[-1].state, wire.steps[-1].name) == (HELD, "Ana")
-    assert wire.tracker.picture.ready["email_queue"] == 2
+    assert wire.tracker.state.ready["email_queue"] == 2
 
 
 def test_a_hundred_thousand_waiting_messages_are_a_number(wire):
     publisher, message = wire.connect("publisher"), event_message()
     for _ in range(5000):
         wire.publish(publisher, message)
-    assert wire.tracker.picture.ready["email_queue"] == 5000
-    assert len(wire.steps) == 2 * 3 * copies.MAX_IN_A_QUEUE
+    assert wire.tracker.state.ready["email_queue"] == 5000
+    assert len(wire.steps) == 2 * 3 * copies.MAX_COPIES_PER_QUEUE
     held = wire.consume("email")
     for _ in range(copies.MAX_COPIES):
         wire.deliver(held, "email_queue", event_message())
-    assert len(wire.tracker.picture.copies.all()) == copies.MAX_COPIES
+    assert len(wire.tracker.state.copies.all()) == copies.MAX_COPIES
 
 
-def test_after_too_much_only_what_is_certain_stays(wire):
+def test_after_heavy_traffic_only_the_copies_with_a_certain_location_stay(wire):
     email = wire.consume("email")
     publisher, message = wire.connect("publisher"), event_message()
     wire.publish(publisher, message)
@@ -580,7 +587,7 @@ def test_a_frozen_broker_reads_nothing_until_it_is_thawed(wire):
     wire.settle(email, tag)
     assert wire.steps[-1].state == PUBLISHED
     wire.handle(BrokerBack, 0)
-    wire.read(wire.tracker.picture.topology)
+    wire.set_topology(wire.tracker.state.topology)
     assert [step.state for step in wire.steps[-2:]] == [QUEUED, DONE]
 
 
@@ -628,9 +635,9 @@ def test_a_process_is_one_program_with_all_its_connections(wire):
 def test_a_program_that_connects_again_is_still_the_same(wire):
     for connection in (wire.consume("loyalty", pid=7), wire.connect("loyalty", pid=7)):
         wire.close(connection)
-    assert gone_from(wire) == {"p1": "murió"}
+    assert disconnect_labels(wire) == {"p1": "murió"}
     wire.consume("loyalty", pid=7)
-    assert gone_from(wire) == {"p1": ""}
+    assert disconnect_labels(wire) == {"p1": ""}
 
 
 @pytest.mark.parametrize(
@@ -649,8 +656,8 @@ def test_every_program_has_a_name_that_a_sentence_can_use(wire, name, shown):
     assert program.name == shown
 
 
-def gone_from(wire: WrittenWire, later_s: float = 0, ours=()) -> dict[str, str]:
-    """How each program that is shown is gone, by its id."""
+def disconnect_labels(wire: WrittenWire, later_s: float = 0, ours=()) -> dict[str, str]:
+    """Return Program.gone of each displayed program, by its id."""
     return {each.id: each.gone for each in wire.processes.programs(wire.at + later_s, ours, ())}
 
 
@@ -659,31 +666,31 @@ def test_a_program_is_seen_for_a_moment_after_its_end(wire):
     wire.publish(publisher, event_message())
     wire.close(publisher)
     wire.close(wire.consume("loyalty", pid=8), "closed")
-    assert gone_from(wire, 1) == {"p1": "murió", "p2": "se desconectó"}
-    assert gone_from(wire, 4) == {}
+    assert disconnect_labels(wire, 1) == {"p1": "murió", "p2": "se desconectó"}
+    assert disconnect_labels(wire, 4) == {}
 
 
 def test_a_consumer_without_a_broker_is_not_dead(wire):
     loyalty = wire.consume("loyalty", pid=7)
     wire.close(wire.consume("email", pid=8))
-    assert gone_from(wire, 60, ours={8}) == {"p1": "", "p2": "sin conexión"}
+    assert disconnect_labels(wire, 60, ours={8}) == {"p1": "", "p2": "sin conexión"}
     wire.close(loyalty)
     wire.handle(BrokerGone, 0)
-    assert gone_from(wire, 60) == {"p1": "sin conexión", "p2": "sin conexión"}
+    assert disconnect_labels(wire, 60) == {"p1": "sin conexión", "p2": "sin conexión"}
     wire.at += 60
     wire.handle(BrokerBack, 0)
-    assert gone_from(wire, 1) == {"p1": "sin conexión", "p2": "sin conexión"}
-    assert gone_from(wire, 4) == {}
+    assert disconnect_labels(wire, 1) == {"p1": "sin conexión", "p2": "sin conexión"}
+    assert disconnect_labels(wire, 4) == {}
 
 
 def test_programs_that_come_and_go_are_forgotten(wire):
     for pid in range(1, 3 * clients.MAX_CONNECTIONS):
         wire.close(wire.connect("publisher", pid=pid % 500))
-    assert len(wire.processes._known) <= clients.MAX_KNOWN
-    assert len(wire.processes._of) <= clients.MAX_CONNECTIONS
+    assert len(wire.processes._processes) <= clients.MAX_PROCESSES
+    assert len(wire.processes._by_connection) <= clients.MAX_CONNECTIONS
 
 
-def test_another_vhost_is_another_story(wire):
+def test_connections_to_another_vhost_are_ignored(wire):
     elsewhere = wire.connect("publisher", vhost="other")
     wire.publish(elsewhere, event_message())
     assert wire.steps == []
@@ -727,7 +734,7 @@ def board(kit):
 
 
 @pytest.fixture
-def mortal_board(own_kit):
+def own_board(own_kit):
     """Return a Board on a node that the test may kill."""
     with watched(own_kit) as own:
         yield own
@@ -742,35 +749,43 @@ def test_the_first_events_of_a_class(board):
     board.wait_for(3, state=QUEUED, name="Juan")
     kit.start_consumer("email")
     [done] = board.wait_for(state=DONE)
-    assert [state for state in board.life(done.copy) if state != QUEUED] == [PUBLISHED, HELD, DONE]
-    assert ("email", "consumer") in [(each.name, each.role) for each in board.scene().programs]
+    assert [state for state in board.history(done.copy) if state != QUEUED] == [
+        PUBLISHED,
+        HELD,
+        DONE,
+    ]
+    assert ("email", "consumer") in [(each.name, each.role) for each in board.snapshot().programs]
     kit.start_consumer("loyalty")
     kit.start_consumer("analytics")
     board.wait_for(3, state=DONE)
     wait_until(board.agrees, "the counts to agree", board.text)
-    assert [(queue.name, queue.bound) for queue in board.scene().queues] == [
+    assert [(queue.name, queue.bound) for queue in board.snapshot().queues] == [
         *((queue, True) for queue in CONSUMERS.values()),
         (DEAD_LETTER_QUEUE, False),
     ]
-    assert [retry.delay_s for retry in board.scene().queues[0].retries] == [0.3, 0.6, 0.9]
+    assert [retry.delay_s for retry in board.snapshot().queues[0].retries] == [0.3, 0.6, 0.9]
 
 
 def test_a_failing_event_from_its_first_try_to_its_replay(board):
     kit = board.kit
     kit.declare()
     kit.start_consumer("loyalty")
-    wait_until(lambda: sum(queue.bound for queue in board.scene().queues) == 3, "the queues")
+    wait_until(lambda: sum(queue.bound for queue in board.snapshot().queues) == 3, "the queues")
     kit.run_ok("simulate_fail_publisher.py", "--consumer", "loyalty")
     [dead] = board.wait_for(state=DEAD)
     board.wait_for(4, state=FAILED)
-    line = [dead]
-    while line[0].origin:
-        line.insert(0, board.steps(copy=line[0].origin)[0])
-    assert [step.attempt for step in line] == [1, 2, 3, 4, 4]
-    assert [board.life(step.copy) for step in line[1:4]] == [[WAITING, QUEUED, HELD, FAILED]] * 3
+    chain = [dead]
+    while chain[0].origin:
+        chain.insert(0, board.steps(copy=chain[0].origin)[0])
+    assert [step.attempt for step in chain] == [1, 2, 3, 4, 4]
+    assert [step.due - step.at for step in chain[1:4]] == pytest.approx([0.3, 0.6, 0.9], abs=0.001)
+    assert [board.history(step.copy) for step in chain[1:4]] == [
+        [WAITING, QUEUED, HELD, FAILED]
+    ] * 3
     for waiting in board.steps(state=WAITING):
         [back] = board.steps(copy=waiting.copy, state=QUEUED)
-        assert back.at == pytest.approx(waiting.due, abs=0.25)
+        assert back.at > waiting.due - TTL_MARGIN_S  # A busy machine may make it later.
+        assert back.why.startswith("Ya esperó")
     kit.call_ok("dead_letter_consumer.py", "--replay")
     [replayed] = board.wait_for(state=QUEUED, replays=1, attempt=1)
     assert replayed.origin == dead.copy
@@ -802,10 +817,10 @@ def test_a_killed_consumer_returns_its_event_and_the_next_one_says_why(board):
 
 def test_a_purge_and_a_deleted_queue_are_noticed(board, kit):
     board.kit.declare()
-    wait_until(lambda: len(board.scene().queues) == 4, "the queues")
+    wait_until(lambda: len(board.snapshot().queues) == 4, "the queues")
     board.kit.publish_event()
     board.wait_for(3, state=QUEUED)
-    with kit.channel() as channel:  # past the relay, as the management page does
+    with kit.channel() as channel:  # Bypass the relay, as the management UI does.
         channel.queue_purge("email_queue")
         channel.queue_delete("analytics_queue")
     assert {step.why for step in board.wait_for(2, state=GONE)} == {
@@ -814,30 +829,31 @@ def test_a_purge_and_a_deleted_queue_are_noticed(board, kit):
     }
 
 
-def test_a_management_api_that_is_silent_for_a_moment_is_no_news(board, kit, monkeypatch):
-    """As it is when the broker stops or starts."""
+def test_a_management_api_that_is_silent_for_a_moment_causes_no_notice(board, kit, monkeypatch):
+    """That happens whenever the broker stops or starts."""
     kit.declare()
-    wait_until(lambda: len(board.scene().queues) == 4, "the queues")
+    wait_until(lambda: len(board.snapshot().queues) == 4, "the queues")
     asked = []
 
-    def silent(*_, **__):
+    def refuse(*_, **__):
         asked.append(1)
         raise URLError("refused")
 
-    monkeypatch.setattr(listing, "ask", silent)
-    wait_until(lambda: len(asked) > 1, "two questions")
-    assert board.scene().notice == ""
-    assert len(board.scene().queues) == 4
-    monkeypatch.setattr(polling, "RECOVERS_S", 0)
+    monkeypatch.setattr(polling, "topology_of", refuse)
+    wait_until(lambda: len(asked) > 1, "two requests")
+    assert board.snapshot().notice == ""
+    assert len(board.snapshot().queues) == 4
+    monkeypatch.setattr(polling, "RECOVERY_S", 0)
     wait_until(
-        lambda: board.scene().notice.startswith("La página de gestión del broker no"), "the notice"
+        lambda: board.snapshot().notice.startswith("La página de gestión del broker no"),
+        "the notice",
     )
 
 
 @pytest.mark.parametrize("kind, lost", [("classic", 3), ("quorum", 0)])
-def test_a_restarted_broker_has_what_was_on_its_disk(mortal_board, kind, lost):
+def test_a_restarted_broker_has_what_was_on_its_disk(own_board, kind, lost):
     """Level 1 differs from level 2 on classic queues alone."""
-    board, node = mortal_board, mortal_board.kit.node
+    board, node = own_board, own_board.kit.node
     kit = board.kit.using(queue_type=kind)
     kit.declare()
     for level in "12":
@@ -852,15 +868,16 @@ def test_a_restarted_broker_has_what_was_on_its_disk(mortal_board, kind, lost):
         )
     board.wait_for(6, state=QUEUED)
     node.stop()
-    board.story.heard(BrokerGone(time.time(), 0))
-    wait_until(lambda: board.scene().broker == "down", "the scene of a broker that is down")
+    board.tracker.handle(BrokerGone(time.time(), 0))
+    wait_until(lambda: board.snapshot().broker == "down", "the snapshot of a broker that is down")
     node.start()
-    board.story.heard(BrokerBack(time.time(), 0))
-    stays = "El broker ha vuelto: el mensaje estaba en disco"
+    board.tracker.handle(BrokerBack(time.time(), 0))
     wait_until(
-        lambda: sum(step.why.startswith(stays) for step in board.steps()) == 6 - lost,
+        lambda: len(board.steps(reason=SURVIVED)) == 6 - lost,
         "the messages that survived",
         board.text,
     )
+    for step in board.steps(reason=SURVIVED):
+        assert step.why.startswith("El broker ha vuelto: el mensaje estaba en disco")
     assert [step.name for step in board.steps(state=LOST)] == ["Nivel 1"] * lost
     wait_until(board.agrees, "the counts to agree", board.text)

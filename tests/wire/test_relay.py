@@ -1,4 +1,4 @@
-"""The board's relay changes, loses and holds up nothing, and reads what passes."""
+"""The board's relay forwards traffic without change, loss or delay, and decodes it."""
 
 import os
 import random
@@ -23,6 +23,7 @@ from pika import spec
 from pika.data import encode_table
 from pika.frame import Body, Header, Method, decode_frame
 
+from terminal.urls import BrokerUrl
 from tests.support.kit import Kit, succeeded
 from tests.support.nodes import relayed
 from tests.support.paths import ROOT
@@ -50,20 +51,21 @@ from tools.wire.events import (
 from tools.wire.relay import Relay
 
 MEGABYTE = 1024 * 1024
-QUIET_S = 0.3  # in which nothing may happen
+QUIET_S = 0.3  # How long a test waits to see that nothing happens.
 
 
-# ---------------------------------------------------------------- the bytes
+# ---------------------------------------------------------------- forwarding
 
 
 @dataclass
 class Cable:
-    """A relay between a program and a broker that are sockets of the test. Once `go` is cleared,
-    the board reads nothing more."""
+    """A relay between two plain sockets, which play the program and the broker.
+
+    While `reading` is cleared, the callback blocks, like a board that has fallen behind."""
 
     relay: Relay
-    moves: list
-    go: threading.Event
+    events: list
+    reading: threading.Event
     server: socket.socket
     port: int
 
@@ -76,25 +78,30 @@ class Cable:
 
 @pytest.fixture
 def cable(request):
-    """Its parameter, if it has one: the most connections."""
-    moves, go, handle = slow_board()
-    relay = Relay(handle, getattr(request, "param", relay_process.MAX_CONNECTIONS))
+    """Yield a Cable. The optional parameter is the connection limit."""
+    events, reading, on_event = event_recorder()
+    relay = Relay(on_event, getattr(request, "param", relay_process.MAX_CONNECTIONS))
     with socket.create_server(("127.0.0.1", 0)) as server:
         server.settimeout(10)
-        yield Cable(relay, moves, go, server, relay.listen(0, server.getsockname()))
+        yield Cable(relay, events, reading, server, relay.listen(0, server.getsockname()))
     relay.close()
 
 
-def slow_board():
-    """A list of moves, the event that lets them in, and what puts them there."""
-    moves: list = []
-    go = threading.Event()
-    go.set()
-    return moves, go, lambda move: (moves.append(move), go.wait(WAIT_S))
+def event_recorder():
+    """Return a list of events, the `reading` flag, and the callback that fills the list."""
+    events: list = []
+    reading = threading.Event()
+    reading.set()
+
+    def on_event(event) -> None:
+        events.append(event)
+        reading.wait(WAIT_S)
+
+    return events, reading, on_event
 
 
 def is_running(pid: int) -> bool:
-    """An ended process may stay as a zombie: process 1 of a container need not wait for it."""
+    """Return False for a zombie too: process 1 of a container may never reap it."""
     state = subprocess.run(["ps", "-o", "stat=", "-p", str(pid)], capture_output=True, text=True)
     return state.stdout.strip()[:1] not in ("", "Z")
 
@@ -123,8 +130,8 @@ def test_both_directions_arrive_unchanged_and_each_end_by_itself(cable):
     talk("program", program, up, 0)
     other.join()
     assert arrived == {"broker": up, "program": down}
-    wait_until(lambda: len(cable.moves) == 2, "the moves", lambda: str(cable.moves))
-    assert [type(move) for move in cable.moves] == [Unreadable, Closed]
+    wait_until(lambda: len(cable.events) == 2, "the events", lambda: str(cable.events))
+    assert [type(event) for event in cable.events] == [Unreadable, Closed]
 
 
 def test_after_the_end_of_a_program_the_broker_may_still_answer(cable):
@@ -139,10 +146,12 @@ def test_after_the_end_of_a_program_the_broker_may_still_answer(cable):
     wait_until(lambda: cable.relay.open_connections() == 0, "the end of the connection")
 
 
-@pytest.mark.skipif(sys.platform != "linux", reason="only Linux tells what the relay has taken")
+@pytest.mark.skipif(
+    sys.platform != "linux", reason="only Linux reports what the relay has received"
+)
 @pytest.mark.parametrize("reset", [False, True], ids=["closed", "reset"])
 def test_what_a_program_sent_before_it_was_gone_arrives(cable, reset):
-    """Also if the broker reads it much later, and the end was a RST."""
+    """This holds even if the broker reads much later, and the program ended with a reset."""
     import fcntl
     import termios
 
@@ -158,7 +167,7 @@ def test_what_a_program_sent_before_it_was_gone_arrives(cable, reset):
     assert read_all(broker, 0.001) == data
 
 
-def test_a_program_that_only_sends_hears_that_the_broker_is_gone(cable):
+def test_a_program_that_only_sends_gets_an_error_when_the_broker_is_gone(cable):
     program, broker = cable.connect()
     broker.close()
     program.settimeout(0.1)
@@ -180,7 +189,7 @@ def test_a_side_that_does_not_read_stops_the_other_and_not_the_rest(cable):
     with suppress(TimeoutError):
         while sent < 200 * MEGABYTE:
             sent += program.send(block)
-    assert sent < 100 * MEGABYTE  # what four sockets' buffers hold
+    assert sent < 100 * MEGABYTE  # Only the buffers of the four sockets fill up.
     second_program, second_broker = cable.connect()
     second_program.sendall(b"hello")
     assert second_broker.recv(5) == b"hello"
@@ -197,7 +206,7 @@ def test_a_cut_resets_both_sides_of_one_connection(cable):
     other_program.sendall(b"x")
     assert other_broker.recv(1) == b"x"
     assert cable.relay.open_connections() == 1
-    cable.relay.cut(1)  # again, and nothing happens
+    cable.relay.cut(1)  # A second cut has no effect.
 
 
 def test_a_connection_that_the_broker_refuses_is_closed_at_once(cable):
@@ -208,7 +217,7 @@ def test_a_connection_that_the_broker_refuses_is_closed_at_once(cable):
     assert cable.relay.open_connections() == 0
 
 
-def test_a_released_port_is_free_and_its_connections_go_on_to_where_they_were(cable):
+def test_a_released_port_is_free_and_its_connections_keep_their_target(cable):
     program, broker = cable.connect()
     cable.relay.release()
     with socket.create_server(("127.0.0.1", cable.port)):
@@ -218,7 +227,7 @@ def test_a_released_port_is_free_and_its_connections_go_on_to_where_they_were(ca
             cable.relay.listen(cable.port, cable.server.getsockname())
     assert cable.relay.listen(cable.port, cable.server.getsockname()) == cable.port
     with socket.create_server(("127.0.0.1", 0)) as other:
-        cable.relay.aim(("localhost", other.getsockname()[1]))
+        cable.relay.set_target(("localhost", other.getsockname()[1]))
         socket.create_connection(("127.0.0.1", cable.port)).close()
         other.settimeout(10)
         other.accept()[0].close()
@@ -229,7 +238,7 @@ def test_a_released_port_is_free_and_its_connections_go_on_to_where_they_were(ca
 def test_a_class_of_forty_with_three_consumers_each_passes(cable):
     """A consumer has two connections once an event has failed."""
     count = 40 * 3 * 2
-    assert relay_process.fitting(count) == count  # in this process, which has both ends
+    assert relay_process.reserve_connections(count) == count  # This process has both ends.
     ends = [cable.connect() for _ in range(count)]
     for program, broker in ends:
         program.sendall(b"x")
@@ -238,7 +247,7 @@ def test_a_class_of_forty_with_three_consumers_each_passes(cable):
 
 
 @pytest.mark.parametrize("cable", [3], indirect=True)
-def test_more_connections_than_fit_wait_for_a_place_and_a_sentence_says_so(cable):
+def test_more_connections_than_fit_wait_for_a_free_slot_and_a_sentence_says_so(cable):
     ends = [cable.connect() for _ in range(3)]
     late = socket.create_connection(("127.0.0.1", cable.port), 10)
     late.sendall(b"late")
@@ -255,33 +264,33 @@ def test_more_connections_than_fit_wait_for_a_place_and_a_sentence_says_so(cable
     assert cable.server.accept()[0].recv(4) == b"late"
 
 
-def test_copies_that_the_board_does_not_take_are_bounded_and_hold_nothing_up(cable):
+def test_the_backlog_of_a_slow_board_is_bounded_and_delays_no_traffic(cable):
     first, _ = cable.connect()
-    cable.go.clear()
+    cable.reading.clear()
     first.sendall(b"no AMQP")
-    wait_until(lambda: cable.moves, "the board to be busy")
+    wait_until(lambda: cable.events, "the board to be busy")
     program, broker = cable.connect()
     frame = Method(1, spec.Queue.Declare(queue="q", arguments={"long": "x" * 100_000})).marshal()
-    count = 4 * relay_process.TOO_MANY_COPIES // len(frame)
+    count = 4 * relay_process.MAX_BACKLOG_BYTES // len(frame)
     sender = threading.Thread(
         target=lambda: (
-            program.sendall(relay_process.GREETING + frame * count),
+            program.sendall(relay_process.PROTOCOL_HEADER + frame * count),
             program.shutdown(socket.SHUT_WR),
         )
     )
     sender.start()
-    assert len(read_all(broker)) == len(relay_process.GREETING) + len(frame) * count
+    assert len(read_all(broker)) == len(relay_process.PROTOCOL_HEADER) + len(frame) * count
     sender.join()
     if sys.platform == "linux":
         status = Path(f"/proc/{cable.relay.pid}/status").read_text(encoding="utf-8")
         assert (
             int(re.search(r"VmHWM:\s*(\d+) kB", status)[1]) * 1024
-            < 3 * relay_process.TOO_MANY_COPIES
+            < 3 * relay_process.MAX_BACKLOG_BYTES
         )
     broker.close()
-    cable.go.set()
-    wait_until(lambda: len(cable.moves) == 3, "the moves", lambda: str(cable.moves))
-    assert [type(move) for move in cable.moves] == [Unreadable, Unreadable, Closed]
+    cable.reading.set()
+    wait_until(lambda: len(cable.events) == 3, "the events", lambda: str(cable.events))
+    assert [type(event) for event in cable.events] == [Unreadable, Unreadable, Closed]
 
 
 BOARD = """
@@ -329,52 +338,52 @@ def test_when_the_board_is_killed_its_relay_serves_what_is_open_and_ends(name):
             wait_until(lambda: not is_running(pid), "the relay to end")
 
 
-# ---------------------------------------------------------------- what is read
+# ---------------------------------------------------------------- decoding
 
 
 @dataclass
-class Heard:
-    """A Kit behind a relay, and the moves that are told."""
+class Observed:
+    """A Kit behind a relay, and the events that the relay has emitted."""
 
     kit: Kit
-    moves: list
-    go: threading.Event
+    events: list
+    reading: threading.Event
 
-    def told(self, *kinds: type) -> list:
-        return [move for move in self.moves if isinstance(move, kinds)]
+    def of_type(self, *kinds: type) -> list:
+        return [event for event in self.events if isinstance(event, kinds)]
 
     def wait_for(self, kind: type, count: int = 1) -> list:
         wait_until(
-            lambda: len(self.told(kind)) >= count,
+            lambda: len(self.of_type(kind)) >= count,
             f"{count} × {kind.__name__}",
-            lambda: "\n".join(map(str, self.moves)),
+            lambda: "\n".join(map(str, self.events)),
         )
-        return self.told(kind)
+        return self.of_type(kind)
 
 
 @pytest.fixture
-def heard(kit, shared_node):
-    moves, go, handle = slow_board()
-    with relayed(shared_node, handle) as node:
-        url = kit.url.replace(f":{shared_node.port}/", f":{node.port}/")
+def observed(kit, shared_node):
+    events, reading, on_event = event_recorder()
+    with relayed(shared_node, on_event) as node:
+        url = BrokerUrl(kit.url).with_address("127.0.0.1", node.port)
         behind = kit.using(url=url, started=[], node=node)
-        yield Heard(behind, moves, go)
+        yield Observed(behind, events, reading)
         behind.close()
 
 
-def without_times(moves: list) -> list:
-    return [replace(move, at=0) for move in moves]
+def without_times(events: list) -> list:
+    return [replace(event, at=0) for event in events]
 
 
-def test_each_step_of_a_message_is_told_with_what_it_carries(heard):
+def test_each_step_of_a_message_is_an_event_with_all_its_fields(observed):
     headers = {
         "x-attempt": 2,
         "deep": {"list": [1, None, True, {"a": b"\xff"}]},
         "when": datetime(2026, 1, 2, tzinfo=timezone.utc),
         "price": Decimal("1.25"),
     }
-    vhost = heard.kit.url.rpartition("/")[2]
-    with heard.kit.channel() as channel:
+    vhost = BrokerUrl(observed.kit.url).vhost
+    with observed.kit.channel() as channel:
         channel.queue_declare("q", durable=True)
         channel.queue_declare("q", passive=True)
         channel.confirm_delivery()
@@ -392,10 +401,10 @@ def test_each_step_of_a_message_is_told_with_what_it_carries(heard):
         channel.basic_ack(arrived.get(timeout=WAIT_S)[1].delivery_tag)
         channel.basic_cancel(tag)
         channel.queue_delete("q")
-    heard.wait_for(Closed)
+    observed.wait_for(Closed)
     message = Message("m1", "", "q", headers, b"hola")
-    assert without_times(heard.moves) == [
-        Opened(0, 1, heard.told(Opened)[0].name, vhost, "guest"),
+    assert without_times(observed.events) == [
+        Opened(0, 1, observed.of_type(Opened)[0].name, vhost, "guest"),
         TopologyChanged(0, 1, vhost),
         Published(0, 1, 1, message, True, 1),
         Confirmed(0, 1, 1, (1,), True),
@@ -411,20 +420,18 @@ def test_each_step_of_a_message_is_told_with_what_it_carries(heard):
     ]
 
 
-class Raw:
-    """A program that sends and reads single methods, also those that pika never uses."""
+class RawClient:
+    """A client that sends and reads single methods, including those that pika never uses."""
 
     def __init__(self, url: str, mechanism: str = "PLAIN", response: bytes = b"\0guest\0guest"):
-        parts = pika.URLParameters(url)
-        self.socket = socket.create_connection((parts.host, parts.port), WAIT_S)
+        parts = BrokerUrl(url)
+        self.socket = socket.create_connection(parts.address, WAIT_S)
         self._received = b""
-        self.socket.sendall(relay_process.GREETING)
+        self.socket.sendall(relay_process.PROTOCOL_HEADER)
         self.read(spec.Connection.Start)
         self.send(0, spec.Connection.StartOk({"product": "raw"}, mechanism, response, "en_US"))
         self.read(spec.Connection.Tune)
-        self.send(
-            0, spec.Connection.TuneOk(2047, 131072, 0), spec.Connection.Open(parts.virtual_host)
-        )
+        self.send(0, spec.Connection.TuneOk(2047, 131072, 0), spec.Connection.Open(parts.vhost))
         self.read(spec.Connection.OpenOk)
         self.send(1, spec.Channel.Open())
         self.read(spec.Channel.OpenOk)
@@ -443,7 +450,7 @@ class Raw:
         )
 
     def read(self, kind: type):
-        """The next method of this kind; what comes before it is left out."""
+        """Return the next method of this kind, and skip the frames before it."""
         while True:
             size, frame = decode_frame(self._received)
             self._received = self._received[size:]
@@ -455,11 +462,13 @@ class Raw:
                 return frame.method
 
 
-def test_names_that_the_broker_chooses_and_requests_without_an_answer_are_read(heard):
+def test_names_that_the_broker_chooses_and_requests_without_an_answer_are_read(observed):
     login = {"LOGIN": "guest", "PASSWORD": "guest"}
     pieces: list[bytes] = []
     encode_table(pieces, login)
-    program = Raw(heard.kit.url, "AMQPLAIN", b"".join(pieces[1:]))  # without the table's size
+    program = RawClient(
+        observed.kit.url, "AMQPLAIN", b"".join(pieces[1:])
+    )  # without the table's size
     program.send(
         1,
         spec.Queue.Declare(exclusive=True),
@@ -469,89 +478,91 @@ def test_names_that_the_broker_chooses_and_requests_without_an_answer_are_read(h
     queue = program.read(spec.Queue.DeclareOk).queue
     tag = program.read(spec.Basic.ConsumeOk).consumer_tag
     program.publish(queue, *[b"%d" % number for number in range(4)])
-    heard.wait_for(Delivered, 4)
+    observed.wait_for(Delivered, 4)
     program.send(1, spec.Basic.Recover(requeue=True))
-    heard.wait_for(Delivered, 6)
+    observed.wait_for(Delivered, 6)
     program.socket.close()
-    heard.wait_for(Closed)
-    [opened] = heard.told(Opened)
+    observed.wait_for(Closed)
+    [opened] = observed.of_type(Opened)
     assert (opened.name, opened.user, opened.pid) == ("raw", "guest", 0)
-    assert [(move.tag, move.queue) for move in heard.told(Consuming)] == [
+    assert [(event.consumer_tag, event.queue) for event in observed.of_type(Consuming)] == [
         (tag, queue),
         ("mine", queue),
     ]
-    assert {move.queue for move in heard.told(Delivered)} == {queue}
-    held = {move.delivery_tag for move in heard.told(Delivered)[:4] if move.manual_ack}
-    [settled] = heard.told(Settled)
-    assert len(held) == 2 and set(settled.delivery_tags) == held and settled.requeue
+    assert {event.queue for event in observed.of_type(Delivered)} == {queue}
+    unacked = {event.delivery_tag for event in observed.of_type(Delivered)[:4] if event.manual_ack}
+    [settled] = observed.of_type(Settled)
+    assert len(unacked) == 2 and set(settled.delivery_tags) == unacked and settled.requeue
 
 
-def test_messages_that_no_queue_takes_come_back_and_a_large_one_is_cut_short(heard):
+def test_messages_that_no_queue_takes_come_back_and_a_large_one_is_cut_short(observed):
     body = random.Random(4).randbytes(MEGABYTE)
-    with heard.kit.channel() as channel:
+    with observed.kit.channel() as channel:
         with pytest.raises(sync_channel.Returned):
             channel.basic_publish("", "nowhere", body, mandatory=True)
         channel.queue_declare("q", exclusive=True)
         channel.basic_publish("", "q", body)
         assert channel.basic_get("q", auto_ack=True)[2] == body
-    heard.wait_for(Closed)
-    [returned], [delivered] = heard.told(Returned), heard.told(Delivered)
+    observed.wait_for(Closed)
+    [returned], [delivered] = observed.of_type(Returned), observed.of_type(Delivered)
     assert (returned.reason, returned.message.routing_key) == ("NO_ROUTE", "nowhere")
-    assert returned.message.body == delivered.message.body == body[: relay_process.BODY_BYTES]
+    assert returned.message.body == delivered.message.body == body[: relay_process.MAX_BODY_BYTES]
     assert returned.message.id == delivered.message.id != "" and not delivered.manual_ack
 
 
-def test_after_a_broken_frame_a_connection_is_passed_on_unread(heard):
-    program = Raw(heard.kit.url)
+def test_after_a_broken_frame_a_connection_is_passed_on_unread(observed):
+    program = RawClient(observed.kit.url)
     program.publish("q", b"read")
-    heard.wait_for(Published)
+    observed.wait_for(Published)
     program.socket.sendall(b"\x01\x00\x01\x00\x00\x00\x04no frame at all")
     assert program.read(spec.Connection.Close).reply_code in (501, 505)
     program.socket.close()
-    heard.wait_for(Closed)
-    assert [type(move) for move in heard.moves] == [Opened, Published, Unreadable, Closed]
+    observed.wait_for(Closed)
+    assert [type(event) for event in observed.events] == [Opened, Published, Unreadable, Closed]
 
 
-def test_it_is_told_how_a_connection_ended(heard):
-    heard.kit.channel().close()
-    killed = Raw(heard.kit.url)
+def test_the_closed_event_says_how_the_connection_ended(observed):
+    observed.kit.channel().close()
+    killed = RawClient(observed.kit.url)
     killed.socket.close()
-    cut = Raw(heard.kit.url)
-    heard.wait_for(Opened, 3)
-    heard.kit.node.relay.cut(3)
-    refused = Raw(heard.kit.url)
+    cut = RawClient(observed.kit.url)
+    observed.wait_for(Opened, 3)
+    observed.kit.node.relay.cut(3)
+    refused = RawClient(observed.kit.url)
     refused.send(1, spec.Channel.Open())  # twice: the broker ends the connection
     refused.read(spec.Connection.Close)
-    heard.wait_for(Closed, 4)
-    assert {move.connection: move.how for move in heard.told(Closed)} == {
+    observed.wait_for(Closed, 4)
+    assert {event.connection: event.cause for event in observed.of_type(Closed)} == {
         1: "closed",
-        2: "",
+        2: "killed",
         3: "cut",
         4: "cut",
     }
     cut.socket.close()
 
 
-def test_when_a_channel_closes_or_a_queue_is_deleted_it_is_told(heard):
-    with heard.kit.channel() as channel:
+def test_a_closed_channel_and_a_deleted_queue_are_reported(observed):
+    with observed.kit.channel() as channel:
         channel.queue_declare("q", durable=True)
         tag = channel.basic_consume("q", lambda *event: None)
-        with heard.kit.channel() as other:
+        with observed.kit.channel() as other:
             other.queue_delete("q")
-        heard.wait_for(Cancelled)
+        observed.wait_for(Cancelled)
         with pytest.raises(pika.exceptions.ChannelClosedByBroker):
             channel.queue_declare("q", passive=True)
-    heard.wait_for(Closed, 2)
-    assert [(move.connection, move.tag) for move in heard.told(Cancelled)] == [(1, tag)]
-    assert Counter(move.connection for move in heard.told(ChannelClosed)) == {1: 1, 2: 1}
+    observed.wait_for(Closed, 2)
+    assert [(event.connection, event.consumer_tag) for event in observed.of_type(Cancelled)] == [
+        (1, tag)
+    ]
+    assert Counter(event.connection for event in observed.of_type(ChannelClosed)) == {1: 1, 2: 1}
 
 
-def test_the_scripts_of_the_kit_are_told_by_name_and_process(heard):
-    """Whatever they do with an event, each delivery gets one answer."""
-    heard.kit = heard.kit.using(delays="0.1")
-    consumer = heard.kit.start_consumer("loyalty")
+def test_the_scripts_of_the_kit_are_identified_by_name_and_process(observed):
+    """Each delivery is settled once, and each publish is confirmed once."""
+    observed.kit = observed.kit.using(delays="0.1")
+    consumer = observed.kit.start_consumer("loyalty")
     succeeded(
-        heard.kit.run(
+        observed.kit.run(
             "simulate_fail_publisher.py",
             "--mode",
             "transient",
@@ -561,37 +572,38 @@ def test_the_scripts_of_the_kit_are_told_by_name_and_process(heard):
             "5",
         )
     )
-    wait_until(lambda: heard.kit.depth("dead_letter_queue") == 5, "5 dead letters")
+    wait_until(lambda: observed.kit.depth("dead_letter_queue") == 5, "5 dead letters")
     assert consumer.interrupt() == 0
-    heard.wait_for(Closed, len(heard.told(Opened)))
+    observed.wait_for(Closed, len(observed.of_type(Opened)))
     assert ("loyalty_consumer_simple.py", consumer.process.pid) in {
-        (move.name, move.pid) for move in heard.told(Opened)
+        (event.name, event.pid) for event in observed.of_type(Opened)
     }
     delivered = [
-        (move.connection, move.channel, move.delivery_tag) for move in heard.told(Delivered)
+        (event.connection, event.channel, event.delivery_tag)
+        for event in observed.of_type(Delivered)
     ]
     settled = [
-        (move.connection, move.channel, number)
-        for move in heard.told(Settled)
-        for number in move.delivery_tags
+        (event.connection, event.channel, tag)
+        for event in observed.of_type(Settled)
+        for tag in event.delivery_tags
     ]
     assert len(delivered) >= 10 and sorted(delivered) == sorted(settled)
-    answered = [
-        (move.connection, move.channel, number)
-        for move in heard.told(Confirmed)
-        for number in move.delivery_tags
+    confirmed = [
+        (event.connection, event.channel, tag)
+        for event in observed.of_type(Confirmed)
+        for tag in event.delivery_tags
     ]
-    assert sorted(answered) == sorted(
-        (move.connection, move.channel, move.delivery_tag)
-        for move in heard.told(Published)
-        if move.delivery_tag
+    assert sorted(confirmed) == sorted(
+        (event.connection, event.channel, event.delivery_tag)
+        for event in observed.of_type(Published)
+        if event.delivery_tag
     )
 
 
-def test_what_is_too_much_to_be_read_is_counted_and_then_read_again(heard):
-    """Each message is told or counted, and so is its ack."""
+def test_heavy_traffic_is_only_counted_and_decoding_resumes_afterwards(observed):
+    """Each message either has an event or is counted, and the same holds for its ack."""
     count, body = 5000, bytes(2000)
-    program = Raw(heard.kit.url)
+    program = RawClient(observed.kit.url)
     program.send(
         1,
         spec.Queue.Declare(queue="q", exclusive=True),
@@ -599,33 +611,35 @@ def test_what_is_too_much_to_be_read_is_counted_and_then_read_again(heard):
         spec.Basic.Consume(queue="q"),
     )
     program.read(spec.Basic.ConsumeOk)
-    heard.wait_for(Consuming)
-    heard.go.clear()
+    observed.wait_for(Consuming)
+    observed.reading.clear()
     sender = threading.Thread(target=lambda: program.publish("q", *[body] * count))
     sender.start()
     for number in range(count):
         assert program.read(spec.Basic.Deliver).delivery_tag == number + 1
     sender.join()
-    heard.go.set()
+    observed.reading.set()
     program.send(1, spec.Basic.Ack(count, multiple=True))
 
-    def read_again() -> bool:
+    def is_decoding_again() -> bool:
         nonlocal count
         program.publish("q", b"again")
         count += 1
-        return any(move.message.body == b"again" for move in heard.told(Delivered))
+        return any(event.message.body == b"again" for event in observed.of_type(Delivered))
 
     def counted(name: str) -> int:
-        return sum(getattr(move, name) for move in heard.told(Counted))
+        return sum(getattr(event, name) for event in observed.of_type(Counted))
 
-    def numbers(kind: type) -> list[int]:
-        return sorted(number for move in heard.told(kind) for number in move.delivery_tags)
+    def tags(kind: type) -> list[int]:
+        return sorted(tag for event in observed.of_type(kind) for tag in event.delivery_tags)
 
-    wait_until(read_again, "messages to be read again")
-    wait_until(lambda: len(heard.told(Delivered)) + counted("delivered") == count, "all of them")
+    wait_until(is_decoding_again, "messages to be read again")
+    wait_until(
+        lambda: len(observed.of_type(Delivered)) + counted("delivered") == count, "all of them"
+    )
     program.send(1, spec.Basic.Ack(0, multiple=True))
-    wait_until(lambda: len(numbers(Settled)) + counted("settled") == count, "all acks")
+    wait_until(lambda: len(tags(Settled)) + counted("settled") == count, "all acks")
     assert counted("delivered") > 0
-    assert len(heard.told(Published)) + counted("published") == count
-    assert numbers(Settled) == [move.delivery_tag for move in heard.told(Delivered)]
-    assert numbers(Confirmed) == [move.delivery_tag for move in heard.told(Published)]
+    assert len(observed.of_type(Published)) + counted("published") == count
+    assert tags(Settled) == [event.delivery_tag for event in observed.of_type(Delivered)]
+    assert tags(Confirmed) == [event.delivery_tag for event in observed.of_type(Published)]

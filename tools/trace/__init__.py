@@ -1,10 +1,21 @@
-"""What the moves of tools/wire/ mean: where each copy of a message is, and why, in words.
+"""Work out where each message is, and why, from the events of tools/wire/.
 
-    moves ------- narrator.py --- processes.py    who is connected
-                              --- publishing.py   from a program to the queues
-                              --- deliveries.py   from a queue to a program, and its answer
-    readings.py --            --- counting.py     what the broker does by itself
+A message has one copy in each queue that it was routed to. The tracker follows these copies, and
+emits a log of steps and snapshots for the board's page. It does not guess: when the broker has not
+shown what happened to a copy, the step says that this is unknown.
 
-They change picture.py, which tells each change as a step (entries.py) with one of sentences.py.
-live.py does that for a broker that runs. What the broker has not shown is told as not known.
+tracker.py      Tracker, the entry point: passes each event to one of the next four modules
+  clients.py      connections, and the processes that own them
+  publishing.py   publishes, returns and publisher confirms
+  deliveries.py   deliveries and acknowledgements
+  inference.py    what the broker does by itself, inferred from its message counts
+state.py        the current state, which those modules change; emits the log entries
+copies.py       the copies, indexed by message, queue and delivery
+topology.py     exchanges, queues and bindings; predicts how a message is routed
+messages.py     reads the event and the failure headers of a message
+entries.py      the log entries: Step and Snapshot
+sentences.py    the Spanish text of the entries
+live.py         runs a Tracker against a live broker
+  polling.py      polls the broker for its topology and its message counts
+  listing.py      reads the topology from the management API
 """

@@ -1,4 +1,4 @@
-"""The copies that the board knows: where each of them is."""
+"""The copies of messages that the tracker follows."""
 
 from collections import Counter
 from collections.abc import Hashable
@@ -9,167 +9,176 @@ from tools.trace.clients import Process
 from tools.trace.entries import Step
 from tools.trace.messages import Subject
 
-# What is remembered. Of the other messages only the queue's number tells; one that is delivered is
-# known from then on.
+# Messages beyond these limits appear only in their queue's count. Such a message gets a copy when
+# it is delivered, if there is capacity by then.
 MAX_COPIES = 3000
-MAX_IN_A_QUEUE = 300
-REMEMBERED = 5000  # ids of messages that came by
+MAX_COPIES_PER_QUEUE = 300
+MAX_RECENT_KEYS = 5000
 
-Delivery = tuple[int, int, int]  # connection, channel, delivery tag
+DeliveryKey = tuple[int, int, int]  # connection, channel, delivery tag
 
 
 @dataclass(eq=False, slots=True)
 class Copy:
-    """A copy of a message.
+    """One copy of a message. The broker makes one for each queue that it routes the message to.
 
-    queue: where it is, or from where its consumer has it; "" on its way there. since: when it came
-    to its place. let_go: how the consumer lost it without an ack (sentences.LET_GO). Empty once the
-    broker shows it in its queue again."""
+    A copy is "released" when its consumer has requeued it, or has lost the channel without an ack.
+    It stays with that consumer until the broker shows that it is back in its queue."""
 
     id: str
     subject: Subject
     routing_key: str
     persistent: bool
-    expires_s: float = 0.0  # of Message
-    size: int = 0  # of Message
-    met_limit: str = ""  # its queue seemed full when it came: BrokerQueue.exceeded()
-    why_there: str = ""  # what is said when it enters its first queue
-    confirmed: bool = False  # by the broker, to its publisher
+    expires_s: float = 0.0  # Message.expires_s
+    size: int = 0  # Message.size
+    confirmed: bool = False  # The broker confirmed it to the publisher.
     attempt: int = 1
     replays: int = 0
-    state: str = ""
-    place: str = ""
-    queue: str = ""
-    since: float = 0.0
-    due: float = 0.0
-    again: bool = False
-    origin: str = ""  # the id of the copy that failed, or of the dead letter
-    delivery: Delivery | None = None
-    holder: Process | None = None  # the last one
-    let_go: str = ""
-    why_again: str = ""  # how it was let go the last time
-    failures: int = 0  # deliveries that the broker counts against the queue's limit
-    end: tuple[str, str] | None = None  # what its ack means, if the work was not done
+    origin: str = ""  # Id of the failed copy or dead letter that it was made from.
+
+    state: str = ""  # Step.state
+    location: str = ""  # Step.place
+    since: float = 0.0  # When it arrived at its location, or was released.
+    queue: str = ""  # The queue that it is in or was delivered from; "" until it is routed.
+    due: float = 0.0  # Step.due
+    exceeded_limit: str = ""  # The length limit that its queue seemed to exceed when it arrived.
+    arrival_sentence: str = ""  # The sentence for the step in which it enters its first queue.
+
+    delivery: DeliveryKey | None = None  # Set while a consumer holds it.
+    holder: Process | None = None  # The consumer that holds it, or held it last.
+    redelivered: bool = False
+    release_cause: str = ""  # A key of sentences.RELEASE_CAUSES while it is released, or else "".
+    last_release_cause: str = ""  # The cause of the last release, kept after the requeue.
+    failures: int = 0  # Deliveries that the broker counts against the queue's delivery limit.
+    # The state and the sentence for its ack, if that ack will not mean that the work is done.
+    ack_outcome: tuple[str, str] | None = None
+
+    let_go = property(lambda self: self.release_cause)  # TEMPORARY ALIAS
+
+    @property
+    def holder_name(self) -> str:
+        return self.holder.name if self.holder else ""
+
+    def to_step(self, n: int, why: str, at: float, reason: str) -> Step:
+        """Return the log entry number `n`, with the copy's current state."""
+        return Step(
+            n=n,
+            at=at,
+            copy=self.id,
+            message=self.subject.id,
+            short=self.subject.short,
+            name=self.subject.name,
+            state=self.state,
+            place=self.location,
+            why=why,
+            again=self.redelivered,
+            due=self.due,
+            attempt=self.attempt,
+            replays=self.replays,
+            origin=self.origin,
+            reason=reason,
+        )
 
 
-def step_of(copy: Copy, n: int, why: str, at: float, reason: str) -> Step:
-    """n: the number of the entry."""
-    subject = copy.subject
-    return Step(
-        n,
-        at,
-        copy.id,
-        subject.id,
-        subject.short,
-        subject.name,
-        copy.state,
-        copy.place,
-        why,
-        copy.again,
-        copy.due,
-        copy.attempt,
-        copy.replays,
-        copy.origin,
-        reason=reason,
-    )
-
-
-class Recent:
-    """The last REMEMBERED things, of any kind."""
+class RecentKeys:
+    """Detects duplicates among the last MAX_RECENT_KEYS keys."""
 
     def __init__(self) -> None:
-        self._things: dict[Hashable, None] = {}
+        self._keys: dict[Hashable, None] = {}  # An ordered set.
 
-    def has(self, thing: Hashable) -> bool:
-        """Whether it was here before; it is from now on."""
-        if thing in self._things:
+    def check_and_add(self, key: Hashable) -> bool:
+        """Remember the key, and return whether it was known already."""
+        if key in self._keys:
             return True
-        self._things[thing] = None
-        if len(self._things) > REMEMBERED:
-            del self._things[next(iter(self._things))]
+        self._keys[key] = None
+        if len(self._keys) > MAX_RECENT_KEYS:
+            oldest = next(iter(self._keys))
+            del self._keys[oldest]
         return False
 
 
 class Copies:
-    """All of them, found by message, by queue and by delivery."""
+    """All tracked copies, indexed by message, by queue and by delivery."""
 
     def __init__(self) -> None:
         self._numbers = count(1)
+        # The dictionaries whose values are None serve as ordered sets.
         self._all: dict[Copy, None] = {}
-        self._of_message: dict[str, list[Copy]] = {}
-        self._waiting: dict[str, dict[Copy, None]] = {}  # by queue, the first in front
-        self._held: dict[Delivery, Copy] = {}
-        self.held_from = Counter[str]()  # by queue
+        self._by_message: dict[str, list[Copy]] = {}
+        self._by_queue: dict[str, dict[Copy, None]] = {}  # Ready copies, oldest first.
+        self._by_delivery: dict[DeliveryKey, Copy] = {}
+        self.unacked = Counter[str]()  # By queue.
 
     @property
     def is_full(self) -> bool:
         return len(self._all) >= MAX_COPIES
 
-    def has_room(self, queue: str) -> bool:
-        return not self.is_full and len(self._waiting.get(queue, ())) < MAX_IN_A_QUEUE
+    def has_capacity(self, queue: str) -> bool:
+        """Return whether one more copy can be tracked in this queue."""
+        return not self.is_full and len(self._by_queue.get(queue, ())) < MAX_COPIES_PER_QUEUE
 
-    def new(self, subject: Subject, routing_key: str, persistent: bool) -> Copy:
+    def create(self, subject: Subject, routing_key: str, persistent: bool) -> Copy:
         copy = Copy(f"c{next(self._numbers)}", subject, routing_key, persistent)
         self._all[copy] = None
-        self._of_message.setdefault(subject.id, []).append(copy)
+        self._by_message.setdefault(subject.id, []).append(copy)
         return copy
 
-    def put_into(self, copy: Copy, queue: str) -> None:
-        self.take_from_place(copy)
+    def enqueue(self, copy: Copy, queue: str) -> None:
+        self.detach(copy)
         copy.queue = queue
-        self._waiting.setdefault(queue, {})[copy] = None
+        self._by_queue.setdefault(queue, {})[copy] = None
 
-    def hand_over(self, copy: Copy, delivery: Delivery) -> None:
-        """To a consumer of its queue."""
-        self.take_from_place(copy)
+    def deliver(self, copy: Copy, delivery: DeliveryKey) -> None:
+        self.detach(copy)
         copy.delivery = delivery
-        self._held[delivery] = copy
-        self.held_from[copy.queue] += 1
+        self._by_delivery[delivery] = copy
+        self.unacked[copy.queue] += 1
 
-    def forget(self, copy: Copy) -> None:
-        self.take_from_place(copy)
+    def remove(self, copy: Copy) -> None:
+        self.detach(copy)
         self._all.pop(copy, None)
-        others = self._of_message.get(copy.subject.id, [])
-        if copy in others:
-            others.remove(copy)
-        if not others:
-            self._of_message.pop(copy.subject.id, None)
+        siblings = self._by_message.get(copy.subject.id, [])
+        if copy in siblings:
+            siblings.remove(copy)
+        if not siblings:
+            self._by_message.pop(copy.subject.id, None)
 
-    def take_from_place(self, copy: Copy) -> None:
+    def detach(self, copy: Copy) -> None:
+        """Take the copy out of its queue or away from its consumer, but keep tracking it."""
         if copy.delivery:
-            del self._held[copy.delivery]
-            self.held_from[copy.queue] -= 1
+            del self._by_delivery[copy.delivery]
+            self.unacked[copy.queue] -= 1
             copy.delivery = None
-        waiting = self._waiting.get(copy.queue, {})
-        waiting.pop(copy, None)
-        if not waiting:
-            self._waiting.pop(copy.queue, None)
+        ready = self._by_queue.get(copy.queue, {})
+        ready.pop(copy, None)
+        if not ready:
+            self._by_queue.pop(copy.queue, None)
 
-    # ------------------------------------------------------------ finding them
+    # ------------------------------------------------------------ lookups
 
-    def of_message(self, message: str) -> list[Copy]:
-        return list(self._of_message.get(message, ()))
+    def of_message(self, message_id: str) -> list[Copy]:
+        return list(self._by_message.get(message_id, ()))
 
-    def waiting_in(self, queue: str) -> list[Copy]:
-        """The first in front."""
-        return list(self._waiting.get(queue, ()))
+    def ready_in(self, queue: str) -> list[Copy]:
+        """Return the copies that are ready in a queue, oldest first."""
+        return list(self._by_queue.get(queue, ()))
 
     def queues(self) -> list[str]:
-        """Those where copies wait."""
-        return list(self._waiting)
+        """Return the queues in which some copy is ready."""
+        return list(self._by_queue)
 
-    def let_go(self) -> list[Copy]:
-        return [copy for copy in self._held.values() if copy.let_go]
+    def released(self) -> list[Copy]:
+        return [copy for copy in self._by_delivery.values() if copy.release_cause]
 
-    def held(self, delivery: Delivery) -> Copy | None:
-        return self._held.get(delivery)
+    def of_delivery(self, delivery: DeliveryKey) -> Copy | None:
+        return self._by_delivery.get(delivery)
 
-    def held_on(self, connection: int, channel: int | None = None) -> list[Copy]:
-        """Of one channel or all."""
+    def unacked_on(self, connection: int, channel: int | None = None) -> list[Copy]:
+        """Return the unacknowledged copies of one channel, or by default of all channels."""
         return [
             copy
-            for delivery, copy in self._held.items()
-            if delivery[0] == connection and channel in (None, delivery[1])
+            for (on_connection, on_channel, _), copy in self._by_delivery.items()
+            if on_connection == connection and channel in (None, on_channel)
         ]
 
     def all(self) -> list[Copy]:

@@ -1,119 +1,132 @@
-"""Deliveries: from a queue to a program, and what the program answers."""
+"""Track deliveries, and the acknowledgements and rejections that settle them."""
 
 from common.retry import attempt_of, replays_of
 from tools.trace import sentences
 from tools.trace.clients import Process
-from tools.trace.copies import Copy, Recent
+from tools.trace.copies import Copy, RecentKeys
 from tools.trace.entries import DONE, GONE
-from tools.trace.inference import Counting
-from tools.trace.state import Picture
+from tools.trace.inference import Inference
+from tools.trace.state import State
 from tools.trace.topology import REPLY_TO
 from tools.wire.events import Delivered, Settled
 
 
 class Deliveries:
-    def __init__(self, picture: Picture, counting: Counting) -> None:
-        self._picture, self._counting = picture, counting
-        self._done = Recent()  # (queue, message) that had an ack
+    """Handles the Delivered and Settled events."""
 
-    def delivered(self, move: Delivered) -> None:
-        picture, queue, headers = self._picture, move.queue, move.message.headers
-        process = picture.processes.of(move.connection)
-        picture.processes.receives(process, queue)
-        is_stream = picture.topology.is_stream(queue)  # it keeps what it delivers
-        copy = None if is_stream else self._known(move)
-        if copy:
-            if copy.let_go:
-                self._counting.comes_back(copy, move.at)
-            if copy.queue != queue:
-                self._counting.has_moved(copy, queue, move.at)
-        else:  # it was there before the board, or beyond what is remembered
-            picture.ready[queue] -= not is_stream
-            if picture.copies.is_full:
-                return
-            copy = picture.copies.new(
-                picture.subjects.of(move.message), move.message.routing_key, persistent=True
-            )
-            copy.queue = queue
-        copy.attempt, copy.replays = attempt_of(headers), replays_of(headers)
-        # A dead letter that comes again was only looked at.
-        copy.again = move.redelivered and not picture.topology.holds_dead_letters(queue)
-        failures = headers.get("x-delivery-count")  # of quorum queues
+    def __init__(self, state: State, inference: Inference) -> None:
+        self._state = state
+        self._inference = inference
+        self._acked = RecentKeys()  # (queue, event id)
+
+    def delivered(self, event: Delivered) -> None:
+        state, queue, headers = self._state, event.queue, event.message.headers
+        process = state.processes.of(event.connection)
+        state.processes.mark_consumer(process, queue)
+        copy = self._take_copy(event)
+        if not copy:
+            return
+        copy.attempt = attempt_of(headers)
+        copy.replays = replays_of(headers)
+        # A redelivered dead letter was only viewed before, so it is not marked as redelivered.
+        copy.redelivered = event.redelivered and not state.topology.is_dead_letter_queue(queue)
+        failures = headers.get("x-delivery-count")  # Only quorum queues set this header.
         copy.failures = failures if isinstance(failures, int) else 0
-        if move.manual_ack:
-            picture.hand_over(
-                copy,
-                process,
-                (move.connection, move.channel, move.delivery_tag),
-                self._why_held(copy, process),
-                move.at,
-            )
+        if event.manual_ack:
+            delivery = event.connection, event.channel, event.delivery_tag
+            state.deliver(copy, process, delivery, self._delivery_sentence(copy, process), event.at)
         elif queue == REPLY_TO:
-            picture.leave(copy, DONE, sentences.replied(process.name), move.at)
+            state.finish(copy, DONE, sentences.replied(process.name), event.at)
         else:
-            picture.leave(copy, DONE, sentences.held_without_acks(process.name), move.at)
+            state.finish(copy, DONE, sentences.auto_acked(process.name), event.at)
 
-    def _known(self, move: Delivered) -> Copy | None:
-        """The copy that this must be: one that waits in the queue, or that the broker has moved
-        there since."""
-        picture, headers = self._picture, move.message.headers
+    def _take_copy(self, event: Delivered) -> Copy | None:
+        """Return the copy that was delivered, or None if no more copies can be tracked."""
+        state, queue, message = self._state, event.queue, event.message
+        # A stream keeps the messages that it delivers, so each delivery is a new copy.
+        if not state.topology.is_stream(queue):
+            if copy := self._find_copy(event):
+                # The delivery proves that the broker has requeued or dead-lettered the copy.
+                if copy.release_cause:
+                    self._inference.requeue(copy, event.at)
+                if copy.queue != queue:
+                    self._inference.dead_lettered_to(copy, queue, event.at)
+                return copy
+            # The message is older than the tracker, or arrived when no more copies were tracked.
+            state.ready[queue] -= 1
+        if state.copies.is_full:
+            return None
+        copy = state.copies.create(state.subjects.of(message), message.routing_key, persistent=True)
+        copy.queue = queue
+        return copy
+
+    def _find_copy(self, event: Delivered) -> Copy | None:
+        """Return the best match among the copies that are in the queue or may have reached it."""
+        state, headers = self._state, event.message.headers
         attempt, replays = attempt_of(headers), replays_of(headers)
-        found = [
-            copy
-            for copy in picture.copies.of_message(picture.subjects.of(move.message).id)
-            if (not copy.delivery or copy.let_go)
-            and move.queue in (copy.queue, picture.topology.after(copy.queue, copy.routing_key))
-        ]
-        return max(
-            found,
-            default=None,
-            key=lambda copy: (
-                copy.queue == move.queue,
-                (copy.attempt, copy.replays) == (attempt, replays),
-                bool(copy.again or copy.let_go) == move.redelivered,
-            ),
-        )
 
-    def _why_held(self, copy: Copy, process: Process) -> str:
-        if self._picture.topology.holds_dead_letters(copy.queue):
+        def is_candidate(copy: Copy) -> bool:
+            if copy.delivery and not copy.release_cause:
+                return False  # Another consumer holds it.
+            target = state.topology.dead_letter_target(copy.queue, copy.routing_key)
+            return event.queue in (copy.queue, target)
+
+        def similarity(copy: Copy) -> tuple[bool, bool, bool]:
+            return (
+                copy.queue == event.queue,
+                (copy.attempt, copy.replays) == (attempt, replays),
+                bool(copy.redelivered or copy.release_cause) == event.redelivered,
+            )
+
+        copies = state.copies.of_message(state.subjects.of(event.message).id)
+        return max(filter(is_candidate, copies), key=similarity, default=None)
+
+    def _delivery_sentence(self, copy: Copy, process: Process) -> str:
+        if self._state.topology.is_dead_letter_queue(copy.queue):
             return sentences.looked_at(process.name)
-        if copy.again:
-            before = copy.holder.name if copy.holder else ""
-            return sentences.held_again(
-                process.name, copy.why_again, before, is_same=copy.holder is process
+        if copy.redelivered:
+            return sentences.redelivered(
+                process.name,
+                copy.last_release_cause,
+                copy.holder_name,
+                is_same_process=copy.holder is process,
             )
         return sentences.held(process.name, copy.queue, copy.attempt)
 
-    def settled(self, move: Settled) -> None:
-        process = self._picture.processes.of(move.connection)
-        for number in move.delivery_tags:
-            copy = self._picture.copies.held((move.connection, move.channel, number))
+    def settled(self, event: Settled) -> None:
+        state = self._state
+        process = state.processes.of(event.connection)
+        for delivery_tag in event.delivery_tags:
+            copy = state.copies.of_delivery((event.connection, event.channel, delivery_tag))
             if not copy:
                 continue
-            if move.verb == "ack":
-                self._picture.leave(copy, *self._meaning_of_ack(copy, process), move.at)
-            elif move.requeue:
-                stops = (move.connection, move.channel) in self._picture.processes.stopping
-                self._counting.let_go([copy], "stops" if stops else move.verb, move.at)
+            if event.verb == "ack":
+                final_state, why = self._ack_outcome(copy, process)
+                state.finish(copy, final_state, why, event.at)
+            elif not event.requeue:
+                self._reject(copy, process, event.at)
+            elif (event.connection, event.channel) in state.processes.cancelled_channels:
+                self._inference.release([copy], "cancelled", event.at)
             else:
-                self._reject(copy, process, move.at)
+                self._inference.release([copy], event.verb, event.at)
 
-    def _meaning_of_ack(self, copy: Copy, process: Process) -> tuple[str, str]:
-        """Its state and why."""
-        if copy.end:
-            return copy.end
-        if self._picture.topology.is_stream(copy.queue):
+    def _ack_outcome(self, copy: Copy, process: Process) -> tuple[str, str]:
+        """Return the final state and the sentence for an acknowledged copy."""
+        if copy.ack_outcome:
+            return copy.ack_outcome
+        if self._state.topology.is_stream(copy.queue):
             return DONE, sentences.done_in_stream(process.name, copy.queue)
-        if self._picture.topology.holds_dead_letters(copy.queue):
+        if self._state.topology.is_dead_letter_queue(copy.queue):
             return GONE, sentences.discarded(process.name)
-        if not copy.subject.problem and self._done.has((copy.queue, copy.subject.id)):
+        if not copy.subject.problem and self._acked.check_and_add((copy.queue, copy.subject.id)):
             return DONE, sentences.done_twice(process.name)
         return DONE, sentences.done(process.name, copy.queue)
 
     def _reject(self, copy: Copy, process: Process, at: float) -> None:
-        target = self._picture.topology.after(copy.queue, copy.routing_key)
+        """Dead-letter or drop a copy that was rejected without requeue."""
+        target = self._state.topology.dead_letter_target(copy.queue, copy.routing_key)
         why = sentences.rejected(process.name, copy.queue, target)
         if target:
-            self._picture.enter(copy, target, why, at)
+            self._state.enqueue(copy, target, why, at)
         else:
-            self._picture.leave(copy, GONE, why, at)
+            self._state.finish(copy, GONE, why, at)

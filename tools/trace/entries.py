@@ -1,25 +1,26 @@
-"""What the page is told: a log of steps and scenes, each a JSON object.
+"""The entries of the log that the board's page displays: steps and snapshots.
 
-The page shows any moment of the log: the last scene before it, and the last step of each copy. It
-decides nothing; every sentence, in Spanish, is written on this side.
+To show a moment of the log, the page draws the last snapshot before it, and one dot for the last
+step of each copy. The page decides nothing itself, and all Spanish text comes with the entries.
 
-A message is published once and has a copy in each queue that took it. A copy is a dot.
+The field names of these classes are JSON keys that the page and saved pages read. Do not rename
+them.
 """
 
 from dataclasses import asdict, dataclass, field
 from typing import Any
 
-# Step.state, and the colour, sign and words of a dot:
-PUBLISHED = "published"  # on its way from a publisher to the exchange
-QUEUED = "queued"  # in a queue, listo
-HELD = "held"  # delivered, sin ack: in the consumer
-DONE = "done"  # acked; the dot leaves
-FAILED = "failed"  # the consumer gave up this try; its copy waits or is a dead letter. It leaves
-WAITING = "waiting"  # in a retry queue, until `due`
-DEAD = "dead"  # in dead_letter_queue
-LOST = "lost"  # no queue took it, or the broker lost it. It leaves
-GONE = "gone"  # purged, discarded, or the queue was deleted. It leaves
-LEAVING = {DONE, FAILED, LOST, GONE}
+# Values of Step.state. The state selects the colour, sign and label of the dot.
+PUBLISHED = "published"  # Sent by the publisher, and not in a queue yet.
+QUEUED = "queued"  # Ready in a queue.
+HELD = "held"  # Delivered to a consumer, and not acknowledged yet.
+DONE = "done"  # Acknowledged.
+FAILED = "failed"  # This attempt failed. A new copy is in a retry queue or a dead letter queue.
+WAITING = "waiting"  # In a retry queue until Step.due.
+DEAD = "dead"  # In a dead letter queue.
+LOST = "lost"  # Not routed to any queue, or lost by the broker.
+GONE = "gone"  # Purged, discarded, or deleted with its queue.
+LEAVING = {DONE, FAILED, LOST, GONE}  # Final states: the dot leaves the page.
 
 # Values of Step.reason. Code tests these, and never the Spanish text of `why` or `word`.
 SURVIVED = "survived"  # The copy is still in its queue after a restart of the broker.
@@ -28,75 +29,73 @@ EFFECT = "effect"  # The consumer did the work for the message. Only the judge c
 
 @dataclass(frozen=True)
 class Step:
-    """A copy moved. place: "exchange", "queue:NAME" or "program:ID". why: one sentence that says
-    what happened and why. word: for something else that happened to it where it is."""
+    """Something that happened to one copy of a message."""
 
-    n: int  # of this entry in the log, from 1; also a Scene has one
+    n: int  # Position in the log, from 1. Steps and snapshots share the numbering.
     at: float  # time.time()
-    copy: str
-    message: str  # its whole id
-    short: str  # the id that the terminals print
-    name: str  # the user's name in the event, "" if there is none
+    copy: str  # Id of the copy.
+    message: str  # Full id of the message.
+    short: str  # The short id that the scripts print.
+    name: str  # The user's name in the event, or "" if there is none.
     state: str
-    place: str
-    why: str
-    again: bool = False  # reentregado
-    due: float = 0.0  # WAITING: when it returns
+    place: str  # "exchange", "queue:NAME" or "program:ID"
+    why: str  # A Spanish sentence that says what happened and why.
+    again: bool = False  # The copy is, or will be, redelivered.
+    due: float = 0.0  # When a WAITING copy returns to its queue.
     attempt: int = 1
     replays: int = 0
-    origin: str = ""  # the copy that this one was made from: one that failed, or a dead letter
-    word: str = ""
-    reason: str = ""  # SURVIVED or EFFECT; empty if the state says enough
+    origin: str = ""  # Id of the failed copy or dead letter that this copy was made from.
+    word: str = ""  # A Spanish label that the page shows instead of the label of the state.
+    reason: str = ""  # SURVIVED or EFFECT; empty if the state says enough.
 
 
 @dataclass(frozen=True)
 class Program:
-    """A process that is connected, or was a moment ago, so that the class sees who it was and what
-    it had. queue: from which it has messages. ours: the board started it, so it can be killed.
-    gone: how it lost its last connection, in a word or two; "" while it has one."""
+    """A client process. It stays visible for a moment after it has disconnected."""
 
     id: str
     name: str
     role: str  # "publisher", "consumer", "viewer" (of dead letters) or "other"
-    queue: str = ""
-    ours: bool = False
-    slow: bool = False
-    gone: str = ""
+    queue: str = ""  # The queue that it consumes from.
+    ours: bool = False  # The board started it, and can therefore kill it.
+    slow: bool = False  # The board slows it down.
+    gone: str = ""  # A Spanish label for how it lost its last connection; "" while it has one.
 
 
 @dataclass(frozen=True)
 class Queue:
-    """retries: its retry queues, the shortest delay first. ready and unacked: as the broker counts
-    them; they are right also when dots are missing. bound: the exchange puts copies into it."""
+    """A queue with the broker's message counts. They include the messages that have no dot."""
 
     name: str
     ready: int = 0
     unacked: int = 0
-    delay_s: float = 0.0  # of a retry queue
-    retries: tuple["Queue", ...] = ()
-    bound: bool = True
+    delay_s: float = 0.0  # Set only for a retry queue.
+    retries: tuple["Queue", ...] = ()  # Its retry queues, shortest delay first.
+    bound: bool = True  # It is bound to the kit's exchange.
 
 
 @dataclass(frozen=True)
 class Snapshot:
-    """All that stands still. broker: "up", "down" or "frozen". busy: more passes than can be drawn;
-    then there are no steps, `rates` says how many a second, and the queues' counts are the picture.
-    notice: one sentence for the whole class, "" for none."""
+    """The broker, its queues and its clients at one moment.
+
+    While `busy` is true, the traffic is too heavy to draw. There are no steps then, and the page
+    shows the rates and the queues' counts instead."""
 
     n: int
     at: float
-    broker: str
+    broker: str  # "up", "down" or "frozen"
     exchange: str
-    queues: tuple[Queue, ...]  # bound ones first, then others; dead_letter_queue is the last
+    queues: tuple[Queue, ...]  # Bound queues first, then the others, and dead_letter_queue last.
     programs: tuple[Program, ...]
     busy: bool = False
-    rates: dict[str, float] = field(default_factory=dict)  # published, delivered, settled
-    notice: str = ""
+    # Messages per second, under the keys "published", "delivered" and "settled".
+    rates: dict[str, float] = field(default_factory=dict)
+    notice: str = ""  # A Spanish sentence for the whole class, or "".
 
 
 Entry = Step | Snapshot
 
 
 def as_json(entry: Entry) -> dict[str, Any]:
-    """{"step": {…}} or {"scene": {…}}."""
+    """Return {"step": {…}} for a Step, and {"scene": {…}} for a Snapshot."""
     return {"step" if isinstance(entry, Step) else "scene": asdict(entry)}

@@ -1,7 +1,8 @@
-"""What the broker does by itself, so that only its counts show it.
+"""Infer from the broker's message counts what the broker did by itself.
 
-It returns what a dead consumer held, moves on what has waited long enough, and loses what was not
-on disk. A copy stays where it is until there is a proof: its next delivery, or those counts.
+The broker requeues the deliveries of a dead consumer, dead-letters expired messages, and loses
+transient messages in a restart. None of this appears on the wire. A copy therefore stays where it
+is until there is evidence: its next delivery, or the count of its queue.
 """
 
 from collections import Counter
@@ -10,261 +11,284 @@ from tools.trace import sentences
 from tools.trace.copies import Copy
 from tools.trace.entries import GONE, LOST, SURVIVED
 from tools.trace.polling import Counts
-from tools.trace.state import Picture
+from tools.trace.state import State
 from tools.trace.topology import Topology
 
-# How long a queue may count fewer messages than it has copies here: a message counts once it is on
-# disk, which takes a moment, and after a restart a quorum queue counts none until it has a leader.
-LATE_S = 1.0
-LATE_AFTER_RESTART_S = 8.0
-LATE_PRIVATE_S = 8.0  # an exclusive queue: only the management API counts it (readings.py)
-LIMIT_S = 0.1  # the same for what has reached the delivery limit
-OVERDUE_S = 3.0  # after its time a copy has moved on, also if unknown ones keep the count up
-# Against the delivery limit of a queue (docs/facts.md, broker 5)
-NOT_ALWAYS_COUNTED = {"nack", "stops", "broker"}
-EARLY_S = 0.2  # the broker's clock began before the board's
+# Grace periods: how long a queue may count too few messages before they are considered missing.
+GRACE_S = 1.0  # A message is counted only when it is on disk, which takes a moment.
+RESTART_GRACE_S = 8.0  # After a restart, a quorum queue counts nothing until it has a leader.
+EXCLUSIVE_GRACE_S = 8.0  # Only the management API counts an exclusive queue (see polling.py).
+DELIVERY_LIMIT_GRACE_S = 0.1  # For a released copy that has reached the delivery limit.
+
+# A copy that is this long overdue has left its retry queue, even if untracked messages keep the
+# count of that queue high.
+OVERDUE_S = 3.0
+TTL_MARGIN_S = 0.2  # The broker starts a message's TTL slightly before the tracker does.
+# Release causes that do not always count against the delivery limit (docs/facts.md, broker 5).
+NOT_ALWAYS_COUNTED = {"nack", "cancelled", "broker"}
 
 
-class Counting:
-    def __init__(self, picture: Picture) -> None:
-        self._picture, self._copies = picture, picture.copies
-        self.purged_at: dict[str, float] = {}  # by queue, as the wire showed it
-        self._before = Topology()  # the reading before this one
-        # Queues of which nobody knows yet what they kept, since the broker was back at _back_at
-        self._restarted, self._back_at = set[str](), 0.0
-        self._short_since: dict[str, float] = {}  # queues that count too few
+class Inference:
+    """Reconciles the tracked copies with the broker's counts and topology."""
 
-    def waits(self, at: float) -> bool:
-        """Whether a count may soon show what the broker did: with what was let go, what has waited
-        long enough, or what is missing."""
-        return bool(self._copies.let_go() or self._short_since) or any(
-            copy.due and copy.due < at
-            for queue in self._copies.queues()
-            for copy in self._copies.waiting_in(queue)[:1]
-        )
+    def __init__(self, state: State) -> None:
+        self._state = state
+        self._copies = state.copies
+        self.purged_at: dict[str, float] = {}  # By queue, for the purges seen on the wire.
+        self._previous_topology = Topology()
+        self._restarted_at = 0.0
+        self._recovering = set[str]()  # Queues whose count has not been verified since the restart.
+        self._short_since: dict[str, float] = {}  # By queue: since when its count is too low.
 
-    def counted(self, counts: Counts, at: float, compare: bool = True) -> None:
-        """compare: not while deliveries are not heard, or late."""
-        self._picture.consumers = counts.consumers
-        self._return_what_was_let_go(counts, at)
-        for queue in self._copies.queues() if compare else ():
-            if queue in counts.ready and not (
-                self._holds_back(queue) or self._picture.topology.is_stream(queue)
-            ):
-                self._compare(queue, counts, at)
-        self._picture.ready = Counter(counts.ready)
-        for queue in filter(self._picture.topology.is_stream, counts.ready):  # counted late
-            self._picture.ready[queue] = max(
-                counts.ready[queue], len(self._copies.waiting_in(queue))
-            )
+    def expects_change(self, at: float) -> bool:
+        """Return whether a copy is released, missing or overdue, so that a count may explain it."""
+        if self._copies.released() or self._short_since:
+            return True
+        oldest = (self._copies.ready_in(queue)[0] for queue in self._copies.queues())
+        return any(copy.due and copy.due < at for copy in oldest)
 
-    def topology_read(self, topology: Topology, at: float) -> None:
-        """What is in a queue that is no longer there has gone with it."""
-        self._before, self._picture.topology = self._picture.topology, topology
+    waits = expects_change  # TEMPORARY ALIAS
+
+    def handle_counts(self, counts: Counts, at: float, compare: bool = True) -> None:
+        """Store the broker's counts, and explain the copies that they do not include.
+
+        Pass compare=False while deliveries are only counted or arrive late."""
+        topology = self._state.topology
+        self._state.consumers = counts.consumers
+        self._requeue_released(counts, at)
+        if compare:
+            for queue in self._copies.queues():
+                is_count_exact = not (self._delays_requeues(queue) or topology.is_stream(queue))
+                if queue in counts.ready and is_count_exact:
+                    self._compare(queue, counts, at)
+        self._state.ready = Counter(counts.ready)
+        for queue, ready in counts.ready.items():
+            if topology.is_stream(queue):  # The count of a stream lags.
+                self._state.ready[queue] = max(ready, len(self._copies.ready_in(queue)))
+
+    def handle_topology(self, topology: Topology, at: float) -> None:
+        """Store the new topology, and remove the copies whose queue no longer exists."""
+        self._previous_topology = self._state.topology
+        self._state.topology = topology
         self.purged_at = {
-            name: at for name, at in self.purged_at.items() if name in topology.queues
+            queue: purged_at
+            for queue, purged_at in self.purged_at.items()
+            if queue in topology.queues
         }
         if topology.problem:
             return
         for queue in self._copies.queues():
             if queue not in topology.queues:
-                for copy in self._copies.waiting_in(queue):
-                    self.has_left(copy, at)
-        for copy in self._copies.let_go():
+                for copy in self._copies.ready_in(queue):
+                    self._depart(copy, at)
+        for copy in self._copies.released():
             if copy.queue not in topology.queues:
-                self.has_left(copy, at)
+                self._depart(copy, at)
 
-    def _return_what_was_let_go(self, counts: Counts, at: float) -> None:
-        let_go = [
-            copy
-            for copy in self._copies.let_go()
-            if copy.since < counts.asked_at and copy.queue in counts.ready
-        ]
-        returned = Counter(copy.queue for copy in let_go)
-        for copy in let_go:
-            expected = len(self._copies.waiting_in(copy.queue)) + returned[copy.queue]
-            waited_s = counts.asked_at - copy.since
-            if (
-                counts.ready[copy.queue] >= expected
-                or waited_s > LATE_S
-                or self._holds_back(copy.queue)
-            ):
-                self.comes_back(copy, at)
-            elif self.reaches_limit(copy) and waited_s > LIMIT_S:
-                copy.failures += 1
-                self.has_left(copy, at)
-            returned[copy.queue] -= 1
+    def drop_uncertain_copies(self, at: float) -> None:
+        """After heavy traffic, stop tracking the copies that may have left their queue unseen.
 
-    def _holds_back(self, queue: str) -> bool:
-        """RabbitMQ 4.3 may: then what was returned is not ready for a while (docs/facts.md, broker
-        19), and no count shows it."""
-        found = self._picture.topology.queues.get(queue)
-        return bool(found and found.arguments.get("x-delayed-retry-type", "disabled") != "disabled")
+        Only a queue without consumers has certainly kept its messages. Copies that were delivered
+        earlier are kept too, because their acks are always decoded."""
+        consumers = self._state.processes.consumer_counts() + Counter(self._state.consumers)
+        for queue in self._copies.queues():
+            for copy in self._copies.ready_in(queue):
+                if consumers[queue] or (copy.due and copy.due < at):
+                    self._state.finish(copy, GONE, sentences.uncertain(), at)
+
+    # ------------------------------------------------------------ comparing counts
 
     def _compare(self, queue: str, counts: Counts, at: float) -> None:
-        waiting, asked_at = self._copies.waiting_in(queue), counts.asked_at
-        missing = len(waiting) - counts.ready[queue]
-        for copy in waiting:
-            if (
-                copy.due
-                and copy.due < asked_at
-                and (missing > 0 or (missing < 0 and copy.due + OVERDUE_S < asked_at))
-            ):
-                self.has_left(copy, at)
+        """Compare the count of one queue with the copies that are ready in it."""
+        copies, asked_at = self._copies.ready_in(queue), counts.asked_at
+        missing = len(copies) - counts.ready[queue]
+        for copy in copies:
+            if not copy.due or copy.due >= asked_at:
+                continue
+            is_overdue = copy.due + OVERDUE_S < asked_at
+            if missing > 0 or (missing < 0 and is_overdue):
+                self._depart(copy, at)
                 missing -= 1
         if missing <= 0:
             self._short_since.pop(queue, None)
-            for copy in waiting:
-                if copy.since + self._patience_s(queue) < asked_at:
-                    copy.met_limit = ""  # the limit has done what it does
-            self._tell_what_survived(queue, at)
-        elif asked_at - self._short_since.setdefault(queue, asked_at) >= self._patience_s(queue):
-            self._remove(queue, counts.ready[queue], self._short_since.pop(queue), at)
-
-    def _patience_s(self, queue: str) -> float:
-        found = self._picture.topology.queues.get(queue)
-        if found and found.private:
-            return LATE_PRIVATE_S
-        has_leader = queue not in self._restarted or (found and found.kind != "quorum")
-        return LATE_S if has_leader else LATE_AFTER_RESTART_S
-
-    def _remove(self, queue: str, ready: int, since: float, at: float) -> None:
-        """Remove the first in the queue; after a restart, what was least safe; from a full queue
-        that refuses, the last. What came after `since` may not count yet."""
-        there = [copy for copy in self._copies.waiting_in(queue) if copy.since < since]
-        missing = max(0, len(there) - ready)
-        if queue in self._restarted:
-            there.sort(key=lambda copy: (copy.persistent + copy.confirmed, -copy.since))
-        elif (found := self._picture.topology.queues.get(queue)) and found.refuses:
-            there.sort(key=lambda copy: -copy.since if copy.met_limit else 0)
-        for copy in there[:missing]:
-            self.has_left(copy, at)
-
-    # ------------------------------------------------------------ what a consumer let go
-
-    def let_go(self, copies: list[Copy], how: str, at: float) -> None:
-        """It has them no longer, though it sent no ack. how: of sentences.LET_GO."""
-        for copy in copies:
-            if copy.let_go:
-                continue  # it gave them back before
-            if self._picture.topology.is_stream(copy.queue):
-                self._picture.leave(copy, GONE, sentences.stays_in_stream(copy.queue), at)
-                continue
-            copy.let_go, copy.since = how, at
-            if how not in NOT_ALWAYS_COUNTED and self.reaches_limit(copy):
-                copy.failures += 1
-                self.has_left(copy, at)
-
-    def reaches_limit(self, copy: Copy) -> bool:
-        """Whether one more failed delivery is too much for its queue."""
-        queue = self._picture.topology.queues.get(copy.queue)
-        return bool(queue and queue.limit is not None and copy.failures >= queue.limit)
-
-    def comes_back(self, copy: Copy, at: float) -> None:
-        """What was let go is in its queue again."""
-        queue, program = copy.queue, copy.holder.name if copy.holder else ""
-        if self._picture.topology.holds_dead_letters(queue) and copy.let_go != "broker":
-            self._picture.enter(copy, queue, sentences.only_looked_at(program, queue), at)
+            for copy in copies:
+                if copy.since + self._grace_s(queue) < asked_at:
+                    copy.exceeded_limit = ""  # By now the broker has enforced the length limit.
+            self._report_survivors(queue, at)
             return
-        still_there = copy.holder and copy.holder.open  # with another connection
-        copy.why_again = "lost" if copy.let_go == "killed" and still_there else copy.let_go
+        short_since = self._short_since.setdefault(queue, asked_at)
+        if asked_at - short_since >= self._grace_s(queue):
+            del self._short_since[queue]
+            self._remove_missing(queue, counts.ready[queue], short_since, at)
+
+    def _grace_s(self, queue: str) -> float:
+        found = self._state.topology.queues.get(queue)
+        if found and found.exclusive:
+            return EXCLUSIVE_GRACE_S
+        may_be_quorum = not found or found.kind == "quorum"
+        return RESTART_GRACE_S if queue in self._recovering and may_be_quorum else GRACE_S
+
+    def _remove_missing(self, queue: str, ready: int, short_since: float, at: float) -> None:
+        """Remove as many copies as the count lacks, by default the oldest ones.
+
+        Copies that arrived after `short_since` are kept, because they may not be counted yet."""
+        candidates = [copy for copy in self._copies.ready_in(queue) if copy.since < short_since]
+        missing = max(0, len(candidates) - ready)
+        found = self._state.topology.queues.get(queue)
+        if queue in self._recovering:
+            # A restart loses the copies with the fewest guarantees first, and of those the newest.
+            candidates.sort(key=lambda copy: (sum((copy.persistent, copy.confirmed)), -copy.since))
+        elif found and found.rejects_when_full:
+            # Such a queue rejects the newest of the copies that arrived while it was full.
+            candidates.sort(key=lambda copy: -copy.since if copy.exceeded_limit else 0)
+        for copy in candidates[:missing]:
+            self._depart(copy, at)
+
+    def _delays_requeues(self, queue: str) -> bool:
+        """Return whether the queue uses the delayed retry of RabbitMQ 4.3.
+
+        A requeued message is then not ready for a while, and no count includes it (docs/facts.md,
+        broker 19)."""
+        found = self._state.topology.queues.get(queue)
+        return bool(found and found.arguments.get("x-delayed-retry-type", "disabled") != "disabled")
+
+    # ------------------------------------------------------------ released copies
+
+    def release(self, copies: list[Copy], cause: str, at: float) -> None:
+        """Record that a consumer no longer holds these copies, although it did not ack them.
+
+        `cause` is a key of sentences.RELEASE_CAUSES."""
+        for copy in copies:
+            if copy.release_cause:
+                continue  # It was released earlier.
+            if self._state.topology.is_stream(copy.queue):
+                self._state.finish(copy, GONE, sentences.stays_in_stream(copy.queue), at)
+                continue
+            copy.release_cause = cause
+            copy.since = at
+            if cause not in NOT_ALWAYS_COUNTED and self._is_at_delivery_limit(copy):
+                copy.failures += 1
+                self._depart(copy, at)
+
+    def requeue(self, copy: Copy, at: float) -> None:
+        """Put a released copy back in its queue."""
+        queue, cause = copy.queue, copy.release_cause
+        if self._state.topology.is_dead_letter_queue(queue) and cause != "broker":
+            self._state.enqueue(copy, queue, sentences.only_looked_at(copy.holder_name, queue), at)
+            return
+        if cause == "killed" and copy.holder and copy.holder.connections:
+            cause = "lost"  # The process has another connection, so it did not die.
+        copy.last_release_cause = cause
         copy.failures += 1
-        self._picture.enter(
-            copy, queue, sentences.comes_back(program, copy.why_again, queue), at, again=True
-        )
+        why = sentences.requeued(copy.holder_name, cause, queue)
+        self._state.enqueue(copy, queue, why, at, redelivered=True)
 
-    # ------------------------------------------------------------ what leaves a queue
+    def _requeue_released(self, counts: Counts, at: float) -> None:
+        """Requeue the released copies that the counts include, or whose grace period is over."""
+        released = [
+            copy
+            for copy in self._copies.released()
+            if copy.since < counts.asked_at and copy.queue in counts.ready
+        ]
+        remaining = Counter(copy.queue for copy in released)
+        for copy in released:
+            queue = copy.queue
+            expected = len(self._copies.ready_in(queue)) + remaining[queue]
+            waited_s = counts.asked_at - copy.since
+            is_counted = counts.ready[queue] >= expected
+            if is_counted or waited_s > GRACE_S or self._delays_requeues(queue):
+                self.requeue(copy, at)
+            elif self._is_at_delivery_limit(copy) and waited_s > DELIVERY_LIMIT_GRACE_S:
+                copy.failures += 1
+                self._depart(copy, at)
+            remaining[queue] -= 1
 
-    def has_moved(self, copy: Copy, queue: str, at: float) -> None:
-        """The broker has moved it to that queue: there it was delivered."""
-        target, _, why = self._departure(copy, at)
-        self._picture.enter(copy, queue, why if target == queue else sentences.moved(queue), at)
+    def _is_at_delivery_limit(self, copy: Copy) -> bool:
+        """Return whether one more failed delivery would exceed the limit of the copy's queue."""
+        found = self._state.topology.queues.get(copy.queue)
+        limit = found.delivery_limit if found else None
+        return limit is not None and copy.failures >= limit
 
-    def has_left(self, copy: Copy, at: float) -> None:
-        """The broker no longer counts it in its queue, and no program on the wire has it."""
-        target, state, why = self._departure(copy, at)
+    # ------------------------------------------------------------ copies that leave a queue
+
+    def dead_lettered_to(self, copy: Copy, queue: str, at: float) -> None:
+        """Put the copy in the queue that it has just been delivered from."""
+        expected_queue, _, why = self._explain_departure(copy, at)
+        if expected_queue != queue:
+            why = sentences.dead_lettered(queue)
+        self._state.enqueue(copy, queue, why, at)
+
+    def _depart(self, copy: Copy, at: float) -> None:
+        """Take a copy out of its queue: the broker no longer counts it, and no client has it."""
+        target, final_state, why = self._explain_departure(copy, at)
         if target:
-            self._picture.enter(copy, target, why, at)
+            self._state.enqueue(copy, target, why, at)
         else:
-            self._picture.leave(copy, state, why, at)
+            self._state.finish(copy, final_state, why, at)
 
-    def _departure(self, copy: Copy, at: float) -> tuple[str, str, str]:
-        """The queue where it must be now, "" for none; its state if there is none; and why, as far
-        as the arguments of its queue explain it."""
-        queue, topology = copy.queue, self._picture.topology
-        found, target = topology.queues.get(queue), topology.after(queue, copy.routing_key)
+    def _explain_departure(self, copy: Copy, at: float) -> tuple[str, str, str]:
+        """Use the arguments of its queue to explain why a copy has left it.
+
+        Return the queue that it must be in now or "", its final state in case there is no such
+        queue, and the sentence for the step."""
+        queue, topology = copy.queue, self._state.topology
+        found = topology.queues.get(queue)
+        target = topology.dead_letter_target(queue, copy.routing_key)
         if not found:
-            return "", GONE, self._why_no_queue(queue)
+            return "", GONE, self._explain_missing_queue(queue)
         if self.purged_at.get(queue, 0) >= copy.since:
             return "", GONE, sentences.purged(queue)
-        if found.delay_s and copy.since + found.delay_s < at + EARLY_S:
-            if topology.delays(queue):
-                return target, GONE, sentences.waited(found.delay_s, target, copy.attempt)
-            return target, GONE, sentences.expired(queue, found.delay_s, target)
-        if copy.expires_s and copy.since + copy.expires_s < at + EARLY_S:
-            return target, GONE, sentences.expired_itself(queue, copy.expires_s, target)
-        if found.limit is not None and copy.failures > found.limit:
-            program = copy.holder.name if copy.holder else ""
-            return (
-                target,
-                GONE,
-                sentences.over_limit(
-                    program, copy.let_go or copy.why_again, queue, found.limit, target
-                ),
-            )
-        if queue in self._restarted and copy.since < self._back_at:
+        if found.ttl_s and copy.since + found.ttl_s < at + TTL_MARGIN_S:
+            if topology.is_retry_queue(queue):
+                return target, GONE, sentences.waited(found.ttl_s, target, copy.attempt)
+            return target, GONE, sentences.queue_ttl_expired(queue, found.ttl_s, target)
+        if copy.expires_s and copy.since + copy.expires_s < at + TTL_MARGIN_S:
+            return target, GONE, sentences.message_ttl_expired(queue, copy.expires_s, target)
+        if found.delivery_limit is not None and copy.failures > found.delivery_limit:
+            cause = copy.release_cause or copy.last_release_cause
+            why = sentences.over_limit(copy.holder_name, cause, queue, found.delivery_limit, target)
+            return target, GONE, why
+        if queue in self._recovering and copy.since < self._restarted_at:
             return "", LOST, sentences.lost_by_restart(queue, copy.persistent, copy.confirmed)
-        if found.refuses and copy.met_limit:
-            return (
-                topology.after_refusal(queue, copy.routing_key),
-                LOST,
-                sentences.queue_full(queue, copy.met_limit),
-            )
-        limit = max((other.met_limit for other in self._copies.waiting_in(queue)), default="")
-        if limit and not found.refuses:
+        if found.rejects_when_full and copy.exceeded_limit:
+            target = topology.overflow_target(queue, copy.routing_key)
+            return target, LOST, sentences.queue_full(queue, copy.exceeded_limit)
+        limit = max((other.exceeded_limit for other in self._copies.ready_in(queue)), default="")
+        if limit and not found.rejects_when_full:
             return target, GONE, sentences.pushed_out(queue, limit, target)
-        if self._picture.consumers.get(queue, 0) > self._picture.processes.consumers()[queue]:
+        if self._state.consumers.get(queue, 0) > self._state.processes.consumer_counts()[queue]:
             return "", GONE, sentences.taken_unseen(queue)
         return "", GONE, sentences.missing(queue)
 
-    def _why_no_queue(self, queue: str) -> str:
-        was = self._before.queues.get(queue)
-        if queue in self._picture.topology.unshown:
-            return sentences.unshown(queue)
-        if was and (was.private or was.auto_delete):
-            return sentences.gone_with_owner(queue, was.private)
-        if not was or queue in self._restarted or "x-expires" in was.arguments:
+    def _explain_missing_queue(self, queue: str) -> str:
+        previous = self._previous_topology.queues.get(queue)
+        if queue in self._state.topology.omitted:
+            return sentences.in_omitted_queue(queue)
+        if previous and (previous.exclusive or previous.auto_delete):
+            return sentences.gone_with_owner(queue, previous.exclusive)
+        if not previous or queue in self._recovering or "x-expires" in previous.arguments:
             return sentences.queue_is_gone(queue)
         return sentences.deleted(queue)
 
-    # ------------------------------------------------------------ a broker that stops
+    # ------------------------------------------------------------ broker restarts
 
-    def stopped(self, at: float) -> None:
-        """What its consumers held is on its disk, or lost."""
-        self._picture.consumers = {}
+    def broker_stopped(self, at: float) -> None:
+        """Requeue all unacknowledged copies. The counts after the restart show which survived."""
+        self._state.consumers = {}
         for copy in self._copies.all():
             if copy.delivery:
-                copy.let_go = "broker"  # whatever seemed to end its connection
-                self.comes_back(copy, at)
+                copy.release_cause = "broker"  # Replaces the cause that the Closed event suggested.
+                self.requeue(copy, at)
 
-    def started(self, at: float) -> None:
+    def broker_started(self, at: float) -> None:
         self._short_since = {}
-        self._restarted, self._back_at = set(self._copies.queues()), at
+        self._recovering = set(self._copies.queues())
+        self._restarted_at = at
 
-    def _tell_what_survived(self, queue: str, at: float) -> None:
-        if queue in self._restarted:
-            self._restarted.discard(queue)
-            for copy in self._copies.waiting_in(queue):
-                if copy.since < self._back_at:
-                    self._picture.tell(copy, sentences.survived(queue), at, SURVIVED)
-
-    # ------------------------------------------------------------ after too much
-
-    def calm_again(self, at: float) -> None:
-        """Deliveries have passed that nobody read: only a queue without consumers has kept what it
-        had. What was held before was still read one by one."""
-        consumers = self._picture.processes.consumers() + Counter(self._picture.consumers)
-        for queue in self._copies.queues():
-            for copy in self._copies.waiting_in(queue):
-                if consumers[queue] or (copy.due and copy.due < at):
-                    self._picture.leave(copy, GONE, sentences.uncertain(), at)
+    def _report_survivors(self, queue: str, at: float) -> None:
+        if queue not in self._recovering:
+            return
+        self._recovering.discard(queue)
+        for copy in self._copies.ready_in(queue):
+            if copy.since < self._restarted_at:
+                self._state.emit_step(copy, sentences.survived(queue), at, SURVIVED)

@@ -1,79 +1,84 @@
-"""The story of a broker that runs: it hears the wire, and asks the broker for its queues."""
+"""Run a Tracker against a live broker."""
 
 import threading
 import time
 import traceback
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from urllib.parse import unquote, urlsplit
 
 from common.exchange import topology
 from terminal.config import Settings
+from terminal.urls import BrokerUrl
 from tools.trace.entries import Entry
-from tools.trace.polling import Counts, Readings
+from tools.trace.polling import Counts, Poller
 from tools.trace.topology import Topology
 from tools.trace.tracker import Tracker
 from tools.wire.events import BrokerBack, ChannelClosed, Closed, Settled, TopologyChanged, WireEvent
 
-SCENE_S = 0.1  # between two scenes, at least
+TICK_INTERVAL_S = 0.1  # Each tick emits a snapshot if something has changed.
 
 
 class LiveTracker:
-    """Of the vhost of settings.url, as it happens.
+    """Tracks the vhost of the first URL in `settings`, and calls `on_entry` for each log entry.
 
-    heard() tells the steps before it returns, so its caller can measure them."""
+    The caller supplies the wire events. One background thread polls the broker, and another one
+    advances the time. A lock ensures that only one thread uses the tracker at a time."""
 
-    def __init__(self, settings: Settings, tell: Callable[[Entry], None]) -> None:
+    def __init__(self, settings: Settings, on_entry: Callable[[Entry], None]) -> None:
+        self._on_entry = on_entry
         self._lock = threading.Lock()
         self._closed = threading.Event()
-        self.tracker = Tracker(
-            unquote(urlsplit(settings.urls[0]).path[1:]) or "/",
-            lambda entry: None if self._closed.is_set() else tell(entry),
-        )
-        self.picture = self.tracker.picture
-        # Until a program declares others, these are the delays in use.
-        self.picture.declared_at = {queue.name: 0.0 for queue in topology(settings)}
-        self.picture.tell_scene(time.time())
-        self._readings = Readings(settings, self._read)
-        self._readings.start()
-        threading.Thread(target=self._tick, name="story", daemon=True).start()
+        self.tracker = Tracker(BrokerUrl(settings.urls[0]).vhost, self._emit)
+        self.state = self.tracker.state
+        self.picture = self.state  # TEMPORARY ALIAS
+        # Assume that the retry queues of the settings are in use until a client declares others.
+        self.state.declared_at = {queue.name: 0.0 for queue in topology(settings)}
+        self.state.emit_snapshot(time.time())
+        self._poller = Poller(settings, self._handle_poll_result)
+        self._poller.start()
+        threading.Thread(target=self._tick_until_closed, name="tracker", daemon=True).start()
 
-    def heard(self, move: WireEvent) -> None:
+    def handle(self, event: WireEvent) -> None:
+        """Handle a wire event in the calling thread, so that the caller can measure its cost."""
         with self._lock:
-            self.tracker.handle(move, time.time())
-            if isinstance(move, (TopologyChanged, BrokerBack)):
-                self._readings.topology_changed()
-            elif isinstance(move, (Closed, ChannelClosed)) or (
-                isinstance(move, Settled) and move.requeue
-            ):
-                self._readings.count_soon(self.tracker.counting.waits(move.at))
+            self.tracker.handle(event, time.time())
+            is_requeue = isinstance(event, Settled) and event.requeue
+            if isinstance(event, (TopologyChanged, BrokerBack)):
+                self._poller.refresh_topology()
+            elif is_requeue or isinstance(event, (Closed, ChannelClosed)):
+                self._poller.set_fast(self.tracker.inference.expects_change(event.at))
+
+    heard = handle  # TEMPORARY ALIAS
 
     def close(self) -> None:
-        """From then on, nothing is told."""
+        """Stop the threads. No entry is emitted after this method returns."""
         with self._lock:
             self._closed.set()
-        self._readings.close()
+        self._poller.close()
+
+    def _emit(self, entry: Entry) -> None:
+        if not self._closed.is_set():
+            self._on_entry(entry)
 
     @contextmanager
-    def _alone(self) -> Iterator[float]:
-        """While no move is heard. Yield the time. The threads of the story outlive a bug."""
+    def _locked(self) -> Iterator[float]:
+        """Hold the lock and yield the time. Print any exception, so that the thread survives it."""
         with self._lock:
             try:
                 yield time.time()
             except Exception:
                 traceback.print_exc()
 
-    def _read(self, reading: Topology | Counts) -> None:
-        with self._alone() as at:
-            if isinstance(reading, Topology):
-                self.tracker.topology_read(reading, at)
+    def _handle_poll_result(self, result: Topology | Counts) -> None:
+        with self._locked() as at:
+            if isinstance(result, Topology):
+                self.tracker.handle_topology(result, at)
             else:
-                self.tracker.counted(reading, at)
+                self.tracker.handle_counts(result, at)
 
-    def _tick(self) -> None:
-        """Time passes, and what stands still is told when it has changed."""
-        while not self._closed.wait(SCENE_S):
-            with self._alone() as at:
+    def _tick_until_closed(self) -> None:
+        while not self._closed.wait(TICK_INTERVAL_S):
+            with self._locked() as at:
                 self.tracker.tick(at)
-                self._readings.count_soon(self.tracker.counting.waits(at))
-                self.picture.tell_scene(at)
+                self._poller.set_fast(self.tracker.inference.expects_change(at))
+                self.state.emit_snapshot(at)

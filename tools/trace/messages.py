@@ -1,4 +1,4 @@
-"""What the board shows of a message: whose event it is, and what its headers tell of its past."""
+"""Read what the board displays about a message: its event, and its failure headers."""
 
 from dataclasses import dataclass
 from types import SimpleNamespace
@@ -11,15 +11,17 @@ from ecomarket.events import decode, id_of
 from ecomarket.formats.cloudevents import attributes_in
 from ecomarket.formats.fields import MalformedEvent
 from tools.wire.events import Message
+from tools.wire.relay_process import MAX_BODY_BYTES
 
-# Characters, of text that others wrote
+# Limits on untrusted text, in characters.
 MAX_NAME = 200
 MAX_ERROR = 160
 MAX_ID = 200
-READ_KEPT = 1000  # subjects kept, since each message passes several times
-READ_BYTES = 2000  # of a body that is kept with its subject
-CUT_BYTES = 16 * 1024  # a body as long as this may have been cut on its way to the board
-PLAIN_ERRORS = {
+
+MAX_CACHED_SUBJECTS = 1000
+MAX_CACHED_BODY_BYTES = 2000  # The body is part of the cache key.
+# For these error types, the error message is displayed without the name of the type.
+SELF_EXPLANATORY_ERRORS = {
     "",
     "SimulatedFailure",
     "PermanentError",
@@ -31,45 +33,46 @@ PLAIN_ERRORS = {
 
 @dataclass(frozen=True, slots=True)
 class Subject:
-    """id: the event's, as the terminals print it, else the message's own. problem: why the body is
-    no event of the kit, "" if it is one."""
+    """What a message is about."""
 
-    id: str
-    short: str
-    name: str
-    problem: str = ""
+    id: str  # The event's id, or the message's own id if it holds no event.
+    short: str  # The short id that the scripts print.
+    name: str  # The user's name in the event.
+    problem: str = ""  # Why the body is not an event of the kit, or "" if it is one.
 
 
 @dataclass(frozen=True, slots=True)
 class Failure:
-    """What a consumer of the kit wrote on the copy of an event that it could not process."""
+    """The headers that a consumer of the kit adds when it republishes an event that failed."""
 
     consumer: str
-    queue: str  # from which it had the event
+    queue: str  # The queue that the event was consumed from.
     error: str
-    attempts: int  # failed until now
+    attempts: int  # Number of failed attempts so far.
 
 
-class Subjects:
-    """Reads what messages are about, each once."""
+class SubjectCache:
+    """Caches subjects, because the tracker sees each message several times."""
 
     def __init__(self) -> None:
-        self._read: dict[tuple[str, bytes], Subject] = {}
+        self._subjects: dict[tuple[str, bytes], Subject] = {}
 
     def of(self, message: Message) -> Subject:
         key = message.id, message.body
-        if found := self._read.get(key):
-            return found
-        subject = read(message)
-        # In binary mode the event is in the headers, too.
-        if len(message.body) <= READ_BYTES and not attributes_in(message.headers):
-            if len(self._read) >= READ_KEPT:
-                del self._read[next(iter(self._read))]
-            self._read[key] = subject
+        if cached := self._subjects.get(key):
+            return cached
+        subject = subject_of(message)
+        # In CloudEvents binary mode, part of the event is in the headers, which the key omits.
+        if len(message.body) <= MAX_CACHED_BODY_BYTES and not attributes_in(message.headers):
+            if len(self._subjects) >= MAX_CACHED_SUBJECTS:
+                oldest = next(iter(self._subjects))
+                del self._subjects[oldest]
+            self._subjects[key] = subject
         return subject
 
 
-def read(message: Message) -> Subject:
+def subject_of(message: Message) -> Subject:
+    """Decode the event in a message."""
     properties = SimpleNamespace(headers=message.headers, message_id=message.id)
     name = problem = ""
     try:
@@ -77,32 +80,49 @@ def read(message: Message) -> Subject:
         event_id, name = event.id, event.nombre
     except MalformedEvent as error:
         event_id = id_of(message.body, properties)
-        problem = shown(error, MAX_ERROR) if len(message.body) < CUT_BYTES else ""
-    return Subject(shown(event_id, MAX_ID), console.short(event_id), shown(name, MAX_NAME), problem)
+        if len(message.body) < MAX_BODY_BYTES:  # Otherwise the capture may have truncated it.
+            problem = displayable(error, MAX_ERROR)
+    return Subject(
+        id=displayable(event_id, MAX_ID),
+        short=console.short(event_id),
+        name=displayable(name, MAX_NAME),
+        problem=problem,
+    )
+
+
+read = subject_of  # TEMPORARY ALIAS
 
 
 def failure_in(message: Message) -> Failure | None:
-    """None if this is no copy that a consumer of the kit made of a failed event."""
+    """Return the failure headers, or None unless a consumer of the kit republished the message."""
     headers = message.headers
     queue, consumer = headers.get("x-source-queue"), headers.get("x-consumer")
     if message.exchange or not isinstance(queue, str) or not isinstance(consumer, str):
         return None
-    kind, text = (str(headers.get(name) or "") for name in ("x-error-type", "x-error-message"))
-    error = text or kind if kind in PLAIN_ERRORS else f"{kind}: {text}"
-    attempts = attempt_of(headers) - (retry_delay_s(message.routing_key) is not None)
-    return Failure(shown(consumer, MAX_NAME), queue, shown(error, MAX_ERROR), attempts)
+    error_type = str(headers.get("x-error-type") or "")
+    error_message = str(headers.get("x-error-message") or "")
+    if error_type in SELF_EXPLANATORY_ERRORS:
+        error = error_message or error_type
+    else:
+        error = f"{error_type}: {error_message}"
+    attempts = attempt_of(headers)
+    if retry_delay_s(message.routing_key) is not None:
+        attempts -= 1  # The header of a retry already counts the next attempt.
+    return Failure(displayable(consumer, MAX_NAME), queue, displayable(error, MAX_ERROR), attempts)
 
 
 def is_replay(message: Message) -> bool:
-    """Whether dead_letter_consumer.py sends a dead letter to its queue again."""
+    """Return whether this is a dead letter that dead_letter_consumer.py sends back to its queue."""
     return (
         not message.exchange
         and replays_of(message.headers) > 0
-        and ("x-source-queue" not in message.headers)
+        and "x-source-queue" not in message.headers
     )
 
 
-def shown(text: Any, most: int) -> str:
-    """On one line, without what hides or reorders, and cut."""
+def displayable(text: Any, max_length: int) -> str:
+    """Return the text on one line, truncated, and without characters that hide or reorder text."""
     cleaned = console.clean(text)
-    return cleaned if len(cleaned) <= most else cleaned[: most - 1] + "…"
+    if len(cleaned) <= max_length:
+        return cleaned
+    return cleaned[: max_length - 1] + "…"

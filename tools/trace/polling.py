@@ -1,8 +1,8 @@
-"""Asks the broker for its queues, all the time and without taking a message.
+"""Poll the broker for its topology and its message counts, without consuming any message.
 
-Which queues and bindings there are comes from the management API. How many messages wait comes from
-passive declarations, on a connection of the board's own: they are right at that moment, while the
-management API counts up to a second late on the kit's broker, and five on others.
+The topology comes from the management API. The counts come from passive declarations on a separate
+AMQP connection, because those are exact. The management API's counts lag by up to one second on the
+kit's broker, and by up to five seconds on others.
 """
 
 import threading
@@ -18,131 +18,138 @@ from common.connection import LOST, parameters
 from terminal.config import Settings
 from tools.brokers.health import NAME
 from tools.brokers.sync_channel import SyncChannel
+from tools.trace import sentences
 from tools.trace.listing import topology_of
-from tools.trace.topology import Topology, supposed
+from tools.trace.topology import Topology, assumed_topology
 
-COUNT_S = 1.0  # how often the messages are counted
-SOON_S = 0.1  # while the story waits for a message to move
-LISTED_S = 0.05  # until the management API lists a new queue
-TOPOLOGY_S = 2.0  # how often the queues are read when no program on the wire declared something
-AGAIN_S = 1.0  # after no answer
-RECOVERS_S = 8.0  # a broker that has just started may not list all of its queues, or none
+COUNT_INTERVAL_S = 1.0
+FAST_COUNT_INTERVAL_S = 0.1  # While the tracker expects a count to change.
+TOPOLOGY_INTERVAL_S = 2.0  # A declaration on the wire triggers an earlier read.
+RECONNECT_INTERVAL_S = 1.0
+LISTING_DELAY_S = 0.05  # The management API needs this long to list a new queue.
+RECOVERY_S = 8.0  # For this long after it starts, a broker may list only some queues, or none.
 
 
 @dataclass(frozen=True)
 class Counts:
-    """asked_at: time.time() before the first question. ready, consumers: by queue; those that are
-    missing were not asked."""
+    """The broker's counts, by queue. A queue that is missing was not counted."""
 
-    asked_at: float
+    asked_at: float  # time.time() just before the first request.
     ready: dict[str, int]
     consumers: dict[str, int]
 
 
-class Readings(threading.Thread):
-    """read(a Topology or Counts) is called in this thread."""
+class Poller(threading.Thread):
+    """A thread that polls the broker, and calls `on_result` with each Topology and Counts."""
 
-    def __init__(self, settings: Settings, read: Callable[[Topology | Counts], None]) -> None:
-        super().__init__(name="readings", daemon=True)
-        self._settings, self._read = settings, read
-        self._wanted = threading.Event()  # something is to be read before its time
-        self._changed, self._closed = True, False
-        self._soon = False
+    def __init__(self, settings: Settings, on_result: Callable[[Topology | Counts], None]) -> None:
+        super().__init__(name="poller", daemon=True)
+        self._settings = settings
+        self._on_result = on_result
+        self._wake_up = threading.Event()  # Ends the wait for the next poll.
+        self._is_topology_stale = True
+        self._is_fast = False
+        self._is_closed = False
         self._topology = Topology()
         self._channel: SyncChannel | None = None
-        self._back_at = 0.0  # since when the broker answers
-        self._listed_at = 0.0  # when the management API answered last
+        self._broker_up_since = 0.0  # 0 while the broker does not respond.
+        self._last_listed_at = 0.0  # When the management API last responded.
 
-    def topology_changed(self) -> None:
-        self._changed = True
-        self._wanted.set()
+    def refresh_topology(self) -> None:
+        """Read the topology again as soon as possible."""
+        self._is_topology_stale = True
+        self._wake_up.set()
 
-    def count_soon(self, soon: bool) -> None:
-        """Whether to count every SOON_S."""
-        if soon and not self._soon:
-            self._wanted.set()
-        self._soon = soon
+    def set_fast(self, is_fast: bool) -> None:
+        """Choose between FAST_COUNT_INTERVAL_S and COUNT_INTERVAL_S."""
+        if is_fast and not self._is_fast:
+            self._wake_up.set()
+        self._is_fast = is_fast
 
     def close(self) -> None:
-        self._closed = True
-        self._wanted.set()
+        """Ask the thread to exit, without waiting for it."""
+        self._is_closed = True
+        self._wake_up.set()
 
     def run(self) -> None:
-        while not self._closed:
-            self._wanted.clear()
+        while not self._is_closed:
+            self._wake_up.clear()
             try:
                 self._connect()
-                if self._changed or time.time() > self._topology.asked_at + TOPOLOGY_S:
+                is_due = time.time() > self._topology.asked_at + TOPOLOGY_INTERVAL_S
+                if self._is_topology_stale or is_due:
                     self._read_topology()
-                self._count()
-                self._wanted.wait(SOON_S if self._soon else COUNT_S)
-            except ChannelClosedByBroker:  # a queue was deleted
-                self._changed = True
-                self._hang_up()
+                self._read_counts()
+                self._wake_up.wait(FAST_COUNT_INTERVAL_S if self._is_fast else COUNT_INTERVAL_S)
+            except ChannelClosedByBroker:  # A queue was deleted.
+                self._is_topology_stale = True
+                self._disconnect()
             except LOST:
-                self._back_at = 0.0
-                self._hang_up()
-                self._wanted.wait(AGAIN_S)
-        self._hang_up()
+                self._broker_up_since = 0.0
+                self._disconnect()
+                self._wake_up.wait(RECONNECT_INTERVAL_S)
+        self._disconnect()
 
     def _connect(self) -> None:
-        """Raises one of LOST."""
-        if self._channel is None:
-            self._channel = SyncChannel(
-                parameters(
-                    self._settings.urls[0],
-                    self._settings.ca_file,
-                    client_properties={"connection_name": NAME},
-                )
+        """Open the connection unless it is open. Raises one of LOST."""
+        if self._channel is not None:
+            return
+        self._channel = SyncChannel(
+            parameters(
+                self._settings.urls[0],
+                self._settings.ca_file,
+                client_properties={"connection_name": NAME},
             )
-            if not self._back_at:
-                self._back_at = time.time()
-                if not self._listed_at:  # no queue was seen before, so none is waited for
-                    self._back_at -= RECOVERS_S
+        )
+        if not self._broker_up_since:
+            self._broker_up_since = time.time()
+            if not self._last_listed_at:
+                # No queues were listed before, so there are none whose recovery to wait for.
+                self._broker_up_since -= RECOVERY_S
 
-    def _hang_up(self) -> None:
+    def _disconnect(self) -> None:
         channel, self._channel = self._channel, None
         if channel:
             with suppress(*LOST):
                 channel.close()
 
-    # ------------------------------------------------------------ which queues there are
-
     def _read_topology(self) -> None:
-        """Raises one of LOST."""
-        if self._changed:  # most likely, more declarations follow
-            time.sleep(LISTED_S)
-        self._changed, asked_at = False, time.time()
+        """Report the topology, unless the broker may still be recovering. Raises one of LOST."""
+        if self._is_topology_stale:
+            time.sleep(LISTING_DELAY_S)  # More declarations are likely to follow.
+        self._is_topology_stale = False
+        asked_at = time.time()
         try:
-            found = topology_of(self._settings, asked_at)
-            self._listed_at = asked_at
-        except Exception as error:  # whatever it is that answers there
+            topology = topology_of(self._settings, asked_at)
+            self._last_listed_at = asked_at
+        except Exception as error:  # Any kind of server may be listening on that port.
             assert self._channel is not None
-            self._channel.exchange_declare("amq.fanout", passive=True)  # LOST if the broker is gone
-            if self._topology.queues and asked_at < (
-                max(self._back_at, self._listed_at) + RECOVERS_S
-            ):
-                self._changed = True  # a broker that stops or starts has it for a shorter time
+            # This raises one of LOST if the whole broker is down, and not only its management API.
+            self._channel.exchange_declare("amq.fanout", passive=True)
+            # The management API stops before the rest of the broker and starts after it.
+            recovered_at = max(self._broker_up_since, self._last_listed_at) + RECOVERY_S
+            if self._topology.queues and asked_at < recovered_at:
+                self._is_topology_stale = True
                 return
-            why = f"da {error.code}" if isinstance(error, HTTPError) else "no responde"
-            found = supposed(self._settings, asked_at, why)
-        is_complete = self._topology.queues.keys() <= found.queues.keys()
-        if is_complete or asked_at > self._back_at + RECOVERS_S:
-            self._topology = found
-            self._read(found)
+            status = error.code if isinstance(error, HTTPError) else None
+            problem = sentences.management_problem(status)
+            topology = assumed_topology(self._settings, asked_at, problem)
+        has_all_known_queues = self._topology.queues.keys() <= topology.queues.keys()
+        if has_all_known_queues or asked_at > self._broker_up_since + RECOVERY_S:
+            self._topology = topology
+            self._on_result(topology)
         else:
-            self._changed = True
+            self._is_topology_stale = True
 
-    # ------------------------------------------------------------ how many messages they have
-
-    def _count(self) -> None:
-        """Raises one of LOST, and ChannelClosedByBroker if a queue is no longer there."""
+    def _read_counts(self) -> None:
+        """Report the counts. Raises one of LOST, or ChannelClosedByBroker for a deleted queue."""
         assert self._channel is not None
-        asked_at, ready, consumers = time.time(), {}, {}
+        counts = Counts(asked_at=time.time(), ready={}, consumers={})
         for queue in self._topology.queues.values():
-            if queue.private or queue.kind == "stream":
-                ready[queue.name] = queue.ready
+            if queue.exclusive or queue.kind == "stream":
+                counts.ready[queue.name] = queue.ready  # Only the management API can count these.
                 continue
-            answer = self._channel.queue_declare(queue.name, passive=True).method
-            ready[queue.name], consumers[queue.name] = answer.message_count, answer.consumer_count
-        self._read(Counts(asked_at, ready, consumers))
+            reply = self._channel.queue_declare(queue.name, passive=True).method
+            counts.ready[queue.name] = reply.message_count
+            counts.consumers[queue.name] = reply.consumer_count
+        self._on_result(counts)

@@ -1,317 +1,377 @@
-"""Publishing: from a program to the queues, and what the broker answers.
+"""Track published messages until they are in their queues, with their returns and confirms.
 
-A copy stays at the exchange while only the broker knows where it ends: in an alarm, before a queue
-that seems full, when it may be returned, and as a direct reply.
+Usually the topology predicts the queues, and each copy enters its queue at once. A copy stays at
+the exchange when only the broker knows the outcome:
+
+- during a memory or disk alarm;
+- when its queue seems to be full;
+- when it may be returned to the publisher;
+- when it is a direct reply.
 """
 
 from collections import deque
+from collections.abc import Iterator
 
 from common.exchange import EXCHANGE
 from common.retry import attempt_of, replays_of
 from ecomarket import CONSUMERS
 from tools.trace import sentences
-from tools.trace.copies import Copy, Recent
+from tools.trace.copies import Copy, RecentKeys
 from tools.trace.entries import FAILED, GONE, LEAVING, LOST, PUBLISHED
 from tools.trace.messages import failure_in, is_replay
-from tools.trace.state import Picture
-from tools.trace.topology import REPLY_TO, UnknownRoute
+from tools.trace.state import State
+from tools.trace.topology import REPLY_TO, BrokerQueue, UnknownRoute
 from tools.wire.events import Blocked, Confirmed, Published, Returned
 
-MAX_UNANSWERED = 2000  # messages of one channel that wait for a confirm
-ANSWER_S = 5  # for a return or a direct reply
-BLOCKS_S = 1  # from a publish until the broker says that it has not read it
-RECENT = 200  # publishes
+MAX_UNCONFIRMED = 2000  # Per channel. Above it, the oldest message is forgotten.
+MAX_RECENT_PUBLISHES = 200
+OUTCOME_TIMEOUT_S = 5  # How long a copy waits for its return, or for its delivery as a reply.
+MAX_BLOCK_DELAY_S = 1  # connection.blocked arrives within this time of the publish that caused it.
 
 
 class Publishing:
-    def __init__(self, picture: Picture) -> None:
-        self._picture = picture
-        self._events = Recent()
-        self._largest = 0  # of all bodies
-        # (connection, channel) -> number of the message there -> its copies
-        self._unanswered: dict[tuple[int, int], dict[int, list[Copy]]] = {}
-        self._undecided = deque[Copy]()  # without a confirm to wait for; the oldest first
-        self._recent = deque[tuple[Published, list[Copy]]](maxlen=RECENT)
-        self._blocked = set[int]()  # connections
-        self._unread: dict[Copy, Published] = {}  # in an alarm
+    """Handles the Published, Returned, Confirmed and Blocked events."""
 
-    def appears(self, move: Published) -> Copy | None:
-        """It is on its way to the exchange. None if no more copies can be shown."""
-        if move.message.exchange:
-            self._picture.processes.publishes(move.connection)
-        copy = self._new_copy(move)
-        if copy:
-            self._appears(copy, move)
-        return copy
-
-    def _appears(self, copy: Copy, move: Published) -> None:
-        level = 3 if move.delivery_tag else 2 if move.persistent else 1
-        self._picture.publish(
-            copy,
-            sentences.published(
-                self._publisher(move),
-                move.message.exchange,
-                copy.routing_key,
-                level,
-                self._problem(move),
-            ),
-            move.at,
-        )
-
-    def published(
-        self, move: Published, first: Copy | None = None, proven: tuple[str, ...] = ()
-    ) -> None:
-        """Each queue that takes it gets a copy. first: one that has appeared already. proven: where
-        it was delivered since, from queues that may be gone again."""
-        exchange, routing_key = move.message.exchange, move.message.routing_key
-        if not exchange and routing_key.startswith(REPLY_TO):
-            if copy := first or self.appears(move):
-                copy.queue = REPLY_TO
-                self._undecided.append(copy)
-            return
-        try:
-            queues = (
-                self._picture.topology.route(exchange, routing_key, move.message.headers) or proven
-            )
-        except UnknownRoute as kind:
-            if copy := first or self.appears(move):
-                self._picture.leave(
-                    copy, GONE, sentences.unknown_route(exchange, str(kind)), move.at
-                )
-            return
-        if not queues:
-            self._reaches_no_queue(move, first)
-            return
-        original, subject = self._original(move), self._picture.subjects.of(move.message)
-        # What is no event may have no id: then two messages with the same text are two.
-        is_second = not original and not subject.problem and self._events.has(subject.id)
-        copies = []
-        for queue in queues:
-            copy, first = first, None
-            if not copy and self._picture.copies.has_room(queue):
-                copy = self.appears(move) if exchange else self._new_copy(move)
-            if copy:
-                copy.origin = original.id if original else ""
-                self._goes_to(queue, copy, move, self._why(move, queue, is_second))
-                copies.append(copy)
-            else:
-                self._picture.ready[queue] += 1
-        if exchange or any(copy.state == PUBLISHED for copy in copies):
-            self._expect_answer(move, copies)
-        self._recent.append((move, copies))
-
-    def _goes_to(self, queue: str, copy: Copy, move: Published, why: str) -> None:
-        picture = self._picture
-        found = picture.topology.queues.get(queue)
-        ready = picture.ready[queue]
-        if found and found.refuses:  # the last count may be older than what is in it
-            ready = max(ready, len(picture.copies.waiting_in(queue)))
-        if found and found.exceeded(ready + 1, self._largest):
-            sizes = [other.size for other in (*picture.copies.waiting_in(queue), copy)]
-            copy.met_limit = found.exceeded(ready + 1, sum(sizes) / len(sizes))
-        if picture.topology.alarm or move.connection in self._blocked:
-            copy.queue, copy.why_there = queue, why
-            self._stays_unread(copy, move, move.at)
-        elif queue in picture.topology.unshown:
-            copy.place = "exchange"
-            picture.leave(copy, GONE, sentences.unshown(queue), move.at)
-        elif found and found.refuses and copy.met_limit and move.delivery_tag:
-            copy.queue, copy.why_there = queue, why
-            if not copy.state:
-                self._appears(copy, move)
-        else:
-            copy.why_there = why
-            picture.enter(copy, queue, why, move.at)
-
-    def _new_copy(self, move: Published) -> Copy | None:
-        if self._picture.copies.is_full:
-            return None
-        message = move.message
-        copy = self._picture.copies.new(
-            self._picture.subjects.of(message), message.routing_key, move.persistent
-        )
-        copy.attempt, copy.replays = attempt_of(message.headers), replays_of(message.headers)
-        copy.expires_s, copy.size = message.expires_s, message.size
-        self._largest = max(self._largest, copy.size)
-        return copy
-
-    def _publisher(self, move: Published | Returned | Confirmed) -> str:
-        return self._picture.processes.of(move.connection).name
-
-    def _problem(self, move: Published) -> str:
-        """Why it is no event, if it is sent to the kit. Other services have their own formats."""
-        message = move.message
-        is_for_kit = (message.exchange or message.routing_key) in (EXCHANGE, *CONSUMERS.values())
-        return self._picture.subjects.of(message).problem if is_for_kit else ""
-
-    def _why(self, move: Published, queue: str, is_second: bool) -> str:
-        """Why it is in that queue."""
-        message, topology = move.message, self._picture.topology
-        if failure := failure_in(message):
-            if topology.holds_dead_letters(queue) or not topology.delay_s(queue):
-                return sentences.dead(failure)
-            return sentences.waiting(failure, topology.delay_s(queue))
-        if is_replay(message):
-            return sentences.replayed(self._publisher(move), queue)
-        if is_second:
-            return sentences.queued_twice(self._publisher(move), queue)
-        if not message.exchange:
-            return sentences.queued_by_name(self._publisher(move), queue, self._problem(move))
-        return sentences.queued(message.exchange, queue, self._picture.processes.consumer_of(queue))
-
-    def _original(self, move: Published) -> Copy | None:
-        """A consumer publishes a copy of what failed and then acks the original: so that ack will
-        not mean that the work is done. A replay is the same, from the dead letters. None if this is
-        no such copy."""
-        message, target = move.message, move.message.routing_key
-        failure = failure_in(message)
-        if failure:
-            end = FAILED, sentences.failed(failure, self._picture.topology.delay_s(target))
-        elif is_replay(message):
-            end = GONE, sentences.replayed_from(self._publisher(move), target)
-        else:
-            return None
-        process = self._picture.processes.of(move.connection)
-        held = [
-            copy
-            for copy in self._picture.copies.of_message(self._picture.subjects.of(message).id)
-            if copy.delivery
-            and (
-                copy.queue == failure.queue
-                if failure
-                else self._picture.topology.holds_dead_letters(copy.queue)
-            )
-        ]
-        original = min(
-            held, default=None, key=lambda copy: (copy.end is not None, copy.holder is not process)
-        )
-        if original:
-            original.end = end
-        return original
-
-    # ------------------------------------------------------------ what no queue takes
-
-    def _reaches_no_queue(self, move: Published, first: Copy | None) -> None:
-        exchange = move.message.exchange
-        copy = first or self.appears(move)
-        if not copy:
-            return
-        if not self._picture.topology.has_exchange(exchange):
-            self._picture.leave(copy, LOST, sentences.no_exchange(exchange), move.at)
-        elif move.delivery_tag:  # the answer says whether its publisher is told
-            self._expect_answer(move, [copy])
-        elif move.mandatory:
-            self._undecided.append(copy)
-        else:
-            self._picture.leave(copy, LOST, sentences.no_queue(exchange), move.at)
-
-    def returned(self, move: Returned) -> None:
-        subject = self._picture.subjects.of(move.message)
-        unconfirmed = self._unanswered.get((move.connection, move.channel), {}).values()
-        others = [
-            copies
-            for sent, copies in self._recent
-            if sent.connection == move.connection and sent.mandatory and not sent.delivery_tag
-        ]
-        for copies in (*unconfirmed, *([copy] for copy in self._undecided), *reversed(others)):
-            if copies and copies[0].subject.id == subject.id and copies[0].state not in LEAVING:
-                for copy in copies:
-                    if copy.state not in LEAVING:
-                        self._picture.leave(
-                            copy,
-                            LOST,
-                            sentences.returned_to_publisher(self._publisher(move)),
-                            move.at,
-                        )
-                return
+    def __init__(self, state: State) -> None:
+        self._state = state
+        self._event_ids = RecentKeys()
+        self._largest_size = 0  # Of all bodies so far.
+        # (connection, channel) -> delivery tag -> the copies of that message
+        self._unconfirmed: dict[tuple[int, int], dict[int, list[Copy]]] = {}
+        # Copies at the exchange for which no confirm will come, oldest first.
+        self._awaiting_outcome = deque[Copy]()
+        self._recent = deque[tuple[Published, list[Copy]]](maxlen=MAX_RECENT_PUBLISHES)
+        self._blocked_connections = set[int]()
+        self._blocked_copies: dict[Copy, Published] = {}  # The broker has not read them yet.
 
     def tick(self, at: float) -> None:
-        while self._undecided and self._undecided[0].since < at - ANSWER_S:
-            copy = self._undecided.popleft()
+        """Give up on outcomes that are overdue, and enqueue copies that are no longer blocked."""
+        awaiting = self._awaiting_outcome
+        while awaiting and awaiting[0].since < at - OUTCOME_TIMEOUT_S:
+            copy = awaiting.popleft()
             if copy.state == PUBLISHED:
-                self._picture.leave(copy, GONE, sentences.no_answer(), at)
-        if not self._picture.topology.alarm:
-            for copy, move in list(self._unread.items()):
-                if move.connection not in self._blocked:
-                    self._arrives(copy, at)
+                self._state.finish(copy, GONE, sentences.no_answer(), at)
+        if not self._state.topology.alarm:
+            for copy, event in list(self._blocked_copies.items()):
+                if event.connection not in self._blocked_connections:
+                    self._enqueue_from_exchange(copy, at)
 
-    # ------------------------------------------------------------ an alarm
+    # ------------------------------------------------------------ routing
 
-    def blocked(self, move: Blocked) -> None:
-        """If the board did not know of the alarm yet, it takes back what it has just shown."""
-        self._picture.topology.alarm = move.blocked
-        if not move.blocked:
-            self._blocked.discard(move.connection)
-            return self.tick(move.at)
-        self._blocked.add(move.connection)
-        own = [pair for pair in self._recent if pair[0].connection == move.connection]
-        for sent, copies in own[-1:]:
-            for copy in copies:
-                if copy.since == sent.at > move.at - BLOCKS_S and not (
-                    copy.confirmed or copy.delivery or copy.state in (PUBLISHED, *LEAVING)
-                ):
-                    self._stays_unread(copy, sent, move.at)
+    def published(
+        self, event: Published, first: Copy | None = None, delivered_from: tuple[str, ...] = ()
+    ) -> None:
+        """Give a copy to each queue that the message is routed to.
 
-    def _stays_unread(self, copy: Copy, move: Published, at: float) -> None:
-        self._unread[copy] = move
-        self._picture.publish(copy, sentences.blocked(self._publisher(move)), at)
-
-    def _arrives(self, copy: Copy, at: float) -> None:
-        """Its queue has it, unless a consumer has taken it from there already."""
-        self._unread.pop(copy, None)
-        if copy.state == PUBLISHED:
-            self._picture.enter(copy, copy.queue, copy.why_there, at)
-
-    # ------------------------------------------------------------ confirms
-
-    def _expect_answer(self, move: Published, copies: list[Copy]) -> None:
-        if not move.delivery_tag:
+        For an event that was deferred, `first` is the copy that is already at the exchange, and
+        `delivered_from` lists the queues that have delivered the message since. They are used when
+        the topology has no route, because they may have been deleted before they were listed."""
+        message = event.message
+        exchange, routing_key = message.exchange, message.routing_key
+        if not exchange and routing_key.startswith(REPLY_TO):
+            if copy := first or self.create_at_exchange(event):
+                copy.queue = REPLY_TO
+                self._awaiting_outcome.append(copy)
             return
-        unanswered = self._unanswered.setdefault((move.connection, move.channel), {})
-        unanswered[move.delivery_tag] = copies
-        if len(unanswered) > MAX_UNANSWERED:
-            del unanswered[next(iter(unanswered))]
+        try:
+            queues = self._state.topology.route(exchange, routing_key, message.headers)
+        except UnknownRoute as error:
+            if copy := first or self.create_at_exchange(event):
+                why = sentences.unknown_route(exchange, error.exchange_type)
+                self._state.finish(copy, GONE, why, event.at)
+            return
+        if queues or delivered_from:
+            self._copy_to_queues(event, queues or delivered_from, first)
+        elif copy := first or self.create_at_exchange(event):
+            self._handle_unroutable(event, copy)
 
-    def answered(self, move: Confirmed) -> None:
-        unanswered = self._unanswered.get((move.connection, move.channel), {})
-        for number in move.delivery_tags:
-            for copy in unanswered.pop(number, ()):
-                self._answer(copy, move)
+    def _copy_to_queues(
+        self, event: Published, queues: tuple[str, ...], first: Copy | None
+    ) -> None:
+        exchange = event.message.exchange
+        original = self._mark_original(event)
+        subject = self._state.subjects.of(event.message)
+        # A body that is not an event may have no id, so two equal bodies are not duplicates.
+        is_duplicate = (
+            not original and not subject.problem and self._event_ids.check_and_add(subject.id)
+        )
+        copies = []
+        for queue in queues:
+            copy, first = first, None  # Only the first queue gets the existing copy.
+            if not copy and self._state.copies.has_capacity(queue):
+                copy = self.create_at_exchange(event) if exchange else self._create_copy(event)
+            if copy:
+                copy.origin = original.id if original else ""
+                copy.arrival_sentence = self._arrival_sentence(event, queue, is_duplicate)
+                self._route_copy(copy, queue, event)
+                copies.append(copy)
+            else:
+                self._state.ready[queue] += 1
+        if exchange or any(copy.state == PUBLISHED for copy in copies):
+            self._await_confirm(event, copies)
+        self._recent.append((event, copies))
 
-    def _answer(self, copy: Copy, move: Confirmed) -> None:
-        publisher = self._publisher(move)
-        if copy.state in LEAVING:
-            return None
-        if copy.state == PUBLISHED and copy.met_limit and not move.confirmed:
-            why = sentences.queue_full(copy.queue, copy.met_limit, publisher)
-            if target := self._picture.topology.after_refusal(copy.queue, copy.routing_key):
-                return self._picture.enter(copy, target, why, move.at)
-            return self._picture.leave(copy, LOST, why, move.at)
-        if copy.state == PUBLISHED and copy.queue:
-            copy.met_limit = ""
-            self._arrives(copy, move.at)
-        if copy.state == PUBLISHED:  # no queue took it, and it was not mandatory
-            self._picture.leave(copy, LOST, sentences.no_queue_but_confirmed(), move.at)
-        elif move.confirmed:
-            copy.confirmed = True
-            holder = copy.holder.name if copy.delivery and copy.holder else ""
-            self._picture.tell(copy, sentences.confirmed(publisher, copy.queue, holder), move.at)
+    def _route_copy(self, copy: Copy, queue: str, event: Published) -> None:
+        """Put the copy in its queue, or keep it at the exchange if the outcome is still open."""
+        state = self._state
+        found = state.topology.queues.get(queue)
+        if found:
+            copy.exceeded_limit = self._limit_exceeded_by(copy, found)
+        if state.topology.alarm or event.connection in self._blocked_connections:
+            copy.queue = queue
+            self._block(copy, event, event.at)
+        elif queue in state.topology.omitted:
+            copy.location = "exchange"
+            state.finish(copy, GONE, sentences.in_omitted_queue(queue), event.at)
+        elif found and found.rejects_when_full and copy.exceeded_limit and event.delivery_tag:
+            copy.queue = queue  # The confirm will show whether the queue accepted it.
+            if not copy.state:
+                self._show_at_exchange(copy, event)
         else:
-            self._picture.tell(copy, sentences.refused(publisher), move.at)
+            state.enqueue(copy, queue, copy.arrival_sentence, event.at)
+
+    def _limit_exceeded_by(self, copy: Copy, queue: BrokerQueue) -> str:
+        """Return the length limit that the queue seems to exceed with this copy, or ""."""
+        ready = self._state.ready[queue.name]
+        if queue.rejects_when_full:  # The last count may be older than the tracked copies.
+            ready = max(ready, len(self._state.copies.ready_in(queue.name)))
+        if not queue.exceeded_limit(ready + 1, self._largest_size):  # A cheap upper bound.
+            return ""
+        sizes = [other.size for other in (*self._state.copies.ready_in(queue.name), copy)]
+        return queue.exceeded_limit(ready + 1, sum(sizes) / len(sizes))
+
+    def _enqueue_from_exchange(self, copy: Copy, at: float) -> None:
+        """Put a waiting copy in its queue, unless a consumer has already received it from there."""
+        self._blocked_copies.pop(copy, None)
+        if copy.state == PUBLISHED:
+            self._state.enqueue(copy, copy.queue, copy.arrival_sentence, at)
+
+    def _mark_original(self, event: Published) -> Copy | None:
+        """For a retry, a dead letter or a replay, return the copy that it was made from.
+
+        A consumer republishes a failed event and then acks the original. A replay does the same
+        with a dead letter. That ack does not mean that the work is done, so its real outcome is
+        stored on the original. Return None for any other message."""
+        state, message, target = self._state, event.message, event.message.routing_key
+        failure = failure_in(message)
+        if failure:
+            outcome = FAILED, sentences.failed(failure, state.topology.ttl_s(target))
+        elif is_replay(message):
+            outcome = GONE, sentences.replayed_from(self._publisher_name(event), target)
+        else:
+            return None
+
+        def is_source(queue: str) -> bool:
+            return queue == failure.queue if failure else state.topology.is_dead_letter_queue(queue)
+
+        candidates = [
+            copy
+            for copy in state.copies.of_message(state.subjects.of(message).id)
+            if copy.delivery and is_source(copy.queue)
+        ]
+        # Prefer a copy that has no outcome yet, and then one that this process holds.
+        process = state.processes.of(event.connection)
+        original = min(
+            candidates,
+            key=lambda copy: (copy.ack_outcome is not None, copy.holder is not process),
+            default=None,
+        )
+        if original:
+            original.ack_outcome = outcome
+        return original
+
+    # ------------------------------------------------------------ new copies and their sentences
+
+    def create_at_exchange(self, event: Published) -> Copy | None:
+        """Create a copy at the exchange. Return None if no more copies can be tracked."""
+        if event.message.exchange:
+            self._state.processes.mark_publisher(event.connection)
+        copy = self._create_copy(event)
+        if copy:
+            self._show_at_exchange(copy, event)
+        return copy
+
+    def _create_copy(self, event: Published) -> Copy | None:
+        if self._state.copies.is_full:
+            return None
+        message = event.message
+        subject = self._state.subjects.of(message)
+        copy = self._state.copies.create(subject, message.routing_key, event.persistent)
+        copy.attempt = attempt_of(message.headers)
+        copy.replays = replays_of(message.headers)
+        copy.expires_s = message.expires_s
+        copy.size = message.size
+        self._largest_size = max(self._largest_size, copy.size)
+        return copy
+
+    def _show_at_exchange(self, copy: Copy, event: Published) -> None:
+        why = sentences.published(
+            self._publisher_name(event),
+            event.message.exchange,
+            copy.routing_key,
+            _level_of(event),
+            self._format_problem(event),
+        )
+        self._state.publish(copy, why, event.at)
+
+    def _arrival_sentence(self, event: Published, queue: str, is_duplicate: bool) -> str:
+        """Return the sentence that says why the message enters this queue."""
+        message, topology = event.message, self._state.topology
+        if failure := failure_in(message):
+            if topology.is_dead_letter_queue(queue) or not topology.ttl_s(queue):
+                return sentences.dead(failure)
+            return sentences.waiting(failure, topology.ttl_s(queue))
+        if is_replay(message):
+            return sentences.replayed(self._publisher_name(event), queue)
+        if is_duplicate:
+            return sentences.queued_twice(self._publisher_name(event), queue)
+        if not message.exchange:
+            problem = self._format_problem(event)
+            return sentences.queued_by_name(self._publisher_name(event), queue, problem)
+        return sentences.queued(message.exchange, queue, self._state.processes.consumer_name(queue))
+
+    def _publisher_name(self, event: Published | Returned | Confirmed) -> str:
+        return self._state.processes.of(event.connection).name
+
+    def _format_problem(self, event: Published) -> str:
+        """Return why the body is not a valid event, or "".
+
+        Only messages for the kit's exchange and queues are checked, because other services have
+        their own formats."""
+        message = event.message
+        is_for_kit = (message.exchange or message.routing_key) in (EXCHANGE, *CONSUMERS.values())
+        return self._state.subjects.of(message).problem if is_for_kit else ""
+
+    # ------------------------------------------------------------ unroutable messages
+
+    def _handle_unroutable(self, event: Published, copy: Copy) -> None:
+        exchange = event.message.exchange
+        if not self._state.topology.has_exchange(exchange):
+            self._state.finish(copy, LOST, sentences.no_exchange(exchange), event.at)
+        elif event.delivery_tag:
+            # The broker's reply shows whether the publisher learns about the loss.
+            self._await_confirm(event, [copy])
+        elif event.mandatory:
+            self._awaiting_outcome.append(copy)
+        else:
+            self._state.finish(copy, LOST, sentences.no_queue(exchange), event.at)
+
+    def returned(self, event: Returned) -> None:
+        """Mark the copies of the returned message as lost."""
+        subject = self._state.subjects.of(event.message)
+        for copies in self._returnable(event):
+            if copies and copies[0].subject.id == subject.id and copies[0].state not in LEAVING:
+                why = sentences.returned_to_publisher(self._publisher_name(event))
+                for copy in copies:
+                    if copy.state not in LEAVING:
+                        self._state.finish(copy, LOST, why, event.at)
+                return
+
+    def _returnable(self, event: Returned) -> Iterator[list[Copy]]:
+        """Yield the copies of each message that the return may refer to, most likely first."""
+        yield from self._unconfirmed.get((event.connection, event.channel), {}).values()
+        for copy in self._awaiting_outcome:
+            yield [copy]
+        for publish, copies in reversed(self._recent):
+            is_same_connection = publish.connection == event.connection
+            if is_same_connection and publish.mandatory and not publish.delivery_tag:
+                yield copies
+
+    # ------------------------------------------------------------ alarms
+
+    def blocked(self, event: Blocked) -> None:
+        self._state.topology.alarm = event.blocked
+        if event.blocked:
+            self._blocked_connections.add(event.connection)
+            self._block_last_publish(event)
+        else:
+            self._blocked_connections.discard(event.connection)
+            self.tick(event.at)
+
+    def _block_last_publish(self, event: Blocked) -> None:
+        """Take the connection's last message back to the exchange.
+
+        If the tracker did not know about the alarm yet, it has enqueued that message too early."""
+        own = [recent for recent in self._recent if recent[0].connection == event.connection]
+        if not own:
+            return
+        publish, copies = own[-1]
+        if publish.at <= event.at - MAX_BLOCK_DELAY_S:
+            return
+        for copy in copies:
+            is_enqueued = not copy.delivery and copy.state not in (PUBLISHED, *LEAVING)
+            if is_enqueued and copy.since == publish.at and not copy.confirmed:
+                self._block(copy, publish, event.at)
+
+    def _block(self, copy: Copy, event: Published, at: float) -> None:
+        self._blocked_copies[copy] = event
+        self._state.publish(copy, sentences.blocked(self._publisher_name(event)), at)
+
+    # ------------------------------------------------------------ publisher confirms
+
+    def _await_confirm(self, event: Published, copies: list[Copy]) -> None:
+        if not event.delivery_tag:
+            return
+        unconfirmed = self._unconfirmed.setdefault((event.connection, event.channel), {})
+        unconfirmed[event.delivery_tag] = copies
+        if len(unconfirmed) > MAX_UNCONFIRMED:
+            oldest = next(iter(unconfirmed))
+            del unconfirmed[oldest]
+
+    def confirmed(self, event: Confirmed) -> None:
+        unconfirmed = self._unconfirmed.get((event.connection, event.channel), {})
+        for delivery_tag in event.delivery_tags:
+            for copy in unconfirmed.pop(delivery_tag, ()):
+                if copy.state not in LEAVING:
+                    self._confirm_copy(copy, event)
+
+    def _confirm_copy(self, copy: Copy, event: Confirmed) -> None:
+        state, publisher = self._state, self._publisher_name(event)
+        if copy.state == PUBLISHED and copy.exceeded_limit and not event.confirmed:
+            self._reject_overflow(copy, publisher, event.at)
+            return
+        if copy.state == PUBLISHED and copy.queue:
+            copy.exceeded_limit = ""
+            self._enqueue_from_exchange(copy, event.at)
+        if copy.state == PUBLISHED:  # It was unroutable and not mandatory.
+            state.finish(copy, LOST, sentences.no_queue_but_confirmed(), event.at)
+        elif event.confirmed:
+            copy.confirmed = True
+            holder = copy.holder_name if copy.delivery else ""
+            state.emit_step(copy, sentences.confirmed(publisher, copy.queue, holder), event.at)
+        else:
+            state.emit_step(copy, sentences.refused(publisher), event.at)
+
+    def _reject_overflow(self, copy: Copy, publisher: str, at: float) -> None:
+        """Dead-letter or drop a copy that a full queue has rejected."""
+        why = sentences.queue_full(copy.queue, copy.exceeded_limit, publisher)
+        if target := self._state.topology.overflow_target(copy.queue, copy.routing_key):
+            self._state.enqueue(copy, target, why, at)
+        else:
+            self._state.finish(copy, LOST, why, at)
 
     def closed(self, at: float, connection: int, channel: int | None = None) -> None:
-        """Of one channel or all: no answer will come."""
-        publisher = self._picture.processes.of(connection).name
+        """Stop waiting for the confirms of one channel, or by default of the whole connection."""
+        publisher = self._state.processes.of(connection).name
         if channel is None:
-            self._blocked.discard(connection)
-        for key in [
-            key for key in self._unanswered if key[0] == connection and channel in (None, key[1])
-        ]:
-            for copies in self._unanswered.pop(key).values():
-                for copy in copies:
-                    if copy.state == PUBLISHED and copy.queue:
-                        self._picture.leave(copy, GONE, sentences.no_answer(), at)
-                    elif copy.state == PUBLISHED:
-                        self._picture.leave(copy, LOST, sentences.no_queue(""), at)
-                    elif copy.state not in LEAVING:
-                        self._picture.tell(copy, sentences.never_confirmed(publisher), at)
+            self._blocked_connections.discard(connection)
+        for key in list(self._unconfirmed):
+            if key[0] == connection and channel in (None, key[1]):
+                for copies in self._unconfirmed.pop(key).values():
+                    for copy in copies:
+                        self._abandon_confirm(copy, publisher, at)
+
+    def _abandon_confirm(self, copy: Copy, publisher: str, at: float) -> None:
+        if copy.state == PUBLISHED and copy.queue:
+            self._state.finish(copy, GONE, sentences.no_answer(), at)
+        elif copy.state == PUBLISHED:
+            self._state.finish(copy, LOST, sentences.no_queue(""), at)
+        elif copy.state not in LEAVING:
+            self._state.emit_step(copy, sentences.never_confirmed(publisher), at)
+
+
+def _level_of(event: Published) -> int:
+    """Return the level of events_publisher_levels.py that publishes like this."""
+    if event.delivery_tag:
+        return 3
+    return 2 if event.persistent else 1

@@ -1,19 +1,22 @@
-"""What the board says, in Spanish: for each step one sentence with what happened, and why.
+"""The Spanish text that the board displays.
 
-A program, a queue and an error come here as text that can be shown.
+Each step has one sentence that says what happened and why. The names of programs and queues and the
+error messages must already be safe to display when they are passed in. A `target` is the queue that
+the message is dead-lettered to, or "" if the broker drops the message.
 """
 
-from tools.trace.messages import MAX_NAME, Failure, shown
+from tools.trace.messages import MAX_NAME, Failure, displayable
 
 
 def seconds(duration_s: float) -> str:
+    """Format a duration with a decimal comma."""
     return f"{duration_s:g} s".replace(".", ",")
 
 
 # ---------------------------------------------------------------- publishing
 
 
-LEVELS = {
+LEVELS = {  # The levels of events_publisher_levels.py.
     1: "sin pedir que se guarde en disco (nivel 1)",
     2: "y pide que se guarde en disco (nivel 2)",
     3: "y espera la confirmación del broker (nivel 3)",
@@ -65,7 +68,12 @@ def returned_to_publisher(program: str) -> str:
     return f"Ninguna cola lo recibe: el broker lo devuelve a {program}, que así se entera."
 
 
-def unknown_route(exchange: str, kind: str) -> str:
+def unknown_route(exchange: str, exchange_type: str) -> str:
+    """Describe an UnknownRoute. Without a type, the cause is a policy that cannot be read."""
+    if exchange_type:
+        kind = f"de tipo {exchange_type}"
+    else:
+        kind = "con una política que este usuario no puede leer"
     return (
         f"{exchange} es un exchange {kind}: el tablero no sabe a qué colas va. Los"
         " números de las colas sí lo dicen."
@@ -73,7 +81,7 @@ def unknown_route(exchange: str, kind: str) -> str:
 
 
 def confirmed(program: str, queue: str, holder: str) -> str:
-    """By the broker (publisher confirm). holder: who has it without an ack, "" for nobody."""
+    """Describe a publisher confirm. `holder` is the consumer that already has the copy, or ""."""
     where = f"{holder} ya lo tiene, sin ack" if holder else f"está en {queue}"
     return f"El broker confirma a {program} que lo ha guardado; {where}."
 
@@ -82,9 +90,12 @@ def refused(program: str) -> str:
     return f"El broker contesta a {program} con un nack: una cola no pudo guardarlo."
 
 
-def queue_full(queue: str, limit: str, told: str = "") -> str:
-    """told: the program that got a nack."""
-    answer = f"y contesta a {told} con un nack" if told else "sin decírselo a quien lo publicó"
+def queue_full(queue: str, limit: str, publisher: str = "") -> str:
+    """Describe a rejected message. Pass `publisher` only if it received a nack."""
+    if publisher:
+        answer = f"y contesta a {publisher} con un nack"
+    else:
+        answer = "sin decírselo a quien lo publicó"
     return f"{queue} está llena ({limit}): el broker rechaza el más nuevo, {answer}."
 
 
@@ -92,7 +103,7 @@ def blocked(program: str) -> str:
     return f"El broker tiene una alarma de memoria o de disco, y no lo lee: {program} espera."
 
 
-def unshown(queue: str) -> str:
+def in_omitted_queue(queue: str) -> str:
     return f"Está en {queue}, que no se muestra: hay demasiadas colas para el tablero."
 
 
@@ -120,7 +131,7 @@ def held(program: str, queue: str, attempt: int) -> str:
     return f"{program} lo tiene, sin ack: hasta el ack, sigue siendo de {queue}."
 
 
-def held_without_acks(program: str) -> str:
+def auto_acked(program: str) -> str:
     return f"{program} lo recibe sin usar acks: el broker lo borra al entregarlo, pase lo que pase."
 
 
@@ -150,22 +161,25 @@ def rejected(program: str, queue: str, target: str) -> str:
     return f"{program} lo rechaza sin pedir que vuelva, y {queue} no lo pasa a otra cola: se borra."
 
 
-# ---------------------------------------------------------------- back in the queue
+# ---------------------------------------------------------------- requeues and redeliveries
 
-LET_GO = {  # how a consumer loses what it did not ack
+# Why a consumer no longer holds a delivery that it did not acknowledge. {who} is the consumer, and
+# {whose} is the same with " de " in front.
+RELEASE_CAUSES = {
     "killed": "{who} murió antes del ack",
     "cut": "se cortó la conexión{whose} antes del ack",
     "lost": "{who} perdió la conexión antes del ack",
     "closed": "{who} se desconectó sin dar el ack",
     "channel": "se cerró el canal{whose} antes del ack",
     "broker": "el broker se paró antes del ack",
-    "stops": "{who} se cerró sin haberlo empezado",
+    "cancelled": "{who} se cerró sin haberlo empezado",
     "nack": "{who} lo devolvió con un nack",
     "reject": "{who} lo devolvió con un reject",
 }
 
 
-GONE = {  # the same of a program, in a word or two
+# Short labels for why a program has no connection.
+DISCONNECT_CAUSES = {
     "killed": "murió",
     "cut": "sin conexión",
     "closed": "se desconectó",
@@ -173,44 +187,53 @@ GONE = {  # the same of a program, in a word or two
 }
 
 
-def comes_back(program: str, how: str, queue: str) -> str:
-    """how: of LET_GO."""
-    reason = _reason(how, program, f" de {program}")
-    if how == "broker":
+def requeued(program: str, cause: str, queue: str) -> str:
+    """Describe a requeue. `cause` is a key of RELEASE_CAUSES."""
+    reason = _opening_clause(cause, program)
+    if cause == "broker":
         return f"{reason}: sigue en {queue}, y se entregará otra vez."
     return f"{reason}: el broker lo devuelve a {queue}."
 
 
-def over_limit(program: str, how: str, queue: str, limit: int, target: str) -> str:
-    reason = _reason(how, program, f" de {program}")
-    return f"{reason}, y {queue} solo lo permite {_times(limit)}: el broker {_moves(target)}."
+def over_limit(program: str, cause: str, queue: str, limit: int, target: str) -> str:
+    reason = _opening_clause(cause, program)
+    return f"{reason}, y {queue} solo lo permite {_times(limit)}: el broker {_disposal(target)}."
 
 
-def held_again(program: str, how: str, before: str, is_same: bool) -> str:
-    """how: of LET_GO; before: the program that had it then; is_same: it is this very process."""
-    if not how:
+def redelivered(program: str, cause: str, previous: str, is_same_process: bool) -> str:
+    """Describe a redelivery.
+
+    `cause` is a key of RELEASE_CAUSES, or "" if it is unknown. `previous` is the name of the
+    consumer that released the copy."""
+    if not cause:
         reason = "quien lo recibió antes no dio el ack"
-    elif is_same:
-        lost = "lost" if how == "killed" else how  # it lives
-        reason = LET_GO[lost].format(who="", whose="").strip()
-    elif before == program:
-        reason = LET_GO[how].format(who="el proceso anterior", whose=" del proceso anterior")
+    elif is_same_process:
+        if cause == "killed":
+            cause = "lost"  # The process has reconnected, so it did not die.
+        reason = RELEASE_CAUSES[cause].format(who="", whose="").strip()
+    elif previous == program:
+        reason = RELEASE_CAUSES[cause].format(
+            who="el proceso anterior", whose=" del proceso anterior"
+        )
     else:
-        reason = LET_GO[how].format(who=before, whose=f" de {before}")
+        reason = RELEASE_CAUSES[cause].format(who=previous, whose=f" de {previous}")
     return f"{program} lo recibe otra vez (reentregado), porque {reason}."
 
 
-def _reason(how: str, who: str, whose: str) -> str:
-    """As the beginning of a sentence; the name of a program stays as it is."""
-    reason = LET_GO[how].format(who=who, whose=whose)
-    return reason if reason.startswith(who) else reason[0].upper() + reason[1:]
+def _opening_clause(cause: str, program: str) -> str:
+    """Return a release cause with a capital letter, unless it begins with the program's name."""
+    clause = RELEASE_CAUSES[cause].format(who=program, whose=f" de {program}")
+    if clause.startswith(program):
+        return clause
+    return clause[0].upper() + clause[1:]
 
 
 def _times(count: int) -> str:
     return "una vez" if count == 1 else f"{count} veces"
 
 
-def _moves(target: str) -> str:
+def _disposal(target: str) -> str:
+    """Say what the broker does with a message that it takes out of a queue."""
     return f"lo pasa a {target}" if target else "lo borra"
 
 
@@ -229,7 +252,7 @@ def failed(failure: Failure, delay_s: float) -> str:
 def waiting(failure: Failure, delay_s: float) -> str:
     return (
         f"{failure.consumer} falló: {failure.error}. Espera aquí {seconds(delay_s)}, y el"
-        f" broker lo devuelve a {shown(failure.queue, MAX_NAME)}."
+        f" broker lo devuelve a {displayable(failure.queue, MAX_NAME)}."
     )
 
 
@@ -266,7 +289,7 @@ def discarded(program: str) -> str:
     return f"{program} lo borra con un ack, sin reenviarlo: nadie lo procesará."
 
 
-# ---------------------------------------------------------------- what the broker's counts say
+# ---------------------------------------------------------------- inferred from the broker's counts
 
 
 def survived(queue: str) -> str:
@@ -313,25 +336,25 @@ def taken_unseen(queue: str) -> str:
     return f"Lo ha tomado de {queue} un programa que no pasa por el tablero."
 
 
-def expired(queue: str, delay_s: float, target: str) -> str:
+def queue_ttl_expired(queue: str, ttl_s: float, target: str) -> str:
     return (
-        f"Caducó en {queue}, donde nada espera más de {seconds(delay_s)}: el broker"
-        f" {_moves(target)}."
+        f"Caducó en {queue}, donde nada espera más de {seconds(ttl_s)}: el broker"
+        f" {_disposal(target)}."
     )
 
 
-def expired_itself(queue: str, life_s: float, target: str) -> str:
+def message_ttl_expired(queue: str, ttl_s: float, target: str) -> str:
     return (
-        f"Caducó en {queue}: se publicó para esperar {seconds(life_s)} como mucho, y el broker"
-        f" {_moves(target)}."
+        f"Caducó en {queue}: se publicó para esperar {seconds(ttl_s)} como mucho, y el broker"
+        f" {_disposal(target)}."
     )
 
 
 def pushed_out(queue: str, limit: str, target: str) -> str:
-    return f"{queue} está llena ({limit}): el broker quita el más antiguo y {_moves(target)}."
+    return f"{queue} está llena ({limit}): el broker quita el más antiguo y {_disposal(target)}."
 
 
-def moved(queue: str) -> str:
+def dead_lettered(queue: str) -> str:
     return f"El broker lo ha pasado a {queue}."
 
 
@@ -342,7 +365,12 @@ def uncertain() -> str:
     )
 
 
-# ---------------------------------------------------------------- for the whole class
+# ---------------------------------------------------------------- notices for the whole class
+
+
+def management_problem(status: int | None) -> str:
+    """Return the reason for no_management(), given the HTTP status if there was a response."""
+    return "no responde" if status is None else f"da {status}"
 
 
 def no_management(reason: str) -> str:
@@ -356,16 +384,16 @@ def alarm() -> str:
     return "El broker tiene una alarma de memoria o de disco: quien publica espera a que pase."
 
 
-def too_many(queues: int) -> str:
+def too_many_queues(queues: int) -> str:
     return f"Colas que no caben en el tablero, y no se muestran: {queues}."
 
 
-def unreadable(programs: int) -> str:
-    if programs == 1:
+def unreadable(connections: int) -> str:
+    if connections == 1:
         return (
             "Una conexión va cifrada o en otro protocolo: sus mensajes no se ven, solo se cuentan."
         )
     return (
-        f"{programs} conexiones van cifradas o en otro protocolo: sus mensajes no se ven, solo"
+        f"{connections} conexiones van cifradas o en otro protocolo: sus mensajes no se ven, solo"
         " se cuentan."
     )

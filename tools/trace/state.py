@@ -1,4 +1,7 @@
-"""What the class sees now. A copy that moves is told as a step; what stands still, as a scene."""
+"""The tracker's current state, and the log entries that report its changes.
+
+A change to a copy is emitted as a Step. Any other change is emitted as a Snapshot.
+"""
 
 import math
 from collections import Counter
@@ -9,159 +12,205 @@ from itertools import count
 from common.exchange import DEAD_LETTER_QUEUE, EXCHANGE, retry_delay_s
 from tools.trace import sentences
 from tools.trace.clients import Process, Processes
-from tools.trace.copies import Copies, Copy, Delivery, step_of
+from tools.trace.copies import Copies, Copy, DeliveryKey
 from tools.trace.entries import DEAD, HELD, PUBLISHED, QUEUED, WAITING, Entry, Queue, Snapshot
-from tools.trace.messages import Subjects
-from tools.trace.topology import Topology, order
+from tools.trace.messages import SubjectCache
+from tools.trace.topology import Topology, sort_key
 
-DECLARES_S = 12  # a consumer declares the retry queues that it uses at least so often
+REDECLARE_INTERVAL_S = 12  # A consumer declares the retry queues that it uses at least this often.
 
 
-class Picture:
-    """tell is given the entries."""
+class State:
+    """What the tracker knows about one vhost. It calls `on_entry` for each log entry."""
 
-    def __init__(self, tell: Callable[[Entry], None]) -> None:
+    def __init__(self, on_entry: Callable[[Entry], None]) -> None:
         self.topology = Topology()
-        self.processes, self.copies, self.subjects = Processes(), Copies(), Subjects()
-        self.broker = "up"
-        self.rates: dict[str, float] = {}  # a second, while more passes than is read one by one
-        self.ours, self.slow = set[int](), set[int]()  # pids that the board started, and slows down
+        self.processes = Processes()
+        self.copies = Copies()
+        self.subjects = SubjectCache()
+        self.broker = "up"  # Snapshot.broker
+        self.rates: dict[str, float] = {}  # Snapshot.rates; empty unless the traffic is too heavy.
+        self.ours = set[int]()  # Ids of the processes that the board started.
+        self.slow = set[int]()  # Ids of the processes that the board slows down.
         # By queue:
-        self.ready = Counter[str]()  # the broker's last count, and what the wire has shown since
-        self.consumers: dict[str, int] = {}  # as the broker counts them
-        self.declared_at: dict[str, float] = {}  # of retry queues
-        self._entered_at: dict[str, float] = {}  # of retry queues
-        self._tell, self._numbers = tell, count(1)
-        self._scenes: list[Snapshot] = []  # the last two
-        self._layout: tuple = ()  # of the last one
+        self.ready = Counter[str]()  # The broker's last count, adjusted by the events since then.
+        self.consumers: dict[str, int] = {}  # The broker's last count.
+        # By retry queue:
+        self.declared_at: dict[str, float] = {}
+        self._last_enqueued_at: dict[str, float] = {}
+
+        self._on_entry = on_entry
+        self._entry_numbers = count(1)
+        # The last two snapshots, without their number and time.
+        self._last_snapshot: Snapshot | None = None
+        self._previous_snapshot: Snapshot | None = None
+        self._snapshot_version: tuple[int, float] | None = None  # None forces a new snapshot.
 
     # ------------------------------------------------------------ steps
 
-    def tell(self, copy: Copy, why: str, at: float, reason: str = "") -> None:
-        if self._layout != (self.processes.changes, self.topology.asked_at):
-            self.tell_scene(at)  # the page must know the places that a step names
-        self._tell(step_of(copy, next(self._numbers), why, at, reason))
+    def emit_step(self, copy: Copy, why: str, at: float, reason: str = "") -> None:
+        if self._snapshot_version != self._version():
+            self.emit_snapshot(at)  # The page must know the queue or program that the step names.
+        self._on_entry(copy.to_step(next(self._entry_numbers), why, at, reason))
 
     def publish(self, copy: Copy, why: str, at: float) -> None:
-        """It is on its way to the exchange."""
-        self._leave_place(copy)
-        self.copies.take_from_place(copy)
-        copy.state, copy.place, copy.since = PUBLISHED, "exchange", at
-        self.tell(copy, why, at)
+        """Put the copy at the exchange."""
+        self._decrement_ready(copy)
+        self.copies.detach(copy)
+        copy.state = PUBLISHED
+        copy.location = "exchange"
+        copy.since = at
+        self.emit_step(copy, why, at)
 
-    def enter(self, copy: Copy, queue: str, why: str, at: float, again: bool = False) -> None:
-        """It is in that queue now. again: its next delivery is not the first."""
-        self._leave_place(copy)
-        if copy.queue not in ("", queue):
-            copy.expires_s = 0.0  # the broker takes it away from what it moves
-        self.copies.put_into(copy, queue)
-        self.ready[queue] += 1
-        copy.place, copy.since, copy.let_go, copy.due = f"queue:{queue}", at, "", 0.0
-        copy.state = QUEUED
-        if self.topology.holds_dead_letters(queue):
-            copy.state = DEAD
-        elif self.topology.delays(queue):
-            if self._is_unused(queue):
-                self._layout = ()
-            copy.state, self._entered_at[queue] = WAITING, at
-            copy.due = at + self.topology.delay_s(queue)
-        copy.again = again and copy.state == QUEUED
-        self.tell(copy, why, at)
-
-    def hand_over(
-        self, copy: Copy, process: Process, delivery: Delivery, why: str, at: float
+    def enqueue(
+        self, copy: Copy, queue: str, why: str, at: float, redelivered: bool = False
     ) -> None:
-        """That process has it, without an ack."""
-        self._leave_place(copy)
-        self.copies.hand_over(copy, delivery)
-        copy.state, copy.place, copy.since, copy.due = HELD, f"program:{process.id}", at, 0.0
+        """Put the copy in a queue. With `redelivered`, its next delivery is not its first."""
+        self._decrement_ready(copy)
+        if copy.queue not in ("", queue):
+            copy.expires_s = 0.0  # Dead-lettering removes the expiration property.
+        self.copies.enqueue(copy, queue)
+        self.ready[queue] += 1
+        copy.location = f"queue:{queue}"
+        copy.since = at
+        copy.release_cause = ""
+        copy.due = 0.0
+        if self.topology.is_dead_letter_queue(queue):
+            copy.state = DEAD
+        elif self.topology.is_retry_queue(queue):
+            if self._is_obsolete(queue):
+                self._snapshot_version = None  # The queue was hidden, and must now be displayed.
+            self._last_enqueued_at[queue] = at
+            copy.state = WAITING
+            copy.due = at + self.topology.ttl_s(queue)
+        else:
+            copy.state = QUEUED
+        copy.redelivered = redelivered and copy.state == QUEUED
+        self.emit_step(copy, why, at)
+
+    def deliver(
+        self, copy: Copy, process: Process, delivery: DeliveryKey, why: str, at: float
+    ) -> None:
+        """Give the copy to a consumer, which has yet to acknowledge it."""
+        self._decrement_ready(copy)
+        self.copies.deliver(copy, delivery)
+        copy.state = HELD
+        copy.location = f"program:{process.id}"
+        copy.since = at
+        copy.due = 0.0
         copy.holder = process
-        self.tell(copy, why, at)
+        self.emit_step(copy, why, at)
 
-    def leave(self, copy: Copy, state: str, why: str, at: float) -> None:
-        """state: one of LEAVING."""
-        self._leave_place(copy)
-        self.copies.forget(copy)
-        copy.state, copy.due = state, 0.0
-        self.tell(copy, why, at)
+    def finish(self, copy: Copy, final_state: str, why: str, at: float) -> None:
+        """Emit the copy's last step and stop tracking it. `final_state` is one of LEAVING."""
+        self._decrement_ready(copy)
+        self.copies.remove(copy)
+        copy.state = final_state
+        copy.due = 0.0
+        self.emit_step(copy, why, at)
 
-    def _leave_place(self, copy: Copy) -> None:
+    def _decrement_ready(self, copy: Copy) -> None:
         if copy.state in (QUEUED, WAITING, DEAD):
             self.ready[copy.queue] -= 1
 
-    # ------------------------------------------------------------ scenes
+    # ------------------------------------------------------------ snapshots
 
-    def tell_scene(self, at: float) -> None:
-        """If it has changed. One that counts messages without a dot is told twice: the page waits
-        until two scenes agree on those."""
-        self._layout = self.processes.changes, self.topology.asked_at
-        scene = Snapshot(
-            0,
-            0,
-            self.broker,
-            EXCHANGE,
-            self._queues(),
-            self.processes.programs(at, self.ours, self.slow),
-            bool(self.rates),
-            self.rates,
-            self._notice(),
+    def emit_snapshot(self, at: float) -> None:
+        """Emit a snapshot if it differs from the last one.
+
+        A snapshot that counts untracked messages is emitted twice, because the page displays such
+        messages only when two consecutive snapshots agree on them."""
+        self._snapshot_version = self._version()
+        snapshot = Snapshot(
+            n=0,
+            at=0,
+            broker=self.broker,
+            exchange=EXCHANGE,
+            queues=self._queues(),
+            programs=self.processes.programs(at, self.ours, self.slow),
+            busy=bool(self.rates),
+            rates=self.rates,
+            notice=self._notice(),
         )
-        if self._scenes[-1:] != [scene] or (self._scenes[0] != scene and self._lacks_dots(scene)):
-            self._scenes = [*self._scenes[-1:], scene]
-            self._tell(replace(scene, n=next(self._numbers), at=at))
+        if snapshot != self._last_snapshot or (
+            snapshot != self._previous_snapshot and self._has_untracked_messages(snapshot)
+        ):
+            self._previous_snapshot = self._last_snapshot or snapshot
+            self._last_snapshot = snapshot
+            self._on_entry(replace(snapshot, n=next(self._entry_numbers), at=at))
 
-    def _lacks_dots(self, scene: Snapshot) -> bool:
+    tell_scene = emit_snapshot  # TEMPORARY ALIAS
+
+    def _version(self) -> tuple[int, float]:
+        """Return a value that changes whenever the programs or the queues may have changed."""
+        return self.processes.version, self.topology.asked_at
+
+    def _has_untracked_messages(self, snapshot: Snapshot) -> bool:
         return any(
-            queue.ready > len(self.copies.waiting_in(queue.name))
-            or queue.unacked > self.copies.held_from[queue.name]
-            for main in scene.queues
+            queue.ready > len(self.copies.ready_in(queue.name))
+            or queue.unacked > self.copies.unacked[queue.name]
+            for main in snapshot.queues
             for queue in (main, *main.retries)
         )
 
     def _queues(self) -> tuple[Queue, ...]:
-        topology, on_the_wire = self.topology, self.processes.consumers()
+        """Return the queues for a snapshot, each with its retry queues."""
+        topology = self.topology
+        visible_consumers = self.processes.consumer_counts()
         bound = topology.bound(EXCHANGE)
         retries: dict[str, list[Queue]] = {}
-        others = []
-        for name, found in sorted(topology.queues.items(), key=lambda item: item[1].delay_s):
-            held = self.copies.held_from[name]
-            if self.rates or self.copies.is_full or self.consumers.get(name, 0) > on_the_wire[name]:
-                held = max(held, found.unacked)  # late, but it knows of all
-            queue = Queue(name, max(0, self.ready[name]), held)
-            if not topology.delays(name):
-                others.append(queue)
-            elif queue.ready or not self._is_unused(name):
-                retries.setdefault(topology.after(name), []).append(
-                    replace(queue, delay_s=found.delay_s)
-                )
-        others.sort(
+        main_queues = []
+        for found in sorted(topology.queues.values(), key=lambda queue: queue.ttl_s):
+            name = found.name
+            unacked = self.copies.unacked[name]
+            has_unseen_consumers = self.consumers.get(name, 0) > visible_consumers[name]
+            if self.rates or self.copies.is_full or has_unseen_consumers:
+                # The management API's count lags, but it includes the untracked deliveries.
+                unacked = max(unacked, found.unacked)
+            queue = Queue(name, max(0, self.ready[name]), unacked)
+            if not topology.is_retry_queue(name):
+                main_queues.append(queue)
+            elif queue.ready or not self._is_obsolete(name):
+                target = topology.dead_letter_target(name)
+                retries.setdefault(target, []).append(replace(queue, delay_s=found.ttl_s))
+        main_queues.sort(
             key=lambda queue: (
                 queue.name == DEAD_LETTER_QUEUE,
                 queue.name not in bound,
-                order(queue.name),
+                sort_key(queue.name),
             )
         )
         return tuple(
             replace(queue, bound=queue.name in bound, retries=tuple(retries.get(queue.name, ())))
-            for queue in others
+            for queue in main_queues
         )
 
-    def _is_unused(self, retry: str) -> bool:
-        """Whether it is left over from another RETRY_DELAYS: only its siblings are declared."""
-        family = retry.rpartition(".")[0]
-        used_at = max(times.get(retry, -math.inf) for times in (self.declared_at, self._entered_at))
-        return bool(retry_delay_s(retry)) and any(
-            at > used_at + DECLARES_S
-            for name, at in self.declared_at.items()
-            if name.startswith(family) and name in self.topology.queues
+    def _is_obsolete(self, retry_queue: str) -> bool:
+        """Return whether a retry queue is left over from an earlier value of RETRY_DELAYS.
+
+        That is the case when other retry queues of the same consumer were declared long after this
+        one was last declared or used."""
+        if not retry_delay_s(retry_queue):
+            return False
+        prefix = retry_queue.rpartition(".")[0]
+        used_at = max(
+            self.declared_at.get(retry_queue, -math.inf),
+            self._last_enqueued_at.get(retry_queue, -math.inf),
+        )
+        return any(
+            declared_at > used_at + REDECLARE_INTERVAL_S
+            for name, declared_at in self.declared_at.items()
+            if name.startswith(prefix) and name in self.topology.queues
         )
 
     def _notice(self) -> str:
-        """What the class has to know, or cannot see."""
+        """Return the most important warning about the broker or about what the board cannot see."""
         if self.topology.problem:
             return sentences.no_management(self.topology.problem)
         if self.topology.alarm and self.broker == "up":
             return sentences.alarm()
-        if unreadable := len(self.processes.are_unreadable):
-            return sentences.unreadable(unreadable)
-        return sentences.too_many(len(self.topology.unshown)) if self.topology.unshown else ""
+        if self.processes.unreadable_connections:
+            return sentences.unreadable(len(self.processes.unreadable_connections))
+        if self.topology.omitted:
+            return sentences.too_many_queues(len(self.topology.omitted))
+        return ""

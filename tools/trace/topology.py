@@ -1,4 +1,4 @@
-"""The exchanges, bindings and queues that the broker has, and where they take a message."""
+"""The broker's exchanges, queues and bindings, and how they route a message."""
 
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
@@ -9,51 +9,61 @@ from common.exchange import topology as topology_of_the_kit
 from ecomarket import CONSUMERS
 from terminal.config import Settings
 
-REPLY_TO = "amq.rabbitmq.reply-to"  # no queue: the broker hands an answer straight to who asked
-UNKNOWN = "\0"  # as an alternate exchange: a policy may name one, and this user cannot read it
-ROUTES_KEPT = 1000  # answers of Topology.route(), for a publisher with many routing keys
+# The pseudo-queue of direct reply-to. The broker delivers such a reply without using a queue.
+REPLY_TO = "amq.rabbitmq.reply-to"
+# Used as the alternate exchange when a policy may name one, but the user may not read policies.
+UNKNOWN_EXCHANGE = "\0"
+MAX_CACHED_ROUTES = 1000  # A publisher may use any number of routing keys.
 
 
 @dataclass(frozen=True)
 class BrokerQueue:
-    """arguments: also those that a policy gives it. unacked: as the management API counts them.
-    private: exclusive, so no other connection may ask for it."""
+    """A queue, as the management API lists it."""
 
     name: str
-    arguments: Mapping[str, Any] = field(default_factory=dict)
-    kind: str = "quorum"  # or "classic", "stream"
-    private: bool = False
+    arguments: Mapping[str, Any] = field(default_factory=dict)  # Includes those from a policy.
+    kind: str = "quorum"  # "quorum", "classic" or "stream"
+    exclusive: bool = False  # No other connection may declare it, not even passively.
     ready: int = 0
     unacked: int = 0
     auto_delete: bool = False
 
-    @property
-    def delay_s(self) -> float:
-        milliseconds = self.arguments.get("x-message-ttl")
-        return milliseconds / 1000 if isinstance(milliseconds, int) else 0.0
+    private = property(lambda self: self.exclusive)  # TEMPORARY ALIAS
 
     @property
-    def refuses(self) -> bool:
-        """Whether, when it is full, it refuses the newest instead of removing the oldest."""
+    def ttl_s(self) -> float:
+        """The message TTL, or 0 if messages do not expire."""
+        ttl_ms = self.arguments.get("x-message-ttl")
+        return ttl_ms / 1000 if isinstance(ttl_ms, int) else 0.0
+
+    @property
+    def rejects_when_full(self) -> bool:
+        """Whether the full queue rejects new messages, instead of dropping the oldest ones."""
         return str(self.arguments.get("x-overflow")).startswith("reject-publish")
 
-    def exceeded(self, count: int, size: float) -> str:
-        """The limit that so many messages of this size are beyond; "" for none."""
-        for name, amount in ("x-max-length", count), ("x-max-length-bytes", count * size):
-            most = self.arguments.get(name)
-            if isinstance(most, int) and amount > most and self.kind != "stream":
-                return f"{name}: {most}"
-        return ""
-
     @property
-    def limit(self) -> int | None:
-        """How many failed deliveries the broker permits."""
+    def delivery_limit(self) -> int | None:
+        """The number of failed deliveries that the broker allows, or None if there is no limit."""
         limit = self.arguments.get("x-delivery-limit")
-        return limit if self.kind == "quorum" and isinstance(limit, int) and limit >= 0 else None
+        if self.kind == "quorum" and isinstance(limit, int) and limit >= 0:
+            return limit
+        return None
+
+    def exceeded_limit(self, count: int, size: float) -> str:
+        """Return the length limit that `count` messages of this size exceed, or "".
+
+        The result is text such as "x-max-length: 10"."""
+        for name, amount in ("x-max-length", count), ("x-max-length-bytes", count * size):
+            limit = self.arguments.get(name)
+            if isinstance(limit, int) and amount > limit and self.kind != "stream":
+                return f"{name}: {limit}"
+        return ""
 
 
 @dataclass(frozen=True)
 class Binding:
+    """A binding from an exchange to a queue, or with `to_exchange` to another exchange."""
+
     source: str
     routing_key: str
     target: str
@@ -62,12 +72,22 @@ class Binding:
 
 
 class UnknownRoute(Exception):
-    """The exchange routes in a way that is not read here."""
+    """The route cannot be predicted.
+
+    `exchange_type` is the unsupported type, or "" if the cause is a policy that cannot be read."""
+
+    def __init__(self, exchange_type: str = "") -> None:
+        super().__init__(exchange_type)
+        self.exchange_type = exchange_type
 
 
 class Topology:
-    """One reading of them. asked_at: time.time() before the broker was asked; what was declared
-    later may be missing. problem: why the bindings are only supposed, "" if the broker told."""
+    """The topology of a vhost at one moment.
+
+    `exchanges` maps each exchange to its type, and `alternates` to its alternate exchange.
+    `asked_at` is the time.time() just before the broker was asked, so later declarations may be
+    missing. `problem` says why the topology had to be assumed, and is "" if the broker listed it.
+    """
 
     def __init__(
         self,
@@ -79,34 +99,48 @@ class Topology:
         problem: str = "",
     ) -> None:
         self.queues = {queue.name: queue for queue in queues}
-        self.asked_at, self.problem = asked_at, problem
-        self.unshown = set[str]()  # queues that are too many for the page
-        self.alarm = False  # of memory or disk
-        self._exchanges = dict(exchanges or {})  # name -> type
-        self._alternates = dict(alternates or {})  # for what no queue takes
-        self._bindings: dict[str, list[Binding]] = {}  # by source
+        self.asked_at = asked_at
+        self.problem = problem
+        self.omitted = set[str]()  # Queues that exist but do not fit on the page.
+        self.alarm = False  # A memory or disk alarm is in effect.
+        self._exchanges = dict(exchanges or {})
+        self._alternates = dict(alternates or {})
+        self._bindings: dict[str, list[Binding]] = {}  # By source exchange.
         for binding in bindings:
             self._bindings.setdefault(binding.source, []).append(binding)
-        self._reads_headers = "headers" in map(self._exchanges.get, self._bindings)
-        self._routes: dict[tuple[str, str], tuple[str, ...]] = {}
+        # Cached routes are not used if they can depend on the headers.
+        self._routes_by_headers = any(
+            self._exchanges.get(source) == "headers" for source in self._bindings
+        )
+        self._route_cache: dict[tuple[str, str], tuple[str, ...]] = {}
+
+    # ------------------------------------------------------------ routing
 
     def has_exchange(self, exchange: str) -> bool:
         return not exchange or exchange in self._exchanges
 
+    def bound(self, exchange: str) -> set[str]:
+        """Return the queues that are bound directly to an exchange."""
+        return {
+            binding.target
+            for binding in self._bindings.get(exchange, ())
+            if not binding.to_exchange
+        }
+
     def route(
         self, exchange: str, routing_key: str, headers: Mapping | None = None
     ) -> tuple[str, ...]:
-        """The queues that get a copy. Raises UnknownRoute."""
+        """Return the queues that get a copy of a message. Raises UnknownRoute."""
         key = exchange, routing_key
-        if key not in self._routes or self._reads_headers:
-            if len(self._routes) >= ROUTES_KEPT:
-                self._routes.clear()
-            found = set(self._targets(exchange, routing_key, headers, set()))
-            self._routes[key] = tuple(sorted(found, key=order))
-        return self._routes[key]
+        if key not in self._route_cache or self._routes_by_headers:
+            if len(self._route_cache) >= MAX_CACHED_ROUTES:
+                self._route_cache.clear()
+            queues = set(self._find_queues(exchange, routing_key, headers, visited=set()))
+            self._route_cache[key] = tuple(sorted(queues, key=sort_key))
+        return self._route_cache[key]
 
-    def has_way(self, exchange: str, routing_key: str) -> bool:
-        """Whether some queue is known to take it."""
+    def has_route(self, exchange: str, routing_key: str) -> bool:
+        """Return False only if this topology routes the message to no queue."""
         if routing_key.startswith(REPLY_TO):
             return True
         try:
@@ -114,125 +148,141 @@ class Topology:
         except UnknownRoute:
             return True
 
-    def _targets(
-        self, exchange: str, routing_key: str, headers: Mapping | None, passed: set[str]
+    def _find_queues(
+        self, exchange: str, routing_key: str, headers: Mapping | None, visited: set[str]
     ) -> Iterator[str]:
-        """passed: the exchanges on the way, which may lead in a circle."""
-        if not exchange:  # the default exchange: each queue is bound to it by its own name
-            yield from (routing_key,) if routing_key in {*self.queues, *self.unshown} else ()
+        """Follow the matching bindings. `visited` guards against cycles between exchanges."""
+        if not exchange:  # Every queue is bound to the default exchange by its own name.
+            if routing_key in self.queues or routing_key in self.omitted:
+                yield routing_key
             return
-        kind = self._exchanges.get(exchange, "direct")
-        if kind not in ("fanout", "direct", "topic") and (kind != "headers" or headers is None):
-            raise UnknownRoute(f"de tipo {kind}")
-        matching = [
-            binding
-            for binding in self._bindings.get(exchange, ())
-            if kind == "fanout"
-            or (
-                _has_headers(binding.arguments, headers or {})
-                if kind == "headers"
-                else _matches(kind, binding.routing_key, routing_key)
-            )
-        ]
-        if not matching and self._alternates.get(exchange) == UNKNOWN:
-            raise UnknownRoute("con una política que este usuario no puede leer")
-        if not matching and exchange in self._alternates:
-            matching = [Binding(exchange, "", self._alternates[exchange], to_exchange=True)]
-        for binding in matching:
+        for binding in self._matching_bindings(exchange, routing_key, headers):
             if not binding.to_exchange:
                 yield binding.target
-            elif binding.target not in passed:
-                yield from self._targets(binding.target, routing_key, headers, passed | {exchange})
+            elif binding.target not in visited:
+                yield from self._find_queues(
+                    binding.target, routing_key, headers, visited | {exchange}
+                )
 
-    def bound(self, exchange: str) -> set[str]:
-        return {
-            binding.target
-            for binding in self._bindings.get(exchange, ())
-            if not binding.to_exchange
-        }
+    def _matching_bindings(
+        self, exchange: str, routing_key: str, headers: Mapping | None
+    ) -> list[Binding]:
+        """Return the bindings that match. If none does, return one to the alternate exchange."""
+        exchange_type = self._exchanges.get(exchange, "direct")
+        bindings = self._bindings.get(exchange, [])
+        if exchange_type == "fanout":
+            matching = bindings
+        elif exchange_type == "direct":
+            matching = [each for each in bindings if each.routing_key == routing_key]
+        elif exchange_type == "topic":
+            matching = [each for each in bindings if _topic_matches(each.routing_key, routing_key)]
+        elif exchange_type == "headers" and headers is not None:
+            matching = [each for each in bindings if _headers_match(each.arguments, headers)]
+        else:
+            raise UnknownRoute(exchange_type)
+        if matching or exchange not in self._alternates:
+            return matching
+        if self._alternates[exchange] == UNKNOWN_EXCHANGE:
+            raise UnknownRoute
+        return [Binding(exchange, "", self._alternates[exchange], to_exchange=True)]
 
-    def after(self, queue: str, routing_key: str = "") -> str:
-        """Where the broker moves what expires in this queue or is rejected there; "": nowhere.
-        routing_key: the message's own, which it keeps where the queue has no other for it."""
+    # ------------------------------------------------------------ queues
+
+    def dead_letter_target(self, queue: str, routing_key: str = "") -> str:
+        """Return the queue that gets the expired and rejected messages of `queue`, or "".
+
+        `routing_key` is that of the message. It applies unless x-dead-letter-routing-key is set."""
         arguments = self.queues[queue].arguments if queue in self.queues else {}
         exchange = arguments.get("x-dead-letter-exchange")
         if not isinstance(exchange, str):
             return ""
+        routing_key = str(arguments.get("x-dead-letter-routing-key", routing_key))
         try:
-            targets = self.route(
-                exchange, str(arguments.get("x-dead-letter-routing-key", routing_key))
-            )
+            targets = self.route(exchange, routing_key)
         except UnknownRoute:
             return ""
         return targets[0] if targets else ""
 
-    def after_refusal(self, queue: str, routing_key: str) -> str:
-        """The same for what a full queue refuses."""
+    def overflow_target(self, queue: str, routing_key: str) -> str:
+        """Return the queue that gets the messages that `queue` rejects when it is full, or ""."""
         found = self.queues.get(queue)
-        moves_it = found and found.arguments.get("x-overflow") == "reject-publish-dlx"
-        return self.after(queue, routing_key) if moves_it else ""
+        if found and found.arguments.get("x-overflow") == "reject-publish-dlx":
+            return self.dead_letter_target(queue, routing_key)
+        return ""
 
-    def holds_dead_letters(self, queue: str) -> bool:
-        """A service's own dead letter queue is known by the limit that common/ gives it."""
+    def is_dead_letter_queue(self, queue: str) -> bool:
+        """Return whether this is the dead letter queue of the kit or of another service.
+
+        That of another service is recognised by the delivery limit that common/ gives it."""
         return queue == DEAD_LETTER_QUEUE or (
-            queue in self.queues and self.queues[queue].limit == DEAD_LETTER_DELIVERY_LIMIT
+            queue in self.queues and self.queues[queue].delivery_limit == DEAD_LETTER_DELIVERY_LIMIT
         )
+
+    def is_retry_queue(self, queue: str) -> bool:
+        """Return whether the queue has a TTL and dead-letters its messages to another queue."""
+        return bool(self.ttl_s(queue) and self.dead_letter_target(queue))
 
     def is_stream(self, queue: str) -> bool:
         return queue in self.queues and self.queues[queue].kind == "stream"
 
-    def delay_s(self, queue: str) -> float:
-        """How long a message may wait in it; 0: for ever."""
-        return self.queues[queue].delay_s if queue in self.queues else 0.0
-
-    def delays(self, queue: str) -> bool:
-        """Whether messages only wait in it, until the broker moves them on: a retry queue."""
-        return bool(self.delay_s(queue) and self.after(queue))
+    def ttl_s(self, queue: str) -> float:
+        """Return the queue's message TTL, or 0 if it has none or is unknown."""
+        return self.queues[queue].ttl_s if queue in self.queues else 0.0
 
 
-def _has_headers(wanted: Mapping[str, Any], headers: Mapping) -> bool:
-    """x-match is all or any; with -with-x, names that begin with x- count too."""
-    how = str(wanted.get("x-match", "all"))
-    found = [
+def _headers_match(arguments: Mapping[str, Any], headers: Mapping) -> bool:
+    """Return whether a message matches the arguments of a binding to a headers exchange.
+
+    x-match is "all" or "any". Names that begin with "x-" count only with the suffix "-with-x"."""
+    mode = str(arguments.get("x-match", "all"))
+    matches = [
         name in headers and value in (None, "undefined", headers[name])
-        for name, value in wanted.items()
-        if name != "x-match" and (how.endswith("-with-x") or not name.startswith("x-"))
+        for name, value in arguments.items()
+        if name != "x-match" and (mode.endswith("-with-x") or not name.startswith("x-"))
     ]
-    return any(found) if how.startswith("any") else all(found)
+    return any(matches) if mode.startswith("any") else all(matches)
 
 
-def _matches(kind: str, pattern: str, routing_key: str) -> bool:
-    if kind == "direct":
-        return pattern == routing_key
+def _topic_matches(pattern: str, routing_key: str) -> bool:
+    """Return whether a routing key matches. "*" matches one word, and "#" any number of words."""
     words = routing_key.split(".") if routing_key else []
-    used = {0}  # how many of the words the pattern may have used up
-    for part in pattern.split(".") if pattern else ():
-        if part == "#":  # any number of words
-            used = set(range(min(used, default=len(words) + 1), len(words) + 1))
+    parts = pattern.split(".") if pattern else []
+    positions = {0}  # Each number of words that the parts so far can match.
+    for part in parts:
+        if not positions:
+            return False
+        if part == "#":
+            positions = set(range(min(positions), len(words) + 1))
         else:
-            used = {
-                number + 1
-                for number in used
-                if number < len(words) and part in ("*", words[number])
+            positions = {
+                position + 1
+                for position in positions
+                if position < len(words) and part in ("*", words[position])
             }
-    return len(words) in used
+    return len(words) in positions
 
 
-def order(queue: str) -> tuple:
-    """The kit's queues as common/exchange.py has them, then others, then the dead letters."""
-    kit = list(CONSUMERS.values())
-    return queue == DEAD_LETTER_QUEUE, kit.index(queue) if queue in kit else len(kit), queue
+def sort_key(queue: str) -> tuple[bool, int, str]:
+    """Sort the kit's queues first, then other queues by name, and dead_letter_queue last."""
+    kit_queues = list(CONSUMERS.values())
+    position = kit_queues.index(queue) if queue in kit_queues else len(kit_queues)
+    return queue == DEAD_LETTER_QUEUE, position, queue
 
 
-def supposed(settings: Settings, asked_at: float, problem: str, *queues_of: str) -> Topology:
-    """What the kit's scripts declare, for a broker whose management API does not answer. queues_of:
-    the consumers' queues, by default all."""
-    queues = topology_of_the_kit(settings, *queues_of)
+def assumed_topology(
+    settings: Settings, asked_at: float, problem: str, *consumer_queues: str
+) -> Topology:
+    """Return what the kit's scripts declare, for use when the management API does not respond.
+
+    It covers the given consumer queues, or by default those of all consumers."""
+    queues = topology_of_the_kit(settings, *consumer_queues)
     return Topology(
-        [BrokerQueue(queue.name, queue.arguments, settings.queue_type) for queue in queues],
-        {EXCHANGE: "fanout"},
-        [Binding(EXCHANGE, "", queue.name) for queue in queues if queue.bound],
-        {},
-        asked_at,
-        problem,
+        queues=[BrokerQueue(queue.name, queue.arguments, settings.queue_type) for queue in queues],
+        exchanges={EXCHANGE: "fanout"},
+        bindings=[Binding(EXCHANGE, "", queue.name) for queue in queues if queue.bound],
+        asked_at=asked_at,
+        problem=problem,
     )
+
+
+supposed = assumed_topology  # TEMPORARY ALIAS

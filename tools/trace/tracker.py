@@ -1,4 +1,4 @@
-"""Hears the moves in order, and gives each to whom it concerns."""
+"""The tracker, which turns wire events and the broker's counts into log entries."""
 
 from collections import deque
 from collections.abc import Callable
@@ -9,38 +9,44 @@ from tools.trace import sentences
 from tools.trace.copies import Copy
 from tools.trace.deliveries import Deliveries
 from tools.trace.entries import LOST, Entry
-from tools.trace.inference import Counting
-from tools.trace.polling import LISTED_S, Counts
+from tools.trace.inference import Inference
+from tools.trace.polling import LISTING_DELAY_S, Counts
 from tools.trace.publishing import Publishing
-from tools.trace.state import Picture
+from tools.trace.state import State
 from tools.trace.topology import Topology
 from tools.wire import events
 from tools.wire.events import Counted, Published, WireEvent
 
-BUSY_S = 1.0  # after the last Counted
-LATE_S, QUIET_S = 0.3, 1.0  # on a slow machine moves are heard late, until none comes
-PATIENCE_S = 0.5  # for the queues that a program has just declared
+BUSY_WINDOW_S = 1.0  # The tracker is busy for this long after a Counted event.
+# On a slow machine, events reach the tracker late. After an event that lagged by more than
+# MAX_LAG_S, the tracker is considered to be behind until no event has arrived for CATCH_UP_S.
+MAX_LAG_S = 0.3
+CATCH_UP_S = 1.0
+TOPOLOGY_TIMEOUT_S = 0.5  # How long a publish waits for newly declared queues to be listed.
 
 
 class Tracker:
-    """tell is given the steps and scenes. Connections to other vhosts are left out.
+    """Follows the messages of one vhost, and calls `on_entry` for each Step and Snapshot.
 
-    A program may declare the first queues and publish at once. Until they are read, nobody can say
-    which of them take the message; nor while a frozen broker reads nothing. So it appears at the
-    exchange, and what comes after it waits, in order."""
+    A publish cannot always be routed at once. The client may have just declared its first queues,
+    which the management API has not listed yet, or the broker may be frozen. The copy then appears
+    at the exchange, and this event and the later ones are deferred so that they stay in order."""
 
-    def __init__(self, vhost: str, tell: Callable[[Entry], None]) -> None:
-        self.picture = Picture(tell)
-        self.counting = Counting(self.picture)
-        self._publishing = Publishing(self.picture)
-        self._deliveries = Deliveries(self.picture, self.counting)
-        self._vhost, self._elsewhere = vhost, set[int]()  # connections to other vhosts
-        self._changed_at = 0.0  # the last declaration
-        self._heard_at = self._late_s = 0.0  # when the last move was heard, and how late that was
-        self._waiting = deque[tuple[WireEvent, Copy | None]]()  # with the copy that has appeared
-        self._counted = deque[Counted]()  # of the last BUSY_S
-        processes = self.picture.processes
-        self._at_once: dict[type, Callable[[Any], object]] = {
+    def __init__(self, vhost: str, on_entry: Callable[[Entry], None]) -> None:
+        self.state = State(on_entry)
+        self.inference = Inference(self.state)
+        self._publishing = Publishing(self.state)
+        self._deliveries = Deliveries(self.state, self.inference)
+        self._vhost = vhost
+        self._ignored_connections = set[int]()  # Connections to other vhosts.
+        self._topology_changed_at = 0.0
+        self._last_event_handled_at = 0.0
+        self._last_event_lag_s = 0.0
+        # Each deferred publish is stored with the copy that is displayed at the exchange.
+        self._deferred = deque[tuple[WireEvent, Copy | None]]()
+        self._recent_counts = deque[Counted]()  # Those of the last BUSY_WINDOW_S.
+        processes = self.state.processes
+        self._immediate_handlers: dict[type, Callable[[Any], object]] = {
             events.Opened: self._opened,
             events.Closed: processes.closed,
             events.Unreadable: processes.unreadable,
@@ -48,152 +54,181 @@ class Tracker:
             events.Consuming: processes.consuming,
             events.Cancelled: processes.cancelled,
             events.TopologyChanged: self._topology_changed,
-            events.Counted: self._too_many,
+            events.Counted: self._traffic_counted,
             events.BrokerGone: self._broker_gone,
             events.BrokerBack: self._broker_back,
         }
-        self._in_order: dict[type, Callable[[Any], object]] = {
+        self._deferrable_handlers: dict[type, Callable[[Any], object]] = {
             events.Published: self._publishing.published,
-            events.Confirmed: self._publishing.answered,
+            events.Confirmed: self._publishing.confirmed,
             events.Returned: self._publishing.returned,
             events.Delivered: self._deliveries.delivered,
             events.Settled: self._deliveries.settled,
-            events.ChannelClosed: self._let_go,
-            events.Closed: self._let_go,
+            events.ChannelClosed: self._closed,
+            events.Closed: self._closed,
             events.Blocked: self._publishing.blocked,
         }
+        self.picture = self.state  # TEMPORARY ALIAS
+        self.counting = self.inference  # TEMPORARY ALIAS
 
-    def handle(self, move: WireEvent, at: float | None = None) -> None:
-        """at: now, if that is later than the move."""
-        self._heard_at, self._late_s = at or move.at, (at or move.at) - move.at
-        if move.connection in self._elsewhere:
-            if isinstance(move, events.Closed):
-                self._elsewhere.discard(move.connection)
+    # ------------------------------------------------------------ input
+
+    def handle(self, event: WireEvent, at: float | None = None) -> None:
+        """Handle a wire event. `at` is the current time, by default the time of the event."""
+        self._last_event_handled_at = at or event.at
+        self._last_event_lag_s = self._last_event_handled_at - event.at
+        if event.connection in self._ignored_connections:
+            if isinstance(event, events.Closed):
+                self._ignored_connections.discard(event.connection)
             return
-        kind = type(move)
-        if kind in self._at_once:
-            self._at_once[kind](move)
-        if kind not in self._in_order:
+        event_type = type(event)
+        if event_type in self._immediate_handlers:
+            self._immediate_handlers[event_type](event)
+        if event_type not in self._deferrable_handlers:
             return
-        if self._waiting or (isinstance(move, Published) and not self._knows_way(move)):
-            appeared = self._publishing.appears(move) if isinstance(move, Published) else None
-            self._waiting.append((move, appeared))
+        if isinstance(event, Published) and (self._deferred or not self._can_route(event)):
+            self._deferred.append((event, self._publishing.create_at_exchange(event)))
+        elif self._deferred:
+            self._deferred.append((event, None))
         else:
-            self._in_order[kind](move)
+            self._deferrable_handlers[event_type](event)
 
-    def _knows_way(self, move: Published) -> bool:
-        """A queue that is newer than its reading shows the message by its count."""
-        return self.picture.broker != "frozen" and (
-            self._knows_queues()
-            or self.picture.topology.has_way(move.message.exchange, move.message.routing_key)
+    def handle_topology(self, topology: Topology, at: float) -> None:
+        """Handle a new listing of the broker's queues and bindings."""
+        self.inference.handle_topology(topology, at)
+        if self._is_topology_current() and self.state.broker == "up":
+            self._handle_deferred()
+
+    def handle_counts(self, counts: Counts, at: float) -> None:
+        """Handle the broker's message counts.
+
+        While the tracker is busy or behind, a message that seems to be missing was probably
+        delivered, so the counts are not compared with the copies."""
+        is_behind = (
+            self._last_event_lag_s > MAX_LAG_S and at < self._last_event_handled_at + CATCH_UP_S
+        )
+        self.inference.handle_counts(counts, at, compare=not self.busy and not is_behind)
+
+    topology_read = handle_topology  # TEMPORARY ALIAS
+    counted = handle_counts  # TEMPORARY ALIAS
+
+    def tick(self, at: float) -> None:
+        """Apply the timeouts that have expired by this time."""
+        self._publishing.tick(at)
+        if self._deferred and self.state.broker == "up":
+            oldest, _ = self._deferred[0]
+            if at > oldest.at + TOPOLOGY_TIMEOUT_S:
+                self._handle_deferred()  # Route with the queues that are known so far.
+        if self.busy:
+            while self._recent_counts and self._recent_counts[0].at < at - BUSY_WINDOW_S:
+                self._recent_counts.popleft()
+            self.state.rates = self.rates()
+            if not self._recent_counts:
+                self.inference.drop_uncertain_copies(at)
+
+    # ------------------------------------------------------------ deferred events
+
+    def _can_route(self, event: Published) -> bool:
+        """Return whether the publish can be handled now.
+
+        One known queue is enough. A queue that is not listed yet shows the message in its count."""
+        if self.state.broker == "frozen":
+            return False
+        message = event.message
+        return self._is_topology_current() or self.state.topology.has_route(
+            message.exchange, message.routing_key
         )
 
-    def _knows_queues(self) -> bool:
-        return self.picture.topology.asked_at > self._changed_at + LISTED_S
+    def _is_topology_current(self) -> bool:
+        return self.state.topology.asked_at > self._topology_changed_at + LISTING_DELAY_S
 
-    def _go_on(self) -> None:
-        """With what has waited."""
-        while self._waiting:
-            move, appeared = self._waiting.popleft()
-            if isinstance(move, Published):
-                delivered = [
-                    later.queue
-                    for later, _ in self._waiting
-                    if isinstance(later, events.Delivered) and later.message.id == move.message.id
-                ]
-                self._publishing.published(move, appeared, tuple(dict.fromkeys(delivered)))
+    def _handle_deferred(self) -> None:
+        while self._deferred:
+            event, copy = self._deferred.popleft()
+            if isinstance(event, Published):
+                self._publishing.published(event, copy, self._delivered_from(event.message.id))
             else:
-                self._in_order[type(move)](move)
+                self._deferrable_handlers[type(event)](event)
 
-    # ------------------------------------------------------------ programs
+    def _delivered_from(self, message_id: str) -> tuple[str, ...]:
+        """Return the queues of a message's deferred deliveries, in order and without duplicates."""
+        queues = [
+            event.queue
+            for event, _ in self._deferred
+            if isinstance(event, events.Delivered) and event.message.id == message_id
+        ]
+        return tuple(dict.fromkeys(queues))
 
-    def _opened(self, move: events.Opened) -> None:
-        if move.vhost == self._vhost:
-            self.picture.processes.opened(move)
+    def _discard_deferred(self, at: float) -> None:
+        """Discard what clients sent to a frozen broker that then died without reading it."""
+        while self._deferred:
+            event, copy = self._deferred.popleft()
+            if copy:
+                publisher = self.state.processes.of(event.connection).name
+                self.state.finish(copy, LOST, sentences.never_read(publisher), at)
+            elif isinstance(event, events.Closed):
+                self._closed(event)
+
+    # ------------------------------------------------------------ client events
+
+    def _opened(self, event: events.Opened) -> None:
+        if event.vhost == self._vhost:
+            self.state.processes.opened(event)
         else:
-            self._elsewhere.add(move.connection)
+            self._ignored_connections.add(event.connection)
 
-    def _let_go(self, move: events.Closed | events.ChannelClosed) -> None:
-        """What had no ack goes back to its queue, and no confirm will come."""
-        channel = move.channel if isinstance(move, events.ChannelClosed) else None
-        how = "channel" if isinstance(move, events.ChannelClosed) else move.how or "killed"
-        self.counting.let_go(self.picture.copies.held_on(move.connection, channel), how, move.at)
-        self._publishing.closed(move.at, move.connection, channel)
+    def _closed(self, event: events.Closed | events.ChannelClosed) -> None:
+        """Release the unacknowledged deliveries, and stop waiting for publisher confirms."""
+        if isinstance(event, events.ChannelClosed):
+            channel, cause = event.channel, "channel"
+        else:
+            channel, cause = None, event.cause
+        unacked = self.state.copies.unacked_on(event.connection, channel)
+        self.inference.release(unacked, cause, event.at)
+        self._publishing.closed(event.at, event.connection, channel)
 
-    # ------------------------------------------------------------ the broker
+    def _topology_changed(self, event: events.TopologyChanged) -> None:
+        self._topology_changed_at = max(self._topology_changed_at, event.at)
+        if event.purged:
+            self.inference.purged_at[event.purged] = event.at
+        if retry_delay_s(event.declared):
+            self.state.declared_at[event.declared] = event.at
 
-    def _topology_changed(self, move: events.TopologyChanged) -> None:
-        self._changed_at = max(self._changed_at, move.at)
-        if move.purged:
-            self.counting.purged_at[move.purged] = move.at
-        if retry_delay_s(move.declared):
-            self.picture.declared_at[move.declared] = move.at
+    # ------------------------------------------------------------ broker events
 
-    def topology_read(self, topology: Topology, at: float) -> None:
-        self.counting.topology_read(topology, at)
-        if self._knows_queues() and self.picture.broker == "up":
-            self._go_on()
-
-    def counted(self, counts: Counts, at: float) -> None:
-        """The broker may be ahead of what has been heard: then a message that seems to be missing
-        was delivered."""
-        is_behind = self._late_s > LATE_S and at < self._heard_at + QUIET_S
-        self.counting.counted(counts, at, compare=not self.busy and not is_behind)
-
-    def _broker_gone(self, move: events.BrokerGone) -> None:
-        if move.frozen:
-            self.picture.broker = "frozen"
+    def _broker_gone(self, event: events.BrokerGone) -> None:
+        if event.frozen:
+            self.state.broker = "frozen"
             return
-        if self.picture.broker == "frozen":
-            self._lose_what_was_not_read(move.at)
-        self.picture.broker = "down"
-        self.picture.processes.broker_stopped(move.at)
-        self.counting.stopped(move.at)
+        if self.state.broker == "frozen":
+            self._discard_deferred(event.at)
+        self.state.broker = "down"
+        self.state.processes.broker_stopped(event.at)
+        self.inference.broker_stopped(event.at)
 
-    def _lose_what_was_not_read(self, at: float) -> None:
-        while self._waiting:
-            move, appeared = self._waiting.popleft()
-            if appeared:
-                publisher = self.picture.processes.of(move.connection).name
-                self.picture.leave(appeared, LOST, sentences.never_read(publisher), at)
-            elif isinstance(move, events.Closed):
-                self._let_go(move)
+    def _broker_back(self, event: events.BrokerBack) -> None:
+        if self.state.broker == "down":
+            self.state.processes.broker_started(event.at)
+            self.inference.broker_started(event.at)
+        self.state.broker = "up"
+        self._topology_changed_at = event.at
 
-    def _broker_back(self, move: events.BrokerBack) -> None:
-        if self.picture.broker == "down":
-            self.picture.processes.broker_started(move.at)
-            self.counting.started(move.at)
-        self.picture.broker, self._changed_at = "up", move.at
-
-    # ------------------------------------------------------------ time
+    # ------------------------------------------------------------ heavy traffic
 
     @property
     def busy(self) -> bool:
-        """More passes than is read one by one."""
-        return bool(self._counted)
-
-    def _too_many(self, move: Counted) -> None:
-        self._counted.append(move)
-        self.picture.rates = self.rates()
+        """Whether the traffic is so heavy that messages are counted instead of decoded."""
+        return bool(self._recent_counts)
 
     def rates(self) -> dict[str, float]:
-        """How many a second, while it is busy."""
-        if not self._counted:
+        """Return the messages per second while the tracker is busy, or else an empty dict."""
+        if not self.busy:
             return {}
         return {
-            name: sum(getattr(counted, name) for counted in self._counted) / BUSY_S
+            name: sum(getattr(counted, name) for counted in self._recent_counts) / BUSY_WINDOW_S
             for name in ("published", "delivered", "settled")
         }
 
-    def tick(self, at: float) -> None:
-        """Some time has passed."""
-        self._publishing.tick(at)
-        is_up = self.picture.broker == "up"
-        if self._waiting and is_up and at > self._waiting[0][0].at + PATIENCE_S:
-            self._go_on()  # with the queues that are known
-        if self._counted:
-            while self._counted and self._counted[0].at < at - BUSY_S:
-                self._counted.popleft()
-            self.picture.rates = self.rates()
-            if not self._counted:
-                self.counting.calm_again(at)
+    def _traffic_counted(self, event: Counted) -> None:
+        self._recent_counts.append(event)
+        self.state.rates = self.rates()

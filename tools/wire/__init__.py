@@ -1,8 +1,10 @@
-"""What stands between programs and a broker, and reads what passes as moves (moves.py).
+"""Forward AMQP 0-9-1 traffic between clients and a broker, and decode it into events.
 
-relay.py, relaying.py    passes everything on, for the board
-traps.py                 holds the traffic at one frame, for the judge
-faulty.py                resets, delays and cuts it, for the tests
-frames.py, channels.py   read a connection, and one channel of it
-pulse.py                 whether the broker answers
+events.py          the events: a client connected, published, acknowledged, and so on
+decoder.py         decodes the frames of a connection
+channels.py        decodes the frames of one channel
+relay.py           the board's proxy, which starts and controls relay_process.py
+relay_process.py   forwards bytes in a process of its own, and never waits for the board
+proxy.py           the judge's proxy, which can stop the traffic at a chosen frame
+sockets.py         socket handling for proxy.py and for the tests' fault proxy
 """

@@ -1,7 +1,8 @@
-"""What happens on one channel of a connection, read as Moves.
+"""Decode the frames of one AMQP channel into WireEvents.
 
-Messages of which only the method is copied are counted, and so are their acks and confirms. Those
-that were told before still get theirs one by one.
+A message of which only the method frame was captured has no event of its own, and neither has its
+acknowledgement or confirm. It is only counted. A message that had an event always gets an event for
+its acknowledgement or confirm too.
 """
 
 import hashlib
@@ -13,7 +14,15 @@ from itertools import islice, takewhile
 from typing import Any
 
 from pika.exceptions import InvalidFrameError
-from pika.spec import Basic, BasicProperties, Confirm, Exchange, Queue, Tx
+from pika.spec import (
+    PERSISTENT_DELIVERY_MODE,
+    Basic,
+    BasicProperties,
+    Confirm,
+    Exchange,
+    Queue,
+    Tx,
+)
 
 from common.pika_patches import without_deep_headers
 from ecomarket import events
@@ -29,140 +38,152 @@ from tools.wire.events import (
     TopologyChanged,
     WireEvent,
 )
-from tools.wire.relay_process import BODY_BYTES, HEADER
+from tools.wire.relay_process import HEADER, MAX_BODY_BYTES
 
 HASH_DIGITS = 8
-MAX_UNANSWERED = 100_000  # of one channel; then the oldest tenth is forgotten, with its answers
+MAX_PENDING = 100_000  # Per channel. Above it, the oldest tenth of the delivery tags is forgotten.
 
 
 @dataclass
-class Report:
-    """What is told, and what is only counted."""
+class Emitter:
+    """Adds the time to events and passes them to `on_event`. All decoders of a proxy share one."""
 
-    heard: Callable[[WireEvent], None]
-    at: float = 0.0
-    is_brief: bool = False
+    on_event: Callable[[WireEvent], None]
+    at: float = 0.0  # When the frames that are being decoded were captured.
+    methods_only: bool = False  # Content frames are not captured at the moment.
+    # Totals for the next Counted event.
     counts: dict[str, int] = field(
         default_factory=lambda: {"published": 0, "delivered": 0, "settled": 0}
     )
 
-    def tell(
-        self, move: Callable[..., WireEvent], connection: int, *fields: Any, **more: Any
+    def emit(
+        self, event_type: Callable[..., WireEvent], connection: int, *args: Any, **kwargs: Any
     ) -> None:
-        self.heard(move(self.at, connection, *fields, **more))
+        self.on_event(event_type(self.at, connection, *args, **kwargs))
 
 
 @dataclass
-class Arriving:
-    """A message of which not all frames are there. number: of its publish or its delivery; 0 if
-    nobody will answer for it."""
+class PartialMessage:
+    """A message whose content frames have not all arrived."""
 
     method: Any
-    number: int = 0
+    delivery_tag: int = 0  # 0 if no acknowledgement or confirm will follow.
     queue: str = ""
     size: int = 0
-    came: int = 0
+    received: int = 0
     properties: Any = None
     body: bytes = b""
 
-    def add(self, kind: int, payload: bytes, length: int) -> bool:
-        """One more frame; whether it was the last. length: of the payload before it was copied."""
-        if kind == HEADER:
+    def add_frame(self, frame_type: int, payload: bytes, length: int) -> bool:
+        """Add a content frame, and return whether the message is complete.
+
+        `length` is the size of the payload before the capture truncated it."""
+        if frame_type == HEADER:
             self.size = int.from_bytes(payload[4:12], "big")
             try:
                 self.properties = BasicProperties().decode(payload[12:])
             except InvalidFrameError:
                 self.properties = BasicProperties().decode(without_deep_headers(payload[12:]))
         else:
-            self.came += length
-            self.body += payload[: BODY_BYTES - len(self.body)]
-        return self.came >= self.size
+            self.received += length
+            self.body += payload[: MAX_BODY_BYTES - len(self.body)]
+        return self.received >= self.size
 
-    def message(self) -> Message:
-        found = (
+    def to_message(self) -> Message:
+        message_id = (
             text(self.properties.message_id)
             or events.id_of(self.body, self.properties)
             or hashlib.sha256(self.body).hexdigest()[:HASH_DIGITS]
         )
-        milliseconds = text(self.properties.expiration)
+        expiration_ms = text(self.properties.expiration)
         return Message(
-            found,
-            text(self.method.exchange),
-            text(self.method.routing_key),
-            self.properties.headers or {},
-            self.body,
-            int(milliseconds) / 1000 if milliseconds.isdecimal() else 0.0,
-            self.size,
+            id=message_id,
+            exchange=text(self.method.exchange),
+            routing_key=text(self.method.routing_key),
+            headers=self.properties.headers or {},
+            body=self.body,
+            expires_s=int(expiration_ms) / 1000 if expiration_ms.isdecimal() else 0.0,
+            size=self.size,
         )
 
 
-class Unanswered:
-    """Numbers of messages that wait for an ack or a confirm."""
+class PendingTags:
+    """Delivery tags that wait for an acknowledgement or a confirm."""
 
     def __init__(self) -> None:
-        self._numbers: dict[int, bool] = {}  # the value: whether the message was told
+        self._has_event: dict[int, bool] = {}  # By delivery tag, oldest first.
 
-    def add(self, number: int, is_told: bool) -> None:
-        if number:
-            self._numbers[number] = is_told
-            if len(self._numbers) > MAX_UNANSWERED:
-                for oldest in list(islice(self._numbers, MAX_UNANSWERED // 10)):
-                    del self._numbers[oldest]
+    def add(self, delivery_tag: int, has_event: bool) -> None:
+        """Add a tag. `has_event` is False if the message was only counted."""
+        if not delivery_tag:
+            return
+        self._has_event[delivery_tag] = has_event
+        if len(self._has_event) > MAX_PENDING:
+            for oldest in list(islice(self._has_event, MAX_PENDING // 10)):
+                del self._has_event[oldest]
 
-    def take(self, last: int, multiple: bool) -> tuple[tuple[int, ...], int]:
-        """What an answer is for: the numbers of the messages that were told, and how many were only
-        counted. multiple: for all up to the last; 0 is for all."""
-        if multiple:
-            found = list(takewhile(lambda number: not last or number <= last, self._numbers))
+    def remove(self, delivery_tag: int, multiple: bool) -> tuple[tuple[int, ...], int]:
+        """Remove the tags that an acknowledgement or a confirm covers.
+
+        With `multiple`, it covers all tags up to `delivery_tag`, and the tag 0 covers every tag.
+        Return the tags whose messages had an event, and the number of the others."""
+        if not multiple:
+            covered = [delivery_tag] if delivery_tag in self._has_event else []
+        elif delivery_tag:
+            covered = list(takewhile(lambda tag: tag <= delivery_tag, self._has_event))
         else:
-            found = [last] if last in self._numbers else []
-        told = tuple(number for number in found if self._numbers.pop(number))
-        return told, len(found) - len(told)
+            covered = list(self._has_event)
+        with_event = tuple(tag for tag in covered if self._has_event.pop(tag))
+        return with_event, len(covered) - len(with_event)
 
 
-class OpenChannel:
-    """connection, number: as the Moves have them."""
+class ChannelDecoder:
+    """Decodes both directions of one open channel."""
 
-    def __init__(self, report: Report, connection: int, number: int, vhost: str) -> None:
-        self._report, self._connection, self._number = report, connection, number
+    def __init__(self, emitter: Emitter, connection: int, channel: int, vhost: str) -> None:
+        self._emitter = emitter
+        self._connection = connection
+        self._channel = channel
         self._vhost = vhost
-        self._queue = ""  # the last one declared: an empty name means it
-        self._consumers: dict[Any, tuple[str, int]] = {}  # tag: its queue; 1 if it acks, else 0
-        self._requests: deque[Any] = deque()  # not done yet; answers come in their order
-        self._confirms = False
-        self._uncommitted: list[Callable[[], None]] | None = None  # after tx.select
-        self._published = 0  # since then
-        self._unconfirmed, self._unacked = Unanswered(), Unanswered()
-        self._arriving: dict[bool, Arriving] = {}  # one from the program, one from the broker
+        self._last_queue = ""  # In AMQP, an empty queue name means the queue declared last.
+        self._consumers: dict[Any, tuple[str, bool]] = {}  # consumer tag -> (queue, manual_ack)
+        self._requests: deque[Any] = deque()  # Not answered yet. The broker answers in order.
+        self._uses_confirms = False
+        self._publish_tag = 0  # Counts the messages published since confirm.select.
+        self._uncommitted: list[Callable[[], None]] | None = None  # None until tx.select.
+        self._unconfirmed = PendingTags()
+        self._unacked = PendingTags()
+        self._partial: dict[bool, PartialMessage] = {}  # One per direction; the key is from_client.
 
-    # ------------------------------------------------------------ methods
+    # ------------------------------------------------------------ method frames
 
-    def asked(self, method: Any) -> None:
-        """The program sent this method."""
+    def handle_client_method(self, method: Any) -> None:
         match method:
             case Basic.Publish():
-                self._published += self._confirms
-                self._begin(True, Arriving(method, self._published))
+                if self._uses_confirms:
+                    self._publish_tag += 1
+                self._begin_message(PartialMessage(method, self._publish_tag), from_client=True)
             case Basic.Ack():
-                self._at_commit(self._settle, method.delivery_tag, method.multiple, "ack", False)
+                self._on_commit(self._settle, method.delivery_tag, method.multiple, "ack", False)
             case Basic.Nack():
-                self._at_commit(
+                self._on_commit(
                     self._settle, method.delivery_tag, method.multiple, "nack", method.requeue
                 )
             case Basic.Reject():
-                self._at_commit(self._settle, method.delivery_tag, False, "reject", method.requeue)
+                self._on_commit(self._settle, method.delivery_tag, False, "reject", method.requeue)
             case Tx.Select():
                 self._uncommitted = self._uncommitted or []
-            case Tx.Commit() if self._uncommitted:  # deliveries may come before its answer
-                for act in self._uncommitted:
-                    act()
+            case Tx.Commit() if self._uncommitted:
+                # Do not wait for commit-ok: the messages may be delivered before it arrives.
+                for action in self._uncommitted:
+                    action()
                 self._uncommitted.clear()
             case Tx.Rollback() if self._uncommitted:
                 self._uncommitted.clear()
             case Basic.Recover() | Basic.RecoverAsync():
-                self._settle(0, True, "nack", True)
+                self._settle(0, multiple=True, verb="nack", requeue=True)
             case Confirm.Select():
-                self._confirms = True
+                self._uses_confirms = True
             case (
                 Basic.Get()
                 | Basic.Consume()
@@ -178,27 +199,25 @@ class OpenChannel:
                 | Queue.Purge()
             ):
                 self._requests.append(method)
-                self._finish_silent()
+                self._complete_nowait_requests()
 
-    def answered(self, method: Any) -> None:
-        """The broker sent this method."""
+    def handle_broker_method(self, method: Any) -> None:
         match method:
             case Basic.Deliver():
-                queue, acks = self._consumers[method.consumer_tag]
-                self._begin(False, Arriving(method, acks * (method.delivery_tag or 0), queue))
+                queue, manual_ack = self._consumers[method.consumer_tag]
+                self._begin_delivery(method, queue, manual_ack)
             case Basic.GetOk():
                 request = self._requests.popleft()
-                number = 0 if request.no_ack else method.delivery_tag or 0
-                self._begin(False, Arriving(method, number, text(request.queue) or self._queue))
-                self._finish_silent()
+                self._begin_delivery(method, self._queue_of(request), not request.no_ack)
+                self._complete_nowait_requests()
             case Basic.Return():
-                self._begin(False, Arriving(method))
+                self._begin_message(PartialMessage(method), from_client=False)
             case Basic.Ack() | Basic.Nack():
-                numbers, _ = self._unconfirmed.take(method.delivery_tag, method.multiple)
-                if numbers:
-                    self._tell(Confirmed, numbers, isinstance(method, Basic.Ack))
+                tags, _ = self._unconfirmed.remove(method.delivery_tag, method.multiple)
+                if tags:
+                    self._emit(Confirmed, tags, isinstance(method, Basic.Ack))
             case Basic.Cancel():
-                self._tell(Cancelled, text(method.consumer_tag))
+                self._emit(Cancelled, text(method.consumer_tag))
             case (
                 Basic.GetEmpty()
                 | Basic.ConsumeOk()
@@ -213,106 +232,118 @@ class OpenChannel:
                 | Queue.UnbindOk()
                 | Queue.PurgeOk()
             ):
-                self._done(self._requests.popleft(), method)
-                self._finish_silent()
+                self._complete(self._requests.popleft(), method)
+                self._complete_nowait_requests()
 
-    def _at_commit(self, act: Callable[..., None], *arguments: Any) -> None:
-        """Without a transaction, that is now."""
+    def _on_commit(self, action: Callable[..., None], *args: Any) -> None:
+        """Call `action` when the transaction is committed, or at once if there is none."""
         if self._uncommitted is None:
-            act(*arguments)
-        elif len(self._uncommitted) < MAX_UNANSWERED:
-            self._uncommitted.append(partial(act, *arguments))
+            action(*args)
+        elif len(self._uncommitted) < MAX_PENDING:
+            self._uncommitted.append(partial(action, *args))
 
-    def _finish_silent(self) -> None:
-        """What wants no answer is done once all is that was asked for before."""
+    def _complete_nowait_requests(self) -> None:
+        """Complete `nowait` requests once all earlier requests are answered."""
         while self._requests and getattr(self._requests[0], "nowait", False):
             request = self._requests.popleft()
-            self._done(request, request)
+            self._complete(request, request)
 
-    def _done(self, request: Any, answer: Any) -> None:
-        """The broker did what it was asked for. answer: the request itself, if it wants none."""
+    def _complete(self, request: Any, reply: Any) -> None:
+        """Emit the event for a request that succeeded. A `nowait` request is its own reply."""
         match request:
             case Basic.Consume():
-                queue = text(request.queue) or self._queue
-                self._consumers[answer.consumer_tag] = queue, 0 if request.no_ack else 1
-                self._tell(Consuming, text(answer.consumer_tag), queue)
+                queue = self._queue_of(request)
+                self._consumers[reply.consumer_tag] = queue, not request.no_ack
+                self._emit(Consuming, text(reply.consumer_tag), queue)
             case Basic.Cancel():
-                self._tell(Cancelled, text(request.consumer_tag))
+                self._emit(Cancelled, text(request.consumer_tag))
             case Basic.Get():
-                pass  # the queue was empty
+                pass  # The queue was empty.
             case Queue.Purge():
-                self._report.tell(
-                    TopologyChanged,
-                    self._connection,
-                    self._vhost,
-                    purged=text(request.queue) or self._queue,
+                self._emitter.emit(
+                    TopologyChanged, self._connection, self._vhost, purged=self._queue_of(request)
                 )
             case _:
                 declared = ""
                 if isinstance(request, Queue.Declare):
-                    declared = self._queue = text(answer.queue)
+                    declared = self._last_queue = text(reply.queue)
                 if not getattr(request, "passive", False):
-                    self._report.tell(TopologyChanged, self._connection, self._vhost, declared)
+                    self._emitter.emit(TopologyChanged, self._connection, self._vhost, declared)
 
-    def _settle(self, tag: int, multiple: bool, verb: str, requeue: bool) -> None:
-        numbers, counted = self._unacked.take(tag, multiple)
-        self._report.counts["settled"] += counted
-        if numbers:
-            self._tell(Settled, numbers, verb, requeue)
+    def _queue_of(self, request: Any) -> str:
+        return text(request.queue) or self._last_queue
 
-    # ------------------------------------------------------------ messages
+    def _settle(self, delivery_tag: int, multiple: bool, verb: str, requeue: bool) -> None:
+        tags, only_counted = self._unacked.remove(delivery_tag, multiple)
+        self._emitter.counts["settled"] += only_counted
+        if tags:
+            self._emit(Settled, tags, verb, requeue)
 
-    def _begin(self, from_program: bool, arriving: Arriving) -> None:
-        self._arriving[from_program] = arriving
-        if self._report.is_brief:
+    # ------------------------------------------------------------ content frames
+
+    def _begin_delivery(self, method: Any, queue: str, manual_ack: bool) -> None:
+        delivery_tag = method.delivery_tag if manual_ack else 0
+        self._begin_message(PartialMessage(method, delivery_tag, queue), from_client=False)
+
+    def _begin_message(self, pending: PartialMessage, from_client: bool) -> None:
+        self._partial[from_client] = pending
+        if self._emitter.methods_only:
             self.drop_incomplete()
 
     def drop_incomplete(self) -> None:
-        """The rest of what is arriving does not come: it is counted."""
-        for arriving in self._arriving.values():
-            if isinstance(arriving.method, Basic.Publish):
-                self._report.counts["published"] += 1
-                self._unconfirmed.add(arriving.number, is_told=False)
-            elif not isinstance(arriving.method, Basic.Return):
-                self._report.counts["delivered"] += 1
-                self._unacked.add(arriving.number, is_told=False)
-        self._arriving.clear()
+        """Count the partly received messages, whose remaining frames will not be captured."""
+        for pending in self._partial.values():
+            if isinstance(pending.method, Basic.Publish):
+                self._emitter.counts["published"] += 1
+                self._unconfirmed.add(pending.delivery_tag, has_event=False)
+            elif not isinstance(pending.method, Basic.Return):
+                self._emitter.counts["delivered"] += 1
+                self._unacked.add(pending.delivery_tag, has_event=False)
+        self._partial.clear()
 
-    def read_content(self, from_program: bool, kind: int, payload: bytes, length: int) -> None:
-        """One more frame of a message, unless that was counted."""
-        arriving = self._arriving.get(from_program)
-        if not arriving or not arriving.add(kind, payload, length):
+    def handle_content(
+        self, from_client: bool, frame_type: int, payload: bytes, length: int
+    ) -> None:
+        """Add a header or body frame to its message, and emit the event when that is complete.
+
+        The frames of a message that was already counted are ignored."""
+        pending = self._partial.get(from_client)
+        if not pending or not pending.add_frame(frame_type, payload, length):
             return
-        del self._arriving[from_program]
-        method, message = arriving.method, arriving.message()
+        del self._partial[from_client]
+        method, message = pending.method, pending.to_message()
         match method:
             case Basic.Publish():
-                self._unconfirmed.add(arriving.number, is_told=True)
-                self._at_commit(
-                    self._tell,
+                self._unconfirmed.add(pending.delivery_tag, has_event=True)
+                persistent = pending.properties.delivery_mode == PERSISTENT_DELIVERY_MODE
+                self._on_commit(
+                    self._emit,
                     Published,
                     message,
-                    arriving.properties.delivery_mode == 2,
-                    arriving.number,
+                    persistent,
+                    pending.delivery_tag,
                     method.mandatory,
                 )
             case Basic.Return():
-                self._tell(Returned, message, text(method.reply_text))
+                self._emit(Returned, message, text(method.reply_text))
             case _:
-                self._unacked.add(arriving.number, is_told=True)
-                self._tell(
+                self._unacked.add(pending.delivery_tag, has_event=True)
+                manual_ack = pending.delivery_tag > 0
+                self._emit(
                     Delivered,
                     method.delivery_tag,
-                    arriving.queue,
+                    pending.queue,
                     method.redelivered,
                     message,
-                    arriving.number > 0,
+                    manual_ack,
                 )
 
-    def _tell(self, move: Callable[..., WireEvent], *fields: Any) -> None:
-        self._report.tell(move, self._connection, self._number, *fields)
+    def _emit(self, event_type: Callable[..., WireEvent], *args: Any) -> None:
+        self._emitter.emit(event_type, self._connection, self._channel, *args)
 
 
 def text(value: str | bytes | None) -> str:
-    """As pika gives bytes that are no UTF-8."""
-    return value.decode(errors="replace") if isinstance(value, bytes) else value or ""
+    """Return a field as text. pika returns bytes for a field that is not valid UTF-8."""
+    if isinstance(value, bytes):
+        return value.decode(errors="replace")
+    return value or ""

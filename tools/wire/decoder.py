@@ -1,7 +1,7 @@
-"""Reads copies of what programs and broker say to each other, as Moves.
+"""Decode captured AMQP 0-9-1 frames into WireEvents.
 
-A copy holds whole frames of AMQP 0-9-1. When a lot passes, it is brief: of a message, only the
-method that publishes or delivers it is there (relaying.py).
+A capture record holds complete frames. Under heavy load the relay process captures only method
+frames, and messages are then counted instead of decoded (see relay_process.py).
 """
 
 from collections.abc import Callable
@@ -10,156 +10,175 @@ from typing import Any
 from pika.data import decode_table
 from pika.spec import Channel, Connection, methods
 
-from tools.wire.channels import OpenChannel, Report, text
-from tools.wire.events import Blocked, ChannelClosed, Closed, Counted, Opened, Unreadable, WireEvent
+from tools.wire.channels import ChannelDecoder, Emitter, text
+from tools.wire.events import (
+    Blocked,
+    ChannelClosed,
+    CloseCause,
+    Closed,
+    Counted,
+    Opened,
+    Unreadable,
+    WireEvent,
+)
 from tools.wire.relay_process import (
-    BRIEF,
+    ALL_FRAMES,
     CUT,
-    ENDED,
-    FRAME,
-    FROM_PROGRAM,
+    ENDED_BY_CLIENT,
+    FRAME_HEADER,
+    FROM_CLIENT,
     METHOD,
+    METHODS_ONLY,
     TICK_S,
     UNREADABLE,
-    WHOLE,
-    copied_size,
+    captured_size,
 )
 
 
-class Reader:
-    """Calls heard with each Move."""
+class CaptureDecoder:
+    """Decodes the relay process's records of all connections, and calls `on_event` in order."""
 
-    def __init__(self, heard: Callable[[WireEvent], None]) -> None:
-        self._report = Report(heard)
-        self._dialogues: dict[int, ConnectionDecoder] = {}
+    def __init__(self, on_event: Callable[[WireEvent], None]) -> None:
+        self._emitter = Emitter(on_event)
+        self._connections: dict[int, ConnectionDecoder] = {}
         self._counted_at = 0.0
 
-    def read(self, connection: int, what: int, at: float, frames: bytes) -> None:
-        """Read one copy of the relay process."""
-        self._report.at = at
-        if what in (BRIEF, WHOLE):
-            self._report.is_brief = what == BRIEF
-            for dialogue in self._dialogues.values():
-                dialogue.drop_incomplete()
+    def decode(self, connection: int, kind: int, at: float, frames: bytes) -> None:
+        """Decode one capture record."""
+        self._emitter.at = at
+        if kind in (METHODS_ONLY, ALL_FRAMES):
+            self._emitter.methods_only = kind == METHODS_ONLY
+            for decoder in self._connections.values():
+                decoder.drop_incomplete()
         else:
-            dialogue = self._dialogues.setdefault(
-                connection, ConnectionDecoder(self._report, connection)
-            )
-            if what in (ENDED, CUT):
-                dialogue.close("cut" if what == CUT else "")
-                del self._dialogues[connection]
-            elif what == UNREADABLE:
-                dialogue.give_up()
-            else:
-                dialogue.read(what == FROM_PROGRAM, frames)
-        if not self._report.is_brief or at - self._counted_at > TICK_S:
-            self._tell_counts()
+            self._decode_for_connection(connection, kind, frames)
+        if not self._emitter.methods_only or at - self._counted_at > TICK_S:
+            self._emit_counts()
 
     def close(self) -> None:
-        """The relay process has ended, and with it all connections."""
-        for dialogue in self._dialogues.values():
-            dialogue.close("cut")
-        self._dialogues.clear()
+        """Report every open connection as cut, because the relay process has exited."""
+        for decoder in self._connections.values():
+            decoder.close("cut")
+        self._connections.clear()
 
-    def _tell_counts(self) -> None:
-        counts = self._report.counts
+    def _decode_for_connection(self, connection: int, kind: int, frames: bytes) -> None:
+        if connection not in self._connections:
+            self._connections[connection] = ConnectionDecoder(self._emitter, connection)
+        decoder = self._connections[connection]
+        if kind in (ENDED_BY_CLIENT, CUT):
+            decoder.close("cut" if kind == CUT else "killed")
+            del self._connections[connection]
+        elif kind == UNREADABLE:
+            decoder.mark_unreadable()
+        else:
+            decoder.decode(kind == FROM_CLIENT, frames)
+
+    def _emit_counts(self) -> None:
+        counts = self._emitter.counts
         if any(counts.values()):
-            self._report.tell(Counted, 0, **counts)
-            self._report.counts = dict.fromkeys(counts, 0)
-        self._counted_at = self._report.at
+            self._emitter.emit(Counted, 0, **counts)
+            self._emitter.counts = dict.fromkeys(counts, 0)
+        self._counted_at = self._emitter.at
 
 
 class ConnectionDecoder:
-    """What a program and the broker say on a connection."""
+    """Decodes both directions of one connection."""
 
-    def __init__(self, report: Report, number: int) -> None:
-        self._report, self._number = report, number
+    def __init__(self, emitter: Emitter, connection: int) -> None:
+        self._emitter = emitter
+        self._connection = connection
         self._name = self._user = self._vhost = ""
         self._pid = 0
-        self._is_told = False  # that it is there, and not yet that it has gone
-        self._is_over = False  # nothing more is read
-        self._channels: dict[int, OpenChannel] = {}
+        self._needs_closed_event = False  # Opened or Unreadable was emitted, and Closed was not.
+        self._is_finished = False  # Further frames are ignored.
+        self._channels: dict[int, ChannelDecoder] = {}
 
-    def read(self, from_program: bool, frames: bytes) -> None:
-        at = 0
+    def decode(self, from_client: bool, frames: bytes) -> None:
+        """Decode a sequence of captured frames from one direction."""
+        start = 0
         try:
-            while at < len(frames) and not self._is_over:
-                kind, channel, length = FRAME.unpack_from(frames, at)
-                end = at + copied_size(kind, length)
-                self._read_frame(
-                    from_program, kind, channel, length, frames[at + FRAME.size : end - 1]
-                )
-                at = end
-        except Exception:  # a broken frame can raise almost anything
-            self.give_up()
+            while start < len(frames) and not self._is_finished:
+                frame_type, channel, length = FRAME_HEADER.unpack_from(frames, start)
+                end = start + captured_size(frame_type, length)
+                payload = frames[start + FRAME_HEADER.size : end - 1]
+                self._decode_frame(from_client, frame_type, channel, length, payload)
+                start = end
+        except Exception:  # A malformed frame can raise almost any exception.
+            self.mark_unreadable()
 
     def drop_incomplete(self) -> None:
-        """The rest of the messages that are arriving does not come."""
+        """Count the partly received messages, whose remaining frames will not be captured."""
         for channel in self._channels.values():
             channel.drop_incomplete()
 
-    def close(self, how: str = "") -> None:
-        """Count it as closed at the first Close. The broker requeues the program's messages before
-        it answers. how: of Closed."""
-        if self._is_told:
-            self._report.tell(Closed, self._number, how)
-        self._is_told, self._is_over = False, True
+    def close(self, cause: CloseCause = "killed") -> None:
+        """Emit Closed, unless that was done already, and ignore further frames."""
+        if self._needs_closed_event:
+            self._emitter.emit(Closed, self._connection, cause)
+        self._needs_closed_event = False
+        self._is_finished = True
         self._channels.clear()
 
-    def give_up(self) -> None:
-        if not self._is_over:
-            self._report.tell(Unreadable, self._number)
-            self._is_told = self._is_over = True
+    def mark_unreadable(self) -> None:
+        """Emit Unreadable and ignore further frames."""
+        if not self._is_finished:
+            self._emitter.emit(Unreadable, self._connection)
+            self._needs_closed_event = True
+            self._is_finished = True
             self._channels.clear()
 
-    def _read_frame(
-        self, from_program: bool, kind: int, number: int, length: int, payload: bytes
+    def _decode_frame(
+        self, from_client: bool, frame_type: int, number: int, length: int, payload: bytes
     ) -> None:
         channel = self._channels.get(number)
-        if kind != METHOD:
-            if channel:  # else one side has closed it, or this is a heartbeat
-                channel.read_content(from_program, kind, payload, length)
+        if frame_type != METHOD:
+            if channel:  # Otherwise this is a heartbeat, or one side has closed the channel.
+                channel.handle_content(from_client, frame_type, payload, length)
             return
         method: Any = methods[int.from_bytes(payload[:4], "big")]()
         method.decode(payload, 4)
         if number == 0:
-            self._read_own(method, from_program)
+            self._handle_connection_method(method, from_client)
         elif isinstance(method, Channel.Open):
-            self._channels[number] = OpenChannel(self._report, self._number, number, self._vhost)
-        elif channel and isinstance(method, Channel.Close):  # as with connections
+            self._channels[number] = ChannelDecoder(
+                self._emitter, self._connection, number, self._vhost
+            )
+        elif channel and isinstance(method, Channel.Close):
+            # Do not wait for close-ok, for the same reason as with connection.close.
             del self._channels[number]
-            self._report.tell(ChannelClosed, self._number, number)
-        elif channel and from_program:
-            channel.asked(method)
+            self._emitter.emit(ChannelClosed, self._connection, number)
+        elif channel and from_client:
+            channel.handle_client_method(method)
         elif channel:
-            channel.answered(method)
+            channel.handle_broker_method(method)
 
-    def _read_own(self, method: Any, from_program: bool) -> None:
-        """A method that is about the connection itself."""
+    def _handle_connection_method(self, method: Any, from_client: bool) -> None:
         match method:
             case Connection.StartOk():
-                self._introduce(method)
+                self._identify_client(method)
             case Connection.Open():
                 self._vhost = text(method.virtual_host)
             case Connection.OpenOk():
-                self._is_told = True
-                self._report.tell(
-                    Opened, self._number, self._name, self._vhost, self._user, self._pid
+                self._needs_closed_event = True
+                self._emitter.emit(
+                    Opened, self._connection, self._name, self._vhost, self._user, self._pid
                 )
             case Connection.Blocked() | Connection.Unblocked():
-                self._report.tell(Blocked, self._number, isinstance(method, Connection.Blocked))
+                is_blocked = isinstance(method, Connection.Blocked)
+                self._emitter.emit(Blocked, self._connection, is_blocked)
             case Connection.Close():
-                self.close("closed" if from_program else "cut")
+                # Do not wait for close-ok: the broker requeues the deliveries before it replies.
+                self.close("closed" if from_client else "cut")
 
-    def _introduce(self, method: Any) -> None:
-        """Who the program is, and who it logs in as."""
-        told = method.client_properties or {}
-        self._name = text(told.get("connection_name") or told.get("product"))
-        self._pid = told["pid"] if isinstance(told.get("pid"), int) else 0
-        response = method.response
+    def _identify_client(self, start_ok: Any) -> None:
+        """Store the client's name, process id and user name."""
+        properties = start_ok.client_properties or {}
+        self._name = text(properties.get("connection_name") or properties.get("product"))
+        self._pid = properties["pid"] if isinstance(properties.get("pid"), int) else 0
+        response = start_ok.response
         login = response if isinstance(response, bytes) else response.encode()
-        if method.mechanism == "PLAIN":
+        if start_ok.mechanism == "PLAIN":
             self._user = text(login.split(b"\0")[1])
-        elif method.mechanism == "AMQPLAIN":
+        elif start_ok.mechanism == "AMQPLAIN":
             fields, _ = decode_table(len(login).to_bytes(4, "big") + login, 0)
             self._user = text(fields["LOGIN"])

@@ -1,91 +1,106 @@
-"""What passes between the programs and the broker, as the board reads it on the wire."""
+"""Events that describe the traffic between clients and the broker."""
 
-from dataclasses import dataclass, field
-from typing import Any
+from dataclasses import InitVar, dataclass, field
+from typing import Any, Literal
+
+# "closed": the client sent connection.close.
+# "cut": the broker or the proxy ended the connection.
+# "killed": the client's socket closed without notice, as when its process is killed.
+CloseCause = Literal["closed", "cut", "killed"]
 
 
 @dataclass(frozen=True)
 class Message:
-    """id: message_id; if the publisher gave none, the id in the body, or a few digits of its hash.
-    body: at most its first BODY_BYTES. expires_s: how long it may wait in a queue, as its own
-    property says; 0: for ever."""
+    """A message as it was published, delivered or returned."""
 
-    id: str
+    id: str  # The message_id property, else the id in the body, else a short hash of the body.
     exchange: str
     routing_key: str
     headers: dict[str, Any] = field(default_factory=dict)
-    body: bytes = b""
-    expires_s: float = 0.0
-    size: int = field(default=0, compare=False)  # of the whole body
+    body: bytes = b""  # Truncated to relay_process.MAX_BODY_BYTES.
+    expires_s: float = 0.0  # The expiration property, or 0 if the message has none.
+    size: int = field(default=0, compare=False)  # Size of the body before it was truncated.
 
 
 @dataclass(frozen=True)
 class WireEvent:
+    """Base class of all events.
+
+    Connections are numbered from 1, and a number is never reused. An event that belongs to no
+    connection has the number 0."""
+
     at: float  # time.time()
-    connection: int  # counted from 1, never used again; 0: of no connection
+    connection: int
 
 
 @dataclass(frozen=True)
 class Opened(WireEvent):
-    """The broker accepted a program. name: connection_name, else the library's product; pid: 0 if
-    the program does not tell it."""
+    """The broker accepted a client's connection."""
 
-    name: str
+    name: str  # The connection_name property, else the product name of the client library.
     vhost: str
     user: str
-    pid: int = 0
+    pid: int = 0  # 0 if the client does not send its process id.
 
 
 @dataclass(frozen=True)
 class Closed(WireEvent):
-    """The connection ended, in whatever way: what it held without ack returns to its queue. how:
-    "cut" by the board or the broker; "closed" if the program said so before (connection.close);
-    else "", as when its process is killed."""
+    """The connection ended. The broker requeues its unacknowledged deliveries."""
 
-    how: str = ""
+    cause: CloseCause = "killed"
+    how: InitVar[str | None] = None  # TEMPORARY ALIAS
+
+    def __post_init__(self, how: str | None) -> None:  # TEMPORARY ALIAS
+        object.__setattr__(self, "cause", "killed" if how == "" else self.cause)  # TEMPORARY ALIAS
 
 
 @dataclass(frozen=True)
 class ChannelClosed(WireEvent):
+    """The client or the broker closed a channel."""
+
     channel: int
 
 
 @dataclass(frozen=True)
 class Consuming(WireEvent):
+    """The client registered a consumer."""
+
     channel: int
-    tag: str
+    consumer_tag: str
     queue: str
 
 
 @dataclass(frozen=True)
 class Cancelled(WireEvent):
+    """The client or the broker cancelled a consumer."""
+
     channel: int
-    tag: str
+    consumer_tag: str
 
 
 @dataclass(frozen=True)
 class Published(WireEvent):
-    """number: of the message on its channel, as Answered counts it; 0 without confirms."""
+    """The client published a message."""
 
     channel: int
     message: Message
     persistent: bool
-    delivery_tag: int = 0
+    delivery_tag: int = 0  # The tag that its confirm will have, or 0 without publisher confirms.
     mandatory: bool = field(default=False, compare=False)
 
 
 @dataclass(frozen=True)
 class Confirmed(WireEvent):
-    """The broker confirmed (or refused, with a nack) these published messages."""
+    """The broker sent a publisher confirm for these messages."""
 
     channel: int
     delivery_tags: tuple[int, ...]
-    confirmed: bool
+    confirmed: bool  # True for basic.ack, False for basic.nack.
 
 
 @dataclass(frozen=True)
 class Returned(WireEvent):
-    """No queue took a mandatory message."""
+    """The broker returned a mandatory message that it could not route to any queue."""
 
     channel: int
     message: Message
@@ -94,51 +109,52 @@ class Returned(WireEvent):
 
 @dataclass(frozen=True)
 class Delivered(WireEvent):
-    """number: the delivery tag. held: False if the program consumes without acks."""
+    """The broker delivered a message to the client."""
 
     channel: int
     delivery_tag: int
     queue: str
     redelivered: bool
     message: Message
-    manual_ack: bool = True
+    manual_ack: bool = True  # False in automatic acknowledgement mode.
 
 
 @dataclass(frozen=True)
 class Settled(WireEvent):
-    """The program answered for these deliveries. verb: "ack", "nack" or "reject"."""
+    """The client acknowledged or rejected these deliveries."""
 
     channel: int
     delivery_tags: tuple[int, ...]
-    verb: str
+    verb: str  # "ack", "nack" or "reject"
     requeue: bool = False
 
 
 @dataclass(frozen=True)
 class TopologyChanged(WireEvent):
-    """A program declared, bound, purged or deleted something. declared, purged: which queue."""
+    """The client declared, bound, unbound, purged or deleted a queue or an exchange."""
 
     vhost: str
-    declared: str = field(default="", compare=False)
-    purged: str = field(default="", compare=False)
+    declared: str = field(default="", compare=False)  # The queue's name, after queue.declare.
+    purged: str = field(default="", compare=False)  # The queue's name, after queue.purge.
 
 
 @dataclass(frozen=True)
 class Blocked(WireEvent):
-    """For an alarm of memory or disk, the broker stops reading this connection, or reads again."""
+    """The broker blocked or unblocked the connection because of a memory or disk alarm."""
 
     blocked: bool
 
 
 @dataclass(frozen=True)
 class Unreadable(WireEvent):
-    """The connection is encrypted or no AMQP 0-9-1: it is passed on unread."""
+    """The connection is encrypted or is not AMQP 0-9-1. It is forwarded without being decoded."""
 
 
 @dataclass(frozen=True)
 class Counted(WireEvent):
-    """Too many to be read one by one: how many since the last Counted. Deliveries and acks that are
-    only counted have no Delivered and no Settled."""
+    """Totals of the traffic that was too heavy to decode, since the previous Counted event.
+
+    These messages and acknowledgements have no Published, Delivered or Settled event."""
 
     published: int
     delivered: int
@@ -147,11 +163,11 @@ class Counted(WireEvent):
 
 @dataclass(frozen=True)
 class BrokerGone(WireEvent):
-    """frozen: it accepts connections but answers none."""
+    """The broker stopped responding."""
 
-    frozen: bool = False
+    frozen: bool = False  # True if it still accepts TCP connections.
 
 
 @dataclass(frozen=True)
 class BrokerBack(WireEvent):
-    pass
+    """The broker responds again."""

@@ -1,8 +1,10 @@
-"""The TCP proxy between the graded program and the judge's node.
+"""The TCP proxy between a graded program and the broker.
 
-It reads the AMQP frames that pass as the board does, so the judge knows what is acked, and it can
-stop the traffic at one frame: `catch("ack")` holds the next ack, so that the program dies between
-commit and ack however fast it is. Bytes that are no AMQP 0-9-1 pass unread.
+It decodes the frames that it forwards, so the judge knows which messages were acknowledged. It can
+also stop the traffic at a chosen frame. For example, `catch("ack")` holds the next ack, so the
+judge can kill the program between its commit and its ack, however fast the program is.
+
+Traffic that is not AMQP 0-9-1 is forwarded without being decoded.
 """
 
 import socket
@@ -10,305 +12,353 @@ import threading
 import time
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 
 from pika.spec import Basic, Channel, Connection
 
-from tools.wire.channels import Report
+from tools.wire.channels import Emitter
 from tools.wire.decoder import ConnectionDecoder
-from tools.wire.events import ChannelClosed, Closed, Delivered, Settled, WireEvent
-from tools.wire.relay_process import BODY, GREETING, METHOD, RESET_AT_CLOSE, copied_size
-
-CHUNK = 65536
-LINGER_S = 0.3  # a quorum queue drops acks sent right before the close (docs/facts.md, broker 26)
-PUBLISH, DELIVER, ACK = (
-    method.INDEX.to_bytes(4, "big") for method in (Basic.Publish, Basic.Deliver, Basic.Ack)
+from tools.wire.events import ChannelClosed, Delivered, Settled, WireEvent
+from tools.wire.relay_process import (
+    BODY,
+    FRAME_END,
+    FRAME_HEADER,
+    FRAME_OVERHEAD,
+    METHOD,
+    PROTOCOL_HEADER,
+    captured_size,
 )
+from tools.wire.sockets import CHUNK_BYTES, Listener, close_sockets, connect_upstream, reset_sockets
+
+# How long the broker's side stays open after the client has closed its own. A quorum queue drops
+# acks that are sent right before the close (docs/facts.md, broker 26).
+LINGER_S = 0.3
+JOIN_TIMEOUT_S = 1
+
+# Class id and method id, as the first four bytes of a method frame's payload.
+PUBLISH = Basic.Publish.INDEX.to_bytes(4, "big")
+DELIVER = Basic.Deliver.INDEX.to_bytes(4, "big")
+ACK = Basic.Ack.INDEX.to_bytes(4, "big")
 CLOSES = {method.INDEX.to_bytes(4, "big") for method in (Channel.Close, Connection.Close)}
+
+# Actions that `on_message` receives, besides the client's "ack", "nack" and "reject".
+FIRST_DELIVERY = "first"
+REDELIVERY = "again"
+ACK_LOST = "cut"  # The connection was cut before the ack was forwarded.
 
 
 @dataclass
 class Breakpoint:
-    """Where the traffic stops. kind: "ack" or "publish" of the program, "deliver" or "confirm" of
-    the broker. bodies: of the messages that the caught ack answers for."""
+    """A frame at which the proxy stops the traffic. See AmqpProxy.catch()."""
 
     kind: str
     skip: int
     then: Callable[[], None] | None
-    bodies: list[bytes] = field(default_factory=list)
+    bodies: list[bytes] = field(default_factory=list)  # The messages that the caught ack covers.
     caught: threading.Event = field(default_factory=threading.Event)
     released: threading.Event = field(default_factory=threading.Event)
 
 
-class Pair:
-    """The two sockets of a connection, and what is said on it. plain: no AMQP 0-9-1. unacked: the
-    bodies of what the program holds, by channel and delivery tag."""
+class ProxiedConnection:
+    """The two sockets of one connection, and the decoder of its frames."""
 
-    def __init__(self, program: socket.socket, broker: socket.socket, number: int) -> None:
-        self.program, self.broker = program, broker
-        self.plain = self.cut = False
-        self.unacked: dict[tuple[int, int], bytes] = {}
-        self._moves: list[WireEvent] = []
-        self._report = Report(self._moves.append)
-        self._dialogue = ConnectionDecoder(self._report, number)
-        self._reading = threading.Lock()  # each direction has a thread
+    def __init__(self, client: socket.socket, broker: socket.socket, number: int) -> None:
+        self.client = client
+        self.broker = broker
+        self.is_unreadable = False  # The traffic is not AMQP 0-9-1.
+        self.is_cut = False
+        self.unacked: dict[tuple[int, int], bytes] = {}  # (channel, delivery tag) -> body
+        self._events: list[WireEvent] = []
+        self._emitter = Emitter(self._events.append)
+        self._decoder = ConnectionDecoder(self._emitter, number)
+        self._lock = threading.Lock()  # Each direction has its own thread.
 
-    def read(
-        self, from_program: bool, frame: bytes
+    def split_frames(self, buffer: bytearray) -> Iterator[bytes]:
+        """Remove the complete frames from the buffer and yield them.
+
+        Once the connection is unreadable, yield whatever the buffer holds."""
+        while buffer:
+            size = len(buffer)
+            if not self.is_unreadable:
+                if len(buffer) < len(PROTOCOL_HEADER):
+                    return
+                if buffer.startswith(b"AMQP"):
+                    size = len(PROTOCOL_HEADER)
+                    self.is_unreadable = not buffer.startswith(PROTOCOL_HEADER)
+                else:
+                    _, _, length = FRAME_HEADER.unpack_from(buffer)
+                    size = length + FRAME_OVERHEAD
+                    if size > len(buffer):
+                        return
+                    self.is_unreadable = buffer[size - 1] != FRAME_END
+            frame = bytes(buffer[:size])
+            del buffer[:size]
+            yield frame
+
+    def method_id(self, frame: bytes) -> bytes:
+        """Return the class id and method id of a method frame, or b"" for any other frame."""
+        if self.is_unreadable or frame[0] != METHOD:
+            return b""
+        return frame[7:11]
+
+    def decode(
+        self, from_client: bool, frame: bytes
     ) -> tuple[list[WireEvent], list[tuple[str, bytes]]]:
-        """What has happened with this frame; and in the words of the wire, with which bodies."""
-        if self.plain or frame.startswith(b"AMQP"):
+        """Return the frame's events, and an (action, body) pair for each message they affect."""
+        if self.is_unreadable or frame.startswith(b"AMQP"):
             return [], []
-        with self._reading:
-            self._report.at = time.time()
-            self._dialogue.read(from_program, frame[: copied_size(frame[0], len(frame) - 8)])
-            moves = self._take_moves()
-            return moves, [word for move in moves for word in self._words(move)]
+        with self._lock:
+            self._emitter.at = time.time()
+            size = captured_size(frame[0], len(frame) - FRAME_OVERHEAD)
+            self._decoder.decode(from_client, frame[:size])
+            events = self._take_events()
+            return events, [action for event in events for action in self._track(event)]
 
-    def end(self) -> list[WireEvent]:
-        """It is about to be closed."""
-        with self._reading:
-            self._report.at = time.time()
-            self._dialogue.close()
-            return [
-                replace(move, how="cut") if self.cut and isinstance(move, Closed) else move
-                for move in self._take_moves()
-            ]
+    def finish(self) -> list[WireEvent]:
+        """Return the last events. Call this just before the sockets are closed."""
+        with self._lock:
+            self._emitter.at = time.time()
+            self._decoder.close("cut" if self.is_cut else "killed")
+            return self._take_events()
 
-    def _take_moves(self) -> list[WireEvent]:
-        moves = self._moves.copy()
-        self._moves.clear()
-        return moves
+    def _take_events(self) -> list[WireEvent]:
+        events = self._events.copy()
+        self._events.clear()
+        return events
 
-    def _words(self, move: WireEvent) -> Iterator[tuple[str, bytes]]:
-        match move:
+    def _track(self, event: WireEvent) -> Iterator[tuple[str, bytes]]:
+        """Update `unacked`, and yield an (action, body) pair for each message of the event."""
+        match event:
             case Delivered():
-                if move.manual_ack:
-                    self.unacked[move.channel, move.delivery_tag] = move.message.body
-                yield "again" if move.redelivered else "first", move.message.body
+                if event.manual_ack:
+                    self.unacked[event.channel, event.delivery_tag] = event.message.body
+                yield REDELIVERY if event.redelivered else FIRST_DELIVERY, event.message.body
             case Settled():
-                for number in move.delivery_tags:
-                    yield move.verb, self.unacked.pop((move.channel, number))
+                for delivery_tag in event.delivery_tags:
+                    yield event.verb, self.unacked.pop((event.channel, delivery_tag))
             case ChannelClosed():
-                for key in [key for key in self.unacked if key[0] == move.channel]:
-                    del self.unacked[key]
+                for channel, delivery_tag in list(self.unacked):
+                    if channel == event.channel:
+                        del self.unacked[channel, delivery_tag]
 
 
-class Wire:
-    """Listens on 127.0.0.1 and forwards to `target`. heard(word, body, moment) is told of
-    each message: delivered for the "first" time, or "again"; its "ack", "nack" or "reject"; "cut":
-    that ack gets lost. passes(move) is told what happens with each frame that goes on, just before
-    it does. plain: it has seen a connection that it cannot read. published: how many messages of
-    the program it has forwarded. accepted: how many connections there were.
+class AmqpProxy:
+    """Listens on 127.0.0.1 and forwards every connection to `target`.
 
-    names: what the program calls something -> what the broker does, as long; with them, a
-    connection that cannot be read is cut. asks(frame): is given each frame of the program before
-    it goes on."""
+    The callbacks run in the threads that forward the frames:
+
+    - on_message(action, body, time.monotonic()) is called when a message is delivered or settled.
+      The action is FIRST_DELIVERY, REDELIVERY, "ack", "nack", "reject" or ACK_LOST.
+    - on_event(event) is called just before the frame that completes the event is forwarded.
+    - on_client_frame(frame) is called just before a frame of the client is forwarded.
+
+    `names` maps a name that the client uses to the name that the broker gets. Both must have the
+    same length. A proxy that renames closes unreadable connections, since it cannot rename there.
+    """
 
     def __init__(
         self,
         target: tuple[str, int],
-        heard: Callable[[str, bytes, float], None],
-        passes: Callable[[WireEvent], None],
+        on_message: Callable[[str, bytes, float], None],
+        on_event: Callable[[WireEvent], None],
         names: dict[bytes, bytes] | None = None,
-        asks: Callable[[bytes], None] = lambda _: None,
-    ):
-        self._target, self._heard, self._passes = target, heard, passes
-        self._names, self._asks = names or {}, asks
+        on_client_frame: Callable[[bytes], None] = lambda _: None,
+    ) -> None:
+        self._target = target
+        self._on_message = on_message
+        self._on_event = on_event
+        self._on_client_frame = on_client_frame
+        self._names = names or {}
         assert all(len(name) == len(other) for name, other in self._names.items())
-        self.plain, self.published, self.accepted = False, 0, 0
-        self.refusal = ""  # why the broker last closed a channel or a connection
-        self._pairs: set[Pair] = set()
-        self._trap: Breakpoint | None = None
-        self._server = socket.create_server(("127.0.0.1", 0))
-        self.port = self._server.getsockname()[1]
-        self._acceptor = threading.Thread(target=self._accept, daemon=True)
-        self._acceptor.start()
+        self.saw_unreadable = False  # Some connection was not AMQP 0-9-1.
+        self.published = 0  # Number of messages that were forwarded to the broker.
+        self.accepted = 0  # Number of connections so far.
+        self.refusal = ""  # The broker's reply text when it last closed a channel or a connection.
+        self._connections: set[ProxiedConnection] = set()
+        self._breakpoint: Breakpoint | None = None
+        self._listener = Listener(self._serve)
+        self.port = self._listener.port
+
+    plain = property(lambda self: self.saw_unreadable)  # TEMPORARY ALIAS
 
     @property
     def unacked(self) -> int:
-        """How many messages the program holds."""
-        return sum(len(pair.unacked) for pair in list(self._pairs))
+        """The number of deliveries that the client has not settled."""
+        return sum(len(connection.unacked) for connection in list(self._connections))
 
     def catch(self, kind: str, skip: int = 0, then: Callable[[], None] | None = None) -> Breakpoint:
-        """Stop the traffic at the frame of this kind after `skip` of them, until release() or
-        cut(). then: called at once; the frame is forwarded afterwards. What an earlier trap holds
-        passes, up to this one."""
-        earlier, self._trap = self._trap, Breakpoint(kind, skip, then)
-        if earlier:
-            earlier.released.set()
-        return self._trap
+        """Hold a frame, and the traffic behind it, until release() or cut() is called.
+
+        `kind` is "ack" or "publish" for a frame of the client, and "deliver" or "confirm" for a
+        frame of the broker. The first `skip` frames of that kind pass. If `then` is given, it is
+        called at the frame, and the frame is forwarded as soon as it returns.
+
+        The new breakpoint replaces and releases the previous one."""
+        previous, self._breakpoint = self._breakpoint, Breakpoint(kind, skip, then)
+        if previous:
+            previous.released.set()
+        return self._breakpoint
 
     def release(self) -> None:
-        """Let what was held pass; a trap that caught nothing is removed."""
-        trap, self._trap = self._trap, None
-        if trap:
-            trap.released.set()
+        """Remove the breakpoint, and forward the frame that it holds, if any."""
+        current, self._breakpoint = self._breakpoint, None
+        if current:
+            current.released.set()
 
     def cut(self) -> None:
-        """End every connection with a RST; what was held gets lost."""
-        for pair in list(self._pairs):
-            pair.cut = True
-            self._close(pair, reset=True)
+        """End every connection with a TCP reset. A frame that a breakpoint holds is lost."""
+        for connection in list(self._connections):
+            connection.is_cut = True
+            self._close_connection(connection, reset=True)
         self.release()
 
     def close(self) -> None:
-        with suppress(OSError):
-            self._server.shutdown(socket.SHUT_RDWR)  # wakes the thread that accepts
-        self._server.close()
+        """Stop listening and cut every connection."""
+        self._listener.close()
         self.cut()
-        self._acceptor.join(1)
+        self._listener.join(JOIN_TIMEOUT_S)
+
+    # ------------------------------------------------------------ renaming
 
     @property
     def renames(self) -> bool:
+        """Whether the broker gets other names than the client uses."""
         return bool(self._names)
 
     def for_broker(self, frame: bytes) -> bytes:
-        return _renamed(frame, self._names.items())
+        """Return a frame of the client as the broker gets it. Subclasses may override this."""
+        return _rename(frame, self._names.items())
 
     def for_program(self, frame: bytes) -> bytes:
-        return _renamed(frame, ((new, old) for old, new in self._names.items()))
+        """Return a frame of the broker as the client gets it. Subclasses may override this."""
+        return _rename(frame, ((new, old) for old, new in self._names.items()))
 
-    def _accept(self) -> None:
-        while True:
-            try:
-                program, _ = self._server.accept()
-            except OSError:
-                return  # closed
-            self.accepted += 1
-            try:
-                broker = socket.create_connection(self._target, 5)
-            except OSError:
-                program.close()
-                continue
-            pair = Pair(program, broker, self.accepted)
-            for end in (program, broker):
-                end.settimeout(None)
-                end.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            self._pairs.add(pair)
-            for look, source, sink in (
-                (self._from_program, program, broker),
-                (self._from_broker, broker, program),
-            ):
-                threading.Thread(
-                    target=self._pump, args=(pair, look, source, sink), daemon=True
-                ).start()
+    # ------------------------------------------------------------ forwarding
 
-    def _pump(self, pair: Pair, look: Callable, source: socket.socket, sink: socket.socket) -> None:
-        """Forward the frames from source to sink, then close both."""
+    def _serve(self, client: socket.socket) -> None:
+        self.accepted += 1
+        broker = connect_upstream(client, self._target)
+        if not broker:
+            return
+        connection = ProxiedConnection(client, broker, self.accepted)
+        self._connections.add(connection)
+        for source, sink in (client, broker), (broker, client):
+            threading.Thread(
+                target=self._forward, args=(connection, source, sink), daemon=True
+            ).start()
+
+    def _forward(
+        self, connection: ProxiedConnection, source: socket.socket, sink: socket.socket
+    ) -> None:
+        """Forward frames from `source` to `sink` until the stream ends, and then close both."""
+        from_client = source is connection.client
         buffer = bytearray()
         with suppress(OSError):
-            while chunk := source.recv(CHUNK):
+            while chunk := source.recv(CHUNK_BYTES):
                 buffer += chunk
-                for frame in _frames(pair, buffer):
-                    self.plain = self.plain or pair.plain
-                    if pair.plain and self.renames:
-                        return self._close(pair)
-                    if source is pair.broker:
+                for frame in connection.split_frames(buffer):
+                    if connection.is_unreadable:
+                        self.saw_unreadable = True
+                        if self.renames:
+                            self._close_connection(connection)
+                            return
+                    if from_client:
+                        events = self._inspect_client_frame(connection, frame)
+                    else:
                         frame = self.for_program(frame)
-                    moves = look(pair, frame)
-                    if pair.cut:
-                        return None
-                    for move in moves:
-                        self._passes(move)
-                    if source is pair.program:
-                        self._asks(frame)
+                        events = self._inspect_broker_frame(connection, frame)
+                    if connection.is_cut:
+                        return
+                    for event in events:
+                        self._on_event(event)
+                    if from_client:
+                        self._on_client_frame(frame)
                         frame = self.for_broker(frame)
                     sink.sendall(frame)
-        if source is pair.program:
+        if from_client:
             time.sleep(LINGER_S)
-        self._close(pair)
+        self._close_connection(connection)
 
-    def _close(self, pair: Pair, reset: bool = False) -> None:
-        self._pairs.discard(pair)
-        for move in pair.end():
-            self._passes(move)
-        for end in (pair.program, pair.broker):
-            with suppress(OSError):
-                if reset:
-                    end.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, RESET_AT_CLOSE)
-                    end.shutdown(socket.SHUT_RD)  # wakes the thread that reads from the socket
-                else:
-                    end.shutdown(socket.SHUT_RDWR)
-            end.close()
+    def _close_connection(self, connection: ProxiedConnection, reset: bool = False) -> None:
+        self._connections.discard(connection)
+        for event in connection.finish():
+            self._on_event(event)
+        if reset:
+            reset_sockets(connection.client, connection.broker)
+        else:
+            close_sockets(connection.client, connection.broker)
 
-    def _from_program(self, pair: Pair, frame: bytes) -> list[WireEvent]:
-        method = _method(pair, frame)
+    def _inspect_client_frame(self, connection: ProxiedConnection, frame: bytes) -> list[WireEvent]:
+        """Decode the frame, wait if it is at a breakpoint, and return its events."""
+        method = connection.method_id(frame)
         if method == PUBLISH:
-            self._hold(self._sprung("publish"))
-            self.published += not pair.cut
-        moment = time.monotonic()
-        trap = self._sprung("ack") if method == ACK else None
-        moves, words = pair.read(True, frame)
-        for word, body in words:
-            self._heard(word, body, moment)
-        self._hold(trap, [body for _, body in words])
-        for _, body in words if pair.cut else ():
-            self._heard("cut", body, time.monotonic())
-        return moves
+            self._wait_at(self._match_breakpoint("publish"))
+            if not connection.is_cut:
+                self.published += 1
+        received_at = time.monotonic()
+        matched = self._match_breakpoint("ack") if method == ACK else None
+        events, actions = connection.decode(True, frame)
+        for action, body in actions:
+            self._on_message(action, body, received_at)
+        bodies = [body for _, body in actions]
+        self._wait_at(matched, bodies)
+        if connection.is_cut:
+            for body in bodies:
+                self._on_message(ACK_LOST, body, time.monotonic())
+        return events
 
-    def _from_broker(self, pair: Pair, frame: bytes) -> list[WireEvent]:
-        method = _method(pair, frame)
-        if method in CLOSES:  # a code of two bytes, then a short string
-            self.refusal = frame[14 : 14 + frame[13]].decode(errors="replace")
-        if method in (ACK, DELIVER):
-            self._hold(self._sprung("confirm" if method == ACK else "deliver"))
-        moves, words = pair.read(False, frame)
-        for word, body in words:
-            self._heard(word, body, time.monotonic())
-        return moves
+    def _inspect_broker_frame(self, connection: ProxiedConnection, frame: bytes) -> list[WireEvent]:
+        """Wait if the frame is at a breakpoint, decode it, and return its events."""
+        method = connection.method_id(frame)
+        if method in CLOSES:
+            self.refusal = _reply_text(frame)
+        elif method == ACK:
+            self._wait_at(self._match_breakpoint("confirm"))
+        elif method == DELIVER:
+            self._wait_at(self._match_breakpoint("deliver"))
+        events, actions = connection.decode(False, frame)
+        for action, body in actions:
+            self._on_message(action, body, time.monotonic())
+        return events
 
-    def _sprung(self, kind: str) -> Breakpoint | None:
-        """The trap, if this frame is the one that it waits for."""
-        trap = self._trap
-        if not trap or trap.kind != kind or trap.caught.is_set():
+    def _match_breakpoint(self, kind: str) -> Breakpoint | None:
+        """Return the breakpoint if it waits for this frame, after calling its `then`."""
+        current = self._breakpoint
+        if not current or current.kind != kind or current.caught.is_set():
             return None
-        if trap.skip:
-            trap.skip -= 1
+        if current.skip:
+            current.skip -= 1
             return None
-        if trap.then:  # first of all: each millisecond is one in which the program goes on
-            trap.then()
-            self._trap = None
-        return trap
+        if current.then:
+            # Call it before the frame is decoded, because the program keeps running meanwhile.
+            current.then()
+            self._breakpoint = None
+        return current
 
-    def _hold(self, trap: Breakpoint | None, bodies: list[bytes] | None = None) -> None:
-        if trap:
-            trap.bodies = bodies or []
-            trap.caught.set()
-            if not trap.then:
-                trap.released.wait()
+    def _wait_at(self, matched: Breakpoint | None, bodies: list[bytes] | None = None) -> None:
+        """Mark a breakpoint as caught. Unless it has a `then`, wait until it is released."""
+        if matched:
+            matched.bodies = bodies or []
+            matched.caught.set()
+            if not matched.then:
+                matched.released.wait()
 
 
-def _renamed(frame: bytes, names: Iterable[tuple[bytes, bytes]]) -> bytes:
-    """A frame of a channel with other names in its method or its headers; a body stays."""
-    if frame[:1] != b"A" and frame[0] != BODY and frame[1:3] != b"\0\0":
-        for old, new in names:
-            frame = frame.replace(old, new)
+Wire = AmqpProxy  # TEMPORARY ALIAS
+
+
+def _rename(frame: bytes, names: Iterable[tuple[bytes, bytes]]) -> bytes:
+    """Replace names in the method and header frames of a channel. Bodies are never changed."""
+    is_protocol_header = frame.startswith(b"A")
+    is_on_channel_zero = frame[1:3] == b"\0\0"
+    if is_protocol_header or is_on_channel_zero or frame[0] == BODY:
+        return frame
+    for old, new in names:
+        frame = frame.replace(old, new)
     return frame
 
 
-def _frames(pair: Pair, buffer: bytearray) -> Iterator[bytes]:
-    """Take the complete frames out of the buffer."""
-    while buffer:
-        size = len(buffer)
-        if not pair.plain:
-            if len(buffer) < len(GREETING):
-                return
-            size = (
-                len(GREETING) if buffer[:4] == b"AMQP" else 8 + int.from_bytes(buffer[3:7], "big")
-            )
-            if size > len(buffer):
-                return
-            pair.plain = (
-                bytes(buffer[:size]) != GREETING
-                if buffer[:4] == b"AMQP"
-                else buffer[size - 1] != 0xCE
-            )
-        frame = bytes(buffer[:size])
-        del buffer[:size]
-        yield frame
-
-
-def _method(pair: Pair, frame: bytes) -> bytes:
-    """Class and method; b"" for what is none."""
-    return frame[7:11] if not pair.plain and frame[0] == METHOD else b""
+def _reply_text(close_frame: bytes) -> str:
+    """Return the reply text of a close method: a short string after the two-byte reply code."""
+    length = close_frame[13]
+    return close_frame[14 : 14 + length].decode(errors="replace")

@@ -1,9 +1,8 @@
-"""The board's side of the relay: it starts the process that forwards (relaying.py), tells it what
-to do, and reads the copies of what passes (frames.py).
+"""The board's proxy. It starts relay_process.py, sends it commands, and decodes what it captures.
 
-However much passes, the memory of the board is bounded, as that of the other process is: by
-MAX_UNANSWERED for each channel (channels.py), by what is remembered of messages (copies.py,
-messages.py) and by MAX_BYTES of the log (log.py).
+The board's memory use is bounded however heavy the traffic is. The limits are MAX_PENDING for each
+channel (channels.py), those on remembered messages (trace/copies.py and trace/messages.py), and
+MAX_BYTES for the log (board/log.py).
 """
 
 import hmac
@@ -22,33 +21,43 @@ from typing import Any
 
 from terminal.config import KitError
 from tools.system.processes import own_group
+from tools.system.wait import wait_until
 from tools.wire import relay_process
-from tools.wire.decoder import Reader
+from tools.wire.decoder import CaptureDecoder
 from tools.wire.events import WireEvent
+from tools.wire.relay_process import RECORD_HEADER
 
-START_S = 30  # on a busy machine
-ANSWER_S = 10
-POLL_S = 0.2
-BUFFER = 64 * 1024  # bytes of copies that the relay takes for read, and that are not
-# The programs and the broker need the machine. A reader that needs more than a tenth of it, for
-# longer than a moment, pauses: copies pile up, and the relay makes them brief.
-SHARE = 0.1 * (os.cpu_count() or 1)  # of one CPU
-MOMENT_S = 0.5
+START_TIMEOUT_S = 30  # Enough for a busy machine.
+REPLY_TIMEOUT_S = 10
+ACCEPT_TIMEOUT_S = 0.2  # On Windows, Ctrl-C does not interrupt accept(), so each wait is short.
+# Keep the receive buffers small: the relay process cannot see a backlog that waits in them.
+BUFFER_BYTES = 64 * 1024
+# The clients and the broker need the CPU, so decoding may use only a tenth of the machine. A reader
+# that is over this budget by more than MAX_BURST_S pauses. The backlog of records then grows, and
+# the relay process switches to capturing only method frames.
+CPU_BUDGET = 0.1 * (os.cpu_count() or 1)  # In CPUs.
+MAX_BURST_S = 0.5
 
 
 class Relay:
-    """Forwards the connections to a port of this machine to the broker. heard is called with each
-    Move, in one thread and in order. If the process dies, every method but close raises OSError.
-    most: connections at once."""
+    """Forwards connections from a local port to the broker, and reports their traffic.
+
+    `on_event` is called for each WireEvent, in order and always from the same thread. If the relay
+    process dies, every method except close() raises OSError."""
 
     def __init__(
-        self, heard: Callable[[WireEvent], None], most: int = relay_process.MAX_CONNECTIONS
+        self,
+        on_event: Callable[[WireEvent], None],
+        max_connections: int = relay_process.MAX_CONNECTIONS,
     ) -> None:
-        self._heard = heard
-        self._asking = threading.Lock()
+        self._on_event = on_event
+        self._command_lock = threading.Lock()
         secret = secrets.token_hex()
         with socket.create_server(("127.0.0.1", 0)) as server:
-            server.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, BUFFER)
+            server.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, BUFFER_BYTES)
+            server.settimeout(ACCEPT_TIMEOUT_S)
+            # This is not a system.child.Child: it must outlive the board and its terminal, and
+            # nobody reads its output.
             self._process = subprocess.Popen(
                 [sys.executable, "-I", relay_process.__file__],
                 stdin=subprocess.PIPE,
@@ -59,56 +68,61 @@ class Relay:
             try:
                 assert self._process.stdin is not None
                 with self._process.stdin as stdin:
-                    stdin.write(f"{server.getsockname()[1]} {secret} {most}\n".encode())
-                self._orders = self._accept(server, secret)
-                copies = self._accept(server, secret)
+                    stdin.write(f"{server.getsockname()[1]} {secret} {max_connections}\n".encode())
+                self._control = self._accept_process(server, secret)
+                capture = self._accept_process(server, secret)
             except BaseException:
                 self._process.kill()
                 self._process.wait()
                 raise
         self.pid = self._process.pid
-        self._answers = self._orders.makefile("rb")
-        self._reading = threading.Thread(target=self._read, args=[copies], daemon=True)
-        self._reading.start()
+        self._replies = self._control.makefile("rb")
+        self._reader = threading.Thread(target=self._read_capture, args=[capture], daemon=True)
+        self._reader.start()
 
-    def _accept(self, server: socket.socket, secret: str) -> socket.socket:
-        """The next connection of the process. Another program does not know the secret."""
-        deadline = time.monotonic() + START_S
-        server.settimeout(POLL_S)  # Ctrl-C ends no longer wait on Windows
-        while time.monotonic() < deadline and self._process.poll() is None:
-            with suppress(TimeoutError):
-                connection, _ = server.accept()
-                connection.settimeout(ANSWER_S)
-                if hmac.compare_digest(_receive(connection, len(secret)), secret.encode()):
-                    return connection
-                connection.close()
-        raise KitError(
-            "No arrancó el proceso que reenvía las conexiones al broker: repite la orden."
-        )
+    def _accept_process(self, server: socket.socket, secret: str) -> socket.socket:
+        """Return the relay process's next connection. Other programs do not know the secret."""
+        accepted: socket.socket | None = None
+
+        def has_connected_or_exited() -> bool:
+            nonlocal accepted
+            if self._process.poll() is not None:
+                return True
+            accepted = _accept_with_secret(server, secret)
+            return accepted is not None
+
+        wait_until(has_connected_or_exited, START_TIMEOUT_S, interval_s=0)
+        if accepted is None:
+            raise KitError(
+                "No arrancó el proceso que reenvía las conexiones al broker: repite la orden."
+            )
+        return accepted
 
     def listen(self, port: int, target: tuple[str, int], host: str = "127.0.0.1") -> int:
-        """Accept connections to host:port, 0 for any free one; return the port. The relay may
-        listen at several hosts of this machine. target: host and port of the broker."""
-        return self._ask("listen", host, port, *_address(target))
+        """Forward connections from host:port to the broker at `target`, and return the port.
+
+        Port 0 selects a free port. The relay can listen on several of this machine's addresses."""
+        return self._send_command("listen", host, port, *_resolve(target))
 
     def release(self, host: str = "") -> None:
-        """Accept no more connections, there or at all. The open ones go on."""
-        self._ask("release", host)
+        """Stop listening on one address, or by default on all. Open connections keep working."""
+        self._send_command("release", host)
 
-    def aim(self, target: tuple[str, int]) -> None:
-        """Send new connections there."""
-        self._ask("aim", *_address(target))
+    def set_target(self, target: tuple[str, int]) -> None:
+        """Forward new connections to another address."""
+        self._send_command("set_target", *_resolve(target))
 
     def cut(self, connection: int) -> None:
-        """End it with a RST to both sides, as when a cable is pulled."""
-        self._ask("cut", connection)
+        """End a connection with a TCP reset to both sides, to simulate a network failure."""
+        self._send_command("cut", connection)
 
     def open_connections(self) -> int:
-        return self._ask("count")
+        """Return the number of open connections."""
+        return self._send_command("open_connections")
 
     def notice(self) -> str:
-        """One sentence if no more connections fit, else ""."""
-        if self._ask("room"):
+        """Return a sentence for the user if the connection limit is reached, or else ""."""
+        if self._send_command("free_slots"):
             return ""
         return (
             f"Por el tablero ya pasan {self.open_connections()} conexiones y no caben más:"
@@ -116,51 +130,66 @@ class Relay:
         )
 
     def close(self) -> None:
-        """End the process, and with it what is still open."""
+        """Kill the relay process, which ends the connections that are still open."""
         self._process.kill()
         self._process.wait()
-        if threading.current_thread() is not self._reading:
-            self._reading.join(ANSWER_S)
-        self._answers.close()
-        self._orders.close()
+        if threading.current_thread() is not self._reader:
+            self._reader.join(REPLY_TIMEOUT_S)
+        self._replies.close()
+        self._control.close()
 
-    def _ask(self, *request: Any) -> Any:
-        with self._asking:
-            self._orders.sendall(json.dumps(request).encode() + b"\n")
-            line = self._answers.readline()
+    def _send_command(self, *command: Any) -> Any:
+        """Send a command's name and arguments to the relay process, and return its result."""
+        with self._command_lock:
+            self._control.sendall(json.dumps(command).encode() + b"\n")
+            line = self._replies.readline()
         if not line:
             raise ConnectionError("the relay process has ended")
-        answer = json.loads(line)
-        if "error" in answer:
-            raise OSError(answer["errno"], answer["error"])
-        return answer["is"]
+        reply = json.loads(line)
+        if "error" in reply:
+            raise OSError(reply["errno"], reply["error"])
+        return reply["result"]
 
-    def _read(self, copies: socket.socket) -> None:
-        """Read copies until the process ends."""
-        copies.settimeout(None)
-        reader = Reader(self._tell)
-        paid_at = 0.0  # when its share makes up for what it has used
-        with copies, copies.makefile("rb", BUFFER) as stream, suppress(OSError):
-            while len(header := stream.read(relay_process.COPY.size)) == relay_process.COPY.size:
-                connection, what, at, length = relay_process.COPY.unpack(header)
+    def _read_capture(self, capture: socket.socket) -> None:
+        """Decode capture records until the relay process exits."""
+        capture.settimeout(None)
+        decoder = CaptureDecoder(self._emit)
+        within_budget_at = 0.0  # Time at which the reader is back within its CPU budget.
+        with capture, capture.makefile("rb", BUFFER_BYTES) as stream, suppress(OSError):
+            while len(header := stream.read(RECORD_HEADER.size)) == RECORD_HEADER.size:
+                connection, kind, at, length = RECORD_HEADER.unpack(header)
                 frames = stream.read(length)
-                started = time.thread_time()
-                reader.read(connection, what, at, frames)
+                cpu_before_s = time.thread_time()
+                decoder.decode(connection, kind, at, frames)
+                cpu_used_s = time.thread_time() - cpu_before_s
                 now = time.monotonic()
-                paid_at = max(paid_at, now) + (time.thread_time() - started) / SHARE
-                if paid_at > now + MOMENT_S:
-                    time.sleep(paid_at - now - MOMENT_S)
-        reader.close()
+                within_budget_at = max(within_budget_at, now) + cpu_used_s / CPU_BUDGET
+                if within_budget_at > now + MAX_BURST_S:
+                    time.sleep(within_budget_at - now - MAX_BURST_S)
+        decoder.close()
 
-    def _tell(self, move: WireEvent) -> None:
+    def _emit(self, event: WireEvent) -> None:
         try:
-            self._heard(move)
-        except Exception:  # the next move may be told
+            self._on_event(event)
+        except Exception:  # A bug in the callback must not stop the events that follow.
             traceback.print_exc()
 
 
+def _accept_with_secret(server: socket.socket, secret: str) -> socket.socket | None:
+    """Accept a connection that begins with the secret. Return None on a timeout or a mismatch."""
+    try:
+        connection, _ = server.accept()
+    except TimeoutError:
+        return None
+    connection.settimeout(REPLY_TIMEOUT_S)
+    if hmac.compare_digest(_receive(connection, len(secret)), secret.encode()):
+        return connection
+    connection.close()
+    return None
+
+
 def _receive(connection: socket.socket, size: int) -> bytes:
-    """So many bytes, or fewer if no more come."""
+    """Read `size` bytes, or fewer if the connection ends or times out first."""
     received = b""
     with suppress(OSError):
         while len(received) < size and (more := connection.recv(size - len(received))):
@@ -168,7 +197,7 @@ def _receive(connection: socket.socket, size: int) -> bytes:
     return received
 
 
-def _address(target: tuple[str, int]) -> tuple[int, Any]:
-    """The family and address of a socket. IPv4 comes first: a broker on localhost has it."""
+def _resolve(target: tuple[str, int]) -> tuple[int, Any]:
+    """Return the socket family and address. Prefer IPv4, which a local broker always listens on."""
     family, _, _, _, address = min(socket.getaddrinfo(*target, type=socket.SOCK_STREAM))
     return family, address

@@ -1,14 +1,16 @@
-"""The process that stands between the programs and the broker.
+"""The process that forwards bytes between the clients and the broker.
 
-It forwards their bytes, and then sends copies of them to the board, which reads them (frames.py).
-relay.py starts it as a file of its own, so it imports nothing of the kit.
+After forwarding a chunk, it sends a capture of its frames to the board, where decoder.py reads
+them. relay.py runs this file with `python -I`, so it must not import anything from the kit.
 
-What passes is never changed and never waits for the board. While one side does not take its bytes,
-nothing more is read from the other; the end of a side arrives after its last byte. When the board
-is gone, no more connections are accepted, and the process ends with the last that is open.
+The relay guarantees the following:
 
-Its memory is bounded: by CHUNK for each direction that is not taken, by LONGEST_FRAME for each that
-is read, and by TOO_MANY_COPIES.
+- It never changes the traffic, and never makes it wait for the board.
+- While one side does not read, the relay does not read from the other side (backpressure).
+- When one side closes, the other side first receives all of its bytes.
+- When the board exits, the relay stops listening. It exits when its last connection closes.
+- Its memory is bounded. Each direction holds at most CHUNK_BYTES to forward and MAX_FRAME_BYTES to
+  split into frames. Records that wait for the board are limited by MAX_BACKLOG_BYTES.
 """
 
 import errno
@@ -23,420 +25,475 @@ from contextlib import suppress
 from functools import partial
 from selectors import EVENT_READ, EVENT_WRITE, DefaultSelector
 
-CHUNK = 256 * 1024
-# Forty students with three consumers each have 240. select() of Windows watches 512 sockets.
+CHUNK_BYTES = 256 * 1024
+# Forty students with three consumers each need 240 connections. On Windows, select() is limited to
+# 512 sockets, and each connection has two.
 MAX_CONNECTIONS = 250 if os.name == "nt" else 500
-OWN_FILES = 20  # that are open besides; a connection has two
-RESET_AFTER_S = 1  # if a side goes on sending to one that is gone; until then it may read the rest
-CONNECTING = {0, errno.EINPROGRESS, errno.EWOULDBLOCK}
+RESERVED_FILES = 20  # File descriptors that the process needs besides those of the connections.
+# A side that keeps sending after its peer has gone gets a reset. The delay lets it read what the
+# peer sent last.
+RESET_AFTER_S = 1
+CONNECTING = {0, errno.EINPROGRESS, errno.EWOULDBLOCK}  # Results of connect_ex() that are no error.
+# The value of SO_LINGER with which close() sends a TCP reset.
 RESET_AT_CLOSE = struct.pack("hh" if os.name == "nt" else "ii", 1, 0)
 
-GREETING = b"AMQP\x00\x00\x09\x01"  # what a program sends first
-FRAME = struct.Struct(">BHI")  # kind, channel, length; the payload and FRAME_END follow
-METHOD, HEADER, BODY = 1, 2, 3
-FRAME_END = 0xCE
-LONGEST_FRAME = 1024 * 1024  # the broker's own limit is 128 KiB unless it is told otherwise
-BODY_BYTES = 16 * 1024  # of a body frame that are copied
+# AMQP 0-9-1 framing
+PROTOCOL_HEADER = b"AMQP\x00\x00\x09\x01"  # The first bytes that a client sends.
+FRAME_HEADER = struct.Struct(">BHI")  # Frame type, channel and payload length.
+FRAME_END = 0xCE  # The byte after the payload.
+FRAME_OVERHEAD = FRAME_HEADER.size + 1
+METHOD, HEADER, BODY = 1, 2, 3  # Frame types.
+MAX_FRAME_BYTES = 1024 * 1024  # The broker's default frame_max is 128 KiB.
+MAX_BODY_BYTES = 16 * 1024  # The capture truncates longer body frames.
 
-COPY = struct.Struct(">IBdI")  # connection, what, time.time(), length of the frames that follow
-# ENDED: the program did it; CUT: it had no part in it.
-FROM_PROGRAM, FROM_BROKER, ENDED, CUT, UNREADABLE, BRIEF, WHOLE = range(7)
-MANY_COPIES = 1024 * 1024  # bytes that the board has not taken: from then on, only methods
-TOO_MANY_COPIES = 16 * MANY_COPIES  # from then on, a connection is read no further
-SEND_S = 0.005  # the board wakes up no more often
-SEND_BUFFER = 128 * 1024  # bytes that count as taken
-TICK_S = 0.1
-CALM_S = 0.5  # publishers pause for a tenth of a second, and go on as before
-CALM = 500 * 1024  # bytes that pass in CALM_S: with fewer, whole messages are copied again
+# A capture record has this header: connection, kind, time.time(), and the length of its frames.
+RECORD_HEADER = struct.Struct(">IBdI")
+# Kinds of records
+FROM_CLIENT = 0
+FROM_BROKER = 1
+ENDED_BY_CLIENT = 2
+CUT = 3  # The broker or the relay ended the connection.
+UNREADABLE = 4  # The connection is no longer captured.
+METHODS_ONLY = 5  # From now on, only method frames are captured.
+ALL_FRAMES = 6  # From now on, all frames are captured again.
 
-_received = memoryview(bytearray(CHUNK))
+# The backlog consists of the records that the board has not read yet.
+HIGH_BACKLOG_BYTES = 1024 * 1024  # Above it, only method frames are captured.
+MAX_BACKLOG_BYTES = 16 * HIGH_BACKLOG_BYTES  # Above it, an active connection becomes UNREADABLE.
+SEND_BUFFER_BYTES = 128 * 1024  # Records in the socket's buffer do not count as backlog.
+SEND_INTERVAL_S = 0.005  # Records are sent in batches, so that the board wakes up less often.
+TICK_S = 0.1  # While only method frames are captured, the load is checked this often.
+# All frames are captured again after a window with less traffic than QUIET_BYTES. A shorter window
+# would not do: busy publishers pause for a tenth of a second and then continue.
+QUIET_WINDOW_S = 0.5
+QUIET_BYTES = 500 * 1024
+
+_receive_buffer = memoryview(bytearray(CHUNK_BYTES))
 
 
-class Unreadable(Exception):
-    """What passes is not AMQP 0-9-1, or too much of it is not yet read."""
+class CaptureError(Exception):
+    """A connection cannot be captured: it is not AMQP 0-9-1, or the backlog is too large."""
 
 
-class Frames:
-    """Finds the frames in one direction. greeting: what comes before them."""
+class FrameSplitter:
+    """Splits one direction of a connection into frames. The stream must begin with `prefix`."""
 
-    def __init__(self, greeting: bytes) -> None:
-        self._greeting = greeting
-        self._rest = b""  # a frame that has not arrived whole
+    def __init__(self, prefix: bytes) -> None:
+        self._prefix = prefix
+        self._incomplete = b""  # The beginning of the next frame.
 
-    def take(self, chunk: bytes, brief: bool) -> bytes:
-        """Copies of the frames that are complete now; brief: of methods alone."""
-        data = self._rest + chunk
-        at = len(self._greeting)
-        if data[:at] != self._greeting[: len(data)]:
-            raise Unreadable
-        if len(data) < at:
-            self._rest = data
+    def feed(self, chunk: bytes, methods_only: bool) -> bytes:
+        """Return the capture of the frames that this chunk completes. Raises CaptureError."""
+        data = self._incomplete + chunk
+        offset = len(self._prefix)
+        if data[:offset] != self._prefix[: len(data)]:
+            raise CaptureError
+        if len(data) < offset:
+            self._incomplete = data
             return b""
-        self._greeting = b""
-        copied, start = [], at  # data[start:at] is copied as it is
-        size, around, unpack = len(data), FRAME.size + 1, FRAME.unpack_from  # this loop is long
-        while at + around <= size:
-            kind, _, length = unpack(data, at)
-            if length > LONGEST_FRAME:
-                raise Unreadable
-            end = at + length + around
+        self._prefix = b""
+        pieces = []
+        start = offset  # The frames in data[start:offset] are captured unchanged, as one piece.
+        # The loop runs once for every frame, and local names are faster than global ones.
+        size, overhead, unpack = len(data), FRAME_OVERHEAD, FRAME_HEADER.unpack_from
+        while offset + overhead <= size:
+            frame_type, _, length = unpack(data, offset)
+            if length > MAX_FRAME_BYTES:
+                raise CaptureError
+            end = offset + length + overhead
             if end > size:
                 break
             if data[end - 1] != FRAME_END:
-                raise Unreadable
-            if kind != METHOD and (brief or length > BODY_BYTES):
-                cut = 0 if brief else copied_size(kind, length)
-                if start < at + cut:
-                    copied.append(data[start : at + cut])
+                raise CaptureError
+            if frame_type != METHOD and (methods_only or length > MAX_BODY_BYTES):
+                kept = 0 if methods_only else captured_size(frame_type, length)
+                if start < offset + kept:
+                    pieces.append(data[start : offset + kept])
                 start = end
-            at = end
-        copied.append(data[start:at])
-        self._rest = data[at:]
-        return b"".join(copied)
+            offset = end
+        pieces.append(data[start:offset])
+        self._incomplete = data[offset:]
+        return b"".join(pieces)
 
 
-def copied_size(kind: int, length: int) -> int:
-    """The size of a frame's copy, which has one byte after the payload."""
-    return FRAME.size + (min(length, BODY_BYTES) if kind == BODY else length) + 1
+def captured_size(frame_type: int, length: int) -> int:
+    """Return the size of a frame in the capture, given the length of its payload.
+
+    A truncated body frame also has one byte after its payload, though that is not FRAME_END."""
+    if frame_type == BODY:
+        length = min(length, MAX_BODY_BYTES)
+    return length + FRAME_OVERHEAD
 
 
-class Copies:
-    """What the board is to read, and has not taken yet."""
+class Capture:
+    """Buffers capture records and sends them to the board without blocking."""
 
     def __init__(self, board: socket.socket) -> None:
         self._board: socket.socket | None = board
-        self._unsent = bytearray()
+        self._backlog = bytearray()
         self._sent_at = 0.0
-        self._brief = False
-        self._passed, self._since = 0, 0.0  # while brief: bytes since then
+        self._methods_only = False
+        # Traffic in the current window of QUIET_WINDOW_S. It matters only in methods-only mode.
+        self._window_bytes = 0
+        self._window_start = 0.0
 
-    def add(self, connection: int, what: int, frames: bytes = b"") -> None:
+    def add_record(self, connection: int, kind: int, frames: bytes = b"") -> None:
         if self._board:
-            self._unsent += COPY.pack(connection, what, time.time(), len(frames))
-            self._unsent += frames
+            self._backlog += RECORD_HEADER.pack(connection, kind, time.time(), len(frames))
+            self._backlog += frames
 
-    def read(self, way: "Way", chunk: bytes) -> None:
-        """Copy what has just passed."""
-        if not self._board or way.pair.unread:
+    def add_chunk(self, direction: "Direction", chunk: bytes) -> None:
+        """Capture a chunk that has just been forwarded."""
+        connection = direction.connection
+        if not self._board or not connection.is_captured:
             return
-        self._passed += len(chunk)
+        self._window_bytes += len(chunk)
         try:
-            frames = way.frames.take(chunk, self._brief)
-            if len(self._unsent) > TOO_MANY_COPIES:
-                raise Unreadable
-        except Unreadable:
-            way.pair.unread = True
-            self.add(way.pair.number, UNREADABLE)
+            frames = direction.splitter.feed(chunk, self._methods_only)
+            if len(self._backlog) > MAX_BACKLOG_BYTES:
+                raise CaptureError
+        except CaptureError:
+            connection.is_captured = False
+            self.add_record(connection.number, UNREADABLE)
             return
         if frames:
-            self.add(way.pair.number, way.what, frames)
+            self.add_record(connection.number, direction.kind, frames)
 
     def send(self) -> float | None:
-        """Send what the board takes now, in SEND_S only once. Return when to call it again."""
-        wait_s = self._sent_at + SEND_S - time.monotonic()
-        if self._board and self._unsent and wait_s <= 0:
-            self._sent_at, wait_s = time.monotonic(), SEND_S
+        """Send as much of the backlog as the socket accepts, at most once in SEND_INTERVAL_S.
+
+        Return the seconds until the next call is due, or None if no call is needed."""
+        wait_s = self._sent_at + SEND_INTERVAL_S - time.monotonic()
+        if self._board and self._backlog and wait_s <= 0:
+            self._sent_at = time.monotonic()
+            wait_s = SEND_INTERVAL_S
             try:
-                del self._unsent[: self._board.send(self._unsent)]
+                sent = self._board.send(self._backlog)
+                del self._backlog[:sent]
             except BlockingIOError:
                 pass
             except OSError:
                 self.close()
-        self._choose()
-        if self._unsent:
+        self._update_mode()
+        if self._backlog:
             return max(0, wait_s)
-        return TICK_S if self._brief else None
-
-    def _choose(self) -> None:
-        """Copy briefly when the board falls behind, and whole messages once it would keep up."""
-        if self._brief and time.monotonic() - self._since > CALM_S:
-            if self._passed < CALM and not self._unsent:
-                self._brief = False
-                self.add(0, WHOLE)
-            self._passed, self._since = 0, time.monotonic()
-        elif not self._brief and len(self._unsent) > MANY_COPIES:
-            self._brief = True
-            self.add(0, BRIEF)
-            self._passed, self._since = 0, time.monotonic()
+        return TICK_S if self._methods_only else None
 
     def close(self) -> None:
-        """The board is gone."""
-        self._board, self._brief = None, False
-        self._unsent.clear()
+        """Stop capturing, because the board has exited."""
+        self._board = None
+        self._methods_only = False
+        self._backlog.clear()
+
+    def _update_mode(self) -> None:
+        """Capture only method frames when the board falls behind, and all once it can keep up."""
+        if self._methods_only and time.monotonic() - self._window_start > QUIET_WINDOW_S:
+            if self._window_bytes < QUIET_BYTES and not self._backlog:
+                self._methods_only = False
+                self.add_record(0, ALL_FRAMES)
+            self._start_window()
+        elif not self._methods_only and len(self._backlog) > HIGH_BACKLOG_BYTES:
+            self._methods_only = True
+            self.add_record(0, METHODS_ONLY)
+            self._start_window()
+
+    def _start_window(self) -> None:
+        self._window_bytes = 0
+        self._window_start = time.monotonic()
 
 
-class Way:
-    """One direction of a connection."""
+class Direction:
+    """One direction of a connection, from `source` to `sink`."""
 
     def __init__(
-        self,
-        pair: "Pair",
-        what: int,
-        source: socket.socket,
-        sink: socket.socket,
-        greeting: bytes = b"",
+        self, connection: "Connection", kind: int, source: socket.socket, sink: socket.socket
     ) -> None:
-        self.pair, self.what, self.source, self.sink = pair, what, source, sink
-        self.frames = Frames(greeting)
-        self.waiting = b""  # what the sink has not taken; until then, nothing more is read
-        self.ended = False  # the source sends nothing more
-        self.done = False  # and the sink has been told
-        self.lost_at = 0.0  # since then the sink is gone, and what comes for it is lost
-        self.watched = 0  # what the selector waits for at the source
+        self.connection = connection
+        self.kind = kind  # FROM_CLIENT or FROM_BROKER
+        self.source = source
+        self.sink = sink
+        self.splitter = FrameSplitter(PROTOCOL_HEADER if kind == FROM_CLIENT else b"")
+        self.unsent = b""  # The source is not read until the sink has accepted these bytes.
+        self.eof_received = False  # The source will send nothing more.
+        self.eof_sent = False  # The sink has been shut down for writing.
+        self.sink_failed_at = 0.0  # Once this is set, the bytes for the sink are discarded.
+        self.event_mask = 0  # The selector events that are registered for the source.
+
+    @property
+    def can_read(self) -> bool:
+        return not self.eof_received and not self.unsent
 
     def send(self, data: bytes | memoryview) -> None:
-        """Pass it on, and keep what the sink does not take now."""
+        """Write to the sink without blocking, and keep the bytes that it does not accept."""
         sent = len(data)
-        if not self.lost_at:
+        if not self.sink_failed_at:
             try:
                 sent = self.sink.send(data)
             except BlockingIOError:
                 sent = 0
             except OSError:
-                self.lost_at = time.monotonic()
-        self.waiting = bytes(data[sent:])
+                self.sink_failed_at = time.monotonic()
+        self.unsent = bytes(data[sent:])
 
 
-class Pair:
-    """A connection: the program's socket, and the one to the broker."""
+class Connection:
+    """A client's socket and the matching socket to the broker."""
 
     def __init__(
-        self, relay: "Relay", number: int, program: socket.socket, broker: socket.socket
+        self, server: "RelayServer", number: int, client: socket.socket, broker: socket.socket
     ) -> None:
         self.number = number
-        self.unread = False  # nothing more is copied
-        self._relay = relay
-        self._up = Way(self, FROM_PROGRAM, program, broker, GREETING)
-        self._down = Way(self, FROM_BROKER, broker, program)
-        self._is_open, self._end_told = True, False
-        relay.selector.register(broker, EVENT_WRITE, self._connected)
-        self._down.watched = EVENT_WRITE  # until the broker has accepted, or refused
-
-    def _connected(self, _: int) -> None:
-        if self._is_open and self._down.source.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR):
-            self.reset()
-        elif self._is_open:
-            self._watch()
+        self.is_captured = True
+        self._server = server
+        self._upstream = Direction(self, FROM_CLIENT, client, broker)
+        self._downstream = Direction(self, FROM_BROKER, broker, client)
+        self._is_open = True
+        self._is_end_recorded = False
+        # The socket becomes writable when the broker has accepted or refused the connection.
+        server.selector.register(broker, EVENT_WRITE, self._on_connect)
+        self._downstream.event_mask = EVENT_WRITE
 
     def reset(self) -> None:
-        """End it with a RST to both sides."""
-        for way in (self._up, self._down):
+        """Close the connection with a TCP reset to both sides."""
+        for direction in (self._upstream, self._downstream):
             with suppress(OSError):
-                way.source.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, RESET_AT_CLOSE)
+                direction.source.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, RESET_AT_CLOSE)
         self._close()
 
-    def _ready(self, way: Way, back: Way, events: int) -> None:
-        """way.source takes bytes again, or has some."""
-        if events & EVENT_WRITE and self._is_open:
-            self._flush(back, way)
-        if events & EVENT_READ and self._is_open and not way.ended and not way.waiting:
-            self._read(way, back)
+    def _on_connect(self, _events: int) -> None:
+        if not self._is_open:
+            return
+        if self._downstream.source.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR):
+            self.reset()
+        else:
+            self._update_selector()
 
-    def _read(self, way: Way, back: Way) -> None:
+    def _on_ready(self, direction: Direction, opposite: Direction, events: int) -> None:
+        """Handle the events of a socket: the source of `direction`, and the sink of `opposite`."""
+        if events & EVENT_WRITE and self._is_open:
+            self._flush(opposite, direction)
+        if events & EVENT_READ and self._is_open and direction.can_read:
+            self._read(direction, opposite)
+
+    def _read(self, direction: Direction, opposite: Direction) -> None:
         try:
-            size = way.source.recv_into(_received)
+            size = direction.source.recv_into(_receive_buffer)
         except BlockingIOError:
             return
-        except OSError:  # a RST
+        except OSError:  # A reset counts as the end of the stream.
             size = 0
         if not size:
-            way.ended = True
-            self._tell_end(ENDED if way is self._up else CUT)
-            self._flush(way, back)
-        elif not way.lost_at:
-            way.send(_received[:size])
-            self._relay.copies.read(way, _received[:size].tobytes())
-            if way.waiting:
-                self._watch()
-        elif back.done and time.monotonic() - way.lost_at > RESET_AFTER_S:
+            direction.eof_received = True
+            self._record_end(ENDED_BY_CLIENT if direction is self._upstream else CUT)
+            self._flush(direction, opposite)
+        elif not direction.sink_failed_at:
+            direction.send(_receive_buffer[:size])
+            self._server.capture.add_chunk(direction, _receive_buffer[:size].tobytes())
+            if direction.unsent:
+                self._update_selector()
+        elif opposite.eof_sent and time.monotonic() - direction.sink_failed_at > RESET_AFTER_S:
             self.reset()
 
-    def _flush(self, way: Way, back: Way) -> None:
-        """Send what waits, and behind it the end of the source."""
-        if way.waiting:
-            way.send(way.waiting)
-        if way.ended and not way.waiting and not way.done:
-            way.done = True
+    def _flush(self, direction: Direction, opposite: Direction) -> None:
+        """Send the unsent bytes. If the source has ended, pass that on after the last byte."""
+        if direction.unsent:
+            direction.send(direction.unsent)
+        if direction.eof_received and not direction.unsent and not direction.eof_sent:
+            direction.eof_sent = True
             with suppress(OSError):
-                way.sink.shutdown(socket.SHUT_WR)
-        if way.done and back.done:
+                direction.sink.shutdown(socket.SHUT_WR)
+        if direction.eof_sent and opposite.eof_sent:
             self._close()
         else:
-            self._watch()
+            self._update_selector()
 
-    def _watch(self) -> None:
-        """Let the selector wait for what can be done next."""
-        for way, back in ((self._up, self._down), (self._down, self._up)):
-            events = (EVENT_READ if not way.ended and not way.waiting else 0) | (
-                EVENT_WRITE if back.waiting else 0
-            )
-            if events != way.watched:
-                self._unwatch(way)
+    def _update_selector(self) -> None:
+        """Register each socket for the events that can be handled next."""
+        for direction, opposite in (
+            (self._upstream, self._downstream),
+            (self._downstream, self._upstream),
+        ):
+            events = 0
+            if direction.can_read:
+                events |= EVENT_READ
+            if opposite.unsent:
+                events |= EVENT_WRITE
+            if events != direction.event_mask:
+                self._unregister(direction)
                 if events:
-                    self._relay.selector.register(
-                        way.source, events, partial(self._ready, way, back)
-                    )
-                way.watched = events
+                    callback = partial(self._on_ready, direction, opposite)
+                    self._server.selector.register(direction.source, events, callback)
+                direction.event_mask = events
 
-    def _unwatch(self, way: Way) -> None:
-        if way.watched:
-            self._relay.selector.unregister(way.source)
-            way.watched = 0
+    def _unregister(self, direction: Direction) -> None:
+        if direction.event_mask:
+            self._server.selector.unregister(direction.source)
+            direction.event_mask = 0
 
-    def _tell_end(self, what: int) -> None:
-        """For the broker, a connection has ended when either side has."""
-        if not self._end_told:
-            self._end_told = self.unread = True
-            self._relay.copies.add(self.number, what)
+    def _record_end(self, kind: int) -> None:
+        """Record the end once. For the broker, a connection is over when either side has ended."""
+        if not self._is_end_recorded:
+            self._is_end_recorded = True
+            self.is_captured = False
+            self._server.capture.add_record(self.number, kind)
 
     def _close(self) -> None:
         self._is_open = False
-        self._tell_end(CUT)
-        for way in (self._up, self._down):
-            self._unwatch(way)
-            way.source.close()
-        self._relay.forget(self.number)
+        self._record_end(CUT)
+        for direction in (self._upstream, self._downstream):
+            self._unregister(direction)
+            direction.source.close()
+        self._server.remove_connection(self.number)
 
 
-class Relay:
-    """Accepts the programs' connections, and does what the board asks for."""
+class RelayServer:
+    """Accepts the clients' connections and runs the board's commands."""
 
-    def __init__(self, board: socket.socket, copies: socket.socket, most: int) -> None:
+    def __init__(
+        self, control: socket.socket, capture: socket.socket, max_connections: int
+    ) -> None:
         self.selector = DefaultSelector()
-        self._most = most  # connections; who comes later waits for a place
-        self.copies = Copies(copies)
-        self._pairs: dict[int, Pair] = {}
-        self._last = 0  # number of a connection
-        self._targets: dict[socket.socket, tuple[int, tuple]] = {}  # by the socket that listens
-        self._watched: set[socket.socket] = set()
-        self._board = board
-        self._request = b""  # as much as has arrived of it
-        self._answers: dict[str, Callable] = {
+        self.capture = Capture(capture)
+        self._max_connections = max_connections  # Further clients wait in the listen backlog.
+        self._connections: dict[int, Connection] = {}
+        self._last_number = 0
+        # listening socket -> (socket family, address) of the broker
+        self._targets: dict[socket.socket, tuple[int, tuple]] = {}
+        self._registered: set[socket.socket] = set()  # The control socket and the listeners.
+        self._control = control
+        self._partial_command = b""
+        self._commands: dict[str, Callable] = {
             "listen": self._listen,
             "release": self._release,
-            "aim": self._aim,
+            "set_target": self._set_target,
             "cut": self._cut,
-            "count": lambda: len(self._pairs),
-            "room": lambda: self._most - len(self._pairs),
+            "open_connections": lambda: len(self._connections),
+            "free_slots": lambda: self._max_connections - len(self._connections),
         }
-        self._watch(board, EVENT_READ, self._answer)
+        self._register(control, self._read_commands)
 
     def run(self) -> None:
-        """Until the board is gone and no connection is left."""
+        """Serve until the board has exited and the last connection has closed."""
         wait_s = None
-        while self._board in self._watched or self._pairs:
+        while self._control in self._registered or self._connections:
             for key, events in self.selector.select(wait_s):
                 key.data(events)
-            wait_s = self.copies.send()
+            wait_s = self.capture.send()
 
-    def forget(self, number: int) -> None:
-        """This connection is closed."""
-        del self._pairs[number]
-        self._watch_listeners()
+    def remove_connection(self, number: int) -> None:
+        del self._connections[number]
+        self._update_listeners()
 
-    def _watch(self, watched: socket.socket, events: int, then: Callable[[int], None]) -> None:
-        if events and watched not in self._watched:
-            self.selector.register(watched, events, then)
-            self._watched.add(watched)
-        elif not events and watched in self._watched:
-            self.selector.unregister(watched)
-            self._watched.discard(watched)
+    def _register(self, sock: socket.socket, on_readable: Callable[[int], None]) -> None:
+        if sock not in self._registered:
+            self.selector.register(sock, EVENT_READ, on_readable)
+            self._registered.add(sock)
 
-    def _watch_listeners(self) -> None:
-        has_room = len(self._pairs) < self._most
+    def _unregister(self, sock: socket.socket) -> None:
+        if sock in self._registered:
+            self.selector.unregister(sock)
+            self._registered.discard(sock)
+
+    def _update_listeners(self) -> None:
+        """Accept clients only while the number of connections is below the limit."""
         for listener in self._targets:
-            self._watch(listener, EVENT_READ if has_room else 0, partial(self._accept, listener))
+            if len(self._connections) < self._max_connections:
+                self._register(listener, partial(self._accept, listener))
+            else:
+                self._unregister(listener)
 
-    def _accept(self, listener: socket.socket, _: int) -> None:
-        if listener not in self._targets:  # it was released just now
+    def _accept(self, listener: socket.socket, _events: int) -> None:
+        if listener not in self._targets:  # It was released after select() had returned.
             return
-        with suppress(OSError):  # the program has gone again, or this machine has no file left
-            program, _address = listener.accept()
+        with suppress(OSError):  # The client has already gone, or no file descriptor is left.
+            client, _address = listener.accept()
             family, target = self._targets[listener]
             broker = socket.socket(family)
-            for end in (program, broker):
-                end.setblocking(False)
-                end.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            for sock in (client, broker):
+                sock.setblocking(False)
+                sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             is_refused = broker.connect_ex(target) not in CONNECTING
-            self._last += 1
-            pair = self._pairs[self._last] = Pair(self, self._last, program, broker)
+            self._last_number += 1
+            connection = Connection(self, self._last_number, client, broker)
+            self._connections[connection.number] = connection
             if is_refused:
-                pair.reset()
-            self._watch_listeners()
+                connection.reset()
+            self._update_listeners()
 
-    # ------------------------------------------------------------ what the board asks for
+    # ------------------------------------------------------------ commands; see relay.Relay
 
-    def _answer(self, _: int) -> None:
-        """Answer each line of JSON with another."""
+    def _read_commands(self, _events: int) -> None:
+        """Run the commands that have arrived. Each command and each reply is one line of JSON."""
         try:
-            received = self._board.recv(CHUNK)
+            received = self._control.recv(CHUNK_BYTES)
         except OSError:
             received = b""
         if not received:
-            self._leave_board()
-        *requests, self._request = (self._request + received).split(b"\n")
-        for request in requests:
-            name, *arguments = json.loads(request)
+            self._on_board_exit()
+        *lines, self._partial_command = (self._partial_command + received).split(b"\n")
+        for line in lines:
+            name, *arguments = json.loads(line)
             try:
-                answer = {"is": self._answers[name](*arguments)}
+                reply = {"result": self._commands[name](*arguments)}
             except OSError as error:
-                answer = {"errno": error.errno, "error": error.strerror}
-            self._board.sendall(json.dumps(answer).encode() + b"\n")
+                reply = {"errno": error.errno, "error": error.strerror}
+            self._control.sendall(json.dumps(reply).encode() + b"\n")
 
-    def _leave_board(self) -> None:
-        """It is gone."""
+    def _on_board_exit(self) -> None:
         self._release()
-        self.copies.close()
-        self._watch(self._board, 0, self._answer)
+        self.capture.close()
+        self._unregister(self._control)
 
     def _listen(self, host: str, port: int, family: int, target: list) -> int:
         self._release(host)
-        listener = socket.create_server((host, port), backlog=self._most)
+        listener = socket.create_server((host, port), backlog=self._max_connections)
         listener.setblocking(False)
         self._targets[listener] = family, tuple(target)
-        self._watch_listeners()
+        self._update_listeners()
         return listener.getsockname()[1]
 
     def _release(self, host: str = "") -> None:
-        """Without a host, all of them."""
+        """Close the listener on this address, or by default all listeners."""
         for listener in list(self._targets):
             if host in ("", listener.getsockname()[0]):
-                self._watch(listener, 0, partial(self._accept, listener))
+                self._unregister(listener)
                 listener.close()
                 del self._targets[listener]
 
-    def _aim(self, family: int, target: list) -> None:
+    def _set_target(self, family: int, target: list) -> None:
         self._targets = dict.fromkeys(self._targets, (family, tuple(target)))
 
     def _cut(self, number: int) -> None:
-        if number in self._pairs:
-            self._pairs[number].reset()
+        if number in self._connections:
+            self._connections[number].reset()
 
 
-def fitting(most: int) -> int:
-    """How many connections this process may have, at most so many. macOS gives a process 256 files,
-    and more if it asks."""
+def reserve_connections(wanted: int) -> int:
+    """Raise the limit on open files for `wanted` connections, and return how many of them fit.
+
+    On macOS the soft limit is only 256 files."""
     if sys.platform == "win32":
-        return most
+        return wanted
     import resource
 
-    wanted = 2 * most + OWN_FILES
-    files, allowed = resource.getrlimit(resource.RLIMIT_NOFILE)
-    if files != resource.RLIM_INFINITY and files < wanted:
-        files = wanted if allowed == resource.RLIM_INFINITY else min(wanted, allowed)
-        resource.setrlimit(resource.RLIMIT_NOFILE, (files, allowed))
-        most = (files - OWN_FILES) // 2
-    return most
+    needed = 2 * wanted + RESERVED_FILES
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    if soft == resource.RLIM_INFINITY or soft >= needed:
+        return wanted
+    soft = needed if hard == resource.RLIM_INFINITY else min(needed, hard)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard))
+    return (soft - RESERVED_FILES) // 2
 
 
 def main() -> None:
-    port, secret, most = sys.stdin.readline().split()
-    board, copies = (socket.create_connection(("127.0.0.1", int(port))) for _ in range(2))
-    for end in (board, copies):
-        end.sendall(secret.encode())
-    copies.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, SEND_BUFFER)
-    copies.setblocking(False)
-    Relay(board, copies, fitting(int(most))).run()
+    port, secret, max_connections = sys.stdin.readline().split()
+    control = socket.create_connection(("127.0.0.1", int(port)))
+    capture = socket.create_connection(("127.0.0.1", int(port)))
+    for sock in (control, capture):
+        sock.sendall(secret.encode())
+    capture.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, SEND_BUFFER_BYTES)
+    capture.setblocking(False)
+    RelayServer(control, capture, reserve_connections(int(max_connections))).run()
 
 
 if __name__ == "__main__":
