@@ -22,10 +22,9 @@ from pathlib import Path
 
 from terminal import cli, console
 from common.connection import connect
-from common.publishing import ACK, TIMEOUT, WINDOW, ConfirmedChannel
-from common.retry import EDITED, copied_properties, replay_headers, replays_of
+from common.dead_letters import trip as trip  # programs import it from here
+from common.publishing import ACK, TIMEOUT, WINDOW
 from ecomarket.dead_letters import DeadLetters
-from ecomarket.events import now
 from ecomarket.simulation import ALWAYS
 from terminal.class_vhost import refuse_in_class
 from terminal.config import KitError
@@ -36,56 +35,39 @@ from terminal.views.names import check_names
 from terminal.views.outcomes import Outcomes, came_later
 from terminal.views.watching import Watcher
 
-GIVE_UP_S = 10
+GIVE_UP_S = 10  # without a confirm of a copy
 ANSWERS = {ACK: "replayed", TIMEOUT: "unconfirmed"}  # else "refused"
 
 
 def replay(dead_letters, options):
     """Publish each to its source queue; after the confirm, ack the original."""
     edited = exported.read(Path(options.file)) if options.file else None
-    outcomes, replayed, hopeless = Outcomes(), set(), 0
-    copies: dict = {}  # id() of a copy's properties -> its dead letter
+    outcomes, hopeless = Outcomes(), 0
 
     def settle(most_unanswered):
-        for message, answer in channel.answers(most_unanswered):
-            found = copies.pop(id(message.properties))
-            if answer == ACK:
-                dead_letters.basic_ack(found)
+        """2. The broker confirms a copy. 3. Only then, ack its original."""
+        for found, answer in dead_letters.ack_confirmed(most_unanswered):
             outcomes.add(found, ANSWERS.get(answer, "refused"))
 
-    with ConfirmedChannel(options.settings, GIVE_UP_S,
-                          declare=lambda _: None) as channel:
-        channel.confirm_delivery()
-        dead_letters.on_idle = lambda: settle(0)
-        try:
-            for found in chosen(dead_letters, options, edited):
-                headers, body = replay_headers(found.headers), found.body
-                if edited is not None:
-                    body = edited.pop(exported.key_of(found))
-                if trip(found.source_queue, found.body,
-                        found.properties) in replayed:
-                    dead_letters.later += 1
-                    continue  # its replay failed already (a clock is late)
-                if body != found.body:
-                    headers[EDITED] = now()
-                outcome = why_not(found, options)
-                if outcome in (None, "would_replay"):
-                    hopeless += found.error_message.startswith(ALWAYS)
-                if outcome:
-                    outcomes.add(found, outcome)
-                    continue
-                properties = copied_properties(found.properties, headers)
-                copies[id(properties)] = found
-                replayed.add(trip(found.source_queue, body, properties))
-                channel.basic_publish(  # exchange "": to that queue alone
-                    exchange="", routing_key=found.source_queue, body=body,
-                    properties=properties, mandatory=True)
-                settle(0 if options.rate else WINDOW - 1)
-            settle(0)
-        finally:
-            while channel.unanswered:  # an output that is gone stops no ack
-                with suppress(console.OutputError):
-                    settle(0)
+    dead_letters.on_idle = lambda: settle(0)
+    try:
+        for found in chosen(dead_letters, options, edited):
+            body = found.body
+            if edited is not None:
+                body = edited.pop(exported.key_of(found))
+            outcome = why_not(found, options)
+            if outcome in (None, "would_replay"):
+                hopeless += found.error_message.startswith(ALWAYS)
+            if outcome:
+                outcomes.add(found, outcome)
+                continue
+            dead_letters.publish_copy(found, body)  # 1. to its queue alone
+            settle(0 if options.rate else WINDOW - 1)
+        settle(0)
+    finally:  # after Ctrl-C or a closed output, the copies sent get their acks
+        for found, answer in dead_letters.ack_confirmed():
+            with suppress(console.OutputError):
+                outcomes.add(found, ANSWERS.get(answer, "refused"))
     for key in edited or ():  # what is left in it was not found
         outcomes.add(key, "gone")
     code = outcomes.close(dead_letters.later)
@@ -94,12 +76,6 @@ def replay(dead_letters, options):
             f"Fallan siempre, y volverán aquí: {hopeless}. Bórralos con"
             f' --discard --error "{ALWAYS}", o reenvía uno con --id.', "warn")
     return code
-
-
-def trip(queue, body, properties):
-    """A number that a replay keeps if it comes back as a dead letter."""
-    replays = replays_of(properties.headers)
-    return hash((queue, body, properties.message_id, replays))
 
 
 def why_not(found, options):
@@ -204,7 +180,8 @@ def main(argv=None):
     if options.discard and not (options.dry_run or options.yes):
         act = partial(discard, asked=question(options))
     with (connect(options.settings) as connection,
-          DeadLetters(connection, options.settings) as dead_letters):
+          DeadLetters(connection, options.settings,
+                      timeout_s=GIVE_UP_S) as dead_letters):
         cli.stop_on_signals(dead_letters)
         return act(dead_letters, options)
 

@@ -4,6 +4,10 @@
         for found in dead_letters:
             dead_letters.replay(found)
 
+A replay has three steps: publish a copy, wait for its confirm, ack the original. A crash between
+them may leave both, but never neither. To replay many without a wait for each, call publish_copy()
+for each and take the answers from ack_confirmed().
+
 A dead letter comes from a Subscriber, with the headers of retry.py, or from the broker, with the
 header x-death. Both are read here.
 """
@@ -22,7 +26,7 @@ from .connection import Channel, check, check_connection, open_channel
 from .errors import FatalError
 from .exchange import DEAD_LETTER_QUEUE, dead_letter_arguments, retry_delay_s
 from .publishing import ACK, ConfirmedChannel
-from .retry import attempt_of, copied_properties, cut, now, replay_headers, replays_of
+from .retry import EDITED, attempt_of, copied_properties, cut, now, replay_headers, replays_of
 from .settings import Settings
 from .waiting import Inbox
 
@@ -45,6 +49,11 @@ def can_be_source(queue: str, dead_letter_queue: str = DEAD_LETTER_QUEUE) -> boo
         and not queue.startswith(REPLY_TO)
         and queue not in ("", dead_letter_queue, f"{dead_letter_queue}.turn")
     )
+
+
+def trip(queue: str, body: bytes, properties: pika.BasicProperties) -> int:
+    """Return a number that a replayed copy keeps if it comes back as a dead letter."""
+    return hash((queue, body, properties.message_id, replays_of(properties.headers)))
 
 
 class DeadLetter:
@@ -84,20 +93,29 @@ class DeadLetters:
     an ack return at its end.
 
     wait: for another program that looks at them now; without it, there are none to see then.
+    timeout_s: how long a replay waits for a confirm.
     on_idle(): called when none has come for a moment.
     later: how many died after the start, perhaps of a replay just made. They are left alone.
     """
 
     kind = DeadLetter
 
-    def __init__(self, connection: pika.Connection, settings: Settings, wait: bool = True) -> None:
+    def __init__(
+        self,
+        connection: pika.Connection,
+        settings: Settings,
+        wait: bool = True,
+        timeout_s: float = REPLAY_TIMEOUT_S,
+    ) -> None:
         self._connection, self._settings, self._wait, self.later = connection, settings, wait, 0
         self._queue = settings.dead_letter_queue
         self._turn = f"{self._queue}.turn"
         self.on_idle: Callable[[], object] = lambda: None
         self.stop_wanted = False  # raises KeyboardInterrupt, but not between a copy and its ack
-        self._replays = ConfirmedChannel(settings, REPLAY_TIMEOUT_S, declare=lambda _: None)
-        self._replayed: set[int] = set()
+        self._replays = ConfirmedChannel(settings, timeout_s, declare=lambda _: None)
+        self._replayed: set[int] = set()  # the trip() of each copy
+        self._originals: dict[int, DeadLetter] = {}  # by the id() of their copy's properties
+        self._copied: set[int] = set()  # the tags of those whose copy has no answer yet
         self._inbox = Inbox()
         self._received = 0
         self._held: set[int] = set()  # the tags of those that have no ack
@@ -126,14 +144,18 @@ class DeadLetters:
 
     def __exit__(self, kind: object, *_: object) -> None:
         try:
-            self._replays.give_all_up()  # the dead letter of a copy without a confirm stays
-            self._replays.close()
-            self._return_all()
+            try:
+                if kind is None:
+                    list(self.ack_confirmed())  # or a copy and its original would both stay
+            finally:
+                self._return_all()
         except Exception:
             if kind is None:  # else that error says why
                 raise
 
     def _return_all(self) -> None:
+        self._replays.give_all_up()  # the dead letter of a copy without a confirm stays
+        self._replays.close()
         if self._channel.is_open:
             for tag in self._consumer_tags:
                 self._channel.basic_cancel(tag)
@@ -151,20 +173,43 @@ class DeadLetters:
         """Publish it to the queue that it came from, as a first attempt, and remove it when the
         broker has confirmed that. False: the queue is unknown, gone or full, and the dead letter
         stays; or it is removed already. Raises BrokerRefuses, MessageRefused."""
-        if not self._holds(found) or not can_be_source(found.source_queue, self._queue):
+        if not self.publish_copy(found):
             return False
-        copy = self._replays.basic_publish(  # exchange "": straight to the queue of that name
-            "",
-            found.source_queue,
-            found.body,
-            copied_properties(found.properties, replay_headers(found.headers)),
+        return dict(self.ack_confirmed())[found] == ACK
+
+    def publish_copy(self, found: DeadLetter, body: bytes | None = None) -> bool:
+        """Begin a replay, with a corrected body if one is given. Return False if nothing is sent:
+        its queue is unknown, it is removed already, or a copy of it is under way."""
+        if not self._holds(found) or found.tag in self._copied:
+            return False
+        if not can_be_source(found.source_queue, self._queue):
+            return False
+        body = found.body if body is None else body
+        headers = replay_headers(found.headers)
+        if body != found.body:
+            headers[EDITED] = now()
+        properties = copied_properties(found.properties, headers)
+        self._originals[id(properties)] = found
+        self._copied.add(found.tag)
+        self._replayed.add(trip(found.source_queue, body, properties))
+        self._replays.basic_publish(
+            exchange="",  # the default exchange routes to the queue of that name alone
+            routing_key=found.source_queue,
+            body=body,
+            properties=properties,
             mandatory=True,
         )
-        answer = dict(self._replays.answers(0))[copy]
-        if answer == ACK:
-            self.basic_ack(found)
-            self._replayed.add(hash((found.source_queue, found.body, found.replays + 1)))
-        return answer == ACK
+        return True
+
+    def ack_confirmed(self, most_unanswered: int = 0) -> Iterator[tuple[DeadLetter, str]]:
+        """Wait until at most so many copies have no answer, and ack the original of each confirmed
+        one. Yield (dead letter, answer); with any answer but ACK, the dead letter stays."""
+        for copy, answer in self._replays.answers(most_unanswered):
+            found = self._originals.pop(id(copy.properties))
+            self._copied.remove(found.tag)
+            if answer == ACK:
+                self.basic_ack(found)
+            yield found, answer
 
     def _holds(self, found: DeadLetter) -> bool:
         """Whether it has no ack yet. On another channel, its tag would remove another message."""
@@ -176,8 +221,8 @@ class DeadLetters:
         return found.tag in self._held
 
     def _is_back(self, found: DeadLetter) -> bool:
-        """Whether replay() sent it and it failed again. Its time may be of a wrong clock."""
-        return hash((found.source_queue, found.body, found.replays)) in self._replayed
+        """Whether it was replayed here and failed again. Its time may be of a wrong clock."""
+        return trip(found.source_queue, found.body, found.properties) in self._replayed
 
     def sleep(self, seconds: float) -> None:
         ends_at = time.monotonic() + seconds
