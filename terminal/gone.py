@@ -1,16 +1,25 @@
-"""A program asks for a name of common/ that this version does not have: one sentence."""
+"""A program asks for a name of the kit that this version does not have: one sentence."""
 
 import re
 import sys
 import traceback
+from collections.abc import Callable
 from pathlib import Path
 from types import ModuleType, TracebackType
 
 from terminal import console
-from ecomarket.released import earlier_name
 
 EXIT_BAD_CONFIG = 78
 PACKAGES = ("common", "terminal", "ecomarket")
+
+
+def _as_it_is(name: str) -> str:
+    return name
+
+
+# Returns a name as the program wrote it. ecomarket/released/ replaces this function as soon as a
+# program uses a name of an earlier version.
+earlier_name: Callable[[str], str] = _as_it_is
 
 
 def explain(kind: type[BaseException], error: BaseException, trace: TracebackType | None) -> None:
@@ -33,8 +42,7 @@ def _missing_name(error: BaseException) -> str:
     elif isinstance(error, ImportError):
         wanted = re.match(r"cannot import name '(\w+)'", str(error))
         name = f"{error.name}.{wanted[1]}" if wanted else error.name or ""
-    name = earlier_name(name)
-    return name if name.startswith("common.") else ""
+    return earlier_name(name) if "." in name and _is_of_kit(name) else ""
 
 
 def _changed_call(error: BaseException, trace: TracebackType | None) -> str:

@@ -1,11 +1,12 @@
-"""Functions that kept their name and had other parameters in cb83851 or ba267de. Each takes both
-forms."""
+"""Functions that kept their name, but had other parameters or gave other answers in an earlier
+version. Each takes both forms of its parameters."""
 
 from collections.abc import Callable
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
+from terminal import class_vhost, config
 from common import exchange
 from common.settings import Settings
 from common.waiting import never
@@ -26,11 +27,29 @@ def _queues(names: tuple, consumer: str | None) -> list[str]:
 
 
 def topology(settings: Settings, *queues: str, consumer: str | None = None) -> list[exchange.Queue]:
-    return today.topology(settings, *_queues(queues, consumer))
+    """Up to 710ba27, no names meant all consumers in the vhost of a class too."""
+    names = _queues(queues, consumer)
+    if not names and _in_class(settings):
+        names = list(CONSUMERS.values())
+    return today.topology(settings, *names)
 
 
 def declare(channel: Any, settings: Settings, *queues: str, consumer: str | None = None) -> None:
-    today.declare(channel, settings, *_queues(queues, consumer))
+    """In the vhost of a class, declare only the exchange: events would pile up in any queue."""
+    if _in_class(settings):
+        exchange.declare_exchange(channel)
+    else:
+        today.declare(channel, settings, *_queues(queues, consumer))
+
+
+def _in_class(settings: Settings) -> bool:
+    return isinstance(settings, config.Settings) and class_vhost.in_class(settings)
+
+
+def retry_delay_s(queue: str) -> float | None:
+    """Up to 710ba27, only the retry queues of the kit's three consumers had a delay."""
+    is_of_kit = queue.rpartition(".retry.")[0] in CONSUMERS.values()
+    return today.retry_delay_s(queue) if is_of_kit else None
 
 
 def declare_queue(channel: Any, queue: exchange.Queue) -> None:

@@ -2,13 +2,10 @@
 where it answers (https://www.rabbitmq.com/docs/management#http-api)."""
 
 import time
-from pathlib import Path
-from typing import Any
 from urllib.error import HTTPError
 
 from terminal.config import Settings
-from terminal.management import TIMEOUT_S, ManagementClient, segment
-from terminal.management import default_address as default_address
+from terminal.management import ManagementClient, segment
 from terminal.urls import BrokerUrl
 
 ASK_AGAIN_S = 10  # after no answer: a view that looks every second must not wait every second
@@ -51,17 +48,3 @@ class Management:
                 self.problem = f"Sin ack: no se sabe; {client.address} {why} ({remedy})."
         self._ask_at = time.monotonic() + ASK_AGAIN_S
         return {}
-
-
-def ask(
-    method: str,
-    address: str,
-    user: str,
-    password: str,
-    path: str,
-    body: dict | None = None,
-    ca_file: Path | None = None,
-    timeout_s: float = TIMEOUT_S,
-) -> Any:
-    """Send one request. Programs of released versions call this."""
-    return ManagementClient(address, user, password, ca_file, timeout_s).request(method, path, body)
