@@ -9,6 +9,7 @@ import os
 import shlex
 from argparse import ArgumentParser, Namespace
 from collections.abc import Iterable
+from contextlib import suppress
 from itertools import count
 from pathlib import Path
 
@@ -98,7 +99,7 @@ def _copy(folder: Path, update: bool) -> list[str]:
         gone = digests(folder, written.keys() - new.keys())
         for name in gone:
             if gone[name] == written[name]:
-                (folder / name).unlink()
+                remove(folder, name)
     write(folder / WRITTEN, json.dumps(new, indent=0).encode())
     return [] if update else differing
 
@@ -136,6 +137,20 @@ def write(file: Path, content: bytes) -> None:
     part = file.with_name(file.name + ".part")
     part.write_bytes(content)
     part.replace(file)
+
+
+def remove(folder: Path, name: str) -> None:
+    """Delete a file of an earlier version, its compiled copies, and the folders that this leaves
+    empty. Python would import such a folder as a package."""
+    file = folder / name
+    file.unlink()
+    cache = file.parent / "__pycache__"
+    if file.suffix == ".py":
+        for compiled in cache.glob(f"{file.stem}.*.pyc"):
+            compiled.unlink()
+    for parent in (cache, *(folder / above for above in Path(name).parents[:-1])):
+        with suppress(OSError):  # it is not empty, or not there
+            parent.rmdir()
 
 
 def set_aside(file: Path) -> Path:
