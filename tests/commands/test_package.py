@@ -15,7 +15,9 @@ from tests.support.kit import succeeded
 from tests.support.lab import Lab
 from tests.support.pages import parts, read
 from tests.support.paths import ROOT
+from tests.support.releases import FIFTH, VERSION, assert_runs_only_todays_files, unpack
 
+pytestmark = pytest.mark.extras  # building a wheel needs the package index
 COMMAND = "Scripts/rabbitmq-en-clase.exe" if os.name == "nt" else "bin/rabbitmq-en-clase"
 MAX_BYTES = 1_200_000
 CHANGED = "loyalty_consumer_simple.py"
@@ -93,7 +95,7 @@ def test_the_wheel_is_one_small_package_with_all_that_a_class_opens(wheel):
             "terminal/**/*",
             "tools/**/*",
             "retos/*",
-            "docs/*",
+            "docs/**/*",
             "lecciones/*",
         )
         for path in ROOT.glob(pattern)
@@ -311,3 +313,23 @@ def test_a_folder_that_cannot_be_written_is_one_sentence(command):
 def test_no_folder_is_made_for_a_command_that_needs_none(command, arguments, code, words):
     assert words in command(*arguments, code=code)
     assert list(command.desk.iterdir()) == []
+
+
+# ---------------------------------------------------------------- from a released version
+
+
+def test_pip_and_init_update_the_last_release_and_leave_none_of_its_files(builder, wheel, tmp_path):
+    old_wheel = build(builder, unpack(FIFTH, tmp_path / "source"), tmp_path)
+    installed, made = tmp_path / "instalado", tmp_path / "clase"
+    pip = new_environment(installed), "-m", "pip", "install", "--no-deps", "--no-index", "-U"
+    succeeded(run(*pip, old_wheel, folder=tmp_path))
+    succeeded(run(installed / COMMAND, "init", made, folder=tmp_path))
+    assert (made / "tools" / "broker.py").exists()
+    succeeded(run(sys.executable, "-m", "compileall", "-q", "tools", folder=made))  # it was used
+
+    succeeded(run(*pip, "--find-links", wheel.parent, "rabbitmq-en-clase", folder=tmp_path))
+    assert run(installed / COMMAND, "--version", folder=tmp_path).stdout.split()[1] == VERSION
+    succeeded(run(installed / COMMAND, "init", "--update", made, folder=tmp_path))
+    assert content(made) == content(Installed(wheel, tmp_path).kit)
+    assert not (made / "tools" / "grade").exists()
+    assert_runs_only_todays_files(made)

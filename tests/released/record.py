@@ -1,21 +1,29 @@
-"""Make the files of a released version that test_released.py opens, by running that version.
+"""Make the files of a released version that the tests of this folder open, by running that version.
 
-  python tests/released/record.py cb83851 PYTHON     PYTHON has the packages of that version
+  python tests/released/record.py 80d967d PYTHON     PYTHON has the packages of that version
 
-tests/released/<version>/ gets its scripts, its STATE_DIR as `state`, an export of its dead letters,
-its queues, and what its publishers and consumers sent. The broker is a private one.
+tests/released/<version>/ gets:
+
+  *.py, state/, *.json(l)   its scripts, their STATE_DIR and queues, and what they sent and exported
+  release.json, names.json  the version in its pyproject.toml, and its public names (names.py)
+  kit/                      what kit.py keeps of a broker, a class, a lesson and `build`
+  taken/                    a service of `kit.py take`, without its copy of common/
+
+The last two need the commands of 80d967d, and Linux. Every broker is a private one. In what is
+recorded, the kit's folder is /kit and the passwords are replaced.
 """
 
 import json
 import os
+import re
 import shutil
+import signal
 import sqlite3
 import subprocess
 import sys
-import tarfile
 import tempfile
 from contextlib import closing
-from io import BytesIO
+from itertools import islice
 from pathlib import Path
 
 import pika
@@ -23,7 +31,16 @@ import pika
 ROOT = Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(ROOT))
 
+from tests.support.releases import (  # noqa: E402
+    KIT_FOLDER,
+    PASSWORD,
+    RELEASED,
+    KitFolder,
+    unpack,
+)
+from tests.support.teacher import ROOM  # noqa: E402
 from tools.brokers.node import new_node  # noqa: E402
+from tools.system.ports import free_port  # noqa: E402
 
 SCRIPTS = (
     "email_consumer_simple.py",
@@ -41,17 +58,98 @@ QUEUES = (
     " queue.arguments for queue in exchange.topology(config.load())}, indent=1))"
 )
 USERS = (("Juan", "juan@eco.com"), ("Zoë Ñandú", "zoe@eco.com"), ("Ana", "ana@mar.org"))
+KEPT = (
+    ".env",
+    ".state/broker/ports.json",
+    ".state/broker/at-start.erl",
+    ".state/classroom/class.json",
+    ".state/lecciones.json",
+    ".state/etapas.json",
+)
+FIRST_STEP = (
+    "from pathlib import Path; from tools.lessons import progress, reading;"
+    " progress.Progress(Path('.state')).note(reading.read(reading.files()[0]), 0)"
+)
 
 
 def record(version: str, python: str) -> None:
-    target = ROOT / "tests" / "released" / version
+    target = RELEASED / version
+    shutil.rmtree(target, ignore_errors=True)
+    target.mkdir()
+    with tempfile.TemporaryDirectory() as folder:
+        kit = unpack(version, Path(folder, "kit").resolve())
+        record_names(kit, python, target)
+        record_scripts(kit, python, target)
+        record_commands(KitFolder(kit, python), target)
+
+
+def record_names(kit: Path, python: str, target: Path) -> None:
+    project = (kit / "pyproject.toml").read_text(encoding="utf-8")
+    version = re.search(r'^version = "(.+)"$', project, re.MULTILINE)[1]
+    (target / "release.json").write_text(json.dumps({"version": version}) + "\n")
+    names = subprocess.check_output([python, RELEASED / "names.py"], cwd=kit)
+    (target / "names.json").write_bytes(names)
+
+
+def record_commands(kit: KitFolder, target: Path) -> None:
+    url = f"amqp://guest:guest@127.0.0.1:{free_port()}/%2F"
+    (kit.folder / ".env").write_text(f"RABBITMQ_URL={url}\n", encoding="utf-8")
+    try:
+        kit.run("classroom", "up", "--students", "2", "--host", ROOM, "--yes")
+        record_service(kit, url, target / "taken")
+    finally:
+        kit.run("broker", "down")
+    kit.run("build", "mi_consumidor.py", "--hint", "--yes", code=1)  # the skeleton passes stage 1
+    kit.python("-c", FIRST_STEP)
+    classroom = json.loads((kit.folder / ".state/classroom/class.json").read_bytes())
+    replacements = {
+        str(kit.folder): KIT_FOLDER,
+        as_erlang(str(kit.folder)): as_erlang(KIT_FOLDER),
+        **{one["password"]: PASSWORD for one in (classroom["teacher"], *classroom["students"])},
+    }
+    for name in KEPT:
+        text = (kit.folder / name).read_text(encoding="utf-8")
+        for old, new in replacements.items():
+            text = text.replace(old, new)
+        file = target / "kit" / name.removeprefix(".")  # git ignores .env and .state
+        file.parent.mkdir(parents=True, exist_ok=True)
+        file.write_text(text, encoding="utf-8")
+
+
+def as_erlang(text: str) -> str:
+    """Return the character codes by which at-start.erl names a file."""
+    return ",".join(str(ord(letter)) for letter in text)
+
+
+def record_service(kit: KitFolder, url: str, target: Path) -> None:
+    """Take a service, and let it bill the orders 1 to 3."""
+    kit.run("take", "pedidos")
+    service, environment = kit.folder / "pedidos", os.environ | {"RABBITMQ_URL": url}
+    for number in "123":
+        kit.python("pedidos/publisher.py", "--id", number, RABBITMQ_URL=url)
+    with subprocess.Popen(
+        [kit.interpreter, "consumer.py"], cwd=service, env=environment, stderr=subprocess.PIPE
+    ) as consumer:
+        list(islice((line for line in consumer.stderr if b"facturado" in line), 3))
+        consumer.send_signal(signal.SIGINT)
+    close_journal(service / "pedidos.db")
+    target.mkdir()
+    for name in ("config.py", "consumer.py", "ledger.py", "publisher.py", "pedidos.db"):
+        shutil.copy(service / name, target)
+
+
+def close_journal(database: Path) -> None:
+    """Leave no -wal and no -shm file beside it."""
+    with closing(sqlite3.connect(database)) as db:
+        [mode] = db.execute("PRAGMA journal_mode").fetchone()
+        db.execute("PRAGMA wal_checkpoint(TRUNCATE)")
+        db.execute("PRAGMA journal_mode = DELETE")
+        db.execute(f"PRAGMA journal_mode = {mode}")
+
+
+def record_scripts(kit: Path, python: str, target: Path) -> None:
     with tempfile.TemporaryDirectory() as folder, new_node(Path(folder, "node")) as node:
-        kit, state = Path(folder, "kit"), Path(folder, "state")
-        archive = subprocess.run(
-            ["git", "archive", version], cwd=ROOT, check=True, capture_output=True
-        ).stdout
-        with tarfile.open(fileobj=BytesIO(archive)) as files:
-            files.extractall(kit)
+        state = Path(folder, "state")
         environment = os.environ | {
             "RABBITMQ_URL": node.url,
             "STATE_DIR": str(state),
@@ -76,8 +174,6 @@ def record(version: str, python: str) -> None:
             run(SIMULATOR, "--mode", "transient", "--consumer", "loyalty")
             for script in SCRIPTS[:3]:
                 run(script, "--idle-timeout", "2")
-            shutil.rmtree(target, ignore_errors=True)
-            target.mkdir()
             run(DEAD, "--export", str(target / "dead_letters.jsonl"))
             messages = {"sent": sent, "dead_letters": taken(channel, "dead_letter_queue")}
         queues = subprocess.run(
@@ -105,10 +201,7 @@ def record(version: str, python: str) -> None:
             codes=(69,),
         )
         for database in state.glob("*.db"):
-            with closing(sqlite3.connect(database)) as db:  # leaves no -wal and no -shm
-                db.execute("PRAGMA wal_checkpoint(TRUNCATE)")
-                db.execute("PRAGMA journal_mode = DELETE")
-                db.execute("PRAGMA journal_mode = WAL")
+            close_journal(database)
         shutil.copytree(state, target / "state")
         for script in SCRIPTS:
             shutil.copy(kit / script, target)

@@ -24,7 +24,16 @@ from ecomarket.released import emails
 from tests.support.environments import new_environment
 from tests.support.kit import succeeded
 from tests.support.paths import ROOT
-from tests.support.releases import FIRST, FOURTH, RELEASED, SECOND, THIRD, Classroom
+from tests.support.releases import (
+    FIFTH,
+    FIRST,
+    FOURTH,
+    RELEASED,
+    SECOND,
+    THIRD,
+    VERSIONS,
+    Classroom,
+)
 from tools.system.packages import pip_install
 
 pytestmark = pytest.mark.any_broker
@@ -57,7 +66,7 @@ def read(path: Path, sql: str) -> list[tuple]:
 # ---------------------------------------------------------------- state
 
 
-@pytest.fixture(params=[FIRST, SECOND, THIRD, FOURTH])
+@pytest.fixture(params=VERSIONS)
 def version(request):
     return request.param
 
@@ -267,7 +276,7 @@ def second(kit, tmp_path):
     return Classroom(kit, tmp_path / "copies", SECOND)
 
 
-@pytest.fixture(params=[SECOND, THIRD, FOURTH])
+@pytest.fixture(params=VERSIONS[1:])
 def later(kit, tmp_path, request):
     return Classroom(kit, tmp_path / "copies", request.param)
 
@@ -651,7 +660,44 @@ def test_what_cannot_work_ends_in_one_sentence_with_the_reason(first, lines, cod
     assert result.returncode == code and words in sentence
 
 
-@pytest.mark.parametrize("version, fields", [(FIRST, 6), (SECOND, 7), (THIRD, 8), (FOURTH, 8)])
+SUBSCRIBES = """
+from common.consuming.subscription import Subscription
+from common.terminal.config import load
+
+subscription = Subscription("mine", load(), {ephemeral}, None, lambda: False)
+subscription.exchange_declare("user_events", "fanout")
+subscription.queue_declare("mine")
+subscription.queue_bind("mine", "user_events")
+subscription.connect("mine", 10)
+received = []
+while len(received) < 2:
+    subscription.return_what_waited()
+    subscription.declare_again()
+    received += filter(None, [subscription.receive(0.1)])
+received[0].channel.basic_ack(received[0].tag)
+subscription.check()
+subscription.close()
+print(*(one.body.decode() for one in received), subscription.problem, subscription.connected_at > 0)
+"""
+
+
+@pytest.mark.parametrize("ephemeral", [False, True])
+def test_a_subscription_delivers_and_returns_what_the_program_did_not_ack(kit, tmp_path, ephemeral):
+    program = Classroom(kit, tmp_path / "copies", FOURTH).folder / "program.py"
+    program.write_text(SUBSCRIBES.format(ephemeral=ephemeral), encoding="utf-8")
+    running = kit.start(str(program))
+    running.wait_for("mine: escucha")
+    for body in b"a", b"b":
+        kit.publish(body)
+    assert (running.end(), running.out[-1]) == (0, "a b None True")
+    if not ephemeral:
+        kit.wait_for_depth("mine", 1)
+        assert [body for _, body in kit.messages("mine")] == [b"b"]
+
+
+@pytest.mark.parametrize(
+    "version, fields", [(FIRST, 6), (SECOND, 7), (THIRD, 8), (FOURTH, 8), (FIFTH, 8)]
+)
 def test_a_handler_gets_an_event_with_the_fields_of_its_version(kit, tmp_path, version, fields):
     classroom = Classroom(kit, tmp_path / "copies", version)
     script = classroom.folder / LOYALTY
@@ -665,7 +711,7 @@ def test_in_the_environment_of_an_early_version_a_sentence_says_how_to_update_it
     python = new_environment(tmp_path / "venv")
     if failure := pip_install(python, "pika==1.4.4", "python-dotenv"):
         (pytest.fail if os.environ.get("CI") else pytest.skip)(f"no package index: {failure}")
-    doctor = "-c", "from tools import doctor; exit(doctor.main())"
+    doctor = "-c", "from tools.commands import doctor; exit(doctor.main())"
     for command, code in ([second.folder / EMAIL], 78), ([SETUP], 78), (doctor, 1):
         result = subprocess.run(
             [python, *command],

@@ -1,12 +1,93 @@
-"""Run the recorded scripts of a released version."""
+"""Released versions: their recorded scripts, their source, and a kit's folder with its commands."""
 
+import os
+import re
 import shutil
+import subprocess
+import sys
+import zipfile
+from io import BytesIO
 from pathlib import Path
 
+import pytest
+
+from tests.support.environments import run
+from tests.support.pages import read
 from tests.support.paths import ROOT, copy_packages
 
 RELEASED = ROOT / "tests" / "released"
-FIRST, SECOND, THIRD, FOURTH = "cb83851", "ba267de", "8c6b579", "710ba27"
+VERSIONS = FIRST, SECOND, THIRD, FOURTH, FIFTH = (
+    "cb83851",
+    "ba267de",
+    "8c6b579",
+    "710ba27",
+    "80d967d",
+)
+VERSION = re.search(r'^version = "(.+)"$', read(ROOT / "pyproject.toml"), re.MULTILINE)[
+    1
+]  # of today
+KIT_FOLDER, PASSWORD = "/kit", "de-prueba"  # in recorded files, instead of the real ones
+NOT_COPIED = ".*", "tests", "build", "*.egg-info", "node_modules", "__pycache__"
+# kit.py with the packages of the Python that runs it, instead of a .venv of its own
+KIT_PY = "import kit; kit.environment.enter = lambda *_, **__: None; kit.cli.run(kit.main)"
+# Prints each file of the kit that its commands import.
+IMPORT_COMMANDS = """
+import importlib, pkgutil, sys
+from pathlib import Path
+import kit, tools.commands
+for command in pkgutil.iter_modules(tools.commands.__path__):
+    if Path(kit.NEEDS.get(command.name, "")).is_dir():
+        importlib.import_module(f"tools.commands.{command.name}")
+for module in list(sys.modules.values()):
+    file = Path(vars(module).get("__file__") or "/").resolve()
+    if file.is_relative_to(Path.cwd().resolve()):
+        print(file.relative_to(Path.cwd().resolve()).as_posix())
+"""
+
+
+def unpack(version: str, folder: Path) -> Path:
+    """Write all files of a released version, from the repository's history."""
+    command = ["git", "archive", "--format=zip", version]
+    try:
+        archive = subprocess.run(command, cwd=ROOT, capture_output=True, check=True).stdout
+    except (OSError, subprocess.CalledProcessError):
+        reason = f"it needs git, and a clone whose history has {version}"
+        (pytest.fail if os.environ.get("CI") else pytest.skip)(reason)
+    zipfile.ZipFile(BytesIO(archive)).extractall(folder)
+    return folder
+
+
+def unpack_today(folder: Path) -> Path:
+    """Write today's kit into a folder, over whatever is there."""
+    ignored = shutil.ignore_patterns(*NOT_COPIED)
+    return shutil.copytree(ROOT, folder, ignore=ignored, dirs_exist_ok=True)
+
+
+class KitFolder:
+    """A folder of the kit with the settings of its own .env, on a computer without Docker."""
+
+    def __init__(self, folder: Path, interpreter: str = sys.executable):
+        self.folder, self.interpreter = folder, interpreter
+        self._programs = folder.with_name("programs")
+        if os.name != "nt" and not self._programs.exists():
+            self._programs.mkdir()
+            (self._programs / "docker").symlink_to(shutil.which("false"))
+
+    def run(self, *arguments: str, code: int = 0) -> str:
+        """Run kit.py, assert its exit code, and return its standard output."""
+        return self.python("-c", KIT_PY, *arguments, code=code)
+
+    def python(self, *arguments: str, code: int = 0, **settings: str) -> str:
+        environment = {
+            name: value
+            for name, value in os.environ.items()
+            if not name.startswith(("RABBITMQ_", "STATE_DIR"))
+        }
+        path = f"{self._programs}{os.pathsep}{os.environ['PATH']}"
+        environment |= {"PATH": path, "PYTHONUTF8": "1", **settings}
+        done = run(self.interpreter, *arguments, folder=self.folder, env=environment)
+        assert (done.returncode, "Traceback" in done.stderr) == (code, False), done
+        return done.stdout
 
 
 class Classroom:
@@ -26,3 +107,15 @@ class Classroom:
         assert result.returncode == 0, result.stdout + result.stderr
         assert "Warning" not in result.stderr
         return result.stdout
+
+
+def assert_runs_only_todays_files(folder: Path) -> None:
+    """Assert that --help, doctor and the imports of every command work, and read no old file."""
+    (folder / ".env").write_text("RABBITMQ_URL=amqp://guest:guest@127.0.0.1:9/%2F\n")  # no broker
+    kit = KitFolder(folder)
+    assert "classroom" in kit.python("kit.py", "--help")
+    doctor = run(sys.executable, "kit.py", "doctor", folder=folder)
+    assert "127.0.0.1:9" in doctor.stdout and "Traceback" not in doctor.stderr
+    imported = kit.python("-c", IMPORT_COMMANDS).split()
+    assert "tools/commands/grade.py" in imported
+    assert [name for name in imported if not (ROOT / name).exists()] == []

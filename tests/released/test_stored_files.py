@@ -1,0 +1,114 @@
+"""What the commands of kit.py stored in 80d967d is opened by today's commands.
+
+The recording has the kit's own files of a broker, and not RabbitMQ's data.
+"""
+
+import json
+import re
+import shutil
+import sys
+from contextlib import closing
+from pathlib import Path
+
+import pika
+import pytest
+
+from tests.support.board_process import Board
+from tests.support.orders import billed, start
+from tests.support.releases import FIFTH, KIT_FOLDER, PASSWORD, RELEASED, KitFolder, unpack_today
+from tests.support.teacher import ROOM
+from tests.support.waiting import wait_until
+from tools.system.ports import accepts, free_port
+
+pytestmark = pytest.mark.any_broker
+RECORDED = RELEASED / FIFTH
+
+
+@pytest.fixture
+def updated(server, tmp_path):
+    """Yield today's kit with the recorded files. The broker's ports are replaced by free ones."""
+    folder = unpack_today(tmp_path / "kit").resolve()
+    ports = json.loads((RECORDED / "kit/state/broker/ports.json").read_bytes())
+    free = {str(port): str(free_port()) for port in ports.values() if isinstance(port, int)}
+    for file in filter(Path.is_file, (RECORDED / "kit").rglob("*")):
+        text = re.sub(r"\d{5}", lambda port: free.get(port[0], port[0]), file.read_text("utf-8"))
+        program = json.dumps(str(folder / "mi_consumidor.py"))
+        copy = folder / f".{file.relative_to(RECORDED / 'kit')}"
+        copy.parent.mkdir(parents=True, exist_ok=True)
+        copy.write_text(text.replace(f'"{KIT_FOLDER}/mi_consumidor.py"', program), "utf-8")
+    kit = KitFolder(folder)
+    yield kit
+    kit.run("broker", "down")
+
+
+def last_record(printed: str) -> dict:
+    return json.loads(printed.splitlines()[-1])
+
+
+@pytest.mark.slow
+@pytest.mark.skipif(
+    sys.platform != "linux", reason="it needs 127.0.0.2, and hides Docker by a link"
+)
+def test_broker_up_opens_a_kept_class_to_its_students_who_keep_their_passwords(updated):
+    port = json.loads((updated.folder / ".state/broker/ports.json").read_bytes())["port"]
+    assert f"127.0.0.1:{port}" in updated.run("broker", "up")
+    wait_until(lambda: accepts(ROOM, port), "the port for the students")
+    shown = map(json.loads, updated.run("classroom", "show", "--json").splitlines())
+    assert [student["user"] for student in shown] == ["alumno-01", "alumno-02"]
+
+    updated.run("classroom", "up", "--host", ROOM)  # it makes the users that RabbitMQ's data had
+    url = f"amqp://alumno-01:{PASSWORD}@{ROOM}:{port}/alumno-01"
+    with closing(pika.Connection(pika.URLParameters(url))) as connection:
+        connection.channel().queue_declare("email_queue", passive=True)
+    updated.run("classroom", "down", "--yes")
+    assert not accepts(ROOM, port)
+
+
+@pytest.mark.slow
+def test_build_remembers_the_stages_passed_and_the_hints_shown(updated):
+    build = "build", "mi_consumidor.py", "--hint", "--json", "--yes"
+    stages = updated.folder / ".state" / "etapas.json"
+    recorded = stages.read_bytes()
+    result = last_record(updated.run(*build, code=1))
+    assert (result["stage"], len(result["hints"])) == (2, 2)  # the first hint was shown before
+
+    stages.write_bytes(recorded)
+    (updated.folder / "mi_consumidor.py").write_text("raise SystemExit(1)")
+    result = last_record(updated.run(*build, code=1))
+    assert (result["stage"], result["passed_before"]) == (1, True)
+
+
+@pytest.mark.slow
+def test_the_board_shows_the_step_of_a_lesson_that_was_done(own_kit):
+    own_kit.state.mkdir(parents=True, exist_ok=True)
+    shutil.copy(RECORDED / "kit/state/lecciones.json", own_kit.state)
+    board = Board(own_kit)
+    first, *others = json.loads(board.page.ask("GET", "lesson?list")[1])["lessons"]
+    board.process.interrupt()
+    assert first["done"][:2] == [True, False]
+    assert not any(done for lesson in others for done in lesson["done"])
+
+
+@pytest.mark.parametrize("files", ["*.db", "*.*"], ids=["today's scripts", "its own scripts"])
+def test_a_taken_service_on_todays_helpers_bills_no_order_twice(kit, tmp_path, files):
+    service = tmp_path / "pedidos"
+    kit.run_ok("kit.py", "take", str(service))
+    for file in (RECORDED / "taken").glob(files):
+        shutil.copy(file, service)
+    for order in "34":
+        kit.run_ok(str(service / "publisher.py"), "--id", order)
+    consumer = start(kit, service, sys.executable, "consumer.py")
+    wait_until(lambda: 4 in billed(service / "pedidos.db"), "the last order", consumer.text)
+    assert consumer.interrupt() == 0
+    assert billed(service / "pedidos.db") == [1, 2, 3, 4]
+    assert (kit.depth("pedidos_queue"), kit.depth("dead_letter_queue")) == (0, 0)
+
+
+def test_no_recording_names_a_folder_of_the_machine_that_made_it():
+    folders = re.compile(rb"/(tmp|home|root|Users|var)/|47,116,109,112,47")  # /tmp/, for Erlang
+    files = [file for file in RELEASED.glob("[0-9a-f]" * 7 + "/**/*") if file.is_file()]
+    assert (
+        files
+        and [file for file in files if file.suffix != ".pyc" and folders.search(file.read_bytes())]
+        == []
+    )
