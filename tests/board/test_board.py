@@ -187,7 +187,7 @@ def test_a_cut_hits_no_program_of_another_student_with_the_same_pid():
     connections = Processes()
     for number, user in enumerate(("ana", "teo"), 1):
         connections.opened(Opened(0, number, "email_consumer_simple.py", user, user, pid=1234))
-    assert connections.get("p1").open == {1}
+    assert connections.get("p1").connections == {1}
 
 
 def test_dead_letters_are_replayed_and_discarded(desk, kit):

@@ -266,10 +266,10 @@ class Actions:
 
     def _disconnect(self, request: Request) -> str:
         program = self._program(request)
-        if not program.open:
+        if not program.connections:
             raise KitError(f"{program.name} no está conectado ahora.")
         unacked = self._describe_unacked(program)
-        for connection in list(program.open):
+        for connection in list(program.connections):
             self._cut_connection(connection)
         return f"La conexión de {program.name} está cortada: {unacked}."
 

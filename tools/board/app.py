@@ -27,10 +27,9 @@ from tools.brokers import service
 from tools.brokers.discovery import NoBroker, answers
 from tools.brokers.node import kept_node
 from tools.system.wait import wait_until
-from tools.trace.clients import Process, Processes
+from tools.trace.clients import Process, Processes, RetainedEvents
 from tools.trace.entries import Entry, Snapshot
 from tools.trace.live import LiveTracker
-from tools.trace.standing import Standing
 from tools.wire.events import Opened, WireEvent
 from tools.wire.relay import Relay
 
@@ -68,7 +67,7 @@ class Board:
         self._exit_notice, self._exit_notice_until = "", 0.0
 
         self._tracker: LiveTracker | None = None  # of the virtual host that is shown
-        self._standing = Standing()  # the state of all virtual hosts, replayed to a new tracker
+        self._retained_events = RetainedEvents()  # of all virtual hosts; replayed to a new tracker
         self._events_lock = threading.Lock()
         self._relay = Relay(self._handle_event)
 
@@ -174,17 +173,17 @@ class Board:
                 self._tracker.close()
                 self.log.reset()
             self._tracker = LiveTracker(settings, self._handle_entry)
-            self._tracker.picture.ours = self._scripts.pids
-            self._tracker.picture.slow = self._scripts.slow_pids
-            for event in self._standing.moves():
-                self._tracker.heard(event)
+            self._tracker.state.ours = self._scripts.pids
+            self._tracker.state.slow = self._scripts.slow_pids
+            for event in self._retained_events.events():
+                self._tracker.handle(event)
         self._scripts.environment["RABBITMQ_URL"] = programs_url
 
     def _handle_event(self, event: WireEvent) -> None:
         with self._events_lock:
-            self._standing.heard(event)
+            self._retained_events.handle(event)
             if self._tracker:
-                self._tracker.heard(event)
+                self._tracker.handle(event)
 
     def _handle_entry(self, entry: Entry) -> None:
         self.log.add(entry)
@@ -192,11 +191,11 @@ class Board:
             self.lessons.handle(entry)
 
     def _find_program(self, program_id: str) -> Process | None:
-        return self._tracker.picture.processes.get(program_id) if self._tracker else None
+        return self._tracker.state.processes.get(program_id) if self._tracker else None
 
     def _is_consuming(self, pid: int) -> bool:
         with self._events_lock:
-            programs = self._tracker.picture.processes.connected() if self._tracker else []
+            programs = self._tracker.state.processes.connected() if self._tracker else []
         return any(program.pid == pid and program.queue for program in programs)
 
     def _call_relay(self, method: Callable[[], T]) -> T:
@@ -281,7 +280,7 @@ class Board:
         names = set()
         for program in self._connected_programs():
             if _will_reconnect(program, waited_s):
-                for connection in list(program.open):
+                for connection in list(program.connections):
                     self._relay.cut(connection)
             elif program.label not in VIEW_SCRIPTS or waited_s > COMMAND_S:
                 names.add(program.name)
@@ -291,7 +290,7 @@ class Board:
         """Return the programs of all virtual hosts. The tracker knows only those of one."""
         processes = Processes()
         with self._events_lock:
-            for event in self._standing.moves():
+            for event in self._retained_events.events():
                 if isinstance(event, Opened):
                     processes.opened(event)
         return processes.connected()
@@ -306,5 +305,7 @@ def _broker_settings(interception: Interception) -> config.Settings:
 
 def _will_reconnect(program: Process, waited_s: float) -> bool:
     # A live view has one connection. A replay, which must not be interrupted, has two.
-    is_live_view = program.label in VIEW_SCRIPTS and waited_s > COMMAND_S and len(program.open) == 1
+    is_live_view = (
+        program.label in VIEW_SCRIPTS and waited_s > COMMAND_S and len(program.connections) == 1
+    )
     return is_live_view or program.label in RECONNECTING_SCRIPTS
