@@ -32,6 +32,7 @@ from tools.judge.program import Program
 from tools.judge.sandbox import PROBE, QUEUE, DisposableBroker, PrivateVhost, Sandbox, StudentVhost
 from tools.system.wait import wait_until
 from tools.wire.events import BrokerBack, BrokerGone, WireEvent
+from tools.wire.proxy import ACK_LOST, FIRST_DELIVERY, REDELIVERY
 
 POINTS = 100  # what one event adds to its user's account
 RETRY_DELAYS = "1,2,4"
@@ -448,13 +449,13 @@ class ChallengeHarness:
         Effects are read first, because whatever is committed by now preceded the ack.
         """
         at, event = moment - self._started_at, self.id_of(body)
-        if kind in ("first", "again"):
-            return self._record_delivery(kind == "again", event, at)
+        if kind in (FIRST_DELIVERY, REDELIVERY):
+            return self._record_delivery(kind == REDELIVERY, event, at)
         if kind == "ack":
             self._record_effects(at)
             at = max(at, self._effect_seen_at)  # the main thread may have just seen the effect
         text = f"{kind} del proceso {self.program.number}"
-        self.record(kind, text if kind != "cut" else "ese ack no llega al broker", event, at)
+        self.record(kind, text if kind != ACK_LOST else "ese ack no llega al broker", event, at)
 
     def _record_delivery(self, redelivered: bool, event: str | None, at: float) -> None:
         verb = "entregado otra vez" if redelivered else "entregado"
@@ -482,7 +483,7 @@ class ChallengeHarness:
     def on_delivered(self, queue: str, body: bytes, redelivered: bool) -> None:
         """Record that the program received a message from this queue."""
         self.consumed_queues.add(queue)
-        if self.proxy.plain:  # otherwise the proxy has recorded it, with the exact time
+        if self.proxy.saw_unreadable:  # otherwise the proxy has recorded it, with the exact time
             self._record_delivery(redelivered, self.id_of(body), self.now)
 
     def on_routed(self, queues: Collection[str], body: bytes) -> None:

@@ -126,7 +126,7 @@ def _why_no_activity(
     if not harness.proxy.accepted and harness.program.exit_code is None:
         reason = f"el programa no se conectó con el broker del juez: {address.ADVICE}"
         return "no connection", reason
-    if in_student_vhost and harness.proxy.plain:
+    if in_student_vhost and harness.proxy.saw_unreadable:
         reason = (
             "el programa no habla AMQP 0-9-1: para calificarlo, instala RabbitMQ en este equipo"
         )

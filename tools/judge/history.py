@@ -67,7 +67,7 @@ class Recording:
             number = program.number
             event = replace(event, name=f"proceso {number}", pid=number, vhost=VHOST)
         elif isinstance(event, Closed) and program.killed:
-            event = replace(event, how="")  # show the kill, even if the connection was then cut
+            event = replace(event, cause="killed")  # even if the judge then cut the connection
         self.add(event)
 
     def add_published(self, event_id: str, body: bytes) -> None:

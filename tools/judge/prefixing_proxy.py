@@ -17,7 +17,7 @@ from pika.spec import Exchange, Queue
 from common.exchange import EXCHANGE
 from tools.trace.topology import Binding, BrokerQueue, Topology
 from tools.wire.events import WireEvent
-from tools.wire.proxy import Wire
+from tools.wire.proxy import AmqpProxy
 from tools.wire.relay_process import BODY, METHOD
 
 NAME_FIELDS = {
@@ -31,7 +31,7 @@ NAME_FIELDS = {
 KEY_FIELDS = {"routing_key", "x-dead-letter-routing-key"}
 
 
-class PrefixingProxy(Wire):
+class PrefixingProxy(AmqpProxy):
     """Adds and removes the prefix, and keeps track of what the program declares."""
 
     renames = True

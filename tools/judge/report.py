@@ -11,8 +11,8 @@ from tools.judge.challenge_harness import ChallengeHarness
 from tools.judge.results import Violation
 from tools.judge.rules import RULES
 from tools.judge.tracking import trace_of
-from tools.trace.entries import FAILED, HELD, LEAVING, LOST, Entry, Snapshot, Step
-from tools.trace.messages import read
+from tools.trace.entries import EFFECT, FAILED, HELD, LEAVING, LOST, Entry, Snapshot, Step
+from tools.trace.messages import subject_of
 
 # The kinds of journal entries that become steps, and their labels on the page
 LABELS = {"effect": "efecto", "call": "servicio", "claim": "dice"}
@@ -49,7 +49,7 @@ def render(harness: ChallengeHarness, violation: Violation) -> str:
     """Return the page's HTML. The harness must still be open."""
     event = violation.events[0] if violation.events else _last_handled_event(harness)
     ids = {
-        read(message).id
+        subject_of(message).id
         for message in harness.recording.messages()
         if harness.id_of(message.body) == event
     }
@@ -58,12 +58,10 @@ def render(harness: ChallengeHarness, violation: Violation) -> str:
         ids = {event}
         entries.append(_never_sent(harness, event))
     if steps := _steps_of(entries, ids):
-        added = list(_journal_steps(harness, event, steps, violation))
-        entries += [step for _, step in added]
-        effects = [step for kind, step in added if kind == "effect"]
+        entries += _journal_steps(harness, event, steps, violation)
         entries.sort(key=lambda entry: entry.at)
         steps = _steps_of(entries, ids)[:MAX_STEPS]
-        last = _violating_step(steps, [step for step in steps if step in effects], violation.rule)
+        last = _violating_step(steps, violation.rule)
         entries, chosen = _between(entries, steps[0], last), last.message
     return saved_page(
         entries, message=chosen, title=f"No se cumple «{RULES[violation.rule]}»: {violation.detail}"
@@ -102,8 +100,9 @@ def _never_sent(harness: ChallengeHarness, event: str) -> Step:
     )
 
 
-def _violating_step(steps: list[Step], effects: list[Step], rule: str) -> Step:
+def _violating_step(steps: list[Step], rule: str) -> Step:
     """Return the step at which the violation becomes visible."""
+    effects = [step for step in steps if step.reason == EFFECT]
     shown = {
         "queue": [step for step in steps if step.state == HELD][:1],
         "doubled": effects[:2],
@@ -115,8 +114,8 @@ def _violating_step(steps: list[Step], effects: list[Step], rule: str) -> Step:
 
 def _journal_steps(
     harness: ChallengeHarness, event: str, steps: list[Step], violation: Violation
-) -> Iterator[tuple[str, Step]]:
-    """Yield the kind and the step of everything that the AMQP traffic does not show.
+) -> Iterator[Step]:
+    """Yield a step for everything that the AMQP traffic does not show.
 
     These are the event's effects, service calls and claims, and the end of the process.
     """
@@ -125,11 +124,11 @@ def _journal_steps(
         at = _wall_time(harness, entry.at)
         if entry.event == event and entry.kind in LABELS and at >= steps[0].at:
             before = [step for step in steps if step.at <= at][-1]
-            step = replace(before, at=at, word=LABELS[entry.kind], why=_sentence(entry.text))
-            yield entry.kind, step
+            label, why = LABELS[entry.kind], _sentence(entry.text)
+            reason = EFFECT if entry.kind == "effect" else ""
+            yield replace(before, at=at, word=label, why=why, reason=reason)
         elif entry.kind == violation.rule == "ended":
-            step = replace(last, at=max(at, last.at), word="termina", why=_sentence(entry.text))
-            yield entry.kind, step
+            yield replace(last, at=max(at, last.at), word="termina", why=_sentence(entry.text))
     killed = [
         entry.text
         for entry in harness.journal
@@ -137,9 +136,9 @@ def _journal_steps(
         and -RECORDING_LAG_S < _wall_time(harness, entry.at) - last.at < KILL_WINDOW_S
     ]
     if killed and last.state in LEAVING:
-        yield "killed", replace(last, state=FAILED, word="muere", why=_sentence(killed[0]))
+        yield replace(last, state=FAILED, word="muere", why=_sentence(killed[0]))
     if violation.final_state:
-        yield "end", replace(last, state=LOST, why=_sentence(violation.final_state))
+        yield replace(last, state=LOST, why=_sentence(violation.final_state))
 
 
 def _wall_time(harness: ChallengeHarness, at: float) -> float:

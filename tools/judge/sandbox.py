@@ -24,7 +24,7 @@ from terminal.urls import BrokerUrl
 from tools.brokers.sync_channel import SyncChannel
 from tools.system.wait import wait_until
 from tools.wire.events import Delivered, Message, Published, WireEvent
-from tools.wire.proxy import Wire
+from tools.wire.proxy import AmqpProxy
 from tools.wire.relay_process import METHOD
 
 QUEUE = CONSUMERS["loyalty"]
@@ -77,7 +77,7 @@ class Sandbox(Protocol):
 
     def open_proxy(
         self, on_message: Callable[[str, bytes, float], None], on_event: Callable[[WireEvent], None]
-    ) -> Wire:
+    ) -> AmqpProxy:
         """Start the proxy that the program connects to."""
 
     def program_url(self, port: int) -> str:
@@ -123,8 +123,8 @@ class PrivateVhost:
 
     def open_proxy(
         self, on_message: Callable[[str, bytes, float], None], on_event: Callable[[WireEvent], None]
-    ) -> Wire:
-        return Wire(BrokerUrl(self.url).address, on_message, on_event)
+    ) -> AmqpProxy:
+        return AmqpProxy(BrokerUrl(self.url).address, on_message, on_event)
 
     def program_url(self, port: int) -> str:
         return proxied_url(BrokerUrl(self.url).with_login(USER, PASSWORD), port)
@@ -222,7 +222,7 @@ class StudentVhost:
             name.encode(): (prefix + name[REPLACED_CHARACTERS:]).encode()
             for name in (exchange.EXCHANGE, exchange.DEAD_LETTER_QUEUE, *CONSUMERS.values())
         }
-        self._judge_proxy = Wire(self._address, lambda *_: None, lambda _: None, self._names)
+        self._judge_proxy = AmqpProxy(self._address, lambda *_: None, lambda _: None, self._names)
         self.url, self.bound = self.program_url(self._judge_proxy.port), True
         self.queues: tuple[str, ...] = (QUEUE,)
         # What close() deletes. Whatever the program creates is added to it.
@@ -235,13 +235,13 @@ class StudentVhost:
 
     def open_proxy(
         self, on_message: Callable[[str, bytes, float], None], on_event: Callable[[WireEvent], None]
-    ) -> Wire:
+    ) -> AmqpProxy:
         def report_and_forward(wire_event: WireEvent) -> None:
             with self._report_lock:
                 self._report(wire_event)
             on_event(wire_event)
 
-        self._proxy = Wire(
+        self._proxy = AmqpProxy(
             self._address, on_message, report_and_forward, self._names, self._track_declaration
         )
         return self._proxy

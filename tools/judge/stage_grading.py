@@ -14,7 +14,7 @@ from tools.judge.sandbox import DisposableBroker
 from tools.judge.stage_harness import StageFailed, StageHarness
 from tools.judge.stages import STAGES
 from tools.judge.tracking import replay
-from tools.trace.entries import Step
+from tools.trace.entries import EFFECT, Step
 from tools.wire.events import Closed
 
 MAX_HISTORY_ENTRIES = 100
@@ -96,7 +96,7 @@ def _page(harness: StageHarness, event: str, reason: str) -> str:
     for at in (wire_events[0].at + since for since in harness.times(event, "effect")):
         if earlier := [step for step in steps if step.at <= at]:
             why = "Escribe su id en EFFECTS_FILE."
-            entries.append(replace(earlier[-1], at=at, word="efecto", why=why))
+            entries.append(replace(earlier[-1], at=at, word="efecto", why=why, reason=EFFECT))
     entries.sort(key=lambda entry: entry.at)
     return saved_page(
         [replace(entry, n=n) for n, entry in enumerate(entries, start=1)],

@@ -23,6 +23,7 @@ from tools.judge.program import Program
 from tools.judge.sandbox import proxied_url
 from tools.system.wait import wait_until
 from tools.wire.events import Consuming, Delivered, Opened, Published, WireEvent
+from tools.wire.proxy import ACK_LOST, FIRST_DELIVERY, REDELIVERY
 
 POLL_S = 0.02
 TIME_LIMIT_S = 40  # for one wait, however busy the program is
@@ -200,14 +201,14 @@ class StageHarness:
         """
         self._read_effects()
         event, process = self.event_in(body), f"proceso {self.program.number}"
-        if kind in ("first", "again"):
-            redelivered = kind == "again"
+        if kind in (FIRST_DELIVERY, REDELIVERY):
+            redelivered = kind == REDELIVERY
             verb = "entregado otra vez" if redelivered else "entregado"
             self._record("delivered", f"{verb} al {process}", event, redelivered)
         else:
             self._record(
                 kind,
-                "ese ack no llega al broker" if kind == "cut" else f"{kind} del {process}",
+                "ese ack no llega al broker" if kind == ACK_LOST else f"{kind} del {process}",
                 event,
             )
 

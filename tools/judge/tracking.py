@@ -16,7 +16,7 @@ from tools.judge.sandbox import QUEUE, PrivateVhost
 from tools.trace.entries import Entry
 from tools.trace.listing import topology_of
 from tools.trace.polling import Counts
-from tools.trace.topology import Binding, BrokerQueue, Topology, supposed
+from tools.trace.topology import Binding, BrokerQueue, Topology, assumed_topology
 from tools.trace.tracker import Tracker
 from tools.wire.events import Closed, Delivered, Published, WireEvent
 
@@ -35,18 +35,18 @@ def replay(wire_events: list[WireEvent], bound: Topology, unbound: Topology) -> 
     """Return the tracker's entries. `bound` and `unbound` are the two states of the topology."""
     entries: list[Entry] = []
     tracker, shown_at = Tracker(VHOST, entries.append), 0.0
-    tracker.picture.tell_scene(wire_events[0].at)
-    tracker.topology_read(bound, wire_events[0].at)
+    tracker.state.emit_snapshot(wire_events[0].at)
+    tracker.handle_topology(bound, wire_events[0].at)
     for wire_event in wire_events:
         tracker.tick(wire_event.at)
-        if tracker.counting.waits(wire_event.at):
-            tracker.counted(_counts(tracker, wire_event.at), wire_event.at)
+        if tracker.inference.expects_change(wire_event.at):
+            tracker.handle_counts(_counts(tracker, wire_event.at), wire_event.at)
         if isinstance(wire_event, BindingChanged):
-            tracker.topology_read(bound if wire_event.is_bound else unbound, wire_event.at)
+            tracker.handle_topology(bound if wire_event.is_bound else unbound, wire_event.at)
         tracker.handle(wire_event)
         if wire_event.at > shown_at + SNAPSHOT_INTERVAL_S:
             shown_at = wire_event.at
-            tracker.picture.tell_scene(wire_event.at)
+            tracker.state.emit_snapshot(wire_event.at)
     return entries
 
 
@@ -55,13 +55,13 @@ def _counts(tracker: Tracker, at: float) -> Counts:
 
     By then it had requeued the deliveries of a dead process, and dead-lettered expired messages.
     """
-    picture = tracker.picture
+    state = tracker.state
     ready = Counter(
         copy.queue
-        for copy in picture.copies.all()
-        if (copy.let_go or not copy.delivery) and not 0 < copy.due < at
+        for copy in state.copies.all()
+        if (copy.release_cause or not copy.delivery) and not 0 < copy.due < at
     )
-    return Counts(at, {queue: ready[queue] for queue in picture.topology.queues}, {})
+    return Counts(at, {queue: ready[queue] for queue in state.topology.queues}, {})
 
 
 def _topologies(
@@ -82,7 +82,7 @@ def _topologies(
         - sent_to
         - {queue.name for queue in exchange.topology(harness.settings, QUEUE)}
     )
-    found = supposed(harness.settings, inf, "", QUEUE)
+    found = assumed_topology(harness.settings, inf, "", QUEUE)
     if isinstance(harness.sandbox, PrivateVhost):
         with suppress(OSError):  # the broker may be down
             found = topology_of(
@@ -91,7 +91,7 @@ def _topologies(
                 others,
             )
     exchange_types = {exchange.EXCHANGE: "fanout"}
-    found.queues = {name: queue for name, queue in found.queues.items() if not queue.private}
+    found.queues = {name: queue for name, queue in found.queues.items() if not queue.exclusive}
     if gone := taken_from - found.queues.keys():  # deleted when the program ended
         bound = found.bound(exchange.EXCHANGE) | gone
         found = Topology(
