@@ -84,7 +84,7 @@ def test_ctrl_c_is_heard_while_join_logs_in(kit, tmp_path):
     script = tmp_path / "log_in.py"
     script.write_text(
         f"import sys\nsys.path[0] = {str(ROOT)!a}\n"
-        "from terminal import cli, config\nfrom tools import join\n"
+        "from terminal import cli, config\nfrom tools.commands import join\n"
         "found = config.load()\ncli.run(lambda: join.log_in(found, *found.urls))\n"
     )
     with held_at(kit, "connect", str(script)) as running:

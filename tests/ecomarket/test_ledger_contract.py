@@ -17,10 +17,11 @@ from tests.support.waiting import wait_until
 from tools.templates.service.ledger import Ledger as TakenLedger
 
 TABLES = "CREATE TABLE IF NOT EXISTS effects (n INTEGER NOT NULL);"
-every = pytest.mark.parametrize("kind", ["shop", "taken", "postgres"])
+POSTGRES = pytest.param("postgres", marks=pytest.mark.extras)
+every = pytest.mark.parametrize("kind", ["shop", "taken", POSTGRES])
 in_sqlite = pytest.mark.parametrize("kind", ["shop", "taken"])
 # In the shop, CloudEvents decides: the same source and id are the same event.
-with_digests = pytest.mark.parametrize("kind", ["taken", "postgres"])
+with_digests = pytest.mark.parametrize("kind", ["taken", POSTGRES])
 
 
 @pytest.fixture(scope="module")

@@ -13,8 +13,8 @@ import pytest
 from tests.support.pages import blocks, read
 from tests.support.paths import ROOT
 from tests.support.waiting import wait_until
-from tools.brokers.install import find_postgres
 from tools.commands import take
+from tools.system.dev_tools import find_postgres
 from tools.system.packages import has_apt
 from tools.system.ports import free_port
 

@@ -11,7 +11,7 @@ MARKER_FIXTURES = {
     "broker": {"server", "shared_node"},
     "own_node": {"server"},
     "browser": {"browser"},
-    "extras": {"smtp_python", "class_path"},
+    "extras": {"smtp_python", "class_path", "postgres"},
 }
 # The scripts and what they import. Their tests are quick ones also if they need a broker.
 CORE_FOLDERS = {"scripts", "common", "ecomarket", "terminal"}
@@ -33,6 +33,8 @@ def add_markers(item) -> None:
             item.add_marker(marker)
     if folder_of(item) == "faults":
         item.add_marker("faults")
+    if item.get_closest_marker("own_node"):  # starting a node takes several seconds
+        item.add_marker("slow")
     markers = markers_of(item)
     if not markers & NOT_QUICK and ("broker" not in markers or folder_of(item) in CORE_FOLDERS):
         item.add_marker("quick")
@@ -61,5 +63,5 @@ def longest_files_first(items: list) -> None:
     weights = Counter()
     for item in items:
         markers = markers_of(item)
-        weights[item.path] += 3 if "faults" in markers else len(markers & {"slow", "own_node"})
+        weights[item.path] += 3 if "faults" in markers else "slow" in markers
     items.sort(key=lambda item: (-weights[item.path], item.path))
