@@ -58,15 +58,15 @@ from tools.brokers.probes import answers_amqp
 EVENTS = 30_000  # per round: a script's start-up takes at most a tenth of the time
 QUICK_EVENTS = 600
 LETTERS = 100_000  # dead letters, for EVENTS
-MANY = 10  # times EVENTS: no program's memory may depend on it
+MANY = 10  # times EVENTS, to show that memory does not grow with the count
 LATENCY_RATE = 100  # events per second
 DEAD = "dead_letter_consumer.py"
 BOARD = """if True:
     import sys
     from pathlib import Path
-    from tools.brokers import node, service
+    from tools.brokers import node
     from tools.commands import board
-    node.KEPT_NODE = service.KEPT_NODE = Path(sys.argv[1])
+    node.LOCAL_NODE = Path(sys.argv[1])
     sys.exit(board.main(port=None, browser=False, yes=True))
 """
 DOCS = ROOT / "docs" / "dev"
@@ -85,7 +85,7 @@ def latency(bench: Bench) -> dict:
 
 
 def latencies_ms(bench: Bench) -> list[float]:
-    """Publish at LATENCY_RATE; for each event, the time from its creation to its third effect."""
+    """Publish at LATENCY_RATE, and return each event's time from creation to third effect."""
     created_at: dict[str, float] = {}
 
     def new_events():
@@ -124,8 +124,7 @@ def board(bench: Bench) -> dict:
 
 @contextmanager
 def behind_board(bench: Bench) -> Iterator[list[int]]:
-    """The board stands in front of the node, as if `kit.py broker up` had started that. Yield the
-    pids of its processes; Linux only."""
+    """Run the board in front of the node, and yield its pids (on Linux; elsewhere none)."""
     out = bench.folder / "board.txt"
     process = bench.start("-c", BOARD, bench.node.folder, out=out)
     try:
@@ -184,7 +183,7 @@ def peak_mb(bench: Bench, *command: object) -> float:
 
 
 def peak_kb(pid: int) -> int:
-    """0 if it has just ended."""
+    """Return the peak resident memory of a process, or 0 if it has just exited."""
     found = re.search(r"VmHWM:\s+(\d+) kB", Path(f"/proc/{pid}/status").read_text(encoding="utf-8"))
     return int(found[1]) if found else 0
 
@@ -213,7 +212,7 @@ def letters(bench: Bench) -> dict:
 
 
 def fill_dead_letters(bench: Bench, count: int) -> None:
-    """As a consumer leaves them after its last attempt."""
+    """Publish dead letters with the headers that a consumer sets after its last attempt."""
     with ConfirmedChannel(bench.settings, TIMEOUT_S) as channel:
         channel.confirm_delivery()
         for _ in range(count):
@@ -260,7 +259,7 @@ def ledger(bench: Bench) -> dict:
 
 
 def event_of(event_id: str) -> Event:
-    """An event of which the ledger uses the id only."""
+    """Return an event that has only an id, which is all that the ledger reads."""
     return Event(event_id, "", "")
 
 
@@ -390,7 +389,7 @@ def measure(bench: Bench, parts: list[str], figures: Path) -> dict[str, Any]:
 
 
 def earlier_results(figures: Path, bench: Bench) -> dict[str, Any]:
-    """The parts measured earlier on the same day and machine with the same size, to add to."""
+    """Return the saved results to add to, if they have the same day, machine and size."""
     run = {
         "when": date.today().isoformat(),
         "machine": machine(),

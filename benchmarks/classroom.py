@@ -17,8 +17,6 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
-from terminal.class_vhost import ephemeral_queue
-
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent))
 
 from terminal import cli, config, console
@@ -27,20 +25,21 @@ from common.connection import Connection, parameters
 from common.exchange import EXCHANGE
 from ecomarket import CONSUMERS
 from ecomarket.events import encode, user_created
+from terminal.class_vhost import ephemeral_queue
 from terminal.config import CLASS_VHOST, KitError
-from tools.brokers import node, service
+from tools.brokers import node
 from tools.brokers.node import Node, new_node
 from tools.classroom import store
 from tools.classroom.accounts import Student
 from tools.classroom.store import Classroom
-from tools.commands import classroom_up
+from tools.commands import classroom as classroom_command
 
-EVENTS = 20  # of the teacher, one after the other
+EVENTS = 20  # published by the teacher, one at a time
 TIMEOUT_S = 60
 
 
 class Listeners:
-    """The programs of the whole class. arrived: the events of the teacher."""
+    """The consumers of the whole class. `arrived` counts their deliveries from the teacher."""
 
     def __init__(self, classroom: Classroom) -> None:
         self._classroom, self.arrived = classroom, threading.Semaphore(0)
@@ -75,9 +74,9 @@ def main() -> int:
     students = parser.parse_args().students
     with tempfile.TemporaryDirectory(prefix="kit-classroom-") as name:
         folder = Path(name)
-        node.KEPT_NODE = service.KEPT_NODE = folder / "node"  # as if `kit.py broker up` had made it
+        node.LOCAL_NODE = folder / "node"  # as if `kit.py broker up` had made it
         store.FOLDER = folder / "classroom"
-        with new_node(node.KEPT_NODE) as broker:
+        with new_node(node.LOCAL_NODE) as broker:
             os.environ["RABBITMQ_URL"] = broker.url
             measure(broker, students)
     return cli.EXIT_OK
@@ -86,10 +85,10 @@ def main() -> int:
 def measure(broker: Node, students: int) -> None:
     empty_mb = memory_mb(broker)
     started_at = time.monotonic()
-    classroom_up.main_up(None, students, "127.0.0.1", yes=True)
+    classroom_command.up(None, students, "127.0.0.1", yes=True)
     made_s = time.monotonic() - started_at
     classroom = store.load()
-    assert classroom is not None  # main_up() made it
+    assert classroom is not None  # up() has just stored it
     listeners = Listeners(classroom)
     listeners.start()
     ready_s = time.monotonic() - started_at
@@ -107,7 +106,7 @@ def measure(broker: Node, students: int) -> None:
 
 
 def seconds_to_all(channel: Any, listeners: Listeners, students: int) -> float:
-    """From an event of the teacher until each student has it."""
+    """Publish one event as the teacher, and return the time until every student has it."""
     started_at = time.monotonic()
     channel.basic_publish(EXCHANGE, "", encode(user_created("Juan", "juan@eco.com")))
     for _ in range(students):
@@ -117,7 +116,7 @@ def seconds_to_all(channel: Any, listeners: Listeners, students: int) -> float:
 
 
 def memory_mb(broker: Node) -> int:
-    """Of Linux."""
+    """Return the broker's resident memory. Linux only."""
     status = Path(f"/proc/{broker.pid}/status").read_text(encoding="utf-8")
     return round(int(status.partition("VmRSS:")[2].split()[0]) / 1000)
 

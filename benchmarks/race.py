@@ -30,16 +30,17 @@ from benchmarks.rig import (
     wait_until,
 )
 from ecomarket import CONSUMERS
+from terminal.urls import BrokerUrl
 from tools.brokers.node import Node
 from tools.brokers.probes import answers_amqp
 from tools.system.ports import free_port
 
-EACH, MULTIPLE = "each", "multiple"  # what the programs in peers/ call them
-SLOW_SHARE = 60  # what waits for the disk or the broker at each event gets this fraction of a round
-FLOW_SHARE = 6  # the flow, with its three consumers, gets this fraction of a round
+EACH, MULTIPLE = "each", "multiple"  # the modes of the programs in peers/
+SLOW_SHARE = 60  # a program that waits at each event handles 1/60 of a round's events
+FLOW_SHARE = 6  # the flow, with its three consumers, handles 1/6 of them
 FLOW_PEERS = ("aio-pika", "kombu")
 ROUND_TRIP_MS = 20  # to a broker in another data centre
-AGAIN_S = 60  # what has not been done so long after a kill is lost
+AGAIN_S = 60  # an event that is not processed this long after a kill counts as lost
 KILL_TRIES = 5  # a consumer may end before it is killed
 
 
@@ -92,7 +93,7 @@ def publish_rates(bench: Bench, peers: list[Peer]) -> dict:
 
 
 def cpu_us(node: Node) -> tuple[float, float]:
-    """CPU time in microseconds: the broker's (Linux only), and that of all ended children."""
+    """Return the CPU microseconds of the broker (Linux only) and of all finished children."""
     stat, broker_us = Path(f"/proc/{node.pid}/stat"), 0.0
     if stat.exists():
         ticks = stat.read_text(encoding="utf-8").rpartition(")")[2].split()[11:13]
@@ -112,7 +113,7 @@ def distant(bench: Bench) -> dict:
     proxy = bench.start(sys.executable, HERE / "distance.py", port, bench.node.port, ROUND_TRIP_MS)
     try:
         wait_until(lambda: answers_amqp("127.0.0.1", port))
-        url = bench.node.url.replace(f":{bench.node.port}/", f":{port}/")
+        url = BrokerUrl(bench.node.url).with_address("127.0.0.1", port)
         return caller_rates(bench, url, bench.events // 4)
     finally:
         proxy.kill()
@@ -156,7 +157,7 @@ def consume(bench: Bench) -> dict:
 
 @dataclass(frozen=True)
 class Racer:
-    """The kit, or a peer that does the same work: each event by itself, or in batches."""
+    """The kit, or a peer that does the same work, either one event at a time or in batches."""
 
     name: str
     peer: Peer | None = None
@@ -174,7 +175,7 @@ class Racer:
 
 
 def racers(bench: Bench, *names: str) -> list[Racer]:
-    """The kit and each Python peer (or those named), twice."""
+    """Return the kit, and each Python peer (or only those named) in both modes."""
     return [
         Racer(report.KIT),
         *(
@@ -230,10 +231,10 @@ def work(bench: Bench) -> dict:
 
 
 def killed(bench: Bench, racer: Racer) -> dict:
-    """Kill the consumer when a third is done, and start it again: effects lost and doubled."""
+    """Kill the consumer a third of the way, restart it, and count lost and doubled effects."""
     count = 300 if racer.mode == EACH else 6000  # many commits, also in a quick run
     for _ in range(KILL_TRIES):
-        wait_for_consumers(bench)  # none: the queue has what a killed one held
+        wait_for_consumers(bench)  # wait until none is left, so that unacked events are requeued
         bench.fill(count)
         with bench.state() as folder:
             command = racer.consumer(bench, folder, "loyalty", count)
@@ -256,7 +257,7 @@ def killed(bench: Bench, racer: Racer) -> dict:
 
 
 def accounts(folder: Path) -> tuple[int, int]:
-    """How many events, each with its own user, have an account; how often one was opened."""
+    """Return the number of accounts, and how many times one was opened."""
     with (
         suppress(sqlite3.OperationalError),
         closing(sqlite3.connect(f"{(folder / 'loyalty.db').as_uri()}?mode=ro", uri=True)) as db,
@@ -278,7 +279,7 @@ def flow(bench: Bench) -> dict:
 
 
 def flow_rate(bench: Bench, racer: Racer, count: int) -> float:
-    """Let so many events flow through a publisher and three consumers; return events a second."""
+    """Pass this many events through a publisher and three consumers. Return events a second."""
     bench.purge()
     with bench.state() as folder:
         consumers = [bench.start(*racer.consumer(bench, folder, name, count)) for name in CONSUMERS]

@@ -1,5 +1,4 @@
-"""What the parts of `kit.py bench` share: a private broker with the kit's queues, the programs
-that run against it, and the figures they give."""
+"""What the parts of `kit.py bench` share: the broker, running programs, and statistics."""
 
 import json
 import os
@@ -25,6 +24,7 @@ from common.publishing import WINDOW, ConfirmedChannel
 from ecomarket import CONSUMERS
 from ecomarket.events import encode, properties, user_created
 from tools.brokers.node import Node
+from tools.system import wait
 
 PUBLISHER = (
     "events_publisher_levels.py",
@@ -81,18 +81,17 @@ class Bench:
 
     @contextmanager
     def state(self) -> Iterator[Path]:
-        """A STATE_DIR of its own for what is started meanwhile."""
-        kept = self.environment["STATE_DIR"]
+        """Give the programs that start inside this block their own STATE_DIR."""
+        previous = self.environment["STATE_DIR"]
         with tempfile.TemporaryDirectory(dir=self.folder) as name:
             self.environment["STATE_DIR"] = name
             try:
                 yield Path(name)
             finally:
-                self.environment["STATE_DIR"] = kept
+                self.environment["STATE_DIR"] = previous
 
     def start(self, *command: object, out: Path = Path(os.devnull)) -> subprocess.Popen:
-        """Start a process, of Python unless it is a peer's, with its stdout in a file and its
-        stderr in the log."""
+        """Start a script, or a program given by its absolute path. Its stderr goes to the log."""
         program = map(
             str, command if Path(str(command[0])).is_absolute() else (sys.executable, *command)
         )
@@ -113,7 +112,7 @@ class Bench:
         return self
 
     def __exit__(self, *_: object) -> None:
-        for process in self.started:  # those of a part that failed still run
+        for process in self.started:  # a part that failed leaves its processes running
             process.kill()
             process.wait()
 
@@ -130,8 +129,9 @@ class Bench:
         return out.read_text(encoding="utf-8")
 
     def publish_rate(self) -> float:
-        """Run the publisher; return its own rate, from just before it connects until it has closed
-        the connection, as the peers."""
+        """Run the publisher and return the rate that it reports.
+
+        Like the peers, it measures from just before it connects until it has disconnected."""
         found = re.search(r"(\d+) eventos/s", self.output(PUBLISHER[0], *PUBLISHER, self.events))
         if not found:
             raise BenchError(f"{PUBLISHER[0]} no dijo a cuántos eventos/s publicó.")
@@ -153,7 +153,7 @@ class Bench:
         )
 
     def fill(self, count: int) -> None:
-        """Put so many new events in the loyalty queue, and only there."""
+        """Put this many new events in the loyalty queue, and in no other."""
         self.purge()
         with ConfirmedChannel(self.settings, TIMEOUT_S) as channel:
             channel.confirm_delivery()
@@ -203,7 +203,7 @@ def wait_for_consumers(bench: Bench, *names: str) -> None:
 
 
 def effects(files: list[Path], count: int) -> list[tuple[str, float]]:
-    """(event id, time) of each line that the consumers print, once there are `count` lines."""
+    """Wait for `count` lines from the consumers, and return the event id and time of each."""
     wait_until(lambda: sum(file.read_bytes().count(b"\n") for file in files) >= count)
     records = [json.loads(line) for file in files for line in file.read_bytes().splitlines()]
     return [(record["event_id"], seconds_of(record["time"])) for record in records]
@@ -216,11 +216,9 @@ def seconds_of(utc: str) -> float:
 def wait_until(
     condition: Callable[[], bool], timeout_s: float = TIMEOUT_S, poll_s: float = POLL_S
 ) -> None:
-    deadline = time.monotonic() + timeout_s
-    while not condition():
-        if time.monotonic() > deadline:
-            raise BenchError(f"Tras {timeout_s} s no ha llegado lo que se esperaba.")
-        time.sleep(poll_s)
+    """Wait for the condition, and raise BenchError if the time is up first."""
+    if not wait.wait_until(condition, timeout_s, poll_s):
+        raise BenchError(f"Tras {timeout_s} s no ha llegado lo que se esperaba.")
 
 
 def took(work: Callable[[], object]) -> float:
@@ -241,7 +239,7 @@ def rated(rates: list[float]) -> dict:
 
 
 def compared(rates: dict[str, list[float]]) -> dict:
-    """Each program's rate. kit_is: the kit's rate divided by that of the program."""
+    """Summarise each program's rates. `kit_is` is the kit's rate divided by the program's."""
     kit = statistics.median(rates[report.KIT])
     return {
         name: {**rated(each), "kit_is": round(kit / statistics.median(each), 2)}

@@ -1,4 +1,4 @@
-"""Make `.venv` from requirements.txt, and remake it when the file or the Python version changes.
+"""Create `.venv` from requirements.txt, and again when that file or the Python version changes.
 
 Standard library only: this runs before any package is installed.
 """
@@ -16,12 +16,13 @@ from typing import NoReturn
 
 from terminal import console
 from terminal.config import ROOT, KitError
+from tools.system.files import read_or_empty
 from tools.system.packages import PIP_TIMEOUT_S, apt_install, has_apt, pip_install
 from tools.system.shell import failure_of
 
 VENV = ROOT / ".venv"
 REQUIREMENTS = ROOT / "requirements.txt"
-PACKAGES = ROOT / "paquetes"  # who has no Internet brings them there (docs/guia-docente.md)
+PACKAGES = ROOT / "paquetes"  # for installing without Internet (docs/guia-docente.md)
 
 
 class VenvError(KitError):
@@ -29,7 +30,7 @@ class VenvError(KitError):
 
 
 def enter(yes: bool) -> None:
-    """Return only inside an up-to-date `.venv`; outside it, run the same command again inside."""
+    """Make sure that this program runs in an up-to-date `.venv`, restarting it there if needed."""
     inside = Path(sys.prefix).resolve() == VENV.resolve()
     python = ensure(VENV, REQUIREMENTS, yes, inside)
     if not inside:
@@ -37,13 +38,14 @@ def enter(yes: bool) -> None:
 
 
 def ensure(venv: Path, requirements: Path, yes: bool, exists: bool = False) -> Path:
-    """Make the environment if it is missing or out of date; return its Python. exists: it runs this
-    very program."""
+    """Create or update the environment, and return its Python.
+
+    `exists` means that this program runs in it, so it must not be deleted."""
     python, stamp = _python(venv), _stamp(venv)
     has_packages = _has_packages(venv, requirements)
     if is_current(venv, requirements) or (exists and has_packages):
         return python
-    if not (has_packages and _mend(venv)):
+    if not (has_packages and _repair(venv)):
         if not exists:
             _make(venv, yes)
         stamp.unlink(missing_ok=True)
@@ -52,11 +54,11 @@ def ensure(venv: Path, requirements: Path, yes: bool, exists: bool = False) -> P
     return python
 
 
-def _mend(venv: Path) -> bool:
-    """Write anew what names the folder and the Python of a copied environment. Return whether it
-    runs then."""
+def _repair(venv: Path) -> bool:
+    """Rewrite the paths stored in a copied environment. Return whether its Python then runs."""
     with suppress(OSError):
-        for link in _python(venv).parent.iterdir():  # venv keeps them, also if they lead nowhere
+        # Remove the old links first, because venv does not replace them even if they are broken.
+        for link in _python(venv).parent.iterdir():
             if link.is_symlink() or link.name.startswith("python"):
                 link.unlink()
     return all(
@@ -69,7 +71,7 @@ def _mend(venv: Path) -> bool:
 
 
 def _install(python: Path, requirements: Path) -> None:
-    """From the folder `paquetes`, if it has all that is needed; else from the Internet."""
+    """Install from the folder `paquetes` if it has every package, or else from the Internet."""
     wanted = "-r", str(requirements)
     in_folder: str | None = ""
     if PACKAGES.is_dir():
@@ -88,34 +90,27 @@ def _install(python: Path, requirements: Path) -> None:
 
 
 def is_current(venv: Path, requirements: Path) -> bool:
-    """Whether the environment is complete and made from this Python and these requirements."""
+    """Return whether the environment is complete and matches this Python and these requirements."""
     return _python(venv).exists() and _has_packages(venv, requirements) and not _is_copied(venv)
 
 
 def _has_packages(venv: Path, requirements: Path) -> bool:
-    """Where this system looks for them: in an environment of Windows, Linux finds none."""
-    return _python(venv).parent.is_dir() and _read(_stamp(venv)).partition("\n")[0] == _stamp_text(
-        requirements
-    )
+    """Return whether the packages are installed, in the layout that this system uses."""
+    installed = read_or_empty(_stamp(venv)).partition("\n")[0]
+    return _python(venv).parent.is_dir() and installed == _stamp_text(requirements)
 
 
 def _is_copied(venv: Path) -> bool:
-    """Whether it was made in another folder, or on a computer whose Python is elsewhere."""
-    folder = _read(_stamp(venv)).partition("\n")[2]  # an earlier version did not write it
-    home = re.search(r"^home\s*=\s*(.+)$", _read(venv / "pyvenv.cfg"), re.MULTILINE)
+    """Return whether the environment was created in another folder or on another computer."""
+    folder = read_or_empty(_stamp(venv)).partition("\n")[2]  # missing in early releases
+    home = re.search(r"^home\s*=\s*(.+)$", read_or_empty(venv / "pyvenv.cfg"), re.MULTILINE)
     try:
         os.stat(home[1] if home else venv)
     except FileNotFoundError:
         return True
     except OSError:
-        pass  # it is there: Windows hides where its Store puts Python
+        pass  # it exists: Windows denies access to the folder of the Store's Python
     return folder not in ("", str(venv.resolve()))
-
-
-def _read(file: Path) -> str:
-    with suppress(FileNotFoundError):
-        return file.read_text(encoding="utf-8", errors="replace")
-    return ""
 
 
 def _python(venv: Path) -> Path:
@@ -123,7 +118,7 @@ def _python(venv: Path) -> Path:
 
 
 def _stamp(venv: Path) -> Path:
-    """The file that is written last: without it the environment is incomplete and is remade."""
+    """Return the file that marks the environment as complete. It is written last."""
     return venv / "kit-stamp"
 
 
@@ -141,7 +136,7 @@ def _make(venv: Path, yes: bool) -> None:
 
 
 def venv_package() -> str:
-    """Debian's package with the venv module for this Python."""
+    """Return the name of Debian's package with the venv module for this Python."""
     return f"python{sys.version_info.major}.{sys.version_info.minor}-venv"
 
 

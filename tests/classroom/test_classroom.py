@@ -1,20 +1,20 @@
-"""`kit.py classroom`: a class made from the school's list, on one broker, and taken away again."""
+"""`kit.py classroom`: create a class from the school's list, show it, and delete it."""
 
 import json
 import os
 import re
-import shutil
 from dataclasses import replace
 from html import unescape
 from pathlib import Path
 from types import SimpleNamespace
-from urllib.parse import urlsplit
 
 import pika
 import pytest
 from pika.exceptions import AMQPChannelError, AMQPError
 
 from terminal import config
+from terminal.urls import BrokerUrl
+from tests.support.docker import require_docker
 from tests.support.kit import Kit, succeeded
 from tests.support.other_host import OtherHost
 from tests.support.paths import ROOT
@@ -22,18 +22,16 @@ from tests.support.teacher import ROOM, teachers_computer
 from tests.support.waiting import wait_until
 from tools import environment
 from tools.board.classroom import _titles
-from tools.brokers import compose, node, service
-from tools.brokers import discovery as broker
-from tools.brokers.local import MAX_BYTES
+from tools.brokers import compose, node
+from tools.brokers.base import NoBroker
+from tools.brokers.node import MAX_CLASS_MESSAGE_BYTES
 from tools.brokers.probes import known_faults
 from tools.brokers.sync_channel import SyncChannel
 from tools.brokers.vhosts import IsolationError, isolated_url
 from tools.classroom import access, accounts, network, passwords, roster, status, store
 from tools.classroom.definitions import MAX_CONNECTIONS, MAX_QUEUES
-from tools.system import dotenv_file
-from tools.system import shell as command
+from tools.system import dotenv_file, shell
 from tools.system.ports import accepts, free_port
-from tools.system.shell import failure_of
 
 # ---------------------------------------------------------------- the list of the school
 
@@ -114,7 +112,7 @@ def test_a_list_is_read_as_schools_export_it(content, tmp_path):
         (b"", "no hay ningún nombre"),
         ("López;Ana\n".encode(), "«López;Ana», no dice qué es el nombre y qué los apellidos"),
         (b"Nombre\n<b>Ana</b>\n", "línea 2 de la lista, «<b>Ana</b>», no parece un nombre"),
-        ("Nombre\nMuñoz\n".encode("cp850"), "no parece un nombre"),  # of a terminal, not of Windows
+        ("Nombre\nMuñoz\n".encode("cp850"), "no parece un nombre"),  # a DOS code page
         (b"Apellidos;Nombre\n;;\n\nGil;Eva;Ana\n", "línea 4 de la lista, «Ana», sobra"),
         # https://github.com/osiegmar/FastCSV/issues/173
         (b'Nombre;Notas\nAna;"repite\nLuis;\n', "línea 2 de la lista no se entiende"),
@@ -224,8 +222,8 @@ def names_file(folder: Path, *people: str) -> Path:
 
 
 def in_class(url: str) -> str:
-    """The same user in the vhost of all."""
-    return url.rpartition("/")[0] + "/clase"
+    """Return the same user's URL for the virtual host that the class shares."""
+    return BrokerUrl(url).with_vhost("clase")
 
 
 def channel(url: str) -> SyncChannel:
@@ -250,7 +248,7 @@ def test_the_same_list_again_changes_nothing_and_a_new_name_is_added(teacher, st
 
 
 def test_the_teacher_is_told_of_a_broker_with_known_faults(teacher, students):
-    version = node.kept_node().ctl("version").strip()
+    version = node.local_node().ctl("version").strip()
     said = succeeded(classroom(teacher, "up")).stdout
     assert (f"RabbitMQ {version} es anterior" in said) == bool(known_faults(version))
 
@@ -258,7 +256,7 @@ def test_the_teacher_is_told_of_a_broker_with_known_faults(teacher, students):
 @pytest.mark.any_broker
 @pytest.mark.skipif(not Path("/proc/self/exe").exists(), reason="only Linux shows it there")
 def test_the_firewall_of_a_mac_is_given_the_program_that_the_node_runs(students):
-    assert Path(network.broker_program()).samefile(f"/proc/{node.kept_node().pid}/exe")
+    assert Path(network.broker_program()).samefile(f"/proc/{node.local_node().pid}/exe")
 
 
 def test_two_students_of_one_name_have_two_titles_on_the_board(students):
@@ -289,7 +287,7 @@ def test_a_student_reaches_the_own_vhost_and_that_of_the_class(students):
 
 
 def times_until_refused(act, most: int) -> tuple[int, str]:
-    """How often the broker lets a program do it, and what it answers then."""
+    """Return how many times the broker allows the action, and the error that follows."""
     for count in range(most + 1):
         try:
             act(count)
@@ -306,9 +304,9 @@ def test_a_loop_in_a_students_program_meets_a_limit_that_others_do_not_feel(teac
     assert count == MAX_CONNECTIONS and "connection limit" in why
     with channel(students["inigo-obrien"]) as other:
         other.queue_declare("another", exclusive=True)
-        other.basic_publish("", "another", bytes(MAX_BYTES), mandatory=True)
+        other.basic_publish("", "another", bytes(MAX_CLASS_MESSAGE_BYTES), mandatory=True)
         with pytest.raises(AMQPChannelError):
-            other.basic_publish("", "another", bytes(MAX_BYTES + 1), mandatory=True)
+            other.basic_publish("", "another", bytes(MAX_CLASS_MESSAGE_BYTES + 1), mandatory=True)
     opened[0].queue_delete("email_queue")
     count, why = times_until_refused(
         lambda number: opened[0].queue_declare(f"loop-{number}", exclusive=True), MAX_QUEUES
@@ -357,7 +355,7 @@ def test_the_teacher_sees_who_is_connected_and_who_is_stuck(teacher, students):
 
 
 def test_no_program_of_a_student_keeps_the_teacher_from_seeing_the_class():
-    """It tells the broker whatever it likes of itself."""
+    """A client can send anything as its properties."""
     ana = accounts.Student("Ana", "ana", "luna-7")
     told = {
         "queues": [],
@@ -366,8 +364,8 @@ def test_no_program_of_a_student_keeps_the_teacher_from_seeing_the_class():
             for properties in ([], {"connection_name": "mine", "pid": {"a": 1}}, {"pid": [2]})
         ],
     }
-    administrator = SimpleNamespace(ask=lambda _, path: told[path.partition("?")[0]])
-    [state] = status.look(administrator, [ana])
+    administrator = SimpleNamespace(request=lambda _, path: told[path.partition("?")[0]])
+    [state] = status.query(administrator, [ana])
     assert state.programs == ["mine", "sin nombre (2)"]
 
 
@@ -412,8 +410,8 @@ def test_new_cards_are_announced_also_after_an_up_that_failed(teacher, students)
 
 def test_a_restart_of_the_broker_lets_the_class_in_again_and_its_end_nobody(teacher, students):
     assert classroom(teacher, "down", typed="n\n").returncode == 1
-    assert classroom(teacher, "down").returncode == 1  # nobody can answer
-    teacher.node.make_room()  # as for the board, whose button restarts it
+    assert classroom(teacher, "down").returncode == 1  # without a terminal, the answer is no
+    teacher.node.release_port()  # as for the board, whose button restarts it
     teacher.node.stop()
     teacher.node.start()
     wait_until(lambda: accepts(ROOM, teacher.node.port), "the port of the class")
@@ -434,13 +432,12 @@ def test_a_restart_of_the_broker_lets_the_class_in_again_and_its_end_nobody(teac
 def test_a_class_whose_data_a_newer_rabbitmq_does_not_read_is_told_what_to_do(
     tmp_path, monkeypatch
 ):
-    """That broker up then sets them aside is tested with a broker (test_doctor.py)."""
+    """tests/brokers/test_lifecycle.py tests setting the data aside, on a real broker."""
 
     def start(_):
         raise node.OldData("required feature flag not enabled")
 
-    for module in (service, node):
-        monkeypatch.setattr(module, "KEPT_NODE", tmp_path / "broker")
+    monkeypatch.setattr(node, "LOCAL_NODE", tmp_path / "broker")
     monkeypatch.setattr(node.Node, "start", start)
     address = f"127.0.0.1:{node.Node(tmp_path / 'broker').port}"
     before = store.Classroom(
@@ -452,14 +449,14 @@ def test_a_class_whose_data_a_newer_rabbitmq_does_not_read_is_told_what_to_do(
         accounts.Student("Profesor", "profe", "luna-7"),
         [],
     )
-    with pytest.raises(broker.NoBroker, match="broker up --yes. Para leer esos datos hace falta"):
+    with pytest.raises(NoBroker, match="broker up --yes. Para leer esos datos hace falta"):
         access.prepare(before, config.load(), False, None, yes=False)
 
 
 def test_a_class_whose_broker_was_stopped_goes_on_with_the_kits_own(monkeypatch):
-    """A service of this computer, for example. On another one, nobody can start it from here."""
+    """This applies to a broker on this computer only. The kit cannot start one elsewhere."""
     monkeypatch.setattr(access, "_on_this_computer", lambda *_: "the kit's own")
-    monkeypatch.setattr(service, "running_broker", lambda: None)
+    monkeypatch.setattr(access, "find_broker", lambda *_: None)
     before = store.Classroom(
         "other",
         "127.0.0.1:5672",
@@ -475,7 +472,7 @@ def test_a_class_whose_broker_was_stopped_goes_on_with_the_kits_own(monkeypatch)
         return access.prepare(before, settings, False, None, yes=False)
 
     assert prepared("127.0.0.1") == ("the kit's own", True)
-    with pytest.raises(broker.NoBroker, match="Ningún broker responde"):
+    with pytest.raises(NoBroker, match="Ningún broker responde"):
         prepared("127.0.0.2")
 
 
@@ -519,8 +516,7 @@ def test_a_broker_that_the_kit_did_not_start_may_get_another_address(
 ):
     """The service of RabbitMQ on a teacher's Windows, the next day."""
     succeeded(classroom(teacher, "down", "--yes"))
-    for module in (service, node):
-        monkeypatch.setattr(module, "KEPT_NODE", tmp_path / "none")
+    monkeypatch.setattr(node, "LOCAL_NODE", tmp_path / "none")
     port, own = teacher.node.port, teacher.using(management=teacher.node.management_url)
     with OtherHost(port, port=port):
         assert ROOM in up(own, "--students", "1")["alumno-01"]
@@ -560,7 +556,7 @@ def test_a_broker_that_the_kit_did_not_start_may_get_another_address(
 def test_what_is_wrong_is_told_in_one_sentence_before_anything_changes(
     arguments, code, words, teacher, school
 ):
-    ports = {"free": free_port(), "port": urlsplit(school.url).port}
+    ports = {"free": free_port(), "port": BrokerUrl(school.url).port}
     given = [argument.format(**ports) for argument in arguments]
     wrong = classroom(teacher if "aula" in given else school, "up", *given)
     assert (wrong.returncode, wrong.stdout) == (code, "")
@@ -576,19 +572,17 @@ def test_guest_gets_no_password_that_cannot_be_written_down(monkeypatch):
         raise config.ConfigError("No se puede escribir el archivo .env")
 
     monkeypatch.setattr(dotenv_file, "write", refuse)
-    administrator = SimpleNamespace(ask=lambda *_: pytest.fail("it is changed on the broker"))
+    administrator = SimpleNamespace(request=lambda *_: pytest.fail("it is changed on the broker"))
     with pytest.raises(config.ConfigError):
-        compose._change_guests_password(administrator)
+        access.change_guest_password(administrator)
 
 
 @pytest.fixture
 def docker(tmp_path, monkeypatch):
-    """Return the Kit of a teacher who has Docker with its image, and no broker that runs. Its
-    folder has docker-compose.yml with other ports."""
-    if not shutil.which("docker") or failure_of(
-        ["docker", "image", "inspect", "rabbitmq:4.3-management"], 20
-    ):
-        pytest.skip("no Docker with the image of docker-compose.yml")
+    """Return the Kit of a teacher who has Docker and no running broker.
+
+    The kit's folder has a copy of docker-compose.yml with other ports."""
+    require_docker()
     port = next(port for port in iter(free_port, None) if free_port(port + 10_000) == port + 10_000)
     ports = {"5672": port, "15672": port + 10_000}
     for file in ROOT.glob("docker-compose*.yml"):
@@ -596,19 +590,12 @@ def docker(tmp_path, monkeypatch):
             re.sub(r":(1?5672):", lambda found: f":{ports[found[1]]}:", file.read_text("utf-8")),
             "utf-8",
         )
-    for module in (command, config):
+    for module in (shell, config):
         monkeypatch.setattr(module, "ROOT", tmp_path)
-    for module in (service, node):
-        monkeypatch.setattr(module, "KEPT_NODE", tmp_path / "node")
-    for module, name in (
-        (broker, "COMPOSE_MARK"),
-        (broker, "COMPOSE_ROOM"),
-        (broker, "COMPOSE_CLASS"),
-        (compose, "COMPOSE_CLASS"),
-    ):
-        monkeypatch.setattr(module, name, tmp_path / name)
-    monkeypatch.setattr(broker, "AMQP_PORT", port)
-    monkeypatch.setattr(compose, "COMPOSE_PORTS", {port: "", port + 10_000: ""})
+    monkeypatch.setattr(node, "LOCAL_NODE", tmp_path / "node")
+    monkeypatch.setattr(compose, "STATE", tmp_path)
+    monkeypatch.setattr(compose, "AMQP_PORT", port)
+    monkeypatch.setattr(compose, "MANAGEMENT_PORT", port + 10_000)
     monkeypatch.setattr(store, "FOLDER", tmp_path / "classroom")
     monkeypatch.setattr(network, "own_addresses", lambda: [ROOM])
     monkeypatch.setattr(environment, "enter", lambda yes: None)
@@ -617,12 +604,13 @@ def docker(tmp_path, monkeypatch):
     url = f"amqp://guest:guest@127.0.0.1:{port}/%2F"
     monkeypatch.setitem(config.DEFAULTS, "RABBITMQ_URL", url)
     yield Kit("", tmp_path / "state", management="")  # it has the settings of .env
-    assert broker.compose("down", "--volumes") is None
+    assert compose.run("down", "--volumes") is None
 
 
+@pytest.mark.docker
 def test_a_class_on_docker_compose_leaves_guest_on_this_computer(docker):
     students = up(docker, "--students", "2", timeout=300)  # Docker starts the broker twice
-    port = urlsplit(students["alumno-01"]).port
+    port = BrokerUrl(students["alumno-01"]).port
     channel(students["alumno-01"]).close()
     with pytest.raises(AMQPError, match="403"):
         channel(f"amqp://guest:guest@{ROOM}:{port}/%2F")

@@ -1,4 +1,4 @@
-"""`.venv`, as a class without Internet makes it: from the folder `paquetes`, or from a copy."""
+"""Creating `.venv` without Internet: from the folder `paquetes`, or from a copy."""
 
 import os
 import re

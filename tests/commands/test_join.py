@@ -1,5 +1,7 @@
-"""`kit.py join URL` from a student's laptop: words for what is wrong, and only its own lines in
-`.env`. The broker of the class is at 127.0.0.2."""
+"""`kit.py join URL`: it explains what is wrong, and changes only its own lines of `.env`.
+
+The broker of the class is at 127.0.0.2.
+"""
 
 import errno
 import shutil
@@ -16,7 +18,8 @@ from tests.support.kit import Kit
 from tests.support.other_host import OtherHost
 from tests.support.paths import ROOT, WINDOWS, copy_packages
 from tools import environment
-from tools.commands import join, reach
+from tools.classroom import reachability
+from tools.commands import join
 from tools.system import dotenv_file
 from tools.system.ports import free_port
 
@@ -72,20 +75,20 @@ def test_a_url_typed_in_two_words_has_a_space_too_many():
     ],
 )
 def test_a_right_url_has_no_typing_error(typed):
-    assert reach.typing_error(typed) == ""
+    assert reachability.typing_error(typed) == ""
 
 
 # ---------------------------------------------------------------- the network
 
 
 def unreachable(host: str, port: int) -> str:
-    with pytest.raises(reach.Unreachable) as told:
-        reach.check_network(f"amqp://ana:luna-7@{host}:{port}/ana")
+    with pytest.raises(reachability.Unreachable) as told:
+        reachability.check_network(f"amqp://ana:luna-7@{host}:{port}/ana")
     return str(told.value)
 
 
 def test_a_name_that_nobody_knows_is_told(monkeypatch):
-    def unknown(*_, **__):  # no real one: a test asks no name server
+    def unknown(*_, **__):  # a test must not query a name server
         raise socket.gaierror(socket.EAI_NONAME, "Name or service not known")
 
     monkeypatch.setattr(socket, "getaddrinfo", unknown)
@@ -93,7 +96,7 @@ def test_a_name_that_nobody_knows_is_told(monkeypatch):
 
 
 def test_a_port_without_a_broker_is_told_from_one_with_another_program(monkeypatch):
-    monkeypatch.setattr(reach, "CONNECT_TIMEOUT_S", 0.5)
+    monkeypatch.setattr(reachability, "CONNECT_TIMEOUT_S", 0.5)
     assert "en su puerto" in unreachable("127.0.0.2", free_port())
     with socket.create_server(("127.0.0.2", 0)) as page:
         page.settimeout(10)
@@ -102,12 +105,12 @@ def test_a_port_without_a_broker_is_told_from_one_with_another_program(monkeypat
 
 @pytest.mark.skipif(sys.platform != "linux", reason="others refuse when the backlog is full")
 def test_a_firewall_that_drops_all_is_told_from_a_port_without_a_broker(monkeypatch):
-    monkeypatch.setattr(reach, "CONNECT_TIMEOUT_S", 0.5)
+    monkeypatch.setattr(reachability, "CONNECT_TIMEOUT_S", 0.5)
     with socket.socket() as full:
         full.bind(("127.0.0.2", 0))
         full.listen(0)
         waiting = []
-        for _ in range(3):  # then the kernel drops what comes, as a firewall does
+        for _ in range(3):  # fill the backlog: the kernel then drops packets, like a firewall
             waiting.append(socket.socket())
             waiting[-1].setblocking(False)
             waiting[-1].connect_ex(full.getsockname())
@@ -116,7 +119,7 @@ def test_a_firewall_that_drops_all_is_told_from_a_port_without_a_broker(monkeypa
             each.close()
 
 
-@pytest.mark.parametrize("code", [errno.EHOSTUNREACH, errno.EHOSTDOWN])  # the last on a Mac
+@pytest.mark.parametrize("code", [errno.EHOSTUNREACH, errno.EHOSTDOWN])  # the latter on a Mac
 def test_a_machine_that_is_off_is_told(code, monkeypatch):
     def off(*_):
         raise OSError(code, "Host is down")
@@ -134,8 +137,8 @@ def test_a_machine_that_is_off_is_told(code, monkeypatch):
 )
 def test_another_network_is_told_from_a_machine_that_hides_or_is_off(own, silence, nobody):
     theirs = "192.168.1.20"
-    assert silence in reach.silence(theirs, 5672, own, theirs)
-    assert nobody in reach.nobody(theirs, own, theirs)
+    assert silence in reachability.explain_timeout(theirs, 5672, own, theirs)
+    assert nobody in reachability.explain_no_route(theirs, own, theirs)
 
 
 # ---------------------------------------------------------------- the broker
@@ -194,7 +197,7 @@ def test_it_writes_env_once_and_says_what_to_type_next(laptop, broker, capsys):
         ("ana:luna-7", "", "le falta el final: detrás del puerto va /ana"),
         ("guest:wrong", "ana", "guest solo entra desde el equipo del broker"),
     ],
-)  # from 127.0.0.1 it may
+)  # guest's real password would work here
 def test_a_login_that_the_broker_refuses_is_told_with_its_part(login, vhost, words, laptop, broker):
     with pytest.raises(config.ConfigError) as told:
         join.main(f"amqp://{login}@{broker}/{vhost}", None, yes=False)
@@ -203,7 +206,7 @@ def test_a_login_that_the_broker_refuses_is_told_with_its_part(login, vhost, wor
 
 
 def test_a_broker_without_tls_is_told(laptop, broker):
-    with pytest.raises(reach.Unreachable) as told:
+    with pytest.raises(reachability.Unreachable) as told:
         join.main(f"amqps://ana:luna-7@{broker}/ana", None, yes=False)
     assert "ahí no se habla TLS" in str(told.value) and "broker up" not in str(told.value)
 
@@ -219,16 +222,30 @@ def test_the_page_of_a_classroom_on_another_port_is_written_and_forgotten(
     assert config.load().management_url == ""
 
 
+def test_no_management_api_is_sought_at_a_port_that_does_not_exist(monkeypatch):
+    """Some systems would connect to that number modulo 65536."""
+    asked = []
+
+    def refuse(address, *_, **__):
+        asked.append(address[1])
+        raise ConnectionRefusedError
+
+    monkeypatch.setattr(socket, "create_connection", refuse)
+    url = "amqp://ana:luna-7@127.0.0.2:56720/ana"
+    assert join.management_setting(url, "") == "" and join.clock_problem(url, None) == ""
+    assert set(asked) == {config.MANAGEMENT_PORT}
+
+
 def test_a_page_that_does_not_speak_http_tells_no_time():
     def answer() -> None:
         program, _ = other.accept()
         with program:
             program.recv(4096)
-            program.sendall(b"\x15\x03\x03\0\x02\x02F")  # TLS: that is no greeting
+            program.sendall(b"\x15\x03\x03\0\x02\x02F")  # a TLS alert
 
     with socket.create_server(("127.0.0.2", 0)) as other, ThreadPoolExecutor(1) as thread:
         answered = thread.submit(answer)
-        assert join.page_date(f"http://127.0.0.2:{other.getsockname()[1]}") == ""
+        assert join.management_date(f"http://127.0.0.2:{other.getsockname()[1]}") == ""
         answered.result()
 
 
@@ -272,7 +289,7 @@ def test_after_it_the_scripts_of_that_folder_use_the_broker(broker, tmp_path):
 
     joined = run(
         "-c",
-        "from terminal import cli; from tools import join; cli.run(lambda:"
+        "from terminal import cli; from tools.commands import join; cli.run(lambda:"
         f" join.main('amqp://ana:luna-7@{broker}/ana', None, False))",
     )
     assert joined.returncode == 0, joined.stdout + joined.stderr

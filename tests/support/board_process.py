@@ -16,22 +16,22 @@ BOARD = """if True:
     from pathlib import Path
 
     import kit
-    from tools.brokers import node, service
+    from tools.brokers import compose, discovery as broker, external, node
 
-    node.KEPT_NODE = service.KEPT_NODE = Path(sys.argv.pop(1))
-    from tools.brokers import discovery as broker
-    broker.COMPOSE_MARK = Path("none")
-    from tools.brokers import external as other
-    other.LAST_BOARD = Path("board.json").absolute()
-    service.compose_up = lambda: False  # it would take the ports of this machine's own broker
+    node.LOCAL_NODE = Path(sys.argv.pop(1))
+    compose.STATE = Path("none")
+    external.LAST_BOARD = Path("board.json").absolute()
+    compose.up = lambda: False  # it would take the ports of this machine's own broker
     # more
     kit.cli.run(kit.main)
 """
 
 
 class Board:
-    """`kit.py board` as a process, and a page that listens to it. folder: of the kept node. more:
-    a line of Python that runs before it."""
+    """`kit.py board` as a process, with a client that follows its stream.
+
+    The board treats the node in `folder` as that of `kit.py broker up`. `more` is a line of Python
+    to run first; in it, `broker` is tools.brokers.discovery."""
 
     def __init__(self, kit: Kit, *arguments: str, folder: Path | None = None, more: str = ""):
         self.process = Running(
@@ -54,8 +54,8 @@ class Board:
             lambda: "\nhttp://" in self.process.text() or self.process.process.poll(),
             "the board's address",
             self.process.text,
-            timeout=120,
-        )  # it may start a broker
+            timeout=120,  # it may start a broker
+        )
         assert self.process.process.poll() is None, self.process.text()
         [address] = [line for line in self.process.out if line.startswith("http://")]
         assert re.fullmatch(r"http://127\.0\.0\.1:\d+/[\w-]{43}/", address)
@@ -63,7 +63,7 @@ class Board:
         self._stream = self.page.listen()
 
     def scene(self, found) -> dict:
-        """Return the first scene of which found(scene) is true."""
+        """Return the first snapshot for which found(snapshot) is true."""
         return self._first("scene", found)
 
     def step(self, **fields: object) -> dict:

@@ -1,5 +1,7 @@
-"""The computers of a classroom, as network namespaces of Linux: each has its own folder of the kit,
-its own 127.0.0.1, and a cable to the teacher's."""
+"""Simulate the computers of a classroom with Linux network namespaces.
+
+Each has its own copy of the kit, its own 127.0.0.1, and a link to the teacher's computer.
+"""
 
 import os
 import shutil
@@ -15,16 +17,17 @@ import pytest
 
 from tests.support.paths import ROOT
 from tests.support.running import Running
-from tools.brokers.node import find_server
+from tools.brokers.install import find_server
 
-TEACHER = "198.18.0.1"  # of a range for tests (RFC 2544); no other computer reaches it here
+TEACHER = "198.18.0.1"  # from the range reserved for tests (RFC 2544)
 NOT_COPIED = ".*", "tests", "benchmarks", "build", "__pycache__"
 SERVERS = "/usr/lib/rabbitmq/bin/rabbitmq-server", "/usr/sbin/rabbitmq-server"
+# Mounts /dev/null over each path before `--`, and runs the command after it.
 HIDE = 'while [ "$1" != -- ]; do mount --bind /dev/null "$1"; shift; done; shift; exec "$@"'
 
 
 class Laptop:
-    """hidden: programs that this computer does not have."""
+    """One computer. `hidden` lists the programs that it does not have."""
 
     def __init__(self, host: str, folder: Path, hidden: set[str]) -> None:
         self.host, self.folder = host, folder
@@ -34,24 +37,13 @@ class Laptop:
         (folder / ".env").write_text("RETRY_DELAYS=1,2,4\n", encoding="utf-8")
 
     def start(self, *words: str) -> Running:
-        """Type a command of the kit, in its folder."""
+        """Start a Python program in this computer's copy of the kit."""
         settings = {name: os.environ[name] for name in ("PATH", "HOME") if name in os.environ}
         python = self.folder / ".venv" / "bin" / "python"
+        on_host = ["ip", "netns", "exec", self.host]
+        hiding = ["sh", "-c", HIDE, "sh", *self._hidden, "--"]
         return Running(
-            [
-                "ip",
-                "netns",
-                "exec",
-                self.host,
-                "sh",
-                "-c",
-                HIDE,
-                "sh",
-                *self._hidden,
-                "--",
-                str(python),
-                *words,
-            ],
+            [*on_host, *hiding, str(python), *words],
             settings | {"PYTHONUTF8": "1", "PYTHONUNBUFFERED": "1"},
             self.folder,
         )
@@ -62,7 +54,7 @@ class Laptop:
         return CompletedProcess(words, code, "\n".join(running.out), "\n".join(running.err))
 
     def end(self) -> None:
-        """Kill what still runs on it."""
+        """Kill its processes and delete its namespace."""
         found = subprocess.run(["ip", "netns", "pids", self.host], capture_output=True, text=True)
         for pid in map(int, found.stdout.split()):
             with suppress(ProcessLookupError):
@@ -78,23 +70,14 @@ def classroom(folder: Path, students: int) -> Iterator[tuple[Laptop, list[Laptop
     if not Path(sys.prefix, "kit-stamp").exists():
         pytest.skip("not in a .venv of the kit, which the computers share")
     docker = {shutil.which("docker") or ""}
+    servers = {str(find_server()), shutil.which("rabbitmq-server") or "", *SERVERS}
     computers: list[Laptop] = []
     try:
         for number in range(students + 1):
             host = f"kit-{os.getpid()}-{number}"
             _ip("netns", "add", host)
-            computers.append(
-                Laptop(
-                    host,
-                    folder / str(number),
-                    docker
-                    | (
-                        {str(find_server()), shutil.which("rabbitmq-server") or "", *SERVERS}
-                        if number
-                        else set()
-                    ),
-                )
-            )
+            hidden = docker | servers if number else docker
+            computers.append(Laptop(host, folder / str(number), hidden))
             _ip("-n", host, "link", "set", "lo", "up")
             if number:
                 _connect(computers[0].host, host, number)
@@ -106,20 +89,8 @@ def classroom(folder: Path, students: int) -> Iterator[tuple[Laptop, list[Laptop
 
 def _connect(teacher: str, student: str, number: int) -> None:
     cable, address = f"eth{number}", f"{TEACHER}{number}"
-    _ip(
-        "link",
-        "add",
-        cable,
-        "netns",
-        teacher,
-        "type",
-        "veth",
-        "peer",
-        "name",
-        "eth0",
-        "netns",
-        student,
-    )
+    other_end = "peer", "name", "eth0", "netns", student
+    _ip("link", "add", cable, "netns", teacher, "type", "veth", *other_end)
     _ip("-n", teacher, "addr", "add", TEACHER, "peer", address, "dev", cable)
     _ip("-n", student, "addr", "add", address, "peer", TEACHER, "dev", "eth0")
     _ip("-n", teacher, "link", "set", cable, "up")

@@ -1,4 +1,4 @@
-"""A broker of this machine at another address, as a classroom's students see it."""
+"""Make a broker of this machine reachable at another address, as if it were another computer."""
 
 import socket
 import threading
@@ -8,8 +8,9 @@ CHUNK = 65536
 
 
 class OtherHost:
-    """Listens on `host`, one of 127.0.0.0/8, and forwards to `target` on 127.0.0.1; a `with` block.
-    macOS has only 127.0.0.1."""
+    """A context manager that listens on `host` and forwards to port `target` of 127.0.0.1.
+
+    `host` is an address of 127.0.0.0/8. macOS has only 127.0.0.1."""
 
     def __init__(self, target: int, host: str = "127.0.0.2", port: int = 0):
         self.host, self._target = host, target

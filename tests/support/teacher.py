@@ -1,5 +1,4 @@
-"""The computer of a teacher: `kit.py broker up` has started a node there, and the students'
-computers reach it at ROOM."""
+"""A teacher's computer on which `kit.py broker up` has started a node."""
 
 import sys
 from collections.abc import Iterator
@@ -10,11 +9,11 @@ import pytest
 
 from tests.support.kit import Kit
 from tools import environment
-from tools.brokers import node, service
+from tools.brokers import compose, node
 from tools.brokers.node import new_node
 from tools.classroom import network, store
 
-ROOM = "127.0.0.2"
+ROOM = "127.0.0.2"  # its address in the classroom's network
 
 
 @contextmanager
@@ -22,9 +21,8 @@ def teachers_computer(folder: Path) -> Iterator[Kit]:
     if sys.platform == "darwin":
         pytest.skip("macOS has no 127.0.0.2")
     with pytest.MonkeyPatch.context() as patch, new_node(folder / "node") as own:
-        for module in (service, node):
-            patch.setattr(module, "KEPT_NODE", own.folder)
-        patch.setattr("tools.brokers.discovery.COMPOSE_MARK", folder / "compose-up")
+        patch.setattr(node, "LOCAL_NODE", own.folder)
+        patch.setattr(compose, "STATE", folder)
         patch.setattr(store, "FOLDER", folder / "classroom")
         patch.setattr(network, "own_addresses", lambda: [ROOM])
         patch.setattr(environment, "enter", lambda yes: None)

@@ -1,4 +1,4 @@
-"""A student's machine that differs a little. A link leads to a report of the same elsewhere."""
+"""Machines with an unusual set-up. A link in a test leads to a report of the same problem."""
 
 import json
 import shutil
@@ -15,7 +15,7 @@ from tests.support.certificates import certificates
 from tests.support.kit import Kit
 from tests.support.paths import ROOT, copy_packages
 from tests.support.refusals import EMAIL, SETUP, assert_refused
-from tools.brokers import node
+from tools.brokers import compose, node
 from tools.brokers.probes import known_faults
 from tools.system import shell
 from tools.system.ports import free_port
@@ -91,7 +91,7 @@ def test_docker_compose_gets_the_password_that_the_scripts_read(
     (tmp_path / ".env").write_bytes("RABBITMQ_PASSWORD=pa$word\r\n".encode(encoding) + end)
     for module in (config, shell):
         monkeypatch.setattr(module, "ROOT", tmp_path)
-    assert shell.docker_compose(["config", "--format", "json", "-o", "read.json"], 60) is None
+    assert compose.docker_compose(["config", "--format", "json", "-o", "read.json"], 60) is None
     read = json.loads((tmp_path / "read.json").read_bytes())["services"]["rabbitmq"]["environment"]
     assert read["RABBITMQ_DEFAULT_PASS"] == "pa$$word"  # so compose writes one $
 

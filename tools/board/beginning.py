@@ -1,4 +1,4 @@
-"""For a class that begins with nothing: a broker, and the kit's queues in it."""
+"""Provide a broker and the kit's queues when the board starts without them."""
 
 from terminal import console
 from common import exchange
@@ -7,13 +7,13 @@ from ecomarket import CONSUMERS
 from terminal.config import KitError, Settings
 from terminal.problems import sentence
 from terminal.views.status import depth
-from tools.brokers import service
+from tools.brokers import lifecycle
 
 
 def start_broker(yes: bool) -> None:
-    """As `kit.py broker up`. If it has a question, that is asked at the terminal."""
+    """Start a broker as `kit.py broker up` does. Any question is asked at the terminal."""
     try:
-        service.up(yes)
+        lifecycle.up(yes)
     except KitError as error:
         console.print_error(sentence(error))
         raise KitError(
@@ -22,7 +22,7 @@ def start_broker(yes: bool) -> None:
 
 
 def create_queues(settings: Settings) -> None:
-    """If there is none: the page has a row for each, with the buttons of its consumer."""
+    """Declare the kit's queues if none of them exists, so that the page has its consumers' rows."""
     try:
         with connect(settings) as connection:
             if not any(depth(connection, queue) for queue in CONSUMERS.values()):

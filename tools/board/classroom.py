@@ -1,130 +1,149 @@
-"""The class on the board: a tile for each student, one student's vhost in the diagram, and a cut
-that hits nobody else."""
+"""Show a class on the board: a tile for each student, and one student's vhost in the diagram."""
 
 import threading
 import time
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import replace
-from typing import Any
-from urllib.parse import urlsplit
+from typing import Any, TypedDict
 
 from terminal import config
 from terminal.config import KitError, Settings, endpoints
+from terminal.management import segment
 from tools.board.interception import Interception
 from tools.board.log import Log
-from tools.brokers.health import NAME
-from tools.brokers.management import Administrator, NotThere
-from tools.classroom import store
+from tools.brokers import health
+from tools.brokers.management import Administrator, NotFound
+from tools.classroom import status, store
 from tools.classroom.accounts import Student
-from tools.classroom.status import State, look, short
+from tools.classroom.status import StudentStatus
 from tools.classroom.store import Classroom
 
-FRESH_S = 1.5  # several pages share one look
-UNSEEN = (
+CACHE_S = 1.5  # several open pages share one query
+NOT_INTERCEPTED = (
     " Los programas de la clase no pasan por el tablero: de sus mensajes se ve cuántos hay,"
     " no cada uno."
 )
-STOPPED = "El broker no contesta: lo que se ve de la clase es de antes."
+BROKER_DOWN = "El broker no contesta: lo que se ve de la clase es de antes."
+
+look = status.query  # TEMPORARY ALIAS
+
+
+class Tile(TypedDict):
+    """One student, as the page receives it."""
+
+    name: str
+    user: str
+    ready: int
+    unacked: int
+    dead: int
+    problems: str
+    programs: list[str]
 
 
 class Students:
-    """place(): where the board stands, None without a broker. show(settings, programs_url): lets
-    the diagram show the vhost of settings.url."""
+    """Answers the page's requests about the class.
+
+    get_interception() returns None while there is no broker. show_vhost(settings, programs_url)
+    switches the diagram to the virtual host of those settings."""
 
     def __init__(
         self,
         log: Log,
-        place: Callable[[], Interception | None],
-        show: Callable[[Settings, str], None],
+        get_interception: Callable[[], Interception | None],
+        show_vhost: Callable[[Settings, str], None],
     ) -> None:
-        self.actions = {"watch": self._watch, "cut student": self._cut}
-        self._log, self._place, self._show = log, place, show
-        self._looking = threading.Lock()
-        self._states: list[State] = []
-        self._looked_at = 0.0
-        self.watched = ""  # a student's user; "" for the teacher's own vhost
+        self.actions = {"watch": self._watch, "cut student": self._disconnect}
+        self.watched = ""  # the user whose virtual host is shown; "" for the teacher's
+        self._log, self._get_interception, self._show_vhost = log, get_interception, show_vhost
+        self._cache_lock = threading.Lock()
+        self._cached: list[StudentStatus] = []
+        self._cached_at = 0.0
 
-    def _find(self) -> tuple[Classroom, Interception] | None:
-        """The class, if it is on the broker that the board stands in front of. Raises KitError."""
-        classroom, place = store.load(), self._place()
-        if not classroom or not place:
+    def _find_class(self) -> tuple[Classroom, Interception] | None:
+        """Return the class if it is on the intercepted broker. Raises KitError."""
+        classroom, interception = store.load(), self._get_interception()
+        if not classroom or not interception:
             return None
-        is_there = endpoints([place.programs_url if place.own else place.url]) == classroom.reached
-        return (classroom, place) if is_there else None
+        url = interception.programs_url if interception.is_managed else interception.url
+        return (classroom, interception) if endpoints([url]) == classroom.reached else None
 
-    # ------------------------------------------------------------ what the page is told
+    # ------------------------------------------------------------ what the page shows
 
-    def tell(self, with_tiles: bool) -> dict[str, Any] | None:
-        """None without a class: then the broker is asked nothing."""
+    def view(self, with_tiles: bool) -> dict[str, Any] | None:
+        """Return the JSON for the page. Without a class, return None and query nothing."""
         try:
-            found = self._find()
-            names = _titles(found[0]) if found else {}
-            if self.watched and self.watched not in names:  # the class is gone, and its vhosts
+            found = self._find_class()
+            titles = _titles(found[0]) if found else {}
+            if self.watched and self.watched not in titles:  # the class has been deleted
                 self._watch({})
             if not found:
                 return None
-            told: dict[str, Any] = {"watched": names.get(self.watched, "")}
-            return told | self._tiles(*found) if with_tiles else told
+            view: dict[str, Any] = {"watched": titles.get(self.watched, "")}
+            return view | self._tiles(*found) if with_tiles else view
         except KitError as error:
             return {"watched": "", "problem": str(error)}
 
-    def _tiles(self, classroom: Classroom, place: Interception) -> dict[str, Any]:
-        scene = self._log.scene
-        problem = STOPPED if scene and scene.broker != "up" else ""
-        with self._looking:
-            if not problem and time.monotonic() > self._looked_at + FRESH_S:
-                self._states = look(_administrator(place), classroom.students)
-                self._looked_at = time.monotonic()
-            titles = _titles(classroom)
-            return {
-                "problem": problem,
-                "students": [
-                    _tile(state, titles.get(state.user, state.name)) for state in self._states
-                ],
-            }
+    tell = view  # TEMPORARY ALIAS
 
-    # ------------------------------------------------------------ what its buttons do
+    def _tiles(self, classroom: Classroom, interception: Interception) -> dict[str, Any]:
+        snapshot = self._log.snapshot
+        is_down = snapshot is not None and snapshot.broker != "up"
+        with self._cache_lock:
+            if not is_down and time.monotonic() > self._cached_at + CACHE_S:
+                self._cached = status.query(_administrator(interception), classroom.students)
+                self._cached_at = time.monotonic()
+            titles = _titles(classroom)
+            tiles = [_tile(each, titles.get(each.user, each.name)) for each in self._cached]
+        return {"problem": BROKER_DOWN if is_down else "", "students": tiles}
+
+    # ------------------------------------------------------------ the buttons
 
     def _watch(self, request: dict[str, Any]) -> str:
-        """With the student's own account: it has all rights there, and no others."""
-        student, place = self._student(request) if request.get("user") else (None, self._place())
-        if not place:
-            raise KitError("No hay ningún broker.")
-        url, programs_url = place.url, place.programs_url
-        if student:
-            url, programs_url = _as(student, url), _as(student, programs_url)
-        self._show(
-            replace(config.load(), urls=(url,), management_url=place.management_url), programs_url
-        )
-        self.watched = student.user if student else ""
-        if not student:
-            return "Se ve otra vez el vhost del profesor, y los botones actúan en él."
-        return f"Se ve el vhost de {student.name}, y los botones actúan en él." + UNSEEN * (
-            not place.sees_class
-        )
+        """Show a student's virtual host, or the teacher's if the request names no user.
 
-    def _cut(self, request: dict[str, Any]) -> str:
-        """The broker does it: it knows all of them, also those that do not pass through the board.
-        Its list of connections would be some seconds old."""
-        student, place = self._student(request)
-        with suppress(NotThere):
-            _administrator(place).ask("DELETE", f"connections/username/{student.user}")
+        The board logs in as the student, so its buttons cannot affect anybody else."""
+        if request.get("user"):
+            student, interception = self._requested_student(request)
+            self._show(interception, student)
+            answer = f"Se ve el vhost de {student.name}, y los botones actúan en él."
+            return answer if interception.sees_class else answer + NOT_INTERCEPTED
+        if not (current := self._get_interception()):
+            raise KitError("No hay ningún broker.")
+        self._show(current, None)
+        return "Se ve otra vez el vhost del profesor, y los botones actúan en él."
+
+    def _show(self, interception: Interception, student: Student | None) -> None:
+        url, programs_url = interception.url, interception.programs_url
+        if student:
+            url, programs_url = student.url_at(url), student.url_at(programs_url)
+        settings = replace(config.load(), urls=(url,), management_url=interception.management_url)
+        self._show_vhost(settings, programs_url)
+        self.watched = student.user if student else ""
+
+    def _disconnect(self, request: dict[str, Any]) -> str:
+        """Close all of a student's connections, including those that bypass the relay."""
+        student, interception = self._requested_student(request)
+        # Close them by user name, because the broker's list of connections lags by seconds.
+        path = f"connections/username/{segment(student.user)}"
+        with suppress(NotFound):
+            _administrator(interception).request("DELETE", path)
         return (
             f"{student.name} ya no tiene ninguna conexión: lo que estaba sin ack vuelve a su"
             " cola. Sus programas pueden conectarse otra vez."
         )
 
-    def _student(self, request: dict[str, Any]) -> tuple[Student, Interception]:
-        found = self._find()
-        for student in found[0].students if found else ():
-            if student.user == request.get("user"):
-                return student, found[1]  # type: ignore[index]
+    def _requested_student(self, request: dict[str, Any]) -> tuple[Student, Interception]:
+        if found := self._find_class():
+            classroom, interception = found
+            for student in classroom.students:
+                if student.user == request.get("user"):
+                    return student, interception
         raise KitError("Ese alumno no está en la clase.")
 
 
 def _titles(classroom: Classroom) -> dict[str, str]:
-    """By user. Students of one name go by the user of their card."""
+    """Map each user to the student's name, or to itself if two students share that name."""
     names = [each.name for each in classroom.students]
     return {
         each.user: each.name if names.count(each.name) == 1 else each.user
@@ -132,26 +151,17 @@ def _titles(classroom: Classroom) -> dict[str, str]:
     }
 
 
-def _tile(state: State, title: str) -> dict[str, Any]:
-    return {
-        "name": title,
-        "user": state.user,
-        "ready": state.waiting,
-        "unacked": state.unacked,
-        "dead": state.dead,
-        "problems": state.problems,
-        "programs": [short(name) for name in state.programs if name != NAME],
-    }
+def _tile(student: StudentStatus, title: str) -> Tile:
+    return Tile(
+        name=title,
+        user=student.user,
+        ready=student.waiting,
+        unacked=student.unacked,
+        dead=student.dead,
+        problems=student.problems,
+        programs=[status.short_name(name) for name in student.programs if name != health.NAME],
+    )
 
 
-def _administrator(place: Interception) -> Administrator:
-    return Administrator(place.url, place.management_url, config.load())
-
-
-def _as(student: Student, url: str) -> str:
-    """The same broker for this student's programs."""
-    parts = urlsplit(url)
-    server = parts.netloc.rpartition("@")[2]
-    return parts._replace(
-        netloc=f"{student.user}:{student.password}@{server}", path=f"/{student.user}"
-    ).geturl()
+def _administrator(interception: Interception) -> Administrator:
+    return Administrator(interception.url, interception.management_url, config.load())

@@ -1,88 +1,67 @@
-"""The programs that connected to the broker before the board stood in front of it.
+"""Handle the connections that were opened before the board started, and so bypass its relay.
 
-What passes on such a connection is on no board. The kit's consumers connect again by themselves, so
-theirs is closed; all others are left alone and named.
+The kit's consumers reconnect by themselves, so their connections are closed. Other programs are
+left connected and named in a notice.
 """
 
-import base64
-import urllib.request
 from collections import defaultdict
 from contextlib import suppress
 from typing import Any
 from urllib.error import HTTPError
-from urllib.parse import quote, unquote, urlsplit
 
 from terminal import console
 from common.exchange import DEAD_LETTER_QUEUE
-from terminal.views.management import TIMEOUT_S, ask
+from terminal.management import ManagementClient, segment
+from tools.brokers.base import Broker
 
-REASON = "el tablero se pone delante del broker"  # ASCII: a consumer prints it
-VIEWS = {"setup_queues.py", "dead_letter_consumer.py"}  # nothing of theirs is missed on the board
-EPHEMERAL = "amq.gen-"  # a queue that is deleted with its connection
-
-
-class Earlier:
-    """url, management_url: of the broker. port: where those programs have connected to it."""
-
-    def __init__(self, url: str, management_url: str, port: int) -> None:
-        parts = urlsplit(url)
-        self._login = unquote(parts.username or "guest"), unquote(parts.password or "guest")
-        self._management_url, self._port = management_url, port
-
-    def bring_in(self) -> str:
-        """Let the kit's consumers connect again; return a sentence that names the others, "" if
-        there are none. Raises OSError, and what else urllib raises."""
-        consumed = defaultdict(set)  # queues by connection
-        for consumer in self._ask("consumers"):
-            if consumer.get("channel_details"):
-                consumed[consumer["channel_details"]["connection_name"]].add(
-                    consumer["queue"]["name"]
-                )
-        others = set()
-        for connection in self._ask("connections"):
-            if connection.get("port") != self._port:
-                continue  # it passes through the board
-            if _connects_again(connection, consumed[connection["name"]]):
-                self._close(connection["name"])
-            elif _name_of(connection) not in VIEWS:
-                others.add(_name_of(connection))
-        return _sentence(sorted(others))
-
-    def _ask(self, what: str) -> Any:
-        return ask("GET", self._management_url, *self._login, what)
-
-    def _close(self, name: str) -> None:
-        credentials = base64.b64encode(":".join(self._login).encode()).decode()
-        request = urllib.request.Request(
-            f"{self._management_url}/api/connections/{quote(name, safe='')}",
-            method="DELETE",
-            headers={"Authorization": f"Basic {credentials}", "X-Reason": REASON},
-        )
-        direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-        with suppress(HTTPError):  # it has just ended by itself
-            direct.open(request, timeout=TIMEOUT_S).close()
+CLOSE_REASON = "el tablero se pone delante del broker"  # sent as an HTTP header, so ASCII only
+VIEWS = {"setup_queues.py", "dead_letter_consumer.py"}  # the board misses nothing without them
+EPHEMERAL_PREFIX = "amq.gen-"  # of a queue that is deleted with its connection
 
 
-def _connects_again(connection: dict[str, Any], consumed: set[str]) -> bool:
-    """Whether it is the one on which a consumer of the kit consumes. Not the look at the dead
-    letters, which does it once, nor a consumer whose queue would go with the connection."""
-    program = connection.get("client_properties") or {}
+def redirect(broker: Broker) -> str:
+    """Make the kit's consumers reconnect. Return a notice that names the other programs, or "".
+
+    Raises what ManagementClient.request() raises."""
+    client = ManagementClient.for_url(broker.url, broker.management_url)
+    queues_by_connection = defaultdict(set)
+    for consumer in client.request("GET", "consumers"):
+        if channel := consumer.get("channel_details"):
+            queues_by_connection[channel["connection_name"]].add(consumer["queue"]["name"])
+    others = set()
+    for connection in client.request("GET", "connections"):
+        if connection.get("port") != broker.public_port:
+            continue  # it already passes through the relay
+        if _is_safe_to_close(connection, queues_by_connection[connection["name"]]):
+            path = f"connections/{segment(connection['name'])}"
+            with suppress(HTTPError):  # it has just closed
+                client.request("DELETE", path, headers={"X-Reason": CLOSE_REASON})
+        elif _program_name(connection) not in VIEWS:
+            others.add(_program_name(connection))
+    return _notice(sorted(others))
+
+
+def _is_safe_to_close(connection: dict[str, Any], queues: set[str]) -> bool:
+    """Return whether this is the consuming connection of a kit script that loses nothing.
+
+    A reader of dead letters does not reconnect, and an ephemeral queue would be deleted."""
+    properties = connection.get("client_properties") or {}
     return (
-        str(program.get("connection_name")).endswith(".py")
-        and "pid" in program
-        and bool(consumed - {DEAD_LETTER_QUEUE})
-        and not any(queue.startswith(EPHEMERAL) for queue in consumed)
+        str(properties.get("connection_name")).endswith(".py")
+        and "pid" in properties
+        and bool(queues - {DEAD_LETTER_QUEUE})
+        and not any(queue.startswith(EPHEMERAL_PREFIX) for queue in queues)
     )
 
 
-def _name_of(connection: dict[str, Any]) -> str:
-    program = connection.get("client_properties") or {}
+def _program_name(connection: dict[str, Any]) -> str:
+    properties = connection.get("client_properties") or {}
     return console.clean(
-        str(program.get("connection_name") or program.get("product") or connection["name"])
+        str(properties.get("connection_name") or properties.get("product") or connection["name"])
     )
 
 
-def _sentence(names: list[str]) -> str:
+def _notice(names: list[str]) -> str:
     if not names:
         return ""
     if len(names) == 1:
@@ -91,6 +70,6 @@ def _sentence(names: list[str]) -> str:
             " para verlo."
         )
     return (
-        f"Estos programas se conectaron antes que el tablero y no se ven en él:"
+        "Estos programas se conectaron antes que el tablero y no se ven en él:"
         f" {', '.join(names)}. Arráncalos otra vez para verlos."
     )

@@ -1,221 +1,231 @@
-"""The place of the board: between the programs and the broker.
+"""Put the board's relay between the programs and the broker.
 
-The programs go on using the port that they know. There the relay listens, and the broker behind it
-at another one. When the board has left, in whatever way, the broker has its port again.
+The programs keep using the port that they know. The relay listens there and forwards to the broker,
+which has moved to another port. When the board ends, the broker reclaims its port.
 """
 
+import math
 import threading
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from http.client import HTTPException
-from urllib.parse import urlsplit
 
 from terminal.config import KitError
-from terminal.urls import LOCAL_HOSTS, BrokerUrl
-from tools.brokers import service
-from tools.brokers.discovery import configured_url
+from terminal.urls import BrokerUrl
+from tools.board import earlier_connections
+from tools.brokers.base import Broker, with_placeholder
+from tools.brokers.discovery import configured_url, find_for_board
 from tools.brokers.health import Health, HealthCheck
-from tools.brokers.protocols import Behind
+from tools.brokers.local import LocalBroker
+from tools.system.wait import wait_until
 from tools.wire.events import BrokerBack, BrokerGone, WireEvent
 from tools.wire.relay import Relay
 
-PAUSE_S = 0.15  # between two looks at the broker
-LOOK_S = 2.0  # how often those who connected before the board are looked for
-TAKE_S = 3.0  # for the port, once the broker has left it
+HEALTH_INTERVAL_S = 0.15
+REFRESH_INTERVAL_S = 2.0  # between checks for a class and for connections that bypass the relay
 POLL_S = 0.02
-CHANGE_S = 5.0  # until the board has seen what a button did
-START_S = 90.0
+BIND_TIMEOUT_S = 3.0  # for the public port, once the broker has released it
+ACTION_TIMEOUT_S = 5.0  # for the health check to notice what a button did
+START_TIMEOUT_S = 90.0
 
 
 def find(yes: bool) -> "Interception":
-    """The place in front of the broker that runs. Raises NoBroker."""
-    return Interception(service.for_board(yes))
+    """Return an interception of the running broker, not yet attached. Raises NoBroker."""
+    return Interception(find_for_board(yes))
 
 
 class Interception:
-    """url: of the broker itself. own: the kit started it, so the buttons work. notice: one sentence
-    if somebody has to do something to be seen, else ""."""
+    """Keeps the relay in front of one broker, and reports when that broker stops or freezes."""
 
-    def __init__(self, behind: Behind) -> None:
-        self._behind, self.own = behind, behind.own
-        self._url = _with_vhost(behind.broker.url)
-        self.url = _moved(self._url, behind.inner[1]) if behind.own else self._url
-        self.management_url = behind.broker.management_url
-        self.description, self.notice = behind.broker.description, ""
-        self._pulse = HealthCheck(self.url)
-        self._health = Health.WELL
-        self._port = behind.port  # of the relay
-        self._in_front = False
-        self._room = ""  # the address at which it stands before a class, too
-        self._leaving = threading.Event()
+    def __init__(self, broker: Broker) -> None:
+        self._broker = broker
+        self._public_url = _with_configured_vhost(broker.url)
+        self.is_managed = broker.is_managed  # the buttons work only on a broker of the kit
+        self.url = self._public_url  # leads to the broker directly, bypassing the relay
+        if broker.is_managed:
+            self.url = BrokerUrl(self._public_url).with_address(*broker.inner_address)
+        self.management_url = broker.management_url
+        self.description = broker.description
+        self.notice = ""  # what the user must do to see a program on the board
+        self._health_check = HealthCheck(self.url)
+        self._health = Health.UP
+        self._port = broker.public_port
+        self._is_listening = False
+        self._class_host = ""  # the address at which the relay also listens for a class
+        self._detaching = threading.Event()
         self._threads = [
             threading.Thread(target=target, daemon=True)
-            for target in (self._watch, self._look_for_earlier)
+            for target in (self._monitor_health, self._refresh_regularly)
         ]
 
     @property
     def programs_url(self) -> str:
-        """Where a program finds the broker through the board."""
-        return _moved(self._url, self._port)
+        """The URL that leads to the broker through the relay."""
+        return BrokerUrl(self._public_url).with_address("127.0.0.1", self._port)
 
     @property
     def sees_class(self) -> bool:
-        """Whether the programs of a class on other computers pass through the board."""
-        return bool(self._room)
+        """Whether the programs on the students' computers pass through the relay."""
+        return bool(self._class_host)
 
-    def stand(self, relay: Relay, heard: Callable[[WireEvent], None]) -> None:
-        """Take the port; from then on, tell BrokerGone and BrokerBack. Raises KitError."""
-        self._relay, self._heard = relay, heard
-        self._take_port()
-        self._look()
+    def attach(self, relay: Relay, on_event: Callable[[WireEvent], None]) -> None:
+        """Give the public port to the relay, and start emitting BrokerGone and BrokerBack.
+
+        Raises KitError."""
+        self._relay, self._on_event = relay, on_event
+        self._take_over_port()
+        self._refresh()
         for thread in self._threads:
             thread.start()
 
-    def leave(self) -> None:
-        """Give the port back. Raises KitError."""
-        self._leaving.set()
+    def detach(self) -> None:
+        """Give the public port back to the broker. Raises KitError."""
+        self._detaching.set()
         for thread in self._threads:
             thread.join()
-        self._step_back()
-        self._pulse.close()
+        self._stop_listening()
+        self._health_check.close()
         if self._health is Health.FROZEN:
-            self._behind.thaw()
-        self._behind.take_port()
+            self._broker.thaw()
+        self._broker.reclaim_port()
 
-    # ------------------------------------------------------------ the port
+    stand, leave = attach, detach  # TEMPORARY ALIAS
 
-    def _take_port(self) -> None:
-        with ThreadPoolExecutor(1) as helper:  # the relay is there as soon as the broker is not
-            room = helper.submit(self._behind.make_room)
-            ends_at = 0.0
-            while not self._listens():
-                if room.done():
-                    room.result()  # raises why there is none
-                    ends_at = ends_at or time.monotonic() + TAKE_S
-                    if time.monotonic() > ends_at:
-                        raise KitError(
-                            f"Otro programa tiene el puerto {self._behind.port}: quizá"
-                            " hay otro tablero abierto. Ciérralo y repite la orden."
-                        )
-                time.sleep(POLL_S)
-            room.result()
+    # ------------------------------------------------------------ the public port
 
-    def _take_port_again(self) -> None:
-        """From a broker that has started there."""
-        try:
-            self._take_port()
-        except KitError as error:
-            self.notice = str(error)
+    def _take_over_port(self) -> None:
+        # Releasing takes a while. Try to bind meanwhile, so that the port is closed only briefly.
+        with ThreadPoolExecutor(1) as pool:
+            release = pool.submit(self._broker.release_port)
+            wait_until(lambda: self._try_to_listen() or release.done(), math.inf, POLL_S)
+            release.result()
+        if not wait_until(self._try_to_listen, BIND_TIMEOUT_S, POLL_S):
+            raise KitError(
+                f"Otro programa tiene el puerto {self._broker.public_port}: quizá"
+                " hay otro tablero abierto. Ciérralo y repite la orden."
+            )
 
-    def _listens(self) -> bool:
-        """Whether the relay has the port now."""
-        with suppress(OSError):
-            self._port = self._relay.listen(self._port, self._behind.inner)
-            self._in_front = True
-            self._let_class_in()
-        return self._in_front
+    def _try_to_listen(self) -> bool:
+        """Bind the public port if the relay does not have it yet. Return whether it has it."""
+        if not self._is_listening:
+            with suppress(OSError):
+                self._port = self._relay.listen(self._port, self._broker.inner_address)
+                self._is_listening = True
+                self._follow_class()
+        return self._is_listening
 
-    def _let_class_in(self) -> None:
-        """Where its computers look for the broker. The class may come and go."""
-        room = self._behind.room()
-        if self._room and room != self._room:
-            self._relay.release(self._room)
-            self._room = ""
-        if room and room != self._room:
-            self._relay.listen(self._port, (room, self._behind.inner[1]), room)
-            self._room = room
+    def _follow_class(self) -> None:
+        """Listen at the address of the class too. A class can open, move or close at any time."""
+        host = self._broker.node.class_host if isinstance(self._broker, LocalBroker) else ""
+        if host == "127.0.0.1":  # the relay listens there already
+            host = ""
+        if host == self._class_host:
+            return
+        if self._class_host:
+            self._relay.release(self._class_host)
+            self._class_host = ""
+        if host:
+            self._relay.listen(self._port, (host, self._broker.inner_address[1]), host)
+            self._class_host = host
 
-    def _step_back(self) -> None:
-        with suppress(OSError):  # the relay may be gone
+    def _stop_listening(self) -> None:
+        with suppress(OSError):  # the relay's process may have exited
             self._relay.release()
-        self._in_front, self._room = False, ""
+        self._is_listening, self._class_host = False, ""
 
-    # ------------------------------------------------------------ what happens to the broker
+    # ------------------------------------------------------------ the background threads
 
-    def _watch(self) -> None:
-        while not self._leaving.wait(PAUSE_S):
-            health = self._pulse.ask()
-            if health is Health.FROZEN and self._health is Health.GONE:
-                health = Health.GONE  # Docker accepts connections before the broker does
-            if health is Health.GONE:
-                self._step_back()  # who connects is refused, as without a board
-                if self._behind.has_port():
-                    self._take_port_again()
-            elif not self._in_front:
-                self._listens()
+    def _monitor_health(self) -> None:
+        while not self._detaching.wait(HEALTH_INTERVAL_S):
+            health = self._health_check.check()
+            if health is Health.FROZEN and self._health is Health.DOWN:
+                health = Health.DOWN  # Docker accepts connections before the broker has started
+            if health is Health.DOWN:
+                self._stop_listening()  # programs are refused, as they would be without the board
+                self._take_over_after_restart()
+            else:
+                self._try_to_listen()
             if health is not self._health:
                 self._health = health
-                self._heard(
+                self._on_event(
                     BrokerBack(time.time(), 0)
-                    if health is Health.WELL
+                    if health is Health.UP
                     else BrokerGone(time.time(), 0, frozen=health is Health.FROZEN)
                 )
 
-    def _look_for_earlier(self) -> None:
-        while not self._leaving.wait(LOOK_S):
-            self._look()
+    def _take_over_after_restart(self) -> None:
+        """Take the public port again if the broker has started on it."""
+        if self._broker.holds_public_port():
+            try:
+                self._take_over_port()
+            except KitError as error:
+                self.notice = str(error)
 
-    def _look(self) -> None:
-        if self._in_front:
-            with suppress(OSError):  # the broker has the room's port for another moment
-                self._let_class_in()
-            with suppress(OSError, ValueError, HTTPException):  # it has just gone
-                self.notice = self._behind.notice(self.programs_url)
+    def _refresh_regularly(self) -> None:
+        while not self._detaching.wait(REFRESH_INTERVAL_S):
+            self._refresh()
 
-    # ------------------------------------------------------------ what the buttons do
+    def _refresh(self) -> None:
+        if self._is_listening:
+            with suppress(OSError):  # the broker has not released the class's port yet
+                self._follow_class()
+            with suppress(OSError, ValueError, HTTPException):  # the broker has just stopped
+                self.notice = self._redirect_programs()
+
+    def _redirect_programs(self) -> str:
+        """Bring programs to the relay where possible, and return what the user must do."""
+        if isinstance(self._broker, LocalBroker):
+            return earlier_connections.redirect(self._broker)
+        if self.is_managed:
+            return ""  # Docker has recreated the container, so no earlier connection is left
+        return (
+            "Para ver un programa en el tablero, pon esta línea en .env o en su terminal:"
+            f" RABBITMQ_URL={with_placeholder(self.programs_url)}"
+        )
+
+    # ------------------------------------------------------------ the buttons
 
     def restart(self) -> None:
-        """Shut the broker down cleanly, and start it."""
-        if self._health is not Health.GONE:
-            self._behind.stop()
-            self._wait_until(Health.GONE)  # then the relay has left the port
+        """Shut the broker down cleanly, and start it again."""
+        if self._health is not Health.DOWN:
+            self._broker.stop()
+            self._wait_for(Health.DOWN)  # by then the relay has closed the public port
         self.start()
 
     def start(self) -> None:
-        self._behind.start()
-        self._wait_until(Health.WELL, START_S)
+        self._broker.start()
+        self._wait_for(Health.UP, START_TIMEOUT_S)
 
     def kill(self) -> None:
-        """As a crash of the broker: it writes nothing more."""
-        self._check_it_runs()
-        self._behind.kill()
-        self._wait_until(Health.GONE)
+        """Kill the broker without a clean shutdown, as in a crash."""
+        self._check_running()
+        self._broker.kill()
+        self._wait_for(Health.DOWN)
 
     def freeze(self) -> None:
-        """The broker accepts connections, and answers none."""
-        self._check_it_runs()
-        self._behind.freeze()
-        self._wait_until(Health.FROZEN)
+        """Suspend the broker: it accepts connections and answers none."""
+        self._check_running()
+        self._broker.freeze()
+        self._wait_for(Health.FROZEN)
 
     def thaw(self) -> None:
-        self._check_it_runs()
-        self._behind.thaw()
-        self._wait_until(Health.WELL)
+        self._check_running()
+        self._broker.thaw()
+        self._wait_for(Health.UP)
 
-    def _check_it_runs(self) -> None:
-        if self.own and self._health is Health.GONE:
+    def _check_running(self) -> None:
+        if self.is_managed and self._health is Health.DOWN:
             raise KitError("El broker no está en marcha: arráncalo antes.")
 
-    def _wait_until(self, health: Health, within_s: float = CHANGE_S) -> None:
-        """Until the board has seen what was done to the broker."""
-        ends_at = time.monotonic() + within_s
-        while self._health is not health and time.monotonic() < ends_at:
-            time.sleep(POLL_S)
+    def _wait_for(self, health: Health, timeout_s: float = ACTION_TIMEOUT_S) -> None:
+        wait_until(lambda: self._health is health, timeout_s, POLL_S)
 
 
-def _moved(url: str, port: int) -> str:
-    """The same at a port of this machine."""
-    parts = urlsplit(url)
-    login, at, _ = parts.netloc.rpartition("@")
-    return parts._replace(netloc=f"{login}{at}127.0.0.1:{port}").geturl()
-
-
-def _with_vhost(url: str) -> str:
-    """With the vhost that the scripts use, if they use this broker."""
-    configured = configured_url()
-    host, port = BrokerUrl(configured).address
-    if host not in LOCAL_HOSTS or port != BrokerUrl(url).port:
-        return url
-    return urlsplit(url)._replace(path=urlsplit(configured).path or "/%2F").geturl()
+def _with_configured_vhost(url: str) -> str:
+    """Return the URL with the virtual host of the scripts, if they use this broker."""
+    configured, broker = BrokerUrl(configured_url()), BrokerUrl(url)
+    if configured.is_local and configured.port == broker.port:
+        return broker.with_vhost(configured.vhost)
+    return url

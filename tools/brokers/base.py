@@ -1,57 +1,91 @@
-"""A class for each kind of broker: kept_node.py, compose.py, and other.py for one that the kit did
-not start. Each can stand behind the board (Behind) and serve a class (Room). service.py finds
-the one that runs."""
+"""What the kinds of broker have in common: LocalBroker, ComposeBroker and ExternalBroker.
 
-from typing import Protocol
+discovery.find_broker() returns one of them. Standard library only.
+"""
 
-from tools.brokers.discovery import Broker
-from tools.brokers.management import Administrator
+from abc import ABC, abstractmethod
 
-
-class Behind(Protocol):
-    """A broker behind the board. own: the kit started it. port: where the programs look for it, 0
-    if they have to be told another. inner: its own. What fails raises KitError."""
-
-    own: bool
-    broker: Broker
-    port: int
-    inner: tuple[str, int]
-
-    def has_port(self) -> bool:
-        """Whether it answers at `port` itself."""
-
-    def room(self) -> str:
-        """This computer's address for a class whose programs can pass through the board; ""."""
-
-    def make_room(self) -> None:
-        """Leave `port` to the board, and listen at `inner`."""
-
-    def take_port(self) -> None:
-        """The board has left `port`."""
-
-    def notice(self, url: str) -> str:
-        """What to do for the programs that do not pass through the board, one sentence; "" for
-        nothing. url: where the board listens."""
-
-    def start(self) -> None: ...
-    def stop(self) -> None: ...
-    def kill(self) -> None: ...
-    def freeze(self) -> None: ...
-    def thaw(self) -> None: ...
+from terminal import cli
+from terminal.config import KitError, masked
 
 
-class Room(Protocol):
-    """url and management_url: for the administrator, on this computer; address and pages: the same
-    for the students, without a login."""
+class NoBroker(KitError):
+    """No broker answers, or none can be started."""
 
-    where: str
-    url: str
-    management_url: str
-    address: str
-    pages: str
+    exit_code = cli.EXIT_NO_BROKER
 
-    def open(self, administrator: Administrator) -> None:
-        """Let the students' computers in. Raises KitError."""
 
-    def close(self, administrator: Administrator) -> None:
-        """Let them in no more. Raises KitError."""
+class Broker(ABC):
+    """A broker that outlives a single command. Its methods raise KitError when they fail."""
+
+    kind: str  # stored with a class, so the values cannot change
+    is_managed: bool  # whether the kit started it, and may therefore stop it
+
+    # While the board runs, its relay listens on public_port and forwards to inner_address.
+    public_port: int
+    inner_address: tuple[str, int]
+
+    def __init__(self, url: str, management_url: str, description: str) -> None:
+        self.url = url
+        self.management_url = management_url
+        self.description = description  # in Spanish, for the screen
+
+    @abstractmethod
+    def holds_public_port(self) -> bool:
+        """Return whether the broker itself answers on the public port."""
+
+    @abstractmethod
+    def release_port(self) -> None:
+        """Leave the public port to the board, and listen on the inner address."""
+
+    @abstractmethod
+    def reclaim_port(self) -> None:
+        """Listen on the public port again, after the board has closed it."""
+
+    @abstractmethod
+    def start(self) -> None:
+        """Start the broker, and return when it answers."""
+
+    @abstractmethod
+    def stop(self) -> None:
+        """Stop the broker cleanly."""
+
+    @abstractmethod
+    def kill(self) -> None:
+        """Kill the broker without a clean shutdown."""
+
+    @abstractmethod
+    def freeze(self) -> None:
+        """Suspend the broker: its connections stay open and get no answer."""
+
+    @abstractmethod
+    def thaw(self) -> None:
+        """Resume a frozen broker."""
+
+    @abstractmethod
+    def shut_down(self) -> bool:
+        """Stop the broker and everything that it needs, keep its data, and print the result.
+
+        Return whether it has stopped."""
+
+    @abstractmethod
+    def restore_class_access(self) -> None:
+        """If the broker serves a class, make sure that it is open to it, or print a warning."""
+
+
+def display_url(url: str) -> str:
+    """Return the URL without its password, unless that is guest's well-known one."""
+    return url if url.startswith("amqp://guest:guest@") else masked(url)
+
+
+def with_placeholder(url: str) -> str:
+    """Like display_url(), but with a placeholder where the password has to be typed."""
+    shown = display_url(url)
+    return url if shown == url else shown.replace("@", ":CONTRASEÑA@")
+
+
+def class_closed_warning(host: str) -> str:
+    return (
+        f"La clase está cerrada: el broker no ha podido abrirse en {host}, la dirección de las"
+        " fichas, y los alumnos no pueden entrar. Ábrela con python kit.py classroom up."
+    )

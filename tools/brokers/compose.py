@@ -1,138 +1,259 @@
-"""The broker of docker-compose.yml. To publish it on another port, Docker starts it again.
+"""The broker of docker-compose.yml, and the checks of Docker. Standard library only.
 
-Docker hides from a broker who connects from this computer and who from another one. So guest, whose
-password everybody knows, gets another, which the scripts of this computer read in `.env`.
+Docker cannot change the ports of a running container. To release its port or to open it to a class,
+compose recreates the container; the data stays in its volume.
 """
 
-import time
-from urllib.parse import urlsplit
+import os
+import shutil
+from enum import Enum
+from functools import cached_property
+from pathlib import Path
 
 from terminal import config, console
 from terminal.config import KitError
-from tools.brokers import discovery
-from tools.brokers.discovery import COMPOSE_CLASS, compose, compose_broker
-from tools.brokers.management import Administrator
+from terminal.urls import AMQP_PORTS, BrokerUrl
+from tools.brokers.base import Broker, class_closed_warning
+from tools.brokers.management import management_url_of
 from tools.brokers.node import POLL_S, START_TIMEOUT_S
 from tools.brokers.probes import answers_amqp
-from tools.classroom.passwords import new_password
-from tools.system import dotenv_file
-from tools.system.ports import free_port
-from tools.system.shell import COMPOSE_PORTS
+from tools.system.files import read_or_empty
+from tools.system.ports import accepts, free_port, is_own_address
+from tools.system.shell import failure_of
+from tools.system.wait import wait_until
 
-SERVICE = "rabbitmq"  # in docker-compose.yml
+SERVICE = "rabbitmq"  # its name in docker-compose.yml
+AMQP_PORT, MANAGEMENT_PORT = AMQP_PORTS["amqp"], config.MANAGEMENT_PORT
+EMPTY_ENV = Path(__file__).with_name("empty.env")
+
+STATE = config.ROOT / ".state"
+UP_FILE = "compose-up"  # exists between `broker up` and `broker down`
+PORT_FILE = "compose-port"  # the published port, while the board has AMQP_PORT
+CLASS_FILE = "compose-class"  # this computer's address for a class
+
+CHECK_TIMEOUT_S = 20
+PULL_TIMEOUT_S = 900  # the first start downloads the image
+BOARD_TIMEOUT_S = 3  # for a running board to notice that the broker has started
 
 
-class Compose:
-    """host: this computer's address for a class."""
+class DockerProblem(Enum):
+    """Why Docker cannot be used. Each value says what to do, as a clause of a sentence."""
 
-    where, own = "compose", True
+    NOT_INSTALLED = "no hay Docker: instálalo (https://docs.docker.com/get-docker/)"
+    NO_PERMISSION = (
+        "Docker no admite a este usuario: sudo usermod -aG docker $USER, y vuelve a iniciar sesión"
+    )
+    STOPPED = (
+        "Docker está instalado y su motor no responde: abre Docker Desktop (en Linux,"
+        " sudo systemctl start docker) y espera a que arranque"
+    )
+    NO_COMPOSE = (
+        "Docker está en marcha y le falta el plugin compose: instálalo"
+        " (https://docs.docker.com/compose/install/)"
+    )
 
-    def __init__(self, host: str = "") -> None:
-        broker, (port, pages_port) = compose_broker(), COMPOSE_PORTS
-        self._host = host
-        self.url, self.management_url = broker.url, broker.management_url
-        self.address, self.pages = f"amqp://{host}:{port}", f"http://{host}:{pages_port}"
-        self.broker, self.port = broker, discovery.AMQP_PORT
-        published = discovery.compose_port()  # another one if its last board was killed
-        self.inner = "127.0.0.1", free_port() if published == self.port else published
+
+class ComposeBroker(Broker):
+    """Its login is RABBITMQ_USER and RABBITMQ_PASSWORD, by default guest."""
+
+    kind = "compose"
+    is_managed = True
+
+    def __init__(self) -> None:
+        values = config.dotenv() | os.environ
+        url = BrokerUrl(f"amqp://127.0.0.1:{AMQP_PORT}/%2F").with_login(
+            values.get("RABBITMQ_USER") or "guest", values.get("RABBITMQ_PASSWORD") or "guest"
+        )
+        super().__init__(url, management_url_of(url, config.load()), "el de docker compose")
+        self.public_port = AMQP_PORT
+
+    @cached_property
+    def inner_address(self) -> tuple[str, int]:  # type: ignore[override]
+        port = published_port()  # still the inner port if the last board was killed
+        return "127.0.0.1", free_port() if port == self.public_port else port
+
+    def holds_public_port(self) -> bool:
+        return is_up() and answers_amqp("127.0.0.1", self.public_port)
+
+    def release_port(self) -> None:
+        (STATE / PORT_FILE).write_text(str(self.inner_address[1]), encoding="utf-8")
+        if not answers_amqp(*self.inner_address):
+            console.print_line("Docker arranca el broker otra vez, detrás del tablero…")
+            self.start()
+
+    def reclaim_port(self) -> None:
+        (STATE / PORT_FILE).unlink(missing_ok=True)
+        if answers_amqp(*self.inner_address):
+            console.print_line("Docker arranca el broker otra vez, en su puerto…")
+            self._run("up", "-d")
+
+    def start(self) -> None:
+        self._run("up", "-d")
+        if not wait_until(lambda: answers_amqp(*self.inner_address), START_TIMEOUT_S, POLL_S):
+            raise KitError(
+                f"El broker de Docker no ha contestado en {START_TIMEOUT_S} s:"
+                " docker compose logs dice por qué."
+            )
+        self.restore_class_access()
+
+    def stop(self) -> None:
+        self._run("stop")
+
+    def kill(self) -> None:
+        self._run("kill")
+
+    def freeze(self) -> None:
+        self._run("pause")
+
+    def thaw(self) -> None:
+        self._run("unpause")
 
     def shut_down(self) -> bool:
-        if not discovery.compose_down():
+        if not down():
             return False
-        discovery.COMPOSE_MARK.unlink()
+        (STATE / UP_FILE).unlink()
         console.print_line(
             "Contenedor parado; sus datos siguen en el volumen (docker compose down -v los borra)."
         )
         return True
 
-    # ------------------------------------------------------------ behind the board
+    def restore_class_access(self) -> None:
+        host = read_or_empty(STATE / CLASS_FILE)
+        if host and not is_own_address(host):  # run() has left the class's ports out
+            console.print_line(class_closed_warning(host), "warn")
 
-    def has_port(self) -> bool:
-        return discovery.COMPOSE_MARK.exists() and answers_amqp("127.0.0.1", self.port)
+    def listen_for_class(self, host: str) -> None:
+        """Also publish the ports at this address, from now on. With "", stop doing so."""
+        if host:
+            (STATE / CLASS_FILE).write_text(host, encoding="utf-8")
+        else:
+            (STATE / CLASS_FILE).unlink(missing_ok=True)
+        failure = run("up", "-d", "--wait")
+        if failure is not None:
+            raise KitError(f"docker compose no pudo cambiar los puertos del broker:\n{failure}")
 
-    def room(self) -> str:
-        return ""  # Docker has the port there
-
-    def make_room(self) -> None:
-        discovery.COMPOSE_ROOM.write_text(str(self.inner[1]), encoding="utf-8")
-        if not answers_amqp(*self.inner):
-            console.print_line("Docker arranca el broker otra vez, detrás del tablero…")
-            self.start()
-
-    def take_port(self) -> None:
-        discovery.COMPOSE_ROOM.unlink(missing_ok=True)
-        if answers_amqp(*self.inner):
-            console.print_line("Docker arranca el broker otra vez, en su puerto…")
-            self._compose("up", "-d")
-
-    def notice(self, url: str) -> str:
-        return ""  # nobody has kept a connection
-
-    def start(self) -> None:
-        self._compose("up", "-d")
-        ends_at = time.monotonic() + START_TIMEOUT_S
-        while not answers_amqp(*self.inner):
-            if time.monotonic() > ends_at:
-                raise KitError(
-                    f"El broker de Docker no ha contestado en {START_TIMEOUT_S} s:"
-                    " docker compose logs dice por qué."
-                )
-            time.sleep(POLL_S)
-
-    def stop(self) -> None:
-        self._compose("stop")
-
-    def kill(self) -> None:
-        self._compose("kill")
-
-    def freeze(self) -> None:
-        self._compose("pause")
-
-    def thaw(self) -> None:
-        self._compose("unpause")
-
-    def _compose(self, *words: str) -> None:
-        failure = compose(*words, SERVICE)
-        if failure:
-            raise KitError(f"docker compose {words[0]} no funcionó:\n{failure}")
-
-    # ------------------------------------------------------------ for a class
-
-    def open(self, administrator: Administrator) -> None:
-        """Let in who reaches the host's address. Raises KitError."""
-        if "://guest:guest@" in self.url:
-            _change_guests_password(administrator)
-        COMPOSE_CLASS.write_text(self._host, encoding="utf-8")
-        _start_again()
-
-    def close(self, administrator: Administrator) -> None:
-        """Let in nobody but this computer's own programs."""
-        COMPOSE_CLASS.unlink(missing_ok=True)
-        _start_again()
+    def _run(self, *arguments: str) -> None:
+        failure = run(*arguments, SERVICE)
+        if failure is not None:
+            raise KitError(f"docker compose {arguments[0]} no funcionó:\n{failure}")
 
 
-def _change_guests_password(administrator: Administrator) -> None:
-    password = new_password()
-    url = urlsplit(config.load().urls[0])
-    server = url.netloc.rpartition("@")[2]
-    file = config.ROOT / ".env"
-    dotenv_file.write(
-        file,
-        {
-            "RABBITMQ_PASSWORD": password,
-            "RABBITMQ_URL": url._replace(netloc=f"guest:{password}@{server}").geturl(),
-        },
-    )
-    # Only now: nobody would find out a password that the broker alone has.
-    administrator.ask("PUT", "users/guest", {"password": password, "tags": "administrator"})
+def is_up() -> bool:
+    """Return whether `kit.py broker up` has started this broker and nothing has shut it down."""
+    return (STATE / UP_FILE).exists()
+
+
+def mark_as_up() -> None:
+    STATE.mkdir(exist_ok=True)
+    (STATE / UP_FILE).touch()
+
+
+def published_port() -> int:
+    """Return the port on which compose publishes AMQP. It differs while the board runs."""
+    try:
+        return int((STATE / PORT_FILE).read_text(encoding="utf-8"))
+    except (OSError, ValueError):
+        return AMQP_PORT
+
+
+def up() -> bool:
+    """Start the broker and wait until it is healthy. Return False if Docker cannot start it."""
+    if answers_amqp("127.0.0.1", AMQP_PORT):
+        return False  # another broker has the port
+    problem = compose_problem()
+    # A user without Docker, or with a stopped one, does not expect it to be used: say nothing.
+    if problem is DockerProblem.NO_COMPOSE:
+        console.print_error(f"{problem.value}. Mientras tanto se busca otro broker.")
+    if problem:
+        return False
     console.print_line(
-        f"El usuario guest tiene ahora otra contraseña, que está en {file}: los"
-        " scripts de esta carpeta la usan solos."
+        "Arrancando RabbitMQ con docker compose (la primera vez descarga la imagen)…"
     )
+    try:
+        failure = run("up", "-d", "--wait")
+        if failure is None and not wait_until(_is_on_public_port, BOARD_TIMEOUT_S, POLL_S):
+            (STATE / PORT_FILE).unlink()  # left by a board that was killed
+            failure = run("up", "-d", "--wait")
+    except BaseException:  # after Ctrl-C, the container would go on starting
+        down()
+        raise
+    if failure is None:
+        return True
+    down()
+    taken = taken_port()  # checked after down(), because the container held these ports itself
+    console.print_error(
+        f"Docker no arrancó el broker: {taken}. Ciérralo para usar el de Docker;"
+        " mientras tanto se busca otro broker."
+        if taken
+        else f"docker compose up -d --wait no funcionó:\n{failure}"
+    )
+    return False
 
 
-def _start_again() -> None:
-    """The container, with other ports; its data stays. Raises KitError."""
-    failure = compose("up", "-d", "--wait")
+def _is_on_public_port() -> bool:
+    """Return whether the public port leads to the broker, directly or through the board."""
+    return published_port() == AMQP_PORT or answers_amqp("127.0.0.1", AMQP_PORT)
+
+
+def down() -> bool:
+    """Remove the container and keep its volume. On failure, print the reason and return False."""
+    failure = run("down")
     if failure is not None:
-        raise KitError(f"docker compose no pudo cambiar los puertos del broker:\n{failure}")
+        console.print_error(f"docker compose down no funcionó:\n{failure}")
+    return failure is None
+
+
+def run(*arguments: str) -> str | None:
+    """Run docker compose with the ports that the board and the class need.
+
+    Return None on success, else its last lines."""
+    variables = {"KIT_BROKER_PORT": str(published_port())}
+    if (STATE / PORT_FILE).exists() and arguments[0] in ("up", "stop", "down"):
+        docker_compose(["unpause"], PULL_TIMEOUT_S, variables)  # the board may have frozen it
+    files = []
+    host = read_or_empty(STATE / CLASS_FILE)
+    # Docker refuses to start a container that publishes at an address this computer has lost.
+    if host and is_own_address(host):
+        variables["CLASSROOM_HOST"] = host
+        files = ["-f", "docker-compose.yml", "-f", "docker-compose.classroom.yml"]
+    return docker_compose([*files, *arguments], PULL_TIMEOUT_S, variables)
+
+
+def docker_compose(
+    arguments: list[str], timeout_s: float, variables: dict[str, str] | None = None
+) -> str | None:
+    """Run docker compose. Return None on success, else its last lines.
+
+    Compose cannot read UTF-16, and expands a $ in a password. It therefore gets the values of
+    `.env` through its environment, and an empty file to read instead."""
+    command, environment = ["docker", "compose"], {**os.environ, **(variables or {})}
+    if (config.ROOT / ".env").exists():
+        command += ["--env-file", str(EMPTY_ENV)]
+        environment = config.dotenv() | environment
+    return failure_of([*command, *arguments], timeout_s, environment=environment)
+
+
+def engine_problem() -> DockerProblem | None:
+    """Return why Docker cannot run containers here, or None if it can."""
+    if shutil.which("docker") is None:
+        return DockerProblem.NOT_INSTALLED
+    failure = failure_of(["docker", "info"], CHECK_TIMEOUT_S)
+    if failure is None:
+        return None
+    return DockerProblem.NO_PERMISSION if "permission denied" in failure else DockerProblem.STOPPED
+
+
+def compose_problem() -> DockerProblem | None:
+    """Return why docker compose cannot be used here, or None if it can."""
+    if problem := engine_problem():
+        return problem
+    has_compose = docker_compose(["version"], CHECK_TIMEOUT_S) is None
+    return None if has_compose else DockerProblem.NO_COMPOSE
+
+
+def taken_port() -> str | None:
+    """Return a clause that names a port of the stopped broker which another program uses."""
+    for port, use in (AMQP_PORT, "AMQP"), (MANAGEMENT_PORT, "página de gestión"):
+        if accepts("127.0.0.1", port):
+            return f"otro programa usa el puerto {port} ({use}), que docker compose necesita"
+    return None

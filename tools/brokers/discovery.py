@@ -1,83 +1,193 @@
-"""Find a broker for the demo: the first in this order that answers.
+"""Decide which broker a command uses.
 
-RABBITMQ_URL if set (use it or fail) -> 127.0.0.1:5672 -> Docker -> a local rabbitmq-server as a
-private node -> the same, installed after confirmation -> exit 69 with the choices.
+find_broker() returns the first running broker among the sources that its caller lists:
 
-A RABBITMQ_URL in `.env` that points to this machine only says where the broker of docker compose
-would be: if nothing answers there, the search continues.
+    broker up, status     LOCAL, COMPOSE, SETTINGS
+    broker down           LOCAL, COMPOSE
+    board                 LOCAL, COMPOSE, SETTINGS, LAST_BOARD
+    demo                  SETTINGS, DEFAULT_URL
+    classroom             the source of its broker, else as broker up
+    grade, build          SETTINGS, if they cannot start a broker of their own
+
+A RABBITMQ_URL is *required* if it is set in the environment or names another machine. One in `.env`
+that names this machine only says where a broker would be, so the search goes on if none answers.
 """
 
 import os
 import signal
-import socket
 import sys
 import tempfile
-import time
-from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager, suppress
-from dataclasses import dataclass
+from collections.abc import Iterable, Iterator
+from contextlib import ExitStack, contextmanager
+from enum import Enum, auto
 from pathlib import Path
-from urllib.parse import quote, urlsplit
 
 from terminal import cli, config, console
-from common import connection
-from terminal.management import default_address
+from terminal.config import KitError, Settings
 from terminal.problems import sentence
 from terminal.urls import BrokerUrl
-from tools.brokers import portable
-from tools.brokers.install import install_rabbitmq
-from tools.brokers.node import POLL_S, find_server, new_node
-from tools.brokers.probes import answers_amqp
+from tools.brokers import compose, portable
+from tools.brokers.base import Broker, NoBroker, display_url
+from tools.brokers.compose import ComposeBroker
+from tools.brokers.external import ExternalBroker, last_board
+from tools.brokers.health import answers
+from tools.brokers.install import find_server, install_rabbitmq
+from tools.brokers.local import LocalBroker
+from tools.brokers.management import management_url_of
+from tools.brokers.node import local_node, new_node
+from tools.brokers.probes import answers_amqp, broker_property
 from tools.brokers.vhosts import isolated_url
 from tools.system.packages import has_apt, has_brew
-from tools.system.shell import NO_COMPOSE, docker_compose, docker_problem, taken_compose_port
 
-AMQP_PORT = config.AMQP_PORTS["amqp"]
-COMPOSE_TIMEOUT_S = 900  # the first start downloads the image
-COMPOSE_PORT = "KIT_BROKER_PORT"  # docker-compose.yml publishes the broker there
-COMPOSE_MARK = config.ROOT / ".state" / "compose-up"  # exists while the compose broker of `up` runs
-COMPOSE_ROOM = config.ROOT / ".state" / "compose-port"  # that port, while a board has AMQP_PORT
-COMPOSE_CLASS = config.ROOT / ".state" / "compose-class"  # this computer's address for a class
-BOARD_S = 3  # until a board stands in front of a broker that has started
 STARTING = "Arrancando un nodo privado de RabbitMQ (tarda unos segundos)…"
-
 CHOICES = f"""No hay ningún broker. Elige una de estas opciones y repite la orden:
   - Docker: abre Docker Desktop (https://docs.docker.com/get-docker/) y espera a que arranque.
   - Instalar RabbitMQ: en Debian o Ubuntu, repite la orden con --yes; en macOS,
     brew install rabbitmq; en Windows, el instalador de
     https://www.rabbitmq.com/docs/install-windows.
-  - En Windows, {portable.HOW}.
+  - En Windows, {portable.ADVICE}.
   - Usar uno que ya tengas: RABBITMQ_URL=amqp://usuario:clave@servidor:5672/%2F, en el entorno
     o en .env."""
 
 
-class NoBroker(config.KitError):
-    exit_code = cli.EXIT_NO_BROKER
+class Source(Enum):
+    """Where find_broker() can look."""
+
+    LOCAL = auto()  # the private node that `broker up` started
+    COMPOSE = auto()  # the container that `broker up` started
+    SETTINGS = auto()  # the URLs of RABBITMQ_URL
+    DEFAULT_URL = auto()  # guest at 127.0.0.1:5672, unless RABBITMQ_URL names that already
+    LAST_BOARD = auto()  # the broker behind a closed board, if RABBITMQ_URL still names the board
 
 
-@dataclass(frozen=True)
-class Broker:
-    """A broker that answers. description: where it comes from, in Spanish."""
-
-    url: str
-    management_url: str
-    description: str
+MANAGED = (Source.LOCAL, Source.COMPOSE)
 
 
-def stop_it_on_signals() -> None:
-    """A closed terminal or a cancelled CI job must leave neither a broker nor a program running."""
-    for name in ("SIGTERM", "SIGHUP"):
-        if hasattr(signal, name):
-            signal.signal(getattr(signal, name), lambda number, _: sys.exit(128 + number))
+def find_broker(
+    sources: Iterable[Source] = (*MANAGED, Source.SETTINGS),
+    settings: Settings | None = None,
+    must_answer: bool = True,
+) -> Broker | None:
+    """Return the first broker of these sources that answers, or None. Start nothing.
+
+    With must_answer=False, also return a broker that is frozen. Raises ConfigError.
+    """
+    for source in sources:
+        for broker in _candidates(source, settings):
+            if not must_answer or answers(broker.url):
+                return broker
+    return None
+
+
+def _candidates(source: Source, settings: Settings | None) -> Iterator[Broker]:
+    if source is Source.LOCAL:
+        node = local_node()
+        if node and node.running:
+            yield LocalBroker(node)
+    elif source is Source.COMPOSE:
+        if compose.is_up():
+            yield ComposeBroker()
+    else:
+        # Loaded only here, so that `broker down` can stop a node in spite of a wrong setting.
+        yield from _external_candidates(source, settings or config.load())
+
+
+def _external_candidates(source: Source, settings: Settings) -> Iterator[Broker]:
+    def at(url: str, description: str, needs_consent: bool = False) -> Broker:
+        return ExternalBroker(url, management_url_of(url, settings), description, needs_consent)
+
+    def came_across(url: str) -> Broker:
+        return at(url, "uno que el kit no arrancó", needs_consent=True)
+
+    default_url = config.DEFAULTS["RABBITMQ_URL"]
+    if source is Source.SETTINGS:
+        for url in settings.urls:
+            yield at(url, "el de RABBITMQ_URL") if is_required(url) else came_across(url)
+    elif source is Source.DEFAULT_URL and default_url not in settings.urls:
+        yield came_across(default_url)
+    elif source is Source.LAST_BOARD:
+        last = last_board()
+        if last and BrokerUrl(settings.urls[0]).address == ("127.0.0.1", last.port):
+            yield at(last.url, "el que estaba detrás del último tablero")
+
+
+def configured_url() -> str:
+    """Return the URL that the scripts use: the first that answers, or else the first."""
+    settings = config.load()
+    broker = find_broker([Source.SETTINGS], settings)
+    return broker.url if broker else settings.urls[0]
+
+
+def is_required(url: str) -> bool:
+    """Return whether this URL of the settings must be used (see the module's docstring)."""
+    return bool(os.environ.get("RABBITMQ_URL")) or not BrokerUrl(url).is_local
+
+
+def may_use(broker: Broker, yes: bool) -> bool:
+    """Return whether the user accepts a broker. Ask only about one that the kit came across."""
+    if not (isinstance(broker, ExternalBroker) and broker.needs_consent):
+        return True
+    host, port = BrokerUrl(broker.url).address
+    name = broker_property(host, port, "cluster_name")
+    named = f", {console.clean(name)}" if name else ""
+    console.print_line(
+        f"En {host}:{port} hay un broker que este kit no arrancó{named}. Puede ser un servicio de"
+        " este equipo, un contenedor de Docker o el de otro proyecto."
+    )
+    if yes or not cli.at_terminal():
+        console.print_line("Los scripts lo usarán y crearán en él sus colas.")
+        return True
+    if cli.confirm("Los scripts crearán en él sus colas. ¿Usarlo?"):
+        return True
+    console.print_line(
+        "No se usa. Detenlo y repite la orden; o pon otro puerto en .env, como"
+        " RABBITMQ_URL=amqp://guest:guest@127.0.0.1:5673/%2F, y el kit arrancará ahí"
+        " el suyo, si RabbitMQ está instalado en este equipo."
+    )
+    return False
+
+
+# ---------------------------------------------------------------- the board
+
+
+def find_for_board(yes: bool) -> Broker:
+    """Return the broker whose traffic the board intercepts. Raises NoBroker or KitError."""
+    managed = find_broker(MANAGED, must_answer=False)
+    if isinstance(managed, LocalBroker) and not _scripts_use_another(managed):
+        return managed
+    # After a board was killed, the container answers on its inner port only.
+    if isinstance(managed, ComposeBroker) and answers_amqp("127.0.0.1", compose.published_port()):
+        return managed
+    broker = find_broker([Source.SETTINGS, Source.LAST_BOARD])
+    if not broker:
+        raise NoBroker("No hay ningún broker en marcha.")
+    if BrokerUrl(broker.url).scheme == "amqps":
+        raise KitError(
+            "El tablero lee lo que pasa entre los programas y el broker, y con amqps://"
+            " va cifrado: usa otro broker, como el de kit.py broker up."
+        )
+    if not may_use(broker, yes):
+        raise KitError("El tablero necesita un broker.")
+    return broker
+
+
+def _scripts_use_another(broker: Broker) -> bool:
+    url = configured_url()
+    return BrokerUrl(url).port != broker.public_port and is_required(url) and answers(url)
+
+
+# ---------------------------------------------------------------- the demo
 
 
 @contextmanager
 def find_or_start(yes: bool, delays: str) -> Iterator[str]:
-    """Yield the URL of an isolated virtual host; at the end, stop what was started for it."""
+    """Yield the URL of an isolated virtual host, and afterwards stop what was started for it.
+
+    Try a running broker, then docker compose, then a private node. Raises NoBroker."""
     with ExitStack() as stack:
         yield (
             _use_running(stack, delays)
-            or _usecompose(stack, delays)
+            or _use_compose(stack, delays)
             or _use_private_node(stack, yes)
         )
 
@@ -85,39 +195,28 @@ def find_or_start(yes: bool, delays: str) -> Iterator[str]:
 def _use_running(stack: ExitStack, delays: str) -> str | None:
     configured = configured_url()
     if is_required(configured):
-        if not answers(configured):
+        broker = find_broker([Source.SETTINGS])
+        if not broker:
             raise NoBroker(
                 f"RABBITMQ_URL está puesta y ningún broker responde en {config.masked(configured)}."
                 " Arráncalo, o quita RABBITMQ_URL para que el kit busque uno."
             )
-        broker = Broker(configured, management_of(configured), "el de RABBITMQ_URL")
-        return _isolate(stack, broker, delays)
-    for url in dict.fromkeys((configured, config.DEFAULTS["RABBITMQ_URL"])):
+        return _isolate(stack, broker, broker.description, delays)
+    for source in Source.SETTINGS, Source.DEFAULT_URL:
         try:
-            if answers(url):
-                broker = Broker(url, management_of(url), "uno que ya estaba en marcha")
-                return _isolate(stack, broker, delays)
-        except config.KitError as refusal:
+            if broker := find_broker([source]):
+                return _isolate(stack, broker, "uno que ya estaba en marcha", delays)
+        except KitError as refusal:
             console.print_line(f"{sentence(refusal)} Se busca otro broker.")
     return None
 
 
-def configured_url() -> str:
-    """The first URL of RABBITMQ_URL that answers; if none does, the first one."""
-    urls = config.load().urls
-    return next(filter(answers, urls), urls[0])
-
-
-def is_required(url: str) -> bool:
-    """Whether RABBITMQ_URL names a broker that must be used (see the module's docstring)."""
-    return bool(os.environ.get("RABBITMQ_URL")) or urlsplit(url).hostname not in config.LOCAL_HOSTS
-
-
-def _usecompose(stack: ExitStack, delays: str) -> str | None:
-    if not compose_up():
+def _use_compose(stack: ExitStack, delays: str) -> str | None:
+    if not compose.up():
         return None
-    stack.callback(compose_down)
-    return _isolate(stack, compose_broker(), delays)
+    stack.callback(compose.down)
+    broker = ComposeBroker()
+    return _isolate(stack, broker, broker.description, delays)
 
 
 def _use_private_node(stack: ExitStack, yes: bool) -> str:
@@ -128,14 +227,17 @@ def _use_private_node(stack: ExitStack, yes: bool) -> str:
     return node.url
 
 
-def _isolate(stack: ExitStack, broker: Broker, delays: str) -> str:
+def _isolate(stack: ExitStack, broker: Broker, description: str, delays: str) -> str:
     url = stack.enter_context(isolated_url(broker.url, broker.management_url, delays))
-    console.print_line(f"Broker: {broker.description}, {display_url(url)}")
+    console.print_line(f"Broker: {description}, {display_url(url)}")
     return url
 
 
+# ---------------------------------------------------------------- before a private node starts
+
+
 def require_server(yes: bool) -> None:
-    """Ensure a local rabbitmq-server; install it if `yes` or the user agrees. Raises NoBroker."""
+    """Make sure that `rabbitmq-server` is installed; install it with consent. Raises NoBroker."""
     portable.unpack()
     if find_server():
         return
@@ -148,125 +250,8 @@ def require_server(yes: bool) -> None:
         raise NoBroker(CHOICES)
 
 
-def answers(url: str) -> bool:
-    """Whether an AMQP broker answers there; with amqps, whether it accepts a connection."""
-    if urlsplit(url).scheme == "amqps":
-        return _connects(url)
-    return answers_amqp(*BrokerUrl(url).address)
-
-
-def _connects(url: str) -> bool:
-    try:
-        with connection.connect(config.load({"RABBITMQ_URL": url})):
-            return True
-    except connection.BrokerUnavailable:
-        return False
-
-
-def management_of(url: str) -> str:
-    return config.load().management_url or default_address(url)
-
-
-def display_url(url: str) -> str:
-    """The URL for the screen, without its password unless that is guest's well-known one."""
-    return url if url.startswith("amqp://guest:guest@") else config.masked(url)
-
-
-def with_placeholder(url: str) -> str:
-    """The URL without its password, unless that is guest's well-known one."""
-    return display_url(url).replace("@", ":CONTRASEÑA@") if url != display_url(url) else url
-
-
-# ---------------------------------------------------------------- Docker
-
-
-def compose_up() -> bool:
-    """Start docker-compose.yml and wait until it is healthy; on failure print why, return False."""
-    if answers_amqp("127.0.0.1", AMQP_PORT):
-        return False  # another broker has the port that compose publishes
-    problem = docker_problem()
-    if problem == NO_COMPOSE:  # without Docker, or with a stopped one, nobody expects compose
-        console.print_error(f"{problem}. Mientras tanto se busca otro broker.")
-    if problem:
-        return False
-    console.print_line(
-        "Arrancando RabbitMQ con docker compose (la primera vez descarga la imagen)…"
-    )
-    try:
-        failure = compose("up", "-d", "--wait")
-        if failure is None and not _is_within_reach():
-            COMPOSE_ROOM.unlink()  # its board was killed
-            failure = compose("up", "-d", "--wait")
-    except BaseException:  # Ctrl-C: the container starts without us
-        compose_down()
-        raise
-    if failure is None:
-        return True
-    compose_down()
-    # Only now: a container that was still starting had these ports itself.
-    taken = taken_compose_port()
-    console.print_error(
-        f"Docker no arrancó el broker: {taken}. Ciérralo para usar el de Docker;"
-        " mientras tanto se busca otro broker."
-        if taken
-        else f"docker compose up -d --wait no funcionó:\n{failure}"
-    )
-    return False
-
-
-def compose_down() -> bool:
-    """Stop the container; the volume with its data stays. On failure print why, return False."""
-    failure = compose("down")
-    if failure is not None:
-        console.print_error(f"docker compose down no funcionó:\n{failure}")
-    return failure is None
-
-
-def _is_within_reach() -> bool:
-    """Whether the broker has its port, or a board that leads to it."""
-    deadline = time.monotonic() + BOARD_S
-    while compose_port() != AMQP_PORT and not answers_amqp("127.0.0.1", AMQP_PORT):
-        if time.monotonic() > deadline:
-            return False
-        time.sleep(POLL_S)
-    return True
-
-
-def compose_port() -> int:
-    """Where docker compose publishes the broker; not on AMQP_PORT while a board stands there."""
-    try:
-        return int(COMPOSE_ROOM.read_text(encoding="utf-8"))
-    except (OSError, ValueError):
-        return AMQP_PORT
-
-
-def compose_broker() -> Broker:
-    """The broker of docker-compose.yml, with its user: that of `.env`, else guest."""
-    values = config.dotenv() | os.environ
-    user, password = (
-        quote(values.get(name) or "guest", safe="")
-        for name in ("RABBITMQ_USER", "RABBITMQ_PASSWORD")
-    )
-    url = f"amqp://{user}:{password}@127.0.0.1:{AMQP_PORT}/%2F"
-    return Broker(url, management_of(url), "el de docker compose")
-
-
-def compose(*words: str) -> str | None:
-    """Run docker compose; return None on success, else its last lines."""
-    os.environ[COMPOSE_PORT] = str(compose_port())  # what `.env` says does not count then
-    if COMPOSE_ROOM.exists() and words[0] in ("up", "stop", "down"):  # a board may have frozen it
-        docker_compose(["unpause"], COMPOSE_TIMEOUT_S)
-    files: tuple[str, ...] = ()
-    if COMPOSE_CLASS.exists() and _is_own(host := COMPOSE_CLASS.read_text(encoding="utf-8")):
-        os.environ["CLASSROOM_HOST"] = host
-        files = "-f", "docker-compose.yml", "-f", "docker-compose.classroom.yml"
-    return docker_compose([*files, *words], COMPOSE_TIMEOUT_S)
-
-
-def _is_own(address: str) -> bool:
-    """Whether this computer still has it. In another network it has not, and Docker starts nothing
-    that publishes a port there."""
-    with suppress(OSError), socket.socket() as probe:
-        probe.bind((address, 0))
-        return True
-    return False
+def stop_it_on_signals() -> None:
+    """Turn SIGTERM and SIGHUP into SystemExit, so that brokers and programs are cleaned up."""
+    for name in ("SIGTERM", "SIGHUP"):
+        if hasattr(signal, name):
+            signal.signal(getattr(signal, name), lambda number, _: sys.exit(128 + number))

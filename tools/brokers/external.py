@@ -1,117 +1,76 @@
-"""A broker that the kit did not start: it keeps its port, nobody breaks it, and whoever runs it has
-opened it to the network."""
+"""A broker that the kit did not start. The kit never stops it or changes its ports."""
 
 import json
-import re
-from typing import Any
-from urllib.parse import urlsplit
+from dataclasses import asdict, dataclass
+from functools import cached_property
+from typing import NoReturn
 
-from terminal import cli, console
-from terminal.config import ROOT, KitError, Settings, endpoints
-from terminal.management import default_address
-from terminal.urls import LOCAL_HOSTS, BrokerUrl
-from tools.brokers.discovery import (
-    Broker,
-    NoBroker,
-    answers,
-    configured_url,
-    management_of,
-    with_placeholder,
-)
-from tools.brokers.management import Administrator
-from tools.classroom.network import chosen_host
+from terminal import console
+from terminal.config import ROOT, KitError
+from terminal.urls import BrokerUrl
+from tools.brokers.base import Broker
 from tools.system.files import write_private
 from tools.system.ports import free_port
 
 LAST_BOARD = ROOT / ".state" / "board.json"
-NOT_OURS = (
-    "Este broker no lo arrancó el kit, así que el tablero no lo para ni lo congela: hazlo"
-    " tú, y se verá."
-)
 
 
-class ExternalBroker:
-    """host: its name or address for a class."""
+@dataclass(frozen=True)
+class LastBoard:
+    """The port on which the last board listened, and the URL of the broker behind it."""
 
-    where, own = "other", False
+    port: int
+    url: str
 
-    def __init__(self, broker: Broker, host: str = "") -> None:
-        self.broker, self.inner = broker, BrokerUrl(broker.url).address
-        self.url, self.management_url = broker.url, broker.management_url
-        self.port = free_port(_last_board().get("port"))  # the same each time: .env may lead there
-        shown = f"[{host}]" if ":" in host else host
-        self.address = f"{urlsplit(self.url).scheme}://{shown}:{self.inner[1]}"
-        pages = urlsplit(self.management_url)
-        self.pages = self.management_url
-        if pages.hostname in LOCAL_HOSTS:
-            self.pages = f"{pages.scheme}://{shown}:{pages.port}"
 
-    # ------------------------------------------------------------ behind the board
+class ExternalBroker(Broker):
+    """It keeps its own port, so the board listens on another one, which programs have to be given.
 
-    def has_port(self) -> bool:
+    needs_consent: the kit came across it, and the user did not ask for it.
+    """
+
+    kind = "other"
+    is_managed = False
+
+    def __init__(
+        self, url: str, management_url: str, description: str, needs_consent: bool = False
+    ) -> None:
+        super().__init__(url, management_url, description)
+        self.needs_consent = needs_consent
+        self.inner_address = BrokerUrl(url).address
+
+    @cached_property
+    def public_port(self) -> int:  # type: ignore[override]
+        last = last_board()
+        return free_port(last.port if last else None)  # `.env` may still name the last one
+
+    def holds_public_port(self) -> bool:
         return False
 
-    def room(self) -> str:
-        return ""
+    def release_port(self) -> None:
+        write_private(LAST_BOARD, json.dumps(asdict(LastBoard(self.public_port, self.url))))
 
-    def make_room(self) -> None:
-        write_private(LAST_BOARD, json.dumps({"port": self.port, "url": self.url}))
-
-    def take_port(self) -> None:
+    def reclaim_port(self) -> None:
         console.print_line(
-            f"En 127.0.0.1:{self.port} ya no escucha nadie: quita de .env y de las"
+            f"En 127.0.0.1:{self.public_port} ya no escucha nadie: quita de .env y de las"
             " terminales la línea RABBITMQ_URL que lleva ahí."
         )
 
-    def notice(self, url: str) -> str:
-        return (
-            "Para ver un programa en el tablero, pon esta línea en .env o en su terminal:"
-            f" RABBITMQ_URL={with_placeholder(url)}"
+    def _refuse(self) -> NoReturn:
+        raise KitError(
+            "Este broker no lo arrancó el kit, así que el tablero no lo para ni lo congela: hazlo"
+            " tú, y se verá."
         )
 
-    def start(self) -> None:
-        raise KitError(NOT_OURS)
+    start = stop = kill = freeze = thaw = shut_down = _refuse
 
-    stop = kill = freeze = thaw = start
-
-    # ------------------------------------------------------------ for a class
-
-    def open(self, administrator: Administrator) -> None:
-        pass
-
-    def close(self, administrator: Administrator) -> None:
-        pass
+    def restore_class_access(self) -> None:
+        """Do nothing: its own administrator opens it to the network."""
 
 
-def for_class(settings: Settings, host: str | None) -> ExternalBroker:
-    """The one of these settings. Raises NoBroker."""
-    url = next(filter(answers, settings.urls), "")
-    if not url:
-        raise NoBroker(
-            f"Ningún broker responde en {endpoints(settings.urls)}: revisa"
-            " RABBITMQ_URL, o quítala para que el kit arranque uno en este equipo."
-        )
-    own, _ = BrokerUrl(url).address
-    host = host or (chosen_host(None) if own in LOCAL_HOSTS else own)
-    if not re.fullmatch(r"[\w.-]+|[\da-fA-F:]+", host):
-        cli.wrong_usage(f"--host {host} no vale: escribe el nombre o la dirección del broker")
-    pages = settings.management_url or default_address(url)
-    return ExternalBroker(Broker(url, pages, "el de RABBITMQ_URL"), host)
-
-
-def behind_the_last_board() -> Broker | None:
-    """The broker that a RABBITMQ_URL means which still leads to a board that has left."""
-    last = _last_board()
-    if last and BrokerUrl(configured_url()).address == ("127.0.0.1", last["port"]):
-        url = last["url"]
-        if answers(url):
-            return Broker(url, management_of(url), "el que estaba detrás del último tablero")
-    return None
-
-
-def _last_board() -> dict[str, Any]:
-    """Where it was, and the URL of its broker; {} if there was none."""
+def last_board() -> LastBoard | None:
+    """Return what the last board in front of an external broker saved, if there was one."""
     try:
-        return json.loads(LAST_BOARD.read_text(encoding="utf-8"))
-    except (OSError, ValueError):
-        return {}
+        return LastBoard(**json.loads(LAST_BOARD.read_text(encoding="utf-8")))
+    except (OSError, ValueError, TypeError):
+        return None

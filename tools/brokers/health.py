@@ -1,61 +1,77 @@
-"""Whether the broker answers, as it is and not as a button believes.
+"""Check whether a broker answers.
 
-The board asks on one connection of its own, several times a second: a new one for each question
-would fill the broker's log.
+The checks in probes.py are simpler, and work before pika is installed.
 """
 
 import os
 import socket
 import time
 from enum import Enum
-from urllib.parse import unquote, urlsplit
 
 from pika import frame, spec
 from pika.amqp_object import Method
 
+from terminal import config
+from common import connection
 from terminal.urls import BrokerUrl
-from tools.brokers.probes import AMQP_HEADER
+from tools.brokers.probes import AMQP_HEADER, answers_amqp
 
-ANSWER_S = 0.7  # a broker that takes longer is frozen
-CONNECT_S = 0.5 if os.name == "nt" else ANSWER_S  # Windows takes two seconds to refuse a connection
+ANSWER_TIMEOUT_S = 0.7  # a broker that takes longer counts as frozen
+# Windows takes two seconds to refuse a connection.
+CONNECT_TIMEOUT_S = 0.5 if os.name == "nt" else ANSWER_TIMEOUT_S
 FRAME_BYTES = 128 * 1024
-NAME = "kit.py board"
+NAME = "kit.py board"  # the connection name of the board's own connections
 
 
 class Health(Enum):
-    WELL = "answers"
+    UP = "answers"
     FROZEN = "accepts connections and answers none"
-    GONE = "accepts no connection"
+    DOWN = "accepts no connection"
+
+
+def answers(url: str) -> bool:
+    """Return whether a broker answers at this URL. With amqps, it must also accept the login.
+
+    Raises ConfigError if it rejects the login or its certificate is not trusted."""
+    broker = BrokerUrl(url)
+    if broker.scheme != "amqps":
+        return answers_amqp(*broker.address)
+    try:
+        with connection.connect(config.load({"RABBITMQ_URL": url})):
+            return True
+    except connection.BrokerUnavailable:
+        return False
 
 
 class HealthCheck:
-    """Asks the broker at this URL."""
+    """Tells a running broker from a frozen or a stopped one.
+
+    The board checks several times a second. It reuses one connection, because a new one for each
+    check would fill the broker's log."""
 
     def __init__(self, url: str) -> None:
-        parts = urlsplit(url)
-        self._address = BrokerUrl(url).address
-        user, password = unquote(parts.username or "guest"), unquote(parts.password or "guest")
-        self._login = f"\0{user}\0{password}"
-        self._vhost = unquote(parts.path[1:]) or "/"
+        broker = BrokerUrl(url)
+        self._address, self._vhost = broker.address, broker.vhost
+        self._login = f"\0{broker.user}\0{broker.password}"  # SASL PLAIN
         self._socket: socket.socket | None = None
         self._received = b""
-        self._unanswered = 0  # questions on this connection
+        self._unanswered = 0  # requests on this connection
 
-    def ask(self) -> Health:
+    def check(self) -> Health:
         try:
             if self._socket is None and not self._connect():
-                return Health.WELL  # it answers, if only to refuse this user
+                return Health.UP  # rejecting the login is an answer too
             self._send(1, spec.Basic.Qos(prefetch_count=1))
             self._unanswered += 1
             while self._unanswered:
                 self._wait_for(spec.Basic.QosOk)
                 self._unanswered -= 1
-            return Health.WELL
+            return Health.UP
         except TimeoutError:
-            return Health.FROZEN  # the answer may come later, on this connection
+            return Health.FROZEN  # keep the connection: the answer may still arrive
         except OSError:
             self.close()
-            return Health.GONE
+            return Health.DOWN
 
     def close(self) -> None:
         if self._socket:
@@ -63,17 +79,16 @@ class HealthCheck:
         self._socket, self._received, self._unanswered = None, b"", 0
 
     def _connect(self) -> bool:
-        """Open a connection with a channel; False if the broker refuses the user."""
+        """Open a connection and a channel. Return False if the broker rejects the login."""
         try:
-            connection = socket.create_connection(self._address, CONNECT_S)
+            self._socket = socket.create_connection(self._address, CONNECT_TIMEOUT_S)
         except TimeoutError:
             if os.name == "nt":
                 raise ConnectionRefusedError from None
             raise
-        self._socket = connection
         greeted = False
         try:
-            connection.sendall(AMQP_HEADER)
+            self._socket.sendall(AMQP_HEADER)
             self._wait_for(spec.Connection.Start)
             greeted = True
             self._call(
@@ -100,9 +115,11 @@ class HealthCheck:
         self._socket.sendall(frame.Method(channel, method).marshal())
 
     def _wait_for(self, answer: type[Method]) -> None:
-        """Raises TimeoutError, and ConnectionError if the broker says something else: it stops."""
+        """Read until this method arrives.
+
+        Raises TimeoutError, or ConnectionError if anything else arrives, as at shutdown."""
         assert self._socket is not None
-        ends_at = time.monotonic() + ANSWER_S
+        deadline = time.monotonic() + ANSWER_TIMEOUT_S
         while True:
             size, found = frame.decode_frame(self._received)
             if found:
@@ -111,8 +128,8 @@ class HealthCheck:
                     return
                 if isinstance(found, frame.Heartbeat):
                     continue
-                raise ConnectionError(f"the broker said {found}")
-            self._socket.settimeout(max(ends_at - time.monotonic(), 0.001))
+                raise ConnectionError(f"unexpected frame: {found}")
+            self._socket.settimeout(max(deadline - time.monotonic(), 0.001))
             received = self._socket.recv(4096)
             if not received:
                 raise ConnectionError("the broker closed the connection")

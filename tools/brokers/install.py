@@ -1,24 +1,25 @@
-"""Install what the machine lacks, with apt-get, Homebrew or pip. Standard library only."""
+"""Find the `rabbitmq-server` of this machine, or install it. Standard library only."""
 
 import importlib.util
+import os
 import shutil
 import sys
+from collections.abc import Iterator
 from pathlib import Path
 
 from terminal import console
 from terminal.config import ROOT
-from tools.brokers.node import kill_epmd
+from tools.brokers import epmd, portable
 from tools.system.packages import (
     InstallError,
-    _run,
-    _sudo,
     apt_install,
     has_apt,
     has_brew,
     pip_install,
+    run_installer,
+    sudo_prefix,
 )
 
-EPMD_PORT = 4369
 BROWSERS = ("chromium", "chromium-browser", "google-chrome", "google-chrome-stable", "chrome")
 DRIVER = "playwright"  # a package, which drives a browser
 OF_EXAMPLES = (
@@ -34,11 +35,37 @@ OF_EXAMPLES = (
 )
 
 
+def find_server() -> Path | None:
+    """Return a `rabbitmq-server` that an ordinary user can run, or None if there is none."""
+    candidates = _windows_candidates() if os.name == "nt" else _posix_candidates()
+    return next((path for path in candidates if path.is_file()), None)
+
+
+def _windows_candidates() -> Iterator[Path]:
+    for found in (portable.server(), shutil.which("rabbitmq-server.bat")):
+        if found:
+            yield Path(found)
+    installed = Path(os.environ.get("PROGRAMFILES", r"C:\Program Files"), "RabbitMQ Server")
+    yield from sorted(installed.glob("rabbitmq_server-*/sbin/rabbitmq-server.bat"), reverse=True)
+
+
+def _posix_candidates() -> Iterator[Path]:
+    found = shutil.which("rabbitmq-server")
+    # Debian's wrapper in /usr/sbin rejects ordinary users (docs/facts.md, broker 22).
+    if found and Path(found).parent not in (Path("/usr/sbin"), Path("/sbin")):
+        yield Path(found)
+    yield Path("/usr/lib/rabbitmq/bin/rabbitmq-server")
+    if found:
+        yield Path(found)
+    for prefix in ("/opt/homebrew", "/usr/local", "/home/linuxbrew/.linuxbrew"):
+        yield Path(prefix, "opt/rabbitmq/sbin/rabbitmq-server")
+
+
 def install_rabbitmq() -> None:
-    """Install rabbitmq-server; leave no service running."""
+    """Install rabbitmq-server, and leave no service running."""
     if has_brew():
         console.print_line("Instalando rabbitmq con Homebrew…")
-        _run(["brew", "install", "rabbitmq"])
+        run_installer(["brew", "install", "rabbitmq"])
         return
     apt_install("rabbitmq-server")
     _stop_debian_service()
@@ -47,10 +74,12 @@ def install_rabbitmq() -> None:
 def _stop_debian_service() -> None:
     """Stop the service that Debian starts on installation; the kit runs its own node."""
     if Path("/run/systemd/system").is_dir():
-        _run([*_sudo(), "systemctl", "disable", "--now", "rabbitmq-server"], may_fail=True)
+        run_installer(
+            [*sudo_prefix(), "systemctl", "disable", "--now", "rabbitmq-server"], may_fail=True
+        )
     elif Path("/etc/init.d/rabbitmq-server").exists():
-        _run([*_sudo(), "/etc/init.d/rabbitmq-server", "stop"], may_fail=True)
-        kill_epmd(EPMD_PORT)
+        run_installer([*sudo_prefix(), "/etc/init.d/rabbitmq-server", "stop"], may_fail=True)
+        epmd.stop(epmd.DEFAULT_PORT)
     console.print_line(
         "El servicio rabbitmq-server que instala Debian queda parado y desactivado:"
         " el kit arranca su propio nodo."

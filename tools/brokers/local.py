@@ -1,130 +1,132 @@
-"""The node of `kit.py broker up`. Behind the board it takes its port back by itself. Open to a
-class, it goes on listening on 127.0.0.1, and its own administrator may connect from there only."""
+"""The private node that `kit.py broker up` starts. Its data is kept from one start to the next."""
 
-import sys
-from contextlib import suppress
-from pathlib import Path
-from urllib.parse import unquote, urlsplit
+import time
 
-from terminal import console
+from terminal import cli, console
 from terminal.config import KitError
-from tools.board.earlier_connections import Earlier
-from tools.brokers.discovery import Broker
-from tools.brokers.management import Administrator
-from tools.brokers.node import Node, PortTaken
+from terminal.management import PORT_OFFSET
+from terminal.urls import AMQP_PORTS, BrokerUrl
+from tools.brokers import node as nodes
+from tools.brokers.base import Broker, NoBroker, class_closed_warning
+from tools.brokers.node import Node, OldData, local_node
 from tools.brokers.probes import answers_amqp
-from tools.classroom import store
+from tools.system.ports import free_port
 
-ROOM_PORT = Path(__file__).with_name("room_port.erl")
-MAX_BYTES = 1_048_576  # of a message; the kit sends 256 KiB at most
-TAKE_S = 10  # until it has its port again
-FILES = 10_240  # that a broker may open: each connection is one. A Mac's terminal allows 256
+RECLAIM_TIMEOUT_S = 10
 
 
-class LocalBroker:
-    """host: this computer's address for a class."""
+class LocalBroker(Broker):
+    kind = "node"
+    is_managed = True
 
-    where, own = "node", True
+    def __init__(self, node: Node) -> None:
+        super().__init__(node.url, node.management_url, f"nodo privado en {node.folder}")
+        self.node = node
+        self.public_port = node.port
+        self.inner_address = "127.0.0.1", node.inner_port
 
-    def __init__(self, node: Node, host: str = "") -> None:
-        self._node, self._host = node, host
-        self.url, self.management_url = node.url, node.management_url
-        self.address = f"amqp://{host}:{node.port}"
-        self.pages = f"http://{host}:{node.management_port}"
-        self.broker = Broker(node.url, node.management_url, f"nodo privado en {node.folder}")
-        self.port, self.inner = node.port, ("127.0.0.1", node.inner_port)
-        self._earlier = Earlier(node.url, node.management_url, node.port)
-        self.start, self.stop, self.kill = node.start, node.stop, node.kill
-        self.freeze, self.thaw = node.freeze, node.thaw
+    def holds_public_port(self) -> bool:
+        return (
+            self.node.running
+            and not self.node.has_released_port()
+            and answers_amqp("127.0.0.1", self.public_port)
+        )
+
+    def release_port(self) -> None:
+        self.node.thaw()
+        self.node.release_port()
+
+    def reclaim_port(self) -> None:
+        """Wait for the node, which reclaims the port by itself when it is free."""
+        if not self.node.running:
+            self.node.cancel_release()
+        elif not self.node.answers_within(RECLAIM_TIMEOUT_S):
+            raise KitError(
+                f"El broker no ha recuperado el puerto {self.public_port}: si lo tiene otro"
+                " programa, ciérralo."
+            )
+
+    def start(self) -> None:
+        self.node.start()
+        self.restore_class_access()
+
+    def stop(self) -> None:
+        self.node.stop()
+
+    def kill(self) -> None:
+        self.node.kill()
+
+    def freeze(self) -> None:
+        self.node.freeze()
+
+    def thaw(self) -> None:
+        self.node.thaw()
 
     def shut_down(self) -> bool:
-        self._node.stop()
-        self._node.close(keep_data=True)
+        self.node.stop()
+        self.node.close(keep_data=True)
         console.print_line(
-            f"Nodo parado; sus datos siguen en la carpeta {self._node.folder};"
+            f"Nodo parado; sus datos siguen en la carpeta {self.node.folder};"
             " bórrala para empezar de cero."
         )
         return True
 
-    # ------------------------------------------------------------ behind the board
+    def restore_class_access(self) -> None:
+        # The node opens the class by itself when it starts, but cannot report a failure. Repeating
+        # the call changes nothing if that worked, and raises if it did not.
+        if host := self.node.class_host:
+            try:
+                self.node.listen_for_class(host)
+            except KitError:
+                console.print_line(class_closed_warning(host), "warn")
 
-    def has_port(self) -> bool:
-        return (
-            self._node.running
-            and not self._node.has_made_room()
-            and answers_amqp("127.0.0.1", self.port)
+
+def start_local_broker(url: str, yes: bool) -> LocalBroker:
+    """Start the node. If there is none yet, create it with the login and the port of `url`.
+
+    If an older RabbitMQ wrote its data, offer to set that data aside and create a new node."""
+    try:
+        return _start(local_node() or _create_node(url))
+    except OldData:
+        _set_data_aside(yes)
+        return _start(_create_node(url))
+
+
+def _create_node(url: str) -> Node:
+    """Use the ports at which the scripts look for the broker, if they are available."""
+    wanted = BrokerUrl(url)
+    port = free_port(wanted.port if wanted.scheme == "amqp" else AMQP_PORTS["amqp"])
+    management_port = free_port(port + PORT_OFFSET)
+    return Node(nodes.LOCAL_NODE, port, management_port, user=wanted.user, password=wanted.password)
+
+
+def _start(node: Node) -> LocalBroker:
+    try:
+        node.start()
+    except (KeyboardInterrupt, OldData):
+        node.close(keep_data=True)
+        raise
+    return LocalBroker(node)
+
+
+def _set_data_aside(yes: bool) -> None:
+    """Rename the node's folder, after confirmation.
+
+    Quorum queues store their own path, so the data is readable only under its original name."""
+    folder = nodes.LOCAL_NODE
+    backup = folder.with_name(time.strftime("broker-%Y%m%d-%H%M%S"))
+    console.print_line(
+        f"Los datos de {folder} son de un RabbitMQ más antiguo, y el de ahora no los lee."
+    )
+    if not yes and not cli.confirm(
+        f"¿Apartarlos en {backup.name}, sin borrar nada, y empezar con un broker vacío?"
+    ):
+        raise NoBroker(
+            "No se ha cambiado nada. Para empezar con un broker vacío: python kit.py"
+            " broker up --yes. Para leer esos datos hace falta el RabbitMQ de antes."
         )
-
-    def room(self) -> str:
-        with suppress(KitError):
-            classroom = store.load()
-            if classroom and classroom.where == self.where:
-                return classroom.host.replace("127.0.0.1", "")
-        return ""
-
-    def make_room(self) -> None:
-        self._node.thaw()
-        self._node.make_room()
-
-    def take_port(self) -> None:
-        if not self._node.running:
-            self._node.make_no_room()
-        elif not self._node.answers_within(TAKE_S):
-            raise KitError(
-                f"El broker no ha recuperado el puerto {self.port}: si lo tiene otro"
-                " programa, ciérralo."
-            )
-
-    def notice(self, url: str) -> str:
-        return self._earlier.bring_in()
-
-    # ------------------------------------------------------------ for a class
-
-    def open(self, administrator: Administrator) -> None:
-        """Let in who reaches the host's address, also after a restart. Raises KitError."""
-        function, arguments = self._room_port(f"{{{self._host.replace('.', ',')}}}")
-        self._run(function, arguments)
-        # Beside the start, which the function waits for.
-        self._node.at_each_start(f"spawn(erlang,apply,[{function},[{arguments}]])")
-
-    def close(self, administrator: Administrator) -> None:
-        """Let in nobody but this computer's own programs."""
-        self._run(*self._room_port("none"))
-        self._node.at_each_start("")
-
-    def _room_port(self, host: str) -> tuple[str, str]:
-        """What is in ROOM_PORT, and its arguments, without a space or a quote: for the shells on
-        their way, like the port keeper's."""
-        node, user = self._node, unquote(urlsplit(self.url).username or "guest")
-        return (
-            f"element(2,file:script({_erlang(str(ROOM_PORT))}))",
-            f"{host},{node.port},{node.management_port},{_erlang(user)},{MAX_BYTES}",
-        )
-
-    def _run(self, function: str, arguments: str) -> None:
-        answer = self._node.ctl("eval", f"({function})({arguments}).")
-        if "eaddrinuse" in answer:
-            raise PortTaken(
-                f"Otro programa usa en {self._host} el puerto {self._node.port} o el"
-                f" {self._node.management_port}, por los que entrarían los alumnos:"
-                " ciérralo y repite la orden."
-            )
-        if answer.strip() != "ok":
-            raise KitError(
-                f"El broker no pudo abrirse a la red del aula: {' '.join(answer.split())[:200]}"
-            )
-
-
-def allow_many_connections() -> None:
-    """To a node that this process starts."""
-    if sys.platform != "win32":
-        import resource
-
-        soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-        if soft != resource.RLIM_INFINITY and soft < FILES:
-            most = FILES if hard == resource.RLIM_INFINITY else min(FILES, hard)
-            resource.setrlimit(resource.RLIMIT_NOFILE, (most, hard))
-
-
-def _erlang(text: str) -> str:
-    return f"[{','.join(str(ord(letter)) for letter in text)}]"
+    folder.rename(backup)
+    console.print_line(
+        f"Quedan en {backup}; bórrala cuando no te haga falta. Para leerlos hace"
+        " falta el RabbitMQ de antes, y que la carpeta tenga otra vez su nombre."
+    )

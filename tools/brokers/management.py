@@ -1,7 +1,9 @@
-"""The management API of the class's broker, asked by an administrator: each refusal, a sentence."""
+"""Administer a broker through its management API, with errors worded for the user.
+
+Standard library only.
+"""
 
 import json
-import time
 from contextlib import suppress
 from http.client import HTTPException
 from typing import Any
@@ -10,37 +12,39 @@ from urllib.error import HTTPError
 from terminal import cli, console
 from common.waiting import breakable
 from terminal.config import ConfigError, KitError, Settings
-from terminal.management import ManagementClient
+from terminal.management import ManagementClient, default_address
+from tools.system.wait import wait_until
 
-TIMEOUT_S = 120  # to import or to delete a large class on a busy machine
-START_S = 30  # a node answers AMQP before its management pages
+TIMEOUT_S = 120  # enough to import or delete a large class on a busy machine
+START_TIMEOUT_S = 30
 POLL_S = 0.2
 
 
 class NoAnswer(KitError):
-    """Nothing of a broker's answers there."""
+    """No management API answers at the address."""
 
     exit_code = cli.EXIT_NO_BROKER
 
 
-class NotThere(KitError):
-    """The broker has no such thing."""
+class NotFound(KitError):
+    """The management API answered 404."""
 
 
 class Administrator:
-    def __init__(self, url: str, address: str, settings: Settings) -> None:
-        """url: AMQP, with the login; address: the management pages."""
-        self._client = ManagementClient.for_url(url, address, settings.ca_file, TIMEOUT_S)
-        self.user, self.address = self._client.user, address
+    """A ManagementClient with the login of `url` that raises KitError and yields to Ctrl-C."""
 
-    def ask(self, method: str, path: str, body: dict | None = None) -> Any:
-        """The answer's JSON. Raises KitError."""
+    def __init__(self, url: str, management_url: str, settings: Settings) -> None:
+        self._client = ManagementClient.for_url(url, management_url, settings.ca_file, TIMEOUT_S)
+        self.user, self.address = self._client.user, management_url
+
+    def request(self, method: str, path: str, body: dict | None = None) -> Any:
+        """Return the JSON of the response. Raises KitError."""
         try:
             return breakable(lambda: self._client.request(method, path, body))
         except HTTPError as error:
             if error.code == 401:
-                raise self._no_rights() from None
-            refusal = NotThere if error.code == 404 else KitError
+                raise self._not_an_administrator() from None
+            refusal = NotFound if error.code == 404 else KitError
             raise refusal(
                 f"El broker no acepta la orden ({error.code}): {_reason(error)}."
             ) from None
@@ -51,26 +55,37 @@ class Administrator:
                 " o di dónde está con RABBITMQ_MANAGEMENT_URL."
             ) from None
 
-    def check(self) -> None:
-        """Raise KitError unless this user may make a class."""
-        if "administrator" not in self.ask("GET", "whoami")["tags"]:
-            raise self._no_rights()
+    def names(self, resource: str) -> set[str]:
+        """Return the names of the broker's "vhosts" or "users"."""
+        return {each["name"] for each in self.request("GET", resource)}
 
-    def wait(self) -> None:
-        """For the pages of a node that has just started."""
-        deadline = time.monotonic() + START_S
-        while time.monotonic() < deadline:
-            with suppress(KitError):
-                self.ask("GET", "overview")
-                return
-            time.sleep(POLL_S)
+    def check_rights(self) -> None:
+        """Raise KitError unless the user has the administrator tag."""
+        if "administrator" not in self.request("GET", "whoami")["tags"]:
+            raise self._not_an_administrator()
 
-    def _no_rights(self) -> ConfigError:
+    def wait_until_ready(self) -> None:
+        """Wait for the API of a broker that has just started. It may answer later than AMQP."""
+        wait_until(self._answers, START_TIMEOUT_S, POLL_S)
+
+    def _answers(self) -> bool:
+        try:
+            self.request("GET", "overview")
+        except KitError:
+            return False
+        return True
+
+    def _not_an_administrator(self) -> ConfigError:
         return ConfigError(
             f"{self.user} no es administrador del broker de {self.address}, o la"
             " contraseña es otra: pon en RABBITMQ_URL el enlace de un administrador,"
             " como amqp://usuario:contraseña@servidor:5672/%2F."
         )
+
+
+def management_url_of(url: str, settings: Settings) -> str:
+    """Return where the scripts look for the management API of the broker at `url`."""
+    return settings.management_url or default_address(url)
 
 
 def _reason(error: HTTPError) -> str:

@@ -1,13 +1,12 @@
-"""A private, disposable RabbitMQ node for the tests and the demo.
+"""A private RabbitMQ node, run from the `rabbitmq-server` of this machine (3.10 to 4.3).
 
-It has its own ports, data folder and epmd (Erlang's name server) and listens on 127.0.0.1 only. It
-can be killed, frozen and restarted without affecting any other broker:
+It has its own ports, data folder and epmd, and listens on 127.0.0.1 only. It can be killed, frozen
+and restarted without affecting any other broker:
 
-    with Node(Path("/tmp/my-node")) as node:
-        node.start()
+    with new_node(Path("/tmp/my-node")) as node:
         connect_to(node.url)
 
-It works with any `rabbitmq-server` from 3.10 to 4.3. Standard library only.
+Standard library only.
 """
 
 import json
@@ -15,108 +14,64 @@ import os
 import re
 import shutil
 import signal
-import socket
 import subprocess
-import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from urllib.parse import quote
 
 from terminal.cli import EXIT_NO_BROKER
 from terminal.config import ROOT, KitError
 from terminal.management import ManagementClient
-from tools.brokers import portable
-from tools.brokers.probes import (
-    answers_amqp,
-)
+from terminal.urls import BrokerUrl
+from tools.brokers import epmd, portable
+from tools.brokers.install import find_server
+from tools.brokers.probes import answers_amqp
 from tools.system import processes
-from tools.system.ports import (
-    accepts,
-    free_port,
-    is_free,
-)
-from tools.system.processes import own_group
+from tools.system.files import read_or_empty
+from tools.system.ports import accepts, free_port, is_free
+from tools.system.wait import wait_until
 
+LOCAL_NODE = ROOT / ".state" / "broker"  # the folder of the node of `kit.py broker up`
 START_TIMEOUT_S = 90
 STOP_TIMEOUT_S = 60
-EPMD_TIMEOUT_S = 5
-POLL_S = 0.1
 HTTP_TIMEOUT_S = 30
-MAX_COUNT_AGE_MS = 1000  # age of the message counts with disable_stats and enable_queue_totals
-EPMD_KILL_REQUEST, EPMD_NAMES_REQUEST = b"\x00\x01k", b"\x00\x01n"
+POLL_S = 0.1
+MAX_START_ATTEMPTS = 4  # of a new node whose ports are taken
+MAX_COUNT_AGE_MS = 1000  # of the message counts read with disable_stats and enable_queue_totals
+MAX_CLASS_MESSAGE_BYTES = 1_048_576  # the kit's own messages have at most 256 KiB
 PORT_USES = {
     "port": "AMQP",
     "management": "página de gestión",
     "distribution": "entre nodos",
     "epmd": "epmd, los nombres de los nodos",
 }
-OTHER_PORTS = 3  # how often a new node chooses again
-ERROR_MARK = re.compile(r"^.*\[error\] (<[\d.]+> )?")
+ERROR_PREFIX = re.compile(r"^.*\[error\] (<[\d.]+> )?")
+ERLANG_ADDRESS = re.compile(r"\{(\d+),(\d+),(\d+),(\d+)\}")
 WINDOWS = os.name == "nt"
 PORT_KEEPER = Path(__file__).with_name("port_keeper.erl")
-KEPT_NODE = ROOT / ".state" / "broker"  # of `kit.py broker up`
+CLASS_LISTENER = Path(__file__).with_name("class_listener.erl")
 
 
 class NodeError(KitError):
-    """A private node did not start or stop; the message quotes the first error of its log."""
+    """A private node did not start, stop or answer."""
 
     exit_code = EXIT_NO_BROKER
 
 
 class PortTaken(NodeError):
-    """Another program listens on a port of the node."""
+    """Another program listens on one of the node's ports."""
 
 
 class OldData(NodeError):
-    """An older RabbitMQ wrote the node's folder, and this one does not read it."""
-
-
-def _start_error(text: str) -> type[NodeError]:
-    """What kind of error the first one in the log is."""
-    if "required feature flag not enabled" in text:
-        return OldData
-    return PortTaken if "eaddrinuse" in text else NodeError
-
-
-# ---------------------------------------------------------------- finding a broker
-
-
-def find_server() -> Path | None:
-    """The `rabbitmq-server` of this machine that an ordinary user can run."""
-    candidates = _windows_candidates() if WINDOWS else _server_candidates()
-    return next((path for path in candidates if path.is_file()), None)
-
-
-def _windows_candidates() -> Iterator[Path]:
-    for found in (portable.server(), shutil.which("rabbitmq-server.bat")):
-        if found:
-            yield Path(found)
-    installed = Path(os.environ.get("PROGRAMFILES", r"C:\Program Files"), "RabbitMQ Server")
-    yield from sorted(installed.glob("rabbitmq_server-*/sbin/rabbitmq-server.bat"), reverse=True)
-
-
-def _server_candidates() -> Iterator[Path]:
-    debian = Path("/usr/lib/rabbitmq/bin/rabbitmq-server")
-    found = shutil.which("rabbitmq-server")
-    if found and Path(found).parent not in (Path("/usr/sbin"), Path("/sbin")):
-        yield Path(found)
-    yield debian  # Debian's /usr/sbin wrapper rejects ordinary users (docs/facts.md, broker 22)
-    if found:
-        yield Path(found)
-    for prefix in ("/opt/homebrew", "/usr/local", "/home/linuxbrew/.linuxbrew"):
-        yield Path(prefix, "opt/rabbitmq/sbin/rabbitmq-server")
-
-
-# ---------------------------------------------------------------- the node
+    """An older RabbitMQ wrote the node's data, and the installed one cannot read it."""
 
 
 class Node:
-    """One RabbitMQ node in `folder`; the same folder gives the same node again.
+    """One RabbitMQ node, stored in `folder`.
 
-    Ports that are not given are chosen among the free ones. The user has all permissions; like the
-    ports, it stays what it was at the first start. The nodes of a cluster share one epmd.
-    configuration: more lines for rabbitmq.conf.
+    Ports that are not given are chosen among the free ones. The ports and the user, who has all
+    permissions, are saved in the folder and used again from then on. `configuration` holds more
+    lines for rabbitmq.conf. The nodes of a cluster share one `epmd_port`.
     """
 
     def __init__(
@@ -130,13 +85,14 @@ class Node:
         password: str = "guest",
     ):
         self.folder = Path(folder).resolve()
-        self._room = self.folder / "made-room"  # exists while another program may have `port`
-        self._at_start = self.folder / "at-start.erl"
-        saved = self.folder / "ports.json"
-        if saved.exists():
-            kept = _saved_ports(saved)
+        self._released_marker = self.folder / "made-room"  # exists while `port` is released
+        self._class_host_file = self.folder / "class-host"
+        self._legacy_start_call = self.folder / "at-start.erl"
+        ports_file = self.folder / "ports.json"
+        if ports_file.exists():
+            saved = _read_ports(ports_file)
         else:
-            kept = {
+            saved = {
                 "port": port or free_port(),
                 "management": management_port or free_port(),
                 "distribution": free_port(),
@@ -144,24 +100,25 @@ class Node:
                 "user": user,
                 "password": password,
             }
-        if "inner" not in kept:
-            kept["inner"] = free_port()
+        if "inner" not in saved:  # a new node, or one of an early release
+            saved["inner"] = free_port()
             self.folder.mkdir(parents=True, exist_ok=True)
-            saved.write_text(json.dumps(kept), encoding="utf-8")
-        self._ports = kept
-        self.port = kept["port"]
-        self.inner_port = kept["inner"]  # where it listens after make_room()
-        self.management_port = kept["management"]
+            ports_file.write_text(json.dumps(saved), encoding="utf-8")
+        self._ports = saved
+        self.port: int = saved["port"]
+        self.inner_port: int = saved["inner"]  # it listens here after release_port()
+        self.management_port: int = saved["management"]
         self.name = f"kit-{self.port}"
-        self._user, self._password = kept.get("user", "guest"), kept.get("password", "guest")
-        self._configuration = configuration
-        self._old_log = 0  # characters of the log that earlier starts wrote
-        login = f"{quote(self._user, safe='')}:{quote(self._password, safe='')}"
-        self.url = f"amqp://{login}@127.0.0.1:{self.port}/%2F"
+        self._user, self._password = saved.get("user", "guest"), saved.get("password", "guest")
+        self.url = BrokerUrl(f"amqp://127.0.0.1:{self.port}/%2F").with_login(
+            self._user, self._password
+        )
         self.management_url = f"http://127.0.0.1:{self.management_port}"
         self.management = ManagementClient.for_url(
             self.url, self.management_url, timeout_s=HTTP_TIMEOUT_S
         )
+        self._configuration = configuration
+        self._log_offset = 0  # where the latest start begins in the log
         self._process: subprocess.Popen | None = None
 
     def __enter__(self) -> "Node":
@@ -172,10 +129,10 @@ class Node:
 
     @property
     def pid(self) -> int | None:
-        """Process id of the node and of its group, whoever started it; None if it has ended."""
+        """The id of the node's process and process group, or None if it has exited."""
         if self._process is not None and self._process.poll() is None:
             return self._process.pid
-        pid = int(_read(self.folder / "pid") or 0)
+        pid = int(read_or_empty(self.folder / "pid") or 0)
         return pid if pid and processes.exists(pid) else None
 
     @property
@@ -184,74 +141,44 @@ class Node:
         pid = self.pid
         if pid is None or (self._process is not None and self._process.pid == pid):
             return pid is not None
-        # A pid alone proves little after a reboot, nor does a port that others may have taken.
+        # After a reboot the saved pid may belong to another process, so check a port too.
         return accepts("127.0.0.1", self._ports["distribution"])
 
-    def make_room(self) -> None:
-        """Leave `port` to another program, which has two seconds to take it, and listen on
-        inner_port; a stopped node does so at its next start. When the other program is gone, the
-        node takes `port` back by itself."""
-        self._room.touch()
-        if self.running:
-            self.ctl("eval", self._port_keeper() + ".")
-
-    def has_made_room(self) -> bool:
-        return self._room.exists()
-
-    def make_no_room(self) -> None:
-        """At the next start, listen on `port`."""
-        self._room.unlink(missing_ok=True)
-
-    def at_each_start(self, expression: str) -> None:
-        """What the node evaluates when it starts: Erlang without a space or a quote, for the shells
-        on its way; "" for nothing."""
-        self._at_start.write_text(expression, encoding="utf-8")
-
-    def _port_keeper(self) -> str:
-        """A call of what is in PORT_KEEPER: one word without quotes, for the shells on its way."""
-
-        def text(path: Path) -> str:
-            return f"[{','.join(str(ord(letter)) for letter in str(path))}]"
-
-        return (
-            f"(element(2,file:script({text(PORT_KEEPER)})))"
-            f"({self.port},{self.inner_port},{text(self._room)})"
-        )
+    # ------------------------------------------------------------ starting and stopping
 
     def start(self, timeout: float = START_TIMEOUT_S) -> None:
-        """Start the node with the data in its folder, or thaw it; return when it answers an AMQP
-        handshake.
+        """Start the node, or thaw it if it runs, and return when it answers an AMQP handshake.
 
-        Raises PortTaken, OldData, NodeError.
+        Raises NodeError, PortTaken or OldData.
         """
-        if not self.running:
+        if self.running:
+            self.thaw()
+        else:
             self.check_ports()
             self._process = self._spawn()
-        else:
-            self.thaw()
         if not self.answers_within(timeout):
             self.kill()
-            self.check_ports()  # one of them may have been taken since
+            self.check_ports()  # another program may have taken one in the meantime
             error = self._first_error()
-            raise _start_error(error)(
+            raise _error_class(error)(
                 f"El nodo privado de RabbitMQ no arrancó: {error} (log:"
                 f" {self.folder / 'broker.log'})"
             )
 
     def answers_within(self, timeout: float) -> bool:
-        """Whether programs reach the node by then; False as soon as it has ended."""
-        deadline = time.monotonic() + timeout
-        while not answers_amqp("127.0.0.1", self.port):
-            if not self.running or time.monotonic() > deadline:
-                return False
-            time.sleep(POLL_S)
-        return True
+        """Wait until the node answers on its port. Return False if it exits or the time is up."""
+
+        def answers() -> bool:
+            return answers_amqp("127.0.0.1", self.port)
+
+        return wait_until(lambda: answers() or not self.running, timeout, POLL_S) and answers()
 
     def check_ports(self) -> None:
-        """Raise PortTaken if the stopped node could not start, for another program has a port."""
+        """Raise PortTaken if another program uses a port of this stopped node."""
         for name, use in PORT_USES.items():
             port = self._ports[name]
-            if not is_free(port) and not (name == "epmd" and _is_epmd(port)):
+            # The node can share an epmd that an earlier start or another cluster member left.
+            if not is_free(port) and not (name == "epmd" and epmd.answers(port)):
                 raise PortTaken(
                     f"Otro programa usa el puerto {port} ({use}) del nodo privado de RabbitMQ:"
                     f" cierra ese programa y repite la orden, o borra la carpeta {self.folder}, con"
@@ -259,15 +186,14 @@ class Node:
                 )
 
     def kill(self) -> None:
-        """Kill the node at once, without a shutdown (SIGKILL to its process group)."""
+        """Kill the node without a clean shutdown (SIGKILL to its process group)."""
         pid = self.pid
         if pid is None or not self.running:
             return
         processes.kill(pid)
-        deadline = time.monotonic() + STOP_TIMEOUT_S  # its ports are freed a moment after its pid
-        while not is_free(self._ports["distribution"]) and time.monotonic() < deadline:
-            time.sleep(POLL_S)
-        self._wait_for_exit(STOP_TIMEOUT_S)
+        # Its ports stay in use for a moment after the process has gone.
+        wait_until(lambda: is_free(self._ports["distribution"]), STOP_TIMEOUT_S)
+        self._wait_for_exit()
 
     def stop(self) -> None:
         """Shut the node down cleanly: it closes its connections and writes its data."""
@@ -276,23 +202,23 @@ class Node:
             self.ctl("stop")
         else:
             os.kill(self.pid, signal.SIGTERM)
-        self._wait_for_exit(STOP_TIMEOUT_S)
+        self._wait_for_exit()
 
     def freeze(self) -> None:
         """Suspend the node: its connections stay open and get no answer."""
         processes.suspend(self._broker_pid())
 
     def thaw(self) -> None:
-        """Resume the node after `freeze`."""
+        """Resume the node after freeze()."""
         with suppress(ProcessLookupError):
             processes.resume(self._broker_pid())
 
-    def _broker_pid(self) -> int:
-        """On Windows, `pid` is the start script's. Raises ProcessLookupError."""
-        own = _read(self.folder / "data" / f"{self.name}@localhost.pid") if WINDOWS else self.pid
-        if not own:
-            raise ProcessLookupError
-        return int(own)
+    def close(self, keep_data: bool = False) -> None:
+        """Kill the node and its epmd. Delete its folder unless `keep_data` is set."""
+        self.kill()
+        epmd.stop(self._ports["epmd"])
+        if not keep_data:
+            shutil.rmtree(self.folder, ignore_errors=True)
 
     def ctl(self, *args: str, timeout: float = 120) -> str:
         """Run `rabbitmqctl ARGS` on this node and return its output. Raises NodeError."""
@@ -316,22 +242,74 @@ class Node:
         return done.stdout
 
     def log(self) -> str:
-        """The whole text of the broker's log."""
-        return _read(self.folder / "broker.log")
+        """Return the whole text of the broker's log."""
+        return read_or_empty(self.folder / "broker.log")
 
-    def close(self, keep_data: bool = False) -> None:
-        """Kill the node and its epmd and delete its folder, unless keep_data is set."""
-        self.kill()
-        kill_epmd(self._ports["epmd"])
-        if not keep_data:
-            shutil.rmtree(self.folder, ignore_errors=True)
+    # ------------------------------------------------------------ sharing the port with the board
+
+    def release_port(self) -> None:
+        """Stop listening on `port` and listen on `inner_port`, now or at the next start.
+
+        Another program then has two seconds to bind `port`. The node reclaims it as soon as it is
+        free after that."""
+        self._released_marker.touch()
+        if self.running:
+            self.ctl("eval", self._port_keeper_call() + ".")
+
+    def has_released_port(self) -> bool:
+        return self._released_marker.exists()
+
+    def cancel_release(self) -> None:
+        """Make a stopped node listen on `port` at its next start."""
+        self._released_marker.unlink(missing_ok=True)
+
+    def _port_keeper_call(self) -> str:
+        marker = _erlang_string(str(self._released_marker))
+        return f"({_erlang_function(PORT_KEEPER)})({self.port},{self.inner_port},{marker})"
+
+    # ------------------------------------------------------------ listening for a class
+
+    @property
+    def class_host(self) -> str:
+        """The IPv4 address at which the node also listens for a class, or "" if there is none."""
+        if self._legacy_start_call.exists():
+            # Earlier releases stored the whole call, with the path of a source file that has since
+            # moved. Only the address in it is still valid.
+            found = ERLANG_ADDRESS.search(read_or_empty(self._legacy_start_call))
+            return ".".join(found.groups()) if found else ""
+        return read_or_empty(self._class_host_file).strip()
+
+    def listen_for_class(self, host: str) -> None:
+        """Also listen at this address, now and after each start. With "", stop doing so.
+
+        Raises PortTaken or KitError."""
+        arguments = self._class_listener_arguments(host)
+        answer = self.ctl("eval", f"({_erlang_function(CLASS_LISTENER)})({arguments}).")
+        if "eaddrinuse" in answer:
+            raise PortTaken(
+                f"Otro programa usa en {host} el puerto {self.port} o el {self.management_port},"
+                " por los que entrarían los alumnos: ciérralo y repite la orden."
+            )
+        if answer.strip() != "ok":
+            raise KitError(
+                f"El broker no pudo abrirse a la red del aula: {' '.join(answer.split())[:200]}"
+            )
+        self._class_host_file.write_text(host, encoding="utf-8")
+        self._legacy_start_call.unlink(missing_ok=True)
+
+    def _class_listener_arguments(self, host: str) -> str:
+        address = "{" + host.replace(".", ",") + "}" if host else "none"
+        user = _erlang_string(self._user)
+        return f"{address},{self.port},{self.management_port},{user},{MAX_CLASS_MESSAGE_BYTES}"
+
+    # ------------------------------------------------------------ the process
 
     def _spawn(self) -> subprocess.Popen:
         server = _server()
         self._write_configuration()
-        with suppress(OSError):  # Erlang refuses one that others can read, as after a copy
+        with suppress(OSError):  # Erlang rejects a cookie that others can read, as after a copy
             (self.folder / ".erlang.cookie").chmod(0o600)
-        self._old_log = len(self.log())
+        self._log_offset = len(self.log())
         with open(self.folder / "console.log", "wb") as console:
             process = subprocess.Popen(
                 [str(server)],
@@ -340,7 +318,7 @@ class Node:
                 stdin=subprocess.DEVNULL,
                 stdout=console,
                 stderr=subprocess.STDOUT,
-                **own_group(outlives_terminal=self.folder == KEPT_NODE),
+                **processes.own_group(outlives_terminal=self.folder == LOCAL_NODE),
             )
         (self.folder / "pid").write_text(str(process.pid), encoding="utf-8")
         return process
@@ -354,10 +332,10 @@ class Node:
             "raft.wal_max_size_bytes = 67108864\n" + self._configuration,
             encoding="utf-8",
         )
-        # In rabbitmq.conf a password could not have every character.
+        # The login goes here because rabbitmq.conf cannot express every character of a password.
         (self.folder / "advanced.config").write_text(
-            f"[{{rabbit, [{{default_user, {_erlang(self._user)}}},"
-            f" {{default_pass, {_erlang(self._password)}}}]}}].\n",
+            f"[{{rabbit, [{{default_user, {_erlang_binary(self._user)}}},"
+            f" {{default_pass, {_erlang_binary(self._password)}}}]}}].\n",
             encoding="utf-8",
         )
 
@@ -367,119 +345,114 @@ class Node:
             for key, value in os.environ.items()
             if not key.startswith(("RABBITMQ_", "ERL_", "NOTIFY_SOCKET"))
         }
-        folder, at_start = self.folder, _read(self._at_start)
-        return (
-            inherited
-            | portable.environment()
-            | {
-                "HOME": str(
-                    folder
-                ),  # the Erlang cookie is stored here; on Windows, in the next two
-                "HOMEDRIVE": folder.drive,
-                "HOMEPATH": str(folder)[len(folder.drive) :],
-                "RABBITMQ_NODENAME": f"{self.name}@localhost",
-                "RABBITMQ_NODE_IP_ADDRESS": "127.0.0.1",
-                "RABBITMQ_NODE_PORT": str(self.inner_port if self.has_made_room() else self.port),
-                "RABBITMQ_DIST_PORT": str(self._ports["distribution"]),
-                "RABBITMQ_MNESIA_BASE": str(folder / "data"),
-                "RABBITMQ_LOG_BASE": str(folder),
-                "RABBITMQ_LOGS": str(folder / "broker.log"),
-                "RABBITMQ_ENABLED_PLUGINS_FILE": str(folder / "enabled_plugins"),
-                "RABBITMQ_CONFIG_FILE": str(folder / "rabbitmq.conf"),
-                "RABBITMQ_ADVANCED_CONFIG_FILE": str(folder / "advanced.config"),
-                "RABBITMQ_CONF_ENV_FILE": str(folder / "not-there.conf"),
-                # Unbound: by default, all nodes of a machine crowd onto its first core.
-                "RABBITMQ_SCHEDULER_BIND_TYPE": "u",
-                "ERL_EPMD_PORT": str(self._ports["epmd"]),
-                "ERL_EPMD_ADDRESS": "127.0.0.1",
-                "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS": "+sbwt none"
-                " -kernel inet_dist_use_interface {127,0,0,1}"
-                f" -rabbit quorum_tick_interval {MAX_COUNT_AGE_MS}"
-                + f" -eval catch{self._port_keeper()}" * self.has_made_room()
-                + f" -eval {at_start}" * bool(at_start),
-                # With this the start script replaces itself with the broker instead of being its
-                # parent: signals and waits then reach the broker.
-                "RUNNING_UNDER_SYSTEMD": "true",
-            }
-        )
+        folder = self.folder
+        return {
+            **inherited,
+            **portable.environment(),
+            # Erlang stores its cookie in the home folder.
+            "HOME": str(folder),
+            "HOMEDRIVE": folder.drive,
+            "HOMEPATH": str(folder)[len(folder.drive) :],
+            "RABBITMQ_NODENAME": f"{self.name}@localhost",
+            "RABBITMQ_NODE_IP_ADDRESS": "127.0.0.1",
+            "RABBITMQ_NODE_PORT": str(self.inner_port if self.has_released_port() else self.port),
+            "RABBITMQ_DIST_PORT": str(self._ports["distribution"]),
+            "RABBITMQ_MNESIA_BASE": str(folder / "data"),
+            "RABBITMQ_LOG_BASE": str(folder),
+            "RABBITMQ_LOGS": str(folder / "broker.log"),
+            "RABBITMQ_ENABLED_PLUGINS_FILE": str(folder / "enabled_plugins"),
+            "RABBITMQ_CONFIG_FILE": str(folder / "rabbitmq.conf"),
+            "RABBITMQ_ADVANCED_CONFIG_FILE": str(folder / "advanced.config"),
+            "RABBITMQ_CONF_ENV_FILE": str(folder / "not-there.conf"),
+            # Leave the schedulers unbound. By default, every node binds to the first core.
+            "RABBITMQ_SCHEDULER_BIND_TYPE": "u",
+            "ERL_EPMD_PORT": str(self._ports["epmd"]),
+            "ERL_EPMD_ADDRESS": "127.0.0.1",
+            "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS": " ".join(self._erlang_flags()),
+            # This makes the start script exec the broker, so that signals reach the broker itself.
+            "RUNNING_UNDER_SYSTEMD": "true",
+        }
 
-    def _wait_for_exit(self, timeout: float) -> None:
-        deadline = time.monotonic() + timeout
-        while self.pid is not None:
-            if time.monotonic() > deadline:
-                raise NodeError(
-                    f"El nodo privado de RabbitMQ no terminó en {timeout:g} s"
-                    f" (log: {self.folder / 'broker.log'})."
-                )
-            time.sleep(POLL_S)
+    def _erlang_flags(self) -> Iterator[str]:
+        yield "+sbwt none"
+        yield "-kernel inet_dist_use_interface {127,0,0,1}"
+        yield f"-rabbit quorum_tick_interval {MAX_COUNT_AGE_MS}"
+        if self.has_released_port():
+            yield f"-eval catch{self._port_keeper_call()}"
+        if host := self.class_host:
+            # Spawn it: it waits for boot, so an inline call would deadlock.
+            function = _erlang_function(CLASS_LISTENER)
+            yield f"-eval spawn(erlang,apply,[{function},[{self._class_listener_arguments(host)}]])"
+
+    def _broker_pid(self) -> int:
+        """Return the pid of the Erlang VM. Raises ProcessLookupError.
+
+        On Windows it differs from `pid`, which belongs to the start script."""
+        pid_file = self.folder / "data" / f"{self.name}@localhost.pid"
+        pid = read_or_empty(pid_file) if WINDOWS else self.pid
+        if not pid:
+            raise ProcessLookupError
+        return int(pid)
+
+    def _wait_for_exit(self) -> None:
+        if not wait_until(lambda: self.pid is None, STOP_TIMEOUT_S):
+            raise NodeError(
+                f"El nodo privado de RabbitMQ no terminó en {STOP_TIMEOUT_S} s"
+                f" (log: {self.folder / 'broker.log'})."
+            )
         self._process = None
 
     def _first_error(self) -> str:
-        """The first line of the log of the last start that says what is wrong."""
-        lines = (self.log()[self._old_log :] + _read(self.folder / "console.log")).splitlines()
-        errors = [line for line in lines if ERROR_MARK.search(line)]
-        texts = (ERROR_MARK.sub("", line).strip() for line in errors or reversed(lines))
+        """Return the first error logged by the latest start, or else its last line of output."""
+        output = self.log()[self._log_offset :] + read_or_empty(self.folder / "console.log")
+        lines = output.splitlines()
+        errors = [line for line in lines if ERROR_PREFIX.search(line)]
+        texts = (ERROR_PREFIX.sub("", line).strip() for line in errors or reversed(lines))
+        # Skip banners such as "BOOT FAILED".
         return next((text for text in texts if any(map(str.islower, text))), "sin log")
 
 
-def _saved_ports(file: Path) -> dict:
-    try:
-        return json.loads(file.read_text(encoding="utf-8"))
-    except ValueError:  # other ports would be another node, without these messages
-        raise NodeError(
-            f"{file} está dañado, quizá por un apagón o un disco lleno: cambia el"
-            " nombre de su carpeta y el kit creará un broker vacío."
-        ) from None
+def local_node() -> Node | None:
+    """Return the node of `kit.py broker up`, running or not, or None if it was never created."""
+    return Node(LOCAL_NODE) if (LOCAL_NODE / "ports.json").exists() else None
 
 
-def kept_node() -> Node | None:
-    """The node of `kit.py broker up`, running or not."""
-    return Node(KEPT_NODE) if (KEPT_NODE / "ports.json").exists() else None
+kept_node = local_node  # TEMPORARY ALIAS
 
 
 @contextmanager
 def new_node(folder: Path, configuration: str = "") -> Iterator[Node]:
-    """Yield a started node; on other ports if a program takes one between choice and start."""
-    for last in (*[False] * OTHER_PORTS, True):
-        # Its end deletes the folder, and with it the choice of ports.
+    """Yield a started node, and delete it afterwards.
+
+    If another program takes one of its ports before it starts, try again with other ports."""
+    for attempt in range(1, MAX_START_ATTEMPTS + 1):
+        # Closing the node deletes its folder, so the next attempt chooses new ports.
         with Node(folder, configuration=configuration) as node:
             try:
                 node.start()
             except PortTaken:
-                if last:
+                if attempt == MAX_START_ATTEMPTS:
                     raise
                 continue
             yield node
             return
 
 
-def kill_epmd(port: int) -> None:
-    """Stop the epmd that a stopped node leaves running, and wait until its port is free; it exits
-    only when no node is left."""
-    deadline = time.monotonic() + EPMD_TIMEOUT_S
-    while time.monotonic() < deadline:
-        try:
-            with socket.create_connection(("127.0.0.1", port), 1) as epmd:
-                epmd.sendall(EPMD_KILL_REQUEST)
-                epmd.recv(2)
-        except OSError:
-            return  # nothing listens there
-        time.sleep(POLL_S)
-
-
-def _is_epmd(port: int) -> bool:
-    """An epmd that an earlier node or the rest of a cluster runs serves this node too."""
+def _read_ports(file: Path) -> dict:
     try:
-        with socket.create_connection(("127.0.0.1", port), 1) as epmd:
-            epmd.sendall(EPMD_NAMES_REQUEST)
-            return epmd.recv(4) == port.to_bytes(4, "big")
-    except OSError:
-        return False
+        return json.loads(file.read_text(encoding="utf-8"))
+    except ValueError:
+        # Do not choose new ports: the node's name, and so its data, depends on its port.
+        raise NodeError(
+            f"{file} está dañado, quizá por un apagón o un disco lleno: cambia el"
+            " nombre de su carpeta y el kit creará un broker vacío."
+        ) from None
 
 
-def _erlang(text: str) -> str:
-    """The text's bytes in UTF-8, as Erlang writes them."""
-    return f"<<{','.join(map(str, text.encode()))}>>"
+def _error_class(logged: str) -> type[NodeError]:
+    if "required feature flag not enabled" in logged:
+        return OldData
+    return PortTaken if "eaddrinuse" in logged else NodeError
 
 
 def _server() -> Path:
@@ -489,7 +462,18 @@ def _server() -> Path:
     return server
 
 
-def _read(path: Path) -> str:
-    with suppress(FileNotFoundError):
-        return path.read_text(encoding="utf-8", errors="replace")
-    return ""
+# Erlang expressions pass through the shell scripts that start RabbitMQ, so these functions write
+# them without spaces or quotes.
+
+
+def _erlang_function(file: Path) -> str:
+    """Return an expression that evaluates to the function in an .erl file."""
+    return f"element(2,file:script({_erlang_string(str(file))}))"
+
+
+def _erlang_string(text: str) -> str:
+    return f"[{','.join(str(ord(letter)) for letter in text)}]"
+
+
+def _erlang_binary(text: str) -> str:
+    return f"<<{','.join(map(str, text.encode()))}>>"

@@ -1,12 +1,12 @@
-%% Leaves the public port of a node to another program, the board, and takes it back when that has
-%% gone, in whatever way. tools/brokers/node.py calls this, in a node that runs and at the start of one.
+%% Release a node's public port to the board, and reclaim it as soon as it is free again, even if
+%% the board was killed. node.py evaluates this in a running node or while one starts.
 %%
-%% Public is where the programs look for the broker; Inner, where the node listens meanwhile. Mark is
-%% a file that exists until the node has its public port again. The same is done at the address of a
-%% classroom, if there is one (tools/classroom/room_port.erl).
-fun(Public, Inner, Mark) ->
+%% Public is the port that programs use. Inner is where the node listens in the meantime. Marker is
+%% a file that is deleted once the port is reclaimed. If the node also listens at the address of a
+%% class (class_listener.erl), that listener moves too.
+fun(Public, Inner, Marker) ->
     Local = {127, 0, 0, 1},
-    Rooms =
+    ClassAddresses =
         fun(Port) ->
             [Address || {acceptor, Address, Found} = Listener <- maps:keys(ranch:info()),
                         Found =:= Port, Address =/= Local,
@@ -19,10 +19,10 @@ fun(Public, Inner, Mark) ->
                 false -> rabbit_networking:start_tcp_listener({inet:ntoa(Address), Port}, 10)
             end
         end,
-    %% The connections that it has accepted stay open.
+    %% Suspending a listener leaves its connections open.
     Close = fun(Address, Port) -> catch ranch:suspend_listener({acceptor, Address, Port}) end,
-    %% Asked first, as RabbitMQ writes a page into its log for a port that is taken. On Windows,
-    %% reuseaddr lets two programs listen on one port.
+    %% Check before opening, because RabbitMQ logs a long report for a port that is in use. On
+    %% Windows, reuseaddr would let two programs listen on one port.
     IsFree =
         fun(Address, Port) ->
             Reuse = [{reuseaddr, true} || element(1, os:type()) =/= win32],
@@ -42,17 +42,17 @@ fun(Public, Inner, Mark) ->
             case Move(Local, Inner, Public) of
                 true ->
                     [begin
-                         timer:sleep(200),  % until the other program has closed all
+                         timer:sleep(200),  % let the board close this listener too
                          Move(Address, Inner, Public)
-                     end || Address <- Rooms(Inner)],
-                    file:delete(Mark);
+                     end || Address <- ClassAddresses(Inner)],
+                    file:delete(Marker);
                 false ->
                     again
             end
         end,
-    TakeBack =
+    Reclaim =
         fun Again() ->
-            %% Not while room_port.erl opens one: it goes by the port of Local.
+            %% Share a lock with class_listener.erl, which reads the current port of Local.
             case global:trans({classroom_port, self()}, MoveAll, [node()]) of
                 again ->
                     timer:sleep(200),
@@ -63,14 +63,14 @@ fun(Public, Inner, Mark) ->
         end,
     ok = Open(Local, Inner),
     Close(Local, Public),
-    [Move(Address, Public, Inner) || Address <- Rooms(Public)],
+    [Move(Address, Public, Inner) || Address <- ClassAddresses(Public)],
     case whereis(kit_public_port) of
         undefined ->
             register(kit_public_port, spawn(fun() ->
-                timer:sleep(2000),  % so long the other program has to take the port
-                TakeBack()
+                timer:sleep(2000),  % give the board time to bind the port
+                Reclaim()
             end));
         _ ->
-            true  % of an earlier call: it goes on trying
+            true  % the process of an earlier call is still trying
     end
 end.

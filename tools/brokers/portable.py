@@ -1,5 +1,6 @@
-"""RabbitMQ on a Windows without Docker and without administrator rights: the zips of Erlang and of
-RabbitMQ, unpacked in the kit's folder. Standard library only.
+"""Run RabbitMQ on Windows without Docker and without administrator rights.
+
+The zips of Erlang and RabbitMQ are unpacked in the kit's folder. Standard library only.
 
 Source: https://www.rabbitmq.com/docs/install-windows-manual
 """
@@ -17,7 +18,7 @@ from terminal.config import ROOT, KitError
 
 FOLDER = ROOT / "paquetes"
 ERLANG, RABBITMQ = "otp_win64_*", "rabbitmq-server-windows-*"
-HOW = (
+ADVICE = (
     f"sin permisos de administrador, pon {ERLANG}.zip y {RABBITMQ}.zip en la carpeta"
     f" {FOLDER.name} del kit (docs/plataformas.md)"
 )
@@ -28,12 +29,12 @@ class NotUnpacked(KitError):
 
 
 def archives() -> dict[str, Path]:
-    """Those of the two that are there."""
+    """Return the zips that are present, by name pattern."""
     return {name: file for name in (ERLANG, RABBITMQ) if (file := _newest(f"{name}.zip"))}
 
 
 def unpack() -> None:
-    """Each into a folder of its name, as the Explorer does. Raises NotUnpacked."""
+    """Unpack each zip into a folder of the same name, as Explorer does. Raises NotUnpacked."""
     found = archives()
     for archive in found.values():
         if not archive.with_suffix("").exists():
@@ -46,7 +47,7 @@ def unpack() -> None:
 
 
 def _unpack(archive: Path) -> None:
-    """The folder gets its name when it is complete."""
+    """Unpack under a temporary name, so that an interrupted attempt does not count as complete."""
     console.print_line(f"Descomprimiendo {archive.name}…")
     draft = FOLDER / "incompleto"
     try:
@@ -65,12 +66,14 @@ def _unpack(archive: Path) -> None:
 
 
 def server() -> Path | None:
-    """The start script, if both are unpacked."""
+    """Return RabbitMQ's start script, if both zips are unpacked."""
     return _erl() and _newest(f"{RABBITMQ}/rabbitmq_server-*/sbin/rabbitmq-server.bat")
 
 
 def environment() -> dict[str, str]:
-    """What that script needs. Python's folder has the C runtime, which a new Windows lacks."""
+    """Return the variables that the start script needs.
+
+    Python's folder is added to PATH because it has the C runtime, which a new Windows lacks."""
     erl = _erl()
     if not (erl and server()):
         return {}

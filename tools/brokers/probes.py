@@ -1,4 +1,4 @@
-"""Ask a broker simple questions over a plain socket. Standard library only."""
+"""Query a broker over a plain socket, without logging in. Standard library only."""
 
 import os
 import re
@@ -12,7 +12,7 @@ METHOD_FRAME = 1
 
 
 def answers_amqp(host: str, port: int, timeout: float = 2.0) -> bool:
-    """Whether a broker at host:port answers the first step of an AMQP handshake."""
+    """Return whether a broker at host:port answers the first step of an AMQP handshake."""
     try:
         # Windows takes two seconds to refuse a connection to this machine.
         wait_s = min(timeout, 0.5) if os.name == "nt" and host in LOCAL_HOSTS else timeout
@@ -25,7 +25,7 @@ def answers_amqp(host: str, port: int, timeout: float = 2.0) -> bool:
 
 
 def known_faults(version: str) -> str:
-    """A sentence for a RabbitMQ that should not be opened to a class; else ""."""
+    """Return a warning if this version of RabbitMQ is unsafe for a class, or else ""."""
     numbers = tuple(map(int, re.findall(r"\d+", version)[:3]))
     if not numbers or numbers >= (4, 4, 1) or (4, 3, 8) <= numbers < (4, 4):
         return ""
@@ -37,7 +37,7 @@ def known_faults(version: str) -> str:
 
 
 def broker_property(host: str, port: int, name: str, tls: ssl.SSLContext | None = None) -> str:
-    """What the broker there says of itself, as its version; "" if it does not say."""
+    """Return a server property of the broker's greeting, such as "version", or else ""."""
     try:
         with (
             socket.create_connection((host, port), timeout=2) as plain,
@@ -47,5 +47,6 @@ def broker_property(host: str, port: int, name: str, tls: ssl.SSLContext | None 
             greeting = connection.recv(4096)
     except OSError:
         return ""
-    found = re.search(name.encode() + rb"S\0\0\0(.)", greeting, re.DOTALL)  # and its length
+    # A field is its name, the type S, a four-byte length and the value.
+    found = re.search(name.encode() + rb"S\0\0\0(.)", greeting, re.DOTALL)
     return greeting[found.end() :][: found[1][0]].decode(errors="replace") if found else ""

@@ -1,4 +1,4 @@
-"""A channel for the judge and the tests, which do one thing after the other."""
+"""A blocking channel for the judge and the tests."""
 
 import threading
 from contextlib import suppress
@@ -11,7 +11,7 @@ from pika.spec import Basic
 
 from common.connection import prepare_pika
 
-CLOSE_S = 10
+CLOSE_TIMEOUT_S = 10
 POLL_S = 0.1
 
 
@@ -20,12 +20,13 @@ class Refused(AMQPError):
 
 
 class Returned(AMQPChannelError):
-    """No queue took a message that was published with `mandatory`."""
+    """A message published with `mandatory` was not routed to any queue."""
 
 
 class SyncChannel:
-    """A channel on a connection of its own; a `with` block closes both. It has the methods of
-    pika's Channel, but basic_publish() waits for the broker's answer."""
+    """A channel with its own connection. Leaving a `with` block closes both.
+
+    It has the methods of pika's Channel, but basic_publish() waits for the publisher confirm."""
 
     def __init__(self, parameters: pika.URLParameters):
         prepare_pika()
@@ -46,14 +47,14 @@ class SyncChannel:
         self.close()
 
     def close(self) -> None:
-        with suppress(AMQPError):  # closed already
-            # In its own thread, pika closes at once; in another, 50 ms later.
+        with suppress(AMQPError):  # already closed
+            # Close from pika's own thread. From any other thread it takes 50 ms longer.
             self._connection.add_callback_threadsafe(self._connection.close)
-        if not self._closed.wait(CLOSE_S):
-            raise TimeoutError("the broker does not let go of a connection")
+        if not self._closed.wait(CLOSE_TIMEOUT_S):
+            raise TimeoutError("the broker did not close the connection")
 
     def confirm_delivery(self) -> None:
-        """basic_publish() does this by itself."""
+        """Enable publisher confirms. basic_publish() calls this itself."""
         self._channel.confirm_delivery(lambda frame: self._answers.put(frame.method))
 
     def basic_publish(
@@ -64,12 +65,14 @@ class SyncChannel:
         properties: pika.BasicProperties | None = None,
         mandatory: bool = False,
     ) -> None:
-        """Raises Refused, Returned, or what closed the connection or the channel."""
+        """Publish and wait for the confirm.
+
+        Raises Refused, Returned, or the error that closed the connection or the channel."""
         self.confirm_delivery()
         self._channel.basic_publish(exchange, routing_key, body, properties, mandatory)
         answer = self._next_answer()
         if isinstance(answer, Basic.Return):
-            self._next_answer()  # an ack, which says nothing more
+            self._next_answer()  # discard the ack that follows a return
             raise Returned(answer.reply_text)
         if isinstance(answer, Basic.Nack):
             raise Refused

@@ -1,15 +1,14 @@
-"""Isolate the demo on a broker that others use, without changing anything of theirs.
+"""Isolate the demo on a shared broker, so that it changes nothing that others use.
 
-The demo gets a virtual host of its own if the management API can create one. Otherwise it uses the
-URL's virtual host, but only if none of the kit's queues exist there, or if it is a student's own
-and they are empty. Afterwards everything the demo created is deleted, and a student's queues are
-there again.
+The demo gets its own virtual host if the management API can create one. Otherwise it uses the
+URL's virtual host, provided that none of the kit's queues exist there, or that it is a student's
+own and they are empty. Afterwards the demo's queues are deleted, and a student's are declared
+again.
 """
 
 import secrets
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
-from urllib.parse import urlsplit
 
 from terminal import config, console
 from common import connection, exchange
@@ -23,14 +22,14 @@ from tools.brokers.node import HTTP_TIMEOUT_S
 
 
 class IsolationError(KitError):
-    """The demo cannot run on this broker without touching queues of others."""
+    """The demo cannot run on this broker without touching other people's queues."""
 
     exit_code = EXIT_NO_BROKER
 
 
 @contextmanager
 def isolated_url(url: str, management_url: str, delays: str) -> Iterator[str]:
-    """Yield a URL where the demo may declare, publish and delete. Raises IsolationError first."""
+    """Yield a URL where the demo may declare, publish and delete. Raises IsolationError."""
     vhost = f"kit-demo-{secrets.token_hex(4)}"
     management = ManagementClient.for_url(url, management_url, timeout_s=HTTP_TIMEOUT_S)
     vhost_url = BrokerUrl(url).with_vhost(vhost)
@@ -40,7 +39,7 @@ def isolated_url(url: str, management_url: str, delays: str) -> Iterator[str]:
         finally:
             try:
                 management.delete_vhost(vhost)
-            except Exception:  # the broker is gone, too
+            except Exception:  # the broker may have stopped
                 console.print_notice(
                     f"Quizá queda el vhost {vhost}: bórralo en su página de gestión."
                 )
@@ -49,7 +48,7 @@ def isolated_url(url: str, management_url: str, delays: str) -> Iterator[str]:
     is_own = is_students_own(url)
     _refuse_if_used(settings, is_own)
     if is_own:
-        _delete_all(settings)  # a queue without its consumer would keep events of earlier acts
+        _delete_all(settings)  # or queues that an act does not consume would collect events
     try:
         yield url
     finally:
@@ -61,7 +60,7 @@ def isolated_url(url: str, management_url: str, delays: str) -> Iterator[str]:
 
 def _create(vhost_url: str, management: ManagementClient, vhost: str) -> bool:
     """Create the virtual host and connect to it; return whether both worked."""
-    if urlsplit(vhost_url).scheme != "amqp":  # create_vhost() passes no RABBITMQ_CA_FILE
+    if BrokerUrl(vhost_url).scheme != "amqp":  # the client was not given RABBITMQ_CA_FILE
         return False
     try:
         management.create_vhost(vhost)

@@ -1,1 +1,1 @@
-"""`kit.py classroom`: a broker for a whole class, with a vhost and a user for each student."""
+"""A class on one broker, with a virtual host and a user for each student."""

@@ -1,113 +1,193 @@
-"""Which broker a class uses: the one of its last call; one that RABBITMQ_URL names on another
-computer; else that of `kit.py broker up`, which is started if nothing runs."""
+"""Choose the broker of a class, and open or close it to the students' computers."""
 
+import re
 import sys
+from dataclasses import dataclass
 from urllib.parse import urlsplit
 
+from terminal import cli, config, console
 from terminal.config import KitError, Settings, endpoints
-from terminal.urls import LOCAL_HOSTS, BrokerUrl
-from tools.brokers import discovery, service
-from tools.brokers.compose import Compose
-from tools.brokers.discovery import NoBroker, answers
-from tools.brokers.external import ExternalBroker, for_class
-from tools.brokers.local import LocalBroker, allow_many_connections
-from tools.brokers.node import kept_node
-from tools.brokers.protocols import Room
-from tools.classroom.network import chosen_host
+from terminal.urls import LOCAL_HOSTS, BrokerUrl, url_host
+from tools.brokers import lifecycle
+from tools.brokers.base import Broker, NoBroker
+from tools.brokers.compose import ComposeBroker
+from tools.brokers.discovery import Source, find_broker
+from tools.brokers.external import ExternalBroker
+from tools.brokers.health import answers
+from tools.brokers.local import LocalBroker, start_local_broker
+from tools.brokers.management import Administrator
+from tools.brokers.node import local_node
+from tools.classroom.network import choose_host
+from tools.classroom.passwords import new_password
 from tools.classroom.store import Classroom
+from tools.system import dotenv_file
 from tools.system.ports import accepts
+from tools.system.processes import raise_open_file_limit
+
+MAX_OPEN_FILES = 10_240  # the broker needs one for each connection; a Mac's terminal allows 256
+
+
+@dataclass(frozen=True)
+class ClassBroker:
+    """A broker, and the host name or address at which the students reach it."""
+
+    broker: Broker
+    host: str
+
+    @property
+    def address(self) -> str:
+        """The students' AMQP URL, without a login or a virtual host."""
+        url = BrokerUrl(self.broker.url)
+        return f"{url.scheme}://{url_host(self.host)}:{url.port}"
+
+    @property
+    def management_url(self) -> str:
+        """The address of the management UI for the students."""
+        parts = urlsplit(self.broker.management_url)
+        if parts.hostname not in LOCAL_HOSTS:
+            return self.broker.management_url
+        port = f":{parts.port}" if parts.port else ""
+        return f"{parts.scheme}://{url_host(self.host)}{port}"
+
+    def open(self, administrator: Administrator) -> None:
+        """Accept connections from the students' computers. Raises KitError."""
+        login = BrokerUrl(self.broker.url)
+        # Behind Docker's port mapping the broker cannot tell local clients from remote ones, so
+        # guest's well-known password would work from the whole network.
+        if isinstance(self.broker, ComposeBroker) and login.user == login.password == "guest":
+            change_guest_password(administrator)
+        self._listen(self.host)
+
+    def close(self) -> None:
+        """Accept connections from this computer only. Raises KitError."""
+        self._listen("")
+
+    def _listen(self, host: str) -> None:
+        # An external broker is opened and closed by its own administrator.
+        if isinstance(self.broker, LocalBroker):
+            self.broker.node.listen_for_class(host)
+        elif isinstance(self.broker, ComposeBroker):
+            self.broker.listen_for_class(host)
 
 
 def prepare(
-    kept: Classroom | None, settings: Settings, named: bool, host: str | None, yes: bool
-) -> tuple[Room, bool]:
-    """The broker for `up`, and whether it was started for the class. named: the command line names
-    the broker. Raises KitError."""
-    is_here = urlsplit(settings.urls[0]).hostname in LOCAL_HOSTS
-    is_other = kept is not None and kept.where == ExternalBroker.where
-    if kept and is_other and (named or not is_here or any(map(answers, settings.urls))):
-        return _reachable(_of_today(kept, settings, host)), False
-    if kept and named:
+    existing: Classroom | None, settings: Settings, has_url_flag: bool, host: str | None, yes: bool
+) -> tuple[ClassBroker, bool]:
+    """Return the broker for `classroom up`, and whether it runs only for the class.
+
+    An existing class keeps its broker. A new one uses the broker of --url, or of a RABBITMQ_URL
+    on another computer, or else that of `kit.py broker up`. Raises KitError.
+    """
+    wants_external = has_url_flag or not BrokerUrl(settings.urls[0]).is_local
+    if not existing and wants_external:
+        return _check_reachable(_external(settings, host)), False
+    if existing and existing.where == ExternalBroker.kind:
+        if wants_external or find_broker([Source.SETTINGS], settings):
+            return _check_reachable(_external_at_current_address(existing, settings, host)), False
+        # It was a broker on this computer that has been stopped. Continue with the kit's own.
+        is_for_class = find_broker() is None
+    elif existing and has_url_flag:
         raise KitError(
-            f"Ya hay una clase en {kept.server}: quítala antes con python kit.py classroom down."
+            f"Ya hay una clase en {existing.server}: quítala antes con python kit.py classroom"
+            " down."
         )
-    if not kept and (named or not is_here):
-        return _reachable(for_class(settings, host)), False
-    started = kept.started if kept and not is_other else service.running_broker() is None
-    return _on_this_computer(kept, settings, host, yes), started
+    else:
+        is_for_class = existing.started if existing else find_broker() is None
+    return _on_this_computer(existing, settings, host, yes), is_for_class
 
 
-def _of_today(kept: Classroom, settings: Settings, host: str | None) -> ExternalBroker:
-    """At another address, if the network has given this computer another one."""
-    room = _of_class(kept, settings, host)
-    if (
-        not host
-        and BrokerUrl(room.url).host in LOCAL_HOSTS
-        and not accepts(*BrokerUrl(room.address).address)
-    ):
-        return _of_class(kept, settings, chosen_host(None))
-    return room
+def running(classroom: Classroom, settings: Settings) -> ClassBroker:
+    """Return the running broker of an existing class. Raises NoBroker or KitError."""
+    if classroom.where == ExternalBroker.kind:
+        return _same_external(classroom, settings, classroom.host)
+    is_compose = classroom.where == ComposeBroker.kind  # it may have been started by hand
+    broker = ComposeBroker() if is_compose else find_broker([Source.LOCAL])
+    if not broker or not answers(broker.url):
+        raise NoBroker(
+            "El broker de la clase está parado: arráncalo con python kit.py classroom up"
+            " y repite la orden."
+        )
+    return ClassBroker(broker, classroom.host)
+
+
+def change_guest_password(administrator: Administrator) -> None:
+    """Give guest a random password, and write it to `.env` for the scripts."""
+    password = new_password()
+    url = BrokerUrl(config.load().urls[0]).with_login("guest", password)
+    file = config.ROOT / ".env"
+    # Write the file first: a password that only the broker has could not be recovered.
+    dotenv_file.write(file, {"RABBITMQ_PASSWORD": password, "RABBITMQ_URL": url})
+    administrator.request("PUT", "users/guest", {"password": password, "tags": "administrator"})
+    console.print_line(
+        f"El usuario guest tiene ahora otra contraseña, que está en {file}: los"
+        " scripts de esta carpeta la usan solos."
+    )
 
 
 def _on_this_computer(
-    kept: Classroom | None, settings: Settings, host: str | None, yes: bool
-) -> Room:
-    """The broker that runs, or a new one, as `kit.py broker up` finds it. Raises KitError."""
-    chosen = chosen_host(host, kept.host if kept else "")
-    allow_many_connections()
-    node = kept_node()
-    if node and node.running:
-        node.start()  # it may be frozen
-        return LocalBroker(node, chosen)
-    if node and kept and kept.where == LocalBroker.where:
-        return LocalBroker(service.start(node, node.url, yes), chosen)
-    if code := service.up(yes):
-        sys.exit(code)
-    node = kept_node()
-    if node and node.running:
-        return LocalBroker(node, chosen)
-    if discovery.COMPOSE_MARK.exists():
-        return Compose(chosen)
-    return _reachable(for_class(settings, host))
+    existing: Classroom | None, settings: Settings, host: str | None, yes: bool
+) -> ClassBroker:
+    """Return the broker of `kit.py broker up`, and start it if necessary."""
+    chosen = choose_host(host, existing.host if existing else "")
+    raise_open_file_limit(MAX_OPEN_FILES)
+    node = local_node()
+    # A class on the private node stays there, even if Docker is available by now.
+    if node and (node.running or (existing and existing.where == LocalBroker.kind)):
+        return ClassBroker(start_local_broker(node.url, yes), chosen)
+    broker = lifecycle.up(yes)
+    if not broker:
+        sys.exit(cli.EXIT_CHECK_FAILED)
+    if broker.is_managed:
+        return ClassBroker(broker, chosen)
+    return _check_reachable(_external(settings, host))
 
 
-def _reachable(room: ExternalBroker) -> ExternalBroker:
-    """Raise KitError if the students would meet a closed port."""
-    host, port = BrokerUrl(room.address).address
+def _external(settings: Settings, host: str | None) -> ClassBroker:
+    """Return the broker that the settings name. Raises NoBroker."""
+    broker = find_broker([Source.SETTINGS], settings)
+    if not broker:
+        raise NoBroker(
+            f"Ningún broker responde en {endpoints(settings.urls)}: revisa"
+            " RABBITMQ_URL, o quítala para que el kit arranque uno en este equipo."
+        )
+    url = BrokerUrl(broker.url)
+    host = host or (choose_host(None) if url.is_local else url.host)
+    if not re.fullmatch(r"[\w.-]+|[\da-fA-F:]+", host):
+        cli.wrong_usage(f"--host {host} no vale: escribe el nombre o la dirección del broker")
+    return ClassBroker(broker, host)
+
+
+def _same_external(classroom: Classroom, settings: Settings, host: str) -> ClassBroker:
+    """Like _external(), but raise KitError if the settings now name another broker."""
+    found = _external(settings, host)
+    endpoint = endpoints([found.broker.url])
+    if endpoint != classroom.reached:
+        raise KitError(
+            f"La clase está en {classroom.reached} y RABBITMQ_URL nombra otro broker,"
+            f" {endpoint}: pon ahí el enlace de un administrador del primero."
+        )
+    return found
+
+
+def _external_at_current_address(
+    classroom: Classroom, settings: Settings, host: str | None
+) -> ClassBroker:
+    """Choose a new host if the broker is on this computer and its address has changed."""
+    found = _same_external(classroom, settings, host or classroom.host)
+    if host or not BrokerUrl(found.broker.url).is_local:
+        return found
+    if accepts(*BrokerUrl(found.address).address):
+        return found
+    return ClassBroker(found.broker, choose_host(None))
+
+
+def _check_reachable(found: ClassBroker) -> ClassBroker:
+    """Raise KitError if the broker does not listen at the students' address."""
+    host, port = BrokerUrl(found.address).address
     if not accepts(host, port):
         raise KitError(
             f"El broker no escucha en {host}:{port}, adonde irán los alumnos: ábrelo a"
             " la red (listeners.tcp.default en rabbitmq.conf, y el cortafuegos), o"
             " páralo y el kit arrancará el suyo."
         )
-    return room
-
-
-def running(kept: Classroom, settings: Settings) -> Room:
-    """The broker of a class that there is. Raises KitError."""
-    if kept.where == ExternalBroker.where:
-        return _of_class(kept, settings)
-    node = kept_node()
-    room: Room | None = None
-    if kept.where == Compose.where:
-        room = Compose(kept.host)
-    elif node and node.running:
-        room = LocalBroker(node, kept.host)
-    if not room or not answers(room.url):
-        raise NoBroker(
-            "El broker de la clase está parado: arráncalo con python kit.py classroom up"
-            " y repite la orden."
-        )
-    return room
-
-
-def _of_class(kept: Classroom, settings: Settings, host: str | None = None) -> ExternalBroker:
-    """RABBITMQ_URL may name another broker by now."""
-    room = for_class(settings, host or kept.host)
-    if endpoints([room.url]) != kept.reached:
-        raise KitError(
-            f"La clase está en {kept.reached} y RABBITMQ_URL nombra otro broker,"
-            f" {endpoints([room.url])}: pon ahí el enlace de un administrador del"
-            " primero."
-        )
-    return room
+    return found

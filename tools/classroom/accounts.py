@@ -1,4 +1,4 @@
-"""Who is in the class: a user and a password for each student, which stay as long as the class."""
+"""Give each student a user name and a password, which do not change while the class exists."""
 
 import re
 import unicodedata
@@ -6,6 +6,7 @@ from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 
 from terminal.config import CLASS_VHOST
+from terminal.urls import BrokerUrl
 from tools.classroom.passwords import new_password
 from tools.classroom.roster import Person
 
@@ -15,44 +16,52 @@ RESERVED = {TEACHER, CLASS_VHOST, "guest"}
 
 @dataclass(frozen=True)
 class Student:
-    """user: also the name of the student's vhost; a-z, 0-9 and hyphens, as permissions go by it."""
+    """An account. `user` also names the student's virtual host.
+
+    It has only a-z, 0-9 and hyphens, because it is used in permission patterns."""
 
     name: str
     user: str
     password: str
 
+    def url_at(self, broker_url: str, vhost: str = "") -> str:
+        """Return this student's URL on a broker, by default for their own virtual host."""
+        with_login = BrokerUrl(broker_url).with_login(self.user, self.password)
+        return BrokerUrl(with_login).with_vhost(vhost or self.user)
+
 
 def enrol(
     people: Iterable[Person], known: Iterable[Student], taken: Collection[str]
 ) -> tuple[list[Student], list[Student]]:
-    """The students of a list, the known ones as they were, and those who are no longer in it.
+    """Return the accounts of `people`, and the known accounts that are no longer listed.
 
-    taken: users and vhosts of the broker that are somebody else's.
+    A known student keeps the same account. A new one gets no user name that is in `taken`.
     """
-    people, left = list(people), list(known)
-    found: dict[int, Student] = {}  # by the place in the list
-    used = {*RESERVED, *taken, *(student.user for student in left)}
-    for form in str, _without_accents:  # of Ana Pena and Ana Peña, each is herself first
-        for place, person in enumerate(people):
-            same = [student for student in left if form(student.name) == form(person.name)]
-            if same and place not in found:
-                found[place] = same[0]
-                left.remove(same[0])
-    for place, person in enumerate(people):
-        if place not in found:
-            found[place] = new_student(person, used)
-            used.add(found[place].user)
-    return [found[place] for place in range(len(people))], left
+    people, unlisted = list(people), list(known)
+    found: dict[int, Student] = {}  # by position in the list
+    used = {*RESERVED, *taken, *(student.user for student in unlisted)}
+    # Match exact names first, so that Ana Pena and Ana Peña do not swap accounts.
+    for form in str, _without_accents:
+        for index, person in enumerate(people):
+            same = [student for student in unlisted if form(student.name) == form(person.name)]
+            if same and index not in found:
+                found[index] = same[0]
+                unlisted.remove(same[0])
+    for index, person in enumerate(people):
+        if index not in found:
+            found[index] = new_student(person, used)
+            used.add(found[index].user)
+    return [found[index] for index in range(len(people))], unlisted
 
 
 def _without_accents(name: str) -> str:
-    """Lists differ in accents, capitals and signs. Each alphabet keeps its letters."""
+    """Normalise accents, case and punctuation. Letters of other alphabets are kept."""
     plain = unicodedata.normalize("NFKD", name.lower()).replace("-", " ")
     return " ".join(re.sub("[\u0300-\u036f'\u2019.·]", "", plain).split())
 
 
 def new_student(person: Person, used: Collection[str]) -> Student:
-    """«Ana López» is ana-lopez, and the next one ana-lopez-2."""
+    """Create an account: «Ana López» becomes ana-lopez or, if that is used, ana-lopez-2."""
     user = first = _letters(person.short).replace(" ", "-") or "alumno"
     number = 1
     while user in used:
@@ -62,6 +71,6 @@ def new_student(person: Person, used: Collection[str]) -> Student:
 
 
 def _letters(text: str) -> str:
-    """«Íñigo O'Brien» -> «inigo obrien»; of a name in another alphabet, nothing is left."""
+    """Reduce a name to ASCII: «Íñigo O'Brien» -> «inigo obrien». Other alphabets are dropped."""
     plain = unicodedata.normalize("NFKD", text.lower()).encode("ascii", "ignore").decode()
     return " ".join(re.sub(r"[^a-z0-9 -]", "", plain).replace("-", " ").split())

@@ -1,9 +1,10 @@
-"""What the broker gets for a class, as data: one import of definitions makes it all, and makes it
-again without a change (https://www.rabbitmq.com/docs/definitions).
+"""Describe a class as RabbitMQ definitions. Importing them a second time changes nothing.
 
-Each student has the exchange, the consumers' queues and dead_letter_queue from the start, so that
-the first event waits. The retry queues come with the student's consumers: nine more quorum queues
-for each of 40 students would take the broker another 60 MB and twice the time.
+Each student starts with the exchange, the consumers' queues and dead_letter_queue, so the first
+event is kept. The consumers declare the retry queues themselves: nine more quorum queues for each
+of 40 students would need another 60 MB and double the time.
+
+Source: https://www.rabbitmq.com/docs/definitions
 """
 
 from collections.abc import Collection
@@ -15,26 +16,28 @@ from common import exchange
 from common.exchange import EXCHANGE, Queue
 from ecomarket import CONSUMERS
 from terminal.config import CLASS_VHOST
+from terminal.management import ALL_PERMISSIONS
 from tools.classroom.accounts import Student
 from tools.classroom.store import Classroom
 
-# What a loop in a student's program meets, far above what the scripts of the kit use at once.
+# These limits stop a runaway loop in a student's program. The kit's scripts stay far below them.
 MAX_CONNECTIONS = 50
+ALL = ALL_PERMISSIONS  # TEMPORARY ALIAS
 MAX_CHANNELS = 200
-MAX_QUEUES = 100  # of a vhost; in `clase`, for each student
-MAX_BYTES = 100_000_000  # in a queue: 150,000 events
-ALL = {"configure": ".*", "write": ".*", "read": ".*"}
-# In `clase`, what has the user's name after its first dot: `loyalty_queue.ana-lopez.3f2a`.
-OWN = r"[^.]+\.{user}(\..+)?"
+MAX_QUEUES = 100  # per virtual host; in `clase`, per student
+MAX_QUEUE_BYTES = 100_000_000  # per queue: about 150,000 events
+# In `clase`, a student owns the names with their user after the first dot, such as
+# `loyalty_queue.ana-lopez.3f2a`.
+OWN_NAMES = r"[^.]+\.{user}(\..+)?"
 
 
-def of_class(classroom: Classroom, full: Collection[str] = ()) -> dict[str, Any]:
-    """The class as the management API imports it. full: vhosts that keep the queues they have."""
+def class_definitions(classroom: Classroom, full: Collection[str] = ()) -> dict[str, Any]:
+    """Return the definitions to import. No queue is added to the virtual hosts in `full`."""
     teacher, students = classroom.teacher, classroom.students
-    made: dict[str, list[dict]] = {
+    definitions: dict[str, list[dict]] = {
         "vhosts": [{"name": vhost} for vhost in classroom.vhosts],
         "users": [_user(teacher, {}), *(_user(student, _user_limits()) for student in students)],
-        "permissions": [_permission(teacher, CLASS_VHOST, ALL)],
+        "permissions": [_permission(teacher, CLASS_VHOST, ALL_PERMISSIONS)],
         "parameters": [_limits(CLASS_VHOST, {"max-queues": MAX_QUEUES * (len(students) + 1)})],
         "exchanges": [_exchange(CLASS_VHOST)],
         "queues": [],
@@ -42,20 +45,22 @@ def of_class(classroom: Classroom, full: Collection[str] = ()) -> dict[str, Any]
     }
     queues = _queues()
     for student in (teacher, *students):
-        made["permissions"].append(_permission(student, student.user, ALL))
+        definitions["permissions"].append(_permission(student, student.user, ALL_PERMISSIONS))
         if student.user not in full:
-            _add_topology(made, student.user, queues)
+            _add_topology(definitions, student.user, queues)
     for student in students:
-        made["permissions"].append(_permission(student, CLASS_VHOST, rights_in_class(student.user)))
-        made["parameters"] += [
+        definitions["permissions"].append(
+            _permission(student, CLASS_VHOST, rights_in_class(student.user))
+        )
+        definitions["parameters"] += [
             _limits(student.user, {"max-connections": MAX_CONNECTIONS, "max-queues": MAX_QUEUES}),
-            _shorter_queues(student.user),
+            _size_policy(student.user),
         ]
-    return made
+    return definitions
 
 
 def _user(student: Student, limits: dict[str, int]) -> dict:
-    """With the tag, the management API tells the user about the own vhosts: «sin ack»."""
+    """The management tag lets the scripts read the unacknowledged counts of the user's queues."""
     return {
         "name": student.user,
         "password": student.password,
@@ -73,8 +78,8 @@ def _permission(student: Student, vhost: str, rights: dict[str, str]) -> dict:
 
 
 def rights_in_class(user: str) -> dict[str, str]:
-    """The own queues, bound to the teacher's exchange."""
-    own = OWN.replace("{user}", user)
+    """Return permissions to use one's own queues and to bind them to the teacher's exchange."""
+    own = OWN_NAMES.replace("{user}", user)
     return {"configure": f"^{own}$", "write": f"^{own}$", "read": f"^({EXCHANGE}|{own})$"}
 
 
@@ -82,9 +87,10 @@ def _limits(vhost: str, value: dict[str, int]) -> dict:
     return {"component": "vhost-limits", "name": "limits", "vhost": vhost, "value": value}
 
 
-def _shorter_queues(vhost: str) -> dict:
-    """Who publishes without an end fills the own queues, and not the disk that all share. Not for
-    dead letters: a full queue without x-overflow drops its oldest messages."""
+def _size_policy(vhost: str) -> dict:
+    """Return a policy that limits queue size, so that one student cannot fill the shared disk.
+
+    The dead letter queue is exempt: it has no x-overflow, so it would drop its oldest messages."""
     return {
         "component": "operator_policy",
         "name": "classroom",
@@ -93,7 +99,7 @@ def _shorter_queues(vhost: str) -> dict:
             "pattern": f"^(?!{exchange.DEAD_LETTER_QUEUE}$)",
             "apply-to": "queues",
             "priority": 0,
-            "definition": {"max-length-bytes": MAX_BYTES},
+            "definition": {"max-length-bytes": MAX_QUEUE_BYTES},
         },
     }
 
@@ -111,15 +117,15 @@ def _exchange(vhost: str) -> dict:
 
 
 def _queues() -> list[Queue]:
-    """As the scripts declare them with the settings that they have without a `.env`."""
+    """Return the queues as the scripts declare them with the default settings."""
     settings = replace(config.load(), queue_type=config.DEFAULTS["QUEUE_TYPE"], retry_delays=())
     return exchange.topology(settings, *CONSUMERS.values())
 
 
-def _add_topology(made: dict[str, list[dict]], vhost: str, queues: list[Queue]) -> None:
-    made["exchanges"].append(_exchange(vhost))
+def _add_topology(definitions: dict[str, list[dict]], vhost: str, queues: list[Queue]) -> None:
+    definitions["exchanges"].append(_exchange(vhost))
     for queue in queues:
-        made["queues"].append(
+        definitions["queues"].append(
             {
                 "name": queue.name,
                 "vhost": vhost,
@@ -129,7 +135,7 @@ def _add_topology(made: dict[str, list[dict]], vhost: str, queues: list[Queue]) 
             }
         )
         if queue.bound:
-            made["bindings"].append(
+            definitions["bindings"].append(
                 {
                     "source": EXCHANGE,
                     "vhost": vhost,

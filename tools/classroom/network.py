@@ -1,5 +1,7 @@
-"""This computer's address in the room's network, found without asking anybody, and what its
-firewall has to let through."""
+"""Find this computer's address in the classroom's network, and advise on its firewall.
+
+Nothing is sent over the network.
+"""
 
 import re
 import shlex
@@ -14,28 +16,30 @@ from pathlib import Path
 
 from terminal import cli
 from terminal.config import KitError
-from tools.brokers.node import kept_node
+from tools.brokers.node import local_node
 
-# Interfaces that lead to a container, a virtual machine, a VPN or a telephone, or nowhere.
+# Interfaces of containers, virtual machines, VPNs and tethered phones, and the loopback.
 VIRTUAL = re.compile(
     r"lo|docker|br-|bridge|veth|virbr|vmnet|vboxnet|utun|tun|tap|wg|tailscale|zt"
     r"|awdl|llw|anpi|ap\d"
 )
-# <net/if.h>: the address of an interface, which has the same place in both answers.
+# The ioctl that reads an interface's address (<net/if.h>), and where its result has the address.
 SIOCGIFADDR = 0xC0206921 if sys.platform == "darwin" else 0x8915
 ADDRESS = slice(20, 24)
-RULE = "RabbitMQ en clase"  # of Windows' firewall
+RULE = "RabbitMQ en clase"  # the name of the rule in Windows' firewall
 
 
-def chosen_host(wanted: str | None, before: str = "") -> str:
-    """The address that the students' computers use. before: the one that their sheets have. Raises
-    KitError."""
+def choose_host(wanted: str | None, previous: str = "") -> str:
+    """Return the address for the students: `wanted`, else `previous`, else the likeliest one.
+
+    `previous` is the address on their cards, used if this computer still has it.
+    Raises KitError."""
     own = own_addresses()
     if wanted and not _is_one_of(own, wanted):
         known = f"las suyas son {', '.join(own)}" if own else "no está en ninguna red"
         cli.wrong_usage(f"--host {wanted} no es una dirección de este equipo: {known}")
-    if wanted or _is_one_of(own, before):
-        return wanted or before
+    if wanted or _is_one_of(own, previous):
+        return wanted or previous
     if not own:
         raise KitError(
             "Este equipo no está en ninguna red: conéctalo a la del aula, o di su"
@@ -51,15 +55,18 @@ def _is_one_of(own: list[str], address: str) -> bool:
 
 
 def own_addresses() -> list[str]:
-    """IPv4, that of the room's network probably first."""
-    return [address for address in dict.fromkeys(_found()) if not IPv4Address(address).is_loopback]
+    """Return this computer's IPv4 addresses, with that of the default route first."""
+    return [
+        address for address in dict.fromkeys(_addresses()) if not IPv4Address(address).is_loopback
+    ]
 
 
 if sys.platform == "win32":
 
-    def _found() -> Iterator[str]:
-        """First those that lead to the Internet: the last but one number of a line of `route`, in
-        whatever language the rest is."""
+    def _addresses() -> Iterator[str]:
+        """Yield the addresses of the default routes first, then all others.
+
+        In every language, the address is the last but one column that `route` prints."""
         printed = subprocess.run(
             ["route", "print", "-4", "0.0.0.0"], capture_output=True, text=True, errors="replace"
         ).stdout
@@ -69,16 +76,16 @@ if sys.platform == "win32":
 else:
     import fcntl
 
-    def _found() -> Iterator[str]:
+    def _addresses() -> Iterator[str]:
         names = [name for _, name in socket.if_nameindex() if not VIRTUAL.match(name)]
         with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as any_socket:
             for name in sorted(names, key=lambda name: name != _default_interface()):
                 request = struct.pack("256s", name.encode())
-                with suppress(OSError):  # it has none
+                with suppress(OSError):  # the interface has no IPv4 address
                     yield socket.inet_ntoa(fcntl.ioctl(any_socket, SIOCGIFADDR, request)[ADDRESS])
 
     def _default_interface() -> str:
-        """Of Linux; on a Mac, the first one with an address is as good a guess."""
+        """Return the interface of the default route on Linux, and "" on other systems."""
         with suppress(OSError):
             for line in Path("/proc/net/route").read_text(encoding="ascii").splitlines():
                 name, destination, *_ = line.split()
@@ -87,15 +94,15 @@ else:
         return ""
 
 
-def firewall_commands(ports: list[int]) -> list[str]:
-    """What opens the ports on this computer, for an administrator."""
+def open_firewall_commands(ports: list[int]) -> list[str]:
+    """Return the commands with which an administrator opens these ports."""
     numbers = ",".join(map(str, ports))
     if sys.platform == "win32":
         return [
             f'netsh advfirewall firewall add rule name="{RULE}" dir=in action=allow'
             f" protocol=TCP localport={numbers} remoteip=localsubnet"
         ]
-    if sys.platform == "darwin":  # by program, not by port
+    if sys.platform == "darwin":  # its firewall allows programs, not ports
         return [
             "sudo /usr/libexec/ApplicationFirewall/socketfilterfw --add "
             + shlex.quote(broker_program())
@@ -104,18 +111,18 @@ def firewall_commands(ports: list[int]) -> list[str]:
 
 
 def broker_program() -> str:
-    """The file that the kit's node runs. Homebrew may have several Erlangs, so ask the node."""
-    node = kept_node()
-    assert node is not None  # the firewall matters only for a class on it
+    """Return the executable that the node runs. Homebrew may have several, so ask the node."""
+    node = local_node()
+    assert node is not None  # firewall advice is given only for a class on this node
     folder = node.ctl("eval", 'os:getenv("BINDIR").').strip().strip('"')
     return f"{folder}/beam.smp"
 
 
-def firewall_undo(ports: list[int]) -> list[str]:
-    """What closes them again."""
+def close_firewall_commands(ports: list[int]) -> list[str]:
+    """Return the commands that undo open_firewall_commands()."""
     numbers = ",".join(map(str, ports))
     if sys.platform == "win32":
         return [f'netsh advfirewall firewall delete rule name="{RULE}"']
     if sys.platform == "darwin":
-        return []  # a program that does not run lets nobody in
+        return []  # the rule has no effect while the broker is stopped
     return [f"sudo ufw delete allow {numbers}/tcp"]

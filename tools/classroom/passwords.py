@@ -1,7 +1,7 @@
-"""Passwords that a teacher can read aloud and a student types right: `luna-mesa-472`.
+"""Generate passwords that are easy to dictate and to type, such as `luna-mesa-472`.
 
-No word has a letter that sounds like another one in Spanish (b and v, s and z, g and j, ll and y),
-no two differ in one letter only, and no digit looks like a letter.
+No word has a letter that sounds like another in Spanish (b and v, s and z, g and j, ll and y), no
+two words differ in only one letter, and no digit looks like a letter.
 """
 
 import secrets
@@ -29,6 +29,6 @@ trote trueno trufa tuerca turno
 
 
 def new_password() -> str:
-    """One of 32 million."""
+    """Return one of 32 million possible passwords."""
     words = [secrets.choice(WORDS.split()) for _ in range(2)]
     return "-".join([*words, "".join(secrets.choice(DIGITS) for _ in range(3))])

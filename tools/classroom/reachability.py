@@ -1,6 +1,6 @@
-"""Whether a broker's URL is typed rightly and its broker can be reached, in words for a class.
+"""Explain to a student why a broker's URL is mistyped or cannot be reached.
 
-Standard library only: `kit.py join` asks before anything is installed.
+Standard library only: `kit.py join` checks this before anything is installed.
 """
 
 import errno
@@ -8,7 +8,6 @@ import re
 import socket
 import sys
 from contextlib import suppress
-from urllib.parse import urlsplit
 
 from terminal import cli, config, console
 from terminal.urls import BrokerUrl
@@ -18,14 +17,16 @@ CONNECT_TIMEOUT_S = 5
 
 
 class Unreachable(config.KitError):
-    """Nothing answers there as a broker does."""
+    """No broker answers at the address."""
 
     exit_code = cli.EXIT_NO_BROKER
 
 
 def typing_error(url: str) -> str:
-    """Which part of it is wrong, as the end of a sentence that begins with «La URL»; "" if none."""
-    if strange := re.search("[^!-~]", url):  # from a word processor: a dash, a quote, a space
+    """Return what is wrong, as the rest of a sentence that begins with «La URL», or else "".
+
+    This splits the text by hand, because BrokerUrl expects a valid URL."""
+    if strange := re.search("[^!-~]", url):  # such as a word processor's dash or quote
         shown = "un espacio" if strange[0].isspace() else f"«{console.clean(strange[0])}»"
         return f"lleva {shown}, que no puede estar ahí"
     if "," in url:
@@ -33,14 +34,14 @@ def typing_error(url: str) -> str:
     scheme, separator, rest = url.partition("://")
     if scheme not in config.AMQP_PORTS or not separator:
         return "tiene que empezar por amqp://"
-    login, at, place = rest.rpartition("@")
+    login, at, location = rest.rpartition("@")
     user, _, password = login.partition(":")
     if not at:
         return "no tiene la @ que va entre la contraseña y el servidor"
     if not (user and password):
         return "necesita usuario:contraseña, con los dos puntos, entre amqp:// y la @"
-    server, _, vhost = place.partition("/")
-    return _server_error(server) or "tiene una barra de más al final" * ("/" in vhost)
+    server, _, vhost = location.partition("/")
+    return _server_error(server) or ("tiene una barra de más al final" if "/" in vhost else "")
 
 
 def _server_error(server: str) -> str:
@@ -63,20 +64,20 @@ def _server_error(server: str) -> str:
 
 
 def check_network(url: str) -> None:
-    """Raises Unreachable."""
+    """Raise Unreachable unless a broker answers at the URL's address."""
     host, port = BrokerUrl(url).address
     try:
         socket.create_connection((host, port), CONNECT_TIMEOUT_S).close()
     except (OSError, UnicodeError) as error:
-        raise Unreachable(_why_not(host, port, error)) from None
-    if urlsplit(url).scheme == "amqp" and not answers_amqp(host, port, CONNECT_TIMEOUT_S):
+        raise Unreachable(_explain(host, port, error)) from None
+    if BrokerUrl(url).scheme == "amqp" and not answers_amqp(host, port, CONNECT_TIMEOUT_S):
         raise Unreachable(
             f"En {host}:{port} contesta algo que no es un broker: revisa el puerto, y"
             " si en tu hoja pone amqps://, con una s."
         )
 
 
-def _why_not(host: str, port: int, error: OSError | UnicodeError) -> str:
+def _explain(host: str, port: int, error: OSError | UnicodeError) -> str:
     if isinstance(error, (socket.gaierror, UnicodeError)):
         return (
             f"No se encuentra ningún equipo «{host}»: revisa cómo está escrito, o pide su"
@@ -88,19 +89,20 @@ def _why_not(host: str, port: int, error: OSError | UnicodeError) -> str:
             " puerto, o pregunta si el broker de la clase ya está en marcha."
         )
     if isinstance(error, TimeoutError):
-        return silence(host, port, *_ends_of_the_way(host))
+        return explain_timeout(host, port, *_addresses(host))
     if error.errno in (errno.ENETUNREACH, errno.EHOSTUNREACH, errno.EHOSTDOWN):
-        mac = " En un Mac, mira también Ajustes, Privacidad y seguridad, Red local." * (
-            sys.platform == "darwin"
-        )
-        return nobody(host, *_ends_of_the_way(host)) + mac
+        advice = explain_no_route(host, *_addresses(host))
+        if sys.platform == "darwin":
+            advice += " En un Mac, mira también Ajustes, Privacidad y seguridad, Red local."
+        return advice
     return f"No se pudo conectar con {host}:{port} ({console.reason(error)})."
 
 
-def silence(host: str, port: int, own: str, theirs: str) -> str:
-    """A firewall drops what it does not let pass; a network that is not the right one, everything.
-    own, theirs: the two addresses, "" if nobody knows."""
-    if not _are_near(own, theirs):
+def explain_timeout(host: str, port: int, own: str, theirs: str) -> str:
+    """Explain a timeout, which is caused by a firewall or by being in another network.
+
+    `own` and `theirs` are the IP addresses of the two computers, or "" if unknown."""
+    if not _in_same_subnet(own, theirs):
         return (
             f"{host} no responde, y este equipo ({own}) parece estar en otra red: conéctate a"
             " la del aula, sin datos móviles ni VPN. Si ya lo estás, díselo a quien da la"
@@ -113,9 +115,9 @@ def silence(host: str, port: int, own: str, theirs: str) -> str:
     )
 
 
-def nobody(host: str, own: str, theirs: str) -> str:
-    """The network itself says that it is not there."""
-    if own and _are_near(own, theirs):
+def explain_no_route(host: str, own: str, theirs: str) -> str:
+    """Explain an error with which the network reports that the host is unreachable."""
+    if own and _in_same_subnet(own, theirs):
         return (
             f"En esta red no hay ningún equipo {host}: revisa la dirección, o pregunta si el"
             " equipo de la clase está encendido."
@@ -126,12 +128,12 @@ def nobody(host: str, own: str, theirs: str) -> str:
     )
 
 
-def _are_near(own: str, theirs: str) -> bool:
+def _in_same_subnet(own: str, theirs: str) -> bool:
     return own.split(".")[:3] == theirs.split(".")[:3]
 
 
-def _ends_of_the_way(host: str) -> tuple[str, str]:
-    """The addresses of this machine and of that one. This sends nothing."""
+def _addresses(host: str) -> tuple[str, str]:
+    """Return the IP addresses of this computer and of the host. No packet is sent."""
     with suppress(OSError), socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
         probe.connect((host, 9))
         return probe.getsockname()[0], probe.getpeername()[0]

@@ -1,4 +1,7 @@
-"""The list of a class as schools export it: CSV or text, with the names in one column or in two."""
+"""Read a class list as schools export it: CSV or text, with names in one or more columns.
+
+Standard library only.
+"""
 
 import csv
 import io
@@ -11,12 +14,12 @@ from pathlib import Path
 from terminal import cli, console
 from terminal.config import KitError
 from terminal.text_files import is_readable, read_text
-from tools.commands.arguments import MAX_STUDENTS
 
+MAX_STUDENTS = 200
 MAX_LETTERS = 100  # of a name
-END = "\uffff"  # put behind the last line: a quote that is never closed swallows it
-SHOWN = 40  # letters of a value in a sentence
-NO_TEXT = {  # the first two bytes of other kinds of files, in lower case
+END = "\uffff"  # appended as a last row, to detect a quote that is never closed
+MAX_SHOWN_LETTERS = 40  # of a value quoted in a message
+OTHER_FORMATS = {  # the first two bytes of other kinds of files, in lower case
     b"pk": "un libro de Excel o de LibreOffice",
     b"\xd0\xcf": "un libro de Excel",
     b"%p": "un PDF",
@@ -24,7 +27,7 @@ NO_TEXT = {  # the first two bytes of other kinds of files, in lower case
     b"<t": "una página web",
     b"<!": "una página web",
 }
-# What stands above a column, as _plain() writes it; also in the other languages of Spanish schools.
+# Column headers as _plain() normalises them, in the languages of Spanish schools.
 GIVEN, SURNAMES, WHOLE = "given", "surnames", "whole"
 HEADERS = {
     GIVEN: {
@@ -88,37 +91,37 @@ ONE_SURNAME = re.compile(
     r"(apellido|cognom|apelido|abizena)( ?\d| paterno| materno)?"
 )
 OF_THE_STUDENT = re.compile(r" (de |del |de la )?(alumn[oa]|estudiante)( [oa])?$")  # «Nombre del …»
-# A word of the title above the first name, where no header tells where the names begin. Lista is a
-# surname, too.
+# Recognises the title of a list that has no header. «Lista» counts only at the start of a line,
+# because it is also a surname.
 TITLE = re.compile(
     r"^listas?( del? .*)?$|\b(\d[oa]|(19|20)\d\d|listado|relacion|curso|grupo|clase"
     r"|aula|asignatura|modulo|profesora?|centro|ies|colegio|instituto|escuela"
     r"|alumn\w*|estudiantes?)\b"
 )
-# Rows of a gradebook that are no student
-NOBODY = re.compile(
+# Rows of a gradebook that are not students
+NOT_A_STUDENT = re.compile(
     r"points( possible)?|puntos( posibles)?|date|fecha|(class|overall) average"
     r"|(media|promedio) (de la clase|general)|student test|test student"
     r"|(estudiante|alumno) (de )?prueba|(de )?prueba (estudiante|alumno)( de)?"
 )
-# Headers of a meeting's attendance, which has a row for each time that somebody joined
+# Headers of a meeting's attendance report, which has a row for each time that somebody joined
 ATTENDANCE = re.compile(r"\b(join|leave|duration|user action|union|salida|duracion|accion del?)\b")
 REMARK = re.compile(r"\s*[(\[][^)\]]*[)\]]")  # «Leo Ruiz (Invitado)»
 LIST_MARK = re.compile(r"^(\d+\s*[.):ºª-]*|[-*•])\s+")  # «1. Ana», «- Ana»
-CODE = re.compile(r"\S*[\d@]\S*$")  # one word: an e-mail address, the number of a card
-SIGNS = " -'\u2019\u00b4.·"  # beside the letters of a name
+CODE = re.compile(r"\S*[\d@]\S*$")  # one word, such as an e-mail address or an ID number
+SIGNS = " -'\u2019\u00b4.·"  # allowed in a name besides letters
 PARTICLES = {"de", "del", "la", "las", "los", "el", "y", "i", "e", "da", "do", "dos", "van", "von"}
 
 
 class WrongList(KitError):
-    """There is something in the list that the kit cannot read as names."""
+    """The file cannot be read as a list of names."""
 
     exit_code = cli.EXIT_BAD_DATA
 
 
 @dataclass(frozen=True)
 class Person:
-    """name: Ana María López García; short: what the user is called after, Ana López."""
+    """A full name, such as Ana María López García, and its short form, Ana López."""
 
     name: str
     short: str
@@ -131,14 +134,15 @@ class Line:
 
 
 def read_names(file: Path) -> list[Person]:
-    """The students of a list, in its order. Raises WrongList."""
+    """Return the students of a list, in its order. Raises WrongList."""
     text = _text(file)
     delimiter = _delimiter(text)
     lines = list(_lines(text, delimiter))
     header = max(lines, key=_likeness_to_a_header, default=None)
     if header and _known_headers(header):
-        if len(header.cells) == 1 and delimiter == ",":  # as Excel saves one column in Spanish:
-            lines = list(_lines(text, "\t"))  # the comma is that of «López García, Ana»
+        if len(header.cells) == 1 and delimiter == ",":
+            # Spanish Excel saves one column without quotes, so the commas belong to the names.
+            lines = list(_lines(text, "\t"))
         people = list(_below(_first_like(header, lines), lines))
     else:
         people = list(_without_header(lines, delimiter))
@@ -153,7 +157,7 @@ def read_names(file: Path) -> list[Person]:
 
 
 def numbered(count: int) -> list[Person]:
-    """A class without a list."""
+    """Return numbered students, for a class without a list."""
     return [Person(f"Alumno {number:02}", f"alumno {number:02}") for number in range(1, count + 1)]
 
 
@@ -163,9 +167,9 @@ def numbered(count: int) -> list[Person]:
 def _text(file: Path) -> str:
     try:
         start = file.read_bytes()[:2].lower()
-        if start in NO_TEXT:
+        if start in OTHER_FORMATS:
             raise WrongList(
-                f"{file} es {NO_TEXT[start]}: ábrelo y guárdalo como CSV, mejor en UTF-8."
+                f"{file} es {OTHER_FORMATS[start]}: ábrelo y guárdalo como CSV, mejor en UTF-8."
             )
         text = read_text(file)
     except OSError as error:
@@ -177,14 +181,18 @@ def _text(file: Path) -> str:
 
 
 def _ansi(text: str) -> str:
-    """The letters of Windows in Western Europe. Those of an old Mac or of a terminal are signs
-    there: they become U+FFFD, which is in no name."""
+    """Decode the text as Western European Windows.
+
+    Letters from an old Mac or a DOS code page would be symbols. They become U+FFFD, so that the
+    name is rejected."""
     western = text.encode("utf-8", "surrogateescape").decode("latin-1")
     return re.sub("[\x80-\xa9\xab-\xb6\xb8\xb9\xbb-\xbf]", "\ufffd", western)
 
 
 def _delimiter(text: str) -> str:
-    """What most lines have; a semicolon before a comma, which may belong to «López García, Ana»."""
+    """Return the delimiter that most lines have.
+
+    The comma is tried last, because it may be part of a name: «López García, Ana»."""
     lines = [line for line in text.split("\n") if line.strip(' "\t;,')]
     return next(
         (sign for sign in "\t;," if sum(sign in line for line in lines) * 2 >= len(lines)), "\t"
@@ -192,9 +200,9 @@ def _delimiter(text: str) -> str:
 
 
 def _lines(text: str, delimiter: str) -> Iterator[Line]:
-    """The lines that are not empty."""
+    """Yield the rows that are not empty."""
     rows = csv.reader(io.StringIO(f"{text}\n{END}"), delimiter=delimiter, skipinitialspace=True)
-    number = 1  # of the line in which the row begins
+    number = 1  # the line on which the row begins
     try:
         for row in rows:
             if row == [END]:
@@ -202,7 +210,7 @@ def _lines(text: str, delimiter: str) -> Iterator[Line]:
             if row and row[-1].endswith(END):
                 raise csv.Error
             cells = [" ".join(cell.split()) for cell in row]
-            if any(cells) and not cells[0].startswith("sep="):  # a note for Excel
+            if any(cells) and not cells[0].startswith("sep="):  # Excel's delimiter hint
                 yield Line(number, cells)
             number = rows.line_num + 1
     except csv.Error:
@@ -216,7 +224,7 @@ def _lines(text: str, delimiter: str) -> Iterator[Line]:
 
 
 def _kind(cell: str) -> str | None:
-    """What the column below this header has; None: something else."""
+    """Return GIVEN, SURNAMES or WHOLE for the header of a name column, or else None."""
     header = OF_THE_STUDENT.sub("", _plain(cell))
     return SURNAMES if ONE_SURNAME.fullmatch(header) else KNOWN.get(header)
 
@@ -226,12 +234,12 @@ def _known_headers(line: Line) -> int:
 
 
 def _likeness_to_a_header(line: Line) -> tuple[int, int]:
-    """The title may be a header's word, too: «Alumnos»."""
+    """Score a line. Its width breaks ties, because a title such as «Alumnos» also matches."""
     return _known_headers(line), sum(map(bool, line.cells))
 
 
 def _first_like(header: Line, lines: list[Line]) -> Line:
-    """A report of Teams has several tables, and the widest need not be the first."""
+    """Return the first header of this kind. A Teams report has several tables."""
     return next(line for line in lines if _is_like(header, line))
 
 
@@ -249,11 +257,11 @@ def _is_attendance(header: Line) -> bool:
 
 
 def _below(first: Line, lines: list[Line]) -> Iterator[Person]:
-    """Each person once. Prints the lines that are left out."""
+    """Yield each person below the header once, and print the lines that are skipped."""
     header, attendance = first, _is_attendance(first)
-    seen: dict[str, set[str]] = {}  # name -> the e-mail addresses that it came with
+    seen: dict[str, set[str]] = {}  # the e-mail addresses seen with each name
     for line in lines[lines.index(first) + 1 :]:
-        if _is_like(first, line):  # on the next page, or above the next table
+        if _is_like(first, line):  # the header of the next page or table
             header = line
             continue
         name = _name_in(line, header)
@@ -264,11 +272,11 @@ def _below(first: Line, lines: list[Line]) -> Iterator[Person]:
             attendance or not (name or address) or TITLE.search(_plain(name))
         )
         about_columns = not (name or seen or address or line.cells[0].isdecimal())
-        if is_heading or about_columns or NOBODY.fullmatch(_plain(name or filled[0])):
+        if is_heading or about_columns or NOT_A_STUDENT.fullmatch(_plain(name or filled[0])):
             _leave_out(line, name or " ".join(filled), "no es un estudiante")
         elif not name:
             raise _unclear(line, " ".join(filled), "no tiene nombre: escríbelo o borra la línea")
-        elif attendance and not _is_name(name.replace(",", "", 1)):  # a guest types anything
+        elif attendance and not _is_name(name.replace(",", "", 1)):  # guests name themselves
             _leave_out(line, name, "no parece un nombre")
         elif _is_repeated(seen.setdefault(name.casefold(), set()), address, attendance):
             _leave_out(line, name, "está repetida")
@@ -297,8 +305,10 @@ def _name_in(line: Line, header: Line) -> str:
 
 
 def _is_repeated(earlier: set[str], address: str, attendance: bool) -> bool:
-    """Two rows of one name are two people, unless they have one address. In a meeting they are one
-    person, unless they have two."""
+    """Return whether a row repeats an earlier one with the same name.
+
+    In a class list it does if the e-mail address is the same. In an attendance report it does
+    unless the addresses differ."""
     if attendance and earlier and (not address or "" in earlier):
         return True
     return bool(address) and address in earlier
@@ -309,7 +319,7 @@ def _leave_out(line: Line, value: str, why: str) -> None:
 
 
 def _without_header(lines: list[Line], delimiter: str) -> Iterator[Person]:
-    """Each line has a name, and perhaps a number, an e-mail address or a code."""
+    """Yield one person per line, ignoring numbers, e-mail addresses and codes."""
     started = False
     for line in lines:
         words = [
@@ -333,7 +343,7 @@ def _without_header(lines: list[Line], delimiter: str) -> Iterator[Person]:
 
 
 def _person(line: Line, written: str) -> Person:
-    """Written as «López García, Ana María» or as «Ana María López García»."""
+    """Parse «López García, Ana María» or «Ana María López García»."""
     surnames, _, given = (part.strip() for part in LIST_MARK.sub("", written).partition(","))
     name = f"{given} {surnames}".strip()
     if not _is_name(name):
@@ -358,8 +368,9 @@ def _is_name(name: str) -> bool:
 
 
 def _short(given: str, surnames: str) -> str:
-    """One given name and one surname. Of «Ana María López García», written so, the last but one is
-    the first surname."""
+    """Return the first given name and the first surname.
+
+    Without a comma in the name, the first surname is taken to be the last word but one."""
     words = [word for word in surnames.split() if word.lower() not in PARTICLES] or [surnames]
     if given:
         return f"{given.split()[0]} {words[0]}"
@@ -367,11 +378,11 @@ def _short(given: str, surnames: str) -> str:
 
 
 def _plain(text: str) -> str:
-    """«Apellido(s)» -> «apellido s»."""
+    """Normalise a header: «Apellido(s)» -> «apellido s»."""
     letters = unicodedata.normalize("NFKD", text.lower())
     return " ".join(re.sub(r"[^a-z0-9]+", " ", re.sub(r"[\u0300-\u036f]", "", letters)).split())
 
 
 def _unclear(line: Line, value: str, why: str) -> WrongList:
-    shown = value if len(value) <= SHOWN else value[: SHOWN - 1] + "…"
+    shown = value if len(value) <= MAX_SHOWN_LETTERS else value[: MAX_SHOWN_LETTERS - 1] + "…"
     return WrongList(f"La línea {line.number} de la lista, «{shown}», {why}.")

@@ -1,4 +1,4 @@
-"""The sheet to print: a card to cut out for each student, and one for the teacher."""
+"""Render the printable sheet, with a card for the teacher and one for each student."""
 
 from html import escape
 
@@ -52,7 +52,7 @@ TEACHER = """<section class="teacher">
 
 
 def sheet(classroom: Classroom, students: list[Student]) -> str:
-    """The page, with the passwords of these students."""
+    """Return the HTML page. It contains the passwords of these students."""
     cards = [
         _card(TEACHER, classroom, classroom.teacher),
         *(_card(STUDENT, classroom, student) for student in students),
@@ -60,7 +60,7 @@ def sheet(classroom: Classroom, students: list[Student]) -> str:
     return PAGE.format(cards="\n".join(cards))
 
 
-def _card(form: str, classroom: Classroom, student: Student) -> str:
+def _card(template: str, classroom: Classroom, student: Student) -> str:
     words = {
         "name": student.name,
         "user": student.user,
@@ -71,5 +71,5 @@ def _card(form: str, classroom: Classroom, student: Student) -> str:
         "show": as_typed_here("python kit.py classroom show"),
     }
     escaped = {name: escape(word) for name, word in words.items()}
-    is_found = classroom.pages == default_address(classroom.address)  # by the scripts themselves
-    return form.format(**escaped, setting="" if is_found else SETTING.format(**escaped))
+    is_default = classroom.pages == default_address(classroom.address)  # the scripts look there
+    return template.format(**escaped, setting="" if is_default else SETTING.format(**escaped))

@@ -1,4 +1,4 @@
-"""What the commands keep of a class from one call to the next: below .state, for its owner only."""
+"""Store the class between commands, below .state and readable by its owner only."""
 
 import json
 import os
@@ -9,6 +9,7 @@ from urllib.parse import urlsplit
 
 from terminal import console
 from terminal.config import CLASS_VHOST, ROOT, KitError
+from terminal.urls import BrokerUrl
 from tools.classroom.accounts import Student
 from tools.system.files import write_private
 
@@ -18,26 +19,23 @@ FILE, SHEET = "class.json", "hoja.html"
 
 @dataclass(frozen=True)
 class Classroom:
-    """A class and its broker. where: of what kind (room.py); reached: its host and port, for this
-    computer; address and pages: AMQP and the management pages, for the students' computers;
-    started: it runs for the class alone."""
+    """A class and its broker. The field names are the keys of the stored file."""
 
-    where: str
-    reached: str
-    address: str
-    pages: str
-    started: bool
+    where: str  # the broker's Broker.kind
+    reached: str  # its host and port, as this computer reaches it
+    address: str  # its AMQP URL for the students, without a login
+    pages: str  # the address of its management UI for the students
+    started: bool  # whether it was started for the class, and so stops with it
     teacher: Student
     students: list[Student]
 
     def url(self, student: Student, vhost: str = "") -> str:
-        """With which a program connects as this student; to the own vhost, if to no other."""
-        scheme, _, server = self.address.partition("://")
-        return f"{scheme}://{student.user}:{student.password}@{server}/{vhost or student.user}"
+        """Return a student's URL, by default for their own virtual host."""
+        return student.url_at(self.address, vhost)
 
     @property
     def host(self) -> str:
-        return str(urlsplit(self.address).hostname)
+        return BrokerUrl(self.address).host
 
     @property
     def server(self) -> str:
@@ -49,27 +47,23 @@ class Classroom:
 
     @property
     def users(self) -> list[str]:
-        """The teacher's last: it may be the one that deletes the others."""
+        """The teacher comes last, because that account may be the one that deletes the others."""
         return [*(student.user for student in self.students), self.teacher.user]
 
     @property
     def ports(self) -> list[int]:
-        """Which the students' computers use."""
+        """The ports to which the students' computers connect."""
         return [port for address in (self.address, self.pages) if (port := urlsplit(address).port)]
 
 
 def load() -> Classroom | None:
-    """None: there is no class. Raises KitError."""
+    """Return the stored class, or None if there is none. Raises KitError."""
     file = FOLDER / FILE
     try:
-        kept = json.loads(file.read_text(encoding="utf-8"))
-        return Classroom(
-            **kept
-            | {
-                "teacher": Student(**kept["teacher"]),
-                "students": [Student(**each) for each in kept["students"]],
-            }
-        )
+        fields = json.loads(file.read_text(encoding="utf-8"))
+        fields["teacher"] = Student(**fields["teacher"])
+        fields["students"] = [Student(**each) for each in fields["students"]]
+        return Classroom(**fields)
     except FileNotFoundError:
         return None
     except OSError as error:
@@ -85,16 +79,16 @@ def save(classroom: Classroom) -> None:
     write_private(FOLDER / FILE, json.dumps(asdict(classroom), ensure_ascii=False, indent=1))
 
 
-def forget() -> None:
-    """All that was written of the class."""
+def delete() -> None:
+    """Delete the stored class and its sheet."""
     for name in (FILE, SHEET):
         (FOLDER / name).unlink(missing_ok=True)
     with suppress(OSError):
         FOLDER.rmdir()
 
 
-def who_else_reads() -> str:
-    """Where no file mode keeps others out, a sentence for the teacher; else ""."""
+def privacy_warning() -> str:
+    """Return a warning if other users of this computer can read the passwords, or else ""."""
     if os.name != "nt" or Path.home() in FOLDER.parents:
         return ""
     return (

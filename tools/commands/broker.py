@@ -2,9 +2,32 @@
 
 from argparse import Namespace
 
-from tools.brokers import service
+from terminal import cli, config, console
+from tools.brokers import lifecycle
+from tools.brokers.discovery import find_broker
 
 
 def run(arguments: Namespace) -> int:
-    actions = {"up": service.up, "down": service.down, "status": service.status}
-    return actions[arguments.action](arguments.yes)
+    if arguments.action == "up":
+        return up(arguments.yes)
+    return down() if arguments.action == "down" else status()
+
+
+def up(yes: bool) -> int:
+    return cli.EXIT_OK if lifecycle.up(yes) else cli.EXIT_CHECK_FAILED
+
+
+def down() -> int:
+    return cli.EXIT_OK if lifecycle.down() else cli.EXIT_CHECK_FAILED
+
+
+def status() -> int:
+    settings = config.load()
+    if broker := find_broker(settings=settings):
+        lifecycle.describe(broker)
+        return cli.EXIT_OK
+    console.print_line(
+        f"Ningún broker responde en {config.masked(settings.urls[0])}."
+        " Arráncalo con python kit.py broker up o revisa RABBITMQ_URL."
+    )
+    return cli.EXIT_NO_BROKER

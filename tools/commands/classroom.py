@@ -1,16 +1,211 @@
 """`kit.py classroom up|show|down`: one broker for a whole class."""
 
 from argparse import Namespace
+from dataclasses import asdict
+from pathlib import Path
 
-from tools.classroom.status import main_show
-from tools.commands.classroom_down import main_down
-from tools.commands.classroom_up import main_up
+from terminal import cli, config, console
+from terminal.config import KitError, Settings
+from terminal.urls import BrokerUrl
+from tools.brokers import lifecycle
+from tools.brokers.base import NoBroker
+from tools.brokers.local import LocalBroker
+from tools.brokers.management import Administrator
+from tools.brokers.probes import known_faults
+from tools.classroom import access, network, provisioning, roster, status, store
+from tools.classroom.access import ClassBroker
+from tools.classroom.accounts import Student
+from tools.classroom.roster import Person
+from tools.classroom.status import StudentStatus
+from tools.classroom.store import Classroom
+
+MAX_NAME_COLUMNS = 28
 
 
 def run(arguments: Namespace) -> int:
-    broker = arguments.url, arguments.management_url
+    urls = arguments.url, arguments.management_url
     if arguments.action == "up":
-        return main_up(arguments.names, arguments.students, arguments.host, arguments.yes, *broker)
+        return up(arguments.names, arguments.students, arguments.host, arguments.yes, *urls)
     if arguments.action == "down":
-        return main_down(arguments.yes, *broker)
-    return main_show(*broker)
+        return down(arguments.yes, *urls)
+    return show(*urls)
+
+
+def _settings(url: str | None, management_url: str | None) -> Settings:
+    return config.load({"RABBITMQ_URL": url, "RABBITMQ_MANAGEMENT_URL": management_url})
+
+
+def _administrator(target: ClassBroker, settings: Settings) -> Administrator:
+    return Administrator(target.broker.url, target.broker.management_url, settings)
+
+
+# ---------------------------------------------------------------- up
+
+
+def up(
+    names: Path | None,
+    students: int | None,
+    host: str | None,
+    yes: bool,
+    url: str | None = None,
+    management_url: str | None = None,
+) -> int:
+    """Create the class, or add the new students to it. Without a list, reopen the existing one."""
+    existing = store.load()
+    people = _people(names, students, existing)
+    settings = _settings(url, management_url)
+    target, is_for_class = access.prepare(existing, settings, url is not None, host, yes)
+    administrator = _administrator(target, settings)
+    if target.broker.is_managed:
+        administrator.wait_until_ready()
+    administrator.check_rights()
+    faults = known_faults(administrator.request("GET", "overview").get("rabbitmq_version", ""))
+    classroom, listed = provisioning.create(target, administrator, people, existing, is_for_class)
+    if console.json_mode:
+        console.print_json(
+            *({"name": each.name, "user": each.user, "url": classroom.url(each)} for each in listed)
+        )
+    _print_students(classroom, existing, listed)
+    _print_next_steps(classroom, existing)
+    if faults:
+        console.print_line(faults, "warn")
+    return cli.EXIT_OK
+
+
+def _people(names: Path | None, students: int | None, existing: Classroom | None) -> list[Person]:
+    if names and students:
+        cli.wrong_usage(
+            "--names trae los alumnos de una lista y --students los numera: da solo uno de los dos"
+        )
+    if names:
+        return roster.read_names(names)
+    if students:
+        return roster.numbered(students)
+    if not existing:
+        cli.wrong_usage("falta quién está en la clase: --names alumnos.csv, o --students 30")
+    return [Person(student.name, student.user) for student in existing.students]
+
+
+def _print_students(
+    classroom: Classroom, existing: Classroom | None, listed: list[Student]
+) -> None:
+    known = existing.students if existing else []
+    new = [student for student in classroom.students if student not in known]
+    for line in console.table([("  " + student.name, student.user) for student in new]):
+        console.print_line(line)
+    total = len(classroom.students)
+    summary = "1 alumno" if total == 1 else f"{total} alumnos"
+    if existing:
+        summary += f", {len(new) or 'ninguno'} de ellos {'nuevos' if len(new) > 1 else 'nuevo'}"
+    console.print_line(f"Clase lista en {classroom.server}: {summary}.", "ok")
+    if unlisted := [student.name for student in classroom.students if student not in listed]:
+        console.print_line(f"Ya no están en la lista y siguen en la clase: {', '.join(unlisted)}.")
+
+
+def _print_next_steps(classroom: Classroom, existing: Classroom | None) -> None:
+    if existing and existing.address != classroom.address:
+        console.print_line(
+            f"El broker estaba antes en {existing.server}: reparte la hoja nueva.", "warn"
+        )
+    console.print_line(
+        "Hoja para imprimir y recortar, con las contraseñas; la primera ficha es la"
+        f" tuya, con la orden que publica para toda la clase: {store.FOLDER / store.SHEET}"
+    )
+    if warning := store.privacy_warning():
+        console.print_line(warning)
+    if classroom.where == LocalBroker.kind:
+        port, management_port = classroom.ports
+        console.print_line(
+            f"Los equipos del aula entran por los puertos {port} y {management_port} de este. Si"
+            " su cortafuegos está activo, ábrelos:"
+        )
+        for command in network.open_firewall_commands(classroom.ports):
+            console.print_line(f"  {command}")
+    if BrokerUrl(classroom.address).scheme == "amqp":
+        console.print_line(
+            "Las contraseñas viajan sin cifrar por la red, pues este broker no tiene"
+            " certificado: que nadie use aquí una suya."
+        )
+    console.print_line(
+        "Quién está conectado: python kit.py classroom show. Para quitarlo todo:"
+        " python kit.py classroom down."
+    )
+
+
+# ---------------------------------------------------------------- show
+
+
+def show(url: str | None = None, management_url: str | None = None) -> int:
+    """Print who is connected, what they run, and who needs help."""
+    classroom = store.load()
+    if not classroom:
+        console.print_line(
+            "No hay ninguna clase: python kit.py classroom up --names alumnos.csv la crea."
+        )
+        return cli.EXIT_OK
+    settings = _settings(url, management_url)
+    administrator = _administrator(access.running(classroom, settings), settings)
+    students = status.query(administrator, classroom.students)
+    if console.json_mode:
+        console.print_json(*map(asdict, students))
+    else:
+        _print_table(students)
+    return cli.EXIT_OK
+
+
+def _print_table(students: list[StudentStatus]) -> None:
+    rows = [("Alumno", "En marcha", "Listos", "Sin ack", "Fallidos", ""), *map(_row, students)]
+    colours = ["bold", *("warn" if student.problems else None for student in students)]
+    for line, colour in zip(console.table(rows, right={2, 3, 4}), colours):
+        console.print_line(line, colour)
+    connected = sum(bool(student.programs) for student in students)
+    stuck = sum(bool(student.problems) for student in students)
+    console.print_line(
+        f"Conectados: {connected} de {len(students)}. Con algo que mirar: {stuck}."
+        " Las cifras llegan con unos segundos de retraso."
+    )
+
+
+def _row(student: StudentStatus) -> tuple:
+    name = student.name
+    if len(name) > MAX_NAME_COLUMNS:
+        name = name[: MAX_NAME_COLUMNS - 1] + "…"
+    programs = ", ".join(map(status.short_name, student.programs)) or "-"
+    return name, programs, student.waiting, student.unacked, student.dead, student.problems
+
+
+# ---------------------------------------------------------------- down
+
+
+def down(yes: bool, url: str | None = None, management_url: str | None = None) -> int:
+    """Delete the class after confirmation, and nothing else that the broker holds."""
+    classroom = store.load()
+    if not classroom:
+        console.print_line("No hay ninguna clase que quitar.")
+        return cli.EXIT_OK
+    settings = _settings(url, management_url)
+    try:
+        target = access.running(classroom, settings)
+    except NoBroker as error:
+        raise NoBroker(f"{error} Si ese broker ya no existe, borra {store.FOLDER}.") from None
+    administrator = _administrator(target, settings)
+    administrator.check_rights()
+    found = provisioning.inventory(administrator, classroom)
+    notice = (
+        f"En {classroom.server} se borran {len(found.vhosts)} vhosts, con sus colas y"
+        f" {found.messages} eventos, y {len(found.users)} usuarios: los de la clase, y nada más."
+        " También la hoja y las contraseñas de este equipo."
+    )
+    if classroom.started:
+        notice += " Y se para el broker, que se arrancó para la clase."
+    console.print_line(notice)
+    if not yes and not cli.confirm("¿Borrarlo todo?"):
+        raise KitError("No se borra nada. Para no preguntar: --yes.")
+    provisioning.delete(target, administrator, found)
+    console.print_line("La clase está quitada.", "ok")
+    if classroom.where == LocalBroker.kind:
+        for command in network.close_firewall_commands(classroom.ports):
+            console.print_line(f"Si abriste el cortafuegos, ciérralo: {command}")
+    if classroom.started and not lifecycle.down():
+        return cli.EXIT_CHECK_FAILED
+    return cli.EXIT_OK

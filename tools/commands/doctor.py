@@ -1,4 +1,7 @@
-"""`kit.py doctor`: print what this machine lacks and how to fix it; change nothing."""
+"""`kit.py doctor`: print what this machine lacks and how to fix it. It changes nothing.
+
+Standard library only: it must work before any package is installed.
+"""
 
 import dataclasses
 import functools
@@ -14,12 +17,13 @@ from urllib.parse import urlsplit
 from terminal import cli, config, console
 from terminal.urls import BrokerUrl
 from tools import environment
-from tools.brokers import portable
-from tools.brokers.node import PortTaken, find_server, kept_node
+from tools.brokers import compose, portable
+from tools.brokers.compose import DockerProblem
+from tools.brokers.install import find_server
+from tools.brokers.node import PortTaken, local_node
 from tools.brokers.probes import answers_amqp, broker_property, known_faults
 from tools.system.packages import has_apt, has_brew
 from tools.system.ports import accepts
-from tools.system.shell import NO_COMPOSE, docker_problem, taken_compose_port
 
 OLDEST_SQLITE = (3, 24)  # ON CONFLICT … DO UPDATE (https://www.sqlite.org/lang_upsert.html)
 COLUMNS = 80  # the width of the scripts' tables and event lines
@@ -50,7 +54,7 @@ def python() -> Iterator[Finding]:
 
 
 def sqlite() -> Iterator[Finding]:
-    """Part of Python, but of its own version; a Python built without its headers has none."""
+    """Check the version of SQLite. A Python built without its headers has none."""
     try:
         import sqlite3
     except ImportError:
@@ -104,7 +108,8 @@ def state_dir(loaded: config.Settings) -> Iterator[Finding]:
     folder = loaded.state_dir
     try:
         folder = next(parent for parent in (folder, *folder.parents) if parent.exists())
-        trial = folder / f".kit-{os.getpid()}"  # tempfile tries for ever on Windows (cpython#66305)
+        # Avoid tempfile, which retries for ever in a read-only folder on Windows (cpython#66305).
+        trial = folder / f".kit-{os.getpid()}"
         trial.touch(exist_ok=False)
         trial.unlink()
         yield True, f"se puede escribir en {folder}"
@@ -120,26 +125,28 @@ def state_dir(loaded: config.Settings) -> Iterator[Finding]:
 
 def broker(loaded: config.Settings) -> Iterator[Finding]:
     for url in loaded.urls:
-        host, port = BrokerUrl(url).address
+        parts = BrokerUrl(url)
+        host, port = parts.address
         if not accepts(host, port):
             advice = (
                 "arráncalo en ese equipo, o corrige RABBITMQ_URL"
-                if host not in config.LOCAL_HOSTS
+                if not parts.is_local
                 else how_to_start_a_broker()
             )
             yield False, f"ningún broker responde en {host}:{port}; {advice}"
-        elif urlsplit(url).scheme == "amqp" and not answers_amqp(host, port):
+        elif parts.scheme == "amqp" and not answers_amqp(host, port):
             yield False, f"en {host}:{port} {what_is_there(host, port)}"
         else:
             yield login(loaded, url, f"{host}:{port}")
-            tls = ssl.create_default_context(cafile=loaded.ca_file) if "amqps:" in url else None
+            is_tls = parts.scheme == "amqps"
+            tls = ssl.create_default_context(cafile=loaded.ca_file) if is_tls else None
             if faults := known_faults(broker_property(host, port, "version", tls)):
                 yield True, f"el broker vale para trabajar a solas. {faults}"
 
 
 def what_is_there(host: str, port: int) -> str:
-    """It accepts connections, and does not say what a broker does."""
-    node = kept_node()
+    """Describe a program that accepts connections but does not answer an AMQP handshake."""
+    node = local_node()
     if node and node.port == port and host in config.LOCAL_HOSTS and node.running:
         return (
             "está el broker de kit.py broker up y no contesta: quizá está congelado. Lo"
@@ -164,27 +171,29 @@ def login(loaded: config.Settings, url: str, endpoint: str) -> Finding:
 
 @functools.cache
 def how_to_start_a_broker() -> str:
-    """Advice that depends on what this machine has: what `kit.py broker up` would run into."""
-    problem = docker_problem()
-    taken = None if problem else taken_compose_port()
+    """Return advice for this machine, naming what would make `kit.py broker up` fail."""
+    problem = compose.compose_problem()
+    taken = None if problem else compose.taken_port()
     if not problem and not taken:
         return "hay Docker: arráncalo con python kit.py broker up"
-    obstacle = f"hay Docker y {taken}: ciérralo" if taken else problem
+    obstacle = problem.value if problem else f"hay Docker y {taken}: ciérralo"
+    is_docker_running = problem in (None, DockerProblem.NO_COMPOSE)
     if find_server() or portable.archives():
-        node = kept_node()
+        node = local_node()
         try:
             if node and not node.running:
                 node.check_ports()
         except PortTaken as error:
-            return str(error).rstrip(".").replace("Otro", "otro", 1)
+            sentence = str(error).rstrip(".")
+            return sentence[0].lower() + sentence[1:]
         alternative = "RabbitMQ está instalado: arráncalo con python kit.py broker up"
-        return f"{obstacle}; o {alternative}" if taken or problem == NO_COMPOSE else alternative
-    if taken or problem == NO_COMPOSE:
+        return f"{obstacle}; o {alternative}" if is_docker_running else alternative
+    if is_docker_running:
         return f"{obstacle}; después, python kit.py broker up"
     if os.name == "nt":
-        return f"{problem}; o, {portable.HOW}"
-    if shutil.which("docker"):
-        return str(problem)
+        return f"{obstacle}; o, {portable.ADVICE}"
+    if problem is not DockerProblem.NOT_INSTALLED:
+        return obstacle
     if has_apt() or has_brew():
         return "no hay ni Docker ni RabbitMQ: python kit.py broker up --yes lo instala y lo arranca"
     return (
@@ -212,7 +221,7 @@ def mail_server(loaded: config.Settings) -> Iterator[Finding]:
 
 def terminal() -> Iterator[Finding]:
     encoding = (sys.stdout.encoding or "").lower().replace("-", "")
-    if sys.stdout.errors == "plain":  # windows.choose_encoding()
+    if sys.stdout.errors == "plain":  # set by windows.choose_encoding()
         yield True, f"la salida va a un archivo o a otro programa, en {encoding}: á ñ → █"
     elif encoding == "utf8":
         yield True, "esta terminal muestra acentos y flechas (UTF-8): á ñ → █"

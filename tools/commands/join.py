@@ -1,27 +1,29 @@
-"""`kit.py join URL`: make this folder work with the broker of a class."""
+"""`kit.py join URL`: configure this folder for the broker of a class.
+
+Standard library only, until main() has entered `.venv`.
+"""
 
 import os
-import ssl
 import time
-import urllib.request
 from argparse import Namespace
 from email.utils import parsedate_to_datetime
 from http.client import HTTPException
 from pathlib import Path
 from urllib.error import HTTPError
-from urllib.parse import unquote, urlsplit
+from urllib.parse import urlsplit
 
 from terminal import cli, config, console
 from common.waiting import breakable
 from terminal.config import CLASS_VHOST
-from terminal.management import default_address
+from terminal.management import default_address, direct_opener
+from terminal.urls import BrokerUrl
 from tools import environment
-from tools.commands.reach import Unreachable, check_network, typing_error
+from tools.classroom.reachability import Unreachable, check_network, typing_error
 from tools.system import dotenv_file
 
 EXAMPLE = "amqp://ana-lopez:luna-mesa-472@192.168.1.20:5672/ana-lopez"
-PAGE_TIMEOUT_S = 2
-CLOCK_GAP_S = 120
+HTTP_TIMEOUT_S = 2
+MAX_CLOCK_GAP_S = 120
 URL, MANAGEMENT_URL = "RABBITMQ_URL", "RABBITMQ_MANAGEMENT_URL"
 
 
@@ -30,18 +32,18 @@ def run(arguments: Namespace) -> int:
 
 
 def main(url: str, management_url: str | None, yes: bool) -> int:
-    """Check the URL and the network, make `.venv`, log in, write `.env`, say what comes next.
+    """Check the URL and the network, create `.venv`, log in, write `.env`, print the next steps.
 
-    It calls environment.enter() itself: what is typed wrongly is told before anything is installed.
+    The checks come first, so that a typing error is reported before anything is installed.
     """
-    url = url.strip().strip("\"'").replace("${", "%24{")  # in .env that would be a variable
+    url = url.strip().strip("\"'").replace("${", "%24{")  # .env would expand it
     if wrong := typing_error(url):
         raise config.ConfigError(f"La URL {wrong}. Cópiala de tu hoja; es como {EXAMPLE}")
     check_network(url)
     try:
         environment.enter(yes)
     except environment.VenvError as problem:
-        clock = clock_problem(url, management_url)  # pip needs the date, for certificates
+        clock = clock_problem(url, management_url)  # a wrong date makes pip reject certificates
         raise environment.VenvError(f"{problem}\n{clock}".strip()) from None
     settings = config.load({URL: url, MANAGEMENT_URL: management_url or ""})
     log_in(settings, url)
@@ -57,17 +59,18 @@ def main(url: str, management_url: str | None, yes: bool) -> int:
 def save(wanted: dict[str, str]) -> None:
     file, shown = config.ROOT / ".env", config.masked(wanted[URL])
     had_another = file.exists() and URL in config.dotenv()
-    if dotenv_file.write(file, wanted):
+    if not dotenv_file.write(file, wanted):
+        console.print_line(f"{file} ya usaba {shown}: no cambia nada.")
+    elif had_another:
         console.print_line(
-            f"{file} usa ahora {shown}."
-            + " Lo que ponía antes sigue ahí, como comentario." * had_another
+            f"{file} usa ahora {shown}. Lo que ponía antes sigue ahí, como comentario."
         )
     else:
-        console.print_line(f"{file} ya usaba {shown}: no cambia nada.")
+        console.print_line(f"{file} usa ahora {shown}.")
 
 
 def log_in(settings: config.Settings, url: str) -> None:
-    """Raises ConfigError, BrokerUnavailable, Unreachable."""
+    """Open and close a connection. Raises ConfigError, BrokerUnavailable or Unreachable."""
     from terminal import problems
     from common.connection import LOST, open_connection, refusal
     from common.errors import BrokerUnavailable
@@ -86,10 +89,11 @@ def log_in(settings: config.Settings, url: str) -> None:
 
 
 def login_error(url: str, answer: str) -> str:
-    """What is wrong with user, password or vhost; "" if the broker refused something else."""
-    parts = urlsplit(url)
-    user, vhost = unquote(parts.username or ""), unquote(parts.path[1:])
-    if "(530)" in answer and not vhost:
+    """Explain a rejected user, password or virtual host. Return "" for any other error."""
+    broker = BrokerUrl(url)
+    user, vhost = broker.user, broker.vhost
+    names_vhost = vhost != "/" or "/%2f" in url.rpartition("@")[2].lower()
+    if "(530)" in answer and not names_vhost:
         return f"A la URL le falta el final: detrás del puerto va /{user}"
     if "(530)" in answer:
         return (
@@ -98,12 +102,12 @@ def login_error(url: str, answer: str) -> str:
         )
     if "(403)" not in answer:
         return ""
-    if user == "guest" and parts.hostname not in config.LOCAL_HOSTS:
+    if user == "guest" and not broker.is_local:
         return (
             "guest solo entra desde el equipo del broker: usa el usuario y la contraseña de tu"
             " hoja."
         )
-    if vhost not in (user, "", "/", CLASS_VHOST):
+    if vhost not in (user, "/", CLASS_VHOST):
         return (
             f"El broker no deja entrar a «{user}», y la URL acaba en «{vhost}»: suelen ser"
             " iguales. Revisa cuál de los dos está mal escrito."
@@ -114,22 +118,22 @@ def login_error(url: str, answer: str) -> str:
     )
 
 
-# ---------------------------------------------------------------- the page of the broker
+# ---------------------------------------------------------------- the management API
 
 
 def management_setting(url: str, given: str) -> str:
-    """Its value in `.env`; "" where the scripts find the management API by themselves."""
+    """Return the value for `.env`, or "" if the scripts find the management API without it."""
     default = default_address(url)
     usual = f"{default.rpartition(':')[0]}:{config.MANAGEMENT_PORT}"
-    found = given or next(filter(page_date, (default, usual)), default)
+    found = given or next(filter(management_date, (default, usual)), default)
     return "" if found == default else found
 
 
 def clock_problem(url: str, management_url: str | None) -> str:
-    """A sentence if this clock and the broker's differ, "" if not, or if the page is not there."""
-    date = page_date(management_url or default_address(url))
+    """Return a warning if this computer's clock differs from the broker's, or else ""."""
+    date = management_date(management_url or default_address(url))
     gap_s = time.time() - parsedate_to_datetime(date).timestamp() if date else 0
-    if abs(gap_s) < CLOCK_GAP_S:
+    if abs(gap_s) < MAX_CLOCK_GAP_S:
         return ""
     size = next(
         f"{abs(gap_s) / unit:.0f} {name}"
@@ -143,25 +147,23 @@ def clock_problem(url: str, management_url: str | None) -> str:
     )
 
 
-def page_date(address: str) -> str:
-    """What RabbitMQ's management API says of the time; "" if it does not answer there."""
-    direct = urllib.request.build_opener(  # a proxy of the school does not know this network
-        urllib.request.ProxyHandler({}),
-        *[urllib.request.HTTPSHandler(context=ssl.create_default_context())]
-        * address.startswith("https:"),
-    )
+def management_date(address: str) -> str:
+    """Return the Date header of RabbitMQ's management API, or "" if it is not at this address."""
     try:
-        direct.open(f"{address.rstrip('/')}/api/whoami", timeout=PAGE_TIMEOUT_S).close()
-    except HTTPError as answer:  # 401: it was asked without a password
+        urlsplit(address).port  # noqa: B018  (raises ValueError for a port above 65535)
+        # No login is sent, because another program may be listening at a guessed address.
+        opener = direct_opener(address)
+        opener.open(f"{address.rstrip('/')}/api/whoami", timeout=HTTP_TIMEOUT_S).close()
+    except HTTPError as answer:  # 401 is the expected response
         with answer:
-            is_ours = "RabbitMQ" in answer.headers.get("WWW-Authenticate", "")
-            return answer.headers.get("Date", "") if is_ours else ""
-    except (OSError, ValueError, HTTPException):  # the last: it speaks no HTTP
+            is_rabbitmq = "RabbitMQ" in answer.headers.get("WWW-Authenticate", "")
+            return answer.headers.get("Date", "") if is_rabbitmq else ""
+    except (OSError, ValueError, HTTPException):  # nothing answers, or not in HTTP
         pass
     return ""
 
 
-# ---------------------------------------------------------------- what comes next
+# ---------------------------------------------------------------- the next steps
 
 
 def warn_of_variables(wanted: dict[str, str]) -> None:
@@ -176,24 +178,17 @@ def warn_of_variables(wanted: dict[str, str]) -> None:
 
 
 def print_next(url: str) -> None:
-    """Each terminal's lines whole, to be copied."""
+    """Print the complete commands for each terminal, ready to be copied."""
     windows = os.name == "nt"
-    begin = [f'  cd "{config.ROOT}"'] * (Path.cwd() != config.ROOT)
+    begin = [] if Path.cwd() == config.ROOT else [f'  cd "{config.ROOT}"']
     begin += [r"  .venv\Scripts\Activate.ps1" if windows else "  source .venv/bin/activate"]
     terminal = "una terminal de PowerShell" if windows else "una terminal"
     console.print_line(f"Todo listo. Para recibir eventos, en {terminal}:", "ok")
     console.print_line("\n".join([*begin, "  python loyalty_consumer_simple.py"]))
-    if unquote(urlsplit(url).path[1:]) != CLASS_VHOST:  # there only the teacher publishes
+    if BrokerUrl(url).vhost != CLASS_VHOST:  # only the teacher may publish there
         console.print_line("Para publicar uno, en otra:")
-        console.print_line(
-            "\n".join(
-                [
-                    *begin,
-                    "  python events_publisher_levels.py --level 3"
-                    " --nombre Ana --email ana@eco.com",
-                ]
-            )
-        )
+        publish = "  python events_publisher_levels.py --level 3 --nombre Ana --email ana@eco.com"
+        console.print_line("\n".join([*begin, publish]))
     if windows:
         console.print_line(
             "Si PowerShell no deja activar el entorno, escribe antes:\n"

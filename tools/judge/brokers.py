@@ -1,57 +1,92 @@
-"""Which broker the judge works on: a node of its own, or that of the class."""
+"""Provide the judge's broker: a disposable one or, failing that, the student's virtual host."""
 
 import tempfile
 from collections.abc import Collection, Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
-from urllib.parse import urlsplit
 
 from terminal import config, console
 from common import connection
 from terminal.class_vhost import at_home, in_class
-from tools.brokers import discovery
-from tools.brokers.node import Node, find_server, new_node
+from terminal.urls import BrokerUrl
+from tools.brokers import compose, discovery
+from tools.brokers.base import NoBroker
+from tools.brokers.container import Container, new_container
+from tools.brokers.discovery import Source
+from tools.brokers.install import find_server
+from tools.brokers.node import MAX_COUNT_AGE_MS, NodeError, new_node
 from tools.judge.challenges import CHALLENGES
+from tools.judge.sandbox import DisposableBroker
 
-CONFIGURATION = "collect_statistics_interval = 1000\n"  # message counts at most a second old
+CONFIGURATION = f"collect_statistics_interval = {MAX_COUNT_AGE_MS}\n"
 
 
 @contextmanager
-def opened(yes: bool, numbers: Collection[int]) -> Iterator[Node | str]:
-    """A node for these challenges. On a machine without RabbitMQ, the URL of the student's vhost:
-    enough for those that kill no broker. "" if there is nothing that it could be used for."""
+def opened(yes: bool, numbers: Collection[int]) -> Iterator[DisposableBroker | str]:
+    """Yield a broker for these challenges, and remove it afterwards. Raises KitError.
+
+    In order of preference:
+
+    1. a private node, if RabbitMQ is installed;
+    2. a container, if Docker is running;
+    3. the URL of the student's virtual host, if some challenge does not kill the broker;
+    4. a private node, after installing RabbitMQ.
+
+    Yield "" if there is nothing to grade, or if every challenge kills the broker and none can be
+    started. The judge then reports each challenge as not graded.
+    """
     discovery.stop_it_on_signals()
-    kill_it = all(CHALLENGES[number].kills_broker for number in numbers)
-    if not find_server() and not kill_it and (url := _student_url()):
-        console.print_line(
-            "En este equipo no hay RabbitMQ: el juez trabaja en tu vhost,"
-            f" {config.masked(url)}, con colas suyas, y no toca las tuyas."
-        )
-        yield url
-        return
+    with ExitStack() as stack:
+        yield _provide(stack, yes, numbers) if numbers else ""
+
+
+def _provide(stack: ExitStack, yes: bool, numbers: Collection[int]) -> DisposableBroker | str:
+    all_kill_broker = all(CHALLENGES[number].kills_broker for number in numbers)
+    if not find_server():
+        if container := _start_container(stack):
+            return container
+        if not all_kill_broker and (url := _student_url()):
+            console.print_line(
+                "En este equipo no hay RabbitMQ: el juez trabaja en tu vhost,"
+                f" {config.masked(url)}, con colas suyas, y no toca las tuyas."
+            )
+            return url
     try:
-        if numbers:
-            discovery.require_server(yes)
-    except discovery.NoBroker:
-        if not kill_it:
-            raise
-        numbers = ()  # grade() says of each why it needs a RabbitMQ here
-    if not numbers:
-        yield ""
-        return
+        discovery.require_server(yes)
+    except NoBroker:
+        if all_kill_broker:
+            return ""
+        raise
     console.print_line(discovery.STARTING)
-    with new_node(Path(tempfile.mkdtemp(prefix="kit-grade-")), CONFIGURATION) as node:
-        yield node
+    folder = Path(tempfile.mkdtemp(prefix="kit-grade-"))
+    return stack.enter_context(new_node(folder, CONFIGURATION))
+
+
+def _start_container(stack: ExitStack) -> Container | None:
+    """Return None without Docker, or after printing why it could not start the broker."""
+    if compose.engine_problem():
+        return None
+    console.print_line(
+        "Arrancando con Docker un RabbitMQ solo para el juez (la primera vez descarga la imagen)…"
+    )
+    try:
+        return stack.enter_context(new_container())
+    except NodeError as error:
+        console.print_error(f"{error}\nSe busca otro broker.")
+        return None
 
 
 def _student_url() -> str:
-    """That of RABBITMQ_URL, but never the vhost that the class shares; "" without a broker there.
-    Raises ConfigError, BrokerUnavailable."""
+    """Return the URL of the student's own virtual host, or "" if no broker is there.
+
+    It is never the virtual host that the class shares. Raises ConfigError or BrokerUnavailable."""
     settings = config.load()
     if in_class(settings):
         settings = at_home(settings)
     url = settings.urls[0]
-    if urlsplit(url).scheme != "amqp" or not (discovery.is_required(url) or discovery.answers(url)):
-        return ""  # the wire reads no TLS
+    if BrokerUrl(url).scheme != "amqp":  # the judge cannot read encrypted traffic
+        return ""
+    if not (discovery.is_required(url) or discovery.find_broker([Source.SETTINGS], settings)):
+        return ""
     with connection.connect(settings):
         return url

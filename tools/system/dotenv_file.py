@@ -1,4 +1,4 @@
-"""Change settings in `.env` and nothing else in it: not its comments, encoding or line ends."""
+"""Change settings in `.env`, preserving its other lines, its encoding and its line ends."""
 
 import codecs
 import os
@@ -10,13 +10,15 @@ from pathlib import Path
 from terminal import config, console
 from terminal.text_files import in_one_encoding
 
-CTRL_Z = b"\x1a"  # the end of a file for MS-DOS
+CTRL_Z = b"\x1a"  # MS-DOS's end-of-file marker
 
 
 def write(file: Path, wanted: dict[str, str]) -> bool:
-    """Set these values; "" removes one. Whether anything had to change. Raises ConfigError."""
-    there = config.dotenv() if file.exists() else {}
-    changes = {name: value for name, value in wanted.items() if there.get(name, "") != value}
+    """Set these values; "" removes a setting. Return whether the file changed.
+
+    Raises ConfigError."""
+    current = config.dotenv() if file.exists() else {}
+    changes = {name: value for name, value in wanted.items() if current.get(name, "") != value}
     if not changes:
         return False
     try:
@@ -33,8 +35,9 @@ def write(file: Path, wanted: dict[str, str]) -> bool:
 
 
 def decoded(raw: bytes) -> tuple[str, str, bytes]:
-    """Encoding, text and MS-DOS end of a file that terminal/text_files.py reads. Encoded
-    again it has the same bytes."""
+    """Return the encoding, the text and the trailing bytes of a file.
+
+    Encoding the text again and appending the trailing bytes gives the original content."""
     encoding, body = "utf-8", raw.rstrip(CTRL_Z)
     if raw[:2] == codecs.BOM_UTF16_LE or raw[1:2] == b"\0":
         encoding = "utf-16-le"
@@ -46,36 +49,41 @@ def decoded(raw: bytes) -> tuple[str, str, bytes]:
 
 
 def with_setting(text: str, name: str, value: str) -> str:
-    """The text with NAME=value where it had another, which stays there as a comment (once)."""
-    from dotenv.parser import parse_stream  # late: kit.py runs before the packages are installed
+    """Return the text with NAME=value. An earlier value is kept as a comment, once."""
+    from dotenv.parser import parse_stream  # not at the top: it may not be installed yet
 
-    mark = "\ufeff" * text.startswith("\ufeff")
-    lines = [*parse_stream(StringIO(text.removeprefix("\ufeff")))]  # each with those empty above it
-    noted = {line.original.string.strip() for line in lines}
+    mark = "\ufeff" if text.startswith("\ufeff") else ""
+    # Each parsed line includes the empty lines above it.
+    lines = [*parse_stream(StringIO(text.removeprefix("\ufeff")))]
+    present = {line.original.string.strip() for line in lines}
     before, after = "", ""  # the new line goes between them
     for line in lines:
         string = line.original.string
         if line.key == name:
             comment = _commented(string)
             empty = string[: -len(string.lstrip())]
-            before, after = before + after + (empty if comment.strip() in noted else comment), ""
+            before, after = before + after + (empty if comment.strip() in present else comment), ""
         else:
             after += string
     if all(line.key != name for line in lines):
         before, after = after, ""
     if value:
         [line_end, *_] = re.findall(r"\r\n|\n|\r", text) or [os.linesep]
-        before += line_end * (before[-1:] not in ("", "\r", "\n")) + f"{name}={value}{line_end}"
+        if before and not before.endswith(("\r", "\n")):
+            before += line_end
+        before += f"{name}={value}{line_end}"
     return mark + before + after
 
 
 def _commented(string: str) -> str:
-    """With a # before each line that is not empty."""
+    """Put a # before each line that is not empty."""
     return re.sub(r"(?:^|(?<=[\r\n]))(?=[^\r\n]*\S)", "#", string)
 
 
 def _replace(file: Path, content: bytes) -> None:
-    """All or nothing: a full disk must not cost the old file. A new one is for its owner alone."""
+    """Replace the file atomically, so that a full disk cannot destroy the old one.
+
+    An existing file keeps its mode. A new one is readable by its owner only."""
     new = file.with_name(f"{file.name}.{os.getpid()}")
     try:
         with open(os.open(new, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as stream:

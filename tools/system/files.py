@@ -1,4 +1,4 @@
-"""How the commands of kit.py keep something for their next call: passwords, progress."""
+"""Read and write the files that commands keep between runs."""
 
 import os
 import tempfile
@@ -8,11 +8,19 @@ from terminal import console
 from terminal.config import KitError
 
 
+def read_or_empty(file: Path) -> str:
+    """Return the text of a file, or "" if it does not exist."""
+    try:
+        return file.read_text(encoding="utf-8", errors="replace")
+    except FileNotFoundError:
+        return ""
+
+
 def write_private(file: Path, text: str) -> None:
-    """Write a file that only its owner reads, whole or not at all. Raises KitError."""
+    """Atomically write a file that only its owner can read. Raises KitError."""
     try:
         file.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-        handle, unfinished = tempfile.mkstemp(dir=file.parent)  # 0600
+        handle, unfinished = tempfile.mkstemp(dir=file.parent)  # created with mode 0600
         try:
             with open(handle, "w", encoding="utf-8") as opened:
                 opened.write(text)

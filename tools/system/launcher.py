@@ -1,8 +1,8 @@
-"""Run a script of the kit for the board or the demo: python launcher.py SCRIPT ARGUMENTS…
+"""Run one of the kit's scripts under a parent's control: python launcher.py SCRIPT ARGUMENTS…
 
-It is the script itself, and the board holds a pipe to it, its stdin: through it the work of a
-consumer is slowed down, and its end is a Ctrl-C. So no script outlives the board, however that one
-ends, and Windows, which delivers a Ctrl-C to no other group, needs nothing of its own.
+The parent holds a pipe to the launcher's stdin. Each line on it sets the pace of a consumer, and
+closing it raises SIGINT. A script therefore never outlives its parent, and it can be interrupted on
+Windows too, where Ctrl-C cannot be sent to another process group.
 """
 
 import math
@@ -16,21 +16,20 @@ from pathlib import Path
 from typing import Any
 
 LAUNCHER = Path(__file__).resolve()
-PAUSES_S = {"fast": 0, "slow": 1, "stuck": math.inf}  # before the work on an event, at each pace
-POLL_S = 0.05
+PAUSES_S = {"fast": 0, "slow": 1, "stuck": math.inf}  # before each event, by pace
 
 pause_s = 0.0
 
 
 def main() -> None:
     root = LAUNCHER.parents[2]
-    sys.path[0] = str(root)  # instead of this folder: its names are not the script's
-    signal.signal(signal.SIGINT, signal.default_int_handler)  # ignored below a shell's `&`
-    # On Windows, the Python of a .venv is only the parent of the one that runs this.
+    sys.path[0] = str(root)  # replace this folder, so that its modules hide no others
+    signal.signal(signal.SIGINT, signal.default_int_handler)  # a shell's `&` leaves it ignored
+    # Report the real pid. On Windows, the Python of a .venv starts this one as a child.
     print(os.getpid(), flush=True)
-    threading.Thread(target=obey, args=[take_stdin()], daemon=True).start()
+    threading.Thread(target=follow_parent, args=[take_stdin()], daemon=True).start()
     sys.argv = [str(root / sys.argv[1]), *sys.argv[2:]]
-    from ecomarket import CONSUMERS  # late: sys.path has the kit only now
+    from ecomarket import CONSUMERS  # imported here, after sys.path has been set
 
     if Path(sys.argv[0]).name.startswith(tuple(CONSUMERS)):
         add_pauses()
@@ -38,14 +37,15 @@ def main() -> None:
 
 
 def take_stdin() -> int:
-    """The pipe from the board. The script gets an empty stdin."""
+    """Return the pipe from the parent, and give the script an empty stdin instead."""
     pipe = os.dup(0)
     with open(os.devnull) as nothing:
         os.dup2(nothing.fileno(), 0)
     return pipe
 
 
-def obey(pipe: int) -> None:
+def follow_parent(pipe: int) -> None:
+    """Apply each pace that the parent sends. Raise SIGINT when the pipe is closed."""
     global pause_s
     with open(pipe, "rb", buffering=0) as paces:
         for pace in paces:
@@ -54,20 +54,22 @@ def obey(pipe: int) -> None:
 
 
 def add_pauses() -> None:
-    """The work on each event begins with a pause, as if a service that it needs were slow.
-    The event has no ack meanwhile, nor have those behind it that the consumer has taken.
-    The connection has a thread of its own: heartbeats go on."""
-    from terminal import cli  # noqa: F401  (first, as in a script: it explains a failed import)
+    """Make a consumer pause before each event, as if it waited for a slow service.
+
+    The event and the others that it has prefetched stay unacknowledged meanwhile. Heartbeats
+    continue, because the connection has its own thread."""
+    from terminal import cli  # noqa: F401  (imported first because it explains failed imports)
     from ecomarket.consumer import Consumer
+    from tools.system.wait import wait_until
 
     once = Consumer.once
 
     def slowly(consumer: Consumer, *arguments: Any, **more: Any) -> Any:
         if pause_s:
-            consumer.finish()  # nothing stays locked, and what is done gets its ack
+            consumer.finish()  # commit and acknowledge finished events before the pause
         began_at = time.monotonic()
-        while not consumer.stop_wanted and time.monotonic() < began_at + pause_s:
-            time.sleep(POLL_S)
+        # The pace may change during the pause, so pause_s is read again at each check.
+        wait_until(lambda: consumer.stop_wanted or time.monotonic() >= began_at + pause_s, math.inf)
         return once(consumer, *arguments, **more)
 
     Consumer.once = slowly  # type: ignore[assignment, method-assign]

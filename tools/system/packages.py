@@ -1,5 +1,4 @@
-"""pip for the kit's own environment. Of the machine's settings it gets those that say how to reach
-the packages, and none that would install them elsewhere. Standard library only."""
+"""Install packages with pip and apt-get. Standard library only."""
 
 import ast
 import os
@@ -14,7 +13,9 @@ from terminal.config import KitError
 from tools.system.shell import failure_of
 
 PIP_TIMEOUT_S = 600
-KEPT = {
+# The machine's pip settings that say how to reach packages. The others are dropped, because they
+# might install the packages somewhere else.
+INHERITED_SETTINGS = {
     f"PIP_{name}"
     for name in (
         "INDEX_URL",
@@ -39,15 +40,15 @@ INSTALL_TIMEOUT_S = 1800
 
 
 def pip_install(python: Path, *arguments: str) -> str | None:
-    """None on success, else pip's last lines."""
-    pip = [str(python), "-I", "-X", "utf8", "-m", "pip"]  # -I: no package of PYTHONPATH counts
-    if failure_of([str(python), "-I", "-c", "import pip"], PIP_TIMEOUT_S):  # as uv venv makes it
+    """Run `pip install` for this Python. Return None on success, else pip's last lines."""
+    pip = [str(python), "-I", "-X", "utf8", "-m", "pip"]  # -I ignores PYTHONPATH
+    if failure_of([str(python), "-I", "-c", "import pip"], PIP_TIMEOUT_S):  # uv venv omits pip
         failure_of([str(python), "-I", "-m", "ensurepip"], PIP_TIMEOUT_S)
-    settings = _of_files(pip) | os.environ
+    settings = _configured_settings(pip) | os.environ
     environment = {
         name: value
         for name, value in settings.items()
-        if name in KEPT or not name.startswith("PIP_")
+        if name in INHERITED_SETTINGS or not name.startswith("PIP_")
     }
     return failure_of(
         [*pip, "install", "--quiet", "--no-input", "--disable-pip-version-check", *arguments],
@@ -56,8 +57,10 @@ def pip_install(python: Path, *arguments: str) -> str | None:
     )
 
 
-def _of_files(pip: list[str]) -> dict[str, str]:
-    """What pip.conf and pip.ini set, as variables. [install] is listed last, and so counts."""
+def _configured_settings(pip: list[str]) -> dict[str, str]:
+    """Return the settings of pip's configuration files as environment variables.
+
+    pip lists [install] after [global], so [install] takes precedence."""
     with suppress(OSError, subprocess.TimeoutExpired):
         listed = subprocess.run(
             [*pip, "config", "list"],
@@ -66,8 +69,9 @@ def _of_files(pip: list[str]) -> dict[str, str]:
             encoding="utf-8",
             errors="replace",
             timeout=PIP_TIMEOUT_S,
+            # Either of these settings would shorten the list.
             env=os.environ | {"PIP_QUIET": "0", "PIP_USER": "0"},
-        ).stdout  # both shorten the list
+        ).stdout
         return {
             f"PIP_{name.upper().replace('-', '_')}": ast.literal_eval(value)
             for name, value in re.findall(
@@ -91,10 +95,10 @@ def has_brew() -> bool:
 
 def apt_install(package: str) -> None:
     console.print_line(f"Instalando {package} con apt-get…")
-    _run([*_sudo(), "apt-get", "-q", "update"], may_fail=True)
-    _run(
+    run_installer([*sudo_prefix(), "apt-get", "-q", "update"], may_fail=True)
+    run_installer(
         [
-            *_sudo(),
+            *sudo_prefix(),
             "env",
             "DEBIAN_FRONTEND=noninteractive",
             "apt-get",
@@ -107,11 +111,12 @@ def apt_install(package: str) -> None:
     )
 
 
-def _sudo() -> list[str]:
+def sudo_prefix() -> list[str]:
     return [] if os.geteuid() == 0 else ["sudo"]
 
 
-def _run(command: list[str], may_fail: bool = False) -> None:
+def run_installer(command: list[str], may_fail: bool = False) -> None:
+    """Run a command of the system's package manager. Raises InstallError unless `may_fail`."""
     failure = failure_of(command, INSTALL_TIMEOUT_S, may_ask=command[0] == "sudo")
     if failure is not None and not may_fail:
         raise InstallError(f"No funcionó {' '.join(command)}:\n{failure}")

@@ -8,10 +8,11 @@ from collections.abc import Iterator
 from terminal.cli import EXIT_NO_BROKER
 from terminal.config import KitError
 
-# Below the range that operating systems use for outgoing connections: no other process takes the
-# node's port between a kill and the next start.
+# These lie below the range that operating systems use for outgoing connections, so no connection
+# takes a server's port while that server restarts.
 PORTS = range(20_000, 32_000)
-PORTS_AT_ONCE = 250  # that a process owns
+PORTS_AT_ONCE = 250  # the size of the blocks that a process reserves
+MAX_PORT = 65_535
 CONNECT_TIMEOUT_S = 3
 
 
@@ -22,8 +23,9 @@ class NoFreePort(KitError):
 
 
 def free_port(wanted: int | None = None) -> int:
-    """A free TCP port on 127.0.0.1: the wanted one if possible, or one that no other call returns
-    while this process runs: its server may start later."""
+    """Return a free TCP port on 127.0.0.1: the wanted one if possible, or else a reserved one.
+
+    No reserved port is returned twice while this process runs, so its server may start later."""
     if wanted and is_free(wanted):
         return wanted
     for port in _own_ports:
@@ -33,13 +35,13 @@ def free_port(wanted: int | None = None) -> int:
 
 
 def _ports_of_this_process() -> Iterator[int]:
-    """Each port once, PORTS_AT_ONCE at a time: who has bound the first of them owns the others."""
+    """Yield each port once. A process reserves a block of ports by binding the first of them."""
     blocks, bound = PORTS[::PORTS_AT_ONCE], []
     for first in random.sample(blocks, len(blocks)):
-        bound.append(socket.socket())  # until the process ends
+        bound.append(socket.socket())  # stays open until the process exits
         try:
             bound[-1].bind(("127.0.0.1", first))
-        except OSError:  # another process has
+        except OSError:  # another process has reserved this block
             continue
         yield from range(first + 1, first + PORTS_AT_ONCE)
 
@@ -48,6 +50,9 @@ _own_ports = _ports_of_this_process()
 
 
 def is_free(port: int) -> bool:
+    """Return whether a server could listen on this port of 127.0.0.1."""
+    if port > MAX_PORT:
+        return False
     with socket.socket() as probe:
         if os.name != "nt":  # on Windows the option lets two processes bind one port
             probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
@@ -59,9 +64,19 @@ def is_free(port: int) -> bool:
 
 
 def accepts(host: str, port: int) -> bool:
-    """Whether a TCP connection to host:port succeeds."""
+    """Return whether a TCP connection to host:port succeeds."""
     try:
         socket.create_connection((host, port), CONNECT_TIMEOUT_S).close()
         return True
     except (OSError, UnicodeError):
         return False
+
+
+def is_own_address(address: str) -> bool:
+    """Return whether this computer has this IPv4 address at present."""
+    with socket.socket() as probe:
+        try:
+            probe.bind((address, 0))
+            return True
+        except OSError:
+            return False

@@ -1,6 +1,6 @@
-"""A process by its id, on every system: whether it exists, how to suspend it, how to kill it.
+"""Check, suspend and kill a process by its id, on every system.
 
-On Windows os.kill() ends the process, whatever the signal.
+Windows needs its own API for this, because os.kill() ends the process there, whatever the signal.
 """
 
 import os
@@ -14,7 +14,7 @@ from typing import Any
 if sys.platform == "win32":
     import ctypes
 
-    TERMINATE, SUSPEND_RESUME, QUERY = 0x0001, 0x0800, 0x1000  # what OpenProcess() is asked for
+    TERMINATE, SUSPEND_RESUME, QUERY = 0x0001, 0x0800, 0x1000  # access rights for OpenProcess()
     STILL_ACTIVE, ALL_PROCESSES = 259, 2
 
     class Entry(ctypes.Structure):
@@ -34,7 +34,7 @@ if sys.platform == "win32":
         )
 
     def _call(access: int, pid: int, library: str, name: str, *more: object) -> None:
-        """Call a function that takes the process. Raises ProcessLookupError."""
+        """Call a Windows function with the process's handle. Raises ProcessLookupError."""
         kernel = ctypes.WinDLL("kernel32")
         kernel.OpenProcess.restype = ctypes.c_void_p
         process = ctypes.c_void_p(kernel.OpenProcess(access, False, pid))
@@ -60,10 +60,10 @@ if sys.platform == "win32":
         _call(SUSPEND_RESUME, pid, "ntdll", "NtResumeProcess")
 
     def kill(pid: int) -> None:
-        """With all that it has started. Not by taskkill, which a school may forbid."""
+        """Kill the process and its descendants. A school may forbid taskkill, so avoid it."""
         family, parents = [pid], _parents()
         for member in family:
-            # Ids are used again: an older process only had a parent of the same id.
+            # Ids are reused: a process older than this one belongs to an earlier owner of the id.
             family += [
                 child
                 for child, parent in parents.items()
@@ -76,7 +76,7 @@ if sys.platform == "win32":
                 _call(TERMINATE, member, "kernel32", "TerminateProcess", 1)
 
     def _created(pid: int) -> int:
-        """When; 0 if it is gone."""
+        """Return the creation time of the process, or 0 if it has exited."""
         times = [ctypes.c_ulonglong() for _ in range(4)]
         with suppress(ProcessLookupError):
             _call(QUERY, pid, "kernel32", "GetProcessTimes", *map(ctypes.byref, times))
@@ -107,23 +107,35 @@ else:
             return not Path("/proc/self").exists()
 
     def suspend(pid: int) -> None:
-        """With its whole group, which it leads."""
+        """Suspend the process group that this process leads."""
         os.killpg(pid, signal.SIGSTOP)
 
     def resume(pid: int) -> None:
         os.killpg(pid, signal.SIGCONT)
 
     def kill(pid: int) -> None:
-        with suppress(ProcessLookupError, PermissionError):  # macOS: it has just died
+        with suppress(ProcessLookupError, PermissionError):  # macOS raises the latter for a zombie
             os.killpg(pid, signal.SIGKILL)
 
 
 def own_group(outlives_terminal: bool = False) -> dict[str, Any]:
-    """Popen arguments for an own process group, which the terminal's Ctrl-C does not reach.
+    """Return Popen arguments for a new process group, which Ctrl-C at the terminal does not reach.
 
-    outlives_terminal: on Windows a closed window ends what shares its console.
+    With `outlives_terminal` the process also gets its own console on Windows, where closing a
+    window ends every process that shares its console.
     """
     if sys.platform == "win32":
         own_console = subprocess.CREATE_NO_WINDOW if outlives_terminal else 0
         return {"creationflags": subprocess.CREATE_NEW_PROCESS_GROUP | own_console}
     return {"start_new_session": True}
+
+
+def raise_open_file_limit(wanted: int) -> None:
+    """Let this process and its future children open this many files, or as many as are allowed."""
+    if sys.platform != "win32":
+        import resource
+
+        soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+        if soft != resource.RLIM_INFINITY and soft < wanted:
+            limit = wanted if hard == resource.RLIM_INFINITY else min(wanted, hard)
+            resource.setrlimit(resource.RLIMIT_NOFILE, (limit, hard))

@@ -1,0 +1,100 @@
+"""Starting the broker of docker-compose.yml, with a script in place of Docker."""
+
+import shutil
+import socket
+
+import pytest
+
+from terminal import config
+from tests.support.docker import fake_docker
+from tests.support.paths import ROOT
+from tools.brokers import compose
+from tools.commands import doctor
+from tools.system.ports import free_port
+
+
+@pytest.fixture
+def failing_docker(tmp_path, monkeypatch):
+    """Its `compose up` fails with two lines."""
+    fake_docker('case "$*" in *" up "*) echo one; echo two; exit 1;; esac', tmp_path, monkeypatch)
+    monkeypatch.setattr(compose, "AMQP_PORT", free_port())
+    monkeypatch.setattr(compose, "MANAGEMENT_PORT", free_port())
+
+
+def test_what_docker_compose_says_is_shown_line_by_line(failing_docker, capsys):
+    assert compose.up() is False
+    assert "no funcionó:\n  one\n  two\n" in capsys.readouterr().err
+
+
+def test_ctrl_c_while_docker_starts_the_broker_stops_it_again(tmp_path, monkeypatch):
+    fake_docker(f'echo "$*" >> {tmp_path / "calls"}', tmp_path, monkeypatch)
+    monkeypatch.setattr(compose, "AMQP_PORT", free_port())
+    run = compose.docker_compose
+
+    def interrupted(words, *more):
+        if "up" in words:
+            raise KeyboardInterrupt
+        return run(words, *more)
+
+    monkeypatch.setattr(compose, "docker_compose", interrupted)
+    with pytest.raises(KeyboardInterrupt):
+        compose.up()
+    assert (tmp_path / "calls").read_text().splitlines()[-1] == "compose down"
+
+
+@pytest.mark.parametrize("host, files", [("127.0.0.1", 2), ("192.0.2.1", 0)])
+def test_docker_starts_the_broker_of_a_class_also_in_another_network(
+    host, files, tmp_path, monkeypatch, capsys
+):
+    """It publishes no port at an address that this computer has lost, and says so."""
+    commands = []
+    monkeypatch.setattr(compose, "docker_compose", lambda words, *_: commands.append(words))
+    monkeypatch.setattr(compose, "STATE", tmp_path)
+    (tmp_path / compose.CLASS_FILE).write_text(host)
+    assert compose.run("up") is None
+    assert commands[0].count("-f") == files
+    compose.ComposeBroker().restore_class_access()
+    assert ("La clase está cerrada" in capsys.readouterr().out) == (files == 0)
+
+
+def test_a_taken_port_of_docker_compose_is_named_and_docker_no_longer_advised(
+    failing_docker, monkeypatch, capsys
+):
+    with socket.create_server(("127.0.0.1", 0)) as other:
+        port = other.getsockname()[1]
+        monkeypatch.setattr(compose, "MANAGEMENT_PORT", port)
+        assert compose.up() is False
+        assert f"otro programa usa el puerto {port} (página de" in capsys.readouterr().err
+        advice = doctor.how_to_start_a_broker.__wrapped__()
+    assert f"otro programa usa el puerto {port} (página de gestión)" in advice
+    assert doctor.how_to_start_a_broker.__wrapped__().startswith("hay Docker: arráncalo")
+
+
+def test_every_broker_of_the_kit_has_the_user_of_env_example_which_is_the_default():
+    from dotenv import dotenv_values
+
+    example = dotenv_values(ROOT / ".env.example")
+    user, password = example["RABBITMQ_USER"], example["RABBITMQ_PASSWORD"]
+    for url in (example["RABBITMQ_URL"], config.DEFAULTS["RABBITMQ_URL"]):
+        assert url.startswith(f"amqp://{user}:{password}@")
+    for name in ("docker-compose.yml", "docker-compose.cluster.yml"):
+        text = (ROOT / name).read_text(encoding="utf-8")
+        assert f"${{RABBITMQ_USER:-{user}}}" in text
+        assert f"${{RABBITMQ_PASSWORD:-{password}}}" in text
+
+
+def test_the_user_of_docker_compose_is_read_as_the_other_settings_are(tmp_path, monkeypatch):
+    monkeypatch.setattr(config, "ROOT", tmp_path)
+    (tmp_path / ".env").write_text("RABBITMQ_USER=ana\nRABBITMQ_PASSWORD=x y\n", "utf-16")
+    assert compose.ComposeBroker().url.startswith("amqp://ana:x%20y@127.0.0.1:")
+
+
+def test_the_environment_changes_the_user_of_docker_compose_and_of_the_scripts(
+    tmp_path, monkeypatch
+):
+    monkeypatch.setattr(config, "ROOT", tmp_path)
+    shutil.copy(ROOT / ".env.example", tmp_path / ".env")
+    monkeypatch.delenv("RABBITMQ_URL", raising=False)
+    monkeypatch.setenv("RABBITMQ_USER", "ana")
+    monkeypatch.setenv("RABBITMQ_PASSWORD", "luna7")
+    assert config.load().urls == (compose.ComposeBroker().url,)

@@ -1,0 +1,103 @@
+"""`kit.py grade` and `build` on a machine that has Docker and no RabbitMQ."""
+
+import subprocess
+
+import pytest
+
+from terminal import cli
+from tests.support.docker import fake_docker, require_docker
+from tests.support.pages import blocks, read
+from tests.support.paths import ROOT
+from tests.support.student_programs import solution, starter
+from tools.brokers import discovery
+from tools.brokers.base import NoBroker
+from tools.commands import build, grade
+from tools.judge import brokers
+from tools.judge.skeleton import SKELETONS
+from tools.system.ports import free_port
+
+
+@pytest.fixture(autouse=True)
+def without_rabbitmq(tmp_path, monkeypatch):
+    for module in (brokers, discovery):
+        monkeypatch.setattr(module, "find_server", lambda: None)
+    for name in ("has_apt", "has_brew"):
+        monkeypatch.setattr(discovery, name, lambda: False)
+    monkeypatch.setattr(discovery, "stop_it_on_signals", lambda: None)  # keep pytest's handlers
+    monkeypatch.setattr(grade, "PAGES", tmp_path / "pages")
+    monkeypatch.setenv("RABBITMQ_URL", f"amqp://guest:guest@127.0.0.1:{free_port()}/%2F")
+    monkeypatch.setenv("STATE_DIR", str(tmp_path / "state"))
+
+
+def listed(*command: str) -> set[str]:
+    return set(subprocess.check_output(["docker", *command, "--quiet"], text=True).split())
+
+
+@pytest.fixture
+def docker():
+    """Require Docker, and check that the judge leaves no container or volume behind."""
+    require_docker()
+
+    def leftovers() -> set[str]:
+        containers = listed("ps", "--all", "--filter=name=kit-broker-")
+        return containers | listed("volume", "ls", "--filter=label=com.docker.volume.anonymous")
+
+    before = leftovers()
+    yield
+    assert leftovers() <= before
+
+
+@pytest.mark.docker
+@pytest.mark.parametrize("number", [1, 5], ids=["plain", "kills the broker"])
+def test_a_container_tells_a_solution_from_its_starter(number, docker, tmp_path, capsys):
+    solved = tmp_path / f"reto{number}.py"
+    solved.write_text(solution(number), encoding="utf-8")
+    for file, code, verdict in (
+        (solved, cli.EXIT_OK, "VÁLIDO"),
+        (starter(number), cli.EXIT_CHECK_FAILED, "NO VÁLIDO"),
+    ):
+        exit_code = grade.main(file, None, None, 1, yes=False)
+        shown = capsys.readouterr().out
+        assert exit_code == code, shown
+        assert "Arrancando con Docker" in shown and f"reto {number}: {verdict}" in shown
+
+
+@pytest.mark.docker
+def test_the_solution_of_build_passes_every_stage_on_a_container(docker, tmp_path, capsys):
+    page = read(ROOT / "docs" / "soluciones.md").partition("## Las etapas")[2]
+    pieces = [text for language, text in blocks(page) if language == "python"]
+    solved = "".join(pieces) + 'channel.basic_consume("mi_cola", on_event)\n'
+    file = tmp_path / "mi_consumidor.py"
+    skeleton = read(SKELETONS / "consumer.py.txt")
+    file.write_text(skeleton.replace("# Aquí va lo tuyo.\n", solved), encoding="utf-8")
+    exit_code = build.main(file, None, 0, yes=False)
+    shown = capsys.readouterr().out
+    assert exit_code == cli.EXIT_OK, shown
+    assert "Arrancando con Docker" in shown and build.ALL_PASSED in shown
+
+
+@pytest.mark.docker
+def test_a_container_keeps_its_ports_and_data_over_a_kill_and_a_stop(docker):
+    with brokers.opened(False, [5]) as container:
+        container.management.create_vhost("survivor")
+        for end in (container.stop, container.kill):
+            end()
+            assert not container.running
+            container.start()
+            assert container.management.request("GET", "vhosts/survivor")["name"] == "survivor"
+        published = subprocess.check_output(["docker", "port", container.name], text=True)
+        assert {line.split()[-1] for line in published.splitlines()} == {
+            f"127.0.0.1:{port}" for port in (container.port, container.management_port)
+        }
+
+
+def test_a_container_that_does_not_start_is_reported_and_removed(tmp_path, monkeypatch, capsys):
+    calls = tmp_path / "calls"
+    script = f'echo "$*" >> {calls}; [ $1 = logs ] && echo no memory; exit 0'
+    fake_docker(script, tmp_path, monkeypatch)
+    monkeypatch.setattr(brokers, "_student_url", lambda: "")
+    with pytest.raises(NoBroker), brokers.opened(False, [1]):
+        pytest.fail("the judge was given a broker")
+    assert "El RabbitMQ de Docker no arrancó: no memory" in capsys.readouterr().err
+    assert calls.read_text().splitlines()[-1].startswith("rm --force --volumes kit-broker-")
+    assert "compose" not in calls.read_text()

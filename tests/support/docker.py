@@ -1,0 +1,29 @@
+"""Use the real Docker in a test, or a shell script in its place."""
+
+import os
+from pathlib import Path
+
+import pytest
+
+from tools.brokers.container import image
+from tools.system.shell import failure_of
+
+# Behaves like Debian's package docker.io, which has no compose plugin.
+WITHOUT_COMPOSE = "[ $1 = info ] && exit 0; echo \"unknown shorthand flag: 'd' in -d\"; exit 125"
+
+
+def require_docker() -> None:
+    """Skip the test unless Docker runs and already has the image. A test downloads nothing."""
+    if failure_of(["docker", "image", "inspect", image()], 20) is not None:
+        pytest.skip("no Docker with the image of docker-compose.yml")
+
+
+def fake_docker(script: str, folder: Path, monkeypatch) -> None:
+    """Put a shell script called `docker` at the front of PATH."""
+    if os.name == "nt":
+        pytest.skip("a shell script stands in for docker")
+    fake = folder / "bin" / "docker"
+    fake.parent.mkdir()
+    fake.write_text(f"#!/bin/sh\n{script}\n", encoding="utf-8")
+    fake.chmod(0o755)
+    monkeypatch.setenv("PATH", f"{fake.parent}{os.pathsep}{os.environ['PATH']}")

@@ -1,0 +1,131 @@
+"""A disposable broker in a Docker container, for a machine without `rabbitmq-server`.
+
+It shares only the image with the broker of docker-compose.yml: it has its own name, ports and data.
+"""
+
+import re
+import secrets
+from collections.abc import Iterator
+from contextlib import contextmanager
+from http.client import HTTPException
+
+from terminal import config, console
+from terminal.management import ManagementClient
+from tools.brokers.compose import CHECK_TIMEOUT_S, PULL_TIMEOUT_S
+from tools.brokers.node import (
+    HTTP_TIMEOUT_S,
+    MAX_COUNT_AGE_MS,
+    START_TIMEOUT_S,
+    STOP_TIMEOUT_S,
+    NodeError,
+)
+from tools.brokers.probes import answers_amqp
+from tools.system.files import read_or_empty
+from tools.system.ports import free_port
+from tools.system.shell import failure_of, output_of
+from tools.system.wait import wait_until
+
+COMPOSE_FILE = config.ROOT / "docker-compose.yml"
+POLL_S = 0.25  # each check runs `docker inspect`
+ERLANG_FLAGS = (
+    "-rabbit loopback_users []"  # guest connects from outside the container
+    f" -rabbit collect_statistics_interval {MAX_COUNT_AGE_MS}"
+    f" -rabbit quorum_tick_interval {MAX_COUNT_AGE_MS}"
+)
+
+
+class Container:
+    """A broker that can be stopped, killed and started like a Node. Its methods raise NodeError.
+
+    It keeps its data and its two ports on 127.0.0.1 until it is removed."""
+
+    def __init__(self) -> None:
+        self.name = f"kit-broker-{secrets.token_hex(4)}"
+        self.port, self.management_port = free_port(), free_port()
+        self.url = f"amqp://guest:guest@127.0.0.1:{self.port}/%2F"
+        self.management_url = f"http://127.0.0.1:{self.management_port}"
+        self.management = ManagementClient.for_url(
+            self.url, self.management_url, timeout_s=HTTP_TIMEOUT_S
+        )
+
+    @property
+    def running(self) -> bool:
+        command = ["docker", "inspect", "--format", "{{.State.Running}}", self.name]
+        return output_of(command, CHECK_TIMEOUT_S).strip() == "true"
+
+    def create(self) -> None:
+        """Create the container. Docker downloads the image if it is missing."""
+        _docker(
+            "create",
+            f"--name={self.name}",
+            "--hostname=rabbitmq",
+            f"--publish=127.0.0.1:{self.port}:5672",
+            f"--publish=127.0.0.1:{self.management_port}:15672",
+            f"--env=RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS={ERLANG_FLAGS}",
+            image(),
+            timeout_s=PULL_TIMEOUT_S,
+        )
+
+    def start(self) -> None:
+        """Start the broker, and return when AMQP and the management API answer."""
+        _docker("start", self.name)
+        wait_until(lambda: self._answers() or not self.running, START_TIMEOUT_S, POLL_S)
+        if not self._answers():
+            log = output_of(["docker", "logs", "--tail=5", self.name], CHECK_TIMEOUT_S)
+            raise NodeError(
+                f"El RabbitMQ de Docker no arrancó: {' '.join(log.split()) or 'sin log'}"
+            )
+
+    def stop(self) -> None:
+        """Shut the broker down cleanly."""
+        _docker("stop", "-t", str(STOP_TIMEOUT_S), self.name)
+
+    def kill(self) -> None:
+        """Kill the broker without a clean shutdown (SIGKILL)."""
+        if self.running:
+            _docker("kill", self.name)
+            _docker("wait", self.name)
+
+    def remove(self) -> None:
+        """Delete the container and its anonymous volume. Print a notice if it is left behind."""
+        command = ["docker", "rm", "--force", "--volumes", self.name]
+        failure = failure_of(command, STOP_TIMEOUT_S)
+        if failure is not None and "No such container" not in failure:
+            console.print_notice(
+                f"Quizá queda el contenedor {self.name}: bórralo con {' '.join(command)}"
+            )
+
+    def _answers(self) -> bool:
+        try:
+            return answers_amqp("127.0.0.1", self.port) and bool(
+                self.management.request("GET", "whoami")
+            )
+        except (OSError, HTTPException, ValueError):
+            return False
+
+
+@contextmanager
+def new_container() -> Iterator[Container]:
+    """Yield a started container, and remove it afterwards. Raises NodeError."""
+    container = Container()
+    try:
+        container.create()
+        container.start()
+        yield container
+    finally:
+        container.remove()
+
+
+def image() -> str:
+    """Return the image of RabbitMQ that docker-compose.yml names. Raises NodeError."""
+    text = read_or_empty(COMPOSE_FILE)
+    found = re.search(r"""^\s*image:\s*["']?([^\s"']*rabbitmq[^\s"']*)""", text, re.MULTILINE)
+    if not found:
+        raise NodeError(f"{COMPOSE_FILE} falta o no nombra ninguna imagen de RabbitMQ.")
+    return found[1]
+
+
+def _docker(*arguments: str, timeout_s: float = 2 * STOP_TIMEOUT_S) -> None:
+    failure = failure_of(["docker", *arguments], timeout_s)
+    if failure is not None:
+        raise NodeError(f"docker {arguments[0]} no funcionó:\n{failure}")
