@@ -471,6 +471,21 @@ def test_a_failure_that_a_fast_clock_dates_in_the_future_is_seen(kit):
     assert kit.call_ok(SCRIPT, "--summary").stdout.splitlines()[-1] == "total: 1"
 
 
+def test_a_copy_is_published_once_and_the_end_of_the_block_acks_only_the_confirmed(kit):
+    confirmed, returned = dead_letter(kit, "email"), dead_letter(kit, "loyalty")
+    with kit.channel() as channel:
+        channel.queue_delete("loyalty_queue")
+    with (
+        connect(kit.settings) as connection,
+        dead_letters.DeadLetters(connection, kit.settings) as looking,
+    ):
+        for found in looking:
+            assert [looking.publish_copy(found) for _ in range(2)] == [True, False]
+    kit.wait_for_depth(DLQ, 1)
+    assert [one.message_id for one, _ in kit.messages("email_queue")] == [confirmed]
+    assert [one.message_id for one, _ in kit.messages(DLQ)] == [returned]
+
+
 def test_ctrl_c_in_the_midst_of_a_replay_takes_the_answers_under_way(kit, monkeypatch):
     """What was sent leaves the dead letters: else the next replay would send it again."""
 
