@@ -3,7 +3,7 @@
 import pytest
 
 from tests.support.other_languages import class_path, node
-from tools.brokers import discovery
+from tools.brokers import compose, discovery
 from tools.judge import brokers
 
 __all__ = ["class_path", "node"]  # fixtures that tests/docs uses too
@@ -11,11 +11,12 @@ __all__ = ["class_path", "node"]  # fixtures that tests/docs uses too
 
 @pytest.fixture
 def laptop(kit, monkeypatch):
-    """Simulate a machine without RabbitMQ, whose vhost on the class's broker holds one event."""
+    """Simulate a machine without RabbitMQ or Docker. Its vhost in the class holds one event."""
     for module in (brokers, discovery):
         monkeypatch.setattr(module, "find_server", lambda: None)
     for name in ("has_apt", "has_brew"):
         monkeypatch.setattr(discovery, name, lambda: False)
+    monkeypatch.setattr(compose, "engine_problem", lambda: compose.DockerProblem.NOT_INSTALLED)
     monkeypatch.setattr(discovery, "stop_it_on_signals", lambda: None)  # keep pytest's handlers
     monkeypatch.setenv("RABBITMQ_URL", kit.url)
     kit.declare()

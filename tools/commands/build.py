@@ -7,7 +7,7 @@ from pika.exceptions import AMQPError
 
 from terminal import cli, config, console
 from terminal.problems import describe
-from tools.brokers.discovery import NoBroker
+from tools.brokers.base import NoBroker
 from tools.judge import brokers, progress, submission
 from tools.judge.display import print_evidence
 from tools.judge.hints import REASONS
