@@ -13,7 +13,6 @@ from tests.support.kit import succeeded
 from tests.support.teacher import ROOM, teachers_computer
 from tests.support.waiting import wait_until
 from tests.support.written_board import WrittenBoard, WrittenLog
-from tools.board import classroom
 from tools.board.app import Board
 from tools.brokers.probes import answers_amqp
 from tools.brokers.sync_channel import SyncChannel
@@ -165,7 +164,7 @@ def test_without_a_class_the_board_is_as_it_was(front, students, tmp_path, monke
     students["eva"].publish("Luis")
     front.wait_for("Luis")
     monkeypatch.setattr(store, "FOLDER", tmp_path)
-    monkeypatch.setattr(classroom, "look", None)
+    monkeypatch.setattr("tools.classroom.status.query", None)
     assert front.page.ask(name="class?look")[1] == b"null"
     assert front.entries("step") == []
 

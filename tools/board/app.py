@@ -23,9 +23,10 @@ from tools.board.lessons import Lessons
 from tools.board.log import Log
 from tools.board.scripts import ScriptRun, Scripts
 from tools.board.validation import Request
-from tools.brokers import service
-from tools.brokers.discovery import NoBroker, answers
-from tools.brokers.node import kept_node
+from tools.brokers import lifecycle
+from tools.brokers.base import NoBroker
+from tools.brokers.health import answers
+from tools.brokers.node import local_node
 from tools.system.wait import wait_until
 from tools.trace.clients import Process, Processes, RetainedEvents
 from tools.trace.entries import Entry, Snapshot
@@ -36,7 +37,6 @@ from tools.wire.relay import Relay
 POLL_S = 0.1
 EXIT_NOTICE_S = 15  # how long the page shows why a consumer exited
 ATTACH_TIMEOUT_S = 10  # for the board to attach to a broker that it has started
-SEEN_S = ATTACH_TIMEOUT_S  # TEMPORARY ALIAS
 NO_BROKER = as_typed_here(
     "No hay ningún broker. Arráncalo en la página o con python kit.py broker up."
 )
@@ -109,7 +109,7 @@ class Board:
             else:
                 self._show_notice(self.interception.notice)
         else:
-            node = kept_node()
+            node = local_node()
             if any(map(answers, (*self._configured_urls, *([node.url] if node else [])))):
                 self._yes = True  # a user who has just started a broker wants the board to use it
                 self.attach_if_running()
@@ -128,7 +128,7 @@ class Board:
         """Put the relay between the programs and the broker, and start tracking."""
         settings = _broker_settings(interception)
         self._track(settings, interception.programs_url)
-        interception.stand(self._relay, self._handle_event)
+        interception.attach(self._relay, self._handle_event)
         console.print_line(f"Broker: {interception.description}.")
         create_queues(settings)
         self.interception = interception
@@ -147,7 +147,7 @@ class Board:
     def _start_broker(self) -> None:
         with self._broker_start_lock:
             # A broker that was just started in a terminal must outlive the board.
-            was_running = service.is_up()
+            was_running = lifecycle.is_up()
             start_broker(self._yes)
             self._has_started_broker = self._has_started_broker or not was_running
 
@@ -235,7 +235,7 @@ class Board:
         self.lessons.restore_queues()
         try:
             if self.interception:
-                self.interception.leave()
+                self.interception.detach()
         except config.KitError as error:
             console.print_error(sentence(error))
         return self._drain_connections(is_cancelled)
@@ -248,7 +248,7 @@ class Board:
         self._relay.close()
         with self._broker_start_lock:
             if self._has_started_broker:
-                service.down(self._yes)
+                lifecycle.down()
 
     def _drain_connections(self, is_cancelled: Callable[[], bool]) -> bool:
         """Wait until no connection passes through the relay, and return whether none does."""

@@ -65,7 +65,7 @@ def serve(port: int | None, board: Board) -> Server:
     """Start the web server in a thread. Without `port`, use DEFAULT_PORT or else any free one."""
 
     def bind(number: int) -> Server:
-        return Server(number, board.log, board.do, board.students.tell, board.lessons.status)
+        return Server(number, board.log, board.do, board.students.view, board.lessons.status)
 
     try:
         server = bind(port or DEFAULT_PORT)
