@@ -7,11 +7,11 @@ import pika
 import pytest
 from pika.exceptions import AMQPChannelError
 
-from terminal.management import ManagementClient
+from terminal.management import ALL_PERMISSIONS, ManagementClient
 from tests.support.kit import Kit
 from tests.support.releases import FIRST, SECOND, Classroom
 from tools.brokers.sync_channel import SyncChannel
-from tools.classroom.definitions import ALL, rights_in_class
+from tools.classroom.definitions import rights_in_class
 
 
 class Class:
@@ -24,7 +24,7 @@ class Class:
 
     def teacher(self, folder: Path) -> Kit:
         self.join("profe")
-        self._manage("PUT", "permissions/clase/profe", ALL)
+        self._manage("PUT", "permissions/clase/profe", ALL_PERMISSIONS)
         return self.kit("profe:luna-7", folder)
 
     def join(self, user: str) -> str:
@@ -33,7 +33,7 @@ class Class:
         self._manage("PUT", f"permissions/clase/{user}", rights_in_class(user))
         self.node.management.create_vhost(user)
         self._vhosts.append(user)
-        self._manage("PUT", f"permissions/{user}/{user}", ALL)
+        self._manage("PUT", f"permissions/{user}/{user}", ALL_PERMISSIONS)
         return self.url(f"{user}:luna-7")
 
     def url(self, login: str) -> str:
@@ -118,7 +118,7 @@ THROUGH_THE_MANAGEMENT_PAGE = [
         "exchanges/clase/user_events/publish",
         {"routing_key": "", "payload": "x", "payload_encoding": "string", "properties": {}},
     ),
-    ("PUT", "permissions/clase/ben", ALL),
+    ("PUT", "permissions/clase/ben", ALL_PERMISSIONS),
     ("GET", "queues/ana", None),
 ]
 
