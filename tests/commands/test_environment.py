@@ -11,6 +11,7 @@ import pytest
 
 from tools import environment
 
+pytestmark = pytest.mark.slow  # each test creates or copies a virtual environment
 NAME, INFO = "kit_prueba", "kit_prueba-1.0.dist-info"
 
 
