@@ -15,13 +15,12 @@ import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import Any
 
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent))
 
 from terminal import cli, config, console
 from common import exchange
-from common.connection import Connection, parameters
+from common.connection import parameters
 from common.exchange import EXCHANGE
 from ecomarket import CONSUMERS
 from ecomarket.events import encode, user_created
@@ -29,6 +28,7 @@ from terminal.class_vhost import ephemeral_queue
 from terminal.config import CLASS_VHOST, KitError
 from tools.brokers import node
 from tools.brokers.node import Node, new_node
+from tools.brokers.sync_channel import SyncChannel
 from tools.classroom import store
 from tools.classroom.accounts import Student
 from tools.classroom.store import Classroom
@@ -43,7 +43,7 @@ class Listeners:
 
     def __init__(self, classroom: Classroom) -> None:
         self._classroom, self.arrived = classroom, threading.Semaphore(0)
-        self.connections: list[Connection] = []
+        self.connections: list[SyncChannel] = []
 
     def start(self) -> None:
         with ThreadPoolExecutor(len(self._classroom.students)) as laptops:
@@ -61,9 +61,10 @@ class Listeners:
         channel.queue_bind(name, EXCHANGE)
         channel.basic_consume(name, lambda *_: self.arrived.release(), auto_ack=True)
 
-    def _channel(self, settings: config.Settings) -> Any:
-        self.connections.append(Connection(parameters(settings.urls[0], None)))
-        return self.connections[-1].pika_channel()
+    def _channel(self, settings: config.Settings) -> SyncChannel:
+        channel = SyncChannel(parameters(settings.urls[0], None))
+        self.connections.append(channel)
+        return channel
 
 
 def main() -> int:
@@ -92,9 +93,8 @@ def measure(broker: Node, students: int) -> None:
     listeners = Listeners(classroom)
     listeners.start()
     ready_s = time.monotonic() - started_at
-    teacher = Connection(parameters(classroom.url(classroom.teacher, CLASS_VHOST), None))
-    channel = teacher.pika_channel()
-    slowest_s = max(seconds_to_all(channel, listeners, students) for _ in range(EVENTS))
+    teacher = SyncChannel(parameters(classroom.url(classroom.teacher, CLASS_VHOST), None))
+    slowest_s = max(seconds_to_all(teacher, listeners, students) for _ in range(EVENTS))
     console.print_line(f"""
 {students} alumnos, {len(listeners.connections)} consumidores:
   classroom up              {made_s:.1f} s
@@ -105,7 +105,7 @@ def measure(broker: Node, students: int) -> None:
         connection.close()
 
 
-def seconds_to_all(channel: Any, listeners: Listeners, students: int) -> float:
+def seconds_to_all(channel: SyncChannel, listeners: Listeners, students: int) -> float:
     """Publish one event as the teacher, and return the time until every student has it."""
     started_at = time.monotonic()
     channel.basic_publish(EXCHANGE, "", encode(user_created("Juan", "juan@eco.com")))
