@@ -12,11 +12,12 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import quote
 
-from terminal.config import Settings
+from terminal.config import MANAGEMENT_PORT, Settings
 from terminal.urls import BrokerUrl, url_host
 
 TIMEOUT_S = 3
 PORT_OFFSET = 10_000  # 15672 for 5672
+MAX_PORT = 65_535
 ALL_PERMISSIONS = {"configure": ".*", "write": ".*", "read": ".*"}
 
 
@@ -84,7 +85,10 @@ def default_address(url: str) -> str:
     """Return where the API of an AMQP URL usually is: `amqp://host` -> `http://host:15672`."""
     broker = BrokerUrl(url)
     scheme = "https" if broker.scheme == "amqps" else "http"
-    return f"{scheme}://{url_host(broker.host)}:{broker.port + PORT_OFFSET}"
+    port = broker.port + PORT_OFFSET
+    if port > MAX_PORT:  # the socket would wrap around, and send the login to some other port
+        port = MANAGEMENT_PORT
+    return f"{scheme}://{url_host(broker.host)}:{port}"
 
 
 def segment(name: str) -> str:

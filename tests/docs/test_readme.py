@@ -362,7 +362,6 @@ def test_the_reliability_page_names_exactly_the_existing_fault_tests():
     existing = {
         f"{file.name}::{name}"
         for file in (ROOT / "tests" / "faults").glob("test_*.py")
-        if file.name != "test_grade_programs.py"  # it tests the judge, not the kit
         for name in re.findall(r"^def (test_\w+)", file.read_text(encoding="utf-8"), re.MULTILINE)
     }
     assert named == existing

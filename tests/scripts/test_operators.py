@@ -8,8 +8,8 @@ from pika.exceptions import ConnectionClosedByBroker
 
 from common import subscribing
 from common.connection import refusal
+from terminal.management import ManagementClient
 from terminal.problems import describe
-from terminal.views.management import ask
 from tests.support.refusals import DEAD, EMAIL, PUBLISHER, SETUP, USER, assert_refused
 from tests.support.waiting import wait_until
 from tools.brokers.probes import broker_property
@@ -266,7 +266,8 @@ def test_a_proxy_that_refuses_a_get_with_a_body_is_passed():
         threading.Thread(target=proxy.serve_forever, daemon=True).start()
         address = f"http://127.0.0.1:{proxy.server_port}"
         assert [
-            ask(method, address, "guest", "guest", "queues") for method in ("GET", "DELETE")
+            ManagementClient(address, "guest", "guest").request(method, "queues")
+            for method in ("GET", "DELETE")
         ] == [None, None]
         proxy.shutdown()
 

@@ -309,7 +309,7 @@ def test_the_button_of_the_board_replays_a_dead_letter_of_another_service(kit):
 def test_the_board_tells_whose_dead_letter_it_is_and_follows_its_replay(kit, queue):
     settings = service(kit, dead_letter_queue=queue)
     with watched(kit) as board:
-        wait_until(lambda: board.told and board.scene().queues, "the queues")
+        wait_until(lambda: board.entries and board.snapshot().queues, "the queues")
         fail(board.kit, settings, "bill\u202eing")
         [dead] = board.wait_for(state=DEAD, place=f"queue:{queue}")
         assert dead.why.startswith("bill\ufffding falló: sin cliente. No hay más reintentos")
@@ -317,4 +317,4 @@ def test_the_board_tells_whose_dead_letter_it_is_and_follows_its_replay(kit, que
         assert board.wait_for(state=QUEUED, replays=1)[0].origin == dead.copy
         assert board.wait_for(state=GONE)[0].copy == dead.copy
         assert "no es un evento" not in board.text()
-        assert f"{queue}.turn" not in str(board.told)
+        assert f"{queue}.turn" not in str(board.entries)

@@ -35,9 +35,6 @@ class Board:
         """Return the latest snapshot."""
         return self.snapshots()[-1]
 
-    told = property(lambda self: self.entries)  # TEMPORARY ALIAS
-    scene = snapshot  # TEMPORARY ALIAS
-
     def wait_for(self, count: int = 1, **fields) -> list[Step]:
         """Wait for at least `count` steps with these field values, and return them all."""
         wait_until(lambda: len(self.steps(**fields)) >= count, f"{count} × {fields}", self.text)

@@ -213,6 +213,7 @@ def test_a_management_address_that_is_none_is_refused(folder, text):
         ("amqp://ana:x@host/%2F", "http://host:15672"),
         ("amqps://host", "https://host:15671"),
         ("amqp://[::1]:5673", "http://[::1]:15673"),
+        ("amqp://host:56720", "http://host:15672"),
     ],
 )
 def test_the_management_api_is_looked_for_beside_the_broker(url, address):

@@ -11,7 +11,7 @@
 app.py                    connects the parts; tools/commands/board.py runs it
 interception.py           puts the relay between the programs and the broker
 earlier_connections.py    handles the programs that connected before the board started
-beginning.py              starts a broker and declares the queues if there are none
+startup.py                starts a broker and declares the queues if there are none
 log.py                    stores the trace for the pages that are open
 server.py                 serves the page, the log and the buttons' requests
 validation.py             checks the fields of a request

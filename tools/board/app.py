@@ -16,12 +16,12 @@ from common.exchange import EXCHANGE
 from terminal.problems import sentence
 from terminal.windows import as_typed_here
 from tools.board.actions import CONSUMER_SCRIPTS, Actions
-from tools.board.beginning import create_queues, start_broker
 from tools.board.classroom import Students
 from tools.board.interception import Interception, find
 from tools.board.lessons import Lessons
 from tools.board.log import Log
 from tools.board.scripts import ScriptRun, Scripts
+from tools.board.startup import create_queues, start_broker
 from tools.board.validation import Request
 from tools.brokers import lifecycle
 from tools.brokers.base import NoBroker

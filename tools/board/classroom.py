@@ -26,8 +26,6 @@ NOT_INTERCEPTED = (
 )
 BROKER_DOWN = "El broker no contesta: lo que se ve de la clase es de antes."
 
-look = status.query  # TEMPORARY ALIAS
-
 
 class Tile(TypedDict):
     """One student, as the page receives it."""
@@ -83,8 +81,6 @@ class Students:
             return view | self._tiles(*found) if with_tiles else view
         except KitError as error:
             return {"watched": "", "problem": str(error)}
-
-    tell = view  # TEMPORARY ALIAS
 
     def _tiles(self, classroom: Classroom, interception: Interception) -> dict[str, Any]:
         snapshot = self._log.snapshot

@@ -91,8 +91,6 @@ class Interception:
             self._broker.thaw()
         self._broker.reclaim_port()
 
-    stand, leave = attach, detach  # TEMPORARY ALIAS
-
     # ------------------------------------------------------------ the public port
 
     def _take_over_port(self) -> None:

@@ -417,9 +417,6 @@ def local_node() -> Node | None:
     return Node(LOCAL_NODE) if (LOCAL_NODE / "ports.json").exists() else None
 
 
-kept_node = local_node  # TEMPORARY ALIAS
-
-
 @contextmanager
 def new_node(folder: Path, configuration: str = "") -> Iterator[Node]:
     """Yield a started node, and delete it afterwards.

@@ -22,7 +22,6 @@ from tools.classroom.store import Classroom
 
 # These limits stop a runaway loop in a student's program. The kit's scripts stay far below them.
 MAX_CONNECTIONS = 50
-ALL = ALL_PERMISSIONS  # TEMPORARY ALIAS
 MAX_CHANNELS = 200
 MAX_QUEUES = 100  # per virtual host; in `clase`, per student
 MAX_QUEUE_BYTES = 100_000_000  # per queue: about 150,000 events

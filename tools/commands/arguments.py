@@ -11,12 +11,12 @@ from typing import NamedTuple, NoReturn
 
 from terminal import cli
 from terminal.config import ROOT
+from tools.classroom.roster import MAX_STUDENTS
 
 BENCH_PARTS = (
     "publish, apart, threads, distant, consume, outbox, work, flow, letters, latency,"
     " board, scale, memory, ledger, retries o start_up"
 )
-MAX_STUDENTS = 200
 HELP_COLUMNS = 78
 
 

@@ -10,7 +10,6 @@ from email.utils import parsedate_to_datetime
 from http.client import HTTPException
 from pathlib import Path
 from urllib.error import HTTPError
-from urllib.parse import urlsplit
 
 from terminal import cli, config, console
 from common.waiting import breakable
@@ -150,7 +149,6 @@ def clock_problem(url: str, management_url: str | None) -> str:
 def management_date(address: str) -> str:
     """Return the Date header of RabbitMQ's management API, or "" if it is not at this address."""
     try:
-        urlsplit(address).port  # noqa: B018  (raises ValueError for a port above 65535)
         # No login is sent, because another program may be listening at a guessed address.
         opener = direct_opener(address)
         opener.open(f"{address.rstrip('/')}/api/whoami", timeout=HTTP_TIMEOUT_S).close()

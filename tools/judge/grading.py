@@ -23,7 +23,7 @@ SLOW_EVENT_S = 0.25  # above this time for each event, a timeout is blamed on th
 HINTS_WITH_OUTPUT = ("ended", "ended: broker", "ended: poison", "answers: died")
 NEEDS_OWN_BROKER = (
     "este reto mata al broker, y el de la clase es de todos: para calificarlo, instala RabbitMQ en"
-    " este equipo"
+    " este equipo o abre Docker"
 )
 
 

@@ -74,8 +74,6 @@ class Process:
     disconnected_at: float = 0.0  # When its last connection ended, or 0 while it has one.
     disconnect_cause: str = ""  # A key of sentences.DISCONNECT_CAUSES.
 
-    open = property(lambda self: self.connections)  # TEMPORARY ALIAS
-
     @property
     def name(self) -> str:
         """The name to display."""
@@ -325,9 +323,6 @@ class RetainedEvents:
         if self._broker_gone:
             events.append(self._broker_gone)
         return events
-
-    heard = handle  # TEMPORARY ALIAS
-    moves = events  # TEMPORARY ALIAS
 
     def _forget(self, connection: int, channel: int | None = None) -> None:
         """Forget the events of one channel, or by default of the whole connection."""

@@ -53,8 +53,6 @@ class Copy:
     # The state and the sentence for its ack, if that ack will not mean that the work is done.
     ack_outcome: tuple[str, str] | None = None
 
-    let_go = property(lambda self: self.release_cause)  # TEMPORARY ALIAS
-
     @property
     def holder_name(self) -> str:
         return self.holder.name if self.holder else ""

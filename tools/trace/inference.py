@@ -47,8 +47,6 @@ class Inference:
         oldest = (self._copies.ready_in(queue)[0] for queue in self._copies.queues())
         return any(copy.due and copy.due < at for copy in oldest)
 
-    waits = expects_change  # TEMPORARY ALIAS
-
     def handle_counts(self, counts: Counts, at: float, compare: bool = True) -> None:
         """Store the broker's counts, and explain the copies that they do not include.
 

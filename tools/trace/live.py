@@ -30,7 +30,6 @@ class LiveTracker:
         self._closed = threading.Event()
         self.tracker = Tracker(BrokerUrl(settings.urls[0]).vhost, self._emit)
         self.state = self.tracker.state
-        self.picture = self.state  # TEMPORARY ALIAS
         # Assume that the retry queues of the settings are in use until a client declares others.
         self.state.declared_at = {queue.name: 0.0 for queue in topology(settings)}
         self.state.emit_snapshot(time.time())
@@ -47,8 +46,6 @@ class LiveTracker:
                 self._poller.refresh_topology()
             elif is_requeue or isinstance(event, (Closed, ChannelClosed)):
                 self._poller.set_fast(self.tracker.inference.expects_change(event.at))
-
-    heard = handle  # TEMPORARY ALIAS
 
     def close(self) -> None:
         """Stop the threads. No entry is emitted after this method returns."""

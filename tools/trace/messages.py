@@ -90,9 +90,6 @@ def subject_of(message: Message) -> Subject:
     )
 
 
-read = subject_of  # TEMPORARY ALIAS
-
-
 def failure_in(message: Message) -> Failure | None:
     """Return the failure headers, or None unless a consumer of the kit republished the message."""
     headers = message.headers

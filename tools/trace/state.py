@@ -139,8 +139,6 @@ class State:
             self._last_snapshot = snapshot
             self._on_entry(replace(snapshot, n=next(self._entry_numbers), at=at))
 
-    tell_scene = emit_snapshot  # TEMPORARY ALIAS
-
     def _version(self) -> tuple[int, float]:
         """Return a value that changes whenever the programs or the queues may have changed."""
         return self.processes.version, self.topology.asked_at

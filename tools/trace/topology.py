@@ -28,8 +28,6 @@ class BrokerQueue:
     unacked: int = 0
     auto_delete: bool = False
 
-    private = property(lambda self: self.exclusive)  # TEMPORARY ALIAS
-
     @property
     def ttl_s(self) -> float:
         """The message TTL, or 0 if messages do not expire."""
@@ -283,6 +281,3 @@ def assumed_topology(
         asked_at=asked_at,
         problem=problem,
     )
-
-
-supposed = assumed_topology  # TEMPORARY ALIAS

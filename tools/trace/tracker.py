@@ -68,8 +68,6 @@ class Tracker:
             events.Closed: self._closed,
             events.Blocked: self._publishing.blocked,
         }
-        self.picture = self.state  # TEMPORARY ALIAS
-        self.counting = self.inference  # TEMPORARY ALIAS
 
     # ------------------------------------------------------------ input
 
@@ -108,9 +106,6 @@ class Tracker:
             self._last_event_lag_s > MAX_LAG_S and at < self._last_event_handled_at + CATCH_UP_S
         )
         self.inference.handle_counts(counts, at, compare=not self.busy and not is_behind)
-
-    topology_read = handle_topology  # TEMPORARY ALIAS
-    counted = handle_counts  # TEMPORARY ALIAS
 
     def tick(self, at: float) -> None:
         """Apply the timeouts that have expired by this time."""

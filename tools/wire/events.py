@@ -1,6 +1,6 @@
 """Events that describe the traffic between clients and the broker."""
 
-from dataclasses import InitVar, dataclass, field
+from dataclasses import dataclass, field
 from typing import Any, Literal
 
 # "closed": the client sent connection.close.
@@ -48,10 +48,6 @@ class Closed(WireEvent):
     """The connection ended. The broker requeues its unacknowledged deliveries."""
 
     cause: CloseCause = "killed"
-    how: InitVar[str | None] = None  # TEMPORARY ALIAS
-
-    def __post_init__(self, how: str | None) -> None:  # TEMPORARY ALIAS
-        object.__setattr__(self, "cause", "killed" if how == "" else self.cause)  # TEMPORARY ALIAS
 
 
 @dataclass(frozen=True)

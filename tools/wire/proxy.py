@@ -179,8 +179,6 @@ class AmqpProxy:
         self._listener = Listener(self._serve)
         self.port = self._listener.port
 
-    plain = property(lambda self: self.saw_unreadable)  # TEMPORARY ALIAS
-
     @property
     def unacked(self) -> int:
         """The number of deliveries that the client has not settled."""
@@ -342,9 +340,6 @@ class AmqpProxy:
             matched.caught.set()
             if not matched.then:
                 matched.released.wait()
-
-
-Wire = AmqpProxy  # TEMPORARY ALIAS
 
 
 def _rename(frame: bytes, names: Iterable[tuple[bytes, bytes]]) -> bytes:

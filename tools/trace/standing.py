@@ -1,3 +1,0 @@
-from tools.trace.clients import RetainedEvents  # TEMPORARY ALIAS
-
-Standing = RetainedEvents  # TEMPORARY ALIAS
