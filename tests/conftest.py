@@ -51,7 +51,7 @@ def pytest_configure():
     os.environ["COMPOSE_PROJECT_NAME"] = f"kit-test-{os.getpid()}"
 
 
-@pytest.hookimpl(tryfirst=True)  # before -m reads the markers
+@pytest.hookimpl(wrapper=True)
 def pytest_collection_modifyitems(config, items):
     for item in items:
         selection.add_markers(item)
@@ -63,6 +63,7 @@ def pytest_collection_modifyitems(config, items):
         choice.skip_what_cannot_run(wanted)
     config.hook.pytest_deselected(items=list(set(items) - set(wanted)))
     items[:] = wanted
+    yield  # pytest applies -m and -k
     if hasattr(config, "workerinput"):  # under pytest-xdist
         selection.longest_files_first(items)
 

@@ -145,6 +145,7 @@ def check_program(kit, settings, proxy, seed):
             assert queues == program.expected.get(one, [QUEUE]), f"{one}. {story}"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("first_seed", range(FIRST_SEED, FIRST_SEED + PROGRAMS, 10))
 def test_after_any_calls_each_event_is_done_once_or_waits_or_is_dead(kit, first_seed, monkeypatch):
     monkeypatch.setattr("common.subscribing.STOP_TIMEOUT_S", 20)  # a busy machine is no crash

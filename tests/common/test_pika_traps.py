@@ -91,6 +91,7 @@ def test_ctrl_c_is_heard_while_join_logs_in(kit, tmp_path):
         assert running.interrupt(timeout=5) == 130
 
 
+@pytest.mark.slow
 def test_ctrl_c_ends_a_publish_that_the_broker_takes_no_more(kit):
     """Without confirms, basic_publish() waits once some megabytes are not sent."""
     with held_at(kit, "publish", *LEVEL_1, "1000000", "--json") as running:
@@ -188,6 +189,7 @@ def test_an_event_that_takes_longer_than_the_consumer_timeout_is_done_once(own_k
     assert own_kit.depth(QUEUE) == own_kit.depth(DEAD_LETTER_QUEUE) == 0
 
 
+@pytest.mark.slow
 def test_thousands_of_events_behind_a_slow_one_cost_neither_heartbeat_nor_stop(kit):
     """They are more than pika holds for a worker of its own."""
     kit.declare()

@@ -173,6 +173,7 @@ def test_an_event_whose_connection_is_lost_while_the_batch_before_it_ends_is_not
     kit.wait_for_depth(QUEUE, EVENTS - 1)
 
 
+@pytest.mark.slow
 @pytest.mark.any_broker
 def test_an_error_on_the_thread_of_pika_is_a_lost_connection(kit, capsys):
     with consuming(kit) as (consumer, loop, begun):

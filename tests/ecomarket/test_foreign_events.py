@@ -448,6 +448,7 @@ def test_the_id_of_an_event_is_not_changed_by_an_edit(kit, tmp_path):
 # ---------------------------------------------------------------- moved on the management page
 
 
+@pytest.mark.slow
 def test_a_dead_letter_that_is_moved_to_its_queue_has_its_retries_again(kit):
     """As the management page does: the same message, headers and all."""
     failing = {"x-simulate": {"consumer": "loyalty", "mode": "transient"}, "tenant": "clase-b"}

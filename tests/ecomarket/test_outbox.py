@@ -146,6 +146,7 @@ def test_confirmed_events_are_not_sent_again(kit):
     assert kit.call_ok(PUBLISHER, "--resume").stdout == "No queda nada por enviar.\n"
 
 
+@pytest.mark.slow
 def test_level_3_exits_with_3_and_keeps_its_events_when_no_queue_takes_them(kit):
     with kit.channel() as channel:
         running = kit.start(PUBLISHER, *USER, "--count", "600", "--rate", "100", "--json")
@@ -186,6 +187,7 @@ def test_at_a_slow_rate_an_event_is_confirmed_before_the_next_is_sent(kit):
     assert kit.depth("loyalty_queue") == 1
 
 
+@pytest.mark.slow
 def test_a_rate_slower_than_the_timeout_is_no_silence_of_the_broker(kit):
     kit.declare()
     sent = kit.call_ok(PUBLISHER, *USER, "--count", "2", "--rate", "0.2", "--timeout", "4.5")

@@ -169,6 +169,7 @@ def test_an_idle_timeout_stops_a_consumer_without_work(kit):
     assert kit.report(LOYALTY)["accounts"] == 3
 
 
+@pytest.mark.slow
 def test_the_idle_timeout_begins_when_the_consumer_listens(kit):
     """A broker that is slow to answer takes nothing from it."""
     kit.declare()  # new queues may take longer than the timeout

@@ -51,6 +51,7 @@ def depths(kit) -> list[int]:
 # ---------------------------------------------------------------- views
 
 
+@pytest.mark.slow
 def test_the_live_view_shows_each_dead_letter_once_and_removes_none(kit):
     made = [dead_letter(kit) for _ in range(5)]
     for _ in range(2):
@@ -428,6 +429,7 @@ def test_a_dead_letter_of_unknown_origin_stays_and_is_reported(kit):
     kit.wait_for_depth(DLQ, 2)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("mode", ["transient", "permanent"])
 def test_a_replay_ends_although_every_message_fails_again(kit, mode):
     kit = kit.using(delays="0.2")
@@ -587,6 +589,7 @@ def hold(kit, channel, count: int) -> None:
     wait_until(lambda: kit.depth(DLQ) == before - count, "it to hold them")
 
 
+@pytest.mark.slow
 def test_a_replay_during_a_live_view_sends_every_dead_letter_once(kit):
     made = [dead_letter(kit) for _ in range(150)]
     view = kit.start(SCRIPT, "--json")
@@ -601,6 +604,7 @@ def test_a_replay_during_a_live_view_sends_every_dead_letter_once(kit):
     assert max(Counter(ids(view)).values()) == 1
 
 
+@pytest.mark.slow
 def test_a_live_view_shows_a_message_that_fails_again(kit, monkeypatch):
     """The depth is the same before and after: only the next look of all finds it."""
     monkeypatch.setattr(watching, "LOOK_AGAIN_S", 0.5)
@@ -706,6 +710,7 @@ def test_more_than_a_window_is_looked_at_and_replayed(kit, monkeypatch):
     assert (kit.depth(DLQ), kit.depth("loyalty_queue")) == (0, 35)
 
 
+@pytest.mark.slow
 def test_what_dies_after_the_start_is_counted_and_left_alone(kit):
     made = [dead_letter(kit, "loyalty") for _ in range(3)]
     running = kit.start(SCRIPT, "--replay", "--rate", "0.4")

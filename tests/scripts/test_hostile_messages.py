@@ -97,6 +97,7 @@ def test_a_malformed_body_with_hostile_headers_becomes_a_dead_letter(kit, sender
     assert [body for _, body in kit.messages(DEAD_LETTER_QUEUE)] == [b"no event"] * len(messages)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("flags", [(), ("--json",)], ids=["text", "json"])
 def test_hostile_headers_do_not_affect_events_that_succeed_or_fail(kit, sender, flags):
     good, failing = hostile_messages(), hostile_messages(**{"x-simulate": FAILS})
@@ -113,6 +114,7 @@ def test_hostile_headers_do_not_affect_events_that_succeed_or_fail(kit, sender, 
     assert nonempty_queues(kit) == {} and kit.depth("copias") == copies
 
 
+@pytest.mark.slow
 def test_hostile_dead_letters_are_shown_exported_and_replayed(kit, sender, tmp_path):
     known = hostile_messages(**{"x-source-queue": "email_queue"})
     unknown_origin = [(body, pika.BasicProperties(headers={"x-source-queue": "ninguna"}))

@@ -44,6 +44,7 @@ def limits(name: str) -> dict:
     }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["vhost", "user"])
 def test_a_consumer_waits_while_a_connection_limit_is_reached_and_names_it(
     operated, shared_node, kind
@@ -67,6 +68,7 @@ def test_a_consumer_waits_while_a_connection_limit_is_reached_and_names_it(
     assert consumer.interrupt() == 0
 
 
+@pytest.mark.slow
 def test_a_consumer_says_why_it_cannot_connect_for_its_copies(operated, shared_node):
     kit, name = operated
     kit.declare()
@@ -236,6 +238,7 @@ def test_a_user_without_the_tag_of_the_management_api_is_told_so(operated, share
     assert f"da 401 (¿tiene {name} la etiqueta management?" in shown.splitlines()[-1]
 
 
+@pytest.mark.slow
 def test_check_names_a_policy_that_deletes_messages(kit, shared_node):
     """One for all queues also reaches dead_letter_queue, whose messages then go nowhere."""
     shared_node.ctl(

@@ -196,6 +196,7 @@ def test_a_url_at_which_nothing_answers_is_passed_over(kit, monkeypatch):
     both.call_ok(PUBLISHER, "--level", "3", *USER)
 
 
+@pytest.mark.slow
 def test_a_password_changed_during_an_outage_exits_with_78(kit, shared_node):
     vhost = kit.url.rpartition("/")[2]
     shared_node.ctl("add_user", vhost, "first")
@@ -237,6 +238,7 @@ def test_a_publisher_whose_exchange_is_deleted_does_not_go_on_as_if_it_was_there
     assert words in running.text()
 
 
+@pytest.mark.slow
 def test_ctrl_c_with_pending_retry_copies_loses_nothing(kit):
     kit = kit.using(delays="600")
     kit.declare()

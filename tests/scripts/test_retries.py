@@ -273,6 +273,7 @@ def test_the_broker_does_not_fall_back_to_at_most_once(kit, shared_node):
 FAILS_ONCE = {"x-simulate": {"consumer": "loyalty", "mode": "flaky", "number": 1}}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("end", ["room again", "killed", "Ctrl-C"])
 def test_events_whose_copies_are_refused_wait_without_an_ack_and_hold_nobody_up(kit, end):
     kit.delays, full = "600", "loyalty_queue.retry.600s"
@@ -308,6 +309,7 @@ def test_events_whose_copies_are_refused_wait_without_an_ack_and_hold_nobody_up(
     assert consumer.text().count("no admite mensajes") == 1
 
 
+@pytest.mark.slow
 @pytest.mark.not_on_windows("it needs rabbitmqctl")
 def test_a_retry_queue_that_answers_nothing_is_named_and_holds_nobody_up(kit):
     kit.delays, silent = "600", "loyalty_queue.retry.600s"

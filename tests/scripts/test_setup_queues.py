@@ -135,6 +135,7 @@ def test_it_prints_the_tree_with_depths_and_consumers(kit):
     assert lines[-1] == "Sin ack: no se sabe; http://127.0.0.1:9 no responde (--management-url)."
 
 
+@pytest.mark.slow
 def test_an_event_without_an_ack_is_shown_where_the_management_api_answers(kit, shared_node):
     watched = kit.using(management=shared_node.management_url)
     kit.run_ok("simulate_fail_publisher.py", "--mode", "slow", "--seconds", "60", "--count", "3",
@@ -160,6 +161,7 @@ def test_an_event_without_an_ack_is_shown_where_the_management_api_answers(kit, 
     assert refused.returncode == 1 and "loyalty_queue · listos: 3," in refused.stdout
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("answers", [True, False], ids=["management API", "announced"])
 def test_retry_queues_of_other_delays_are_shown_checked_and_reset(kit, shared_node, answers):
     """A consumer has other RETRY_DELAYS than setup_queues.py."""
@@ -239,6 +241,7 @@ def test_a_dry_run_prints_what_it_would_declare(kit):
 # ---------------------------------------------------------------- checking
 
 
+@pytest.mark.slow
 def test_check_exits_with_1_and_prints_each_difference(kit):
     empty = kit.run(SETUP, "--check")
     assert empty.returncode == 1
@@ -298,6 +301,7 @@ def test_the_explanation_names_the_queue_and_the_argument(kit):
 # ---------------------------------------------------------------- resetting
 
 
+@pytest.mark.slow
 def test_reset_replaces_queues_declared_with_other_arguments(kit, on_broker):
     kit.using(queue_type="classic").run_ok(SETUP)
     kit.call_ok(SETUP, "--reset", "--yes")
@@ -306,6 +310,7 @@ def test_reset_replaces_queues_declared_with_other_arguments(kit, on_broker):
     kit.call_ok(SETUP, "--check")
 
 
+@pytest.mark.slow
 def test_reset_refuses_to_delete_messages_without_force(kit):
     kit.call_ok(SETUP)
     fill(kit, "email_queue", 2)
@@ -337,6 +342,7 @@ def test_reset_refuses_while_a_consumer_is_connected(kit):
     running.wait_for("lealtad activada")
 
 
+@pytest.mark.slow
 @pytest.mark.any_broker
 def test_reset_asks_and_no_answer_means_no(kit):
     kit.call_ok(SETUP)
@@ -363,6 +369,7 @@ def test_what_is_published_while_reset_asks_is_not_deleted_without_force(kit, mo
     kit.wait_for_depth("email_queue", 1)
 
 
+@pytest.mark.slow
 @pytest.mark.any_broker
 @pytest.mark.parametrize("command", [(SETUP, "--reset", "--force"),
                                      ("dead_letter_consumer.py", "--discard")])
@@ -380,6 +387,7 @@ def test_a_question_may_stand_for_longer_than_the_heartbeat(kit, monkeypatch, co
     kit.wait_for_depth("dead_letter_queue", 0)
 
 
+@pytest.mark.slow
 @pytest.mark.any_broker
 def test_force_still_asks(kit):
     kit.call_ok(SETUP)

@@ -15,6 +15,7 @@ MARKER_FIXTURES = {
 }
 # The scripts and what they import. Their tests are quick ones also if they need a broker.
 CORE_FOLDERS = {"scripts", "common", "ecomarket", "terminal"}
+WEIGHTS = {"broker": 1, "browser": 4, "slow": 8, "faults": 30}  # about the seconds of a test
 NOT_QUICK = {"slow", "faults", "browser", "extras", "docker"}
 
 
@@ -59,9 +60,9 @@ def is_wanted(item, config) -> bool:
 
 
 def longest_files_first(items: list) -> None:
-    """Sort the files by their number of slow tests, so that no worker starts a long one last."""
+    """Sort the files by how long they take, roughly, so that no worker starts a long one last."""
     weights = Counter()
     for item in items:
         markers = markers_of(item)
-        weights[item.path] += 3 if "faults" in markers else "slow" in markers
+        weights[item.path] += max(WEIGHTS.get(marker, 0) for marker in {"", *markers})
     items.sort(key=lambda item: (-weights[item.path], item.path))

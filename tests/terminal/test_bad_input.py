@@ -272,6 +272,7 @@ def test_an_invalid_dotenv_file_exits_with_78(copy, dotenv, words):
 # ---------------------------------------------------------------- no broker, or no access
 
 
+@pytest.mark.slow
 def test_every_script_exits_with_69_promptly_without_a_broker(offline_kit):
     commands = [
         *one_shot(1).items(),

@@ -112,6 +112,7 @@ def test_a_low_terminal_hides_the_retries_and_keeps_the_dead_letters(monkeypatch
 # ---------------------------------------------------------------- the script
 
 
+@pytest.mark.slow
 def test_without_a_terminal_each_change_is_one_line(kit):
     running = kit.start(SETUP, "--watch")
     running.wait_for("no hay colas")

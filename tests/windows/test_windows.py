@@ -12,10 +12,10 @@ from tests.support.kit import Kit
 from tests.support.paths import ROOT, WINDOWS
 from tests.support.refusals import DEAD, EMAIL, SETUP, assert_refused
 from tests.support.waiting import wait_until
-from tools.board.scripts import Script
 from tools.brokers import discovery, node, portable
 from tools.judge.program import Program
 from tools.system import processes
+from tools.system.child import Script
 from tools.system.ports import free_port
 
 pytestmark = [pytest.mark.skipif(not WINDOWS, reason="needs Windows"), pytest.mark.any_broker]
@@ -122,7 +122,7 @@ def test_the_judge_kills_a_program_with_its_children_without_taskkill(tmp_path):
 
 def test_the_board_kills_a_consumer(kit):
     script = Script("loyalty_consumer_simple", (), kit.environment())
-    script.follow(lambda _: None)
+    script.read_lines(lambda _: None)
     wait_until(lambda: kit.consumers("loyalty_queue"), "the consumer")
     script.kill()
     assert script.wait(30) == 1
