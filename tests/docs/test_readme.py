@@ -17,6 +17,7 @@ from tests.support.kit import Kit
 from tests.support.pages import blocks, pattern, read
 from tests.support.paths import ROOT
 from tools import pictures
+from tools.commands.arguments import COMMANDS
 
 PAGES = {
     path.relative_to(ROOT).as_posix(): read(path)
@@ -130,21 +131,8 @@ def option_tables(page: str) -> dict[str, list[list[str]]]:
 def help_of(script: str) -> str:
     subcommands = [[]]
     if script == "kit.py":
-        subcommands = [
-            ["demo"],
-            ["board"],
-            ["test"],
-            ["bench"],
-            ["broker"],
-            ["grade"],
-            ["classroom", "up"],
-            ["classroom", "show"],
-            ["classroom", "down"],
-            ["join"],
-            ["take"],
-            ["build"],
-            ["doctor"],
-        ]
+        subcommands = [[command.name] for group in COMMANDS.values() for command in group]
+        subcommands += [["classroom", action] for action in ("up", "show", "down")]
     kit = Kit("", ROOT / "state")  # it needs neither
     return "".join(kit.call_ok(script, *subcommand, "--help").stdout for subcommand in subcommands)
 
