@@ -291,6 +291,12 @@ def test_every_flag_is_documented(page):
 
 
 @both
+def test_every_command_is_documented(page):
+    names = [command.name for group in COMMANDS.values() for command in group]
+    assert [name for name in names if not re.search(f"`{name}[` ]", page)] == []
+
+
+@both
 def test_the_documented_defaults_and_choices_are_correct(page):
     required = ["--level", "1", "--nombre", "Juan", "--email", "juan@eco.com"]
     given = {
