@@ -45,8 +45,10 @@ def pytest_addoption(parser):
 
 
 def pytest_configure():
-    # A shell that starts pytest with & ignores Ctrl-C, and the scripts would inherit that.
+    # With & or nohup a shell ignores these signals, and the scripts would inherit that.
     signal.signal(signal.SIGINT, signal.default_int_handler)
+    if not WINDOWS:
+        signal.signal(signal.SIGHUP, signal.SIG_DFL)
     # No test may touch the container or the volume of the developer's own `docker compose up`.
     os.environ["COMPOSE_PROJECT_NAME"] = f"kit-test-{os.getpid()}"
 

@@ -21,6 +21,7 @@ from tools.brokers.sync_channel import Returned
 
 PUBLISHER, LOYALTY = "events_publisher_levels.py", "loyalty_consumer_simple.py"
 SETUP = "setup_queues.py"
+BEFORE_PIKA_GIVES_UP_S = 8  # by itself, a wait of pika's ends after 10 s
 SCRIPTED = "tests/support/scripted_consumer.py"  # its heartbeats are 2 s apart
 QUEUE = CONSUMERS["loyalty"]
 USER = ("--nombre", "Juan", "--email", "juan@eco.com")
@@ -77,7 +78,9 @@ def held_at(kit, moment: str, script: str, *flags: str):
 )
 def test_ctrl_c_ends_a_wait_for_a_silent_broker(kit, moment, command):
     with held_at(kit, moment, *command) as running:
-        assert running.interrupt(timeout=5) == (0 if command == (LOYALTY,) else 130)
+        assert running.interrupt(timeout=BEFORE_PIKA_GIVES_UP_S) == (
+            0 if command == (LOYALTY,) else 130
+        )
 
 
 def test_ctrl_c_is_heard_while_join_logs_in(kit, tmp_path):
@@ -88,7 +91,7 @@ def test_ctrl_c_is_heard_while_join_logs_in(kit, tmp_path):
         "found = config.load()\ncli.run(lambda: join.log_in(found, *found.urls))\n"
     )
     with held_at(kit, "connect", str(script)) as running:
-        assert running.interrupt(timeout=5) == 130
+        assert running.interrupt(timeout=BEFORE_PIKA_GIVES_UP_S) == 130
 
 
 @pytest.mark.slow
@@ -102,7 +105,7 @@ def test_ctrl_c_ends_a_publish_that_the_broker_takes_no_more(kit):
             return counts[-1] == counts[-2] > 0
 
         wait_until(stands_still, "it to wait", lambda: str(counts))
-        assert running.interrupt(timeout=5) == 130
+        assert running.interrupt(timeout=BEFORE_PIKA_GIVES_UP_S) == 130
         assert len(running.out) < 1_000_000
 
 
@@ -116,7 +119,7 @@ def test_a_stop_that_takes_longer_says_so_and_a_second_ctrl_c_ends_it(kit, momen
     with held_at(kit, moment, *command) as running:
         running.ctrl_c()
         running.wait_for("Otro Ctrl-C lo corta")
-        assert running.interrupt(timeout=1) == 130
+        assert running.interrupt(timeout=BEFORE_PIKA_GIVES_UP_S) == 130
     kit.wait_for_depth(QUEUE, 1)
 
 
@@ -196,7 +199,7 @@ def test_thousands_of_events_behind_a_slow_one_cost_neither_heartbeat_nor_stop(k
     publish(kit, "sleep-6", *(f"normal {number}" for number in range(3000)))
     consumer = kit.start(SCRIPTED, "--prefetch", "10000")
     consumer.wait_for("done normal")
-    assert consumer.interrupt(timeout=5) == 0
+    assert consumer.interrupt(timeout=BEFORE_PIKA_GIVES_UP_S) == 0
     assert "Sin conexión" not in consumer.text()
     kit.wait_for_depth(QUEUE, 3001 - consumer.text().count("· id "))
 

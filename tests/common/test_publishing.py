@@ -365,17 +365,19 @@ def test_a_queue_that_the_broker_does_not_declare_holds_up_nobody_who_gives_up(b
         declared.append(channel)
         if len(declared) == 2:  # after the return
             asked_again.set()
-            time.sleep(5)
+            test_ended.wait(60)
+            returned.set()
 
+    test_ended, returned = threading.Event(), threading.Event()
     channel = new_channel(declare=declare, give_up=asked_again.is_set)
     publish(channel, 1)
     broker.give_back(1)
     broker.answer(Ack, 1)
     [(message, _)] = channel.answers(0)
     channel.publish_again(message)
-    started_at = time.monotonic()
     assert answers(channel, 0) == [("1", TIMEOUT)]
-    assert time.monotonic() - started_at < 3
+    assert not returned.is_set()
+    test_ended.set()
 
 
 def test_a_broker_that_stays_silent_gets_a_new_connection(broker, channel, capsys, monkeypatch):

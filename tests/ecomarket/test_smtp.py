@@ -187,8 +187,8 @@ def test_a_second_ctrl_c_ends_a_wait_for_a_mail_server(kit, silent_port):
         waiting.text,
     )
     waiting.ctrl_c()
-    waiting.wait_for("Otro Ctrl-C lo corta", timeout=5)
-    assert waiting.interrupt(timeout=2) == 130
+    waiting.wait_for("Otro Ctrl-C lo corta")
+    assert waiting.interrupt() == 130  # had it waited for the server, it would exit with 0
     kit.wait_for_depth("email_queue", 1)
 
 

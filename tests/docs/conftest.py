@@ -1,0 +1,1 @@
+from tests.support.other_languages import class_path, node  # noqa: F401  (fixtures)
