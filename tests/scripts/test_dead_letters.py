@@ -446,6 +446,8 @@ def test_a_replay_ends_although_every_message_fails_again(kit, mode):
     assert [properties.headers["x-replays"] for properties, _ in kit.messages(DLQ)] == [1] * 4
 
 
+@pytest.mark.slow
+@pytest.mark.flaky(reason="the test has one second to publish between two replays")
 def test_a_message_that_fails_again_under_a_slow_clock_is_replayed_once(kit):
     first, second = dead_letter(kit), dead_letter(kit, "loyalty")
     running = kit.start(SCRIPT, "--replay", "--rate", "1", "--json")

@@ -138,7 +138,7 @@ def test_it_prints_the_tree_with_depths_and_consumers(kit):
 @pytest.mark.slow
 def test_an_event_without_an_ack_is_shown_where_the_management_api_answers(kit, shared_node):
     watched = kit.using(management=shared_node.management_url)
-    kit.run_ok("simulate_fail_publisher.py", "--mode", "slow", "--seconds", "60", "--count", "3",
+    kit.run_ok("simulate_fail_publisher.py", "--mode", "slow", "--seconds", "600", "--count", "3",
                "--consumer", "loyalty")
     consumer = kit.start_consumer("loyalty")
     kit.wait_for_depth("loyalty_queue", 0)

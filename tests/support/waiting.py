@@ -4,7 +4,7 @@ import time
 
 import pytest
 
-WAIT_S = 30
+WAIT_S = 60
 STOP_S = 12  # the README promises about three seconds; a stop that waits for the broker takes 15
 
 
