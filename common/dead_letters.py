@@ -24,7 +24,7 @@ from pika.exceptions import ChannelClosedByBroker
 
 from .connection import Channel, check, check_connection, open_channel
 from .errors import FatalError
-from .exchange import DEAD_LETTER_QUEUE, dead_letter_arguments, retry_delay_s
+from .exchange import DEAD_LETTER_QUEUE, Arguments, dead_letter_arguments, retry_delay_s
 from .publishing import ACK, ConfirmedChannel
 from .retry import EDITED, attempt_of, copied_properties, cut, now, replay_headers, replays_of
 from .settings import Settings
@@ -94,6 +94,7 @@ class DeadLetters:
 
     wait: for another program that looks at them now; without it, there are none to see then.
     timeout_s: how long a replay waits for a confirm.
+    arguments: those of the queue, if it was declared with others than exchange.py gives it.
     on_idle(): called when none has come for a moment.
     later: how many died after the start, perhaps of a replay just made. They are left alone.
     """
@@ -106,9 +107,12 @@ class DeadLetters:
         settings: Settings,
         wait: bool = True,
         timeout_s: float = REPLAY_TIMEOUT_S,
+        *,
+        arguments: Arguments | None = None,
     ) -> None:
         self._connection, self._settings, self._wait, self.later = connection, settings, wait, 0
         self._queue = settings.dead_letter_queue
+        self._arguments = arguments or dead_letter_arguments(settings)
         self._turn = f"{self._queue}.turn"
         self.on_idle: Callable[[], object] = lambda: None
         self.stop_wanted = False  # raises KeyboardInterrupt, but not between a copy and its ack
@@ -284,7 +288,7 @@ class DeadLetters:
     def _look(self) -> pika.spec.Queue.DeclareOk:
         """How many messages are ready, how many consumers there are."""
         return self._channel.queue_declare(
-            self._queue, durable=True, arguments=(dead_letter_arguments(self._settings))
+            self._queue, durable=True, arguments=self._arguments
         ).method
 
     def _receive(self) -> DeadLetter | None:
