@@ -16,9 +16,9 @@ from common.connection import connect
 from common.exchange import DEAD_LETTER_QUEUE, EXCHANGE
 from ecomarket import CONSUMERS
 from terminal.class_vhost import refuse_in_class
-from terminal.cli import EXIT_CHECK_FAILED
 from terminal.config import KitError
 from terminal.views import status, topology
+from terminal.views.findings import report
 from terminal.views.flow import Flow
 from terminal.views.live import keep_looking
 from terminal.views.management import Management
@@ -56,7 +56,7 @@ def main(argv=None):
         reset(settings, management, options)
     with connect(settings) as connection:
         if options.check:
-            return check(connection, settings, management)
+            return report(status.findings(connection, settings, management))
         if not (options.show or options.dry_run):
             declare(connection.channel(), settings)
         states = status.look(connection, settings, management)
@@ -69,21 +69,6 @@ def main(argv=None):
         lines = [*topology.tree(states), management.problem]
     for line in filter(None, lines):
         console.print_line(line)
-
-
-def check(connection, settings, management):
-    found = status.differences(connection, settings, management)
-    for difference in found:
-        if console.json_mode:
-            console.print_json({"difference": difference})
-        else:
-            console.print_line(f"✘ {difference}", "error")
-    if found:
-        console.print_error(
-            "Lo que falta lo crea python setup_queues.py; lo definido de otra"
-            " manera o de otro RETRY_DELAYS, python setup_queues.py --reset.")
-        return EXIT_CHECK_FAILED
-    console.print_line("✔ El exchange y las colas están como deben.", "ok")
 
 
 def reset(settings, management, options):

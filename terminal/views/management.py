@@ -2,11 +2,13 @@
 where it answers (https://www.rabbitmq.com/docs/management#http-api)."""
 
 import time
+from contextlib import suppress
 from urllib.error import HTTPError
 
 from terminal.config import Settings
 from terminal.management import ManagementClient, segment
 from terminal.urls import BrokerUrl
+from terminal.views.inspection import API_ERRORS, bound_queues
 
 ASK_AGAIN_S = 10  # after no answer: a view that looks every second must not wait every second
 
@@ -18,6 +20,7 @@ class Management:
     def __init__(self, settings: Settings):
         self._settings, self.problem, self._ask_at = settings, "", 0.0
         self.policies: dict[str, dict] = {}
+        self._answering = ""  # the URL whose API answered the last queues()
 
     def queues(self) -> dict[str, int | None]:
         """The unacked messages of each queue of the vhost, some seconds old; None: not counted yet.
@@ -32,7 +35,7 @@ class Management:
                     f"queues/{segment(BrokerUrl(url).vhost)}?columns=name,"
                     "messages_unacknowledged,effective_policy_definition",
                 )
-                self.problem = ""
+                self.problem, self._answering = "", url
                 self.policies = {
                     queue["name"]: queue.get("effective_policy_definition") or {}
                     for queue in answer
@@ -46,5 +49,15 @@ class Management:
                         f"¿tiene {client.user} la etiqueta management? rabbitmqctl set_user_tags"
                     )
                 self.problem = f"Sin ack: no se sabe; {client.address} {why} ({remedy})."
-        self._ask_at = time.monotonic() + ASK_AGAIN_S
+        self._ask_at, self._answering = time.monotonic() + ASK_AGAIN_S, ""
         return {}
+
+    def bound_queues(self) -> set[str] | None:
+        """After queues(), those that the exchange routes to; None if the API does not tell."""
+        if self._answering:
+            client = ManagementClient.for_settings(self._settings, self._answering)
+            with suppress(*API_ERRORS):
+                return bound_queues(
+                    client, segment(BrokerUrl(self._answering).vhost), self._settings.exchange
+                )
+        return None

@@ -3,31 +3,32 @@
 import sqlite3
 from contextlib import closing, suppress
 from dataclasses import dataclass, replace
-from functools import partial
 
 from pika.exceptions import ChannelClosedByBroker
 
 from common import exchange
 from ecomarket import CONSUMERS
 from terminal.config import Settings
-from terminal.problems import difference
+from terminal.views.findings import FAILED, Finding
+from terminal.views.inspection import RESET, Inspection, ask
 from terminal.views.management import Management
+from terminal.views.policies import RISKY_KEYS
 
-# Settings of a policy, which also change queues that are declared as they should be
-# (docs/facts.md, broker 29).
-LOSE_MESSAGES = ("message-ttl", "expires", "max-length", "max-length-bytes", "delivery-limit")
+LOSE_MESSAGES = RISKY_KEYS
 
 
 @dataclass(frozen=True)
 class Found:
     """A queue and its messages; ready and consumers are None if it does not exist, unacked if the
-    management API did not tell. other: not of these RETRY_DELAYS."""
+    management API did not tell. other: not of these RETRY_DELAYS. is_bound: whether the exchange
+    routes to it; None if that is not known."""
 
     queue: exchange.Queue
     ready: int | None
     consumers: int | None
     unacked: int | None = None
     other: bool = False
+    is_bound: bool | None = None
 
     @property
     def is_retry(self) -> bool:
@@ -50,12 +51,19 @@ def look(
     }
     wider = replace(settings, retry_delays=(*settings.retry_delays, *sorted(filter(None, others))))
     names = {queue.name for queue in exchange.topology(settings)}
+    bound = management.bound_queues()
     found = []
     for queue in exchange.topology(wider):
         counted = (sure_depth if surely else depth)(connection, queue.name)
         ready, consumers = counted or (None, None)
+        if bound is not None:
+            is_bound: bool | None = queue.name in bound
+        else:  # AMQP cannot show a binding
+            is_bound = None if queue.bound and counted else False
         found.append(
-            Found(queue, ready, consumers, unacked.get(queue.name), other=queue.name not in names)
+            Found(
+                queue, ready, consumers, unacked.get(queue.name), queue.name not in names, is_bound
+            )
         )
     return [state for state in found if state.ready is not None or not state.other]
 
@@ -73,25 +81,10 @@ def _announced(settings: Settings) -> set[float | None]:
     return delays
 
 
-def _policies(management: Management, queues: list[exchange.Queue]) -> list[str]:
-    """Return a Spanish sentence for each setting of a policy that may delete messages."""
-    affected: dict[str, list[str]] = {}
-    for queue in queues:
-        refuses = queue.arguments.get("x-overflow") == "reject-publish"  # and deletes nothing
-        for name, value in management.policies.get(queue.name, {}).items():
-            if name in LOSE_MESSAGES and not (refuses and name.startswith("max-length")):
-                affected.setdefault(f"{name} = {value}", []).append(queue.name)
-    return [
-        f"una política del broker pone {setting} en {', '.join(names)}: puede borrar mensajes;"
-        " rabbitmqctl list_policies dice cuál"
-        for setting, names in affected.items()
-    ]
-
-
 def depth(connection, queue: str) -> tuple[int, int] | None:
     """Return (messages ready, consumers) of a queue; None if it does not exist."""
-    answer = _ask(connection, lambda channel: channel.queue_declare(queue=queue, passive=True))
-    found = None if isinstance(answer, str) else answer.method
+    answer = ask(connection, lambda channel: channel.queue_declare(queue=queue, passive=True))
+    found = None if isinstance(answer, ChannelClosedByBroker) else answer.method
     return found and (found.message_count, found.consumer_count)
 
 
@@ -106,52 +99,35 @@ def sure_depth(connection, queue: str) -> tuple[int, int] | None:
 
 def _holds_a_message(connection, queue: str) -> bool:
     """It returns with the channel, which is closed."""
-    answer = _ask(connection, lambda channel: channel.basic_get(queue))
-    return not isinstance(answer, str) and answer[0] is not None
+    answer = ask(connection, lambda channel: channel.basic_get(queue))
+    return not isinstance(answer, ChannelClosedByBroker) and answer[0] is not None
 
 
 def has_exchange(connection) -> bool:
-    answer = _ask(
+    answer = ask(
         connection, lambda channel: channel.exchange_declare(exchange.EXCHANGE, passive=True)
     )
-    return not isinstance(answer, str)
+    return not isinstance(answer, ChannelClosedByBroker)
+
+
+def findings(connection, settings: Settings, management: Management) -> list[Finding]:
+    """Return what is missing, different or harmful, and what could not be checked."""
+    inspection = Inspection(connection, settings)
+    others = [
+        Finding(
+            FAILED,
+            "other_delays",
+            f"{state.queue.name} (listos: {state.ready}) es de otro RETRY_DELAYS",
+            RESET,
+        )
+        for state in look(connection, settings, management)
+        if state.other
+    ]
+    return [*inspection.declarations(), *others, *inspection.bindings_and_policies()]
 
 
 def differences(connection, settings: Settings, management: Management) -> list[str]:
-    """Return a Spanish sentence for each thing that is missing, declared differently or unexpected.
-
-    A missing binding is none of them: AMQP cannot show it. setup_queues.py makes it.
-    """
-    found = [
-        _refusal(connection, exchange.declare_exchange)
-        if has_exchange(connection)
-        else f"falta el exchange {exchange.EXCHANGE}"
+    """Return the sentence of each finding that is a failure."""
+    return [
+        one.detail for one in findings(connection, settings, management) if one.status == FAILED
     ]
-    states = look(connection, settings, management)
-    for state in states:
-        if state.ready is None:
-            found.append(f"falta la cola {state.queue.name}")
-        elif state.other:
-            found.append(f"{state.queue.name} (listos: {state.ready}) es de otro RETRY_DELAYS")
-        else:
-            unbound = replace(state.queue, bound=False)  # a check changes nothing
-            found.append(_refusal(connection, partial(exchange.declare_queue, queue=unbound)))
-    found += _policies(management, [state.queue for state in states])
-    return [sentence for sentence in found if sentence]
-
-
-def _refusal(connection, declaration) -> str | None:
-    answer = _ask(connection, declaration)
-    return difference(answer) if isinstance(answer, str) else None
-
-
-def _ask(connection, question):
-    """Return the answer, or the broker's refusal as text. A refusal closes the channel, so each
-    question has a channel of its own."""
-    channel = connection.channel()
-    try:
-        answer = question(channel)
-    except ChannelClosedByBroker as refusal:
-        return refusal.reply_text
-    channel.close()
-    return answer

@@ -27,6 +27,8 @@ def row(state: Found, branch: str = "") -> tuple[str, str, str, str]:
     name = f"{branch}{state.queue.name}"
     if state.ready is None:
         return name, "no está", "", ""
+    if state.queue.bound and state.is_bound is False:
+        name += " (sin enlace)"
     return (
         name,
         f"listos: {state.ready}",
@@ -44,7 +46,7 @@ def as_json(states) -> dict:
                 "ready": state.ready,
                 "unacked": state.unacked,
                 "consumers": state.consumers,
-                "bound": state.queue.bound,
+                "bound": state.is_bound,
                 "arguments": state.queue.arguments,
             }
             for state in states

@@ -11,7 +11,6 @@ from common.connection import refusal
 from terminal.management import ManagementClient
 from terminal.problems import describe
 from tests.support.refusals import DEAD, EMAIL, PUBLISHER, SETUP, USER, assert_refused
-from tests.support.waiting import wait_until
 from tools.brokers.probes import broker_property
 
 NO_MORE = '{"max-connections": 0}'
@@ -251,17 +250,13 @@ def test_check_names_a_policy_that_deletes_messages(kit, shared_node):
     )
     kit = kit.using(management=shared_node.management_url)
     kit.declare()
-    checked: list[str] = []
-
-    def names_it() -> bool:  # the management API is some seconds late
-        checked[:] = kit.call(SETUP, "--check").stdout.splitlines()
-        return checked[0].startswith("✘")
-
-    wait_until(names_it, "the policy")
-    assert checked == [
-        "✘ una política del broker pone message-ttl = 60000 en dead_letter_queue,"
-        " email_queue: puede borrar mensajes; rabbitmqctl list_policies dice cuál"
+    checked = kit.call(SETUP, "--check")
+    assert checked.stdout.splitlines() == [
+        "✘ la política «all» pone message-ttl = 60000 en dead_letter_queue: puede borrar mensajes",
+        "✘ la política «all» pone message-ttl = 60000 en email_queue: puede sacar mensajes sin"
+        " procesar",
     ]
+    assert checked.returncode == 1 and "--reset" not in checked.stderr
 
 
 def test_a_proxy_that_refuses_a_get_with_a_body_is_passed():
@@ -303,7 +298,7 @@ def test_queues_of_a_definitions_file_are_those_of_the_kit(kit, shared_node):
         for queue in definitions["queues"]:
             channel.queue_delete(queue["name"])
     shared_node.management.request("POST", path, definitions)
-    kit.call_ok(SETUP, "--check")
+    kit.with_api().call_ok(SETUP, "--check")
 
 
 def test_a_vhost_whose_queues_are_quorum_by_default_has_room_for_exclusive_ones(kit, shared_node):

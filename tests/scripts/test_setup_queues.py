@@ -180,7 +180,7 @@ def test_retry_queues_of_other_delays_are_shown_checked_and_reset(kit, shared_no
         line for line in lines if "loyalty_queue.retry.600s" in line] != []
     checked = kit.run(SETUP, "--check")
     assert checked.returncode == 1
-    assert checked.stdout.splitlines() == [
+    assert [line for line in checked.stdout.splitlines() if line[0] != "?"] == [
         f"✘ {consumer}_queue.retry.600s (listos: {ready}) es de otro RETRY_DELAYS"
         for consumer, ready in (("email", 0), ("loyalty", 1), ("analytics", 0))]
     live = kit.start(SETUP, "--watch")
@@ -188,7 +188,7 @@ def test_retry_queues_of_other_delays_are_shown_checked_and_reset(kit, shared_no
     refused = kit.run(SETUP, "--reset", "--yes")
     assert refused.returncode == 1 and "loyalty_queue.retry.600s · listos: 1," in refused.stdout
     kit.run_ok(SETUP, "--reset", "--yes", "--force")
-    kit.run_ok(SETUP, "--check")
+    kit.with_api().run_ok(SETUP, "--check")
     with kit.channel() as channel, pytest.raises(pika.exceptions.ChannelClosedByBroker):
         channel.queue_declare("loyalty_queue.retry.600s", passive=True)
 
@@ -207,7 +207,7 @@ def test_show_json_has_depth_consumers_and_arguments_of_each_queue(kit):
     assert {queue["ready"] for queue in shown["queues"]} == {None}
     kit.call_ok(SETUP)
     fill(kit, "email_queue", 2)
-    shown = json.loads(kit.call_ok(SETUP, "--show", "json").stdout)
+    shown = json.loads(kit.with_api().call_ok(SETUP, "--show", "json").stdout)
     found = {queue["name"]: queue for queue in shown["queues"]}
     assert shown["exchange"] == "user_events" and set(found) == ALL
     email = found["email_queue"]
@@ -248,7 +248,7 @@ def test_check_exits_with_1_and_prints_each_difference(kit):
     assert "falta el exchange user_events" in empty.stdout
     assert not [name for name in ALL if f"falta la cola {name}" not in empty.stdout]
     kit.call_ok(SETUP)
-    assert "✔" in kit.call_ok(SETUP, "--check").stdout
+    assert "✔" in kit.with_api().call_ok(SETUP, "--check").stdout
     with kit.channel() as channel:
         channel.queue_delete("email_queue.retry.600ms")
         channel.queue_delete("loyalty_queue")
@@ -307,7 +307,7 @@ def test_reset_replaces_queues_declared_with_other_arguments(kit, on_broker):
     kit.call_ok(SETUP, "--reset", "--yes")
     assert {queue["type"] for queue in queues(on_broker).values()} == {"quorum"}
     assert set(queues(on_broker)) == ALL
-    kit.call_ok(SETUP, "--check")
+    kit.with_api().call_ok(SETUP, "--check")
 
 
 @pytest.mark.slow
@@ -321,7 +321,7 @@ def test_reset_refuses_to_delete_messages_without_force(kit):
         assert kit.depth("email_queue") == 2
     kit.call_ok(SETUP, "--reset", "--yes", "--force")
     assert kit.depth("email_queue") == 0
-    kit.call_ok(SETUP, "--check")
+    kit.with_api().call_ok(SETUP, "--check")
 
 
 @pytest.mark.not_on_windows("it needs rabbitmqctl")
@@ -354,7 +354,7 @@ def test_reset_asks_and_no_answer_means_no(kit):
         assert kit.call(SETUP, "--check").returncode == 1
     result = kit.run_at_terminal("sí\n", SETUP, "--reset")
     assert "Colas: 12, mensajes: 0. ¿Borrarlo todo?" in result.stdout
-    kit.call_ok(SETUP, "--check")
+    kit.with_api().call_ok(SETUP, "--check")
 
 
 def test_what_is_published_while_reset_asks_is_not_deleted_without_force(kit, monkeypatch):
@@ -399,4 +399,5 @@ def test_force_still_asks(kit):
     assert result.returncode == 0 and "mensajes: 3" in result.stdout
     assert "Colas borradas: 13, mensajes: 3." in result.stdout
     assert kit.depth("email_queue") == 0
-    wait_until(lambda: kit.call(SETUP, "--check").returncode == 0, "all queues to be declared")
+    wait_until(lambda: kit.with_api().call(SETUP, "--check").returncode == 0,
+               "all queues to be declared")

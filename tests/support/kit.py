@@ -89,6 +89,10 @@ class Kit:
         """Return a copy with other settings."""
         return replace(self, **changes)
 
+    def with_api(self) -> "Kit":
+        """Return a copy whose scripts find the management API."""
+        return self.using(management=self.node.management_url)
+
     def environment(self, **more) -> dict:
         kept = {
             name: value

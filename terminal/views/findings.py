@@ -1,0 +1,45 @@
+"""The result of one check of a broker, and how it is shown."""
+
+from dataclasses import dataclass, replace
+
+from terminal import cli, console
+
+OK, FAILED, WARNING, NOT_CHECKED = "ok", "failed", "warning", "not_checked"
+MARKS = {OK: "✔", FAILED: "✘", WARNING: "!", NOT_CHECKED: "?"}
+COLOURS = {OK: "ok", FAILED: "error", WARNING: "warn", NOT_CHECKED: "warn"}
+
+
+@dataclass(frozen=True)
+class Finding:
+    """`code` names the cause for a program. `detail` and `advice` are Spanish, for a person."""
+
+    status: str
+    code: str = ""
+    detail: str = ""
+    advice: str = ""
+
+
+def print_finding(finding: Finding, title: str = "") -> None:
+    """Print a line with the finding's mark, and its advice below it."""
+    text = ": ".join(part for part in (title, finding.detail) if part)
+    console.print_line(f"{MARKS[finding.status]} {console.clean(text)}", COLOURS[finding.status])
+    if finding.advice:
+        console.print_line(f"  {console.clean(finding.advice)}")
+
+
+def report(findings: list[Finding]) -> int:
+    """Print the result of `setup_queues.py --check`, and return its exit code."""
+    for finding in findings:
+        if console.json_mode and finding.status == FAILED:
+            console.print_json({"difference": finding.detail, "code": finding.code})
+        else:
+            print_finding(replace(finding, advice=""))
+    for advice in dict.fromkeys(finding.advice for finding in findings):
+        console.print_error(advice)
+    if any(finding.status == FAILED for finding in findings):
+        return cli.EXIT_CHECK_FAILED
+    if findings:
+        console.print_line("En lo que se ha podido comprobar no hay diferencias.")
+        return cli.EXIT_PARTLY
+    console.print_line("✔ El exchange y las colas están como deben.", "ok")
+    return cli.EXIT_OK

@@ -1,0 +1,218 @@
+"""Compare the kit's queues on a broker with what they should be, without changing anything.
+
+`setup_queues.py --check` and `kit.py smoke` both use this.
+"""
+
+import re
+from collections.abc import Callable
+from functools import partial
+from http.client import HTTPException
+from typing import Any
+from urllib.error import HTTPError
+
+from pika.exceptions import ChannelClosedByBroker
+
+from common import exchange
+from common.connection import Channel, Connection
+from common.exchange import Queue
+from terminal.config import Settings
+from terminal.management import ManagementClient, segment
+from terminal.problems import difference
+from terminal.urls import BrokerUrl
+from terminal.views import policies
+from terminal.views.findings import FAILED, NOT_CHECKED, WARNING, Finding
+
+NOT_FOUND, ACCESS_REFUSED, RESOURCE_LOCKED = 404, 403, 405
+# What urllib raises, and what reading the answer of some other web server raises
+API_ERRORS = (OSError, HTTPException, ValueError, LookupError, TypeError, AttributeError, re.error)
+CREATE = "Lo que falta lo crea python setup_queues.py."
+RESET = (
+    "Usa los ajustes con los que se creó (QUEUE_TYPE, RETRY_DELAYS), o bórralo todo y créalo de"
+    " nuevo con python setup_queues.py --reset."
+)
+
+
+def ask(connection: Connection, question: Callable[[Channel], Any]) -> Any:
+    """Return the broker's answer, or its refusal as a ChannelClosedByBroker.
+
+    A refusal closes the channel, so each question gets a channel of its own."""
+    channel = connection.channel()
+    try:
+        answer = question(channel)
+    except ChannelClosedByBroker as refusal:
+        return refusal
+    channel.close()
+    return answer
+
+
+class Inspection:
+    """What the broker has of the topology of `settings`. Raises one of LOST."""
+
+    def __init__(self, connection: Connection, settings: Settings) -> None:
+        self._connection, self._settings = connection, settings
+        self._queues = exchange.topology(settings)
+        self._answers = {
+            queue.name: ask(connection, partial(_passive, queue.name)) for queue in self._queues
+        }
+        self.counts = {  # of the queues that exist
+            name: answer
+            for name, answer in self._answers.items()
+            if not isinstance(answer, ChannelClosedByBroker)
+        }
+        self._listed: dict[str, dict] = {}
+
+    @property
+    def finds_no_queue(self) -> bool:
+        return all(getattr(one, "reply_code", 0) == NOT_FOUND for one in self._answers.values())
+
+    def declarations(self) -> list[Finding]:
+        """Check that each thing exists. Declaring it again then compares its arguments."""
+        name = self._settings.exchange
+        found = [
+            self._compare(
+                f"el exchange {name}",
+                ask(self._connection, lambda channel: channel.exchange_declare(name, passive=True)),
+                partial(exchange.declare_exchange, name=name),
+            )
+        ]
+        for queue in self._queues:
+            declare = partial(exchange.declare_queue, queue=queue)
+            found.append(self._compare(f"la cola {queue.name}", self._answers[queue.name], declare))
+        findings = [finding for finding in found if finding]
+        refused = [finding.detail for finding in findings if finding.status == NOT_CHECKED]
+        if not refused:
+            return findings
+        unchecked = Finding(
+            NOT_CHECKED,
+            "permission",
+            f"este usuario no tiene permiso para comparar la definición de: {', '.join(refused)}",
+            "Repite la comprobación con el usuario de los consumidores.",
+        )
+        return [*(finding for finding in findings if finding.status != NOT_CHECKED), unchecked]
+
+    def _compare(self, what: str, answer: Any, declare: Callable[[Channel], Any]) -> Finding | None:
+        if not isinstance(answer, ChannelClosedByBroker):
+            answer = ask(self._connection, declare)
+        if not isinstance(answer, ChannelClosedByBroker):
+            return None
+        if answer.reply_code == ACCESS_REFUSED:
+            return Finding(NOT_CHECKED, "permission", what)
+        if answer.reply_code == RESOURCE_LOCKED:
+            detail = f"otro programa tiene {what} en exclusiva"
+            return Finding(FAILED, "exclusive", detail, "Cierra ese programa.")
+        if answer.reply_code == NOT_FOUND and not answer.reply_text.startswith("NOT_FOUND - no "):
+            detail = f"{what} existe y no responde ({answer.reply_text})"
+            return Finding(FAILED, "node", detail, "Arranca el nodo del broker que la tiene.")
+        if answer.reply_code == NOT_FOUND:
+            return Finding(FAILED, "missing", f"falta {what}", CREATE)
+        return Finding(FAILED, "arguments", difference(answer.reply_text), RESET)
+
+    def bindings_and_policies(self) -> list[Finding]:
+        """Check what only the management API shows."""
+        for url in self._settings.urls:
+            client = ManagementClient.for_settings(self._settings, url)
+            try:
+                return self._from_api(client, segment(BrokerUrl(url).vhost))
+            except API_ERRORS as error:
+                why, advice = why_no_api(client, error)
+        detail = f"no se han comprobado los enlaces, las políticas ni las colas llenas: {why}"
+        return [Finding(NOT_CHECKED, "no_api", detail, advice)]
+
+    def _from_api(self, client: ManagementClient, vhost: str) -> list[Finding]:
+        self._listed = {queue["name"]: queue for queue in client.request("GET", f"queues/{vhost}")}
+        if self.counts.keys() - self._listed.keys():
+            self._listed = {}
+            raise LookupError("this API belongs to another broker")
+        settings = policy_settings(client, vhost, self._queues)
+        bound = bound_queues(client, vhost, self._settings.exchange)
+        findings = [
+            Finding(
+                FAILED,
+                "binding",
+                f"{queue.name} no está enlazada a {self._settings.exchange}: no recibe eventos",
+                "El enlace lo crea python setup_queues.py, sin borrar nada.",
+            )
+            for queue in self._queues
+            if queue.bound and queue.name in self.counts and queue.name not in bound
+        ]
+        findings += policies.harmful(self._queues, settings)
+        for queue in self._queues:
+            if answer := self.counts.get(queue.name):  # AMQP's count is newer than the API's
+                counts = self._listed[queue.name] | {"messages_ready": answer.message_count}
+                findings += policies.full(queue, settings[queue.name], counts)
+        return findings
+
+    def consumers(self) -> list[Finding]:
+        """Warn of queues without a consumer. After bindings_and_policies(), also of stuck ones."""
+        names = [queue.name for queue in self._queues if queue.bound and queue.name in self.counts]
+        idle = [
+            f"{name} (listos: {self.counts[name].message_count})"
+            for name in names
+            if not self.counts[name].consumer_count
+        ]
+        findings = []
+        if idle:
+            detail = f"ningún consumidor lee de {', '.join(idle)}"
+            findings.append(Finding(WARNING, "no_consumer", detail, "Arranca los que falten."))
+        for name in names:
+            if self.counts[name].consumer_count:
+                findings += _stuck(name, self._listed.get(name, {}))
+        return findings
+
+
+def _passive(queue: str, channel: Channel) -> Any:
+    return channel.queue_declare(queue, passive=True).method
+
+
+def _stuck(name: str, listed: dict[str, Any]) -> list[Finding]:
+    unacked = listed.get("messages_unacknowledged")
+    if unacked is None:
+        detail = f"no se sabe si el consumidor de {name} avanza: faltan sus estadísticas"
+        return [Finding(NOT_CHECKED, "statistics", detail)]
+    if unacked and not listed.get("message_stats", {}).get("ack_details", {}).get("rate"):
+        detail = (
+            f"el consumidor de {name} tiene mensajes sin ack ({unacked}) y no ha confirmado ninguno"
+            " en los últimos segundos"
+        )
+        return [Finding(WARNING, "stuck_consumer", detail, "Mira si está atascado.")]
+    return []
+
+
+def policy_settings(
+    client: ManagementClient, vhost: str, queues: list[Queue]
+) -> dict[str, list[policies.Setting]]:
+    """Return what policies and operator policies set on each queue, whether it exists or not."""
+    lists = [client.request("GET", f"{kind}/{vhost}") for kind in ("policies", "operator-policies")]
+    return {
+        queue.name: [setting for each in lists for setting in policies.settings_for(queue, each)]
+        for queue in queues
+    }
+
+
+def bound_queues(client: ManagementClient, vhost: str, source: str) -> set[str]:
+    """Return the queues that a fanout exchange reaches, also through other exchanges."""
+    bindings = client.request("GET", f"bindings/{vhost}")
+    exchanges, queues = [source], set()
+    for name in exchanges:
+        for binding in bindings:
+            if binding["source"] != name:
+                continue
+            if binding["destination_type"] == "queue":
+                queues.add(binding["destination"])
+            elif binding["destination"] not in exchanges:
+                exchanges.append(binding["destination"])
+    return queues
+
+
+def why_no_api(client: ManagementClient, error: BaseException) -> tuple[str, str]:
+    """Return why the management API did not tell something, as a clause, and what to do."""
+    api = f"la API de gestión de {client.address}"
+    advice = "Di dónde está con --management-url o con RABBITMQ_MANAGEMENT_URL."
+    if isinstance(error, HTTPError) and error.code == 401:
+        return (
+            f"{api} no admite al usuario {client.user}",
+            f"Dale la etiqueta management: rabbitmqctl set_user_tags {client.user} management",
+        )
+    if isinstance(error, OSError | HTTPException) and not isinstance(error, HTTPError):
+        return f"{api} no responde", advice
+    return f"{api} no da los datos de este broker", advice

@@ -1,0 +1,58 @@
+"""`setup_queues.py --check` gets its ✔ only for what it has checked."""
+
+import json
+
+import pytest
+
+from tests.support.refusals import SETUP
+from tests.support.smoke import beside_a_team, vhost_of
+
+
+@pytest.fixture
+def team(kit):
+    with beside_a_team(kit) as shared:
+        yield shared
+
+
+def bound(kit) -> dict:
+    shown = json.loads(kit.call_ok(SETUP, "--show", "json").stdout)
+    return {queue["name"]: queue["bound"] for queue in shown["queues"]}
+
+
+def test_a_missing_binding_is_named_and_the_advice_mends_it(team):
+    with team.channel() as channel:
+        channel.queue_unbind("loyalty_queue", "user_events", "")
+    checked = team.call(SETUP, "--check")
+    assert checked.returncode == 1 and "loyalty_queue no está enlazada" in checked.stdout
+    assert "python setup_queues.py," in checked.stderr and "--reset" not in checked.stderr
+    assert (bound(team)["loyalty_queue"], bound(team)["email_queue"]) == (False, True)
+    assert "loyalty_queue (sin enlace)" in team.call_ok(SETUP, "--show", "text").stdout
+    team.call_ok(SETUP)
+    assert "✔" in team.call_ok(SETUP, "--check").stdout
+
+
+def test_a_full_queue_is_named_and_no_reset_is_advised(team):
+    body = {"pattern": "^email_queue$", "definition": {"max-length": 1}}
+    team.node.management.request("PUT", f"policies/{vhost_of(team)}/short", body)
+    checked = team.call(SETUP, "--check", "--json")
+    [found] = map(json.loads, checked.stdout.splitlines())
+    assert checked.returncode == 1 and "email_queue está llena" in found["difference"]
+    assert "--reset" not in checked.stderr
+
+
+def test_without_the_management_api_it_says_what_it_did_not_check(kit):
+    kit.declare()
+    checked = kit.call(SETUP, "--check")
+    assert checked.returncode == 3 and "✔" not in checked.stdout
+    assert "no se han comprobado los enlaces, las políticas ni las colas llenas" in checked.stdout
+    assert bound(kit)["email_queue"] is None
+
+
+def test_only_the_policy_with_the_highest_priority_counts(team):
+    for name, priority, definition in (
+        ("low", 1, {"expires": 900_000}),
+        ("high", 2, {"overflow": "reject-publish"}),
+    ):
+        body = {"pattern": "^dead_letter_queue$", "priority": priority, "definition": definition}
+        team.node.management.request("PUT", f"policies/{vhost_of(team)}/{name}", body)
+    team.call_ok(SETUP, "--check")
