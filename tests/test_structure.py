@@ -78,6 +78,7 @@ MODULES = {
 LAYERS = [
     ["kit.py", "tools/"],
     ["tools/commands/"],
+    ["tools/smoke/"],
     ["tools/judge/"],
     ["tools/board/"],
     ["tools/lessons/"],

@@ -29,6 +29,7 @@ SAMPLE = (
     "judge/test_grade_folder.py",
     "scripts/test_retries.py",
     "scripts/test_setup_queues.py",
+    "smoke/test_smoke.py",
     "terminal/test_bad_input.py",
     "terminal/test_machines.py",
 )

@@ -4,6 +4,7 @@ Standard library only: it is read before any package is installed.
 """
 
 import argparse
+import re
 import textwrap
 from collections.abc import Callable
 from pathlib import Path
@@ -178,6 +179,36 @@ def classroom_flags(parser: Parser) -> None:
         action.add_argument("--json", action="store_true", help="un JSON por estudiante")
 
 
+def smoke_flags(parser: Parser) -> None:
+    add_yes(parser)
+    for flag, setting, shown, words in cli.SETTINGS:
+        if setting.startswith("RABBITMQ_") or setting == "QUEUE_TYPE":
+            parser.add_argument(flag, dest=setting, metavar=shown, help=setting + words)
+    parser.add_argument(
+        "--prefix",
+        type=name_prefix,
+        default="kit-smoke",
+        metavar="PREFIJO",
+        help="cómo empiezan los nombres de lo que crea (por defecto, kit-smoke)",
+    )
+    parser.add_argument(
+        "--timeout",
+        type=cli.seconds(1, 600),
+        default=13,
+        metavar="S",
+        help="segundos que puede durar toda la prueba (por defecto, 13)",
+    )
+    parser.add_argument("--json", action="store_true", help="cada paso, como un JSON por línea")
+
+
+def name_prefix(text: str) -> str:
+    if not re.fullmatch(r"[\w.:-]{1,100}", text, re.ASCII) or f"{text}.".startswith("amq."):
+        raise argparse.ArgumentTypeError(
+            "escribe de 1 a 100 letras sin tilde, cifras, puntos o guiones, sin amq. delante"
+        )
+    return text
+
+
 def broker_flags(parser: Parser) -> None:
     add_yes(parser)
     parser.add_argument(
@@ -259,6 +290,7 @@ COMMANDS = {
         ),
     ],
     "Compruebo un broker": [
+        Command("smoke", "prueba un broker en segundos, sin tocar las colas de nadie", smoke_flags),
         Command("doctor", "dice qué falta en este equipo y qué hacer; no cambia nada"),
         Command("broker", "arranca, para o consulta un broker para los scripts", broker_flags),
     ],

@@ -1,0 +1,96 @@
+"""`kit.py smoke` on brokers that are broken as a whole."""
+
+import shutil
+from contextlib import closing
+
+import pytest
+
+from terminal.management import ALL_PERMISSIONS
+from terminal.urls import BrokerUrl
+from tests.faults.cluster import Cluster
+from tests.support.certificates import certificates
+from tests.support.kit import own_vhost
+from tests.support.smoke import beside_a_team, smoke, vhost_of
+from tools.brokers.node import new_node
+from tools.system.ports import free_port
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.mark.parametrize(
+    "command, value, normal, words",
+    [
+        ("set_disk_free_limit", "100000GB", "50MB", "alarma de disco"),
+        ("set_vm_memory_high_watermark", "0.0001", "0.4", "alarma de memoria"),
+    ],
+    ids=["disk", "memory"],
+)
+def test_an_alarm_is_named_with_its_resource(own_kit, command, value, normal, words):
+    with beside_a_team(own_kit) as team:
+        team.node.ctl(command, value)
+        try:
+            report = smoke(team)
+        finally:
+            team.node.ctl(command, normal)
+    assert words in report.failure("publish", "alarm")
+    assert "clean_up" in [step["step"] for step in report.having("ok")]
+
+
+@pytest.mark.not_on_windows("Wine cannot freeze a process of Linux")
+def test_a_frozen_broker_is_given_up(own_kit):
+    with beside_a_team(own_kit) as team:
+        team.node.freeze()
+        report = smoke(team, "--timeout", "5")
+        team.node.thaw()
+    assert (report.code, report.steps[0]["detail"]) == (69, "no responde a tiempo")
+
+
+def test_tls_is_tested_and_a_limit_of_size_is_named(server, tmp_path):
+    if not shutil.which("openssl"):
+        pytest.skip("no openssl on this machine to make certificates with")
+    made, port = certificates(tmp_path / "certificates", "DNS:localhost"), free_port()
+    configuration = f"""
+listeners.ssl.1 = 127.0.0.1:{port}
+ssl_options.cacertfile = {made}/ca.pem
+ssl_options.certfile = {made}/server.pem
+ssl_options.keyfile = {made}/server.key
+ssl_options.verify = verify_none
+"""
+    limit = (
+        "application:set_env(rabbit, max_message_size, 900),"
+        " persistent_term:put(max_message_size, 900)."
+    )
+    with (
+        new_node(tmp_path / "node", configuration) as node,
+        own_vhost(node, tmp_path) as kit,
+        beside_a_team(kit) as team,
+    ):
+        secure = team.using(url=f"amqps://guest:guest@localhost:{port}/{vhost_of(team)}")
+        assert smoke(secure, "--ca-file", str(made / "ca.pem")).code == 0
+        untrusted = smoke(secure)
+        assert untrusted.code == 78 and "RABBITMQ_CA_FILE" in untrusted.steps[0]["detail"]
+        node.ctl("eval", limit)
+        assert "max_message_size" in smoke(team).failure("publish", "message")
+
+
+@pytest.mark.faults
+def test_a_dead_node_of_a_cluster_is_named(server, tmp_path):
+    with closing(Cluster(tmp_path)) as cluster:
+        cluster.start()
+        first, _, last = cluster.nodes
+        with own_vhost(first, tmp_path) as kit, beside_a_team(kit) as team:
+            urls = ",".join(
+                BrokerUrl(team.url).with_address("127.0.0.1", node.port) for node in cluster.nodes
+            )
+            assert smoke(team, "--url", urls).code == 0
+            first.management.request(
+                "PUT", "users/ana", {"password": "s3cr3t0", "tags": "management"}
+            )
+            first.management.request("PUT", f"permissions/{vhost_of(team)}/ana", ALL_PERMISSIONS)
+            last.stop()
+            smoke(team, "--url", urls).failure("connect", "unreachable")
+            for url in team.url, BrokerUrl(team.url).with_login("ana", "s3cr3t0"):
+                report = smoke(team, "--url", url)
+                [node] = [step for step in report.having("failed") if step["step"] == "nodes"]
+                assert report.code == 1 and last.name in node["detail"]
+            cluster.start()

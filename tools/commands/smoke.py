@@ -1,0 +1,53 @@
+"""`kit.py smoke`: test a broker in seconds, without touching anything of other people's."""
+
+from argparse import Namespace
+from dataclasses import asdict
+
+from terminal import cli, config, console
+from terminal.views.findings import FAILED, NOT_CHECKED, OK, WARNING, print_finding
+from tools.smoke.checks import SmokeTest, Step
+
+
+def run(arguments: Namespace) -> int:
+    settings = config.load(vars(arguments))
+    steps = []
+    for step in SmokeTest(settings, arguments.prefix, arguments.timeout):
+        show(step)
+        steps.append(step)
+    code, sentence = verdict(steps)
+    console.print_line(sentence, "ok" if code == cli.EXIT_OK else "error")
+    return code
+
+
+def show(step: Step) -> None:
+    if console.json_mode:
+        console.print_json({"step": step.name, "ms": step.ms, **asdict(step.finding)})
+    elif step.ms is None:
+        print_finding(step.finding, step.title)
+    else:
+        print_finding(step.finding, f"{step.title} ({step.ms} ms)")
+
+
+def verdict(steps: list[Step]) -> tuple[int, str]:
+    """Return the exit code and the last line."""
+    findings = [step.finding for step in steps]
+    statuses, codes = [one.status for one in findings], {one.code for one in findings}
+    if not any(step.name == "connect" and step.finding.status == OK for step in steps):
+        if "login" in codes:
+            return cli.EXIT_BAD_CONFIG, "El broker no deja entrar: no se ha probado nada."
+        if "limit" in codes:
+            return (
+                cli.EXIT_CHECK_FAILED,
+                "El broker no admite otra conexión: no se ha probado nada.",
+            )
+        return cli.EXIT_NO_BROKER, "No responde ningún broker: no se ha probado nada."
+    if FAILED in statuses:
+        return cli.EXIT_CHECK_FAILED, f"Hay fallos: {statuses.count(FAILED)} (líneas con ✘)."
+    if "own_names" in codes:
+        return cli.EXIT_PARTLY, "El broker deja entrar, pero no se ha podido probar si funciona."
+    sentence = "El mensaje de prueba hizo todo el recorrido."
+    if WARNING in statuses:
+        sentence += f" Avisos: {statuses.count(WARNING)} (líneas con !)."
+    if NOT_CHECKED in statuses:
+        sentence += f" Sin comprobar: {statuses.count(NOT_CHECKED)} (líneas con ?)."
+    return cli.EXIT_OK, sentence

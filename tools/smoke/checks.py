@@ -1,0 +1,208 @@
+"""The steps of the smoke test in their order. Together they never exceed its time limit."""
+
+import time
+from collections.abc import Callable, Iterator
+from concurrent.futures import Future, wait
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from functools import partial
+from typing import TypeVar
+
+from common.connection import LOST, Connection, open_connection
+from common.errors import FatalError, NotConfirmed
+from common.waiting import breakable, in_background, never
+from terminal.class_vhost import in_class
+from terminal.config import Settings
+from terminal.management import ManagementClient, segment
+from terminal.urls import BrokerUrl, url_host
+from terminal.views import inspection, policies
+from terminal.views.findings import FAILED, NOT_CHECKED, OK, WARNING, Finding
+from terminal.views.inspection import API_ERRORS, Inspection
+from tools.smoke import cluster, diagnosis
+from tools.smoke.round_trip import DELAY_S, EXPIRES_S, RoundTrip
+
+# The part of the time limit after which each phase is given up
+CONNECT_BY, ROUND_TRIP_BY, CLEAN_UP_BY, INSPECT_BY = 0.3, 0.65, 0.8, 1.0
+CLOSE_S = 0.3
+ROUND_TRIP = {  # the methods of RoundTrip
+    "declare": "declarar el exchange y las colas",
+    "publish": "publicar, con confirmación del broker",
+    "fanout": "recibir una copia en cada una de dos colas",
+    "ack": "confirmar con ack",
+    "retry": f"reintentar tras {DELAY_S} s",
+    "dead_letter": "llegar a la cola de mensajes fallidos",
+    "replay": "reenviar el mensaje fallido",
+}
+STEP_ERRORS = (*LOST, FatalError, NotConfirmed, diagnosis.Unexpected, diagnosis.Refused)
+Result = TypeVar("Result")
+
+
+@dataclass(frozen=True)
+class Step:
+    """One line of the report. `name` is for programs; `ms` is None if nothing was timed."""
+
+    name: str
+    title: str
+    finding: Finding
+    ms: int | None = None
+
+
+class SmokeTest:
+    """Iterating over it runs the test, and yields each step as soon as it has ended."""
+
+    def __init__(self, settings: Settings, prefix: str, timeout_s: float) -> None:
+        self._settings, self._prefix, self._timeout_s = settings, prefix, timeout_s
+        self._started_at = time.monotonic()
+        self._connections: dict[str, Connection] = {}
+
+    def __iter__(self) -> Iterator[Step]:
+        try:
+            yield from self._connect()
+            if not self._connections:
+                return
+            self._url = next(iter(self._connections))
+            self._settings = replace(self._settings, urls=(self._url,))
+            self._client = ManagementClient.for_settings(self._settings)
+            self._vhost = BrokerUrl(self._url).vhost
+            self._connection = self._connections.pop(self._url)
+            self._close()  # the connections to the other nodes would count against a limit
+            self._connections[self._url] = self._connection
+            yield from self._round_trip()
+            yield from self._inspect()
+        finally:
+            self._close()
+
+    def _within(
+        self, part: float, call: Callable[[], Result], give_up: Callable[[], bool] = never
+    ) -> Result:
+        """Return the result of the call. Raises TimeoutError when that part of the time is up."""
+        deadline = self._started_at + part * self._timeout_s
+        return breakable(call, lambda: give_up() or time.monotonic() > deadline)
+
+    def _close(self) -> None:
+        closing = [in_background(partial(one.close, CLOSE_S)) for one in self._connections.values()]
+        self._connections = {}
+        wait(closing, CLOSE_S)
+
+    def _connect(self) -> Iterator[Step]:
+        """Try all URLs at once, so that a frozen node does not delay the others."""
+        attempts: dict[str, Future[tuple[Connection, int]]] = {
+            url: in_background(partial(self._open, url))
+            for url in dict.fromkeys(self._settings.urls)
+        }
+        for url, attempt in attempts.items():
+            broker = BrokerUrl(url)
+            title = f"conectar con {url_host(broker.host)}:{broker.port}"
+            if broker.scheme == "amqps":
+                title += ", por TLS"
+            try:
+                self._connections[url], ms = self._within(CONNECT_BY, attempt.result)
+            except LOST as error:
+                yield Step(
+                    "connect",
+                    title,
+                    diagnosis.of_connection(error, url),
+                    ms_since(self._started_at),
+                )
+            else:
+                yield Step("connect", title, Finding(OK), ms)
+
+    def _open(self, url: str) -> tuple[Connection, int]:
+        return open_connection(url, self._settings.ca_file), ms_since(self._started_at)
+
+    def _round_trip(self) -> Iterator[Step]:
+        trip = RoundTrip(self._connection, self._settings, self._prefix)
+        troubles, has_failed = diagnosis.Troubles(), False
+        with troubles.listening():
+            try:
+                for name, title in ROUND_TRIP.items():
+                    if has_failed:
+                        yield Step(name, title, Finding(NOT_CHECKED, "skipped", "no se ha probado"))
+                        continue
+                    started_at, finding = time.monotonic(), Finding(OK)
+                    try:
+                        self._within(
+                            ROUND_TRIP_BY, getattr(trip, name), lambda: troubles.is_hopeless
+                        )
+                    except STEP_ERRORS as error:
+                        finding, has_failed = diagnosis.of_step(error, troubles, trip.alarm), True
+                    ms = ms_since(started_at)
+                    if name == "declare":  # while the queues exist, their replicas show the nodes
+                        self._nodes = in_background(
+                            partial(cluster.nodes, self._client, self._vhost)
+                        )
+                    yield Step(name, title, self._with_policy(finding, trip), ms)
+            finally:  # also at Ctrl-C
+                cleaned = self._clean_up(trip)
+        if trip.declared_queues:
+            yield cleaned
+
+    def _with_policy(self, finding: Finding, trip: RoundTrip) -> Finding:
+        """If a message was late, early or lost, name the policies that apply to the queues."""
+        if finding.code not in ("timeout", "unexpected"):
+            return finding
+        read = partial(inspection.policy_settings, self._client, segment(self._vhost), trip.queues)
+        with suppress(*API_ERRORS):
+            settings = self._within((ROUND_TRIP_BY + CLEAN_UP_BY) / 2, read)
+            if suspects := policies.suspects(settings):
+                detail = f"{finding.detail}; estas colas tienen {', '.join(suspects)}"
+                return Finding(FAILED, "policy", detail, policies.ADVICE)
+            return finding
+        return replace(
+            finding, advice=f"Puede ser una política: rabbitmqctl list_policies. {finding.advice}"
+        )
+
+    def _clean_up(self, trip: RoundTrip) -> Step:
+        started_at, finding = time.monotonic(), Finding(OK)
+        try:
+            self._within(CLEAN_UP_BY, trip.clean_up)
+        except LOST:
+            detail = (
+                f"no se pudo borrar {trip.name}.*; el broker lo borra tras {EXPIRES_S} s sin uso"
+            )
+            finding = Finding(WARNING, "left_over", detail)
+        return Step("clean_up", "borrar lo creado", finding, ms_since(started_at))
+
+    def _inspect(self) -> Iterator[Step]:
+        """Read the broker's real state. The three checks run at once."""
+        checks = {
+            "nodes": ("revisar los nodos", self._nodes),
+            "permissions": (
+                "revisar los permisos para el kit",
+                in_background(
+                    partial(cluster.permissions, self._client, self._vhost, self._settings)
+                ),
+            ),
+            "queues": ("revisar las colas del kit", in_background(self._kit_queues)),
+        }
+        for name, (title, check) in checks.items():
+            started_at = time.monotonic()
+            try:
+                findings = self._within(INSPECT_BY, check.result)
+            except (*LOST, *API_ERRORS) as error:
+                findings = [self._unchecked(name, error)]
+            for finding in findings or [Finding(OK)]:
+                yield Step(name, title, finding, ms_since(started_at))
+
+    def _unchecked(self, name: str, error: BaseException) -> Finding:
+        if name == "queues":
+            return Finding(NOT_CHECKED, "timeout", "el broker dejó de responder")
+        return Finding(NOT_CHECKED, "no_api", inspection.why_no_api(self._client, error)[0])
+
+    def _kit_queues(self) -> list[Finding]:
+        if in_class(self._settings):
+            return [Finding(NOT_CHECKED, "class", "en el vhost de la clase no hay colas comunes")]
+        found = Inspection(self._connection, self._settings)
+        if found.finds_no_queue:
+            return found.bindings_and_policies() or [Finding(OK, "none", "todavía no hay ninguna")]
+        findings = [*found.declarations(), *found.bindings_and_policies(), *found.consumers()]
+        # Each script creates what it needs, so a missing queue is not a fault of the broker.
+        missing = [finding.detail for finding in findings if finding.code == "missing"]
+        findings = [finding for finding in findings if finding.code != "missing"]
+        if missing:
+            findings.append(Finding(WARNING, "missing", "; ".join(missing), inspection.CREATE))
+        return findings
+
+
+def ms_since(moment: float) -> int:
+    return round((time.monotonic() - moment) * 1000)

@@ -1,0 +1,63 @@
+"""What the management API says about the nodes, and about the user's permissions."""
+
+import re
+from urllib.error import HTTPError
+
+from common import exchange
+from terminal.config import Settings
+from terminal.management import ManagementClient, segment
+from terminal.views.findings import FAILED, NOT_CHECKED, Finding
+
+UNAUTHORIZED = 401
+
+
+def nodes(client: ManagementClient, vhost: str) -> list[Finding]:
+    """Name the nodes that are down. Raises one of API_ERRORS."""
+    try:
+        down = {node["name"] for node in client.request("GET", "nodes") if not node["running"]}
+    except HTTPError as error:
+        if error.code != UNAUTHORIZED:
+            raise
+        # Without the tag `monitoring`, the replicas of the quorum queues tell the same.
+        queues = client.request("GET", f"queues/{segment(vhost)}")
+        replicated = [queue for queue in queues if queue.get("members") and "online" in queue]
+        if not replicated:
+            detail = "este usuario no puede ver los nodos: le falta la etiqueta monitoring"
+            return [Finding(NOT_CHECKED, "no_api", detail)]
+        down = {node for queue in replicated for node in {*queue["members"]} - {*queue["online"]}}
+    return [
+        Finding(
+            FAILED,
+            "node",
+            f"el nodo {name} está parado o no responde",
+            "Arráncalo: si cae la mayoría de los nodos, las colas quorum dejan de funcionar.",
+        )
+        for name in sorted(down)
+    ]
+
+
+def permissions(client: ManagementClient, vhost: str, settings: Settings) -> list[Finding]:
+    """Check the user's permissions on the kit's real names, which the round trip does not use.
+
+    Raises one of API_ERRORS."""
+    try:
+        patterns = client.request("GET", f"permissions/{segment(vhost)}/{segment(client.user)}")
+    except HTTPError as error:
+        if error.code != UNAUTHORIZED:
+            raise
+        detail = (
+            f"solo un administrador puede leer los permisos sobre {settings.exchange} y sus colas"
+        )
+        return [Finding(NOT_CHECKED, "no_api", detail)]
+    names = [settings.exchange, *(queue.name for queue in exchange.topology(settings))]
+    needed = {"configure": names, "write": [*names, "amq.default"], "read": names}
+    findings = []
+    for permission, resources in needed.items():
+        pattern = patterns[permission] or "^$"  # to RabbitMQ, an empty pattern allows nothing
+        if lacking := [name for name in resources if not re.search(pattern, name)]:
+            more = f" y {len(lacking) - 1} más" if lacking[1:] else ""
+            detail = f"al usuario le falta el permiso {permission} sobre {lacking[0]}{more}"
+            findings.append(
+                Finding(FAILED, "permission", detail, "Dáselo con rabbitmqctl set_permissions.")
+            )
+    return findings

@@ -1,0 +1,133 @@
+"""Why a step of the smoke test failed, in the broker's own terms, and what to do."""
+
+import logging
+import re
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Any
+
+from terminal import problems
+from common.connection import refusal
+from common.errors import BrokerRefuses, MessageRefused, NotConfirmed, root_cause
+from common.message import RETURN
+from terminal.views.findings import FAILED, NOT_CHECKED, Finding
+
+ALARMS = {
+    "memory": ("memoria", "Libera memoria en el broker, o sube vm_memory_high_watermark."),
+    "disk": ("disco", "Libera espacio en el disco del broker, o baja disk_free_limit."),
+}
+READ_THE_LOG = "Mira el log del broker, y rabbitmq-diagnostics cluster_status."
+
+
+class Unexpected(Exception):
+    """The broker answered, but not as it should. The text is a Spanish clause."""
+
+
+class Refused(Exception):
+    """The user lacks a permission: configure, write or read."""
+
+    def __init__(self, permission: str, reply_text: str) -> None:
+        super().__init__(reply_text)
+        self.permission = permission
+
+
+class Troubles(logging.Handler):
+    """Collects what common/ logs instead of raising it, because a service would wait and go on."""
+
+    def __init__(self) -> None:
+        super().__init__(logging.WARNING)
+        self.is_blocked = False
+        self.is_refused = False
+        self.connection_error: BaseException | None = None
+
+    def emit(self, record: logging.LogRecord) -> None:
+        code = getattr(record, "code", "")
+        arguments: Any = record.args
+        self.is_blocked |= code == "blocked"
+        self.is_refused |= code == "refused"
+        if code in ("lost", "unreachable"):
+            self.connection_error = arguments[0]
+
+    @property
+    def is_hopeless(self) -> bool:
+        """Whether waiting any longer would only hide the cause."""
+        return self.is_blocked or self.connection_error is not None
+
+    @contextmanager
+    def listening(self) -> Iterator[None]:
+        logger = logging.getLogger("common")
+        before = logger.handlers, logger.propagate
+        logger.handlers, logger.propagate = [self], False
+        try:
+            yield
+        finally:
+            logger.handlers, logger.propagate = before
+
+
+def of_connection(error: BaseException, url: str) -> Finding:
+    """Explain why no connection could be opened. The code "login" stands for any refusal."""
+    if limit := _limit(error):
+        return limit
+    if isinstance(refused := refusal(error, url), BrokerRefuses):
+        return Finding(FAILED, "login", problems.sentence(refused))
+    advice = "Revisa la dirección y el puerto, y mira si ese nodo está en marcha."
+    if problems.advice(error) == problems.VHOST_ADVICE:
+        advice = problems.VHOST_ADVICE
+    return Finding(FAILED, "unreachable", problems.describe(error), advice)
+
+
+def of_step(error: BaseException, troubles: Troubles, alarm: str) -> Finding:
+    """Explain why a step of the round trip failed."""
+    if troubles.is_blocked:
+        return _alarm(alarm)
+    error = troubles.connection_error or error
+    if isinstance(error, Refused):
+        return _permission(error.permission, str(error))
+    if isinstance(error, Unexpected):
+        return Finding(FAILED, "unexpected", str(error), READ_THE_LOG)
+    cause = root_cause(error.__cause__ or error)
+    said = str(getattr(cause, "reply_text", "") or getattr(cause, "about", ""))
+    if limit := _limit(cause):
+        return limit
+    if "ACCESS_REFUSED" in said:  # after the declarations, it only publishes and consumes
+        return _permission("read" if "access to queue" in said else "write", said)
+    if isinstance(error, MessageRefused):
+        advice = "Sube max_message_size en el broker." if "size" in said else READ_THE_LOG
+        return Finding(FAILED, "message", f"el broker rechaza el mensaje ({said})", advice)
+    if isinstance(error, NotConfirmed) and error.code == RETURN:
+        return Finding(FAILED, "unexpected", "ninguna cola recibió el mensaje", READ_THE_LOG)
+    if troubles.is_refused:
+        return Finding(FAILED, "timeout", "una cola no admite la copia del mensaje", READ_THE_LOG)
+    if isinstance(error, TimeoutError | NotConfirmed):
+        return Finding(FAILED, "timeout", "el broker no completó este paso a tiempo", READ_THE_LOG)
+    return Finding(FAILED, "lost", problems.describe(error), READ_THE_LOG)
+
+
+def _limit(error: BaseException) -> Finding | None:
+    if limit := problems.reached_limit(error):
+        return Finding(FAILED, "limit", limit, problems.LIMIT_ADVICE)
+    return None
+
+
+def _alarm(reason: str) -> Finding:
+    active = [alarm for word, alarm in ALARMS.items() if word in reason]
+    kinds = " y de ".join(kind for kind, _ in active) or "memoria o de disco"
+    advice = " ".join(advice for _, advice in active) or "Mira rabbitmq-diagnostics alarms."
+    return Finding(
+        FAILED, "alarm", f"el broker tiene una alarma de {kinds} y no admite mensajes", advice
+    )
+
+
+def _permission(permission: str, reply_text: str) -> Finding:
+    found = re.search(r"access to (queue|exchange) '(.*?)' in vhost", reply_text)
+    resource = reply_text
+    if found:
+        resource = f"{'la cola' if found[1] == 'queue' else 'el exchange'} {found[2]}"
+    detail = f"al usuario le falta el permiso {permission} sobre {resource}"
+    if permission == "configure":
+        advice = "Sin nombres propios no se puede probar: elige con --prefix unos que pueda crear."
+        return Finding(NOT_CHECKED, "own_names", detail, advice)
+    advice = "Dáselo con rabbitmqctl set_permissions."
+    if "'amq.default'" in reply_text:
+        advice += " Los reintentos y los mensajes fallidos pasan por ese exchange."
+    return Finding(FAILED, "permission", detail, advice)

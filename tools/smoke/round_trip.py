@@ -1,0 +1,204 @@
+"""One message goes all the way through a topology like the kit's, under names of its own.
+
+It uses the publisher, the Subscriber and the dead letters of common/, so it tests them too. The
+broker deletes everything by itself if this process is killed: the queues have `x-expires`, and the
+exchange goes with its last binding.
+"""
+
+import secrets
+import time
+from collections.abc import Iterator
+from contextlib import ExitStack, closing, contextmanager
+from dataclasses import replace
+
+from pika.exceptions import ChannelClosedByBroker
+
+from common import exchange
+from common.connection import Channel, Connection
+from common.dead_letters import DeadLetters
+from common.publishing import ConfirmedChannel
+from common.retry import replays_of
+from common.settings import Settings
+from common.subscribing import Delivery, Subscriber
+from tools.smoke.diagnosis import Refused, Unexpected
+
+DELAY_S = 0.5
+EARLY_S = 0.02  # the broker's clock and this one may differ by this much within one delay
+EXPIRES_S = 30  # the broker deletes a queue that nobody has used for so long
+BODY_BYTES = 1024
+POLL_S = 0.005
+
+
+class SmokeFailure(Exception):
+    """The error with which the message fails on purpose."""
+
+
+class Consumer(Subscriber):
+    """A Subscriber that is asked for one delivery at a time."""
+
+    def __init__(self, settings: Settings, queue: str) -> None:
+        super().__init__("smoke", settings, declare=declare_nothing)
+        self._deliveries = self.basic_consume(queue)
+        self._acked: list[Delivery] = []
+
+    def receive(self) -> Delivery:
+        delivery = next(self._deliveries, None)
+        if delivery is None:  # stop() was called
+            raise TimeoutError
+        return delivery
+
+    def wait_for_ack(self, delivery: Delivery) -> None:
+        """Send the ack. For a delivery that failed, that comes after the confirm of its copy."""
+        self.finish()
+        while delivery not in self._acked:
+            if self.stop_wanted:
+                raise TimeoutError
+            time.sleep(POLL_S)
+            self.finish()
+
+    def finished(self, deliveries: list[Delivery]) -> None:
+        self._acked += deliveries
+
+
+def declare_nothing(*_: object) -> None:
+    pass
+
+
+class RoundTrip:
+    """Each public method is a step. They are called in the order in which they stand here."""
+
+    def __init__(self, connection: Connection, settings: Settings, prefix: str) -> None:
+        self.name = name = f"{prefix}.{secrets.token_hex(4)}"
+        self._connection = connection  # it never publishes, so an alarm does not block it
+        self._failing_queue, self._other_queue = f"{name}.a", f"{name}.b"
+        self._settings = replace(
+            settings,
+            exchange=name,
+            queues=(),
+            retry_delays=(DELAY_S,),
+            dead_letter_queue=f"{name}.dead",
+        )
+        self._body = secrets.token_bytes(BODY_BYTES)
+        self._stopped = False
+        self._publisher = ConfirmedChannel(
+            self._settings, declare=declare_nothing, give_up=lambda: self._stopped
+        )
+        self._failing = Consumer(self._settings, self._failing_queue)
+        self._other = Consumer(self._settings, self._other_queue)
+        self.queues = [  # the dead letter queue is the first
+            replace(queue, arguments=queue.arguments | {"x-expires": EXPIRES_S * 1000})
+            for queue in exchange.topology(self._settings, self._failing_queue, self._other_queue)
+            if queue.name != exchange.retry_queue(self._other_queue, DELAY_S)
+        ]
+        self.declared_queues: list[str] = []
+        self._has_exchange = False
+
+    def declare(self) -> None:
+        dead_letter_queue, *others = self.queues
+        with closing(self._connection.channel()) as channel:
+            with needs(queue="configure", exchange="configure"):
+                self._declare_queue(channel, dead_letter_queue)
+            with needs(queue="read", exchange="write"):  # they dead-letter through amq.default
+                for queue in others:
+                    self._declare_queue(channel, queue)
+            with needs(queue="configure", exchange="configure"):
+                channel.exchange_declare(self.name, "fanout", auto_delete=True)
+                self._has_exchange = True
+            with needs(queue="write", exchange="read"):
+                for name in self._failing_queue, self._other_queue:
+                    channel.queue_bind(name, self.name, "")
+
+    def _declare_queue(self, channel: Channel, queue: exchange.Queue) -> None:
+        exchange.declare_queue(channel, queue)
+        self.declared_queues.append(queue.name)
+
+    def publish(self) -> None:
+        with self._publisher:
+            self._publisher.publish(self._body, self.name)
+
+    def fanout(self) -> None:
+        self._delivery = self._receive(self._failing, attempt=1)
+        self._other_delivery = self._receive(self._other, attempt=1)
+
+    def ack(self) -> None:
+        with self._other:
+            self._other.basic_ack(self._other_delivery)
+        self._check_empty(self._other_queue, "el mensaje sigue en su cola después del ack")
+
+    def retry(self) -> None:
+        failed_at = time.monotonic()
+        self._failing.retry(self._delivery, SmokeFailure())
+        self._failing.wait_for_ack(self._delivery)
+        self._delivery = self._receive(self._failing, attempt=2)
+        waited_s = time.monotonic() - failed_at
+        if waited_s < DELAY_S - EARLY_S:
+            raise Unexpected(f"el reintento volvió a los {waited_s:.2f} s, y no a los {DELAY_S} s")
+
+    def dead_letter(self) -> None:
+        self._failing.retry(self._delivery, SmokeFailure())  # there is no second delay
+        self._failing.wait_for_ack(self._delivery)
+        with self._dead_letters() as dead_letters:
+            found = next(iter(dead_letters), None)
+        if not found or (found.body, found.source_queue) != (self._body, self._failing_queue):
+            raise Unexpected("el mensaje no está en la cola de mensajes fallidos")
+
+    def replay(self) -> None:
+        with self._dead_letters() as dead_letters:
+            found = next(iter(dead_letters), None)
+            if not found:
+                raise Unexpected("el mensaje fallido desapareció de su cola después de mirarlo")
+            if not dead_letters.replay(found):
+                raise Unexpected("el broker no confirmó el reenvío del mensaje fallido")
+        with self._failing:
+            delivery = self._receive(self._failing, attempt=1)
+            self._failing.basic_ack(delivery)
+        if replays_of(delivery.properties.headers) != 1:
+            raise Unexpected("el mensaje llegó sin la cabecera que cuenta sus reenvíos")
+        for queue in self.declared_queues:
+            self._check_empty(queue, f"al terminar queda una copia del mensaje en {queue}")
+
+    def clean_up(self) -> None:
+        """Delete what declare() has made, whichever step has failed."""
+        self._stopped = True
+        self._failing.stop()
+        self._other.stop()
+        with ExitStack() as deletions:  # each is tried, also if an earlier one fails
+            if self._has_exchange:
+                deletions.callback(self._delete, "exchange_delete", self.name)
+            for queue in self.declared_queues:
+                deletions.callback(self._delete, "queue_delete", queue)
+
+    def _delete(self, method: str, name: str) -> None:
+        with closing(self._connection.channel()) as channel:
+            getattr(channel, method)(name)
+
+    @property
+    def alarm(self) -> str:
+        """The reason that the broker gave for blocking the publisher, such as "low on disk"."""
+        return self._publisher.alarm
+
+    def _dead_letters(self) -> DeadLetters:
+        return DeadLetters(self._connection, self._settings, arguments=self.queues[0].arguments)
+
+    def _receive(self, consumer: Consumer, attempt: int) -> Delivery:
+        delivery = consumer.receive()
+        if (delivery.body, delivery.attempt) != (self._body, attempt):
+            raise Unexpected("llegó un mensaje distinto del que se esperaba")
+        return delivery
+
+    def _check_empty(self, queue: str, otherwise: str) -> None:
+        with closing(self._connection.channel()) as channel:
+            if channel.basic_get(queue)[0]:
+                raise Unexpected(otherwise)
+
+
+@contextmanager
+def needs(queue: str, exchange: str) -> Iterator[None]:
+    """Name the permission that a refusal is about. RabbitMQ 3.10 names only the resource."""
+    try:
+        yield
+    except ChannelClosedByBroker as refusal:
+        if refusal.reply_code != 403:
+            raise
+        permission = queue if "access to queue" in refusal.reply_text else exchange
+        raise Refused(permission, refusal.reply_text) from refusal
