@@ -32,27 +32,15 @@ RESET = (
 )
 
 
-def ask(connection: Connection, question: Callable[[Channel], Any]) -> Any:
-    """Return the broker's answer, or its refusal as a ChannelClosedByBroker.
-
-    A refusal closes the channel, so each question gets a channel of its own."""
-    channel = connection.channel()
-    try:
-        answer = question(channel)
-    except ChannelClosedByBroker as refusal:
-        return refusal
-    channel.close()
-    return answer
-
-
 class Inspection:
     """What the broker has of the topology of `settings`. Raises one of LOST."""
 
     def __init__(self, connection: Connection, settings: Settings) -> None:
         self._connection, self._settings = connection, settings
+        self._channel = connection.channel()
         self._queues = exchange.topology(settings)
         self._answers = {
-            queue.name: ask(connection, partial(_passive, queue.name)) for queue in self._queues
+            queue.name: self._ask(partial(_passive, queue.name)) for queue in self._queues
         }
         self.counts = {  # of the queues that exist
             name: answer
@@ -60,6 +48,14 @@ class Inspection:
             if not isinstance(answer, ChannelClosedByBroker)
         }
         self._listed: dict[str, dict] = {}
+
+    def _ask(self, question: Callable[[Channel], Any]) -> Any:
+        """Return the broker's answer, or its refusal as a ChannelClosedByBroker."""
+        try:
+            return question(self._channel)
+        except ChannelClosedByBroker as refusal:
+            self._channel = self._connection.channel()
+            return refusal
 
     @property
     def finds_no_queue(self) -> bool:
@@ -71,7 +67,7 @@ class Inspection:
         found = [
             self._compare(
                 f"el exchange {name}",
-                ask(self._connection, lambda channel: channel.exchange_declare(name, passive=True)),
+                self._ask(lambda channel: channel.exchange_declare(name, passive=True)),
                 partial(exchange.declare_exchange, name=name),
             )
         ]
@@ -92,7 +88,7 @@ class Inspection:
 
     def _compare(self, what: str, answer: Any, declare: Callable[[Channel], Any]) -> Finding | None:
         if not isinstance(answer, ChannelClosedByBroker):
-            answer = ask(self._connection, declare)
+            answer = self._ask(declare)
         if not isinstance(answer, ChannelClosedByBroker):
             return None
         if answer.reply_code == ACCESS_REFUSED:
@@ -114,9 +110,8 @@ class Inspection:
             try:
                 return self._from_api(client, segment(BrokerUrl(url).vhost))
             except API_ERRORS as error:
-                why, advice = why_no_api(client, error)
-        detail = f"no se han comprobado los enlaces, las políticas ni las colas llenas: {why}"
-        return [Finding(NOT_CHECKED, "no_api", detail, advice)]
+                unchecked = without_api(client, error)
+        return [unchecked]
 
     def _from_api(self, client: ManagementClient, vhost: str) -> list[Finding]:
         self._listed = {queue["name"]: queue for queue in client.request("GET", f"queues/{vhost}")}
@@ -202,6 +197,12 @@ def bound_queues(client: ManagementClient, vhost: str, source: str) -> set[str]:
             elif binding["destination"] not in exchanges:
                 exchanges.append(binding["destination"])
     return queues
+
+
+def without_api(client: ManagementClient, error: BaseException) -> Finding:
+    why, advice = why_no_api(client, error)
+    detail = f"no se han comprobado los enlaces, las políticas ni las colas llenas: {why}"
+    return Finding(NOT_CHECKED, "no_api", detail, advice)
 
 
 def why_no_api(client: ManagementClient, error: BaseException) -> tuple[str, str]:

@@ -45,6 +45,20 @@ def test_a_frozen_broker_is_given_up(own_kit):
     assert (report.code, report.steps[0]["detail"]) == (69, "no responde a tiempo")
 
 
+def test_the_management_api_of_another_broker_earns_no_tick(kit, mortal_node):
+    """As with --url, while .env still has the address of the local broker's API."""
+    mortal_node.start()
+    mortal_node.management.create_vhost(vhost_of(kit))
+    report = smoke(kit.using(management=mortal_node.management_url))
+    mortal_node.management.delete_vhost(vhost_of(kit))
+    assert [step["step"] for step in report.having("not_checked")] == [
+        "nodes",
+        "permissions",
+        "queues",
+    ]
+    assert "no da los datos de este broker" in report.steps[-1]["detail"]
+
+
 def test_tls_is_tested_and_a_limit_of_size_is_named(server, tmp_path):
     if not shutil.which("openssl"):
         pytest.skip("no openssl on this machine to make certificates with")

@@ -23,6 +23,7 @@ from tools.smoke.round_trip import DELAY_S, EXPIRES_S, RoundTrip
 
 # The part of the time limit after which each phase is given up
 CONNECT_BY, ROUND_TRIP_BY, CLEAN_UP_BY, INSPECT_BY = 0.3, 0.65, 0.8, 1.0
+API_WITHIN = 0.15  # the part that one request to the management API may take
 CLOSE_S = 0.3
 ROUND_TRIP = {  # the methods of RoundTrip
     "declare": "declarar el exchange y las colas",
@@ -62,7 +63,10 @@ class SmokeTest:
                 return
             self._url = next(iter(self._connections))
             self._settings = replace(self._settings, urls=(self._url,))
-            self._client = ManagementClient.for_settings(self._settings)
+            self._client = replace(
+                ManagementClient.for_settings(self._settings),
+                timeout_s=API_WITHIN * self._timeout_s,
+            )
             self._vhost = BrokerUrl(self._url).vhost
             self._connection = self._connections.pop(self._url)
             self._close()  # the connections to the other nodes would count against a limit
@@ -127,11 +131,13 @@ class SmokeTest:
                     except STEP_ERRORS as error:
                         finding, has_failed = diagnosis.of_step(error, troubles, trip.alarm), True
                     ms = ms_since(started_at)
-                    if name == "declare":  # while the queues exist, their replicas show the nodes
+                    if name == "declare":
                         self._nodes = in_background(
-                            partial(cluster.nodes, self._client, self._vhost)
+                            partial(self._check_nodes, trip.declared_queues)
                         )
                     yield Step(name, title, self._with_policy(finding, trip), ms)
+                with suppress(*API_ERRORS):  # _inspect() reports it
+                    self._within(ROUND_TRIP_BY, self._nodes.result)
             finally:  # also at Ctrl-C
                 cleaned = self._clean_up(trip)
         if trip.declared_queues:
@@ -164,38 +170,51 @@ class SmokeTest:
         return Step("clean_up", "borrar lo creado", finding, ms_since(started_at))
 
     def _inspect(self) -> Iterator[Step]:
-        """Read the broker's real state. The three checks run at once."""
+        """Read the broker's real state."""
         checks = {
-            "nodes": ("revisar los nodos", self._nodes),
-            "permissions": (
-                "revisar los permisos para el kit",
-                in_background(
-                    partial(cluster.permissions, self._client, self._vhost, self._settings)
-                ),
-            ),
-            "queues": ("revisar las colas del kit", in_background(self._kit_queues)),
+            "nodes": ("revisar los nodos", self._nodes.result),
+            "permissions": ("revisar los permisos para el kit", self._permissions),
+            "queues": ("revisar las colas del kit", self._kit_queues),
         }
         for name, (title, check) in checks.items():
             started_at = time.monotonic()
             try:
-                findings = self._within(INSPECT_BY, check.result)
+                findings = self._within(INSPECT_BY, check)
             except (*LOST, *API_ERRORS) as error:
-                findings = [self._unchecked(name, error)]
+                if name == "queues":  # it handles the errors of the management API itself
+                    findings = [diagnosis.of_step(error, diagnosis.Troubles(), "")]
+                else:
+                    findings = [
+                        Finding(
+                            NOT_CHECKED, "no_api", inspection.why_no_api(self._client, error)[0]
+                        )
+                    ]
             for finding in findings or [Finding(OK)]:
                 yield Step(name, title, finding, ms_since(started_at))
 
-    def _unchecked(self, name: str, error: BaseException) -> Finding:
-        if name == "queues":
-            return Finding(NOT_CHECKED, "timeout", "el broker dejó de responder")
-        return Finding(NOT_CHECKED, "no_api", inspection.why_no_api(self._client, error)[0])
+    def _check_nodes(self, own_queues: list[str]) -> list[Finding]:
+        """Called while the test's queues exist. The API shows them only if it belongs to this
+        broker, and their replicas tell which nodes are up. Raises one of API_ERRORS."""
+        for queue in own_queues[:1]:
+            self._client.request("GET", f"queues/{segment(self._vhost)}/{segment(queue)}")
+        return cluster.nodes(self._client, self._vhost)
+
+    def _permissions(self) -> list[Finding]:
+        self._nodes.result()  # raises if the API is of no use
+        return cluster.permissions(self._client, self._vhost, self._settings)
 
     def _kit_queues(self) -> list[Finding]:
         if in_class(self._settings):
             return [Finding(NOT_CHECKED, "class", "en el vhost de la clase no hay colas comunes")]
         found = Inspection(self._connection, self._settings)
+        api_error = self._nodes.exception() if self._nodes.done() else TimeoutError()
+        if api_error:
+            from_api = [inspection.without_api(self._client, api_error)]
+        else:
+            from_api = found.bindings_and_policies()
         if found.finds_no_queue:
-            return found.bindings_and_policies() or [Finding(OK, "none", "todavía no hay ninguna")]
-        findings = [*found.declarations(), *found.bindings_and_policies(), *found.consumers()]
+            return from_api or [Finding(OK, "none", "todavía no hay ninguna")]
+        findings = [*found.declarations(), *from_api, *found.consumers()]
         # Each script creates what it needs, so a missing queue is not a fault of the broker.
         missing = [finding.detail for finding in findings if finding.code == "missing"]
         findings = [finding for finding in findings if finding.code != "missing"]

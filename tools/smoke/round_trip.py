@@ -8,7 +8,7 @@ exchange goes with its last binding.
 import secrets
 import time
 from collections.abc import Iterator
-from contextlib import ExitStack, closing, contextmanager
+from contextlib import contextmanager
 from dataclasses import replace
 
 from pika.exceptions import ChannelClosedByBroker
@@ -95,18 +95,18 @@ class RoundTrip:
 
     def declare(self) -> None:
         dead_letter_queue, *others = self.queues
-        with closing(self._connection.channel()) as channel:
-            with needs(queue="configure", exchange="configure"):
-                self._declare_queue(channel, dead_letter_queue)
-            with needs(queue="read", exchange="write"):  # they dead-letter through amq.default
-                for queue in others:
-                    self._declare_queue(channel, queue)
-            with needs(queue="configure", exchange="configure"):
-                channel.exchange_declare(self.name, "fanout", auto_delete=True)
-                self._has_exchange = True
-            with needs(queue="write", exchange="read"):
-                for name in self._failing_queue, self._other_queue:
-                    channel.queue_bind(name, self.name, "")
+        self._channel = channel = self._connection.channel()
+        with needs(queue="configure", exchange="configure"):
+            self._declare_queue(channel, dead_letter_queue)
+        with needs(queue="read", exchange="write"):  # they dead-letter through amq.default
+            for queue in others:
+                self._declare_queue(channel, queue)
+        with needs(queue="configure", exchange="configure"):
+            channel.exchange_declare(self.name, "fanout", auto_delete=True)
+            self._has_exchange = True
+        with needs(queue="write", exchange="read"):
+            for name in self._failing_queue, self._other_queue:
+                channel.queue_bind(name, self.name, "")
 
     def _declare_queue(self, channel: Channel, queue: exchange.Queue) -> None:
         exchange.declare_queue(channel, queue)
@@ -162,15 +162,13 @@ class RoundTrip:
         self._stopped = True
         self._failing.stop()
         self._other.stop()
-        with ExitStack() as deletions:  # each is tried, also if an earlier one fails
-            if self._has_exchange:
-                deletions.callback(self._delete, "exchange_delete", self.name)
-            for queue in self.declared_queues:
-                deletions.callback(self._delete, "queue_delete", queue)
-
-    def _delete(self, method: str, name: str) -> None:
-        with closing(self._connection.channel()) as channel:
-            getattr(channel, method)(name)
+        if not self.declared_queues:
+            return
+        channel = self._connection.channel()  # a refusal may have closed the other one
+        for queue in reversed(self.declared_queues):
+            channel.queue_delete(queue)
+        if self._has_exchange:
+            channel.exchange_delete(self.name)
 
     @property
     def alarm(self) -> str:
@@ -187,9 +185,8 @@ class RoundTrip:
         return delivery
 
     def _check_empty(self, queue: str, otherwise: str) -> None:
-        with closing(self._connection.channel()) as channel:
-            if channel.basic_get(queue)[0]:
-                raise Unexpected(otherwise)
+        if self._channel.basic_get(queue)[0]:
+            raise Unexpected(otherwise)
 
 
 @contextmanager
