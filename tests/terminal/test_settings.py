@@ -7,6 +7,7 @@ import pytest
 from terminal import cli, config
 from terminal.config import DEFAULTS, ConfigError
 from terminal.management import default_address
+from terminal.urls import BrokerUrl
 from tools.system import dotenv_file
 
 SECRET = "s3cr3t0"
@@ -16,7 +17,7 @@ SECRET = "s3cr3t0"
 def folder(tmp_path, monkeypatch):
     """Use a folder without .env and an environment without settings."""
     monkeypatch.setattr(config, "ROOT", tmp_path)
-    for name in DEFAULTS:
+    for name in config.NAMES:
         monkeypatch.delenv(name, raising=False)
     return tmp_path
 
@@ -166,11 +167,112 @@ def test_a_value_in_dotenv_may_name_a_line_above_it_or_the_environment(
         ("QUEUETYPE=classic", "QUEUE_TYPE"),
     ],
 )
-def test_a_misspelt_name_in_dotenv_is_refused_with_the_one_it_resembles(folder, line, meant):
+def test_a_misspelt_name_in_dotenv_gets_a_warning_with_the_one_it_resembles(
+    folder, capsys, line, meant
+):
     (folder / ".env").write_text(line, encoding="utf-8")
     name = line.partition("=")[0]
-    with pytest.raises(ConfigError, match=f"{name}.*¿querías escribir {meant}?"):
+    assert config.load().urls == (DEFAULTS["RABBITMQ_URL"],)
+    assert capsys.readouterr().err == (
+        f"Aviso: {name}, en .env, no es un ajuste del kit y no se usa. ¿Querías escribir {meant}?\n"
+    )
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        b"SMTP_USER=ana",
+        b"SMTP_PORT=587",
+        b"RABBITMQ_QUEUE=pedidos",
+        b"DEBUG",
+        f'API_KEY="{SECRET}" y algo'.encode(),
+        f"export API_KEY='{SECRET}".encode(),
+        "TIENDA=Año nuevo".encode("cp1252"),
+    ],
+)
+def test_a_line_of_another_program_stops_nothing(folder, capsys, line):
+    (folder / ".env").write_bytes(line + b"\nQUEUE_TYPE=classic\n")
+    assert config.load().queue_type == "classic"
+    warning = capsys.readouterr().err
+    assert "no se usa" in warning and "Querías" not in warning and SECRET not in warning
+
+
+def test_an_open_quote_of_another_program_does_not_hide_a_setting(folder):
+    (folder / ".env").write_text('TIENDA="Eco\nRABBITMQ_HOST="aula"\n', encoding="utf-8")
+    with pytest.raises(ConfigError, match=r"línea 1 de \.env"):
         config.load()
+
+
+@pytest.mark.parametrize(
+    "lines, url",
+    [
+        ("RABBITMQ_USER=ana", "amqp://ana:guest@127.0.0.1:5672/%2F"),
+        ("RABBITMQ_HOST=aula RABBITMQ_PORT=5673", "amqp://guest:guest@aula:5673/%2F"),
+        ("RABBITMQ_PASS=luna RABBITMQ_VHOST=a/b", "amqp://guest:luna@127.0.0.1:5672/a%2Fb"),
+        ("RABBITMQ_HOST=::1 RABBITMQ_VHOST=%2F", "amqp://guest:guest@[::1]:5672/%2F"),
+        ("RABBITMQ_HOST=[::1] RABBITMQ_PORT=5671", "amqps://guest:guest@[::1]:5671/%2F"),
+        ("RABBITMQ_HOST= RABBITMQ_PORT=tcp://10.0.0.1:5672", DEFAULTS["RABBITMQ_URL"]),
+    ],
+)
+def test_without_a_url_it_is_built_from_its_parts(folder, capsys, lines, url):
+    (folder / ".env").write_text(lines.replace(" ", "\n"), encoding="utf-8")
+    assert config.load().urls == (url,)
+    assert capsys.readouterr().err == ""
+
+
+@pytest.mark.parametrize("password", ["a@b:c/d?e#f,g", "5%41", " ñ€ ", '"x"', "${HOME}", "a\\nb"])
+def test_a_password_given_as_a_part_may_have_any_character(folder, monkeypatch, password):
+    (folder / ".env").write_text(f"RABBITMQ_PASSWORD='{password}'", encoding="utf-8")
+    [of_file] = config.load().urls
+    (folder / ".env").unlink()
+    monkeypatch.setenv("RABBITMQ_PASS", password)
+    assert config.load().urls == (of_file,)
+    assert BrokerUrl(of_file).password == password
+    assert config.masked(of_file) == "amqp://guest@127.0.0.1:5672/%2F"
+
+
+def test_each_part_in_the_environment_takes_precedence_over_the_env_file(folder, monkeypatch):
+    (folder / ".env").write_text("RABBITMQ_USER=ana\nRABBITMQ_PASSWORD=sol\n", encoding="utf-8")
+    monkeypatch.setenv("RABBITMQ_PASS", "luna")
+    monkeypatch.setenv("RABBITMQ_PORT", '"5673" ')
+    assert config.load().urls == ("amqp://ana:luna@127.0.0.1:5673/%2F",)
+    assert config.load({"RABBITMQ_URL": "amqp://h"}).urls == ("amqp://h",)
+
+
+@pytest.mark.parametrize(
+    "lines, unused",
+    [
+        ("RABBITMQ_URL=amqp://eva:x@h RABBITMQ_USER=ana", "RABBITMQ_USER"),
+        ("RABBITMQ_URL=amqp://h RABBITMQ_PORT=ninguno", "RABBITMQ_PORT"),
+        (f"RABBITMQ_PASSWORD=guest RABBITMQ_PASS={SECRET}", "RABBITMQ_PASS"),
+        ("RABBITMQ_URL=amqp://eva:x@h:1 RABBITMQ_USER=guest RABBITMQ_PORT=1", None),
+        ("RABBITMQ_PASSWORD=a%40b RABBITMQ_URL=amqp://eva:${RABBITMQ_PASSWORD}@h", None),
+    ],
+)
+def test_a_part_that_another_setting_overrules_gets_a_warning(folder, capsys, lines, unused):
+    (folder / ".env").write_text(lines.replace(" ", "\n"), encoding="utf-8")
+    config.load()
+    warning = capsys.readouterr().err
+    assert warning.startswith(f"Aviso: {unused} no se usa") if unused else warning == ""
+    assert SECRET not in warning
+
+
+@pytest.mark.parametrize(
+    "name, value",
+    [
+        *(
+            ("RABBITMQ_HOST", host)
+            for host in ("h:5672", f"amqp://g:{SECRET}@h", "a,b", "a b", "a..b", "h/v", "[]")
+        ),
+        *(("RABBITMQ_PORT", port) for port in ("x", "0", "65536", "15672", "-1", "٣")),
+        ("RABBITMQ_VHOST", "ñ" * 128),
+    ],
+)
+def test_an_invalid_part_is_named_without_its_value(folder, name, value):
+    (folder / ".env").write_text(f"{name}={value}", encoding="utf-8")
+    with pytest.raises(ConfigError, match=f"^{name} no vale: escribe") as raised:
+        config.load()
+    assert SECRET not in str(raised.value)
 
 
 def test_an_unknown_name_in_dotenv_is_named_and_not_used(folder, capsys):

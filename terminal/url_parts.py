@@ -1,0 +1,90 @@
+"""A broker's URL from its parts, under the names that other programs use for them."""
+
+import re
+from collections.abc import Mapping
+from contextlib import suppress
+from ipaddress import IPv6Address
+from urllib.parse import unquote
+
+from common.errors import ConfigError
+from terminal.text_files import is_readable
+from terminal.urls import AMQP_PORTS, BrokerUrl
+
+HOST, PORT, VHOST = "RABBITMQ_HOST", "RABBITMQ_PORT", "RABBITMQ_VHOST"
+USER, PASSWORD, PASS = "RABBITMQ_USER", "RABBITMQ_PASSWORD", "RABBITMQ_PASS"
+DEFAULTS = {HOST: "127.0.0.1", PORT: "5672", USER: "guest", PASSWORD: "guest", VHOST: "/"}
+NAMES = (*DEFAULTS, PASS)
+LOGIN = (USER, PASSWORD, PASS)
+MANAGEMENT_PORT = 15672
+NAME_BYTES = 255  # of a queue or a vhost, in AMQP
+_ADVICE = {
+    HOST: "escribe solo el nombre o la dirección IP del servidor, sin amqp:// ni puerto;"
+    " ejemplo: 127.0.0.1",
+    PORT: "escribe el número del puerto de AMQP (el 15672 es el de la página de gestión);"
+    " ejemplo: 5672",
+    USER: "escribe un texto en UTF-8",
+    PASSWORD: "escribe un texto en UTF-8",
+    VHOST: f"escribe un nombre de {NAME_BYTES} bytes como mucho; ejemplo: /",
+}
+
+
+def parts_in(values: Mapping[str, str]) -> dict[str, str]:
+    """Return the parts that have a value, with RABBITMQ_PASS as RABBITMQ_PASSWORD."""
+    parts = {name: values[name] for name in DEFAULTS if values.get(name)}
+    if values.get(PASS):
+        parts.setdefault(PASSWORD, values[PASS])
+    if parts.get(PORT, "").startswith("tcp://"):  # Kubernetes sets it for a service `rabbitmq`.
+        del parts[PORT]
+    if parts.get(VHOST, "").upper() == "%2F":  # copied from a URL
+        parts[VHOST] = "/"
+    return parts
+
+
+def url_of(parts: Mapping[str, str]) -> str:
+    """Return the URL, with the default of each missing part. Raises ConfigError."""
+    for name, value in parts.items():
+        if not _is_valid(name, value):
+            raise ConfigError(f"{name} no vale: {_ADVICE[name]}.")
+    parts = DEFAULTS | dict(parts)
+    port = int(parts[PORT])
+    scheme = "amqps" if port == AMQP_PORTS["amqps"] else "amqp"
+    url = BrokerUrl(f"{scheme}://localhost").with_address(parts[HOST].strip("[]"), port)
+    url = BrokerUrl(url).with_login(parts[USER], parts[PASSWORD])
+    return BrokerUrl(url).with_vhost(parts[VHOST])
+
+
+def contradicting(parts: Mapping[str, str], url: str) -> list[str]:
+    """Return the names of the parts that are neither the default nor what the URL has."""
+    broker = BrokerUrl(url)
+    in_url = {
+        HOST: broker.host,
+        PORT: str(broker.port),
+        USER: broker.user,
+        PASSWORD: broker.password,
+        VHOST: broker.vhost,
+    }
+    return [
+        name
+        for name, value in parts.items()
+        # A URL may include a part as ${NAME}, and then the part is percent-encoded.
+        if value != DEFAULTS[name] and in_url[name] not in (value, unquote(value))
+    ]
+
+
+def _is_valid(name: str, value: str) -> bool:
+    if not is_readable(value):
+        return False
+    if name == HOST:
+        return _is_host(value)
+    if name == PORT:
+        is_number = re.fullmatch("[0-9]{1,5}", value)
+        return bool(is_number) and 0 < int(value) < 2**16 and int(value) != MANAGEMENT_PORT
+    return name != VHOST or len(value.encode()) <= NAME_BYTES
+
+
+def _is_host(text: str) -> bool:
+    with suppress(ValueError):
+        if ":" in text:
+            return bool(IPv6Address(text.strip("[]")))
+        return bool(re.fullmatch(r"[\w.-]+", text) and text.encode("idna"))
+    return False
