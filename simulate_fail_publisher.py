@@ -20,7 +20,7 @@ from common.exchange import EXCHANGE
 from common.publishing import ConfirmedChannel
 from ecomarket import CONSUMERS
 from ecomarket.events import encode, properties, user_created
-from ecomarket.simulation import HEADER
+from ecomarket.simulation import HEADER, SELECTORS
 from events_publisher_levels import answered
 from terminal.views.tally import Tally
 
@@ -43,7 +43,8 @@ def publish(channel, options, names):
     for number in cli.paced(users, options.rate, time.sleep):
         name = NAMES[number % len(NAMES)]
         event = user_created(
-            f"{name} Prueba {number}", f"{name.lower()}{number}@eco.com")
+            f"{name} Prueba {number}", f"{name.lower()}{number}@eco.com",
+            options.format)
         names[event.id] = event.nombre
         body = MALFORMED if options.mode == "malformed" else encode(event)
         for _ in range(2 if options.mode == "duplicate" else 1):
@@ -72,10 +73,10 @@ def main(argv=None):
         tally.channel = channel
         for event_id, outcome in publish(channel, options, names):
             tally.add(event_id, outcome, options.mode, names[event_id])
-    if options.mode in ("transient", "permanent") and tally.counts["confirmed"]:
+    if options.mode in SELECTORS and tally.counts["confirmed"]:
         console.print_notice(
-            "Al final, bórralos:"
-            " python dead_letter_consumer.py --discard --error siempre")
+            "Al final, bórralos:\n  python dead_letter_consumer.py --discard"
+            f" --error {SELECTORS[options.mode]}")
     return tally.exit_code()
 
 
@@ -94,6 +95,7 @@ def parsed(argv):
                  "eventos por segundo, como mucho")
     parser.value("--timeout", cli.seconds(1, 86_400), "S",
                  "se rinde tras S segundos sin respuesta", 60)
+    cli.add_format(parser, default="cloudevents")
     options = parser.parse_args(argv)
     if options.times and options.mode != "flaky":
         parser.error("--times va con --mode flaky")

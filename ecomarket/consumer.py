@@ -12,7 +12,7 @@ from common.errors import FatalError
 from common.subscribing import Delivery, Subscriber
 from ecomarket import crash_loop, simulation
 from ecomarket.database import problem
-from ecomarket.events import USER_CREATED, InvalidUser, decode, id_of
+from ecomarket.events import USER_CREATED, InvalidUser, decode, id_of, prepare_copy
 from ecomarket.ledger import Ledger
 from ecomarket.released import emails
 from terminal.cli import state_dir
@@ -113,6 +113,10 @@ class Consumer(Subscriber):
             self.dead_letter(delivery, error)
         else:
             super().retry(delivery, error)
+
+    def _fail(self, delivery: Delivery, error: Exception, delay_s: float | None) -> None:
+        prepare_copy(delivery.body, delivery.properties)
+        super()._fail(delivery, error, delay_s)
 
     def stands_alone(self, delivery: Delivery) -> bool:
         headers = delivery.properties.headers

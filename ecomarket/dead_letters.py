@@ -1,6 +1,7 @@
 """A dead letter as the scripts show it: common/dead_letters.py, whose it is, and its event."""
 
 import base64
+import re
 from collections.abc import Iterator
 from functools import cached_property
 from typing import cast
@@ -8,10 +9,10 @@ from typing import cast
 from common import dead_letters
 from common.errors import ConfigError
 from common.exchange import DEAD_LETTER_QUEUE, retry_delay_s
-from common.retry import cut, journey_of
+from common.retry import cut, journey_of, kept_headers
 from common.settings import Settings
 from ecomarket import CONSUMERS
-from ecomarket.events import Event, MalformedEvent, decode, id_of
+from ecomarket.events import Event, MalformedEvent, decode, id_of, prepare_copy
 from terminal.config import NAME_BYTES
 
 REASONS = {
@@ -21,6 +22,9 @@ REASONS = {
     "maxlen": "la cola estaba llena",
 }
 UNKNOWN = "desconocido"
+# In the names of the headers in which other libraries say what failed: Spring's x-exception-message
+# and x-original-exchange, MassTransit's MT-Fault-Message, Watermill's reason_poisoned
+_OF_AN_ERROR = re.compile("(?i)exception|error|(?<!de)fault|fail|reason|^x-original-")
 _NAMES = {queue: name for name, queue in CONSUMERS.items()}
 
 
@@ -79,6 +83,17 @@ class DeadLetter(dead_letters.DeadLetter):
             return Event("", str(self.properties.type or "mensaje"), "")  # of its own format
 
     @property
+    def error_headers(self) -> dict[str, str]:
+        """What another library wrote about the failure. The longest value comes last."""
+        names = kept_headers(dict.fromkeys(self.headers, ""))  # not the kit's or the broker's
+        found = [
+            (name, _as_text(self.headers[name]))
+            for name in names
+            if isinstance(name, str) and _OF_AN_ERROR.search(name)
+        ]
+        return dict(sorted(found, key=lambda header: len(header[1])))
+
+    @property
     def digest(self) -> int:
         """The same for one dead letter, however often the broker has delivered it."""
         return hash(
@@ -109,10 +124,16 @@ class DeadLetter(dead_letters.DeadLetter):
             "failed_at": self.failed_at,
             "journey": journey_of(self.headers),
         }
+        if error_headers := self.error_headers:
+            shown["error_headers"] = error_headers
         try:
             return shown | {"body": self.body.decode()}
         except UnicodeDecodeError:
             return shown | {"body_base64": base64.b64encode(self.body).decode()}
+
+
+def _as_text(value: object) -> str:
+    return value.decode("utf-8", "replace") if isinstance(value, bytes) else str(value)
 
 
 class DeadLetters(dead_letters.DeadLetters):
@@ -128,3 +149,8 @@ class DeadLetters(dead_letters.DeadLetters):
             if not dead_letters.can_be_source(found.source_queue, queue):
                 found.source_queue = ""
             yield found
+
+    def publish_copy(self, found: dead_letters.DeadLetter, body: bytes | None = None) -> bool:
+        """A dead letter that the broker made may have no message_id yet."""
+        prepare_copy(found.body if body is None else body, found.properties)
+        return super().publish_copy(found, body)

@@ -3,7 +3,8 @@
 {"specversion": "1.0", "id": UUID, "source": "/ecomarket/usuarios", "type": "UsuarioCreado",
  "time": RFC 3339 in UTC, "data": {"user_id": UUID, "nombre": text, "email": address}}
 
-That is what the kit writes. It reads all that CloudEvents allows (ecomarket/formats/).
+That is what the kit writes, unless it is asked for flat JSON. It reads all that CloudEvents allows,
+and flat JSON (ecomarket/formats/).
 Source: https://github.com/cloudevents/spec/blob/v1.0.2/cloudevents/spec.md
 """
 
@@ -15,14 +16,13 @@ from typing import NamedTuple
 
 import pika
 
-from ecomarket.formats import cloudevents, fields
+from ecomarket.formats import cloudevents, fields, flat
 from ecomarket.formats.cloudevents import MAX_BYTES
-from ecomarket.formats.fields import EMAIL, NAME, MalformedEvent
+from ecomarket.formats.fields import EMAIL, NAME, USER_CREATED, MalformedEvent
 from ecomarket.formats.times import now, utc_day
 from terminal.config import KitError
 
 SOURCE = "/ecomarket/usuarios"
-USER_CREATED = "UsuarioCreado"
 
 
 class InvalidUser(KitError):
@@ -39,12 +39,18 @@ class Event(NamedTuple):
     nombre: str = ""
     email: str = ""
     body: bytes = b""  # of an event that the outbox kept
-    source: str = SOURCE
+    source: str = SOURCE  # flat.SOURCE for a flat event
+
+    @property
+    def is_flat(self) -> bool:
+        return self.source == flat.SOURCE
 
     @property
     def key(self) -> str:
         """What no other event has: two publishers may use the same id."""
-        return self.id if self.source == SOURCE else f"{self.id}\n{self.source}"
+        if self.source == SOURCE or (self.is_flat and fields.UUID.fullmatch(self.id)):
+            return self.id  # An event of the kit's publishers is the same one in both formats.
+        return f"{self.id}\n{self.source}"
 
     @property
     def day(self) -> str:
@@ -52,10 +58,11 @@ class Event(NamedTuple):
         return utc_day(self.time)
 
 
-def user_created(nombre: str, email: str) -> Event:
-    """A new UsuarioCreado of a new user. Raises InvalidUser."""
+def user_created(nombre: str, email: str, event_format: str = "cloudevents") -> Event:
+    """A new UsuarioCreado of a new user, to be written in that format. Raises InvalidUser."""
     check_user(nombre, email)
-    return Event(new_id(), USER_CREATED, now(), new_id(), nombre, email)
+    source = flat.SOURCE if event_format == "flat" else SOURCE
+    return Event(new_id(), USER_CREATED, now(), new_id(), nombre, email, b"", source)
 
 
 def new_id() -> str:
@@ -76,19 +83,24 @@ def check_user(nombre: str, email: str) -> None:
 
 def encode(event: Event) -> bytes:
     """The body: JSON in UTF-8; of an event that the outbox kept, the very bytes it kept."""
-    return (
-        event.body
-        or _to_json(
-            {
-                "specversion": "1.0",
-                "id": event.id,
-                "source": event.source,
-                "type": event.type,
-                "time": event.time,
-                "data": {"user_id": event.user_id, "nombre": event.nombre, "email": event.email},
-            }
+    if event.body:
+        return event.body
+    user = {"user_id": event.user_id, "nombre": event.nombre, "email": event.email}
+    if event.is_flat:
+        without_zone = event.time.removesuffix("Z")
+        return _to_json(
+            {"event_type": event.type, "event_id": event.id, **user, "timestamp": without_zone}
         ).encode()
-    )
+    return _to_json(
+        {
+            "specversion": "1.0",
+            "id": event.id,
+            "source": event.source,
+            "type": event.type,
+            "time": event.time,
+            "data": user,
+        }
+    ).encode()
 
 
 def properties(
@@ -96,7 +108,7 @@ def properties(
 ) -> pika.BasicProperties:
     """The AMQP properties of an event; delivery_mode 1 is transient, 2 persistent."""
     return pika.BasicProperties(
-        content_type="application/cloudevents+json",
+        content_type="application/json" if event.is_flat else "application/cloudevents+json",
         message_id=event.id,
         type=event.type,
         app_id="ecomarket",
@@ -117,35 +129,62 @@ def decode(body: bytes, properties=None) -> Event:
             return _event_of(cloudevents.from_json(body.decode()))
     except Exception:
         pass
-    return _event_of(cloudevents.read(body, properties))  # in another form, or no event
+    content = cloudevents.content_of(body, properties)  # in another form, or no event
+    if flat.is_flat(content, properties):
+        return _flat_event_of(content, properties)
+    return _event_of(cloudevents.event_in(content, properties))
 
 
 def _event_of(found: dict) -> Event:
-    _check(found, fields.ATTRIBUTES)
+    fields.check(found, fields.ATTRIBUTES)
     event_id, kind, at, source = found["id"], found["type"], found["time"], found["source"]
     if kind != USER_CREATED:
         return Event(event_id, kind, at, source=source)
     data = found.get("data")
     if not isinstance(data, dict):
         raise fields.no_object(data)
-    _check(data, fields.USER, "data.")
+    fields.check(data, fields.USER, "data.")
     user_id = data["user_id"].lower()
     if not fields.UUID.fullmatch(user_id):  # one user has one id, however it is written
         user_id = str(fields.as_uuid(user_id))
     return Event(event_id, kind, at, user_id, data["nombre"], data["email"], b"", source)
 
 
-def _check(found: dict, forms: dict, inside: str = "") -> None:
-    for name, (form, _) in forms.items():
-        value = found.get(name)
-        if not isinstance(value, str) or not form.fullmatch(value):
-            raise fields.refusal(found, name, forms, inside)
+def _flat_event_of(content: dict, properties) -> Event:
+    kind = flat.type_of(content, properties)
+    if kind != USER_CREATED:  # It is skipped, whatever its other fields hold.
+        return Event(_written_id(content, "event_id"), kind, now(), source=flat.SOURCE)
+    user = flat.user_of(content, properties)
+    event_id, at = flat.id_of(content, properties), flat.time_of(content, properties)
+    return Event(event_id, kind, at, *user, source=flat.SOURCE)
 
 
 def id_of(body: bytes, properties) -> str:
     """The event's id, even if the event is refused. Without one, the `message_id`."""
+    found = ""
     with suppress(MalformedEvent):
-        found = cloudevents.read(body, properties).get("id")
-        if isinstance(found, (str, int)) and fields.TEXT.fullmatch(str(found)):
-            return str(found)
-    return str(properties.message_id or "")
+        content = cloudevents.content_of(body, properties)
+        if flat.is_flat(content, properties) and flat.type_of(content, properties) == USER_CREATED:
+            found = flat.id_of(content, properties)
+        else:
+            found = _written_id(cloudevents.event_in(content, properties), "id")
+    return found or str(properties.message_id or "")
+
+
+def _written_id(found: dict, name: str) -> str:
+    """Return a field as text if it can be an id, and otherwise ""."""
+    value = found.get(name)
+    is_id = isinstance(value, (str, int)) and fields.TEXT.fullmatch(str(value))
+    return str(value) if is_id else ""
+
+
+def prepare_copy(body: bytes, properties: pika.BasicProperties) -> None:
+    """Give a flat event without a message_id one that is recognisably made up.
+
+    Every copy needs a message_id. The random one that common/ would give it would be taken for the
+    publisher's, and the retry or the replay for another event."""
+    with suppress(MalformedEvent):
+        if not properties.message_id and flat.is_flat(
+            cloudevents.content_of(body, properties), properties
+        ):
+            properties.message_id = flat.MADE_UP + new_id()

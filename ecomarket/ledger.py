@@ -6,7 +6,7 @@ done_at is in seconds, by the ledger's own clock. Its fraction says which versio
 | key of a row | done_at | which event is done |
 |---|---|---|
 | the 16 bytes of a UUID | whole | this id, whoever published it: earlier versions did not look |
-| the 16 bytes of a UUID | ends in .5 | this id of the kit's own publishers |
+| the 16 bytes of a UUID | ends in .5 | this id of the kit's own publishers, or of a flat event |
 | Event.key | ends in .5 | this id of this source |
 """
 
@@ -112,7 +112,8 @@ class Ledger(SQLiteLedger):
 
 def _row_key(event: Event) -> bytearray | str:
     """It begins with the id: events of one time are neighbours."""
-    if event.source == SOURCE and UUID.fullmatch(event.id):
+    key = event.key
+    if UUID.fullmatch(key):
         # uuid.UUID().bytes is slow, and for bytes sqlite3 first looks for an adapter.
-        return bytearray.fromhex(event.id.replace("-", ""))
-    return event.key
+        return bytearray.fromhex(key.replace("-", ""))
+    return key

@@ -14,10 +14,23 @@ HEADER = "x-simulate"
 MAX_NUMBER = 3_600_000
 CRASH_CODE = 70
 ALWAYS = "falla siempre"
+FOR_GOOD = f"{ALWAYS} (simulado)"
+# By mode, the --error of dead_letter_consumer.py that selects its dead letters and no real failure
+SELECTORS = {
+    "transient": "SimulatedFailure",
+    "permanent": f'"{FOR_GOOD}"',
+}
 
 
 class SimulatedFailure(Exception):
     """An error that is retried."""
+
+
+def selector_of(error_type: str, error_message: str) -> str:
+    """Return the selector of a simulated failure that no replay can mend, and "" for any other."""
+    if (error_type, error_message) == (SimulatedFailure.__name__, ALWAYS):
+        return SELECTORS["transient"]
+    return SELECTORS["permanent"] if error_message == FOR_GOOD else ""
 
 
 def stands_alone(headers: dict) -> bool:
@@ -39,7 +52,7 @@ def obey(headers: dict, consumer: str, attempts: int) -> None:
     if mode == "flaky" and failed_before < number:
         raise SimulatedFailure(f"fallo {failed_before + 1} de {number}")
     if mode == "permanent":
-        raise PermanentError(f"{ALWAYS} (simulado)")
+        raise PermanentError(FOR_GOOD)
     if mode == "slow":
         time.sleep(number / 1000)
     if mode == "crash":

@@ -2,6 +2,8 @@
 machines."""
 
 import argparse
+from collections.abc import Collection
+from difflib import get_close_matches
 
 _SPANISH = {
     "usage: ": "uso: ",
@@ -18,6 +20,32 @@ _SPANISH = {
         "%(value)r no vale; elige entre %(choices)s"
     ),
 }
+_TRANSLATED_FLAGS = {  # what somebody may type in the other language, and the flag
+    "--nivel": "--level",
+    "--name": "--nombre",
+    "--correo": "--email",
+    "--cantidad": "--count",
+    "--reanudar": "--resume",
+    "--resumen": "--summary",
+    "--reenviar": "--replay",
+    "--borrar": "--discard",
+    "--descartar": "--discard",
+    "--cola": "--queue",
+    "--veces": "--times",
+    "--segundos": "--seconds",
+    "--pasos": "--steps",
+    "--ayuda": "--help",
+}
+
+
+def flag_meant(word: str, flags: Collection[str]) -> str:
+    """Return the flag of which an unknown word is a translation or a misspelling, or ""."""
+    typed = word.partition("=")[0].lower()
+    if not typed.startswith("--"):
+        return ""
+    if _TRANSLATED_FLAGS.get(typed) in flags:
+        return _TRANSLATED_FLAGS[typed]
+    return next(iter(get_close_matches(typed, flags, n=1, cutoff=0.75)), "")
 
 
 def argparse_in_spanish() -> None:

@@ -15,7 +15,7 @@ from typing import NoReturn
 
 from terminal import config, console, gone, problems, windows
 from common.errors import NotConfirmed
-from terminal.argparse_spanish import argparse_in_spanish
+from terminal.argparse_spanish import argparse_in_spanish, flag_meant
 from terminal.listening import listen
 from terminal.stopping import (  # noqa: F401  scripts import the last from here
     EXIT_INTERRUPTED,
@@ -123,8 +123,13 @@ class Parser(argparse.ArgumentParser):
                 self.error(f"{word} se escribe {flag}, con dos guiones cortos")
             if {first, last} & {"Pi", "Pf"} and " " not in word:  # else quotes were there, too
                 self.error(f'{word} lleva comillas tipográficas: escríbelas rectas, como "Juan"')
-        given = super().parse_args(args, namespace)
-        given.settings = config.load(vars(given))
+        given, unknown = self.parse_known_args(args, namespace)
+        if unknown:
+            flags = re.findall(r"^  (?:-h, )?(--[\w-]+)", self.format_help(), re.MULTILINE)
+            meant = next(filter(None, (flag_meant(word, flags) for word in unknown)), "")
+            hint = f"¿es {meant}?" if meant else "un valor con espacios va entre comillas"
+            self.error(f"no se conoce {' '.join(unknown)} ({hint})")
+        given.settings = config.load(dict(vars(given)))
         return given
 
     def error(self, message: str) -> NoReturn:
@@ -172,6 +177,15 @@ def _check_folder(folder: Path) -> None:
         )
 
 
+def add_format(parser: Parser, default: str | None = None) -> None:
+    parser.add_argument(
+        "--format",
+        choices=("cloudevents", "flat"),
+        default=default,
+        help="flat: JSON plano, sin data (por defecto, cloudevents)",
+    )
+
+
 def publisher_options(description: str, argv: list[str] | None) -> argparse.Namespace:
     parser = Parser(description)
     parser.value("--level", whole(1, 3), "{1,2,3}", "nivel de garantía")
@@ -183,18 +197,20 @@ def publisher_options(description: str, argv: list[str] | None) -> argparse.Name
     parser.value(
         "--timeout", seconds(1, 86_400), "S", "nivel 3: se rinde tras S segundos sin respuesta", 60
     )
+    add_format(parser)
     given = parser.parse_args(argv)
     missing = [f"--{name}" for name in ("level", "nombre", "email") if vars(given)[name] is None]
     if given.resume:
-        if len(missing) < 3 or given.count != 1:
+        if len(missing) < 3 or given.count != 1 or given.format:
             parser.error(
                 "--resume envía lo que quedó, con el nivel 3: no va junto con --level,"
-                " --nombre, --email ni --count"
+                " --nombre, --email, --count ni --format"
             )
         given.level = 3
         _check_folder(given.settings.state_dir)
     elif missing:
         parser.error(f"falta{'n' * (len(missing) > 1)} {', '.join(missing)}")
+    given.format = given.format or "cloudevents"
     return given
 
 

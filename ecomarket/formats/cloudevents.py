@@ -33,13 +33,24 @@ def read(body: bytes, properties) -> dict:
     """The attributes and `data`, named as in the JSON format. Each of them may be missing or wrong,
     except `time`. Raises MalformedEvent for a body that is no JSON object, unless it is the data of
     an event in binary mode."""
+    return event_in(content_of(body, properties), properties)
+
+
+def content_of(body: bytes, properties) -> object:
+    """Return what the JSON of a body holds, or a MalformedEvent that says why it is no JSON.
+
+    Raises MalformedEvent for a body that is too large, or compressed and damaged."""
     if len(body) > MAX_BYTES:
         raise MalformedEvent(f"el cuerpo tiene {len(body)} bytes, más de {MAX_BYTES}")
-    in_headers = attributes_in(getattr(properties, "headers", None))
     encoding = str(getattr(properties, "content_encoding", None) or "").lower()
     if value := _AMQP_VALUE.match(body):
         body = body[value.end() :]
-    content = _json_or_why("el cuerpo", _decompressed(body, encoding))
+    return _json_or_why("el cuerpo", _decompressed(body, encoding))
+
+
+def event_in(content: object, properties) -> dict:
+    """Return what read() does, for the result of content_of()."""
+    in_headers = attributes_in(getattr(properties, "headers", None))
     if in_headers and not (isinstance(content, dict) and "specversion" in content):
         fields = in_headers | {"data": content}
     elif isinstance(content, dict):

@@ -8,6 +8,7 @@ from collections.abc import Mapping
 from common.retry import PermanentError
 from terminal.console import clean
 
+USER_CREATED = "UsuarioCreado"
 # Text without control characters, surrogates and line separators
 NAME = re.compile(r"(?=.*\S)[^\0-\x1f\x7f-\x9f\ud800-\udfff\u2028\u2029]{1,200}")
 # https://html.spec.whatwg.org/multipage/input.html#valid-e-mail-address, with a dot in the domain;
@@ -61,6 +62,14 @@ class MalformedEvent(PermanentError):
 
 def as_uuid(text: str) -> uuid.UUID | None:
     return uuid.UUID(text.lower()) if ANY_UUID.fullmatch(text) else None
+
+
+def check(found: dict, forms: Mapping, inside: str = "") -> None:
+    """Raise MalformedEvent unless each field is a text of its form."""
+    for name, (form, _) in forms.items():
+        value = found.get(name)
+        if not isinstance(value, str) or not form.fullmatch(value):
+            raise refusal(found, name, forms, inside)
 
 
 def no_object(data: object) -> MalformedEvent:

@@ -7,6 +7,7 @@ from common.retry import now
 
 _EPOCH = datetime(1970, 1, 1, tzinfo=timezone.utc)
 _MILLISECONDS = 10**11  # a larger timestamp, of the year 5138, is JavaScript's Date.now()
+MAX_TIMESTAMP = 1000 * _MILLISECONDS
 
 
 def as_text(moment: datetime) -> str:
@@ -15,7 +16,7 @@ def as_text(moment: datetime) -> str:
 
 def of_timestamp(timestamp: object) -> str:
     """The AMQP timestamp of a message; now, if it has none."""
-    if not isinstance(timestamp, int) or not 0 < timestamp < 1000 * _MILLISECONDS:
+    if not isinstance(timestamp, int) or not 0 < timestamp < MAX_TIMESTAMP:
         return now()
     seconds = timestamp / 1000 if timestamp > _MILLISECONDS else timestamp
     return as_text(_EPOCH + timedelta(seconds=seconds))

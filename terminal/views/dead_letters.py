@@ -7,7 +7,7 @@ from terminal import console
 from common.retry import EDITED, journey_of, kept_headers
 from ecomarket.dead_letters import DeadLetter
 
-SHOWN = 2000  # characters of a message that is no event, with --full
+SHOWN = 2000  # characters of a body or of headers, with --full
 HEADING = (
     " Con su historial: --full.\n"
     "hora     id       usuario         consumidor ×  error (×: intentos)"
@@ -52,19 +52,39 @@ def lines(found: DeadLetter, number: int) -> list[str]:
             f"  {'' if index else 'historial':9} {line}"
             for index, line in enumerate(_timeline(journey_of(found.headers)))
         ),
-        *([] if event.id else _contents(found)),
+        *_headers_and_body(found),
     ]
 
 
-def _contents(found: DeadLetter) -> list[str]:
-    """What its publisher sent, if that is no event; each part cut at SHOWN characters."""
-    headers = "\n".join(f"{name}: {value}" for name, value in kept_headers(found.headers).items())
-    shown = []
-    for title, text in ("cabeceras", headers), ("cuerpo", found.body.decode("utf-8", "replace")):
-        rest = f"… ({len(text)} caracteres; --export lo copia entero)" * (len(text) > SHOWN)
-        for index, line in enumerate((text[:SHOWN] + rest).splitlines()):
-            shown.append(f"  {'' if index else title:9} {console.clean(line)}")
-    return shown
+def _headers_and_body(found: DeadLetter) -> list[str]:
+    """Return another library's error headers and, of what is no event, all that was published."""
+    error_headers = found.error_headers
+    headers = [_cut(f"{name}: {value}") for name, value in error_headers.items()]
+    is_event = found.event.email or (found.event.id and not found.event.is_flat)
+    if is_event:
+        return _titled("cabeceras", "\n".join(headers))
+    others = "\n".join(
+        f"{name}: {value}"
+        for name, value in kept_headers(found.headers).items()
+        if name not in error_headers
+    )
+    return [
+        *_titled("cabeceras", "\n".join([*headers, _cut(others)])),
+        *_titled("cuerpo", _cut(found.body.decode("utf-8", "replace"))),
+    ]
+
+
+def _cut(text: str) -> str:
+    if len(text) <= SHOWN:
+        return text
+    return f"{text[:SHOWN]}… ({len(text)} caracteres; --export lo copia entero)"
+
+
+def _titled(title: str, text: str) -> list[str]:
+    return [
+        f"  {'' if index else title:9} {console.clean(line.expandtabs(2))}"
+        for index, line in enumerate(text.splitlines())
+    ]
 
 
 def _timeline(journey: list[dict]) -> list[str]:

@@ -20,7 +20,7 @@ from terminal import console, windows
 from ecomarket import CONSUMERS
 from ecomarket.dead_letters import UNKNOWN, DeadLetter
 from ecomarket.events import MalformedEvent, decode
-from ecomarket.formats import cloudevents
+from ecomarket.formats import cloudevents, flat
 from ecomarket.formats.fields import as_uuid, shown
 from terminal.config import ConfigError, KitError
 from terminal.text_files import is_readable, read_text
@@ -192,13 +192,15 @@ def _parsed(fields: dict) -> tuple[Key, bytes, Key]:
     attributes = {
         f"cloudEvents:{name}": value for name, value in fields.get("attributes", {}).items()
     }
-    event = decode(
-        body,
-        pika.BasicProperties(content_encoding=fields.get("content_encoding"), headers=attributes),
+    properties = pika.BasicProperties(
+        content_encoding=fields.get("content_encoding"),
+        headers=attributes,
+        message_id=key.id,  # the id of a flat event without event_id
     )
+    event = decode(body, properties)
     if key.checksum is None and _is_made_up(key.id):
         return key._replace(id=event.id), body, key
-    if key.id and event.id != key.id:
+    if key.id and event.id != key.id and not key.id.startswith(flat.MADE_UP):
         raise MalformedEvent(
             f"el id del cuerpo no es el de la línea, {shown(key.id)}, y no se cambia"
         )

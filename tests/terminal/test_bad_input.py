@@ -84,6 +84,13 @@ def offline_kit(tmp_path):
                 (f"--ulr amqp://juan:{SECRET}@h", "amqp://juan@h"),
             )
         ),
+        (PUBLISHER, "--nivel 1 --nombre J --email j@e.co", "no se conoce --nivel 1 (¿es --level?)"),
+        (PUBLISHER, "--level 1 --name=J --email j@e.co", "(¿es --nombre?)"),
+        (PUBLISHER, "--level 1 --nombre J --email j@e.co --formato flat", "(¿es --format?)"),
+        (PUBLISHER, "--level 1 --nombre J Gil --email j@e.co", "Gil (un valor con espacios"),
+        (PUBLISHER, "--level 1 --nombre J --email j@e.co --format xml", "elige entre"),
+        (PUBLISHER, "--resume --format flat", "ni --format"),
+        (SETUP, "--nivel 1", "no se conoce --nivel 1 (un valor"),
         (PUBLISHER, "--lev 1 --nombre J --email j@e.co", "no se conoce --lev"),
         *(
             (
@@ -237,7 +244,7 @@ def copy(tmp_path):
     def run(dotenv: bytes):
         (tmp_path / ".env").write_bytes(dotenv)
         environment = {
-            name: value for name, value in os.environ.items() if name not in config.DEFAULTS
+            name: value for name, value in os.environ.items() if name not in config.NAMES
         }
         return subprocess.run(
             [sys.executable, str(tmp_path / SETUP), "--dry-run"],

@@ -1,0 +1,111 @@
+"""Flat JSON, as simple scripts publish it: the fields of the event beside those of its user.
+
+    {"event_type": …, "event_id": …, "user_id": …, "nombre": …, "email": …, "timestamp": …}
+    {"event_type": …, "id": the user's, "nombre": …, "email": …}
+    {"user_id": …, "nombre": …, "email": …}
+
+The id of the event is `event_id`. Without it, it is the message_id that the publisher gave. Without
+that, it is derived from the type and the user's id, so that each delivery has the same one.
+"""
+
+import re
+import uuid
+from typing import TypeGuard
+
+from ecomarket.formats import cloudevents, fields, times
+from ecomarket.formats.fields import PAGE, TEXT, USER_CREATED, MalformedEvent
+
+SOURCE = ""  # A flat event names none, and every CloudEvent does.
+MADE_UP = "sin-id-"  # how a message_id begins that the kit made up for a copy
+_NAMESPACE = uuid.UUID("5f1d0c52-7b0e-4c58-9a43-6e2b8d1f3a77")  # Ledgers hold ids derived from it.
+# Fields of an envelope, or of a type under another name. Such a body may be no UsuarioCreado.
+_NOT_FLAT = re.compile("(?i)data|data_base64|(event.?)?type|evento?|tipo")
+_ID = (re.compile(rf"(?=.*\S){TEXT.pattern}"), 'Debe ser un texto o un número entero, como "A-1"')
+_FORMS = {
+    "event_type": fields.ATTRIBUTES["type"],
+    "event_id": _ID,
+    "user_id": _ID,
+    "id": _ID,
+    "timestamp": (fields.ATTRIBUTES["time"][0], "Debe ser una hora, como 2026-01-31T10:00:00"),
+}
+_USER = {name: fields.USER[name] for name in ("nombre", "email")}
+_NO_ID = (
+    "el evento no trae ningún id (event_id, user_id o id), y sin él no se sabe si ya se procesó;"
+    f" cómo se escribe un evento: {PAGE}"
+)
+
+
+def is_flat(content: object, properties) -> TypeGuard[dict]:
+    """Return whether a decoded body is a flat event. A malformed CloudEvent is none."""
+    if not isinstance(content, dict) or "specversion" in content:
+        return False
+    if cloudevents.attributes_in(getattr(properties, "headers", None)):
+        return False
+    if "event_type" in content:
+        return True
+    describes_user = len(content.keys() & {"user_id", "nombre", "email"}) >= 2
+    return describes_user and not any(map(_NOT_FLAT.fullmatch, content))
+
+
+def type_of(content: dict, properties) -> str:
+    """Return `event_type`, else the message's type, else UsuarioCreado. Raises MalformedEvent."""
+    of_message = getattr(properties, "type", None) or USER_CREATED
+    return _text({"event_type": of_message} | content, "event_type")
+
+
+def id_of(content: dict, properties) -> str:
+    """Return the id of the event, or "" if it has no id at all. Raises MalformedEvent."""
+    if event_id := _id_in(content, "event_id"):
+        return event_id
+    message_id = getattr(properties, "message_id", None)
+    if isinstance(message_id, str) and _is_of_publisher(message_id):
+        return message_id
+    if user_id := _user_id(content):
+        return str(uuid.uuid5(_NAMESPACE, f"{type_of(content, properties)}\n{user_id}"))
+    return ""
+
+
+def user_of(content: dict, properties) -> tuple[str, str, str]:
+    """Return the user's id, name and e-mail address. Raises MalformedEvent."""
+    if not id_of(content, properties):
+        raise MalformedEvent(_NO_ID)
+    user_id = _user_id(content)
+    if not user_id:
+        raise MalformedEvent("falta el id del usuario: user_id o id")
+    fields.check(content, _USER)
+    return user_id, content["nombre"], content["email"]
+
+
+def time_of(content: dict, properties) -> str:
+    """Return the time in RFC 3339. One without a zone counts as UTC. Raises MalformedEvent."""
+    written = content.get("timestamp")
+    if written is None:
+        return times.of_timestamp(getattr(properties, "timestamp", None))
+    if type(written) in (int, float) and 1 <= written < times.MAX_TIMESTAMP:
+        return times.of_timestamp(int(written))
+    if isinstance(written, str) and _FORMS["timestamp"][0].fullmatch(f"{written}Z"):
+        return f"{written}Z"
+    return _text(content, "timestamp")
+
+
+def _is_of_publisher(message_id: str) -> bool:
+    return bool(_ID[0].fullmatch(message_id)) and not message_id.startswith(MADE_UP)
+
+
+def _user_id(content: dict) -> str:
+    """Return the user's id, or "". A UUID is the same id however it is written."""
+    written = _id_in(content, "user_id") or _id_in(content, "id")
+    return str(fields.as_uuid(written) or written)
+
+
+def _id_in(content: dict, name: str) -> str:
+    """Return an id as text, so that 7 and "7" are the same one. Return "" if it is missing."""
+    value = content.get(name)
+    if value is None or value == "":
+        return ""
+    return str(value) if type(value) is int else _text(content, name)
+
+
+def _text(content: dict, name: str) -> str:
+    fields.check(content, {name: _FORMS[name]})
+    return content[name]

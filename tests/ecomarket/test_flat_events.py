@@ -1,0 +1,126 @@
+"""Flat JSON: what is read, which event it is, and what is written."""
+
+import gzip
+import json
+from datetime import datetime
+
+import pika
+import pytest
+
+from ecomarket import events
+
+UUID = "01890a5d-ac96-774b-bcce-b302099a8057"
+ANA = {"nombre": "Ana Peña", "email": "ana@eco.com"}
+TYPED = {"event_type": "UsuarioCreado", **ANA}
+FULL = TYPED | {"event_id": "A-1", "user_id": UUID, "timestamp": "2026-10-21T23:30:00.123456"}
+
+
+def read(fields: dict, **properties) -> events.Event:
+    return events.decode(json.dumps(fields).encode(), pika.BasicProperties(**properties))
+
+
+@pytest.mark.parametrize("fields", [FULL, TYPED | {"id": UUID}, ANA | {"user_id": UUID}])
+def test_each_of_the_three_forms_is_a_user_created(fields):
+    event = read(fields)
+    assert (event.type, event.user_id) == ("UsuarioCreado", UUID)
+    assert (event.nombre, event.email) == ("Ana Peña", "ana@eco.com")
+    compressed = gzip.compress(json.dumps(fields).encode())
+    assert events.id_of(compressed, pika.BasicProperties()) == event.id
+
+
+def test_the_id_is_event_id_else_message_id_else_derived_from_the_user():
+    assert read(FULL, message_id="m-1").id == "A-1"
+    for missing in (None, ""):
+        assert read(FULL | {"event_id": missing}, message_id="m-1").id == "m-1"
+    assert read(TYPED | {"id": 7}).id == "18089ed2-850d-59ff-b3ec-4dd0f00a1cf1"  # Ledgers hold it.
+
+
+@pytest.mark.parametrize(
+    "one, other",
+    [
+        (TYPED | {"id": 7}, ANA | {"user_id": "7"}),
+        (TYPED | {"id": UUID}, TYPED | {"id": UUID.upper().replace("-", "")}),
+        (TYPED | {"id": 7, "timestamp": 1}, TYPED | {"id": 7, "timestamp": 2}),
+        (FULL | {"event_id": 7}, FULL | {"event_id": "7"}),
+    ],
+)
+def test_an_event_written_in_two_ways_is_one_event_of_one_user(one, other):
+    assert (read(one).key, read(one).user_id) == (read(other).key, read(other).user_id)
+
+
+def test_different_users_with_one_name_and_address_are_different_events():
+    ids = [0, 1, -1, "01", "a", "A", " a", 10**30, 10**30 + 1, UUID]
+    found = [read(ANA | {"user_id": user_id}) for user_id in ids]
+    assert len({event.key for event in found}) == len({event.user_id for event in found}) == 10
+
+
+def test_an_event_id_is_not_taken_for_the_id_of_a_user_or_of_a_cloudevent():
+    cloudevent = events.user_created("Ana", "ana@eco.com")._replace(id="7")
+    assert len({read(FULL | {"event_id": 7}).key, read(TYPED | {"id": 7}).key, cloudevent.key}) == 3
+
+
+@pytest.mark.parametrize(
+    "timestamp, day",
+    [
+        ("2026-10-21T23:30:00.123456", "2026-10-21"),
+        ("2026-10-21 23:30:00", "2026-10-21"),
+        ("2026-10-21T23:30:00-05:00", "2026-10-22"),
+        (1792625400.5, "2026-10-21"),
+        (1792625400500, "2026-10-21"),
+    ],
+)
+def test_a_timestamp_without_a_zone_keeps_its_day(timestamp, day):
+    assert read(FULL | {"timestamp": timestamp}).day == day
+
+
+def test_an_event_of_another_type_is_no_user_created_whatever_its_fields():
+    assert read({"event_type": "PedidoCreado", "timestamp": []}).type == "PedidoCreado"
+    assert read(ANA | {"user_id": 7}, type="UsuarioBorrado").type == "UsuarioBorrado"
+
+
+@pytest.mark.parametrize(
+    "fields, words",
+    [
+        (ANA, "no trae ningún id"),
+        (TYPED | {"id": None, "user_id": ""}, "no trae ningún id"),
+        (TYPED | {"event_id": "A-1"}, "falta el id del usuario"),
+        (TYPED | {"id": True}, "id es true. Debe ser un texto o un número entero"),
+        (FULL | {"user_id": 1.5}, "user_id es 1.5"),
+        (FULL | {"user_id": " "}, 'user_id es " "'),
+        (FULL | {"event_id": ["A"]}, "event_id es una lista"),
+        (FULL | {"event_id": "a\nb"}, "event_id es "),
+        (FULL | {"event_type": 7}, "event_type es 7"),
+        (FULL | {"timestamp": "ayer"}, 'timestamp es "ayer"'),
+        (FULL | {"timestamp": 1e300}, "timestamp es 1e+300"),
+        (FULL | {"email": "ana@eco.com\r\nBcc: x@y.z"}, "La dirección de correo no vale"),
+        ({"user_id": 7, "name": "Ana", "email": "ana@eco.com"}, 'falta nombre (¿es "name"?)'),
+        (FULL | {"specversion": "1.0"}, "faltan id, source y type"),
+        (FULL | {"specversion": None}, "faltan specversion"),
+        (ANA | {"user_id": 7, "type": "UsuarioBorrado"}, "faltan specversion"),
+        (ANA | {"user_id": 7, "eventType": "UsuarioBorrado"}, "faltan specversion"),
+    ],
+)
+def test_a_refusal_says_what_is_wrong(fields, words):
+    with pytest.raises(events.MalformedEvent) as refused:
+        read(fields)
+    assert words in str(refused.value)
+
+
+def test_a_cloudevent_in_binary_mode_that_lacks_an_attribute_stays_malformed():
+    with pytest.raises(events.MalformedEvent, match="faltan specversion, source y type"):
+        read(ANA | {"user_id": UUID}, headers={"ce-id": "A-1"})
+
+
+def test_the_flat_format_is_the_first_form_and_the_same_event_as_its_cloudevent():
+    event = events.user_created("Zoë", "zoe@eco.com", "flat")
+    written = json.loads(events.encode(event))
+    assert datetime.fromisoformat(written.pop("timestamp")).tzinfo is None
+    assert written == {
+        "event_type": "UsuarioCreado",
+        "event_id": event.id,
+        "user_id": event.user_id,
+        "nombre": "Zoë",
+        "email": "zoe@eco.com",
+    }
+    assert events.decode(events.encode(event)) == event
+    assert event.key == event._replace(source=events.SOURCE).key
