@@ -32,6 +32,7 @@ class Tally:
         self.channel = self.outbox = None
         self._broke_off, self._is_terminal = False, sys.stderr.isatty()
         self._started_at = self._shown_at = time.monotonic()
+        self._refusal: BrokerRefuses | None = None  # one that was printed here
         self._progress = 0  # characters on the terminal
 
     def add(self, event_id: str, outcome: str, *notes: str) -> None:
@@ -65,6 +66,10 @@ class Tally:
         if self._progress:  # the account may go to a file
             print(" " * self._progress, end="\r", file=sys.stderr, flush=True)
         self._broke_off = kind is BrokerUnavailable and bool(self.counts)
+        if kind is BrokerRefuses and self.outbox:
+            # Its advice comes first, because --resume fails until it is followed.
+            self._refusal = error
+            console.print_error(sentence(error))
         if kind in (None, KeyboardInterrupt, BrokerRefuses, MessageRefused) or self._broke_off:
             self._print_account(ended=kind is None)
         if self._broke_off:
@@ -72,7 +77,7 @@ class Tally:
                 f"{sentence(error)} De lo enviado puede haberse perdido algo, y"
                 " nadie sabe qué: el nivel 3 lo habría enviado de nuevo."
             )
-        return self._broke_off
+        return self._broke_off or self._refusal is not None
 
     def _print_account(self, ended: bool) -> None:
         """enviados is the sum of what follows it; all but confirmados are in the outbox."""
@@ -107,6 +112,8 @@ class Tally:
             )
 
     def exit_code(self) -> int:
+        if self._refusal:
+            return self._refusal.exit_code
         if self._broke_off:
             return EXIT_PARTLY
         if self.counts["unconfirmed"]:
