@@ -75,8 +75,7 @@ def test_every_broker_of_the_kit_has_the_user_of_env_example_which_is_the_defaul
 
     example = dotenv_values(ROOT / ".env.example")
     user, password = example["RABBITMQ_USER"], example["RABBITMQ_PASSWORD"]
-    for url in (example["RABBITMQ_URL"], config.DEFAULTS["RABBITMQ_URL"]):
-        assert url.startswith(f"amqp://{user}:{password}@")
+    assert config.DEFAULTS["RABBITMQ_URL"].startswith(f"amqp://{user}:{password}@")
     for name in ("docker-compose.yml", "docker-compose.cluster.yml"):
         text = (ROOT / name).read_text(encoding="utf-8")
         assert f"${{RABBITMQ_USER:-{user}}}" in text

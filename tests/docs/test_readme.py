@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 import simulate_fail_publisher
-from terminal import cli, config
+from terminal import cli, config, url_parts
 from common import exchange
 from tests.support.kit import Kit
 from tests.support.pages import blocks, pattern, read
@@ -372,9 +372,7 @@ def test_the_example_env_file_lists_the_settings_and_defaults():
     lines = re.findall(
         r"^(#?)([A-Z_]+)=(.*)$", (ROOT / ".env.example").read_text(encoding="utf-8"), re.MULTILINE
     )
-    docker_only = {"RABBITMQ_USER", "RABBITMQ_PASSWORD"}
-    assert {name for _, name, _ in lines} == set(config.DEFAULTS) | docker_only
-    assert all(value == config.DEFAULTS[name] for off, name, value in lines if off)
+    assert {name: value for _, name, value in lines} == config.DEFAULTS | url_parts.DEFAULTS
 
 
 @pytest.mark.parametrize("page", TOPOLOGY.values(), ids=TOPOLOGY.keys())
