@@ -25,7 +25,7 @@ from common.connection import connect
 from common.dead_letters import trip as trip  # programs import it from here
 from common.publishing import ACK, TIMEOUT, WINDOW
 from ecomarket.dead_letters import DeadLetters
-from ecomarket.simulation import ALWAYS
+from ecomarket.simulation import selector_of
 from terminal.class_vhost import refuse_in_class
 from terminal.config import KitError
 from terminal.views import export as exported
@@ -42,7 +42,7 @@ ANSWERS = {ACK: "replayed", TIMEOUT: "unconfirmed"}  # else "refused"
 def replay(dead_letters, options):
     """Publish each to its source queue; after the confirm, ack the original."""
     edited = exported.read(Path(options.file)) if options.file else None
-    outcomes, hopeless = Outcomes(), 0
+    outcomes, hopeless = Outcomes(), Counter[str]()
 
     def settle(most_unanswered):
         """2. The broker confirms a copy. 3. Only then, ack its original."""
@@ -57,7 +57,8 @@ def replay(dead_letters, options):
                 body = edited.pop(exported.key_of(found))
             outcome = why_not(found, options)
             if outcome in (None, "would_replay"):
-                hopeless += found.error_message.startswith(ALWAYS)
+                hopeless[selector_of(
+                    found.error_type, found.error_message)] += 1
             if outcome:
                 outcomes.add(found, outcome)
                 continue
@@ -71,10 +72,11 @@ def replay(dead_letters, options):
     for key in edited or ():  # what is left in it was not found
         outcomes.add(key, "gone")
     code = outcomes.close(dead_letters.later)
-    if hopeless:
+    del hopeless[""]  # real failures, which may be mended
+    for selector, count in hopeless.items():
         console.print_line(
-            f"Fallan siempre, y volverán aquí: {hopeless}. Bórralos con"
-            f' --discard --error "{ALWAYS}", o reenvía uno con --id.', "warn")
+            f"Fallan siempre, y volverán aquí: {count}. Bórralos con"
+            f" --discard --error {selector}, o reenvía uno con --id.", "warn")
     return code
 
 

@@ -142,13 +142,14 @@ def test_a_dead_letter_is_one_line_that_a_terminal_of_80_columns_holds(monkeypat
 def test_a_replay_names_the_filter_for_simulated_failures_that_come_back(kit):
     kit.call_ok("simulate_fail_publisher.py", "--mode", "permanent", "--consumer", "email")
     kit.call_ok("email_consumer_simple.py", "--limit", "1")
-    mended = dead_letter(kit, "loyalty")
+    mended = dead_letter(kit, "loyalty", OSError("falla siempre"))
     shown = kit.call_ok(SCRIPT, "--replay", "--dry-run").stdout
-    words = '--discard --error "falla siempre"'
+    words = '--discard --error "falla siempre (simulado)"'
     assert f"volverán aquí: 1. Bórralos con {words}, o reenvía uno con --id.\n" in shown
     dead_letter(kit, headers={"x-replays": 3}, error=ALWAYS_FAILS)
-    assert "volverán aquí: 1. " in kit.call(SCRIPT, "--replay", "--dry-run").stdout  # worn out
-    kit.call_ok(SCRIPT, "--discard", "--yes", "--error", "falla siempre")
+    assert kit.call(SCRIPT, "--replay", "--dry-run").stdout.count("volverán aquí") == 1  # worn out
+    for selector in ("falla siempre (simulado)", "SimulatedFailure"):
+        kit.call_ok(SCRIPT, "--discard", "--yes", "--error", selector)
     assert ids(kit.call_ok(SCRIPT, "--json", "--limit", "1")) == [mended]
     assert words not in kit.call_ok(SCRIPT, "--replay").stdout
 
