@@ -5,8 +5,16 @@ import uuid
 from dataclasses import replace
 from urllib.parse import quote
 
+from pika.exceptions import ChannelClosedByBroker
+
+from common.connection import Connection, connect
+from common.errors import BrokerRefuses
+from common.exchange import EXCHANGE
 from terminal.config import CLASS_VHOST, ConfigError, Settings, is_of_class
 from terminal.urls import BrokerUrl
+
+TEACHER = "profe"
+ACCESS_REFUSED, NOT_FOUND = 403, 404
 
 
 def in_class(settings: Settings) -> bool:
@@ -30,9 +38,48 @@ def at_home(settings: Settings) -> Settings:
 
 
 def is_students_own(url: str) -> bool:
-    """Whether it leads to the vhost that a class gives to its user alone."""
+    """Return whether the vhost is named as its user.
+
+    Hosting plans name theirs so too. Before deleting anything, use is_given_by_a_class()."""
     broker = BrokerUrl(url)
     return broker.vhost == broker.user
+
+
+def is_given_by_a_class(settings: Settings) -> bool:
+    """Ask the broker whether `kit.py classroom up` made this vhost for this user alone.
+
+    In the vhost `clase`, every version of the kit lets a student read the queues that carry their
+    name, and no others. The teacher may read all. Changes nothing. Raises BrokerUnavailable."""
+    if not all(map(is_students_own, settings.urls)):
+        return False
+    user, unique = BrokerUrl(settings.urls[0]).user, uuid.uuid4().hex
+    urls = tuple(BrokerUrl(url).with_vhost(CLASS_VHOST) for url in settings.urls)
+    try:
+        with connect(replace(settings, urls=urls)) as connection:
+            own = _refusal_to_read(connection, f"probe.{user}.{unique}")
+            anybodys = _refusal_to_read(connection, f"probe.{unique}")
+            if user == TEACHER:
+                return own == anybodys == NOT_FOUND and _has_exchange(connection)
+            return (own, anybodys) == (NOT_FOUND, ACCESS_REFUSED)
+    except BrokerRefuses:
+        return False
+
+
+def _refusal_to_read(connection: Connection, missing_queue: str) -> int:
+    """Return the reply code. The broker checks the permission before it looks for the queue."""
+    try:
+        connection.channel().basic_get(missing_queue)
+    except ChannelClosedByBroker as refusal:
+        return refusal.reply_code
+    return 0
+
+
+def _has_exchange(connection: Connection) -> bool:
+    try:
+        connection.channel().exchange_declare(EXCHANGE, passive=True)
+    except ChannelClosedByBroker:
+        return False
+    return True
 
 
 def ephemeral_queue(settings: Settings, queue: str) -> str:

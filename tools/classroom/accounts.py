@@ -5,12 +5,12 @@ import unicodedata
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 
+from terminal.class_vhost import TEACHER as TEACHER
 from terminal.config import CLASS_VHOST
 from terminal.urls import BrokerUrl
 from tools.classroom.passwords import new_password
 from tools.classroom.roster import Person
 
-TEACHER = "profe"
 RESERVED = {TEACHER, CLASS_VHOST, "guest"}
 
 
