@@ -17,7 +17,7 @@ from common.exchange import DEAD_LETTER_QUEUE, EXCHANGE
 from ecomarket import CONSUMERS
 from terminal.class_vhost import refuse_in_class
 from terminal.config import KitError
-from terminal.views import status, topology
+from terminal.views import neighbours, status, topology
 from terminal.views.findings import report
 from terminal.views.flow import Flow
 from terminal.views.live import keep_looking
@@ -73,7 +73,8 @@ def main(argv=None):
 
 def reset(settings, management, options):
     """Look, ask without a connection, which would not outlive a long silence;
-    look again, and delete. With --yes, only the second look."""
+    look again, and delete. With --yes, only the second look. The exchange
+    stays, with other programs' bindings, unless it is not as the kit's."""
     for last_look in (True,) if options.yes else (False, True):
         with connect(settings) as connection:
             there = [state for state in status.look(
@@ -89,11 +90,13 @@ def reset(settings, management, options):
                     "No se borra nada: esas colas tienen mensajes o"
                     " consumidores. Para borrarlas con todo, --force.")
             messages = sum(state.messages for state in there)
+            replace = neighbours.must_replace_exchange(connection, settings)
             if last_look:
                 channel = connection.channel()
                 for state in there:
                     channel.queue_delete(queue=state.queue.name)
-                channel.exchange_delete(exchange=EXCHANGE)
+                if replace:
+                    neighbours.delete_unused_exchange(connection, settings)
         if not last_look and not cli.confirm(
                 f"Colas: {len(there)}, mensajes: {messages}. ¿Borrarlo todo?"):
             raise KitError("No se borra nada. Para no preguntar: --yes.")

@@ -401,3 +401,36 @@ def test_force_still_asks(kit):
     assert kit.depth("email_queue") == 0
     wait_until(lambda: kit.with_api().call(SETUP, "--check").returncode == 0,
                "all queues to be declared")
+
+
+def bind_a_teams_queue(kit, exchange_type: str) -> None:
+    with kit.channel() as channel:
+        channel.exchange_declare("user_events", exchange_type, durable=True)
+        channel.queue_declare("billing_queue", durable=True)
+        channel.queue_bind("billing_queue", "user_events", "")
+
+
+def test_reset_keeps_the_binding_and_the_events_of_a_teams_queue(kit):
+    bind_a_teams_queue(kit, "fanout")
+    kit.declare()
+    sent = [kit.publish_event().id]
+    kit.call_ok("setup_queues.py", "--reset", "--yes", "--force")
+    sent.append(kit.publish_event().id)
+    assert [properties.message_id for properties, _ in kit.messages("billing_queue")] == sent
+    assert kit.depth("email_queue") == 1
+
+
+@pytest.mark.parametrize("has_api", [True, False])
+def test_reset_replaces_an_exchange_of_another_type_only_if_nobody_is_bound(kit, has_api):
+    kit = kit.using(management=kit.node.management_url) if has_api else kit
+    bind_a_teams_queue(kit, "direct")
+    refused = kit.call("setup_queues.py", "--reset", "--yes", "--force")
+    named = "billing_queue" if has_api else "colas de otros programas"
+    assert refused.returncode == 1 and f"tiene enlaces con {named}" in refused.stderr
+    kit.publish_event()
+    assert kit.depth("billing_queue") == 1
+    with kit.channel() as channel:
+        channel.queue_unbind("billing_queue", "user_events", "")
+    kit.call_ok("setup_queues.py", "--reset", "--yes")
+    kit.publish_event()
+    assert (kit.depth("email_queue"), kit.depth("billing_queue")) == (1, 1)
