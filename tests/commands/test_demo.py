@@ -117,5 +117,5 @@ def test_ctrl_c_at_a_pause_ends_the_demo_with_130_and_leaves_nothing(demo):
 def test_a_demo_that_does_not_show_what_it_promised_exits_with_1(demo):
     code, lines = demo(press_enter, checks_within_s=0)
     assert code == 1
-    assert any(line.startswith("  ✘ ") for line in lines)
+    assert sum(line.startswith("  ✘ ") for line in lines) == 1
     assert lines[-1].startswith("La demo no salió como se esperaba.")

@@ -1,103 +1,183 @@
 """Isolate the demo on a shared broker, so that it changes nothing that others use.
 
 The demo gets its own virtual host if the management API can create one. Otherwise it uses the
-URL's virtual host, provided that none of the kit's queues exist there, or that it is a student's
-own and they are empty. Afterwards the demo's queues are deleted, and a student's are declared
-again.
+URL's virtual host, provided that the kit's exchange and queues do not exist there, or that a class
+gave it to this user and they are unused. Afterwards the demo's queues are deleted, and a student's
+are declared again. What a killed demo left is deleted by the next one.
 """
 
+import re
 import secrets
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
+from dataclasses import replace
+from urllib.error import HTTPError
 
 from terminal import config, console
-from common import connection, exchange
-from terminal.class_vhost import is_students_own
-from terminal.cli import EXIT_NO_BROKER
-from terminal.config import KitError, Settings, masked
-from terminal.management import ManagementClient
+from common import exchange
+from common.connection import Connection, connect
+from common.exchange import EXCHANGE
+from terminal.class_vhost import is_given_by_a_class, refuse_in_class
+from terminal.config import ConfigError, KitError, Settings, masked
+from terminal.management import ALL_PERMISSIONS, ManagementClient, segment
 from terminal.urls import BrokerUrl
 from terminal.views import status
+from terminal.views.inspection import API_ERRORS
+from terminal.views.neighbours import bound_to_exchange
+from tools.brokers import demo_queues
+from tools.brokers.demo_queues import IsolationError as IsolationError
 from tools.brokers.node import HTTP_TIMEOUT_S
 
-
-class IsolationError(KitError):
-    """The demo cannot run on this broker without touching other people's queues."""
-
-    exit_code = EXIT_NO_BROKER
+NAME = re.compile("kit-demo-[0-9a-f]{8}")
+DESCRIPTION = "Creado por kit.py demo, que lo borra"  # it proves that a demo made the vhost
+# Another demo may take a new vhost for a killed demo's, in the moment before it is locked.
+MAX_CREATE_ATTEMPTS = 3
+REMOVED = "Se ha borrado lo que dejó una demo interrumpida"
 
 
 @contextmanager
 def isolated_url(url: str, management_url: str, delays: str) -> Iterator[str]:
-    """Yield a URL where the demo may declare, publish and delete. Raises IsolationError."""
-    vhost = f"kit-demo-{secrets.token_hex(4)}"
+    """Yield a URL where the demo may declare, publish and delete. Raises KitError."""
+    settings = config.load(
+        {"RABBITMQ_URL": url, "RABBITMQ_MANAGEMENT_URL": management_url, "RETRY_DELAYS": delays}
+    )
     management = ManagementClient.for_url(url, management_url, timeout_s=HTTP_TIMEOUT_S)
-    vhost_url = BrokerUrl(url).with_vhost(vhost)
-    if _create(vhost_url, management, vhost):
+    with ExitStack() as stack:
+        yield _enter_new_vhost(stack, settings, management) or stack.enter_context(
+            _vhost_of_url(settings)
+        )
+
+
+# ---------------------------------------------------------------- a vhost of its own
+
+
+def _enter_new_vhost(stack: ExitStack, settings: Settings, management: ManagementClient) -> str:
+    """Return the URL of a new vhost that is deleted with `stack`, or "" if there can be none."""
+    if BrokerUrl(settings.urls[0]).scheme != "amqp":  # the client was not given RABBITMQ_CA_FILE
+        return ""
+    for _ in range(MAX_CREATE_ATTEMPTS):
+        vhost = f"kit-demo-{secrets.token_hex(4)}"
         try:
-            yield vhost_url
-        finally:
+            management.request("PUT", f"vhosts/{vhost}", {"description": DESCRIPTION})
+        except API_ERRORS:  # no management plugin, no administrator, or another program answers
+            return ""
+        inside = _in_vhost(settings, vhost)
+        with ExitStack() as attempt:
+            attempt.callback(_delete_vhost, management, vhost)
             try:
+                path = f"permissions/{vhost}/{segment(management.user)}"
+                management.request("PUT", path, ALL_PERMISSIONS)
+                # Connecting proves that the management API belongs to the same broker.
+                attempt.enter_context(demo_queues.locked(inside))
+            except (KitError, *API_ERRORS):
+                continue
+            stack.push(attempt.pop_all())
+        _delete_abandoned_vhosts(settings, management)
+        return inside.urls[0]
+    return ""
+
+
+def _in_vhost(settings: Settings, vhost: str) -> Settings:
+    return replace(settings, urls=(BrokerUrl(settings.urls[0]).with_vhost(vhost),))
+
+
+def _delete_vhost(management: ManagementClient, vhost: str) -> None:
+    try:
+        management.delete_vhost(vhost)
+    except API_ERRORS as error:  # the broker may have stopped
+        if not (isinstance(error, HTTPError) and error.code == 404):
+            console.print_notice(f"Quizá queda el vhost {vhost}: la próxima demo lo borra.")
+
+
+def _delete_abandoned_vhosts(settings: Settings, management: ManagementClient) -> None:
+    """Delete each vhost that a demo made, in which none runs and which nobody else has used."""
+    made = []
+    with suppress(*API_ERRORS):
+        made = [
+            vhost["name"]
+            for vhost in management.request("GET", "vhosts?columns=name,description")
+            if NAME.fullmatch(vhost["name"]) and vhost.get("description") == DESCRIPTION
+        ]
+    for vhost in made:
+        inside = _in_vhost(settings, vhost)
+        # One that is locked, or that this user may not enter, stays.
+        with suppress(KitError, *API_ERRORS), demo_queues.locked(inside):
+            if _is_abandoned(inside, management, vhost):
                 management.delete_vhost(vhost)
-            except Exception:  # the broker may have stopped
-                console.print_notice(
-                    f"Quizá queda el vhost {vhost}: bórralo en su página de gestión."
-                )
-        return
-    settings = config.load({"RABBITMQ_URL": url, "RETRY_DELAYS": delays})
-    is_own = is_students_own(url)
-    _refuse_if_used(settings, is_own)
-    if is_own:
-        _delete_all(settings)  # or queues that an act does not consume would collect events
+                console.print_line(f"{REMOVED}: el vhost {vhost}.")
+
+
+def _is_abandoned(settings: Settings, management: ManagementClient, vhost: str) -> bool:
+    with connect(settings) as connection:
+        if demo_queues.is_used_by_others(connection, settings):
+            return False
+    of_demo = {demo_queues.LOCK, f"{settings.dead_letter_queue}.turn"}
+    of_demo.update(queue.name for queue in exchange.topology(settings))
+    return all(queue["name"] in of_demo for queue in management.request("GET", f"queues/{vhost}"))
+
+
+# ---------------------------------------------------------------- the vhost of the URL
+
+
+@contextmanager
+def _vhost_of_url(settings: Settings) -> Iterator[str]:
     try:
-        yield url
-    finally:
-        _delete_all(settings)
-        if is_own:
-            with connection.connect(settings) as opened:
-                exchange.declare(opened.channel(), config.load({"RABBITMQ_URL": url}))
+        refuse_in_class(settings)
+    except ConfigError as refusal:
+        raise IsolationError(str(refusal)) from None
+    is_students = is_given_by_a_class(settings)
+    with demo_queues.locked(settings), ExitStack() as undo:
+        with connect(settings) as connection:
+            if demo_queues.is_marked(connection) and demo_queues.remove_marked(
+                connection, settings
+            ):
+                console.print_line(f"{REMOVED}: sus colas.")
+            if is_students:
+                _make_room(connection, settings, undo)
+            else:
+                _refuse_if_anything_exists(connection, settings)
+            demo_queues.mark(connection)
+        undo.callback(_clean_up, settings)
+        yield settings.urls[0]
 
 
-def _create(vhost_url: str, management: ManagementClient, vhost: str) -> bool:
-    """Create the virtual host and connect to it; return whether both worked."""
-    if BrokerUrl(vhost_url).scheme != "amqp":  # the client was not given RABBITMQ_CA_FILE
-        return False
-    try:
-        management.create_vhost(vhost)
-        # Connecting proves that the management API belongs to the same broker.
-        with connection.connect(config.load({"RABBITMQ_URL": vhost_url})):
-            return True
-    except Exception:  # no management plugin, no administrator, or another program answers there
-        with suppress(Exception):
-            management.delete_vhost(vhost)
-        return False
+def _refuse_if_anything_exists(connection: Connection, settings: Settings) -> None:
+    names = [state.queue.name for state in demo_queues.existing(connection, settings)]
+    if names or status.has_exchange(connection):
+        raise IsolationError(
+            f"En {masked(settings.urls[0])} ya existe {names[0] if names else EXCHANGE} y no se"
+            " puede crear un vhost aparte (hace falta el plugin de gestión y un usuario"
+            " administrador): la demo no toca colas ajenas. Usa un vhost vacío, o quita"
+            " RABBITMQ_URL para que el kit arranque un broker."
+        )
 
 
-def _refuse_if_used(settings: Settings, is_own: bool) -> None:
-    with connection.connect(settings) as opened:
-        found = {
-            queue.name: status.sure_depth(opened, queue.name)
-            for queue in exchange.topology(settings)
-        }
-        used = [name for name, depth in found.items() if depth and (any(depth) or not is_own)]
-        if status.has_exchange(opened) and not is_own:
-            used.append(exchange.EXCHANGE)
-    if used and is_own:
+def _make_room(connection: Connection, settings: Settings, undo: ExitStack) -> None:
+    """Delete a student's unused queues until `undo` ends, or they would collect events."""
+    found = demo_queues.existing(connection, settings)
+    if used := [state.queue.name for state in found if state.ready or state.consumers]:
         raise IsolationError(
             f"En tu vhost, {used[0]} tiene eventos o un consumidor: para la demo, detén tus"
-            " consumidores y vacíalo con python setup_queues.py --reset."
+            " consumidores y vacíalo con python setup_queues.py --reset --force."
         )
-    if used:
+    others = bound_to_exchange(settings)
+    if not others:
+        undo.callback(_declare_as_usual, settings)
+        demo_queues.delete(connection, [state.queue.name for state in found])
+    if status.has_exchange(connection):
         raise IsolationError(
-            f"En {masked(settings.urls[0])} ya existe {used[0]} y no se puede crear un vhost aparte"
-            " (hace falta el plugin de gestión y un usuario administrador): la demo no toca colas"
-            " ajenas. Activa el plugin o usa otro broker."
+            f"En tu vhost, {others[0] if others else 'otra cola'} tiene un enlace con {EXCHANGE},"
+            " y la demo no toca lo que no es suyo: quita ese enlace en la página de gestión, o"
+            " quita RABBITMQ_URL para que el kit arranque un broker."
         )
 
 
-def _delete_all(settings: Settings) -> None:
-    with connection.connect(settings) as opened:
-        channel = opened.channel()
-        for queue in exchange.topology(settings):
-            channel.queue_delete(queue=queue.name)
-        channel.exchange_delete(exchange=exchange.EXCHANGE)
+def _clean_up(settings: Settings) -> None:
+    with connect(settings) as connection:
+        if not demo_queues.remove_marked(connection, settings):
+            console.print_notice("Las colas de la demo se quedan: otro programa las ha usado.")
+
+
+def _declare_as_usual(settings: Settings) -> None:
+    with connect(settings) as connection:
+        exchange.declare(connection.channel(), config.load({"RABBITMQ_URL": settings.urls[0]}))

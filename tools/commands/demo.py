@@ -11,6 +11,7 @@ from common.connection import connect
 from terminal.config import Settings
 from terminal.views import status
 from tools.brokers import discovery
+from tools.brokers.demo_queues import EMAIL
 from tools.commands.demo_runner import DemoRunner, ShownScript
 
 DELAYS = "1,2,4"
@@ -34,11 +35,12 @@ def main(yes: bool, full: bool) -> int:
         DemoRunner(url, Path(folder), DELAYS, full, pauses) as runner,
     ):
         run_all(runner, config.load({"RABBITMQ_URL": url}))
-        failures = runner.failures
     console.print_line("")
-    if failures:
+    if runner.has_failed:
         console.print_line(
-            f"La demo no salió como se esperaba. Diferencias: {failures} (líneas con ✘).", "error"
+            "La demo no salió como se esperaba. Se ha parado en la línea con ✘; python kit.py smoke"
+            " revisa el broker.",
+            "error",
         )
         return cli.EXIT_CHECK_FAILED
     console.print_line("Todo salió como se esperaba. No queda nada en marcha.", "ok")
@@ -52,9 +54,7 @@ def run_all(runner: DemoRunner, settings: Settings) -> None:
     repair(runner, settings)
     consumers += [permanent(runner, settings)]
     for consumer in consumers:
-        runner.check(
-            f"{consumer.name}.py sale con código 0 tras Ctrl-C", 0, consumer.ctrl_c(), shown=False
-        )
+        runner.stop(consumer)
 
 
 def one_event(runner: DemoRunner, settings: Settings) -> list[ShownScript]:
@@ -72,13 +72,13 @@ def one_event(runner: DemoRunner, settings: Settings) -> list[ShownScript]:
         "--nombre",
         "Ana",
         "--email",
-        "ana@eco.com",
+        EMAIL,
         words=" · id ",
     )
     runner.check_soon(
         "email lo recibió",
         True,
-        lambda: "correo enviado a ana@eco.com" in email.text(),
+        lambda: f"correo enviado a {EMAIL}" in email.text(),
         shown=False,
     )
     runner.check_soon(
@@ -132,7 +132,7 @@ def dead_letter(runner: DemoRunner, settings: Settings) -> None:
         lambda: sum("✘ intento" in line for line in view.lines),
         shown=False,
     )
-    runner.check("la vista sale con código 0 tras Ctrl-C", 0, view.ctrl_c(), shown=False)
+    runner.stop(view)
     runner.check_soon(
         "mirarlo no lo quita de la cola", 1, lambda: depth(settings, "dead_letter_queue")
     )

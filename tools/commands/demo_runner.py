@@ -6,6 +6,7 @@ import subprocess
 import sys
 from collections.abc import Callable
 from pathlib import Path
+from typing import NoReturn
 
 from terminal import console
 from terminal.config import ROOT
@@ -19,6 +20,11 @@ POLL_S = 0.1
 COLOURS = ("38;5;31", "38;5;133", "38;5;130", "38;5;63", "38;5;28", "38;5;37", "38;5;168")
 NAME_WIDTH = 9
 CLOCK = re.compile(r"^\d\d:\d\d:\d\d ")
+MAX_REASON_LINES = 8
+
+
+class StepFailed(Exception):
+    """A step did not go as expected, so the steps that build on it cannot either."""
 
 
 class ShownScript(Script):
@@ -38,6 +44,7 @@ class ShownScript(Script):
     ):
         super().__init__(name, arguments, settings)
         self.lines: list[str] = []
+        self.is_service = True  # it runs until the demo interrupts it
         self._words = words
         self._label = _colour(name.split("_")[0].ljust(NAME_WIDTH), colour)
         self.read_lines(self._show)
@@ -50,11 +57,17 @@ class ShownScript(Script):
             console.print_notice(f"{self._label}│ {CLOCK.sub('', line)}")
         self.lines.append(line)  # last, so that a check that waits for the line prints below it
 
+    def show_last_lines(self) -> None:
+        """Show how the script ended, whatever `words` hides."""
+        for line in self.lines[-MAX_REASON_LINES:]:
+            console.print_line(f"{self._label}│ {line}")
+
     def text(self) -> str:
         return "\n".join(self.lines)
 
     def ctrl_c(self) -> int | None:
         """Interrupt the script, and return its exit code or None if it does not exit in time."""
+        self.is_service = False
         self.interrupt()
         return self.wait(EXIT_TIMEOUT_S)
 
@@ -62,11 +75,12 @@ class ShownScript(Script):
 class DemoRunner:
     """Start scripts and compare expected with actual results; on exit, kill what still runs.
 
+    The first difference ends the `with` block, and the last lines of the scripts are shown.
     full: show every line and every check. pauses: wait for Enter between two acts.
     """
 
     def __init__(self, url: str, folder: Path, delays: str, full: bool, pauses: bool):
-        self.failures = 0
+        self.has_failed = False
         self._full, self._pauses = full, pauses
         self._acts = 0
         self._scripts: list[ShownScript] = []
@@ -82,10 +96,11 @@ class DemoRunner:
     def __enter__(self) -> "DemoRunner":
         return self
 
-    def __exit__(self, *_: object) -> None:
+    def __exit__(self, kind: object, *_: object) -> bool:
         for script in self._scripts:
             script.kill()
             script.wait(EXIT_TIMEOUT_S)
+        return kind is StepFailed
 
     def act(self, title: str, look_at: str) -> None:
         """Begin an act, after a pause."""
@@ -97,6 +112,7 @@ class DemoRunner:
             except KeyboardInterrupt:
                 console.print_line("")  # after the terminal's ^C
                 raise
+        self._check_services()
         self._acts += 1
         console.print_line(f"\n{console.paint(f'{self._acts}. {title}', 'bold')}")
         console.print_line(f"   Mira: {look_at}")
@@ -119,24 +135,42 @@ class DemoRunner:
     def run(self, name: str, *arguments: str, words: str = "") -> ShownScript:
         """Run a script until it exits; an exit code other than 0 is a failed check."""
         script = self.start(name, *arguments, words=words)
-        code = script.wait(RUN_TIMEOUT_S)
-        if code != 0:
-            self.check(f"{name}.py sale con código 0", 0, code)
+        script.is_service = False
+
+        def has_exited() -> bool:
+            self._check_services()
+            return script.exit_code is not None
+
+        if not wait_until(has_exited, RUN_TIMEOUT_S):
+            self._fail(f"{name}.py no ha terminado en {RUN_TIMEOUT_S} s", script)
+        if code := script.wait():
+            self._fail(f"{name}.py ha salido con código {code}", script)
         return script
+
+    def stop(self, script: ShownScript) -> None:
+        """Interrupt a script, as Ctrl-C does; an exit code other than 0 is a failed check."""
+        self._check_services()
+        what = f"{script.name}.py sale con código 0 tras Ctrl-C"
+        if (code := script.ctrl_c()) != 0:
+            self._fail(f"{what}: hubo {code!r}", script)
+        self.check(what, 0, code, shown=False)
 
     def output(self, name: str, *arguments: str) -> str:
         """Run a script without showing it and return its stdout."""
-        return subprocess.run(
+        done = subprocess.run(
             [sys.executable, str(ROOT / f"{name}.py"), *arguments],
             cwd=ROOT,
             env=self._environment,
             stdin=subprocess.DEVNULL,
-            stdout=subprocess.PIPE,
-            stderr=subprocess.DEVNULL,
+            capture_output=True,
             text=True,
             encoding="utf-8",
             timeout=RUN_TIMEOUT_S,
-        ).stdout
+        )
+        if done.returncode:
+            reason = done.stderr.strip().rpartition("\n")[2]
+            self._fail(f"{name}.py ha salido con código {done.returncode}: {reason}")
+        return done.stdout
 
     def check(self, what: str, expected: object, actual: object, shown: bool = True) -> None:
         """Print one line: ✔ (if it is to be shown), or ✘ with the difference."""
@@ -144,8 +178,8 @@ class DemoRunner:
             if shown or self._full:
                 console.print_line(f"  ✔ {what}", "ok")
             return
-        self.failures += 1
-        console.print_line(f"  ✘ {what}: se esperaba {expected!r} y hubo {actual!r}", "error")
+        running = [script for script in self._scripts if script.is_service]
+        self._fail(f"{what}: se esperaba {expected!r} y hubo {actual!r}", *running)
 
     def check_soon(
         self, what: str, expected: object, look: Callable[[], object], shown: bool = True
@@ -155,11 +189,25 @@ class DemoRunner:
 
         def is_as_expected() -> bool:
             nonlocal actual
+            self._check_services()
             actual = look()
             return actual == expected
 
         wait_until(is_as_expected, CHECK_TIMEOUT_S, POLL_S)
         self.check(what, expected, actual, shown)
+
+    def _check_services(self) -> None:
+        for script in self._scripts:
+            if script.is_service and script.exit_code is not None:
+                self._fail(f"{script.name}.py ha salido con código {script.wait()}", script)
+
+    def _fail(self, what: str, *scripts: ShownScript) -> NoReturn:
+        """Print the difference, and the last lines of the scripts that may tell its reason."""
+        self.has_failed = True
+        console.print_line(f"  ✘ {what}", "error")
+        for script in scripts:
+            script.show_last_lines()
+        raise StepFailed
 
 
 def _forget_what_was_typed() -> None:

@@ -1,0 +1,124 @@
+"""Delete the queues of a vhost only with proof that a demo made them, and that it has ended.
+
+A running demo holds the exclusive queue LOCK, which the broker deletes with its connection. That
+tells a running demo from a killed one on any computer. In a vhost that it did not create, the demo
+also declares the exchange MARK, once it has seen that none of the kit's queues exist.
+"""
+
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from dataclasses import replace
+from typing import Any
+
+from pika.exceptions import ChannelClosedByBroker
+
+from terminal import config
+from common import exchange
+from common.connection import Connection, connect
+from common.exchange import DEAD_LETTER_QUEUE, EXCHANGE
+from ecomarket import simulation
+from terminal.cli import EXIT_NO_BROKER
+from terminal.config import KitError, Settings
+from terminal.views import status
+from terminal.views.inspection import RESOURCE_LOCKED, ask
+from terminal.views.management import Management
+from tools.system.wait import wait_until
+
+# A user who may declare the kit's queues, by the beginning of their names, may declare these too.
+LOCK = f"{DEAD_LETTER_QUEUE}.demo-runs"
+MARK = f"{DEAD_LETTER_QUEUE}.made-by-demo"
+EMAIL = "ana@eco.com"  # of the demo's only event that simulates no failure
+EXIT_TIMEOUT_S = 10  # for the scripts of a killed demo to notice it and exit
+
+
+class IsolationError(KitError):
+    """The demo cannot run on this broker without touching other people's queues."""
+
+    exit_code = EXIT_NO_BROKER
+
+
+@contextmanager
+def locked(settings: Settings) -> Iterator[None]:
+    """Keep other demos out of this vhost. Raises IsolationError if one runs in it."""
+    held = ExitStack()
+    try:
+        channel = held.enter_context(connect(settings)).channel()
+        channel.queue_declare(LOCK, exclusive=True)
+    except BaseException as error:
+        if getattr(error, "reply_code", 0) == RESOURCE_LOCKED:
+            held.close()
+            raise IsolationError(
+                "Ya hay una demo en marcha en este vhost: espera a que termine. Si su equipo se ha"
+                " apagado, el broker tarda medio minuto en notarlo."
+            ) from None
+        with held:  # connect() turns pika's error into one of the kit
+            raise
+    try:
+        yield
+    finally:
+        with suppress(KitError):  # the broker has stopped, and the lock is gone already
+            held.close()
+
+
+def mark(connection: Connection) -> None:
+    connection.channel().exchange_declare(MARK, exchange_type="fanout", durable=True)
+
+
+def is_marked(connection: Connection) -> bool:
+    answer = ask(connection, lambda channel: channel.exchange_declare(MARK, passive=True))
+    return not isinstance(answer, ChannelClosedByBroker)
+
+
+def existing(connection: Connection, settings: Settings) -> list[status.Found]:
+    """Return the kit's queues, with the retry queues of the demo's delays and of the user's."""
+    usual = config.load({"RABBITMQ_URL": settings.urls[0]})
+    default = map(float, config.DEFAULTS["RETRY_DELAYS"].split(","))
+    wider = replace(settings, retry_delays=(*settings.retry_delays, *usual.retry_delays, *default))
+    found = status.look(connection, wider, Management(settings), surely=True)
+    return [state for state in found if state.ready is not None]
+
+
+def is_used_by_others(connection: Connection, settings: Settings) -> bool:
+    """Return whether anybody but a demo has consumed from the kit's queues, or published there."""
+    names = [queue.name for queue in exchange.topology(settings)]
+
+    def has_no_consumer() -> bool:
+        return not any((status.depth(connection, name) or (0, 0))[1] for name in names)
+
+    wait_until(has_no_consumer, EXIT_TIMEOUT_S)
+    found = existing(connection, settings)
+    return any(state.consumers or state.queue.name not in names for state in found) or any(
+        _holds_a_real_event(connection, state.queue.name) for state in found if state.ready
+    )
+
+
+def _holds_a_real_event(connection: Connection, queue: str) -> bool:
+    """The messages return when the channel closes. A queue that cannot be read may hold one."""
+
+    def find_one(channel: Any) -> bool:  # pika's type says that basic_get() always finds one
+        while True:
+            method, properties, body = channel.basic_get(queue)
+            if method is None:
+                return False
+            if simulation.HEADER not in (properties.headers or {}) and EMAIL.encode() not in body:
+                return True
+
+    return ask(connection, find_one) is not False
+
+
+def remove_marked(connection: Connection, settings: Settings) -> bool:
+    """Delete what a demo made, unless others have used it since. Return whether it is deleted."""
+    is_the_demos = not is_used_by_others(connection, settings)
+    if is_the_demos:
+        delete(connection, [queue.name for queue in exchange.topology(settings)])
+    connection.channel().exchange_delete(MARK)
+    return is_the_demos
+
+
+def delete(connection: Connection, queues: list[str]) -> None:
+    """Delete these queues, and the exchange unless another queue is bound to it."""
+    channel = connection.channel()
+    for queue in queues:
+        channel.queue_delete(queue=queue)
+    channel.close()
+    ask(connection, lambda channel: channel.exchange_delete(EXCHANGE, if_unused=True))
