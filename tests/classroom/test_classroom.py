@@ -13,12 +13,15 @@ import pytest
 from pika.exceptions import AMQPChannelError, AMQPError
 
 from terminal import config
+from terminal.class_vhost import is_given_by_a_class
+from terminal.management import ALL_PERMISSIONS
 from terminal.urls import BrokerUrl
 from tests.support.docker import require_docker
 from tests.support.kit import Kit, succeeded
 from tests.support.other_host import OtherHost
 from tests.support.paths import ROOT
 from tests.support.teacher import ROOM, teachers_computer
+from tests.support.users import NO_API
 from tests.support.waiting import wait_until
 from tools import environment
 from tools.board.classroom import _titles
@@ -393,6 +396,34 @@ def test_the_demo_deletes_no_queue_that_is_too_busy_to_say_what_it_has(teacher, 
     own.wait_for_depth("loyalty_queue", 1)
 
 
+@pytest.mark.parametrize("has_api", [True, False])
+def test_the_demo_leaves_a_students_own_queue_bound_and_sends_it_nothing(
+    teacher, students, has_api
+):
+    own = teacher.using(url=students["ana-gil-2"])
+    own.call_ok("setup_queues.py", "--reset", "--yes", "--force")
+    with own.channel() as mine:
+        mine.queue_declare("billing_queue", durable=True)
+        mine.queue_bind("billing_queue", "user_events", "")
+    api, named = (
+        (teacher.node.management_url, "billing_queue") if has_api else (NO_API, "otra cola")
+    )
+    with pytest.raises(IsolationError, match=f"{named} tiene un enlace con user_events"):
+        isolated_url(own.url, api, "1,2").__enter__()
+    event = own.publish_event()
+    for queue in "billing_queue", "email_queue":
+        assert [properties.message_id for properties, _ in own.messages(queue)] == [event.id]
+    with own.channel() as mine:
+        mine.queue_delete("billing_queue")
+
+
+def test_the_broker_proves_the_vhosts_of_the_students_and_of_the_teacher(teacher, students):
+    made = store.load()
+    for url in students["ana-gil-2"], made.url(made.teacher):
+        assert is_given_by_a_class(teacher.using(url=url).settings)
+        assert not is_given_by_a_class(teacher.using(url=in_class(url)).settings)
+
+
 def test_a_notice_about_env_is_not_repeated_for_each_student(teacher, students, monkeypatch):
     monkeypatch.setattr(config, "dotenv", lambda: {"EDITOR": "vi"})
     made = succeeded(classroom(teacher, "up"))
@@ -492,6 +523,29 @@ def school(teacher):
             management=f"http://{ROOM}:{pages.port}",
         )
     teacher.node.management.request("DELETE", "users/jefa")
+
+
+def test_a_name_of_the_class_that_somebody_else_has_by_now_is_not_touched(teacher, school):
+    up(school, "--students", "3")
+    api = teacher.node.management
+    api.request("PUT", "users/alumno-01", {"password": "another", "tags": "management"})
+    api.request("DELETE", "users/alumno-02")
+    api.request("DELETE", "users/alumno-03")
+    api.delete_vhost("alumno-03")
+    api.request("PUT", "users/alumno-03", {"password": "luna-7", "tags": "management"})
+    api.create_vhost("alumno-03")
+    api.request("PUT", "permissions/alumno-03/alumno-03", ALL_PERMISSIONS)
+    other = teacher.using(url=f"amqp://alumno-03:luna-7@127.0.0.1:{teacher.node.port}/alumno-03")
+    other.declare()
+    other.publish_event()
+    again = classroom(school, "up")
+    assert again.returncode == 1 and "con sus mismos nombres: alumno-03." in again.stderr
+    assert "esta clase: alumno-03." in succeeded(classroom(school, "down", "--yes")).stdout
+    assert {vhost["name"] for vhost in api.request("GET", "vhosts")} == {"/", "alumno-03"}
+    assert {user["name"] for user in api.request("GET", "users")} == {"guest", "jefa", "alumno-03"}
+    assert other.depth("email_queue") == 1
+    api.delete_vhost("alumno-03")
+    api.request("DELETE", "users/alumno-03")
 
 
 def test_a_class_on_the_broker_of_the_school_leaves_it_as_it_was(teacher, school):

@@ -5,6 +5,8 @@ Standard library only.
 
 import json
 from contextlib import suppress
+from copy import copy
+from dataclasses import replace
 from http.client import HTTPException
 from typing import Any
 from urllib.error import HTTPError
@@ -58,6 +60,16 @@ class Administrator:
     def names(self, resource: str) -> set[str]:
         """Return the names of the broker's "vhosts" or "users"."""
         return {each["name"] for each in self.request("GET", resource)}
+
+    def has_account(self, user: str, password: str) -> bool:
+        """Return whether the API accepts this login. Raises KitError if it does not answer."""
+        other = copy(self)
+        other._client = replace(self._client, user=user, password=password)
+        try:
+            other.request("GET", "whoami")
+        except ConfigError:
+            return False
+        return True
 
     def check_rights(self) -> None:
         """Raise KitError unless the user has the administrator tag."""

@@ -25,6 +25,7 @@ MAX_CONNECTIONS = 50
 MAX_CHANNELS = 200
 MAX_QUEUES = 100  # per virtual host; in `clase`, per student
 MAX_QUEUE_BYTES = 100_000_000  # per queue: about 150,000 events
+SIZE_POLICY = "classroom"
 # In `clase`, a student owns the names with their user after the first dot, such as
 # `loyalty_queue.ana-lopez.3f2a`.
 OWN_NAMES = r"[^.]+\.{user}(\..+)?"
@@ -92,7 +93,7 @@ def _size_policy(vhost: str) -> dict:
     The dead letter queue is exempt: it has no x-overflow, so it would drop its oldest messages."""
     return {
         "component": "operator_policy",
-        "name": "classroom",
+        "name": SIZE_POLICY,
         "vhost": vhost,
         "value": {
             "pattern": f"^(?!{exchange.DEAD_LETTER_QUEUE}$)",

@@ -11,7 +11,7 @@ from tools.brokers.management import Administrator
 from tools.classroom import store
 from tools.classroom.access import ClassBroker
 from tools.classroom.accounts import TEACHER, Student, enrol
-from tools.classroom.definitions import MAX_QUEUES, class_definitions
+from tools.classroom.definitions import MAX_QUEUES, SIZE_POLICY, class_definitions, rights_in_class
 from tools.classroom.passwords import new_password
 from tools.classroom.roster import Person
 from tools.classroom.sheet import sheet
@@ -21,11 +21,12 @@ from tools.system.files import write_private
 
 @dataclass(frozen=True)
 class Inventory:
-    """What the broker holds of a class."""
+    """What the broker holds of a class. `namesakes` have one of its names, but are not its own."""
 
     vhosts: list[str]
     users: list[str]
     messages: int
+    namesakes: list[str]
 
 
 def create(
@@ -64,11 +65,40 @@ def create(
 def inventory(administrator: Administrator, classroom: Classroom) -> Inventory:
     """Return what delete() would remove. Raises KitError."""
     all_vhosts, all_users = administrator.names("vhosts"), administrator.names("users")
-    vhosts = [name for name in classroom.vhosts if name in all_vhosts]
-    users = [name for name in classroom.users if name in all_users]
+    users = _own_users(administrator, classroom, all_users)
+    own_vhosts = {*users, *([CLASS_VHOST, classroom.teacher.user] if users else [])}
+    own_vhosts.update(  # of a student whose user was deleted by hand
+        policy["vhost"]
+        for policy in administrator.request("GET", "operator-policies")
+        if policy["name"] == SIZE_POLICY and policy["vhost"] not in all_users
+    )
+    vhosts = [name for name in classroom.vhosts if name in all_vhosts & own_vhosts]
+    namesakes = (all_vhosts & {*classroom.vhosts} - {*vhosts}) | (
+        all_users & {*classroom.users} - {*users}
+    )
     queues = administrator.request("GET", "queues?columns=vhost,messages")
     messages = sum(queue.get("messages") or 0 for queue in queues if queue["vhost"] in vhosts)
-    return Inventory(vhosts, users, messages)
+    return Inventory(vhosts, users, messages, sorted(namesakes))
+
+
+def _own_users(administrator: Administrator, classroom: Classroom, names: set[str]) -> list[str]:
+    """Return the users that have a student's permissions in `clase`, or the stored password.
+
+    A name proves nothing: the broker may have been emptied, and others may use it by now."""
+    permissions = administrator.request("GET", "permissions")
+
+    def is_own(account: Student) -> bool:
+        given = {"user": account.user, "vhost": CLASS_VHOST, **rights_in_class(account.user)}
+        return account.user in names and (
+            given in permissions or administrator.has_account(account.user, account.password)
+        )
+
+    users = [student.user for student in classroom.students if is_own(student)]
+    teacher = classroom.teacher
+    # No class is created beside another `profe`, so its students prove the teacher's account.
+    if teacher.user in names and (users or is_own(teacher)):
+        users.append(teacher.user)
+    return users
 
 
 def delete(target: ClassBroker, administrator: Administrator, found: Inventory) -> None:
@@ -84,6 +114,12 @@ def _names_of_others(administrator: Administrator, existing: Classroom | None) -
     """Return the virtual hosts and users that are not the class's. Raises KitError."""
     names = administrator.names("vhosts") | administrator.names("users")
     if existing:
+        if namesakes := inventory(administrator, existing).namesakes:
+            raise KitError(
+                "En el broker hay vhosts o usuarios que esta clase no creó, con sus mismos"
+                f" nombres: {', '.join(namesakes)}. No se cambia nada: python kit.py classroom down"
+                " quita la clase sin tocarlos, y después puedes crearla de nuevo."
+            )
         return names - {*existing.vhosts, *existing.users}
     for name in (CLASS_VHOST, TEACHER):
         if name in names:

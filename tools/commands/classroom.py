@@ -199,6 +199,11 @@ def down(yes: bool, url: str | None = None, management_url: str | None = None) -
     if classroom.started:
         notice += " Y se para el broker, que se arrancó para la clase."
     console.print_line(notice)
+    if found.namesakes:
+        console.print_line(
+            f"Se quedan, porque no consta que los creara esta clase: {', '.join(found.namesakes)}.",
+            "warn",
+        )
     if not yes and not cli.confirm("¿Borrarlo todo?"):
         raise KitError("No se borra nada. Para no preguntar: --yes.")
     provisioning.delete(target, administrator, found)
