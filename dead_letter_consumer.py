@@ -21,14 +21,13 @@ from functools import partial
 from pathlib import Path
 
 from terminal import cli, console
-from common.connection import connect
 from common.dead_letters import trip as trip  # programs import it from here
 from common.publishing import ACK, TIMEOUT, WINDOW
-from ecomarket.dead_letters import DeadLetters
 from ecomarket.simulation import selector_of
 from terminal.class_vhost import refuse_in_class
 from terminal.config import KitError
 from terminal.views import export as exported
+from terminal.views import looking
 from terminal.views.dead_letters import HEADING
 from terminal.views.live import keep_looking
 from terminal.views.names import check_names
@@ -107,8 +106,7 @@ def discard(dead_letters, options, asked=None):
 
 def question(options):
     """What would be deleted, by digest; asked without a connection."""
-    with (connect(options.settings) as connection,
-          DeadLetters(connection, options.settings) as dead_letters):
+    with looking.opened(options.settings) as dead_letters:
         asked = Counter(one.digest for one in chosen(dead_letters, options))
     if asked and not cli.confirm("Mensajes fallidos que se borrarían para"
                                  f" siempre: {asked.total()}. ¿Borrarlos?"):
@@ -142,8 +140,9 @@ def watch(options):
     console.print_line(f"Mirando {queue}. Ctrl-C para terminar."
                        + HEADING * (not options.full))
     keep_looking(watcher)
-    console.print_line(f"mensajes fallidos vistos: {watcher.shown}."
-                       " Mirar no ha quitado ninguno.")
+    result = ("Mirar no ha quitado ninguno." if watcher.all_are_back
+              else "No se ha podido comprobar que sigan todos en la cola.")
+    console.print_line(f"mensajes fallidos vistos: {watcher.shown}. {result}")
 
 
 def summary(dead_letters, options):
@@ -163,15 +162,19 @@ def summary(dead_letters, options):
 
 def export(dead_letters, options):
     number = exported.write(Path(options.export), chosen(dead_letters, options))
+    dead_letters.close()  # they return, and are counted
     queue = options.settings.dead_letter_queue
+    stay = f"; siguen en {queue}" if dead_letters.missing == 0 else ""
     console.print_line(
-        f"mensajes fallidos copiados en {options.export}: {number}; siguen en"
-        f" {queue}{came_later(dead_letters.later)}.", "ok")
+        f"mensajes fallidos copiados en {options.export}: {number}{stay}"
+        f"{came_later(dead_letters.later)}.", "ok")
 
 
 def main(argv=None):
     options = cli.dead_letter_options(__doc__, argv)
     refuse_in_class(options.settings)  # there are none: each has their own
+    if looking.returns_messages(options):
+        looking.refuse_under_delivery_limit(options.settings)
     check_names(options)
     if options.live:
         return watch(options)
@@ -181,9 +184,7 @@ def main(argv=None):
            else discard if options.discard else export)
     if options.discard and not (options.dry_run or options.yes):
         act = partial(discard, asked=question(options))
-    with (connect(options.settings) as connection,
-          DeadLetters(connection, options.settings,
-                      timeout_s=GIVE_UP_S) as dead_letters):
+    with looking.opened(options.settings, timeout_s=GIVE_UP_S) as dead_letters:
         cli.stop_on_signals(dead_letters)
         return act(dead_letters, options)
 

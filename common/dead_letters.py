@@ -16,8 +16,9 @@ import itertools
 import logging
 import time
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from datetime import datetime
-from typing import TypeVar
+from typing import Any, TypeVar
 
 import pika
 from pika.exceptions import ChannelClosedByBroker
@@ -35,6 +36,7 @@ POLL_S = 0.05
 PATIENCE_S = 2  # for what another consumer holds: it may return
 ALONE_PATIENCE_S = 0.3  # when there is no other
 REPLAY_TIMEOUT_S = 10
+RETURN_TIMEOUT_S = 2  # without one more of the returned messages being counted
 TURN = f"{DEAD_LETTER_QUEUE}.turn"  # exclusive: who declares it looks, the others wait
 DEATHS = "delivery_limit", "rejected", "expired", "maxlen"  # the reasons in x-death
 REPLY_TO = "amq.rabbitmq.reply-to"  # no queue: the broker may confirm a message and drop it
@@ -97,6 +99,9 @@ class DeadLetters:
     arguments: those of the queue, if it was declared with others than exchange.py gives it.
     on_idle(): called when none has come for a moment.
     later: how many died after the start, perhaps of a replay just made. They are left alone.
+    missing: how many of those that returned are not in the queue, as under a policy with a
+        delivery-limit (docs/facts.md, broker 29). None until they are counted, and if the queue has
+        another consumer.
     """
 
     kind = DeadLetter
@@ -114,6 +119,7 @@ class DeadLetters:
         self._queue = settings.dead_letter_queue
         self._arguments = arguments or dead_letter_arguments(settings)
         self._turn = f"{self._queue}.turn"
+        self.missing: int | None = None
         self.on_idle: Callable[[], object] = lambda: None
         self.stop_wanted = False  # raises KeyboardInterrupt, but not between a copy and its ack
         self._replays = ConfirmedChannel(settings, timeout_s, declare=lambda _: None)
@@ -121,7 +127,8 @@ class DeadLetters:
         self._originals: dict[int, DeadLetter] = {}  # by the id() of their copy's properties
         self._copied: set[int] = set()  # the tags of those whose copy has no answer yet
         self._inbox = Inbox()
-        self._received = 0
+        self._received = self._ready_at_start = 0
+        self._is_shared = False  # the queue had another consumer at the start
         self._held: set[int] = set()  # the tags of those that have no ack
         self._consumer_tags: list[str] = []
 
@@ -137,6 +144,7 @@ class DeadLetters:
                 if refusal.reply_code != 405:  # RESOURCE_LOCKED
                     raise
             if not self._wait:
+                self.missing = 0
                 return self  # its channel is closed: there are none to see
             if tries == 10:
                 log.warning(
@@ -147,25 +155,57 @@ class DeadLetters:
         raise AssertionError  # count() has no end
 
     def __exit__(self, kind: object, *_: object) -> None:
-        try:
-            try:
-                if kind is None:
-                    list(self.ack_confirmed())  # or a copy and its original would both stay
-            finally:
+        if kind is None:
+            self.close()
+        else:
+            with suppress(Exception):  # the first error says why
                 self._return_all()
-        except Exception:
-            if kind is None:  # else that error says why
-                raise
 
-    def _return_all(self) -> None:
+    def close(self) -> None:
+        """Return those without an ack and count them, as the end of the `with` block does."""
+        try:
+            list(self.ack_confirmed())  # or a copy and its original would both stay
+        finally:
+            self._return_all(count=True)
+
+    def _return_all(self, count: bool = False) -> None:
         self._replays.give_all_up()  # the dead letter of a copy without a confirm stays
         self._replays.close()
         if self._channel.is_open:
             for tag in self._consumer_tags:
                 self._channel.basic_cancel(tag)
             self._channel.basic_nack(0, multiple=True, requeue=True)
+            if count:  # before the turn ends, and another program takes them
+                self.missing = self._count_missing()
             self._channel.queue_delete(self._turn)
             self._channel.close()
+
+    def _count_missing(self) -> int | None:
+        """Wait until the queue counts all that was returned, or until its count stops rising."""
+        acked = self._received - len(self._held)
+        expected = max(self._ready_at_start, self._received) - acked
+        most, counted_at = 0, time.monotonic()
+        while most < expected:
+            found = self._look()
+            if (found.message_count or 0) > most:
+                most, counted_at = found.message_count or 0, time.monotonic()
+            elif self._is_shared:
+                return None
+            elif time.monotonic() > counted_at + RETURN_TIMEOUT_S:
+                if found.consumer_count:  # not ours, which 3.10 counts until all have returned
+                    return None
+                return max(0, expected - (most or self._sure_count()))
+            else:
+                self._pause(POLL_S)
+        return 0
+
+    def _sure_count(self) -> int:
+        """A busy broker reports 0 messages, but basic.get waits (docs/facts.md, broker 31)."""
+        method: Any = self._channel.basic_get(self._queue)[0]  # pika's type leaves out None
+        if method is None:
+            return 0
+        self._channel.basic_nack(method.delivery_tag, requeue=True)
+        return int(method.message_count) + 1
 
     def basic_ack(self, found: DeadLetter) -> None:
         """Remove it, unless it is removed already."""
@@ -239,6 +279,8 @@ class DeadLetters:
             return
         started_at, later = now(), 0
         at_start, quiet_since = self._look(), time.monotonic()
+        self._ready_at_start = max(self._ready_at_start, at_start.message_count or 0)
+        self._is_shared = (at_start.consumer_count or 0) > len(self._consumer_tags)
         self._channel.basic_qos(prefetch_count=WINDOW)
         while True:
             if len(self._held) >= WINDOW * len(self._consumer_tags):

@@ -1,4 +1,4 @@
-"""The live view of the dead letters. It removes nothing."""
+"""The live view of the dead letters. It acks none of them."""
 
 import math
 import random
@@ -6,7 +6,8 @@ import time
 from collections import Counter
 from collections.abc import Callable
 
-from ecomarket.dead_letters import DeadLetter, DeadLetters
+from ecomarket.dead_letters import DeadLetter
+from terminal.views import looking
 from terminal.views.dead_letters import show
 from terminal.views.status import depth
 
@@ -20,11 +21,13 @@ class Watcher:
     """Shows each dead letter that is wanted(dead letter) once.
 
     One may be in the queue more than once, and is shown as often: they are counted by digest.
+    all_are_back: whether the queue was seen to have them all again after each look.
     """
 
     def __init__(self, options, wanted: Callable[[DeadLetter], bool]):
         self.settings, self.stop_wanted = options.settings, False
         self._options, self._wanted = options, wanted
+        self.all_are_back = self._can_read_policies = True
         self.shown, self._digests = 0, Counter[int]()
         self._depth, self._look_at, self._new_at = -1, 0.0, time.monotonic()
 
@@ -50,7 +53,11 @@ class Watcher:
     def _show_new(self, connection) -> int:
         """How many dead letters there are."""
         seen: Counter = Counter()
-        with DeadLetters(connection, self.settings, wait=False) as dead_letters:
+        # The script has read the policies before the first look. One may have been added since.
+        if self._depth >= 0 and self._can_read_policies:
+            self._can_read_policies = looking.refuse_under_delivery_limit(self.settings)
+        were_back, self.all_are_back = self.all_are_back, False  # if the connection is lost
+        with looking.counted(connection, self.settings, wait=False) as dead_letters:
             for found in dead_letters:
                 if self.done():
                     break
@@ -60,4 +67,5 @@ class Watcher:
                     self.shown += 1
                     self._new_at = time.monotonic()
                     show(found, self.shown, self._options.full)
+        self.all_are_back = were_back and dead_letters.missing == 0
         return seen.total()
