@@ -12,6 +12,10 @@ from terminal import cli
 from tests.support.docker import WITHOUT_COMPOSE, fake_docker
 from tests.support.kit import Kit
 from tests.support.paths import ROOT, copy_packages
+from tests.support.smoke import beside_a_team, definitions
+from tests.support.users import ordinary_user
+from tests.support.waiting import wait_until
+from tools.brokers import readiness
 from tools.brokers.compose import DockerProblem
 from tools.commands import doctor
 from tools.system.ports import free_port
@@ -22,7 +26,7 @@ SECRET = "s3cr3t0"
 def run_doctor(kit, code: int, **environment) -> str:
     result = kit.run("kit.py", "doctor", **environment)
     assert result.returncode == code, result.stdout + result.stderr
-    assert all(line[0] in "✔✘" for line in result.stdout.splitlines()[:-1])
+    assert all(line[0] in "✔✘?" for line in result.stdout.splitlines()[:-1])
     assert "Traceback" not in result.stderr
     assert SECRET not in result.stdout + result.stderr
     assert not kit.state.exists()
@@ -36,9 +40,58 @@ def offline_kit(tmp_path):
 
 
 def test_a_working_setup_exits_with_0(kit):
-    shown = run_doctor(kit, 0)
+    with beside_a_team(kit) as team:
+        shown = run_doctor(team, 0)
     assert "✘" not in shown
     assert "admite el usuario y la contraseña" in shown and "Todo listo" in shown
+
+
+def test_what_could_not_be_checked_is_said_and_nothing_is_created(kit):
+    before = definitions(kit)
+    shown = run_doctor(kit, 0)
+    assert "? no se han comprobado los enlaces, las políticas" in shown
+    assert "Todo listo" not in shown
+    assert definitions(kit) == before
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "setting, value, normal, resource",
+    [
+        ("set_disk_free_limit", "100000GB", "50MB", "disco"),
+        ("set_vm_memory_high_watermark", "0.0001", "0.4", "memoria"),
+    ],
+    ids=["disk", "memory"],
+)
+def test_an_alarm_is_named_also_to_a_user_who_may_not_publish(
+    own_kit, setting, value, normal, resource
+):
+    with beside_a_team(own_kit) as team, ordinary_user(team, write="^$") as reader:
+        assert "✔ el broker no tiene ninguna alarma" in run_doctor(reader, 0)
+        team.node.ctl(setting, value)
+        try:
+            wait_until(lambda: readiness.alarm(team.settings, team.url).code == "alarm", "an alarm")
+            shown = run_doctor(reader, 1)
+        finally:
+            team.node.ctl(setting, normal)
+    assert f"✘ el broker tiene una alarma de {resource}" in shown and "Todo listo" not in shown
+
+
+def test_an_old_queue_on_which_no_consumer_starts_is_named_and_kept(kit):
+    with kit.channel() as channel:
+        channel.queue_declare("email_queue", durable=True)
+    kit.publish_event(queue="email_queue")
+    before = definitions(kit)
+    shown = run_doctor(kit, 1)
+    assert "✘ email_queue ya existe" in shown and "setup_queues.py --reset" in shown
+    assert (definitions(kit), kit.depth("email_queue")) == (before, 1)
+
+
+def test_a_disk_without_room_for_the_ledgers_is_reported(offline_kit, tmp_path, monkeypatch):
+    monkeypatch.setattr(doctor, "MIN_FREE_MB", shutil.disk_usage(tmp_path).total // 1_000_000 + 1)
+    [(passed, text)] = doctor.state_dir(offline_kit.settings)
+    assert passed is False and "libera espacio" in text
+    assert list(tmp_path.iterdir()) == []
 
 
 def test_a_wrong_password_is_reported(kit):

@@ -4,6 +4,7 @@ Standard library only: it must work before any package is installed.
 """
 
 import dataclasses
+import errno
 import functools
 import importlib.util
 import os
@@ -28,7 +29,11 @@ from tools.system.ports import accepts
 OLDEST_SQLITE = (3, 24)  # ON CONFLICT … DO UPDATE (https://www.sqlite.org/lang_upsert.html)
 COLUMNS = 80  # the width of the scripts' tables and event lines
 
-Finding = tuple[bool, str]  # (whether the check passed, the text to print)
+MIN_FREE_MB = 10  # in STATE_DIR, for the ledgers and their write-ahead logs
+MARKS = {True: ("✔", "ok"), False: ("✘", "error"), None: ("?", "warn")}
+
+# Whether the check passed, or None if it could not be made, and the text to print
+Finding = tuple[bool | None, str]
 
 
 def run(arguments: Namespace) -> int:
@@ -39,13 +44,15 @@ def main() -> int:
     """Print one line for each finding; return 1 if a check failed."""
     findings = [finding for check in CHECKS for finding in check()]
     for passed, text in findings:
-        mark = console.paint("✔", "ok") if passed else console.paint("✘", "error")
-        console.print_line(f"{mark} {text}")
-    failures = sum(not passed for passed, _ in findings)
+        console.print_line(f"{console.paint(*MARKS[passed])} {text}")
+    failures = sum(passed is False for passed, _ in findings)
     if failures:
         console.print_error(f"Cosas que arreglar: {failures} (líneas con ✘).")
         return cli.EXIT_CHECK_FAILED
-    console.print_line("Todo listo. La demo: python kit.py demo", "ok")
+    if any(passed is None for passed, _ in findings):
+        console.print_line("Lo comprobado está bien; lo demás lleva ?. La demo: python kit.py demo")
+    else:
+        console.print_line("Todo listo. La demo: python kit.py demo", "ok")
     return cli.EXIT_OK
 
 
@@ -111,19 +118,24 @@ def state_dir(loaded: config.Settings) -> Iterator[Finding]:
         # Avoid tempfile, which retries for ever in a read-only folder on Windows (cpython#66305).
         trial = folder / f".kit-{os.getpid()}"
         trial.touch(exist_ok=False)
-        trial.unlink()
+        try:
+            trial.write_bytes(b"?")  # an empty file fits on a full disk, too
+        finally:
+            trial.unlink()
+        if shutil.disk_usage(folder).free < MIN_FREE_MB * 1_000_000:
+            raise OSError(errno.ENOSPC, "")
         yield True, f"se puede escribir en {folder}"
     except OSError as error:
-        yield (
-            False,
-            (
-                f"no se puede escribir en {folder} ({console.reason(error)}):"
-                " cambia STATE_DIR o sus permisos"
-            ),
-        )
+        if error.errno in (errno.ENOSPC, errno.EDQUOT):
+            problem = f"en el disco de {folder} quedan menos de {MIN_FREE_MB} MB"
+            yield False, f"{problem}: libera espacio, o cambia STATE_DIR"
+        else:
+            problem = f"no se puede escribir en {folder} ({console.reason(error)})"
+            yield False, f"{problem}: cambia STATE_DIR o sus permisos"
 
 
 def broker(loaded: config.Settings) -> Iterator[Finding]:
+    working = []
     for url in loaded.urls:
         parts = BrokerUrl(url)
         host, port = parts.address
@@ -137,11 +149,30 @@ def broker(loaded: config.Settings) -> Iterator[Finding]:
         elif parts.scheme == "amqp" and not answers_amqp(host, port):
             yield False, f"en {host}:{port} {what_is_there(host, port)}"
         else:
-            yield login(loaded, url, f"{host}:{port}")
+            passed, text = login(loaded, url, f"{host}:{port}")
+            yield passed, text
+            if passed:
+                working.append(url)
             is_tls = parts.scheme == "amqps"
             tls = ssl.create_default_context(cafile=loaded.ca_file) if is_tls else None
             if faults := known_faults(broker_property(host, port, "version", tls)):
                 yield True, f"el broker vale para trabajar a solas. {faults}"
+    if working:
+        yield from alarms_and_queues(dataclasses.replace(loaded, urls=tuple(working)))
+
+
+def alarms_and_queues(loaded: config.Settings) -> Iterator[Finding]:
+    """Ask one node: an alarm of any node blocks the publishers of all."""
+    from terminal.views.findings import FAILED, OK
+    from tools.brokers import readiness
+
+    advised = set()
+    for found in [readiness.alarm(loaded, loaded.urls[0]), *readiness.queues(loaded)]:
+        text = found.detail
+        if found.advice and found.advice not in advised:
+            advised.add(found.advice)
+            text += f". {found.advice}"
+        yield {OK: True, FAILED: False}.get(found.status), console.clean(text)
 
 
 def what_is_there(host: str, port: int) -> str:
@@ -158,7 +189,8 @@ def what_is_there(host: str, port: int) -> str:
 def login(loaded: config.Settings, url: str, endpoint: str) -> Finding:
     """Connect with the user and password of the URL, if pika is installed."""
     if importlib.util.find_spec("pika") is None or cli.old_pika():
-        return True, f"un broker responde en {endpoint}"
+        unchecked = "sin pika no se comprueban la contraseña, las alarmas ni las colas"
+        return None, f"un broker responde en {endpoint}; {unchecked}"
     from common import connection
     from terminal.problems import sentence
 

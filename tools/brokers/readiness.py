@@ -1,0 +1,67 @@
+"""Check, for `kit.py doctor`, whether the scripts can work on a broker. Nothing is changed."""
+
+import uuid
+from contextlib import suppress
+from functools import partial
+
+from pika.spec import Connection as Alarm
+
+from common.connection import CLOSE_TIMEOUT_S, LOST, connect, open_connection
+from common.pika_patches import closing_reason
+from common.waiting import breakable
+from terminal.class_vhost import at_home, in_class
+from terminal.config import KitError, Settings
+from terminal.problems import sentence
+from terminal.views.findings import FAILED, NOT_CHECKED, OK, Finding
+from terminal.views.inspection import ACCESS_REFUSED, Inspection
+from tools.system.wait import wait_until
+
+ANSWER_TIMEOUT_S = 10
+ALARMS = {
+    "memory": ("memoria", "Libera memoria en el broker, o sube vm_memory_high_watermark."),
+    "disk": ("disco", "Libera espacio en el disco del broker, o baja disk_free_limit."),
+}
+MENDED_BY_A_SCRIPT = "missing", "binding"  # each consumer declares and binds what it needs
+
+
+def alarm(settings: Settings, url: str) -> Finding:
+    """Publish a message that no queue receives: a broker tells its alarms only to who publishes."""
+    answers: list[object] = []
+    with suppress(*LOST):
+        connection = breakable(partial(open_connection, url, settings.ca_file))
+        try:
+            connection.add_on_connection_blocked_callback(lambda _, of: answers.append(of.method))
+            channel = connection.channel()
+            channel.confirm_delivery(lambda frame: answers.append(frame.method))
+            # An alarm stops the broker before it reads the body, so there must be one.
+            channel.basic_publish("", f"kit-doctor-{uuid.uuid4().hex}", b"?")
+            wait_until(lambda: answers or not channel.is_open, ANSWER_TIMEOUT_S)
+            # The broker checks the permission only after it has read the whole message.
+            if (refusal := closing_reason(channel)) and refusal.reply_code == ACCESS_REFUSED:
+                answers.append(refusal)
+        finally:
+            connection.close(CLOSE_TIMEOUT_S)
+    if blocked := next((one for one in answers if isinstance(one, Alarm.Blocked)), None):
+        active = [words for resource, words in ALARMS.items() if resource in str(blocked.reason)]
+        kinds = " y de ".join(kind for kind, _ in active) or "memoria o de disco"
+        advice = " ".join(advice for _, advice in active) or "Mira el log del broker."
+        detail = f"el broker tiene una alarma de {kinds} y no admite mensajes"
+        return Finding(FAILED, "alarm", detail, advice)
+    if answers:
+        return Finding(OK, "", "el broker no tiene ninguna alarma de memoria ni de disco")
+    detail = "el broker no contesta a un mensaje de prueba"
+    return Finding(FAILED, "timeout", detail, "Mira por qué con python kit.py smoke.")
+
+
+def queues(settings: Settings) -> list[Finding]:
+    """Return what is wrong with those of the kit's queues that exist, and what is not known."""
+    if in_class(settings):  # its consumers keep their failed events in the student's own vhost
+        settings = at_home(settings)
+    try:
+        with connect(settings) as connection:
+            inspection = Inspection(connection, settings)
+            found = [*inspection.declarations(), *inspection.bindings_and_policies()]
+    except KitError as problem:
+        return [Finding(NOT_CHECKED, "lost", "no se han comprobado las colas", sentence(problem))]
+    found = [finding for finding in found if finding.code not in MENDED_BY_A_SCRIPT]
+    return found or [Finding(OK, "", "ninguna cola del broker choca con estos ajustes")]
