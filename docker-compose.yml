@@ -21,7 +21,8 @@ services:
     volumes:
       - rabbitmq-data:/var/lib/rabbitmq
     healthcheck:
-      test: rabbitmq-diagnostics -q check_port_connectivity && rabbitmq-diagnostics -q check_local_alarms
+      # No vale check_local_alarms: en 4.3 ya no comprueba nada (docs/facts.md, broker 34).
+      test: rabbitmq-diagnostics -q check_port_connectivity && rabbitmq-diagnostics -q check_alarms
       interval: 10s
       timeout: 30s
       retries: 12

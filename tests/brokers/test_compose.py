@@ -1,13 +1,17 @@
 """Starting the broker of docker-compose.yml, with a script in place of Docker."""
 
+import os
+import re
 import shutil
 import socket
+import subprocess
 
 import pytest
 
 from terminal import config
 from tests.support.docker import fake_docker
 from tests.support.paths import ROOT
+from tests.support.waiting import wait_until
 from tools.brokers import compose
 from tools.commands import doctor
 from tools.system.ports import free_port
@@ -97,3 +101,24 @@ def test_the_environment_changes_the_user_of_docker_compose_and_of_the_scripts(
     monkeypatch.setenv("RABBITMQ_USER", "ana")
     monkeypatch.setenv("RABBITMQ_PASSWORD", "luna7")
     assert config.load().urls == (compose.ComposeBroker().url,)
+
+
+@pytest.mark.slow
+@pytest.mark.not_on_windows("the health check runs in a container of Linux")
+def test_the_health_check_of_the_compose_files_fails_during_an_alarm(own_kit, server):
+    [check] = {
+        re.findall(r"test: (.+)", (ROOT / name).read_text(encoding="utf-8"))[0]
+        for name in ("docker-compose.yml", "docker-compose.cluster.yml")
+    }
+    node = own_kit.node
+    environment = node._environment() | {"PATH": f"{server.parent}:{os.environ['PATH']}"}
+
+    def is_healthy() -> bool:
+        return subprocess.run(check, shell=True, env=environment, timeout=120).returncode == 0
+
+    assert is_healthy()
+    node.ctl("set_disk_free_limit", "100000GB")
+    try:
+        wait_until(lambda: not is_healthy(), "a health check that fails", timeout=60)
+    finally:
+        node.ctl("set_disk_free_limit", "50MB")
