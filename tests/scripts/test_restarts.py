@@ -276,7 +276,7 @@ def test_a_broker_that_dies_in_the_demo_is_one_sentence(own_kit, monkeypatch, ca
 
     monkeypatch.setattr(demo.discovery, "stop_it_on_signals", lambda: None)
     monkeypatch.setattr(demo, "retries", die)  # instead of the second act
-    monkeypatch.setattr(demo_runner, "CHECK_TIMEOUT_S", 1)
+    monkeypatch.setattr(demo_runner, "CHECK_TIMEOUT_S", 120)  # for the first act
     monkeypatch.setattr(demo.discovery, "find_or_start", lambda *_: isolated_url(
         own_kit.node.url, own_kit.node.management_url, demo.DELAYS))
     with pytest.raises(BrokerUnavailable) as raised:

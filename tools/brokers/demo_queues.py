@@ -56,8 +56,8 @@ def locked(settings: Settings) -> Iterator[None]:
     try:
         yield
     finally:
-        with suppress(KitError):  # the broker has stopped, and the lock is gone already
-            held.close()
+        with suppress(KitError), held:  # if the connection is lost, the lock is gone already
+            channel.queue_delete(LOCK)  # the broker would delete it only a moment after the close
 
 
 def mark(connection: Connection) -> None:

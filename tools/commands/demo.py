@@ -38,9 +38,7 @@ def main(yes: bool, full: bool) -> int:
     console.print_line("")
     if runner.has_failed:
         console.print_line(
-            "La demo no salió como se esperaba. Se ha parado en la línea con ✘; python kit.py smoke"
-            " revisa el broker.",
-            "error",
+            "La demo no salió como se esperaba. Se ha parado en la línea con ✘.", "error"
         )
         return cli.EXIT_CHECK_FAILED
     console.print_line("Todo salió como se esperaba. No queda nada en marcha.", "ok")
