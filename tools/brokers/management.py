@@ -5,7 +5,6 @@ Standard library only.
 
 import json
 from contextlib import suppress
-from copy import copy
 from dataclasses import replace
 from http.client import HTTPException
 from typing import Any
@@ -41,8 +40,11 @@ class Administrator:
 
     def request(self, method: str, path: str, body: dict | None = None) -> Any:
         """Return the JSON of the response. Raises KitError."""
+        return self._send(self._client, method, path, body)
+
+    def _send(self, client: ManagementClient, method: str, path: str, body: dict | None) -> Any:
         try:
-            return breakable(lambda: self._client.request(method, path, body))
+            return breakable(lambda: client.request(method, path, body))
         except HTTPError as error:
             if error.code == 401:
                 raise self._not_an_administrator() from None
@@ -63,10 +65,8 @@ class Administrator:
 
     def has_account(self, user: str, password: str) -> bool:
         """Return whether the API accepts this login. Raises KitError if it does not answer."""
-        other = copy(self)
-        other._client = replace(self._client, user=user, password=password)
         try:
-            other.request("GET", "whoami")
+            self._send(replace(self._client, user=user, password=password), "GET", "whoami", None)
         except ConfigError:
             return False
         return True
