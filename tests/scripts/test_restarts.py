@@ -273,6 +273,7 @@ def test_an_ephemeral_consumer_declares_a_new_queue_after_a_reconnect(kit, share
 def test_a_broker_that_dies_in_the_demo_is_one_sentence(own_kit, monkeypatch, capsys):
     def die(*_):
         own_kit.node.kill()
+        monkeypatch.setattr(demo_runner, "CHECK_TIMEOUT_S", 1)
 
     monkeypatch.setattr(demo.discovery, "stop_it_on_signals", lambda: None)
     monkeypatch.setattr(demo, "retries", die)  # instead of the second act

@@ -32,9 +32,13 @@ def main(yes: bool, full: bool) -> int:
     with (
         discovery.find_or_start(yes, DELAYS) as url,
         tempfile.TemporaryDirectory(prefix="kit-demo-", ignore_cleanup_errors=True) as folder,
-        DemoRunner(url, Path(folder), DELAYS, full, pauses) as runner,
     ):
-        run_all(runner, config.load({"RABBITMQ_URL": url}))
+        settings = config.load({"RABBITMQ_URL": url})
+        with DemoRunner(url, Path(folder), DELAYS, full, pauses) as runner:
+            run_all(runner, settings)
+        if runner.has_failed:
+            with connect(settings):  # raises if the reason is that the broker has gone
+                pass
     console.print_line("")
     if runner.has_failed:
         console.print_line(
