@@ -9,8 +9,9 @@ from common.connection import Connection, connect
 from common.exchange import Queue, dead_letter_arguments, declare_queue
 from common.settings import Settings
 from ecomarket import CONSUMERS
-from ecomarket.dead_letters import DeadLetters, NoDeadLetterQueue
+from ecomarket.dead_letters import NoDeadLetterQueue
 from terminal.config import NAME_BYTES, ConfigError
+from terminal.views import looking
 from terminal.views.status import depth
 
 NAMES_SHOWN = 10
@@ -47,7 +48,7 @@ def _check_consumer(connection: Connection, settings: Settings, name: str) -> No
     if any(depth(connection, queue) for queue in queues if len(queue.encode()) <= NAME_BYTES):
         return
     others = set()
-    with DeadLetters(connection, settings) as dead_letters:
+    with looking.counted(connection, settings) as dead_letters:
         for found in dead_letters:
             if found.is_of(name):
                 return
