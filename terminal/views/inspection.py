@@ -130,7 +130,8 @@ class Inspection:
             for queue in self._queues
             if queue.bound and queue.name in self.counts and queue.name not in bound
         ]
-        findings += policies.harmful(self._queues, settings)
+        version = client.request("GET", "overview")["rabbitmq_version"]
+        findings += policies.harmful(self._queues, settings, version)
         for queue in self._queues:
             if answer := self.counts.get(queue.name):  # AMQP's count is newer than the API's
                 counts = self._listed[queue.name] | {"messages_ready": answer.message_count}

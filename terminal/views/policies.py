@@ -49,12 +49,12 @@ def settings_for(queue: Queue, policies: list[dict]) -> list[Setting]:
     ]
 
 
-def harmful(queues: list[Queue], settings: dict[str, list[Setting]]) -> list[Finding]:
+def harmful(queues: list[Queue], settings: dict[str, list[Setting]], version: str) -> list[Finding]:
     """Return a finding for each setting that deletes or delays messages wrongly."""
     affected = defaultdict(list)
     for queue in queues:
         for setting in settings[queue.name]:
-            if harm := _harm(queue, setting, settings[queue.name]):
+            if harm := _harm(queue, setting, settings[queue.name], version):
                 affected[setting.policy, f"{setting.key} = {setting.value}", harm].append(
                     queue.name
                 )
@@ -81,9 +81,11 @@ def suspects(settings: dict[str, list[Setting]]) -> list[str]:
     )
 
 
-def _harm(queue: Queue, setting: Setting, all_settings: list[Setting]) -> str:
+def _harm(queue: Queue, setting: Setting, all_settings: list[Setting], version: str) -> str:
+    if setting.key == "delivery-limit" and setting.value < 0 and not version.startswith("3."):
+        return ""  # no limit; RabbitMQ 3 takes it literally (docs/facts.md, broker 4)
     own = queue.arguments.get(f"x-{setting.key}")
-    if setting.key in ("message-ttl", "delivery-limit") and own and not 0 <= setting.value < own:
+    if setting.key in ("message-ttl", "delivery-limit") and own and setting.value >= own:
         return ""  # the lower of the two counts
     if setting.key == "message-ttl" and own:
         return "los reintentos vuelven antes de tiempo"

@@ -1,6 +1,8 @@
 """`setup_queues.py --check` gets its ✔ only for what it has checked."""
 
 import json
+from contextlib import suppress
+from urllib.error import HTTPError
 
 import pytest
 
@@ -46,6 +48,17 @@ def test_without_the_management_api_it_says_what_it_did_not_check(kit):
     assert checked.returncode == 3 and "✔" not in checked.stdout
     assert "no se han comprobado los enlaces, las políticas ni las colas llenas" in checked.stdout
     assert bound(kit)["email_queue"] is None
+
+
+def test_a_negative_delivery_limit_is_harmful_only_before_rabbitmq_4(team):
+    request = team.node.management.request
+    body = {"pattern": "^dead_letter_queue$", "definition": {"delivery-limit": -1}}
+    with suppress(HTTPError):  # some versions refuse it
+        request("PUT", f"policies/{vhost_of(team)}/unlimited", body)
+    is_harmful = request("GET", f"policies/{vhost_of(team)}") and request("GET", "overview")[
+        "rabbitmq_version"
+    ].startswith("3.")
+    assert team.call(SETUP, "--check").returncode == (1 if is_harmful else 0)
 
 
 def test_only_the_policy_with_the_highest_priority_counts(team):

@@ -42,15 +42,20 @@ def alarm(settings: Settings, url: str) -> Finding:
         finally:
             connection.close(CLOSE_TIMEOUT_S)
     if blocked := next((one for one in answers if isinstance(one, Alarm.Blocked)), None):
-        active = [words for resource, words in ALARMS.items() if resource in str(blocked.reason)]
-        kinds = " y de ".join(kind for kind, _ in active) or "memoria o de disco"
-        advice = " ".join(advice for _, advice in active) or "Mira el log del broker."
-        detail = f"el broker tiene una alarma de {kinds} y no admite mensajes"
-        return Finding(FAILED, "alarm", detail, advice)
+        return alarm_finding(str(blocked.reason))
     if answers:
         return Finding(OK, "", "el broker no tiene ninguna alarma de memoria ni de disco")
     detail = "el broker no contesta a un mensaje de prueba"
     return Finding(FAILED, "timeout", detail, "Mira por qué con python kit.py smoke.")
+
+
+def alarm_finding(reason: str) -> Finding:
+    """Explain the reason with which the broker blocked a connection, such as "low on disk"."""
+    active = [words for resource, words in ALARMS.items() if resource in reason]
+    kinds = " y de ".join(kind for kind, _ in active) or "memoria o de disco"
+    advice = " ".join(advice for _, advice in active) or "Mira el log del broker."
+    detail = f"el broker tiene una alarma de {kinds} y no admite mensajes"
+    return Finding(FAILED, "alarm", detail, advice)
 
 
 def queues(settings: Settings) -> list[Finding]:

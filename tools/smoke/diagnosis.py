@@ -11,11 +11,8 @@ from common.connection import refusal
 from common.errors import BrokerRefuses, MessageRefused, NotConfirmed, root_cause
 from common.message import RETURN
 from terminal.views.findings import FAILED, NOT_CHECKED, Finding
+from tools.brokers.readiness import alarm_finding
 
-ALARMS = {
-    "memory": ("memoria", "Libera memoria en el broker, o sube vm_memory_high_watermark."),
-    "disk": ("disco", "Libera espacio en el disco del broker, o baja disk_free_limit."),
-}
 READ_THE_LOG = "Mira el log del broker, y rabbitmq-diagnostics cluster_status."
 
 
@@ -79,7 +76,7 @@ def of_connection(error: BaseException, url: str) -> Finding:
 def of_step(error: BaseException, troubles: Troubles, alarm: str) -> Finding:
     """Explain why a step of the round trip failed."""
     if troubles.is_blocked:
-        return _alarm(alarm)
+        return alarm_finding(alarm)
     error = troubles.connection_error or error
     if isinstance(error, Refused):
         return _permission(error.permission, str(error))
@@ -107,15 +104,6 @@ def _limit(error: BaseException) -> Finding | None:
     if limit := problems.reached_limit(error):
         return Finding(FAILED, "limit", limit, problems.LIMIT_ADVICE)
     return None
-
-
-def _alarm(reason: str) -> Finding:
-    active = [alarm for word, alarm in ALARMS.items() if word in reason]
-    kinds = " y de ".join(kind for kind, _ in active) or "memoria o de disco"
-    advice = " ".join(advice for _, advice in active) or "Mira rabbitmq-diagnostics alarms."
-    return Finding(
-        FAILED, "alarm", f"el broker tiene una alarma de {kinds} y no admite mensajes", advice
-    )
 
 
 def _permission(permission: str, reply_text: str) -> Finding:
