@@ -32,6 +32,19 @@ RESET = (
 )
 
 
+def ask(connection: Connection, question: Callable[[Channel], Any]) -> Any:
+    """Return the broker's answer to one question, or its refusal as a ChannelClosedByBroker.
+
+    A refusal closes the channel, so the question gets a channel of its own."""
+    channel = connection.channel()
+    try:
+        answer = question(channel)
+    except ChannelClosedByBroker as refusal:
+        return refusal
+    channel.close()
+    return answer
+
+
 class Inspection:
     """What the broker has of the topology of `settings`. Raises one of LOST."""
 
@@ -50,7 +63,7 @@ class Inspection:
         self._listed: dict[str, dict] = {}
 
     def _ask(self, question: Callable[[Channel], Any]) -> Any:
-        """Return the broker's answer, or its refusal as a ChannelClosedByBroker."""
+        """Like ask(), but on one channel for as long as it lasts: closing one takes 50 ms."""
         try:
             return question(self._channel)
         except ChannelClosedByBroker as refusal:

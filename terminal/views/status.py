@@ -10,7 +10,7 @@ from common import exchange
 from ecomarket import CONSUMERS
 from terminal.config import Settings
 from terminal.views.findings import FAILED, Finding
-from terminal.views.inspection import RESET, Inspection
+from terminal.views.inspection import RESET, Inspection, ask
 from terminal.views.management import Management
 from terminal.views.policies import RISKY_KEYS
 
@@ -83,8 +83,8 @@ def _announced(settings: Settings) -> set[float | None]:
 
 def depth(connection, queue: str) -> tuple[int, int] | None:
     """Return (messages ready, consumers) of a queue; None if it does not exist."""
-    answer = _ask(connection, lambda channel: channel.queue_declare(queue=queue, passive=True))
-    found = None if isinstance(answer, str) else answer.method
+    answer = ask(connection, lambda channel: channel.queue_declare(queue=queue, passive=True))
+    found = None if isinstance(answer, ChannelClosedByBroker) else answer.method
     return found and (found.message_count, found.consumer_count)
 
 
@@ -99,15 +99,15 @@ def sure_depth(connection, queue: str) -> tuple[int, int] | None:
 
 def _holds_a_message(connection, queue: str) -> bool:
     """It returns with the channel, which is closed."""
-    answer = _ask(connection, lambda channel: channel.basic_get(queue))
-    return not isinstance(answer, str) and answer[0] is not None
+    answer = ask(connection, lambda channel: channel.basic_get(queue))
+    return not isinstance(answer, ChannelClosedByBroker) and answer[0] is not None
 
 
 def has_exchange(connection) -> bool:
-    answer = _ask(
+    answer = ask(
         connection, lambda channel: channel.exchange_declare(exchange.EXCHANGE, passive=True)
     )
-    return not isinstance(answer, str)
+    return not isinstance(answer, ChannelClosedByBroker)
 
 
 def findings(connection, settings: Settings, management: Management) -> list[Finding]:
@@ -131,15 +131,3 @@ def differences(connection, settings: Settings, management: Management) -> list[
     return [
         one.detail for one in findings(connection, settings, management) if one.status == FAILED
     ]
-
-
-def _ask(connection, question):
-    """Return the answer, or the broker's refusal as text. A refusal closes the channel, so each
-    question has a channel of its own."""
-    channel = connection.channel()
-    try:
-        answer = question(channel)
-    except ChannelClosedByBroker as refusal:
-        return refusal.reply_text
-    channel.close()
-    return answer
