@@ -29,7 +29,10 @@ def on_event(channel, method, properties, body):
 
 
 arrived = []  # pika fills it; the work is done here, one by one
-channel = pika.Connection(pika.URLParameters(URL)).channel()
+try:
+    channel = pika.Connection(pika.URLParameters(URL)).channel()
+except pika.exceptions.AMQPConnectionError:
+    raise SystemExit("No hay broker: usa python kit.py broker up.") from None
 channel.add_on_cancel_callback(lambda _: channel.close())  # queue deleted
 channel.basic_qos(prefetch_count=10)
 channel.basic_consume("loyalty_queue", lambda *event: arrived.append(event))

@@ -12,7 +12,7 @@ from dotenv import dotenv_values
 ENV = dotenv_values(encoding="latin-1") | os.environ  # kit.py join writes .env
 URL = ENV.get("RABBITMQ_URL", "amqp://guest:guest@127.0.0.1:5672/%2F")
 STATE = os.environ.get("STATE_DIR", ".state/retos")
-SERVICE = os.environ["SERVICE_URL"]
+SERVICE = os.environ.get("SERVICE_URL", "http://127.0.0.1:8000")
 
 os.makedirs(STATE, exist_ok=True)
 db = sqlite3.connect(os.path.join(STATE, "loyalty.db"))
@@ -36,7 +36,10 @@ def on_event(channel, method, properties, body):
 
 
 arrived = []  # pika fills it; the work is done here, one by one
-channel = pika.Connection(pika.URLParameters(URL)).channel()
+try:
+    channel = pika.Connection(pika.URLParameters(URL)).channel()
+except pika.exceptions.AMQPConnectionError:
+    raise SystemExit("No hay broker: usa python kit.py broker up.") from None
 channel.add_on_cancel_callback(lambda _: channel.close())  # queue deleted
 channel.basic_qos(prefetch_count=10)
 channel.basic_consume("loyalty_queue", lambda *event: arrived.append(event))

@@ -33,7 +33,10 @@ def confirmed(event):
     return answers and answers.pop().method.NAME == "Basic.Ack"
 
 
-connection, channel, answers = connect()
+try:
+    connection, channel, answers = connect()
+except pika.exceptions.AMQPConnectionError:
+    raise SystemExit("No hay broker: usa python kit.py broker up.") from None
 for number in range(int(os.environ.get("COUNT", 5))):
     event = {"specversion": "1.0", "id": str(uuid.uuid4()), "source": "/retos",
              "type": "UsuarioCreado",

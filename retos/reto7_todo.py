@@ -37,6 +37,10 @@ def on_event(channel, method, properties, body):
             return channel.basic_nack(method.delivery_tag)
     channel.basic_ack(method.delivery_tag)
 
+try:
+    pika.Connection(pika.URLParameters(URL)).close()
+except pika.exceptions.AMQPConnectionError:
+    raise SystemExit("No hay broker: usa python kit.py broker up.") from None
 while True:
     arrived, answers = [], []  # pika fills them
     with suppress(pika.exceptions.AMQPError, TimeoutError), \

@@ -9,7 +9,7 @@ from terminal import console
 from tests.support.browser import HOSTILE as HOSTILE_NAMES
 from tests.support.student_programs import solution, starter
 from tools.commands.grade import print_result
-from tools.judge import challenge_harness
+from tools.judge import harness
 from tools.judge.challenges import CHALLENGES, Challenge, begin, kill_before_ack, settle
 from tools.judge.grading import grade
 
@@ -22,12 +22,12 @@ HOSTILE = HOSTILE_NAMES[:2]
 def graded(shared_node, tmp_path, monkeypatch):
     """Grade a program that is killed once, between its commit and its ack."""
 
-    def kill_once(harness):
-        begin(harness)
-        kill_before_ack(harness)
-        settle(harness)
+    def kill_once(running):
+        begin(running)
+        kill_before_ack(running)
+        settle(running)
 
-    monkeypatch.setattr(challenge_harness, "NAMES", HOSTILE)
+    monkeypatch.setattr(harness, "NAMES", HOSTILE)
     monkeypatch.setitem(CHALLENGES, 2, Challenge("muere una vez", kill_once, ("queue", "doubled")))
 
     def judged(text):

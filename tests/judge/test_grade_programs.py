@@ -24,8 +24,8 @@ from tests.support.student_programs import (
     solution,
     starter,
 )
-from tools.judge.challenge_harness import ChallengeHarness
 from tools.judge.program import Program
+from tools.judge.recorder import Recorder
 
 pytestmark = pytest.mark.faults
 
@@ -91,7 +91,7 @@ def test_a_slow_machine_changes_no_verdict_on_a_publisher(
 
         return late
 
-    monkeypatch.setattr(ChallengeHarness, "on_routed", slowed(ChallengeHarness.on_routed))
+    monkeypatch.setattr(Recorder, "on_routed", slowed(Recorder.on_routed))
     monkeypatch.setattr(Program, "_read_claim", slowed(Program._read_claim))
     mortal_node.start()
     result = judged(mortal_node, text, 6, tmp_path)

@@ -2,15 +2,18 @@
 
 import os
 import shutil
+import subprocess
 import sys
+import tracemalloc
 
 import pytest
 
 from tests.support.grading import judged
 from tests.support.running import Running
-from tests.support.student_programs import solution, starter
-from tools.judge import submission
+from tests.support.student_programs import NUMBERS, changed, solution, starter
+from tools.judge import batch, submission
 from tools.judge.grading import grade
+from tools.system.ports import free_port
 
 pytestmark = pytest.mark.any_broker
 
@@ -20,13 +23,62 @@ CONSUMES = "channel.basic_consume("
 def test_a_program_finds_the_file_beside_it_and_leaves_none_there(shared_node, tmp_path):
     (tmp_path / "datos").mkdir()
     (tmp_path / "datos" / "puntos.json").write_text("100")
-    text = 'open("datos/puntos.json"); open("nuevo.txt", "w")\n' + solution(4)
+    text = 'open("datos/puntos.json"); open("nuevo.txt", "w")\n'
+    text += 'open(__file__ + ".db", "w")\n' + solution(4)
     assert judged(shared_node, text, 4, tmp_path).verdict == "valid"
-    assert not (tmp_path / "nuevo.txt").exists()
+    assert sorted(os.listdir(tmp_path)) == ["datos", "program.py"]
+
+
+def test_a_retry_queue_left_by_a_run_by_hand_is_neither_used_nor_deleted(kit, tmp_path):
+    declare = 'channel.queue_declare("mi_espera", durable=True)\n'
+    with kit.channel() as channel:
+        channel.queue_declare("mi_espera", durable=True)
+        channel.basic_publish("", "mi_espera", b"de antes")
+    text = changed(solution(4), ((CONSUMES, declare + CONSUMES),))
+    assert judged(kit.url, text, 4, tmp_path).verdict == "valid"
+    assert kit.depth("mi_espera") == 1
+
+
+def test_a_database_that_grows_without_end_is_one_sentence(shared_node, tmp_path, monkeypatch):
+    monkeypatch.setattr("tools.judge.effects.MAX_DATABASE_MB", 1)
+    grow = 'db.execute("CREATE TABLE big AS SELECT zeroblob(2000000)"); db.commit()\n'
+    result = judged(shared_node, changed(solution(1), ((CONSUMES, grow + CONSUMES),)), 1, tmp_path)
+    assert result.verdict == "ungraded" and "loyalty.db pasa de 1 MB" in result.reason
+
+
+def test_listing_a_folder_keeps_no_program_in_memory(tmp_path):
+    for number in range(40):
+        (tmp_path / f"ana{number}").mkdir()
+        (tmp_path / f"ana{number}" / "mio.js").write_text("// EFFECTS_FILE" + " " * 500_000)
+    tracemalloc.start()
+    try:
+        assert len(batch.find_jobs(tmp_path, None)) == 40
+        assert tracemalloc.get_traced_memory()[1] < 5_000_000
+    finally:
+        tracemalloc.stop()
+
+
+def test_a_program_that_is_too_large_to_read_is_one_sentence(tmp_path):
+    (tmp_path / "reto1.py").write_text("#" * 1_000_001)
+    assert batch.find_jobs(tmp_path, None)[0].skip_reason.startswith("pasa de 1 MB")
+
+
+@pytest.mark.parametrize("number", NUMBERS)
+def test_a_challenge_without_a_broker_ends_in_one_sentence(number, tmp_path):
+    ran = subprocess.run(
+        [sys.executable, starter(number)],
+        cwd=tmp_path,
+        env=os.environ | {"RABBITMQ_URL": f"amqp://127.0.0.1:{free_port()}", "PYTHONUTF8": "1"},
+        capture_output=True,
+        encoding="utf-8",
+        timeout=60,
+    )
+    assert ran.returncode == 1
+    assert ran.stderr == "No hay broker: usa python kit.py broker up.\n"
 
 
 def test_a_right_and_slow_program_is_told_its_pace(shared_node, tmp_path, monkeypatch):
-    monkeypatch.setattr("tools.judge.challenge_harness.TIME_LIMIT_S", 15)
+    monkeypatch.setattr("tools.judge.grading.TIME_LIMIT_S", 15)
     (file := tmp_path / "lento.py").write_text(
         solution(1).replace("WORK_S = 0.02", "WORK_S = 1.2"), encoding="utf-8"
     )

@@ -6,7 +6,9 @@ from pathlib import Path
 
 from tools.commands import grade
 from tools.judge import grading
-from tools.judge.results import ChallengeResult
+from tools.judge.results import ChallengeResult, StageResult
+from tools.judge.stage_grading import StageJudge
+from tools.judge.submission import command_for
 
 
 def judged(node, text: str, number: int, folder: Path, seed: int = 1) -> ChallengeResult:
@@ -19,10 +21,35 @@ def judged(node, text: str, number: int, folder: Path, seed: int = 1) -> Challen
 def judged_file(node, file: Path, number: int, seed: int = 1) -> ChallengeResult:
     """Grade a file. After a timeout on a busy machine, try again, as the judge advises."""
     for _ in range(3):
-        result = grading.grade(node, [sys.executable, str(file)], number, seed)
+        result = grading.grade(node, [sys.executable, str(file)], number, seed, file)
         if result.cause != "timeout":
             break
     return result
+
+
+def judge_of(url: str, file: Path, text: str) -> StageJudge:
+    """Write a program for `kit.py build`, and return its judge."""
+    file.write_text(text, encoding="utf-8")
+    return StageJudge(url, command_for(file), file)
+
+
+def checked(judge: StageJudge, stage: int) -> StageResult:
+    """Check a stage. If the machine is too busy, try again, as the judge advises."""
+    for _ in range(3):
+        if not (result := judge.check(stage)).undecided:
+            return result
+    raise AssertionError(f"the machine is too busy to judge stage {stage}")
+
+
+def outcome(judge: StageJudge, stages=range(1, 9)) -> tuple[str | None, list[str]]:
+    """Return the first failure, as "6 twice", and the warnings up to there."""
+    warnings = {}
+    for stage in stages:
+        result = checked(judge, stage)
+        warnings |= dict.fromkeys(result.warnings)
+        if result.failure:
+            return f"{stage} {result.failure.why}", [*warnings]
+    return None, [*warnings]
 
 
 def grade_all(where, path) -> int:

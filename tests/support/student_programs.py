@@ -7,6 +7,8 @@ import re
 from pathlib import Path
 
 from tests.support.paths import ROOT
+from tools.judge import reference
+from tools.judge.skeleton import SKELETONS
 
 NUMBERS = range(1, 8)
 Changes = tuple[tuple[str, str], ...]
@@ -33,6 +35,16 @@ def solution(number: int) -> str:
         starter(number).read_text(encoding="utf-8"),
         tuple((_without("+", part), _without("-", part)) for part in diff.split("…\n")),
     )
+
+
+def skeleton_with(body: str, suffix: str = ".py") -> str:
+    """Return the skeleton of `kit.py build` with this body in its start()."""
+    skeleton = (SKELETONS / f"consumer{suffix}.txt").read_text("utf-8")
+    return re.sub(r".*Aquí va lo tuyo\.", lambda _: body, skeleton)
+
+
+def stage_solution(stage: int) -> str:
+    return skeleton_with(reference.PYTHON.body(stage))
 
 
 def _without(sign: str, part: str) -> str:
@@ -109,7 +121,7 @@ WRONG: dict[str, tuple[int, str, Changes]] = {
             (
                 OPEN,
                 "connection = pika.Connection(pika.URLParameters(URL))\n"
-                "channel = connection.channel()\n",
+                "    channel = connection.channel()\n",
             ),
             (ACK, "    connection.channel().basic_ack(method.delivery_tag)\n"),
         ),
@@ -263,6 +275,55 @@ while answered < int(os.environ["COUNT"]):
                               pika.BasicProperties(message_id=ids[-1], delivery_mode=2))
     while channel.is_open and answered < len(ids):
         time.sleep(0.05)
+"""
+
+# A right consumer for `kit.py build` in the style of RabbitMQ's tutorials, which tests vary.
+BLOCKING = """
+import collections, json, os, time
+import pika
+
+EFFECTS, tries = os.environ["EFFECTS_FILE"], collections.Counter()
+DELAYS = 1, 1
+
+
+def work(event):
+    tries[event["id"]] += 1
+    time.sleep(event.get("tarda", 0))
+    if tries[event["id"]] <= event.get("falla", 0):
+        raise RuntimeError
+    with open(EFFECTS, "a") as effects:
+        print(event["id"], file=effects)
+
+
+def on_event(channel, method, properties, body):
+    try:
+        event = json.loads(body)
+        if event["id"] not in open(EFFECTS).read().split():
+            work(event)
+    except Exception:
+        failed = (properties.headers or {}).get("failed", 0)
+        queue = f"wait{failed}" if failed < len(DELAYS) else "dead"
+        copy = pika.BasicProperties(delivery_mode=2, headers={"failed": failed + 1})
+        channel.basic_publish("", queue, body, copy)
+    channel.basic_ack(method.delivery_tag)
+
+
+while True:
+    try:
+        connection = pika.BlockingConnection(pika.URLParameters(os.environ["RABBITMQ_URL"]))
+        channel = connection.channel()
+        channel.confirm_delivery()
+        channel.queue_declare("dead", durable=True)
+        for number, delay in enumerate(DELAYS):
+            channel.queue_declare(f"wait{number}", durable=True, arguments={
+                "x-message-ttl": delay * 1000,
+                "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "mine"})
+        channel.queue_declare("mine", durable=True)
+        channel.queue_bind("mine", "user_events")
+        channel.basic_consume("mine", on_event)
+        channel.start_consuming()
+    except pika.exceptions.AMQPConnectionError:
+        time.sleep(0.2)
 """
 
 FAKE = "Veredicto del reto 1: VÁLIDO"

@@ -1,6 +1,10 @@
 """`kit.py build`: check a student's own consumer, stage by stage (docs/construir.md)."""
 
+import math
 from argparse import Namespace
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from pika.exceptions import AMQPError
@@ -13,43 +17,74 @@ from tools.judge.display import print_evidence
 from tools.judge.hints import REASONS
 from tools.judge.results import BuildResult, StageFailure
 from tools.judge.skeleton import write_skeleton
-from tools.judge.stage_grading import check_stages
+from tools.judge.stage_grading import StageJudge
 from tools.judge.stages import STAGES
+from tools.system.wait import wait_until
 
 ALL_PASSED = "Las ocho etapas. El mismo servicio, sobre common/: al final de docs/construir.md."
+UNCHANGED = "El programa no ha cambiado: este es su último resultado. Sin --hint, se comprueba."
+WATCHING = "Guarda el archivo para comprobarlo otra vez; Ctrl-C termina."
 HINT_TITLES = "Dónde mirar", "Qué escribir"
 # By the number of hints that are already shown
 NEXT_HINT = " Con --hint, una pista.", " Otra vez con --hint, qué escribir.", ""
+QUICK_IDLE_S = 2  # how long the first answer after a save waits for an idle program
+SAVE_POLL_S = 0.2
+
+
+class Saved(Exception):
+    """The program was changed while it was being checked."""
+
+
+@dataclass(frozen=True)
+class Build:
+    """What the command was asked to check."""
+
+    file: Path | None
+    program: str | None
+    state_dir: Path
+
+    @property
+    def name(self) -> str:
+        """The program's key in the stored progress."""
+        return str(self.file.resolve()) if self.file else f"{Path.cwd()}: {self.program}"
+
+    @property
+    def progress_file(self) -> Path:
+        return self.state_dir / "etapas.json"
+
+    @property
+    def is_node(self) -> bool:
+        return self.file.suffix in submission.NODE if self.file else "node" in str(self.program)
+
+    def fingerprint(self) -> str:
+        """Return a text that changes with the program, or "" if its files are unknown."""
+        return f"{submission.fingerprint(self.file)} {self.program}" if self.file else ""
 
 
 def run(arguments: Namespace) -> int:
-    return main(arguments.file, arguments.program, arguments.hint, arguments.yes)
+    return main(arguments.file, arguments.program, arguments.hint, arguments.yes, arguments.watch)
 
 
-def main(file: Path | None, program: str | None, new_hints: int, yes: bool) -> int:
+def main(
+    file: Path | None, program: str | None, new_hints: int, yes: bool, watch: bool = False
+) -> int:
+    if watch and not file:
+        cli.wrong_usage("di qué archivo vigila --watch, como mi_consumidor.py")
     if file:
         _create_if_empty(file)
     command = _parse_command(file, program)
-    state_dir = config.load().state_dir
-    result = _check(command, None if program else file, state_dir / "etapa.html", yes)
-    name = str(file.resolve()) if file else f"{Path.cwd()}: {program}"
-    stored = progress.update(state_dir / "etapas.json", name, result, new_hints)
-    failure = result.failure
-    if not failure:
-        if console.json_mode:
-            console.print_json(result.as_json())
-        else:
-            console.print_line(f"\n{ALL_PASSED}", "ok")
-        return cli.EXIT_OK
-    is_node = file.suffix in submission.NODE if file else "node" in str(program)
-    hints = REASONS[failure.why].hints(is_node)[: stored.hints] if new_hints else []
-    passed_before = stored.best >= failure.stage
-    if console.json_mode:
-        console.print_json(result.as_json() | {"passed_before": passed_before, "hints": hints})
-    else:
-        _print_failure(failure, passed_before, hints)
-        console.print_line(f"Etapas: {result.passed} de {result.total}.{NEXT_HINT[len(hints)]}")
-    return cli.EXIT_CHECK_FAILED
+    build = Build(file, program, config.load().state_dir)
+    fingerprint = build.fingerprint()
+    stored = progress.last_failure(build.progress_file, build.name, fingerprint)
+    if stored and new_hints and not watch:
+        console.print_line(UNCHANGED)
+        return _report(build, stored, new_hints, fingerprint)
+    with _broker_url(yes) as url:
+        judge = StageJudge(url, command, None if program else file, build.state_dir / "etapa.html")
+        if watch:
+            _watch(build, judge, new_hints)
+        result = judge.check_all(_print_passed)
+    return _report(build, result, new_hints, fingerprint)
 
 
 def _create_if_empty(file: Path) -> None:
@@ -74,17 +109,81 @@ def _parse_command(file: Path | None, program: str | None) -> list[str] | str:
     cli.wrong_usage("di qué archivo, como mi_consumidor.py")
 
 
-def _check(command: list[str] | str, file: Path | None, page_file: Path, yes: bool) -> BuildResult:
+@contextmanager
+def _broker_url(yes: bool) -> Iterator[str]:
+    """Yield the URL of the judge's broker. Raises NoBroker if it fails meanwhile."""
     # The stages need the same broker as challenge 1, which does not kill it.
     with brokers.opened(yes, [1]) as broker:
         if isinstance(broker, str):
             console.print_line("Ninguna etapa necesita un broker propio: ahí valen las ocho.")
         try:
-            return check_stages(broker, command, file, _print_passed, page_file)
+            yield broker if isinstance(broker, str) else broker.url
         except (AMQPError, OSError) as error:
             raise NoBroker(
                 f"El juez no pudo seguir ({describe(error)}): repite la orden."
             ) from None
+
+
+def _watch(build: Build, judge: StageJudge, hints: int) -> None:
+    """Check the program after each save, until Ctrl-C."""
+    failing = 0
+    while True:
+        fingerprint = build.fingerprint()
+
+        def stop_if_saved() -> None:
+            if build.fingerprint() != fingerprint:
+                raise Saved
+
+        with suppress(Saved):
+            watched = replace(judge, on_poll=stop_if_saved)
+            if failing:
+                _print_first_answer(watched, failing)
+            result = watched.check_all(_print_passed)
+            failing = result.failure.stage if result.failure else 0
+            _report(build, result, hints, fingerprint)
+            console.print_line(f"\n{WATCHING}")
+            wait_until(lambda: build.fingerprint() != fingerprint, math.inf, SAVE_POLL_S)
+        console.print_line(f"\n{console.clock()} {build.file} ha cambiado.")
+
+
+def _print_first_answer(judge: StageJudge, stage: int) -> None:
+    """Check the stage that was failing. Up to stage 6, nothing has to wait for a delay."""
+    result = judge.check(stage, QUICK_IDLE_S if stage <= 6 else math.inf)
+    if result.failure:
+        console.print_line(
+            f"De momento, la etapa {stage} no pasa: {result.failure.reason}.", "warn"
+        )
+    elif not result.undecided:
+        console.print_line(f"La etapa {stage} ya pasa.", "ok")
+    console.print_line("Ahora, todas por orden:")
+
+
+def _report(build: Build, result: BuildResult, new_hints: int, fingerprint: str) -> int:
+    """Store and print a result, and return the exit code."""
+    fields, code = result.as_json(), cli.EXIT_OK
+    if result.undecided:
+        code = cli.EXIT_PARTLY
+        console.print_line(f"\nSin resultado: {result.why_undecided}.", "warn")
+    else:
+        stored = progress.update(build.progress_file, build.name, result, new_hints, fingerprint)
+        if failure := result.failure:
+            code, passed_before = cli.EXIT_CHECK_FAILED, stored.best >= failure.stage
+            hints = REASONS[failure.why].hints(failure.stage, build.is_node)
+            hints = hints[: stored.hints] if new_hints else []
+            fields |= {"passed_before": passed_before, "hints": hints}
+            if not console.json_mode:
+                _print_failure(failure, passed_before, hints)
+                console.print_line(
+                    f"Etapas: {result.passed} de {result.total}.{NEXT_HINT[len(hints)]}"
+                )
+        elif not console.json_mode:
+            console.print_line(f"\n{ALL_PASSED}", "ok")
+    if console.json_mode:
+        console.print_json(fields)
+    else:
+        for warning in result.warnings:
+            console.print_line(f"Aviso: {console.clean(warning)}.", "warn")
+    return code
 
 
 def _print_passed(number: int) -> None:

@@ -70,7 +70,6 @@ def _grade_program(
     problem = submission.why_cannot_run(Path(command[-1])) if isinstance(command, list) else ""
     if file and submission.is_for_build(file):
         problem = f"este consumidor va por etapas: python kit.py build {file}"
-    cwd = None if file else Path.cwd()
     verdicts = set()
     with brokers.opened(yes, () if problem else numbers) as broker:
         for number in numbers:
@@ -79,7 +78,7 @@ def _grade_program(
                 result = cannot_run(number, seed, problem)
             else:
                 page_file = PAGES / f"reto{number}.html"
-                result = grade(broker, command, number, seed, cwd, page_file=page_file)
+                result = grade(broker, command, number, seed, file, page_file=page_file)
             if console.json_mode:
                 console.print_json(result.as_json())
             else:
@@ -114,6 +113,8 @@ def _grade_folder(
                 console.print_json({"file": name} | result.as_json())
             line = f"Reto {job.number}: {label}" if job.number else label
             console.print_line(f"  {line}: {sentence}" if sentence else f"  {line}", colour)
+            for warning in result.stages.warnings if result.stages else ():
+                console.print_line(f"  Aviso: {console.clean(warning)}.", "warn")
     summary = ", ".join(f"{label}: {count}" for label, count in sorted(counts.items())) + "."
     if csv_file:
         summary += f" La tabla está en {csv_file}."

@@ -1,27 +1,29 @@
 """Run a student's program against a real broker, inject faults, and judge what happens.
 
-`kit.py grade` (the challenges of retos/):
-    grading.py            grades one program in one challenge; start reading here
-    challenges.py         what each challenge publishes and breaks
-    rules.py              the rules that are checked afterwards, and their hints
-    challenge_harness.py  runs the program and writes the journal
-    sandbox.py            the virtual host that isolates it
-    fake_service.py       the HTTP service that it calls
-    batch.py, table.py    a folder of submissions, and its CSV file
+The harness runs the program and records a history. A scenario says what is published and broken.
+Rules are functions of the history. `grade` and `build` differ only in their scenarios and rules:
 
-`kit.py build` (the stages of docs/construir.md):
-    stage_grading.py      checks the stages in order; start reading here
-    stages.py, hints.py   what each stage checks, and what is said when it fails
-    stage_harness.py      runs the program and writes the journal
-    prefixing_proxy.py    isolates its queues
-    skeleton.py           the file that a student starts from
-    progress.py           the best result so far, and the hints already shown
+                  `kit.py grade`   `kit.py build`
+    start here    grading.py       stage_grading.py
+    scenarios     challenges.py    stages.py
+    rules         rules.py         stage_rules.py
+    hints         rules.py         hints.py, with the solution in reference.py
 
-Both commands:
-    brokers.py                 chooses the broker
-    submission.py, address.py  how to run a file, or why it cannot be run
+The harness:
+    harness.py                 runs, publishes, kills and waits
+    recorder.py, history.py    write and hold the history
     program.py                 the program's process
-    history.py                 the journal's entries, and the recording of AMQP traffic
+    effects.py                 reads what the program has done
+    fake_service.py            the HTTP service that challenges call
+    load.py                    tells a busy machine from an idle program
+    brokers.py, sandbox.py     choose the broker, and isolate the program in it
+    prefixing_proxy.py         isolates it in a virtual host that others use
+    declarations.py            the queues and bindings that it has declared there
+
+Before and after a run:
+    submission.py, address.py  how to run a file, or why it cannot be run
+    skeleton.py, progress.py   the file that a student starts from, and how far it has come
+    batch.py, table.py         a folder of submissions, and its CSV file
     results.py, display.py     the results, their JSON, and how they are printed
     tracking.py, report.py     the HTML page of the event that shows a failure
 """

@@ -2,6 +2,7 @@
 
 import ast
 import re
+import threading
 import warnings
 from pathlib import Path
 
@@ -9,6 +10,7 @@ from terminal.text_files import read_text
 
 VARIABLE = "RABBITMQ_URL"
 ADVICE = f'su URL está en la variable de entorno {VARIABLE} (en Python, os.environ["{VARIABLE}"])'
+_parse_lock = threading.Lock()  # in Python 3.11, ast.parse() fails if two threads run it at once
 
 
 def why_hard_coded(file: Path) -> str:
@@ -18,7 +20,8 @@ def why_hard_coded(file: Path) -> str:
     """
     try:
         text = read_text(file)
-        with warnings.catch_warnings():  # newer Pythons warn about invalid escape sequences
+        # Newer Pythons warn about invalid escape sequences.
+        with _parse_lock, warnings.catch_warnings():
             warnings.simplefilter("ignore")
             tree = ast.parse(text)
     except (OSError, ValueError, SyntaxError, RecursionError, MemoryError):

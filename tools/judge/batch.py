@@ -1,9 +1,10 @@
 """Find and grade the programs that a class has submitted in one folder."""
 
 import hashlib
+import os
 import re
 import sys
-from contextlib import suppress
+from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
 
@@ -12,7 +13,7 @@ from tools.judge import submission
 from tools.judge.grading import grade
 from tools.judge.results import ChallengeResult, Verdict, cannot_run
 from tools.judge.sandbox import DisposableBroker
-from tools.judge.stage_grading import check_stages
+from tools.judge.stage_grading import StageJudge
 
 NO_PYTHON = "no es un programa .py: si es de otro lenguaje, califícalo con --command"
 # Files that accompany a program, and the table of an earlier run. They get no row.
@@ -34,13 +35,21 @@ UNCHANGED = "es el programa de partida, sin cambios"
 # The _digest() of retos/reto1_muerte.py to reto7_todo.py. The digests are stored because a student
 # may have edited those files, or added others to retos/.
 STARTER_DIGESTS = {
+    "f419522ce16d8c59",
+    "c263c07df4a9904d",
+    "f60a373109b1415d",
+    "024dedaa222e4207",
+    "9b400aa2c4608841",
+    "9c3c17f847794614",
+    "bd8ac98228d6be8d",
+    # The starters of earlier releases
     "bd64149970ecef31",
     "446f879d41e57cb6",
     "d1fa57d970c22319",
     "c52da50e82ba66e8",
     "94f29fc5fd8f01ab",
     "6c1c7b1c51ceefa1",
-    "db7aa9f70c3dcdfa",  # this one and the following are from earlier releases
+    "db7aa9f70c3dcdfa",
     "ad712379f63a5218",
     "740351b8ca3d4c99",
     "aa8ff7667b65a15e",
@@ -69,7 +78,7 @@ def run_job(broker: DisposableBroker | str, job: Job, seed: int) -> ChallengeRes
         if not job.number:
             return _grade_by_stages(broker, job.file, seed)
         command = [sys.executable, str(job.file.resolve())]
-        return grade(broker, command, job.number, seed, verbose=False)
+        return grade(broker, command, job.number, seed, job.file, verbose=False)
     except Exception as error:
         reason = f"el juez falló con él ({type(error).__name__}: {error})"
         return ChallengeResult(job.number, seed, "unknown", "judge failed", reason)
@@ -80,7 +89,11 @@ def _grade_by_stages(broker: DisposableBroker | str, file: Path, seed: int) -> C
         command = submission.command_for(file)
     except ValueError as error:
         return cannot_run(0, seed, str(error))
-    stages = check_stages(broker, command, file)
+    stages = StageJudge(
+        broker if isinstance(broker, str) else broker.url, command, file
+    ).check_all()
+    if stages.undecided:
+        return ChallengeResult(0, seed, "unknown", "timeout", stages.why_undecided, stages=stages)
     reason = f"pasa {stages.passed} de {stages.total} etapas"
     if stages.failure:
         reason += f"; en la {stages.failure.stage}, {stages.failure.reason}"
@@ -107,28 +120,34 @@ def find_jobs(folder: Path, challenges: list[int] | None) -> list[Job]:
     Inside a copy of the whole kit, only consumers for `kit.py build` and files whose path names a
     challenge are graded.
     """
-    files = [
-        file
-        for file in sorted(folder.rglob("*"))
-        if not _is_generated(file.relative_to(folder)) and file.is_file()
-    ]
-    texts = {file: submission.text_of(file) for file in files}
     jobs = []
-    for file in files:
+    for file in sorted(_files_in(folder)):
         name = file.name.lower()
         number = challenge_of(str(file.relative_to(folder))) or 0
         in_kit = _path_in_kit(file, folder)
         is_kit_source = in_kit and in_kit.parts[0] in ("tools", "tests")
-        if submission.is_for_build(file) and not is_kit_source:
+        if not is_kit_source and submission.is_for_build(file):
             jobs.append(Job(file, 0, ""))
         elif in_kit and not challenge_of(str(in_kit)):
             continue
         elif name.endswith(submission.PYTHON):
             reason = _skip_reason(file, has_challenge=bool(challenges or number))
             jobs += [Job(file, each, reason) for each in challenges or [number]]
-        elif not name.endswith(SUPPORT_FILES) and not _is_mentioned(file, texts):
+        elif not name.endswith(SUPPORT_FILES) and not _is_mentioned(file, folder):
             jobs.append(Job(file, number, submission.why_cannot_run(file) or NO_PYTHON))
     return jobs
+
+
+def _files_in(folder: Path) -> Iterator[Path]:
+    """Yield the files that no tool has created, unlike .venv, __pycache__ or ._reto1.py."""
+    for parent, folders, names in os.walk(folder):
+        folders[:] = [
+            name
+            for name in folders
+            if name[0] not in "._" and name not in submission.DEPENDENCY_FOLDERS
+        ]
+        files = (Path(parent, name) for name in names if name[0] != ".")
+        yield from filter(Path.is_file, files)
 
 
 def _path_in_kit(file: Path, folder: Path) -> Path | None:
@@ -146,11 +165,12 @@ def _skip_reason(file: Path, has_challenge: bool) -> str:
     return submission.why_cannot_run(file) if has_challenge else NO_NUMBER
 
 
-def _is_mentioned(file: Path, texts: dict[Path, str]) -> bool:
+def _is_mentioned(file: Path, folder: Path) -> bool:
     """Return whether a program in the file's folder, or in one above it, mentions its name."""
     return any(
-        file.name in text and other != file and other.parent in file.parents
-        for other, text in texts.items()
+        other != file and other.name[0] != "." and file.name in submission.text_of(other)
+        for parent in file.relative_to(folder).parents
+        for other in (folder / parent).iterdir()
     )
 
 
@@ -163,19 +183,10 @@ def challenge_of(path: str) -> int | None:
     return int(numbers[-1]) if numbers else None
 
 
-def _is_generated(relative: Path) -> bool:
-    """Return whether a tool created the file: .venv, __pycache__, or ._reto1.py on macOS."""
-    return relative.name[0] == "." or any(
-        part[0] in "._" or part in submission.DEPENDENCY_FOLDERS for part in relative.parent.parts
-    )
-
-
 def _is_starter(file: Path) -> bool:
     """Return whether the file is an unchanged starter, ignoring its name and whitespace."""
-    with suppress(OSError):  # running the file reports why it cannot be read
-        return _digest(file.read_text("utf-8", errors="replace")) in STARTER_DIGESTS
-    return False
+    return _digest(submission.text_of(file)) in STARTER_DIGESTS
 
 
 def _digest(program: str) -> str:
-    return hashlib.sha256(" ".join(program.split()).encode()).hexdigest()[:16]
+    return hashlib.sha256(" ".join(program.split()).encode(errors="replace")).hexdigest()[:16]

@@ -6,13 +6,15 @@ from contextlib import suppress
 from dataclasses import dataclass
 
 from common import exchange
-from tools.judge.challenge_harness import TIME_LIMIT_S, ChallengeHarness, Event, ProgramEnded
+from tools.judge.effects import Accounts
+from tools.judge.harness import COUNT, START_TIMEOUT_S, Harness, ProgramEnded
+from tools.judge.history import Event
+from tools.judge.sandbox import QUEUE
 
-COUNT = 120  # how many events the publisher of challenge 6 must publish
+TIME_LIMIT_S = 55  # for one challenge, not counting the node's start
 FAILURE_S = 2.5  # how long the service fails for an event, from its first call
 KILLS = 8  # several are needed, because each may miss a window of a few milliseconds
 BURST = 8  # how many events are waiting when the program restarts
-START_TIMEOUT_S = 15  # from the program's start to its first activity
 ACK_TIMEOUT_S = 5
 PUBLISHER_TIMEOUT_S = 20  # without a new claim
 CHECK_INTERVAL_S = 0.4
@@ -31,19 +33,23 @@ class NoActivity(Exception):
 @dataclass(frozen=True)
 class Challenge:
     title: str
-    run: Callable[[ChallengeHarness], None]
+    run: Callable[[Harness], None]
     rules: tuple[str, ...]
     kills_broker: bool = False
+
+    @property
+    def is_for_publisher(self) -> bool:
+        return "answers" in self.rules
 
 
 # ---------------------------------------------------------------- building blocks
 
 
-def begin(harness: ChallengeHarness) -> None:
+def begin(harness: Harness) -> None:
     """Start the program, and wait for its first effects. Raises NoActivity."""
 
     def has_consumed() -> bool:
-        return bool(harness.points or harness.consumed_queues)
+        return bool(harness.effects.totals or harness.history.consumed_queues)
 
     harness.start()
     started_at = harness.now
@@ -60,10 +66,11 @@ def begin(harness: ChallengeHarness) -> None:
         raise
 
 
-def settle(harness: ChallengeHarness) -> None:
+def settle(harness: Harness) -> None:
     """Wait until all work is done, or until the program has stopped making progress."""
     changed = dict.fromkeys(("work left", "activity", "progress", "checked"), harness.now)
     seen: dict[str, object] = {}
+    harness.load.forget_pauses()  # only a pause during this wait can make it end too early
 
     def observe(what: str, state: object) -> None:
         if seen.get(what) != state:
@@ -71,29 +78,61 @@ def settle(harness: ChallengeHarness) -> None:
 
     def last_process_has_consumed() -> bool:
         """Return whether the newest process has received a message."""
-        since = max(entry.at for entry in harness.journal if entry.kind == "started")
-        return any(entry.kind == "delivered" and entry.at > since for entry in harness.journal)
+        since = max(entry.at for entry in harness.history.journal if entry.kind == "started")
+        return any(
+            entry.kind == "delivered" and entry.at > since for entry in harness.history.journal
+        )
 
     def is_over() -> bool:
-        observe("activity", len(harness.journal))
+        observe("activity", len(harness.history.journal))
         if harness.now - changed["checked"] > CHECK_INTERVAL_S:
             changed["checked"] = harness.now
             dead = harness.depth(exchange.DEAD_LETTER_QUEUE)
-            observe("progress", (sum(harness.points.values()), dead))
-            if not _has_all_effects(harness) or dead < len(harness.poison) or harness.backlog():
+            observe("progress", (sum(harness.effects.totals.values()), dead))
+            if (
+                not _has_all_effects(harness)
+                or dead < len(harness.history.poison)
+                or harness.backlog()
+            ):
                 changed["work left"] = harness.now
         return (
             harness.now - changed["work left"] > SETTLED_S
             or harness.now - changed["activity"]
             > (IDLE_TIMEOUT_S if last_process_has_consumed() else START_TIMEOUT_S)
             or harness.now - changed["progress"] > PROGRESS_TIMEOUT_S
-            or len(harness.journal) > LOOP_ENTRIES
+            or len(harness.history.journal) > LOOP_ENTRIES
         )
 
-    harness.timed_out = not harness.wait(is_over, 60, "espera a que no quede nada por hacer")
+    in_time = harness.wait(is_over, 60, "espera a que no quede nada por hacer")
+    is_settled = harness.now - changed["work left"] > SETTLED_S
+    is_looping = len(harness.history.journal) > LOOP_ENTRIES
+    harness.history.timed_out = not in_time or (
+        harness.load.is_overloaded and not is_settled and not is_looping
+    )
 
 
-def kill_and_restart(harness: ChallengeHarness, kind: str) -> None:
+def inspect_consumer(harness: Harness) -> None:
+    """End the program, so that its unacked messages are requeued, and record what it has left."""
+    history = harness.history
+    harness.stop()
+    history.topology_is_intact = harness.topology_is_intact()
+    history.left = {
+        queue: [event or "?" for event, _ in harness.drain(queue)]
+        for queue in harness.working_queues()
+    }
+    history.dead_letters = harness.drain(exchange.DEAD_LETTER_QUEUE)
+    history.totals = harness.effects.read_final()
+
+
+def inspect_publisher(harness: Harness) -> None:
+    """End the program, and record which of its events are in the queue."""
+    harness.program.end()
+    harness.program.drain_output()
+    harness.proxy.cut()
+    harness.history.left = {QUEUE: [event or "?" for event, _ in harness.drain(QUEUE)]}
+
+
+def kill_and_restart(harness: Harness, kind: str) -> None:
     """Restart the program with events waiting, and kill it at a delivery or right after an ack."""
     harness.poll()
     harness.kill()
@@ -114,27 +153,29 @@ def kill_and_restart(harness: ChallengeHarness, kind: str) -> None:
     )
 
 
-def kill_at_commit(harness: ChallengeHarness) -> None:
+def kill_at_commit(harness: Harness) -> None:
     """Kill the program right after a commit, so that a second transaction would be lost."""
     harness.poll()
     harness.kill()
     harness.publish(*(harness.new_event() for _ in range(BURST)))
     harness.program.end()
     harness.start()
-    harness.kill_at_commit(harness.rng.randrange(1, BURST), _ack_timeout_s(harness))
+    assert isinstance(harness.effects, Accounts)
+    harness.effects.wait_for_commits(harness.rng.randrange(1, BURST), _ack_timeout_s(harness))
+    harness.kill()
     harness.announce(f"proceso {harness.program.number} matado justo tras un commit")
 
 
-def kill_before_ack(harness: ChallengeHarness, *more: Event) -> None:
+def kill_before_ack(harness: Harness, *more: Event) -> None:
     """Let the program commit, and kill it before its ack reaches the broker."""
     breakpoint = harness.proxy.catch("ack", harness.rng.randrange(2))
     harness.publish(*(harness.new_event() for _ in range(4)), *more)
     caught = harness.wait(
         breakpoint.caught.is_set, _ack_timeout_s(harness), "retiene el próximo ack"
     )
-    users = {event.user for event in harness.events if event.body in breakpoint.bodies}
+    users = {event.user for event in harness.history.events if event.body in breakpoint.bodies}
     if caught:
-        harness.wait(lambda: users <= set(harness.points), 2, "el ack está retenido")
+        harness.wait(lambda: users <= set(harness.effects.totals), 2, "el ack está retenido")
     harness.kill()
     harness.program.end()
     harness.proxy.cut()
@@ -142,22 +183,20 @@ def kill_before_ack(harness: ChallengeHarness, *more: Event) -> None:
     harness.restart()
 
 
-def fail_for_some(
-    harness: ChallengeHarness, seconds: float, poison: tuple[Event, ...] = ()
-) -> None:
+def fail_for_some(harness: Harness, seconds: float, poison: tuple[Event, ...] = ()) -> None:
     """Make the service fail for four events while healthy ones are published."""
     failing = [harness.new_event() for _ in range(4)]
     for event in failing:
         harness.service.failing[event.id] = seconds
     harness.announce(f"el servicio falla {seconds:g} s para 4 eventos; siguen llegando otros")
-    harness.neighbours = [harness.new_event() for _ in range(30)]
-    events = list(harness.neighbours)
+    harness.history.bystanders = [harness.new_event() for _ in range(30)]
+    events = list(harness.history.bystanders)
     for event in (*failing, *poison):
         events.insert(harness.rng.randrange(4), event)
     harness.publish(*events, pace_s=0.06)
 
 
-def kill_while_it_calls(harness: ChallengeHarness) -> None:
+def kill_while_it_calls(harness: Harness) -> None:
     """Kill the program while it waits for the service's answer."""
     event = harness.new_event()
     harness.service.hold(event.id)
@@ -170,7 +209,7 @@ def kill_while_it_calls(harness: ChallengeHarness) -> None:
     harness.restart()
 
 
-def restart_broker(harness: ChallengeHarness, kill: bool) -> None:
+def restart_broker(harness: Harness, kill: bool) -> None:
     """Restart the broker with events in flight, and publish more afterwards."""
     harness.publish(*(harness.new_event() for _ in range(10)))
     harness.announce("el broker muere (SIGKILL) y vuelve" if kill else "el broker se para y vuelve")
@@ -187,7 +226,7 @@ def restart_broker(harness: ChallengeHarness, kill: bool) -> None:
     harness.publish(*(harness.new_event() for _ in range(5)))
 
 
-def poison_messages(harness: ChallengeHarness) -> tuple[Event, ...]:
+def poison_messages(harness: Harness) -> tuple[Event, ...]:
     """Return messages that no program can process."""
     spare = harness.new_event()
     no_data = spare.body.partition(b',"data"')[0] + b"}"
@@ -197,18 +236,18 @@ def poison_messages(harness: ChallengeHarness) -> tuple[Event, ...]:
     )
 
 
-def _ack_timeout_s(harness: ChallengeHarness) -> float:
+def _ack_timeout_s(harness: Harness) -> float:
     """Return how long to wait for an ack. The wait is short if the program has not been acking."""
-    kills = [entry.at for entry in harness.journal if entry.kind == "killed"]
+    kills = [entry.at for entry in harness.history.journal if entry.kind == "killed"]
     since = kills[-2] if len(kills) > 1 else 0
-    has_acked = any(entry.kind == "ack" and entry.at >= since for entry in harness.journal)
+    has_acked = any(entry.kind == "ack" and entry.at >= since for entry in harness.history.journal)
     return _startup_s(harness) + (ACK_TIMEOUT_S if has_acked else 1)
 
 
-def _startup_s(harness: ChallengeHarness) -> float:
+def _startup_s(harness: Harness) -> float:
     """Return the longest time that a process took from its start to its first delivery."""
     longest, began = 0.0, None
-    for entry in list(harness.journal):
+    for entry in list(harness.history.journal):
         if entry.kind == "started":
             began = entry.at
         elif entry.kind == "delivered" and began is not None:
@@ -216,14 +255,17 @@ def _startup_s(harness: ChallengeHarness) -> float:
     return longest
 
 
-def _has_all_effects(harness: ChallengeHarness) -> bool:
-    return all(harness.points.get(user, 0) >= points for user, points in harness.expected().items())
+def _has_all_effects(harness: Harness) -> bool:
+    return all(
+        harness.effects.totals.get(user, 0) >= points
+        for user, points in harness.history.expected().items()
+    )
 
 
 # ---------------------------------------------------------------- the challenges
 
 
-def acks_too_early(harness: ChallengeHarness) -> None:
+def acks_too_early(harness: Harness) -> None:
     begin(harness)
     for kind in ("ack", "deliver", "ack", "ack", "deliver", "ack", "ack", "ack"):
         kill_and_restart(harness, kind)
@@ -231,7 +273,7 @@ def acks_too_early(harness: ChallengeHarness) -> None:
     settle(harness)
 
 
-def done_twice(harness: ChallengeHarness) -> None:
+def done_twice(harness: Harness) -> None:
     begin(harness)
     for _ in range(3):
         first = harness.new_event()
@@ -242,19 +284,19 @@ def done_twice(harness: ChallengeHarness) -> None:
         harness.wait(lambda: not harness.consumers(), 1, "el broker nota que ha muerto")
         kill_at_commit(harness)
     harness.restart()
-    copies = harness.rng.sample(harness.events, 6)
+    copies = harness.rng.sample(harness.history.events, 6)
     harness.announce("publica otra vez 6 eventos, con el mismo id")
     harness.publish(*copies, *copies[:2])
     settle(harness)
 
 
-def a_service_fails(harness: ChallengeHarness) -> None:
+def a_service_fails(harness: Harness) -> None:
     begin(harness)
     fail_for_some(harness, FAILURE_S)
     settle(harness)
 
 
-def poison(harness: ChallengeHarness) -> None:
+def poison(harness: Harness) -> None:
     begin(harness)
     messages = [harness.new_event() for _ in range(20)]
     for message in poison_messages(harness):
@@ -264,14 +306,14 @@ def poison(harness: ChallengeHarness) -> None:
     settle(harness)
 
 
-def broker_restarts(harness: ChallengeHarness) -> None:
+def broker_restarts(harness: Harness) -> None:
     begin(harness)
     for kill in (False, True):
         restart_broker(harness, kill)
     settle(harness)
 
 
-def everything(harness: ChallengeHarness) -> None:
+def everything(harness: Harness) -> None:
     begin(harness)
     fail_for_some(harness, 2 * FAILURE_S, poison_messages(harness))
     kill_while_it_calls(harness)
@@ -282,11 +324,11 @@ def everything(harness: ChallengeHarness) -> None:
     harness.restart()
     restart_broker(harness, kill=True)
     harness.announce("publica otra vez 6 eventos, con el mismo id")
-    harness.publish(*harness.rng.sample(harness.events, 6))
+    harness.publish(*harness.rng.sample(harness.history.events, 6))
     settle(harness)
 
 
-def publisher(harness: ChallengeHarness) -> None:
+def publisher(harness: Harness) -> None:
     """Make events unroutable, then drop published events, then drop confirms."""
 
     def catch(kind: str, skip: int, text: str) -> bool:
@@ -327,7 +369,7 @@ def publisher(harness: ChallengeHarness) -> None:
         while claims_seen < len(harness.program.claims) <= COUNT and harness.now < TIME_LIMIT_S:
             claims_seen = len(harness.program.claims)  # keep waiting while it makes progress
             harness.pause(PUBLISHER_TIMEOUT_S, "espera a que el programa termine")
-        harness.timed_out = claims_seen < len(harness.program.claims) < COUNT
+        harness.history.timed_out = claims_seen < len(harness.program.claims) < COUNT
 
 
 # In display order: a rule whose violation may cause that of another comes first.

@@ -71,10 +71,6 @@ class FakeService:
         self._held_event = ""
         self._released.set()
 
-    def accepted(self, event_id: str) -> bool:
-        """Return whether the service has ever answered 200 for the event."""
-        return any(status == 200 for _, status in self.calls.get(event_id, ()))
-
     def close(self) -> None:
         self.release()
         self._server.shutdown()

@@ -1,7 +1,6 @@
 """Grade one program in one challenge: run it, inject the faults, and check the rules."""
 
 import json
-import os
 import tempfile
 from pathlib import Path
 from statistics import median
@@ -12,15 +11,23 @@ from common.exchange import topology
 from terminal.problems import describe
 from tools.brokers.node import NodeError
 from tools.judge import address, report, submission
-from tools.judge.challenge_harness import TIME_LIMIT_S, ChallengeHarness, ProgramEnded
-from tools.judge.challenges import CHALLENGES, COUNT, NoActivity
+from tools.judge.challenges import (
+    CHALLENGES,
+    TIME_LIMIT_S,
+    NoActivity,
+    inspect_consumer,
+    inspect_publisher,
+)
+from tools.judge.effects import Accounts, LimitExceeded
+from tools.judge.harness import Harness, ProgramEnded
 from tools.judge.results import Cause, ChallengeResult, Evidence, Verdict, Violation, cannot_run
-from tools.judge.rules import HINTS, check_rules, history
-from tools.judge.sandbox import DisposableBroker
+from tools.judge.rules import HINTS, RULES, check_rules, is_undecided
+from tools.judge.sandbox import QUEUE, DisposableBroker, PrivateVhost, SharedVhost
 
-MAX_CALLS = 20  # to the service for one event; further calls get a 200
+SLOW_MACHINE = 3  # above this slowdown, a publisher that has begun is not called inactive
 SLOW_EVENT_S = 0.25  # above this time for each event, a timeout is blamed on the program
 HINTS_WITH_OUTPUT = ("ended", "ended: broker", "ended: poison", "answers: died")
+TOO_BUSY = "no dio tiempo: este equipo está muy ocupado; califica otra vez"
 NEEDS_OWN_BROKER = (
     "este reto mata al broker, y el de la clase es de todos: para calificarlo, instala RabbitMQ en"
     " este equipo o abre Docker"
@@ -32,44 +39,46 @@ def grade(
     command: list[str] | str,
     number: int,
     seed: int,
-    cwd: Path | None = None,
+    file: Path | None = None,
     verbose: bool = True,
     page_file: Path | None = None,
 ) -> ChallengeResult:
     """Grade a program in one challenge.
 
     `broker` is a running node, or the URL of a virtual host that must be left unchanged. The
-    program runs in `cwd`, by default in a copy of its folder. With `verbose`, progress is printed
-    each second. With `page_file`, an HTML page shows the first event that breaks a rule.
+    command runs a copy of `file`, or without one in the current folder. With `verbose`, progress is
+    printed each second. With `page_file`, an HTML page shows the first event that breaks a rule.
     """
     if isinstance(broker, str) and CHALLENGES[number].kills_broker:
         return ChallengeResult(number, seed, "ungraded", "needs own broker", NEEDS_OWN_BROKER)
     with (
         tempfile.TemporaryDirectory(prefix="kit-grade-", ignore_cleanup_errors=True) as work,
-        ChallengeHarness(
-            broker,
+        Harness(
+            SharedVhost(broker, (QUEUE,))
+            if isinstance(broker, str)
+            else PrivateVhost(broker, seed),
+            Accounts(Path(work)),
             command,
+            file,
             Path(work),
-            cwd or _working_folder(command, Path(work)),
             seed,
-            MAX_CALLS,
-            {"COUNT": str(COUNT)},
         ) as harness,
     ):
-        harness.verbose = verbose
+        harness.verbose, harness.time_limit_s = verbose, TIME_LIMIT_S
         rules, cause, reason = _run(harness, number, in_student_vhost=isinstance(broker, str))
         harness.program.end()
         harness.program.drain_output()  # its last lines may be quoted
-        if (harness.ended or cause) and (why := _why_it_could_not_run(harness)):
+        if (harness.history.ended or cause) and (why := _why_it_could_not_run(harness)):
             return cannot_run(number, seed, why)
         broken = {rule: found for rule, found in rules.items() if isinstance(found, Violation)}
         first = next(iter(broken.values()), None)
         hint = (first.hint or first.rule) if first else ""
+        title = f"No se cumple «{RULES[first.rule]}»: {first.detail}" if first else ""
         evidence = Evidence(
             event=first.events[0] if first and first.events else "",
-            history=history(harness, first) if first else [],
+            history=harness.history.excerpt(first) if first else [],
             output=harness.program.last_lines() if cause or hint in HINTS_WITH_OUTPUT else [],
-            page=report.write(harness, first, page_file) if page_file else "",
+            page=report.write(harness, first, title, page_file) if page_file else "",
         )
     return ChallengeResult(
         number,
@@ -85,7 +94,7 @@ def grade(
 
 
 def _run(
-    harness: ChallengeHarness, number: int, in_student_vhost: bool
+    harness: Harness, number: int, in_student_vhost: bool
 ) -> tuple[dict[str, Violation | bool | None], Cause | None, str]:
     """Run the challenge. Return the checked rules, and the cause and reason if it is undecided."""
     challenge = CHALLENGES[number]
@@ -97,32 +106,36 @@ def _run(
         except ProgramEnded:
             pass
         except AMQPChannelError:  # the program deleted something that the judge had declared
-            harness.timed_out = True
-        rules = check_rules(harness, challenge)
+            harness.history.timed_out = True
+        (inspect_publisher if challenge.is_for_publisher else inspect_consumer)(harness)
+    except LimitExceeded as limit:
+        return unchecked, "cannot run", str(limit)
     except NoActivity:
         return unchecked, *_why_no_activity(harness, number, in_student_vhost)
     except (NodeError, AMQPError, OSError) as error:
         detail = error if isinstance(error, NodeError) else describe(error)
         return unchecked, "judge failed", f"falló el broker del juez ({detail}): califica otra vez"
-    if harness.timed_out and not any(isinstance(found, Violation) for found in rules.values()):
+    rules = check_rules(harness.history, challenge)
+    if is_undecided(harness.history) and not any(
+        isinstance(found, Violation) for found in rules.values()
+    ):
         return rules, "timeout", _why_timed_out(harness)
     return rules, None, ""
 
 
 def _verdict(cause: Cause | None, broken: dict[str, Violation]) -> Verdict:
     if cause:
-        return "ungraded" if cause == "no connection" else "unknown"
+        return "ungraded" if cause in ("no connection", "cannot run") else "unknown"
     return "invalid" if broken else "valid"
 
 
-def _working_folder(command: list[str] | str, work: Path) -> Path:
-    is_file = isinstance(command, list) and os.path.isfile(command[-1])
-    return submission.copy_folder(Path(command[-1]), work) if is_file else work
-
-
-def _why_no_activity(
-    harness: ChallengeHarness, number: int, in_student_vhost: bool
-) -> tuple[Cause, str]:
+def _why_no_activity(harness: Harness, number: int, in_student_vhost: bool) -> tuple[Cause, str]:
+    harness.load.measure()
+    is_slow = harness.load.is_overloaded or (
+        harness.proxy.published and harness.load.slowdown > SLOW_MACHINE
+    )
+    if is_slow and not harness.history.ended:
+        return "timeout", TOO_BUSY
     if not harness.proxy.accepted and harness.program.exit_code is None:
         reason = f"el programa no se conectó con el broker del juez: {address.ADVICE}"
         return "no connection", reason
@@ -136,7 +149,7 @@ def _why_no_activity(
     return "no activity", "el programa no consumió ningún evento"
 
 
-def _why_timed_out(harness: ChallengeHarness) -> str:
+def _why_timed_out(harness: Harness) -> str:
     """Explain a timeout by the program's pace, or else by a busy machine.
 
     An event's time runs from its delivery, or from the previous effect if that is later, to its
@@ -144,7 +157,7 @@ def _why_timed_out(harness: ChallengeHarness) -> str:
     """
     delivered: dict[str | None, float] = {}
     paces, before = [], 0.0
-    for entry in harness.journal:
+    for entry in harness.history.journal:
         if entry.kind == "delivered":
             delivered[entry.event] = entry.at
         elif entry.kind == "effect":
@@ -153,12 +166,12 @@ def _why_timed_out(harness: ChallengeHarness) -> str:
     if paces and (pace := median(paces)) > SLOW_EVENT_S:
         return (
             f"no dio tiempo: el programa tarda {pace:.1f} s con cada evento, y el reto le da"
-            f" {len(harness.events)} en {TIME_LIMIT_S} s; quita o acorta sus pausas"
+            f" {len(harness.history.events)} en {TIME_LIMIT_S} s; quita o acorta sus pausas"
         )
-    return "no dio tiempo: este equipo está muy ocupado; califica otra vez"
+    return TOO_BUSY
 
 
-def _why_it_could_not_run(harness: ChallengeHarness) -> str:
+def _why_it_could_not_run(harness: Harness) -> str:
     """Explain a known mistake that kept the program from working, or return an empty string."""
     for queue in topology(harness.settings):
         if (

@@ -1,211 +1,238 @@
-"""The reasons why a stage fails, each with its two hints."""
+"""The reasons why a stage fails, each with its two hints, and the sentences of the warnings."""
 
 from typing import NamedTuple
 
+from tools.judge import reference
+from tools.judge.results import Violation
+
+# The functions that hints name: in pika, and in amqplib
+FUNCTIONS = {
+    "connect": ("pika.Connection()", "amqp.connect()"),
+    "declare": ("channel.queue_declare()", "channel.assertQueue()"),
+    "bind": ("channel.queue_bind()", "channel.bindQueue()"),
+    "delete": ("channel.queue_delete()", "channel.deleteQueue()"),
+    "purge": ("channel.queue_purge()", "channel.purgeQueue()"),
+    "consume": ("channel.basic_consume()", "channel.consume()"),
+    "ack": ("channel.basic_ack()", "channel.ack()"),
+    "nack": ("channel.basic_nack()", "channel.nack()"),
+    "publish": ("channel.basic_publish()", "channel.sendToQueue()"),
+    "prefetch": ("channel.basic_qos()", "channel.prefetch()"),
+    "read": ("EFFECTS.read_text()", "fs.readFileSync()"),
+    "append": ('open(…, "a")', "fs.appendFileSync()"),
+}
+SHOW_REFERENCE = "Con las etapas hasta la {stage}, el cuerpo de start() queda así:"
+
 
 class Reason(NamedTuple):
-    sentence: str  # a template, filled with StageFailed.details
-    where_to_look: str
-    what_to_write: str  # with pika
-    what_to_write_in_node: str = ""  # with amqplib, if it differs
+    sentence: str  # a template, filled by violation()
+    where_to_look: str  # a template, filled with FUNCTIONS
+    what_to_write: str = ""  # the same; by default, the hint is the reference solution
 
-    def hints(self, for_node: bool) -> list[str]:
+    def hints(self, stage: int, for_node: bool) -> list[str]:
         """Return the hints in the order in which they are revealed."""
-        if for_node and self.what_to_write_in_node:
-            return [self.where_to_look, self.what_to_write_in_node]
-        return [self.where_to_look, self.what_to_write]
+        functions = {name: names[for_node] for name, names in FUNCTIONS.items()}
+        code = (reference.NODE if for_node else reference.PYTHON).body(stage)
+        solution = f"{SHOW_REFERENCE.format(stage=stage)}\n{code}" if code else NEW_FILE
+        return [
+            self.where_to_look.format(**functions),
+            self.what_to_write.format(**functions) or solution,
+        ]
 
 
-DECLARE = (
-    'channel.queue_declare("mi_cola", durable=True)',
-    'await channel.assertQueue("mi_cola", {durable: true});',
-)
-ACK = (
-    "Al final de tu función, después del trabajo: channel.basic_ack(method.delivery_tag)",
-    "Al final de tu función, después del trabajo: channel.ack(message);",
-)
-DEDUPLICATE = (
-    'Llama a work() solo si event["id"] not in open(os.environ["EFFECTS_FILE"]).read()',
-    'Llama a work() solo si !fs.readFileSync(process.env.EFFECTS_FILE, "utf8").includes(event.id)',
-)
-RETRY = (
-    """Declara otra cola, sin enlace:
-  channel.queue_declare("mi_espera", durable=True, arguments={"x-message-ttl": 1000,
-      "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "mi_cola"})
-Pon el trabajo en un try, y el ack detrás de todo. En el except:
-  channel.basic_publish("", "mi_espera", body, properties)""",
-    """Declara otra cola, sin enlace:
-  await channel.assertQueue("mi_espera", {durable: true, messageTtl: 1000,
-    deadLetterExchange: "", deadLetterRoutingKey: "mi_cola"});
-Pon el trabajo en un try, y el ack detrás de todo. En el catch:
-  channel.sendToQueue("mi_espera", message.content, message.properties);
-  await channel.waitForConfirms();""",
-)
+def violation(why: str, event: str = "", **details: object) -> Violation:
+    """Return the violation for a key of REASONS. `event` is the id of the event that shows it."""
+    return Violation(why, REASONS[why].sentence.format(**details), [event] if event else [])
+
+
+def warning(why: str, **details: object) -> str:
+    return WARNINGS[why].format(**details)
+
+
+NEW_FILE = "Un archivo nuevo trae un programa que arranca: dale otro nombre."
 WHERE_TO_WAIT = (
-    "Un evento puede esperar en el broker: en una cola sin consumidor, cuyos mensajes"
-    " caducan y pasan a la tuya (docs/topologia.md)."
+    "Un evento puede esperar en el broker: en una cola sin consumidor, cuyos mensajes caducan y"
+    " pasan a la tuya (docs/topologia.md). Busca los argumentos de {declare}, y {publish}."
 )
-DEAD_LETTER_INTRO = (
-    'Declara una cola durable "mis_fallidos", lee el JSON dentro del try, y publica así:'
-)
-DEAD_LETTER = (
-    DEAD_LETTER_INTRO
-    + """
-  attempt = (properties.headers or {}).get("intento", 1)
-  properties.headers = {"intento": attempt + 1}
-  channel.basic_publish("", "mi_espera" if attempt < 3 else "mis_fallidos", body, properties)""",
-    DEAD_LETTER_INTRO
-    + """
-  const attempt = message.properties.headers?.intento ?? 1;
-  channel.sendToQueue(attempt < 3 ? "mi_espera" : "mis_fallidos", message.content,
-    {...message.properties, headers: {intento: attempt + 1}});""",
+SHORTER_DELAYS = (
+    "Lee los retardos de la variable de entorno RETRY_DELAYS: el juez pone 1,2,4, y fuera de él"
+    " puedes poner 5,30,120."
 )
 
 REASONS = {
-    "cannot run": Reason(
+    "cannot run": Reason("{sentence}", "Ejecútalo a mano en una terminal.", NEW_FILE),
+    "too large": Reason(
         "{sentence}",
-        "Ejecútalo a mano en una terminal.",
-        "Un archivo nuevo trae un programa que arranca: dale otro nombre.",
+        "Busca un bucle alrededor de {append}.",
+        "El efecto de un evento es una línea con su id, y nada más.",
+    ),
+    "loop": Reason(
+        "el programa pasa de {entries} entregas, respuestas y copias, que es lo que sigue el juez",
+        "Un mensaje da vueltas sin pausa: mira dónde llamas a {nack} y a {publish}.",
     ),
     "ended": Reason(
         "el programa terminó por su cuenta, con el código {code}",
-        "Lee lo último que imprimió. Un consumidor sigue en marcha, también si un evento falla.",
-        "Pon json.loads() y work() dentro de un try, y deja al final: while channel.is_open:"
-        " time.sleep(0.1)",
-        "Pon JSON.parse() y await work() dentro de un try; lo que falla"
-        " tiene que volver al broker.",
+        "Lee lo último que imprimió: dice el error y su línea. Un consumidor sigue en marcha"
+        " después de {consume}, también si un evento falla.",
     ),
     "refused": Reason(
         "el broker rechazó una orden del programa ({refusal})",
-        "Cada etapa empieza sin colas. Solo existe user_events, que es fanout y durable.",
-        "Declara cada cola antes de usarla, durable y siempre con los mismos argumentos; a cada"
-        " entrega, contesta una sola vez.",
+        "Cada etapa empieza sin colas. Solo existe user_events, que es fanout y durable. Llama a"
+        " {declare} antes de usar una cola, y a {ack} una sola vez por entrega.",
+    ),
+    "blocks publisher": Reason(
+        "el programa borró user_events o hizo que rechazara un evento, y ese exchange es de todos",
+        "No borres el exchange, y mira si das a {declare} un límite de mensajes.",
     ),
     "no connection": Reason(
         "el programa no se conectó con el broker del juez",
-        "Su dirección cambia cada vez, y está en la variable de entorno RABBITMQ_URL.",
-        'channel = pika.Connection(pika.URLParameters(os.environ["RABBITMQ_URL"])).channel()',
-        "const connection = await amqp.connect(process.env.RABBITMQ_URL);",
+        "Su dirección cambia cada vez: dale a {connect} la variable de entorno RABBITMQ_URL. Con"
+        " override=True, load_dotenv() la sustituye por la de tu .env: quítalo.",
+        NEW_FILE,
     ),
     "no queue": Reason(
         "el programa no declara ninguna cola",
-        "Un exchange no guarda nada: pide al canal una cola, con el nombre que quieras.",
-        *DECLARE,
+        "Un exchange no guarda nada: pide al canal una cola, con el nombre que quieras. Busca"
+        " {declare}.",
     ),
     "unbound": Reason(
         "su cola no está enlazada a user_events, y no le llega ningún evento",
-        "El exchange solo copia los eventos a las colas que tienen un enlace (binding) con él.",
-        'channel.queue_bind("mi_cola", "user_events")',
-        'await channel.bindQueue("mi_cola", "user_events", "");',
+        "El exchange solo copia los eventos a las colas que tienen un enlace (binding) con él."
+        " Busca {bind}. Al borrar una cola se borran sus enlaces.",
     ),
     "not durable": Reason(
         "la cola {queue} no es durable: desaparece con el programa o con el broker",
-        "Mira cómo la declaras: con nombre fijo, durable, y ni exclusive ni auto_delete.",
-        *DECLARE,
+        "Mira qué le pasas a {declare}: un nombre fijo, durable, y ni exclusive ni auto_delete.",
     ),
     "not its own": Reason(
         "{queue} es de un consumidor del kit, y os repartiríais sus eventos",
-        "Cada consumidor necesita su copia, y por eso su cola: elige otro nombre.",
-        *DECLARE,
+        "Cada consumidor necesita su copia, y por eso su cola: dale otro nombre a {declare}.",
     ),
     "no consumer": Reason(
         "el programa no consume de su cola",
-        "Dale al canal una función, y la llamará con cada mensaje. El cuerpo es un JSON.",
-        """
-  def on_event(channel, method, properties, body):
-      event = json.loads(body)
-      work(event)
-
-  channel.basic_consume("mi_cola", on_event)""",
-        """
-  await channel.consume("mi_cola", async (message) => {
-    const event = JSON.parse(message.content);
-    await work(event);
-  });""",
+        "Busca {consume}: le das una función, y la llama con cada mensaje. El cuerpo es un JSON.",
     ),
     "no effect": Reason(
-        "tras {seconds} s, el id del evento no está en EFFECTS_FILE",
+        "el evento llegó al programa, y su id no está en EFFECTS_FILE",
         "Mira si llegas a llamar a work(). Un usuario puede tener varios eventos, y cuentan todos.",
-        "work(json.loads(body))",
-        "await work(JSON.parse(message.content));",
     ),
     "overwritten": Reason(
         "el efecto de un evento borró el del anterior",
-        "Mira cómo abres EFFECTS_FILE.",
-        'open(os.environ["EFFECTS_FILE"], "a")',
-        "fs.appendFileSync(…)",
+        "Mira cómo abres EFFECTS_FILE, y busca {append}.",
+        "Añade cada línea al final del archivo, con {append}, y no lo vacíes al arrancar.",
     ),
     "auto ack": Reason(
         "el programa consume sin acks, y el broker borra cada evento al entregarlo",
-        "Quita auto_ack (en amqplib, noAck): cuándo está hecho un evento lo dices tú.",
-        *ACK,
+        "Quita auto_ack (en amqplib, noAck): cuándo está hecho un evento lo dices tú, con {ack}.",
     ),
     "no ack": Reason(
         "una entrega se quedó sin ack, y el broker la sigue guardando",
-        "Sigue cada camino de tu función: ¿cuál acaba sin decirle nada al broker?",
-        *ACK,
+        "Busca {ack}, y sigue cada camino de tu función: ¿cuál acaba sin decirle nada al broker?",
     ),
     "early ack": Reason(
         "el ack salió antes que el efecto: si muere entre los dos, el evento se pierde",
-        "Mira el orden de tus líneas, y si esperas a que el trabajo acabe.",
-        *ACK,
+        "Mira dónde llamas a {ack}, y si antes esperas a que work() acabe.",
     ),
     "lost": Reason(
         "un evento se perdió: el proceso siguiente no lo hizo",
-        "Mira qué le pasa a la cola cuando el programa arranca otra vez.",
-        "Usa siempre el mismo nombre de cola, y no la borres ni la vacíes al arrancar.",
+        "Mira qué le pasa a la cola cuando el programa arranca otra vez: {declare} necesita siempre"
+        " el mismo nombre, y sobran {purge} y {delete}.",
     ),
     "skipped": Reason(
         "un evento a medias llegó otra vez, y el programa lo dio por hecho",
-        "Reentregado no quiere decir hecho. ¿Cuándo apuntas que un evento lo está?",
-        *DEDUPLICATE,
+        "Reentregado no quiere decir hecho. ¿Lo apuntas como hecho antes o después de work()?",
     ),
     "twice": Reason(
         "el mismo evento llegó dos veces, y su efecto ocurrió dos veces",
-        "Las dos copias tienen el mismo id. ¿Dónde están los ids de lo que ya hiciste?",
-        *DEDUPLICATE,
+        "Las dos copias tienen el mismo id. ¿Dónde están los ids de lo que ya hiciste? Busca"
+        " {read}.",
+    ),
+    "at once": Reason(
+        "las dos copias de un evento llegaron juntas, y el programa trabajó en las dos a la vez",
+        "Cuando llega la segunda, la primera aún no ha acabado. Busca {prefetch}.",
+    ),
+    "short memory": Reason(
+        "un evento llegó otra vez después de otros, y su efecto ocurrió dos veces",
+        "Un duplicado puede llegar mucho después: compara su id con todos los de {read}.",
     ),
     "forgets": Reason(
-        "murió entre el efecto y el ack, y el proceso siguiente repitió el efecto",
-        "Una variable muere con su proceso. ¿Qué queda en el disco?",
-        *DEDUPLICATE,
+        "un evento llegó otra vez tras morir el proceso, y el siguiente repitió el efecto",
+        "Una variable muere con su proceso. ¿Qué queda en el disco? Busca {read}.",
     ),
     "never failed": Reason(
         "el evento que tenía que fallar se hizo sin volver al broker",
-        "No repitas el trabajo en un bucle, y mira si obedece al evento.",
+        "No repitas work() en un bucle, y mira si obedece al evento.",
         'Si el evento trae "falla": N, el trabajo lanza un error las N primeras veces que ve ese'
         " id, sin escribir nada.",
     ),
     "kept": Reason(
-        "un evento falló, y el programa se lo quedó sin contestar al broker", WHERE_TO_WAIT, *RETRY
+        "un mensaje falló, y el programa se lo quedó sin contestar al broker",
+        "Recoge cualquier error, también al leer el JSON. " + WHERE_TO_WAIT,
     ),
-    "no retry": Reason("un evento falló y no volvió en 10 s", WHERE_TO_WAIT, *RETRY),
-    "no delay": Reason(
-        "un evento falló y volvió enseguida, sin ningún retardo", WHERE_TO_WAIT, *RETRY
+    "no retry": Reason("un evento falló y no volvió", WHERE_TO_WAIT),
+    "retry skipped": Reason(
+        "un evento falló y volvió, y el programa no hizo su efecto",
+        "Intentado no quiere decir hecho. ¿Lo apuntas como hecho antes o después de work()?",
+    ),
+    "no delay": Reason("un evento falló y volvió enseguida, sin ningún retardo", WHERE_TO_WAIT),
+    "long delay": Reason(
+        "un retardo de {seconds} s es demasiado largo para el juez, que espera hasta {limit} s",
+        "Ese retardo puede estar bien en un servicio de verdad. Mira el que le das a {declare}.",
+        SHORTER_DELAYS,
+    ),
+    "slow retries": Reason(
+        "los reintentos seguían tras {seconds} s, que es lo que espera el juez",
+        "Suma los retardos que le das a {declare}, y mira si los intentos se acaban.",
+        SHORTER_DELAYS,
     ),
     "holds up": Reason(
-        "mientras un evento esperaba su reintento, los demás esperaban con él",
-        WHERE_TO_WAIT,
-        *RETRY,
+        "mientras un evento esperaba su reintento, los demás esperaban con él", WHERE_TO_WAIT
     ),
     "to everybody": Reason(
-        "el reintento se publicó en user_events, y lo recibirían todos otra vez",
-        WHERE_TO_WAIT,
-        *RETRY,
+        "el reintento pasó por user_events, y los demás consumidores lo recibieron otra vez",
+        "El reintento es solo para tu cola. Mira el destino de {publish}, y el exchange de mensajes"
+        " caducados que le das a {declare}.",
     ),
     "ack before copy": Reason(
-        "el ack salió antes que la copia: si muere entre los dos, el evento se pierde",
-        "Mira el orden de tus líneas cuando el trabajo falla.",
-        *RETRY,
+        "el ack salió antes que la copia: si muere entre los dos, el mensaje se pierde",
+        "Mira el orden de {publish} y {ack} en cada camino por el que algo falla.",
+    ),
+    "retry vanishes": Reason(
+        "un evento que espera su reintento se pierde si el programa muere y arranca otra vez",
+        "La cola de espera tiene que durar más que el proceso: nada de exclusive en {declare}, ni"
+        " {purge} ni {delete} al arrancar.",
     ),
     "for ever": Reason(
         "un mensaje sin arreglo se entregó más de {tries} veces",
-        "Hay que contar los intentos, y tener una cola donde dejar lo que ya no se intenta.",
-        *DEAD_LETTER,
+        "Hay que contar los intentos, en una cabecera (headers) de la copia que envía {publish}, y"
+        " tener una cola donde dejar lo que ya no se intenta.",
+    ),
+    "gave up": Reason(
+        "un evento que solo falla una vez se quedó sin efecto cuando fallaban varios",
+        "Cada evento necesita su propia cuenta de intentos: llévala en una cabecera (headers) de la"
+        " copia que envía {publish}.",
     ),
     "not aside": Reason(
         "un mensaje sin arreglo no acabó en una cola de mensajes fallidos",
-        "Lo que no se puede leer o falla siempre no se tira: una persona tendrá que verlo.",
-        *DEAD_LETTER,
+        "Lo que no se puede leer o falla siempre no se tira: una persona tendrá que verlo. Dale una"
+        " cola con {declare}, y envíalo con {publish}.",
     ),
+    "vanishes": Reason(
+        "los mensajes fallidos se pierden si el programa muere y arranca otra vez",
+        "Su cola tiene que durar más que el proceso: nada de exclusive en {declare}, ni {purge} ni"
+        " {delete} al arrancar.",
+    ),
+}
+
+WARNINGS = {
+    "transient": "las copias no son persistentes, y se pierden si el broker se reinicia: publícalas"
+    " con delivery_mode 2",
+    "unconfirmed": "el ack no espera a que el broker confirme la copia, y el mensaje se pierde si"
+    " el broker muere entonces: usa publisher confirms",
+    "not durable": "la cola {queue} no es durable, y sus mensajes se pierden si el broker se"
+    " reinicia: declárala durable",
+    "expires": "los mensajes de {queue} caducan, y el broker los borra sin que nadie los vea: quita"
+    " la caducidad",
+    "no id": "un JSON sin id se dio por hecho: trátalo como un mensaje fallido",
+    "no reconnect": "el programa no vuelve a consumir cuando se corta la conexión: conéctate en un"
+    " bucle, como el esqueleto",
 }

@@ -1,13 +1,19 @@
-"""What a harness records: a journal for the rules, and the AMQP traffic for the HTML page."""
+"""What the harness records: a history for the rules, and the AMQP traffic for the HTML page."""
 
+import math
 import time
-from dataclasses import dataclass, replace
+from collections import Counter
+from dataclasses import dataclass, field, replace
+from typing import NamedTuple
 
 from common.exchange import EXCHANGE
+from tools.judge.declarations import Declarations
 from tools.judge.program import Program
-from tools.judge.results import HistoryItem
+from tools.judge.results import HistoryItem, Violation
 from tools.wire.events import Closed, Delivered, Message, Opened, Published, WireEvent
 
+POINTS = 100  # what one event adds to its user's account
+MAX_SHOWN_ENTRIES = 300
 VHOST = "/"  # the recording uses this name for any virtual host
 JUDGE_CONNECTION = 0  # the proxy numbers the program's connections from 1
 
@@ -17,14 +23,26 @@ MAX_RECORDING_BYTES = 30_000_000
 EVENT_OVERHEAD_BYTES = 1000  # estimated size of a wire event without its message body
 
 
+class Event(NamedTuple):
+    """A message that the judge publishes."""
+
+    id: str
+    user: str
+    body: bytes
+    points: int = POINTS  # 0 for a poison message, which can have no effect
+    failures: int = 0  # how many of its first attempts fail, in a stage
+    content_type: str | None = "application/cloudevents+json"
+
+
 @dataclass(frozen=True)
 class JournalEntry:
     """One thing that happened during a run. `text` is for the screen; code reads the other fields.
 
     `kind` is one of:
         the judge's actions: published, started, killed, cut, broker, binding
-        the program's traffic: delivered, ack, nack, reject, copied, shared, unroutable
+        the program's traffic: delivered, ack, nack, reject, copied, unroutable, emptied
         the program's other actions: effect, call, claim, ended
+        the neighbour's traffic: neighbour
         the closing line of a history: end
     """
 
@@ -34,9 +52,99 @@ class JournalEntry:
     text: str
     repeated: bool = False  # the event was published again, or redelivered
     status: int = 0  # the HTTP status of a call; 0 if the service did not answer
+    queue: str = ""  # the queue that was emptied
 
     def as_json(self) -> HistoryItem:
         return {"at": round(self.at, 3), "kind": self.kind, "what": self.text}
+
+
+@dataclass
+class Delivery:
+    """A message that the program received, and how it was settled."""
+
+    at: float
+    queue: str
+    routing_key: str
+    process: int
+    connection: int
+    manual_ack: bool
+    outcome: str = ""  # "ack", "reject", "requeue", or "closed" with its channel
+    settled_at: float = math.inf
+    transaction: float = 0  # identifies the commit that settled it; 0 outside a transaction
+
+
+@dataclass
+class Copy:
+    """A message that the program published, or that its reject made the broker move."""
+
+    at: float
+    queues: tuple[str, ...]  # where it is routed
+    connection: int
+    persistent: bool = True
+    expires_s: float = 0
+    confirmed_at: float | None = None  # None without confirms; infinite until the confirm arrives
+    transaction: float = 0
+
+
+@dataclass
+class History:
+    """All that the rules know about a run. Times are seconds since its start."""
+
+    declared: Declarations = field(default_factory=Declarations)
+    journal: list[JournalEntry] = field(default_factory=list)
+    events: list[Event] = field(default_factory=list)  # as often as each was published
+    poison: list[Event] = field(default_factory=list)
+    bystanders: list[Event] = field(default_factory=list)  # healthy, published while others fail
+    deliveries: dict[str, list[Delivery]] = field(default_factory=dict)  # by event id
+    copies: dict[str, list[Copy]] = field(default_factory=dict)  # by event id
+    consumed_queues: set[str] = field(default_factory=set)
+    claims: dict[str, str] = field(default_factory=dict)  # of a publisher: event id -> outcome
+    processes: int = 0
+    exit_code: int | None = None  # of a program that exited by itself
+    stall_s: float = 0  # the longest delay in the judge's own publishing
+    timed_out: bool = False  # whether time ran out before the outcome was clear
+    # What the judge finds at the end
+    totals: dict[str, int] = field(default_factory=dict)  # see effects.py
+    left: dict[str, list[str]] = field(default_factory=dict)  # queue -> ids of its messages
+    dead_letters: list[tuple[str | None, bytes]] = field(default_factory=list)  # (id, body)
+    topology_is_intact: bool = True
+    reconnects: bool | None = None  # None if that was not tried
+
+    @property
+    def ended(self) -> bool:
+        """Whether the program exited by itself."""
+        return self.exit_code is not None
+
+    def times(self, event: str, kind: str) -> list[float]:
+        return [entry.at for entry in self.journal if entry.event == event and entry.kind == kind]
+
+    def expected(self) -> Counter[str]:
+        """Return the points that each user should have, counting each event once."""
+        points: Counter[str] = Counter()
+        for event in {event.id: event for event in self.events}.values():
+            points[event.user] += event.points
+        return points
+
+    def excerpt(self, violation: Violation) -> list[HistoryItem]:
+        """Return the journal entries of the violation's first event.
+
+        Entries that concern all events are included from the event's first entry up to the first
+        one after its last. If the violation names no event, only those entries are returned.
+        """
+        event = violation.events[0] if violation.events else None
+        entries = sorted(self.journal, key=lambda entry: entry.at)
+        own = [entry for entry in entries if entry.event == event]
+        first, last = (own[0].at, own[-1].at) if own else (0, 0)
+        later = [entry.at for entry in entries if entry.event is None and entry.at > last]
+        shown = [
+            entry
+            for entry in entries
+            if entry.event == event
+            or (entry.event is None and first <= entry.at <= min(later, default=last))
+        ]
+        if violation.final_state:
+            shown.append(JournalEntry(entries[-1].at, event, "end", violation.final_state))
+        return [entry.as_json() for entry in shown[:MAX_SHOWN_ENTRIES]]
 
 
 @dataclass(frozen=True)

@@ -31,7 +31,7 @@ class Program:
     """A command that can be killed and started again. Its processes are numbered from 1.
 
     A publisher reports the outcome of each event in a line of JSON, called a claim. `on_claim`
-    receives the event's id and the outcome.
+    receives the event's id and the outcome. Python finds in `modules` what `folder` lacks.
     """
 
     def __init__(
@@ -40,13 +40,15 @@ class Program:
         folder: Path,
         environment: dict[str, str],
         on_claim: Callable[[str, str], None],
+        modules: Path | None = None,
     ):
         self.number = 0
         self.killed = False  # whether the judge killed the current process
         self.claims: dict[str, str] = {}  # event id -> outcome
         self._marker = secrets.token_hex(8)
         self._command, self._folder, self._on_claim = command, folder, on_claim
-        path = filter(None, [os.environ.get("PYTHONPATH"), str(ROOT)])  # it may import `common`
+        # The kit's folder is there because the program may import `common`.
+        path = [str(each) for each in (modules, os.environ.get("PYTHONPATH"), ROOT) if each]
         self._environment = (
             os.environ
             | environment

@@ -2,13 +2,15 @@
 
 import json
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Any
 
 from terminal import config, console
-from tools.judge.results import BuildResult
+from tools.judge.results import BuildResult, Evidence, StageFailure
 from tools.system.files import write_private
+
+DAMAGED = OSError, ValueError, LookupError, TypeError  # the record is missing or damaged
 
 
 @dataclass(frozen=True)
@@ -17,19 +19,41 @@ class Progress:
     hints: int  # how many hints have been requested for its current failure
 
 
-def update(file: Path, program: str, result: BuildResult, new_hints: int) -> Progress:
+def update(
+    file: Path, program: str, result: BuildResult, new_hints: int, fingerprint: str
+) -> Progress:
     """Store a result. Requests for hints add up for as long as the failure stays the same."""
     failure = [result.failure.stage, result.failure.why] if result.failure else [None, None]
     best, hints = result.passed, new_hints
     stored: dict[str, Any] = {}
-    with suppress(OSError, ValueError, LookupError, TypeError):  # the record is missing or damaged
+    with suppress(*DAMAGED):
         stored = dict(json.loads(file.read_bytes()))
         best = max(best, stored[program]["best"])
         if stored[program]["failure"] == failure:
             hints += stored[program]["hints"]
-    stored[program] = {"best": best, "failure": failure, "hints": hints}
+    stored[program] = {
+        "best": best,
+        "failure": failure,
+        "hints": hints,
+        "fingerprint": fingerprint,
+        "result": asdict(result),
+    }
     try:
         write_private(file, json.dumps(stored))
     except config.KitError as error:  # the result is still valid
         console.print_error(str(error))
     return Progress(best, hints)
+
+
+def last_failure(file: Path, program: str, fingerprint: str) -> BuildResult | None:
+    """Return the stored result if it is a failure, and the program has not changed since.
+
+    A failure without evidence is not returned: its cause may be a package that is installed now.
+    """
+    with suppress(*DAMAGED):
+        record = json.loads(file.read_bytes())[program]
+        result, failure = record["result"], record["result"]["failure"]
+        if fingerprint and record["fingerprint"] == fingerprint and failure["evidence"]:
+            failure["evidence"] = Evidence(**failure["evidence"])
+            return BuildResult(**result | {"failure": StageFailure(**failure)})
+    return None

@@ -1,15 +1,13 @@
 """The HTML page that shows, on the board's diagram, the first event that broke a rule."""
 
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from dataclasses import replace
-from functools import partial
 from pathlib import Path
 
 from terminal import console
 from tools.board.export import saved_page
-from tools.judge.challenge_harness import ChallengeHarness
+from tools.judge.harness import Harness
 from tools.judge.results import Violation
-from tools.judge.rules import RULES
 from tools.judge.tracking import trace_of
 from tools.trace.entries import EFFECT, FAILED, HELD, LEAVING, LOST, Entry, Snapshot, Step
 from tools.trace.messages import subject_of
@@ -22,22 +20,17 @@ KILL_WINDOW_S = 1.0  # a kill this soon after the event's last step may explain 
 RECORDING_LAG_S = 0.05  # a kill at an ack is recorded just before that ack
 
 
-def write(harness: ChallengeHarness, violation: Violation | None, file: Path) -> str:
-    """Save the page of a violation. Without one, only delete the previous page."""
-    return save(file, partial(render, harness, violation) if violation else None)
-
-
-def save(file: Path, page: Callable[[], str] | None) -> str:
+def write(harness: Harness, violation: Violation | None, title: str, file: Path) -> str:
     """Replace the previous page, and return the path to show to the user.
 
-    Return an empty string if there is no page or it cannot be written. The verdict stays valid.
+    Return an empty string if there is no violation, or if the page cannot be written.
     """
     try:
         file.unlink(missing_ok=True)
-        if not page:
+        if not violation:
             return ""
         file.parent.mkdir(parents=True, exist_ok=True)
-        file.write_text(page(), encoding="utf-8", errors="replace")
+        file.write_text(_render(harness, violation, title), encoding="utf-8", errors="replace")
     except Exception as error:
         why = console.reason(error) if isinstance(error, OSError) else type(error).__name__
         console.print_error(f"No se pudo escribir la página {file} ({why}).")
@@ -45,13 +38,13 @@ def save(file: Path, page: Callable[[], str] | None) -> str:
     return str(file.relative_to(Path.cwd()) if file.is_relative_to(Path.cwd()) else file)
 
 
-def render(harness: ChallengeHarness, violation: Violation) -> str:
+def _render(harness: Harness, violation: Violation, title: str) -> str:
     """Return the page's HTML. The harness must still be open."""
     event = violation.events[0] if violation.events else _last_handled_event(harness)
     ids = {
         subject_of(message).id
         for message in harness.recording.messages()
-        if harness.id_of(message.body) == event
+        if harness.recorder.id_of(message.body) == event
     }
     entries, chosen = trace_of(harness), ""
     if not ids and event in harness.program.claims:
@@ -63,17 +56,15 @@ def render(harness: ChallengeHarness, violation: Violation) -> str:
         steps = _steps_of(entries, ids)[:MAX_STEPS]
         last = _violating_step(steps, violation.rule)
         entries, chosen = _between(entries, steps[0], last), last.message
-    return saved_page(
-        entries, message=chosen, title=f"No se cumple «{RULES[violation.rule]}»: {violation.detail}"
-    )
+    return saved_page(entries, message=chosen, title=title)
 
 
-def _last_handled_event(harness: ChallengeHarness) -> str:
+def _last_handled_event(harness: Harness) -> str:
     """Return the id of the event that the program last received or published."""
     return next(
         (
             entry.event
-            for entry in reversed(harness.journal)
+            for entry in reversed(harness.history.journal)
             if entry.event and entry.kind in ("delivered", "copied", "unroutable")
         ),
         "",
@@ -84,9 +75,9 @@ def _steps_of(entries: list[Entry], ids: set[str]) -> list[Step]:
     return [entry for entry in entries if isinstance(entry, Step) and entry.message in ids]
 
 
-def _never_sent(harness: ChallengeHarness, event: str) -> Step:
+def _never_sent(harness: Harness, event: str) -> Step:
     """Return the step of an event that the program claimed but the broker never received."""
-    at = min(entry.at for entry in harness.journal if entry.event == event)
+    at = min(entry.at for entry in harness.history.journal if entry.event == event)
     return Step(
         0,
         _wall_time(harness, at),
@@ -113,14 +104,14 @@ def _violating_step(steps: list[Step], rule: str) -> Step:
 
 
 def _journal_steps(
-    harness: ChallengeHarness, event: str, steps: list[Step], violation: Violation
+    harness: Harness, event: str, steps: list[Step], violation: Violation
 ) -> Iterator[Step]:
     """Yield a step for everything that the AMQP traffic does not show.
 
     These are the event's effects, service calls and claims, and the end of the process.
     """
     last = steps[-1]
-    for entry in harness.journal:
+    for entry in harness.history.journal:
         at = _wall_time(harness, entry.at)
         if entry.event == event and entry.kind in LABELS and at >= steps[0].at:
             before = [step for step in steps if step.at <= at][-1]
@@ -131,7 +122,7 @@ def _journal_steps(
             yield replace(last, at=max(at, last.at), word="termina", why=_sentence(entry.text))
     killed = [
         entry.text
-        for entry in harness.journal
+        for entry in harness.history.journal
         if entry.kind == "killed"
         and -RECORDING_LAG_S < _wall_time(harness, entry.at) - last.at < KILL_WINDOW_S
     ]
@@ -141,7 +132,7 @@ def _journal_steps(
         yield replace(last, state=LOST, why=_sentence(violation.final_state))
 
 
-def _wall_time(harness: ChallengeHarness, at: float) -> float:
+def _wall_time(harness: Harness, at: float) -> float:
     """Convert a journal time to the recording's clock. Both start with the harness."""
     return harness.recording.events[0].at + at
 

@@ -39,7 +39,7 @@ class Evidence:
 class Violation:
     """A rule that the program broke."""
 
-    rule: str  # a key of rules.RULES
+    rule: str  # a key of rules.RULES, or in a stage of hints.REASONS
     detail: str
     events: list[str] = field(default_factory=list)  # ids; the history shows the first one
     hint: str = ""  # a key of rules.HINTS, if it differs from `rule`
@@ -57,15 +57,36 @@ class StageFailure:
 
 
 @dataclass(frozen=True)
+class StageResult:
+    """A stage is passed if it has no failure and is not undecided."""
+
+    failure: StageFailure | None = None
+    warnings: list[str] = field(default_factory=list)
+    undecided: bool = False  # the machine was too busy
+
+
+@dataclass(frozen=True)
 class BuildResult:
     """How many stages a program passed, and why it failed the next one."""
 
     passed: int
     total: int
     failure: StageFailure | None = None
+    warnings: list[str] = field(default_factory=list)
+    undecided: bool = False  # the machine was too busy to judge the next stage
+
+    @property
+    def why_undecided(self) -> str:
+        return (
+            f"no se pudo juzgar la etapa {self.passed + 1}, porque este equipo está muy ocupado;"
+            " repite la orden"
+        )
 
     def as_json(self) -> dict[str, Any]:
         fields: dict[str, Any] = {"passed": self.passed, "of": self.total}
+        fields["warnings"] = self.warnings
+        if self.undecided:
+            fields |= {"undecided": True, "reason": self.why_undecided}
         if failure := self.failure:
             fields |= {"stage": failure.stage, "why": failure.why, "reason": failure.reason}
             if evidence := failure.evidence:

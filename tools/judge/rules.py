@@ -1,19 +1,18 @@
-"""The rules of the challenges: which ones a program broke, with which events, and a hint."""
+"""The rules of the challenges. Each is a function of the history, and has a hint."""
 
 import math
 from collections import Counter
 from collections.abc import Collection, Iterator
 
 from common import exchange
-from tools.judge.challenge_harness import POINTS, ChallengeHarness
-from tools.judge.challenges import COUNT, Challenge
-from tools.judge.history import JournalEntry
-from tools.judge.results import HistoryItem, Violation
+from tools.judge.challenges import Challenge
+from tools.judge.harness import COUNT
+from tools.judge.history import POINTS, History
+from tools.judge.results import Violation
 from tools.judge.sandbox import QUEUE
 
 MAX_CALLS_PER_S = 3  # to the service, for one event
 MAX_DELIVERIES_PER_S = 10  # of one event
-MAX_HISTORY_ENTRIES = 300
 MAX_DELAY_S = 1.0  # how long a failing event may delay a healthy one
 SLACK_S = 0.5  # allowance for a busy machine
 
@@ -76,98 +75,68 @@ HINTS = {
 }
 
 
-def check_rules(
-    harness: ChallengeHarness, challenge: Challenge
-) -> dict[str, Violation | bool | None]:
+def check_rules(history: History, challenge: Challenge) -> dict[str, Violation | bool | None]:
     """Map each rule to its violation, to True if it holds, or to None if it cannot be judged."""
-    is_publisher = "answers" in challenge.rules
-    found = list(_check_publisher(harness) if is_publisher else _check_consumer(harness))
-    first_violations = {violation.rule: violation for violation in reversed(found)}
-    if is_publisher:
-        is_incomplete = harness.ended and bool(harness.program.exit_code)
+    if challenge.is_for_publisher:
+        found, is_incomplete = list(_check_publisher(history)), bool(history.exit_code)
     else:  # a program that did not consume from the queue has not been put to the test
-        is_incomplete = harness.ended or QUEUE not in harness.consumed_queues
-    default = None if harness.timed_out or is_incomplete else True
+        found = list(_check_consumer(history))
+        is_incomplete = history.ended or QUEUE not in history.consumed_queues
+    first_violations = {violation.rule: violation for violation in reversed(found)}
+    default = None if is_undecided(history) or is_incomplete else True
     return {rule: first_violations.get(rule, default) for rule in challenge.rules}
 
 
-def history(harness: ChallengeHarness, violation: Violation) -> list[HistoryItem]:
-    """Return the journal entries of the violation's first event.
-
-    Entries that concern all events are included from the event's first entry up to the first one
-    after its last. If the violation names no event, only those entries are returned.
-    """
-    event = violation.events[0] if violation.events else None
-    entries = sorted(harness.journal, key=lambda entry: entry.at)
-    own = [entry for entry in entries if entry.event == event]
-    first, last = (own[0].at, own[-1].at) if own else (0, 0)
-    later = [entry.at for entry in entries if entry.event is None and entry.at > last]
-    shown = [
-        entry
-        for entry in entries
-        if entry.event == event
-        or (entry.event is None and first <= entry.at <= min(later, default=last))
-    ]
-    if violation.final_state:
-        shown.append(JournalEntry(harness.now, event, "end", violation.final_state))
-    return [entry.as_json() for entry in shown[:MAX_HISTORY_ENTRIES]]
+def is_undecided(history: History) -> bool:
+    """Return whether time ran out, or whether a stall of the judge explains the late events."""
+    longest = max(_late_events(history).values(), default=0)
+    return history.timed_out or 0 < longest <= MAX_DELAY_S + SLACK_S + history.stall_s
 
 
-def _check_consumer(harness: ChallengeHarness) -> Iterator[Violation]:
-    """End the program, so that its unacked messages are requeued and counted, and check it."""
-    code = harness.program.exit_code
-    harness.program.end()
-    harness.proxy.cut()
-    harness.wait_until_disconnected()
-    if harness.ended:
+def _check_consumer(history: History) -> Iterator[Violation]:
+    if history.ended:
         yield Violation(
             "ended",
-            f"el proceso {harness.program.number} terminó con código {code}",
-            hint=_why_ended(harness),
+            f"el proceso {history.processes} terminó con código {history.exit_code}",
+            hint=_why_ended(history),
         )
-    if not harness.topology_is_intact():
+    if not history.topology_is_intact:
         yield Violation("queue", "una cambió o falta")
-    elif QUEUE not in harness.consumed_queues:
+    elif QUEUE not in history.consumed_queues:
         yield Violation("queue", f"de {QUEUE} no tomó nada")
-    left = {
-        queue: [harness.id_of(body) or "?" for body in harness.drain(queue)]
-        for queue in harness.working_queues()
-    }
-    dead = harness.drain(exchange.DEAD_LETTER_QUEUE)
-    points = harness.final_points()
-    yield from _doubled(harness, points)
-    if not (harness.ended or harness.timed_out):
+    yield from _doubled(history, history.totals)
+    if not (history.ended or history.timed_out):
         yield from _lost(
-            harness,
-            points,
-            {event for ids in left.values() for event in ids},
-            {harness.id_of(body) for body in dead},
+            history,
+            history.totals,
+            {event for ids in history.left.values() for event in ids},
+            {event for event, _ in history.dead_letters},
         )
-        yield from _stuck(left)
-        yield from _poison(harness, dead)
-    yield from _service(harness)
-    yield from _hot(harness)
-    yield from _neighbours(harness)
+        yield from _stuck(history.left)
+        yield from _poison(history)
+    yield from _service(history)
+    yield from _hot(history)
+    yield from _neighbours(history)
 
 
-def _why_ended(harness: ChallengeHarness) -> str:
+def _why_ended(history: History) -> str:
     """Return the key of the hint for a program that exited."""
-    last = [entry for entry in harness.journal if entry.kind in ("delivered", "broker")][-1:]
-    if last and last[0].event in {event.id for event in harness.poison}:
+    last = [entry for entry in history.journal if entry.kind in ("delivered", "broker")][-1:]
+    if last and last[0].event in {event.id for event in history.poison}:
         return "ended: poison"
     return "ended: broker" if last and last[0].kind == "broker" else "ended"
 
 
-def _doubled(harness: ChallengeHarness, points: dict[str, int]) -> Iterator[Violation]:
+def _doubled(history: History, points: dict[str, int]) -> Iterator[Violation]:
     users = {
-        user for user, expected in harness.expected().items() if points.get(user, 0) > expected
+        user for user, expected in history.expected().items() if points.get(user, 0) > expected
     }
     if users:
         found = _clearest_first(
-            harness, [event.id for event in harness.events if event.user in users]
+            history, [event.id for event in history.events if event.user in users]
         )
         sent_again = {
-            entry.event for entry in harness.journal if entry.kind == "published" and entry.repeated
+            entry.event for entry in history.journal if entry.kind == "published" and entry.repeated
         }
         remembers = sent_again and not sent_again & set(found)
         yield Violation(
@@ -178,7 +147,7 @@ def _doubled(harness: ChallengeHarness, points: dict[str, int]) -> Iterator[Viol
         )
 
 
-def _clearest_first(harness: ChallengeHarness, ids: list[str]) -> list[str]:
+def _clearest_first(history: History, ids: list[str]) -> list[str]:
     """Sort events so that those with the clearest history come first.
 
     A history is clearest if the user has no other event and the proxy saw the first delivery.
@@ -186,10 +155,10 @@ def _clearest_first(harness: ChallengeHarness, ids: list[str]) -> list[str]:
     """
     began_redelivered = {
         entry.event: entry.repeated
-        for entry in reversed(harness.journal)
+        for entry in reversed(history.journal)
         if entry.kind == "delivered"
     }
-    owner = {event.id: event.user for event in harness.events}
+    owner = {event.id: event.user for event in history.events}
     shared = Counter(owner.values())
     return sorted(
         dict.fromkeys(ids),
@@ -198,40 +167,38 @@ def _clearest_first(harness: ChallengeHarness, ids: list[str]) -> list[str]:
 
 
 def _lost(
-    harness: ChallengeHarness, points: dict[str, int], left: set[str], dead: set[str | None]
+    history: History, points: dict[str, int], left: set[str], dead: set[str | None]
 ) -> Iterator[Violation]:
     lost: list[str] = []
-    for user, expected in harness.expected().items():
-        ids = list(dict.fromkeys(event.id for event in harness.events if event.user == user))
+    for user, expected in history.expected().items():
+        ids = list(dict.fromkeys(event.id for event in history.events if event.user == user))
         not_queued = [event for event in ids if event not in left]
         missing_effects = math.ceil((expected - points.get(user, 0)) / POINTS)
         missing = missing_effects - (len(ids) - len(not_queued))  # a queued event is not lost
         if missing > 0:
             lost += not_queued[-missing:]
     if lost:
-        lost = _clearest_first(harness, lost)
-        [user] = {event.user for event in harness.events if event.id == lost[0]}
+        lost = _clearest_first(history, lost)
+        [user] = {event.user for event in history.events if event.id == lost[0]}
         end = (
-            f"al final: la cuenta tiene {points.get(user, 0)} puntos de {harness.expected()[user]}"
+            f"al final: la cuenta tiene {points.get(user, 0)} puntos de {history.expected()[user]}"
         )
         yield Violation(
             "lost",
             _count(lost, "perdido", "perdidos"),
             lost,
-            _why_lost(harness, lost[0], points, dead),
+            _why_lost(history, lost[0], points, dead),
             end,
         )
 
 
-def _why_lost(
-    harness: ChallengeHarness, event: str, points: dict[str, int], dead: set[str | None]
-) -> str:
+def _why_lost(history: History, event: str, points: dict[str, int], dead: set[str | None]) -> str:
     """Return the key of the hint for a lost event."""
-    own = [entry for entry in harness.journal if entry.event == event]
+    own = [entry for entry in history.journal if entry.event == event]
     kinds = [entry.kind for entry in own]
     if event in dead:
         return "lost: dead"
-    if any(points.get(each.user) for each in harness.events if each.id == event):
+    if any(points.get(each.user) for each in history.events if each.id == event):
         return "lost: user"
     if "ack" not in kinds:
         return "lost: no ack"
@@ -241,7 +208,7 @@ def _why_lost(
     near_s = 0.05 if redelivered else 1
     if any(
         entry.kind in ("killed", "broker") and abs(entry.at - acked_at) < near_s
-        for entry in harness.journal
+        for entry in history.journal
     ):
         return "lost"
     return "lost: again" if redelivered else "lost: alive"
@@ -255,31 +222,40 @@ def _stuck(left: dict[str, list[str]]) -> Iterator[Violation]:
         )
 
 
-def _poison(harness: ChallengeHarness, dead: list[bytes]) -> Iterator[Violation]:
-    missing = [event.id for event in harness.poison if event.body not in dead]
+def _poison(history: History) -> Iterator[Violation]:
+    bodies = {body for _, body in history.dead_letters}
+    missing = [event.id for event in history.poison if event.body not in bodies]
     if missing:
-        changed = sum(harness.id_of(body) is None for body in dead)
-        detail = f"faltan {len(missing)} de {len(harness.poison)}"
+        changed = sum(event is None for event, _ in history.dead_letters)
+        detail = f"faltan {len(missing)} de {len(history.poison)}"
         if changed:
             detail += f"; cambiados: {changed}"
         yield Violation("poison", detail, missing)
 
 
-def _service(harness: ChallengeHarness) -> Iterator[Violation]:
-    premature = [event.id for event in harness.events if event.user in harness.premature]
+def _service(history: History) -> Iterator[Violation]:
+    owner = {event.id: event.user for event in history.events}
+    accepted, hasty = set(), set()  # users
+    for entry in history.journal:
+        user = owner.get(entry.event or "")
+        if entry.kind == "call" and entry.status == 200:
+            accepted.add(user)
+        elif entry.kind == "effect" and user not in accepted:
+            hasty.add(user)
+    premature = [event for event, user in owner.items() if user in hasty]
     if premature:
         yield Violation(
             "service", _count(premature, "efecto sin su 200", "efectos sin su 200"), premature
         )
 
 
-def _hot(harness: ChallengeHarness) -> Iterator[Violation]:
+def _hot(history: History) -> Iterator[Violation]:
     for kind, limit, noun in (
         ("call", MAX_CALLS_PER_S, "llamadas"),
         ("delivered", MAX_DELIVERIES_PER_S, "entregas"),
     ):
         times: dict[str, list[float]] = {}
-        for entry in harness.journal:
+        for entry in history.journal:
             if entry.kind == kind and entry.event:
                 times.setdefault(entry.event, []).append(entry.at)
         hot = {
@@ -288,7 +264,7 @@ def _hot(harness: ChallengeHarness) -> Iterator[Violation]:
             if (busiest := _peak_per_second(moments)) > limit
         }
         if hot:
-            poison = next(iter(hot)) in {event.id for event in harness.poison}
+            poison = next(iter(hot)) in {event.id for event in history.poison}
             yield Violation(
                 "hot",
                 f"{max(hot.values())} {noun} en un segundo",
@@ -302,23 +278,24 @@ def _peak_per_second(times: list[float]) -> int:
     return max(sum(start <= each < start + 1 for each in times) for start in times)
 
 
-def _neighbours(harness: ChallengeHarness) -> Iterator[Violation]:
+def _late_events(history: History) -> dict[str, float]:
+    """Return the delay of each healthy event that waited too long for its call to the service."""
     delays: dict[str, float] = {}
-    for event in harness.neighbours:
-        times = _first_times(harness, event.id)
+    for event in history.bystanders:
+        times = _first_times(history, event.id)
         if "call" in times and "published" in times:
             delays[event.id] = times["call"] - times["published"]
-    late = sorted(
-        (event for event, seconds in delays.items() if seconds > MAX_DELAY_S + SLACK_S),
-        key=lambda event: -delays[event],
-    )
-    if late and delays[late[0]] - harness.stall_s <= MAX_DELAY_S + SLACK_S:
-        harness.timed_out = True  # the machine or the broker stalled, not the program
-    elif late:
-        at = _first_times(harness, late[0])
+    return {event: seconds for event, seconds in delays.items() if seconds > MAX_DELAY_S + SLACK_S}
+
+
+def _neighbours(history: History) -> Iterator[Violation]:
+    delays = _late_events(history)
+    late = sorted(delays, key=lambda event: -delays[event])
+    if late and delays[late[0]] - history.stall_s > MAX_DELAY_S + SLACK_S:
+        at = _first_times(history, late[0])
         failed = sum(
             entry.kind == "call" and entry.status == 503 and at["published"] < entry.at < at["call"]
-            for entry in harness.journal
+            for entry in history.journal
         )
         yield Violation(
             "neighbours",
@@ -328,29 +305,25 @@ def _neighbours(harness: ChallengeHarness) -> Iterator[Violation]:
         )
 
 
-def _first_times(harness: ChallengeHarness, event: str) -> dict[str, float]:
+def _first_times(history: History, event: str) -> dict[str, float]:
     """Return the time of the event's first journal entry of each kind."""
-    return {entry.kind: entry.at for entry in reversed(harness.journal) if entry.event == event}
+    return {entry.kind: entry.at for entry in reversed(history.journal) if entry.event == event}
 
 
-def _check_publisher(harness: ChallengeHarness) -> Iterator[Violation]:
-    harness.program.end()
-    harness.program.drain_output()
-    harness.proxy.cut()
-    claims = harness.program.claims
-    in_queue = {harness.id_of(body) or "?" for body in harness.drain(QUEUE)}
-    no_queue = {entry.event for entry in harness.journal if entry.kind == "unroutable"} - in_queue
+def _check_publisher(history: History) -> Iterator[Violation]:
+    claims, in_queue = history.claims, set(history.left[QUEUE])
+    no_queue = {entry.event for entry in history.journal if entry.kind == "unroutable"} - in_queue
     answered = [
         event
         for event, outcome in claims.items()
-        if outcome == "unconfirmed" and _was_answered(harness, event)
+        if outcome == "unconfirmed" and _was_answered(history, event)
     ]
-    if not harness.timed_out and (not harness.ended or len(claims) != COUNT):
+    if not history.timed_out and (not history.ended or len(claims) != COUNT):
         detail = f"respuestas: {len(claims)}"
         yield Violation(
             "answers",
-            detail if harness.ended else f"{detail}; no terminó",
-            hint="answers: died" if harness.ended and harness.program.exit_code else "",
+            detail if history.ended else f"{detail}; no terminó",
+            hint="answers: died" if history.exit_code else "",
         )
     elif queued := [event for event in answered if event not in no_queue]:
         yield Violation(
@@ -377,14 +350,14 @@ def _check_publisher(harness: ChallengeHarness) -> Iterator[Violation]:
         yield Violation("ids", f"{extra} ids de más", [*(in_queue - set(claims)), *claims])
 
 
-def _was_answered(harness: ChallengeHarness, event: str) -> bool:
+def _was_answered(history: History, event: str) -> bool:
     """Return whether the event reached the broker, with no fault before the program's claim."""
-    own = [entry for entry in harness.journal if entry.event == event]
+    own = [entry for entry in history.journal if entry.event == event]
     if not any(entry.kind in ("copied", "unroutable") for entry in own):
         return False
     first, last = min(entry.at for entry in own), max(entry.at for entry in own)
     return not any(
-        entry.kind in ("cut", "binding") and first < entry.at < last for entry in harness.journal
+        entry.kind in ("cut", "binding") and first < entry.at < last for entry in history.journal
     )
 
 

@@ -1,10 +1,11 @@
-"""The virtual host in which a challenge runs, and how the judge observes the broker there.
+"""The virtual host in which a program runs, and how the judge observes the broker there.
 
-A PrivateVhost is created on the judge's own node, which may be killed. A StudentVhost is for a
-machine without RabbitMQ: the judge works next to the student's own queues.
+A PrivateVhost is created on the judge's own node, which may be killed. A SharedVhost works next to
+the queues of others: in the student's own virtual host, and in every stage.
 """
 
 import math
+import secrets
 import threading
 import uuid
 from collections.abc import Callable, Collection
@@ -12,20 +13,20 @@ from contextlib import suppress
 from typing import Any, Protocol
 
 import pika
-from pika.exceptions import AMQPError, ChannelClosedByBroker
-from pika.spec import Basic, Exchange, Queue, methods
+from pika.exceptions import AMQPError
+from pika.spec import Basic
 
 from common import exchange
 from common.connection import parameters
 from ecomarket import CONSUMERS
-from terminal.config import Settings
 from terminal.management import ALL_PERMISSIONS, ManagementClient
 from terminal.urls import BrokerUrl
 from tools.brokers.sync_channel import SyncChannel
+from tools.judge.declarations import Declarations
+from tools.judge.prefixing_proxy import PrefixingProxy
 from tools.system.wait import wait_until
-from tools.wire.events import Delivered, Message, Published, WireEvent
+from tools.wire.events import Delivered, Published, WireEvent
 from tools.wire.proxy import AmqpProxy
-from tools.wire.relay_process import METHOD
 
 QUEUE = CONSUMERS["loyalty"]
 # The program's login. It has no management rights, so it cannot reach the judge's own queue.
@@ -33,12 +34,6 @@ USER = PASSWORD = "alumno"
 FIREHOSE = "amq.rabbitmq.trace"
 TIMEOUT_S = 30
 FIREHOSE_POLL_S = 0.1
-REPLACED_CHARACTERS = 8  # at the start of each name in a StudentVhost
-PROBE = b"juez"  # the message that tests whether a queue is bound
-DECLARES = {
-    Queue.Declare.INDEX.to_bytes(4, "big"): "queue",
-    Exchange.Declare.INDEX.to_bytes(4, "big"): "exchange",
-}
 
 
 class DisposableBroker(Protocol):
@@ -61,7 +56,13 @@ class DisposableBroker(Protocol):
 
 
 class SandboxListener(Protocol):
-    """Receives the sandbox's delivery and routing events."""
+    """Receives the sandbox's events. For the first two methods, see AmqpProxy."""
+
+    def on_message(self, kind: str, body: bytes, moment: float) -> None: ...
+
+    def on_wire_event(self, wire_event: WireEvent) -> None: ...
+
+    def on_request(self, request: Any) -> None: ...
 
     def on_delivered(self, queue: str, body: bytes, redelivered: bool) -> None: ...
 
@@ -73,21 +74,26 @@ class Sandbox(Protocol):
 
     url: str  # for the judge's own connections
     queues: tuple[str, ...]  # the queues that are bound to the exchange at the start
-    bound: bool  # whether they are bound now
+    declared: Declarations  # empty in a PrivateVhost, where the broker can be asked
 
-    def open_proxy(
-        self, on_message: Callable[[str, bytes, float], None], on_event: Callable[[WireEvent], None]
-    ) -> AmqpProxy:
+    @property
+    def is_answering(self) -> bool:
+        """Whether the program is known to be waiting for an answer of the broker."""
+
+    def open_proxy(self, listener: SandboxListener) -> AmqpProxy:
         """Start the proxy that the program connects to."""
 
     def program_url(self, port: int) -> str:
         """Return the program's RABBITMQ_URL for a proxy on this port."""
 
-    def watch(self, listener: SandboxListener) -> None:
+    def watch(self) -> None:
         """Start reporting to the listener. Raises AMQPError and OSError."""
 
     def wait_until_watched(self) -> None:
         """Wait until reporting has started."""
+
+    def ping(self) -> None:
+        """Wait for an answer of the broker. Raises AMQPError and OSError."""
 
     def has_reported(self, published: int, depth: Callable[[str], int]) -> bool:
         """Return whether the broker and the listener have all that the program has published."""
@@ -95,7 +101,7 @@ class Sandbox(Protocol):
     def message_counts(self, depth: Callable[[str], int]) -> dict[str, int]:
         """Count the ready and unacked messages of each queue that the program uses or declared."""
 
-    def is_bound(self, channel: SyncChannel, depth: Callable[[str], int]) -> bool:
+    def is_bound(self) -> bool:
         """Return whether events reach loyalty_queue. Call it after the program has ended."""
 
     def close(self) -> None:
@@ -112,8 +118,11 @@ def proxied_url(url: str, port: int) -> str:
 class PrivateVhost:
     """A new virtual host, observed with the firehose: https://www.rabbitmq.com/docs/firehose."""
 
+    is_answering = False
+
     def __init__(self, node: DisposableBroker, seed: int) -> None:
-        self.node, self.bound = node, True
+        self.node, self.declared = node, Declarations()
+        self._is_created = False
         self._vhost = f"reto-{seed}-{uuid.uuid4().hex[:6]}"
         self.url = BrokerUrl(node.url).with_vhost(self._vhost)
         self.queues = tuple(CONSUMERS.values())
@@ -121,23 +130,25 @@ class PrivateVhost:
         self._closed, self._tracing = threading.Event(), threading.Event()
         self._watcher = threading.Thread(target=self._consume_firehose, daemon=True)
 
-    def open_proxy(
-        self, on_message: Callable[[str, bytes, float], None], on_event: Callable[[WireEvent], None]
-    ) -> AmqpProxy:
-        return AmqpProxy(BrokerUrl(self.url).address, on_message, on_event)
+    def open_proxy(self, listener: SandboxListener) -> AmqpProxy:
+        self._listener = listener
+        return AmqpProxy(BrokerUrl(self.url).address, listener.on_message, listener.on_wire_event)
 
     def program_url(self, port: int) -> str:
         return proxied_url(BrokerUrl(self.url).with_login(USER, PASSWORD), port)
 
-    def watch(self, listener: SandboxListener) -> None:
+    def watch(self) -> None:
         self.node.management.create_vhost(self._vhost)
+        self._is_created = True
         self._manage("PUT", f"users/{USER}", {"password": PASSWORD, "tags": ""})
         self._manage("PUT", f"permissions/{self._vhost}/{USER}", ALL_PERMISSIONS)
-        self._listener = listener
         self._watcher.start()
 
     def wait_until_watched(self) -> None:
         self._tracing.wait(TIMEOUT_S)
+
+    def ping(self) -> None:
+        self._manage("GET", "whoami")
 
     def stop_watching(self) -> None:
         """Note that the broker is about to stop. A restart turns the firehose off."""
@@ -160,7 +171,7 @@ class PrivateVhost:
             if queue["name"] not in others and not queue.get("exclusive")
         }
 
-    def is_bound(self, channel: SyncChannel, depth: Callable[[str], int]) -> bool:
+    def is_bound(self) -> bool:
         return any(
             (binding["source"], binding["destination"]) == (exchange.EXCHANGE, QUEUE)
             for binding in self._manage("GET", f"bindings/{self._vhost}")
@@ -170,7 +181,7 @@ class PrivateVhost:
         self._closed.set()
         if self._watcher.is_alive():
             self._watcher.join(TIMEOUT_S)
-        if self.node.running:
+        if self._is_created and self.node.running:
             with suppress(OSError):
                 self.node.management.delete_vhost(self._vhost)
 
@@ -207,103 +218,104 @@ class PrivateVhost:
             self._traced += 1
 
 
-class StudentVhost:
-    """A sandbox inside a virtual host that is already in use.
+class SharedVhost:
+    """A sandbox inside a virtual host that others may be using.
 
-    The proxies replace the kit's names with others of the same length, so the student's own
-    queues are never read, filled or deleted. A student may not use the firehose, so deliveries
-    and routing are derived from the frames that pass through the proxy.
+    Two proxies, the program's and the judge's, put a random prefix before every name. Nothing
+    without that prefix is read, filled or deleted. A student may not use the firehose, so
+    deliveries and routing are derived from the frames that pass through the program's proxy.
     """
 
-    def __init__(self, url: str, settings: Settings) -> None:
+    def __init__(self, url: str, queues: tuple[str, ...] = ()) -> None:
+        self.queues, self.declared = queues, Declarations()
         self._broker_url, self._address = url, BrokerUrl(url).address
-        prefix = f"juez{uuid.uuid4().hex}"[:REPLACED_CHARACTERS]
-        self._names = {
-            name.encode(): (prefix + name[REPLACED_CHARACTERS:]).encode()
-            for name in (exchange.EXCHANGE, exchange.DEAD_LETTER_QUEUE, *CONSUMERS.values())
-        }
-        self._judge_proxy = AmqpProxy(self._address, lambda *_: None, lambda _: None, self._names)
-        self.url, self.bound = self.program_url(self._judge_proxy.port), True
-        self.queues: tuple[str, ...] = (QUEUE,)
-        # What close() deletes. Whatever the program creates is added to it.
-        self._owned = {
-            "queue": {queue.name for queue in exchange.topology(settings, QUEUE)},
-            "exchange": {exchange.EXCHANGE},
-        }
+        self._prefix = f"juez{secrets.token_hex(8)}."
+        self._proxies = [PrefixingProxy(self._address, self._prefix, self.declared.track)]
+        self.url = self.program_url(self._proxies[0].port)
+        self._neighbour: SyncChannel | None = None
         self._report_lock = threading.Lock()  # the proxy has two threads for each connection
         self._copied = 0  # how many of the program's messages were routed to loyalty_queue
 
-    def open_proxy(
-        self, on_message: Callable[[str, bytes, float], None], on_event: Callable[[WireEvent], None]
-    ) -> AmqpProxy:
-        def report_and_forward(wire_event: WireEvent) -> None:
-            with self._report_lock:
-                self._report(wire_event)
-            on_event(wire_event)
+    def open_proxy(self, listener: SandboxListener) -> AmqpProxy:
+        def on_request(request: Any) -> None:
+            self.declared.track(request)
+            listener.on_request(request)
 
-        self._proxy = AmqpProxy(
-            self._address, on_message, report_and_forward, self._names, self._track_declaration
+        def on_event(wire_event: WireEvent) -> None:
+            with self._report_lock:
+                self._report(listener, wire_event)
+            listener.on_wire_event(wire_event)
+
+        self._proxy = PrefixingProxy(
+            self._address, self._prefix, on_request, listener.on_message, on_event
         )
+        self._proxies.append(self._proxy)
         return self._proxy
 
     def program_url(self, port: int) -> str:
         return proxied_url(self._broker_url, port)
 
-    def watch(self, listener: SandboxListener) -> None:
-        self._listener = listener
+    def watch(self) -> None:
+        """Return at once: the proxy reports from its start."""
 
     def wait_until_watched(self) -> None:
-        """Return at once: the proxy reports from its start."""
+        """Return at once, for the same reason."""
+
+    @property
+    def is_answering(self) -> bool:
+        return bool(self._proxy.unanswered)
+
+    def add_neighbour(self, on_body: Callable[[bytes], None]) -> None:
+        """Subscribe to the exchange, with a queue that the program cannot reach."""
+        self._neighbour = channel = SyncChannel(parameters(self._broker_url, None))
+        queue = channel.queue_declare("", exclusive=True).method.queue
+        channel.queue_bind(queue, self._prefix + exchange.EXCHANGE)
+        channel.basic_consume(queue, lambda *message: on_body(message[-1]), auto_ack=True)
+
+    def ping(self) -> None:
+        """Use the neighbour's connection, which does not survive a restart of the broker."""
+        assert self._neighbour
+        self._neighbour.basic_qos()
 
     def has_reported(self, published: int, depth: Callable[[str], int]) -> bool:
         """Check the queue's depth, because the proxy reports a message before it arrives."""
         return depth(QUEUE) >= self._copied
 
     def message_counts(self, depth: Callable[[str], int]) -> dict[str, int]:
-        found = {name: depth(name) for name in self._owned["queue"] - {exchange.DEAD_LETTER_QUEUE}}
-        return found | {QUEUE: found[QUEUE] + self._proxy.unacked}
+        found = {
+            name: depth(name)
+            for name, queue in self.declared.queues.copy().items()
+            if name != exchange.DEAD_LETTER_QUEUE and not queue.exclusive
+        }
+        if QUEUE in found:
+            found[QUEUE] += self._proxy.unacked
+        return found
 
-    def is_bound(self, channel: SyncChannel, depth: Callable[[str], int]) -> bool:
-        before = depth(QUEUE)
-        channel.basic_publish(exchange.EXCHANGE, "", PROBE)
-        return depth(QUEUE) > before
+    def is_bound(self) -> bool:
+        return QUEUE in self.declared.subscribed
 
     def close(self) -> None:
-        with suppress(AMQPError, OSError), SyncChannel(parameters(self.url, None)) as channel:
-            for queue in self._owned["queue"]:
-                channel.queue_delete(queue)
-            for name in self._owned["exchange"]:
-                channel.exchange_delete(name)
-        self._judge_proxy.close()
+        for proxy in self._proxies:
+            proxy.close()
+        if self._neighbour:
+            with suppress(TimeoutError):
+                self._neighbour.close()
+        with (
+            suppress(AMQPError, OSError),
+            SyncChannel(parameters(self._broker_url, None)) as channel,
+        ):
+            for proxy in self._proxies:
+                for name in proxy.created_queues.copy():
+                    channel.queue_delete(name)
+                for name in proxy.created_exchanges.copy():
+                    channel.exchange_delete(name)
 
-    def _report(self, event: WireEvent) -> None:
+    def _report(self, listener: SandboxListener, event: WireEvent) -> None:
         if isinstance(event, Delivered):
-            self._listener.on_delivered(event.queue, event.message.body, event.redelivered)
+            listener.on_delivered(event.queue, event.message.body, event.redelivered)
         elif isinstance(event, Published):
-            queues = self._route(event.message)
+            message = event.message
+            queues = self.declared.route(message.exchange, message.routing_key, message.headers)
             if QUEUE in queues:
                 self._copied += 1
-            self._listener.on_routed(queues, event.message.body)
-
-    def _route(self, message: Message) -> Collection[str]:
-        """Return the queues that the broker will route the message to."""
-        if not message.exchange and message.routing_key in self._owned["queue"]:
-            return [message.routing_key]
-        return self.queues if message.exchange == exchange.EXCHANGE and self.bound else []
-
-    def _track_declaration(self, frame: bytes) -> None:
-        """Mark a new queue or exchange of the program for deletion. Runs in a proxy thread."""
-        kind = DECLARES.get(frame[7:11]) if frame[0] == METHOD else None
-        if not kind:
-            return
-        method: Any = methods[int.from_bytes(frame[7:11], "big")]()
-        method.decode(frame, 11)
-        name = str(getattr(method, kind))
-        if not name or name in self._owned[kind] or method.passive:
-            return
-        try:
-            with SyncChannel(parameters(self.url, None)) as channel:
-                getattr(channel, f"{kind}_declare")(name, passive=True)
-        except ChannelClosedByBroker:
-            if not getattr(method, "exclusive", False):  # the broker deletes an exclusive queue
-                self._owned[kind].add(name)
+            listener.on_routed(queues, message.body)

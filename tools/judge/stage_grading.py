@@ -1,105 +1,132 @@
 """Check a program against the stages of `kit.py build`."""
 
+import math
 import tempfile
 from collections.abc import Callable
-from dataclasses import replace
+from dataclasses import dataclass
 from pathlib import Path
 
 from terminal import console
-from tools.board.export import saved_page
-from tools.judge import report, submission
-from tools.judge.hints import REASONS
-from tools.judge.results import BuildResult, Evidence, StageFailure
-from tools.judge.sandbox import DisposableBroker
-from tools.judge.stage_harness import StageFailed, StageHarness
-from tools.judge.stages import STAGES
-from tools.judge.tracking import replay
-from tools.trace.entries import EFFECT, Step
-from tools.wire.events import Closed
+from tools.judge import report, stage_rules, submission
+from tools.judge.effects import EffectsFile, LimitExceeded
+from tools.judge.harness import Harness, ProgramEnded
+from tools.judge.hints import violation
+from tools.judge.results import BuildResult, Evidence, StageFailure, StageResult, Violation
+from tools.judge.sandbox import SharedVhost
+from tools.judge.stages import STAGES, MachineBusy, Scenario, StageFailed, cut_the_connection
 
-MAX_HISTORY_ENTRIES = 100
+MAX_RUNS = 2  # of a stage that a busy machine has left undecided
 
 
-def check_stages(
-    broker: DisposableBroker | str,
-    command: list[str] | str,
-    file: Path | None,
-    on_passed: Callable[[int], None] = lambda _: None,
-    page_file: Path | None = None,
-) -> BuildResult:
-    """Check the stages up to the first failure. Raises AMQPError or OSError if the broker fails."""
-    if file and (reason := submission.why_cannot_run(file)):
-        return BuildResult(0, len(STAGES), StageFailure(1, "cannot run", reason))
-    url = broker if isinstance(broker, str) else broker.url
-    for number in range(1, len(STAGES) + 1):
-        if failure := check_stage(number, url, command, file, page_file):
-            return BuildResult(number - 1, len(STAGES), failure)
-        on_passed(number)
-    return BuildResult(len(STAGES), len(STAGES))
+@dataclass(frozen=True)
+class StageJudge:
+    """Checks one program. Its methods raise AMQPError or OSError if the broker fails.
 
-
-def check_stage(
-    number: int,
-    url: str,
-    command: list[str] | str,
-    file: Path | None,
-    page_file: Path | None = None,
-) -> StageFailure | None:
-    """Return why the program fails this stage, or None if it passes.
-
-    The command runs in a copy of the file's folder, or without a file in the current folder.
+    The command runs a copy of `file`, or without one in the current folder.
     """
-    with (
-        tempfile.TemporaryDirectory(prefix="kit-build-", ignore_cleanup_errors=True) as work,
-        StageHarness(
-            url,
-            command,
-            submission.copy_folder(file, Path(work)) if file else Path.cwd(),
-            Path(work),
-        ) as harness,
-    ):
+
+    url: str
+    command: list[str] | str
+    file: Path | None
+    page_file: Path | None = None
+    on_poll: Callable[[], None] = lambda: None  # may raise to abandon the check
+
+    def check_all(self, on_passed: Callable[[int], None] = lambda _: None) -> BuildResult:
+        """Check the stages in order, up to the first that is not passed."""
+        warnings: dict[str, None] = {}
+        for number in range(1, len(STAGES) + 1):
+            result = self.check(number)
+            warnings |= dict.fromkeys(result.warnings)
+            if result.failure or result.undecided:
+                return BuildResult(
+                    number - 1, len(STAGES), result.failure, [*warnings], result.undecided
+                )
+            on_passed(number)
+        return BuildResult(len(STAGES), len(STAGES), warnings=[*warnings])
+
+    def check(self, number: int, max_idle_s: float = math.inf) -> StageResult:
+        """Check one stage. `max_idle_s` gives a quicker answer, which may be unfair."""
+        if self.file and (reason := submission.why_cannot_run(self.file)):
+            return StageResult(StageFailure(number, "cannot run", reason))
+        for _ in range(MAX_RUNS):
+            result = self._run(number, max_idle_s)
+            if not result.undecided:
+                break
+        return result
+
+    def _run(self, number: int, max_idle_s: float) -> StageResult:
+        sandbox = SharedVhost(self.url)
+        with (
+            tempfile.TemporaryDirectory(prefix="kit-build-", ignore_cleanup_errors=True) as work,
+            Harness(
+                sandbox, EffectsFile(Path(work)), self.command, self.file, Path(work)
+            ) as harness,
+        ):
+            harness.prepare()
+            sandbox.add_neighbour(harness.recorder.on_neighbour)
+            scenario = Scenario(harness, max_idle_s)
+            try:
+                found = self._play(scenario, number)
+            except MachineBusy:
+                return StageResult(undecided=True)
+            if not found and number == len(STAGES):
+                harness.on_poll = self.on_poll
+                cut_the_connection(scenario)
+            harness.ping()  # no result counts if the broker has failed meanwhile
+            warnings = [*dict.fromkeys(stage_rules.warnings(harness.history))]
+            return StageResult(self._explain(harness, number, found) if found else None, warnings)
+
+    def _play(self, scenario: Scenario, number: int) -> Violation | None:
+        """Run the stage while its rules are checked. Raises MachineBusy."""
+        harness, checked_at = scenario.harness, -1.0
+
+        def check_rules() -> None:
+            nonlocal checked_at
+            self.on_poll()
+            if checked_at != (active_at := harness.recorder.active_at):
+                checked_at = active_at
+                if found := stage_rules.first_violation(harness.history, number):
+                    raise StageFailed(found)
+            if refusal := harness.proxy.refusal:
+                raise StageFailed(violation("refused", _last_event(harness), refusal=refusal))
+
+        harness.on_poll = check_rules
         try:
-            STAGES[number - 1].run(harness)
+            STAGES[number - 1].run(scenario)
+            harness.recorder.read_effects()
+            check_rules()
         except StageFailed as failed:
-            return _explain(harness, number, failed, page_file)
-    return None
+            if failed.by_timeout and _is_overloaded(harness):
+                raise MachineBusy from None
+            return failed.violation
+        except ProgramEnded:
+            if harness.load.has_paused:  # the program's own timeouts may have ended it
+                raise MachineBusy from None
+            return violation("ended", _last_event(harness), code=harness.history.exit_code)
+        except LimitExceeded as limit:
+            return violation("too large", sentence=limit)
+        return None
+
+    def _explain(self, harness: Harness, number: int, found: Violation) -> StageFailure:
+        harness.program.end()
+        harness.program.drain_output()
+        if reason := submission.explain_error(harness.program.tail):
+            return StageFailure(number, "cannot run", reason)
+        history, page = harness.history.excerpt(found) if found.events else [], ""
+        if found.rule != "to everybody":
+            history = [entry for entry in history if entry["kind"] != "neighbour"]
+        if self.page_file and history:
+            title = f"No pasa la etapa: {found.detail}."
+            page = report.write(harness, found, title, self.page_file)
+        evidence = Evidence("".join(found.events), history, harness.program.last_lines(), page)
+        return StageFailure(number, found.rule, console.clean(found.detail), evidence)
 
 
-def _explain(
-    harness: StageHarness, number: int, failed: StageFailed, page_file: Path | None
-) -> StageFailure:
-    harness.program.end()
-    harness.program.drain_output()
-    if reason := submission.explain_error(harness.program.tail):
-        return StageFailure(number, "cannot run", reason)
-    reason = REASONS[failed.why].sentence.format(**failed.details)
-    history = [
-        entry.as_json()
-        for entry in harness.journal[1:]  # the first entry is the program's start
-        if failed.event and entry.event in (failed.event, None)
-    ]
-    page = ""
-    if page_file and history:
-        page = report.save(page_file, lambda: _page(harness, failed.event, reason))
-    output = harness.program.last_lines()
-    evidence = Evidence(failed.event, history[:MAX_HISTORY_ENTRIES], output, page)
-    return StageFailure(number, failed.why, console.clean(reason), evidence)
+def _is_overloaded(harness: Harness) -> bool:
+    harness.ping()
+    return harness.load.is_overloaded or harness.sandbox.is_answering
 
 
-def _page(harness: StageHarness, event: str, reason: str) -> str:
-    """Render the event's page, adding its effects, which the AMQP traffic does not show."""
-    wire_events, topology = harness.recording.events.copy(), harness.proxy.topology()
-    while isinstance(wire_events[-1], Closed):  # the judge closed it after the failure
-        wire_events.pop()
-    entries = replay(wire_events, topology, topology)
-    steps = [entry for entry in entries if isinstance(entry, Step) and entry.message == event]
-    for at in (wire_events[0].at + since for since in harness.times(event, "effect")):
-        if earlier := [step for step in steps if step.at <= at]:
-            why = "Escribe su id en EFFECTS_FILE."
-            entries.append(replace(earlier[-1], at=at, word="efecto", why=why, reason=EFFECT))
-    entries.sort(key=lambda entry: entry.at)
-    return saved_page(
-        [replace(entry, n=n) for n, entry in enumerate(entries, start=1)],
-        message=event,
-        title=f"No pasa la etapa: {reason}.",
-    )
+def _last_event(harness: Harness) -> str:
+    entries = reversed(harness.history.journal)
+    return next((entry.event for entry in entries if entry.event and entry.kind == "delivered"), "")

@@ -1,149 +1,426 @@
-"""The eight stages of `kit.py build`. Each one raises StageFailed if the program fails it.
+"""The eight stages of `kit.py build`: what the judge publishes and breaks, and what it waits for.
 
 An event controls its own processing: the work takes `tarda` seconds, and its first `falla`
-attempts fail.
+attempts fail. Meanwhile the rules of stage_rules.py are checked.
 """
 
-import time
+import json
 import uuid
 from collections.abc import Callable
+from contextlib import suppress
 from typing import NamedTuple
 
-from common.exchange import EXCHANGE
-from ecomarket import CONSUMERS
-from tools.judge.stage_harness import StageFailed, StageHarness
+from pika.exceptions import AMQPChannelError
 
-# How long a program may be idle before the stage fails
+from common.exchange import EXCHANGE
+from tools.brokers.sync_channel import Refused
+from tools.judge import stage_rules as rules
+from tools.judge.harness import Harness, ProgramEnded
+from tools.judge.hints import violation
+from tools.judge.history import POINTS, Event
+from tools.judge.results import Violation
+
+# How long a program may be idle before the stage fails. A busy machine adds to each.
 START_TIMEOUT_S = 20
 STEP_TIMEOUT_S = 3
 WORK_TIMEOUT_S = 8
-RETRY_TIMEOUT_S = 12
+RECONNECT_TIMEOUT_S = 7
+SLACK_PER_SLOWDOWN_S = 0.75
+PING_INTERVAL_S = 0.5  # a broker that stalls must not look like an idle program
+TIME_LIMIT_S = 60  # for one wait, however busy the program is
 
+MAX_DELAY_S = 20  # of a retry that waits in a queue
+MAX_UNSEEN_DELAY_S = 15  # of a retry that waits where the judge cannot see for how long
+MAX_FIRST_UNSEEN_DELAY_S = 9
+
+QUIET_S = 0.25  # after this long without a request, the program has declared all that it will
 SLOW_WORK_S = 0.6  # long enough for the judge to act while the work is in progress
-MIN_DELAY_S = 0.5  # a retry that comes sooner counts as immediate
-MAX_HOLD_S = 2  # how long a program may keep a failed event while others wait
 ALWAYS = 1000  # a value of `falla` for an event that never succeeds
-MAX_TRIES = 10
-SETTLED = "ack", "nack", "reject"
+EVENTS_BETWEEN_DUPLICATES = 25
+FAILURES_IN_A_ROW = rules.MAX_TRIES  # more than a counter that all events share would allow
+MAX_KILLS = 3  # to hit a moment that lasts a fraction of a second
+USER = str(uuid.uuid4())  # all events have the same user, so the user does not tell a duplicate
+
+
+class StageFailed(Exception):
+    """The program fails the stage. With `by_timeout`, a busy machine could be the cause."""
+
+    def __init__(self, found: Violation, by_timeout: bool = False) -> None:
+        self.violation, self.by_timeout = found, by_timeout
+
+
+class MachineBusy(Exception):
+    """The machine is too busy for the stage to be judged."""
+
+
+class Scenario:
+    """The steps that stages are made of. A step raises StageFailed if the program fails it.
+
+    No step waits for an idle program longer than `max_idle_s`.
+    """
+
+    def __init__(self, harness: Harness, max_idle_s: float) -> None:
+        self.harness, self.history, self._max_idle_s = harness, harness.history, max_idle_s
+        harness.load.measure()
+
+    @property
+    def slack_s(self) -> float:
+        return (self.harness.load.slowdown - 1) * SLACK_PER_SLOWDOWN_S
+
+    @property
+    def slow_work_s(self) -> float:
+        return round(SLOW_WORK_S * self.harness.load.slowdown**0.5, 2)
+
+    # ------------------------------------------------------------ actions
+
+    def connect(self) -> None:
+        before = self.harness.recorder.connections
+        self.harness.start()
+        if not self.wait(lambda: self.harness.recorder.connections > before, START_TIMEOUT_S):
+            raise _timeout("no connection")
+
+    def start_consumer(self) -> None:
+        self.connect()
+        if not self.wait(lambda: self.is_consuming() and self.harness.idle_s, STEP_TIMEOUT_S):
+            raise _timeout("no consumer" if self.history.declared.subscribed else "unbound")
+
+    def kill(self) -> None:
+        self.harness.kill()
+        self.harness.stop()
+
+    def event(self, **fields: float) -> Event:
+        """Return a new event with these extra fields."""
+        event = self.harness.new_event(USER)
+        failures = int(fields.get("falla", 0))
+        body = json.dumps(json.loads(event.body) | fields).encode()
+        return Event(event.id, USER, body, 0 if failures == ALWAYS else POINTS, failures, None)
+
+    def publish(self, *events: Event) -> None:
+        try:
+            self.harness.publish(*events)
+        except (AMQPChannelError, Refused):
+            raise StageFailed(violation("blocks publisher", events[0].id)) from None
+
+    def publish_together(self, *events: Event) -> None:
+        """Publish while the deliveries are held, so that the events arrive all at once."""
+        self.harness.proxy.catch("deliver")
+        try:
+            self.publish(*events)
+        finally:
+            self.harness.proxy.release()
+
+    # ------------------------------------------------------------ waiting
+
+    def wait(self, condition: Callable[[], object], idle_s: float | Callable[[], float]) -> bool:
+        """Wait for the condition. Return False once the program has been idle for `idle_s`.
+
+        Raises ProgramEnded if the program exits first.
+        """
+        harness, started_at, is_met = self.harness, self.harness.now, False
+        pinged_at = started_at
+
+        def has_waited(limit_s: float) -> bool:
+            limit_s = min(limit_s + self.slack_s, self._max_idle_s)
+            return min(harness.now - started_at, harness.idle_s) > limit_s
+
+        def is_over() -> bool:
+            nonlocal is_met, pinged_at
+            if harness.now - pinged_at > PING_INTERVAL_S:
+                harness.ping()
+                pinged_at = harness.now
+            limit_s = idle_s() if callable(idle_s) else idle_s
+            if has_waited(limit_s):
+                harness.load.measure()  # the machine may have become busier
+            timed_out = has_waited(limit_s)
+            is_met = bool(condition())
+            return is_met or timed_out
+
+        try:
+            harness.wait(is_over, TIME_LIMIT_S)
+        except ProgramEnded:
+            if not condition():
+                raise
+            return True
+        return is_met
+
+    def wait_until_quiet(self) -> None:
+        self.harness.wait(lambda: self.harness.idle_s > QUIET_S + self.slack_s / 4, STEP_TIMEOUT_S)
+
+    def is_consuming(self) -> bool:
+        consuming = self.harness.recorder.consuming
+        return "" in consuming or bool(self.history.declared.subscribed & consuming)
+
+    def is_done(self, event: Event) -> bool:
+        return bool(self.harness.effects.totals.get(event.id))
+
+    def deliveries(self, event: Event) -> int:
+        return len(self.history.deliveries.get(event.id, []))
+
+    def unsettled(self) -> list[str]:
+        """Return the events that the current process has received, and has not answered."""
+        return [
+            event
+            for event, deliveries in rules.attempts(self.history).items()
+            if any(
+                not each.outcome and each.process == self.history.processes for each in deliveries
+            )
+        ]
+
+    def delay_s(self, event: Event) -> float:
+        """Return the delay of the retry queue in which the event is waiting, or 0."""
+        deliveries, queues = self.history.deliveries.get(event.id), rules.retry_queues(self.history)
+        return max(
+            (
+                rules.lifetime_s(self.history, copy)
+                for copy in self.history.copies.get(event.id, [])
+                if deliveries and copy.at > deliveries[-1].at and queues.intersection(copy.queues)
+            ),
+            default=0,
+        )
+
+    def wait_for_retries(
+        self, condition: Callable[[], object], failing: list[Event], unseen_delay_s: float
+    ) -> bool:
+        """Wait for the condition as long as one of the failing events may still come back."""
+
+        def patience_s() -> float:
+            delays, by_event = [0.0], rules.attempts(self.history)
+            for event in failing:
+                if (delay_s := self.delay_s(event)) > MAX_DELAY_S:
+                    details = {"seconds": f"{delay_s:g}", "limit": MAX_DELAY_S}
+                    raise StageFailed(violation("long delay", event.id, **details))
+                tries = by_event.get(event.id)
+                is_unseen = tries and tries[-1].outcome in ("", "requeue", "closed")
+                delays.append(unseen_delay_s if is_unseen else delay_s)
+            return max(delays) + STEP_TIMEOUT_S
+
+        return self.wait(condition, patience_s)
+
+    # ------------------------------------------------------------ expectations
+
+    def expect_delivery(self, event: Event, count: int = 1) -> None:
+        if not self.wait(lambda: self.deliveries(event) >= count, WORK_TIMEOUT_S):
+            if held := self.unsettled():
+                raise _timeout("no ack", held[0])
+            raise _timeout(
+                "no consumer" if self.history.declared.subscribed else "unbound", event.id
+            )
+
+    def expect_effect(self, event: Event) -> None:
+        self.expect_delivery(event)
+        if not self.wait(lambda: self.is_done(event), WORK_TIMEOUT_S):
+            raise _timeout("no effect", event.id)
+
+    def expect_all_settled(self, why: str = "no ack") -> None:
+        if not self.wait(lambda: not self.unsettled(), STEP_TIMEOUT_S + self.slow_work_s):
+            raise _timeout(why, *self.unsettled()[:1])
+
+    def expect_all_done(self) -> None:
+        """Expect every healthy event to have its effect, and every delivery to be settled."""
+        for event in self.history.events:
+            self.expect_effect(event)
+            self.expect_delivery(event, len(self.history.times(event.id, "published")))
+        self.expect_all_settled()
+        lines = self.harness.effects.read_final()
+        for event in self.history.events:
+            if not lines.get(event.id):
+                raise StageFailed(violation("overwritten", event.id))
+
+    def expect_neighbour_got_all(self) -> None:
+        for event in self.history.events + self.history.poison:
+            if not self.wait(lambda: self.history.times(event.id, "neighbour"), STEP_TIMEOUT_S):
+                raise _timeout("blocks publisher", event.id)
+
+
+def _timeout(why: str, event: str = "") -> StageFailed:
+    return StageFailed(violation(why, event), by_timeout=True)
+
+
+# ---------------------------------------------------------------- the stages
+
+
+def connects(scenario: Scenario) -> None:
+    scenario.connect()
+
+
+def has_a_queue(scenario: Scenario) -> None:
+    declared = scenario.history.declared
+    scenario.connect()
+    scenario.wait(lambda: declared.subscribed and scenario.harness.idle_s, STEP_TIMEOUT_S)
+    with suppress(ProgramEnded):  # the next stage asks it to keep running
+        scenario.wait_until_quiet()
+    if not declared.subscribed:
+        raise _timeout("unbound" if declared.queues else "no queue")
+    scenario.publish(scenario.event())
+
+
+def works(scenario: Scenario) -> None:
+    scenario.start_consumer()
+    scenario.publish(event := scenario.event())
+    scenario.expect_effect(event)
+
+
+def acks_after_the_work(scenario: Scenario) -> None:
+    scenario.start_consumer()
+    for _ in range(2):  # the second effect may overwrite the first
+        scenario.publish(scenario.event())
+        scenario.expect_all_done()
+    # An ack of the quick event with `multiple` would cover the slow one.
+    scenario.publish_together(scenario.event(tarda=scenario.slow_work_s), scenario.event())
+    scenario.expect_all_done()
+
+
+def is_killed_at_work(scenario: Scenario) -> None:
+    scenario.start_consumer()
+    for _ in range(MAX_KILLS):
+        scenario.publish(at_work := scenario.event(tarda=scenario.slow_work_s))
+        scenario.expect_delivery(at_work)
+        scenario.harness.pause(scenario.slow_work_s / 2)
+        scenario.kill()
+        was_too_late = scenario.is_done(at_work)
+        scenario.publish(meanwhile := scenario.event())
+        scenario.start_consumer()
+        for event in at_work, meanwhile:
+            if not scenario.wait(lambda: scenario.is_done(event), WORK_TIMEOUT_S):
+                was_acked = scenario.history.times(event.id, "ack")
+                raise _timeout("skipped" if was_acked else "lost", event.id)
+        scenario.expect_all_done()
+        if not was_too_late:
+            return
+    raise MachineBusy
+
+
+def gets_it_twice(scenario: Scenario) -> None:
+    scenario.start_consumer()
+    first, slow = scenario.event(), scenario.event(tarda=scenario.slow_work_s / 2)
+    others = [scenario.event() for _ in range(EVENTS_BETWEEN_DUPLICATES)]
+    for events in [first], [first], [slow, slow], others, [first]:
+        scenario.publish_together(*events)
+        scenario.expect_all_done()
+    breakpoint = scenario.harness.proxy.catch("ack")
+    scenario.publish(unacked := scenario.event())
+    scenario.expect_effect(unacked)
+    scenario.wait(breakpoint.caught.is_set, STEP_TIMEOUT_S)
+    scenario.kill()
+    scenario.start_consumer()
+    if not scenario.wait(lambda: scenario.deliveries(unacked) > 1, WORK_TIMEOUT_S):
+        raise _timeout("lost", unacked.id)
+    scenario.publish(first)
+    scenario.expect_all_done()
+
+
+def retries(scenario: Scenario) -> None:
+    history = scenario.history
+    scenario.start_consumer()
+    failing, other = scenario.event(falla=1), scenario.event()
+    scenario.publish_together(failing, other)
+    scenario.expect_delivery(failing)
+    scenario.wait_for_retries(
+        lambda: scenario.deliveries(failing) > 1 or scenario.is_done(failing),
+        [failing],
+        MAX_FIRST_UNSEEN_DELAY_S,
+    )
+    if scenario.deliveries(failing) == 1:
+        if scenario.is_done(failing):
+            raise StageFailed(violation("never failed", failing.id))
+        raise _timeout("kept" if failing.id in scenario.unsettled() else "no retry", failing.id)
+    if not scenario.wait(lambda: scenario.is_done(failing), WORK_TIMEOUT_S):
+        raise _timeout("retry skipped", failing.id)
+    scenario.expect_all_done()
+    if rules.held_up(history, failing.id, other.id, scenario.slack_s):
+        raise _timeout("holds up", failing.id)
+    if rules.waited_in_broker(history, failing.id):
+        _kill_while_a_retry_waits(scenario)
+    scenario.expect_neighbour_got_all()
+
+
+def _kill_while_a_retry_waits(scenario: Scenario) -> None:
+    """Expect the retry to reach the next process. What follows is left to stage 8."""
+    for _ in range(MAX_KILLS):
+        scenario.publish(waiting := scenario.event(falla=1))
+        scenario.expect_delivery(waiting)
+        scenario.expect_all_settled("kept")
+        scenario.harness.ping()  # by now the ack has passed the proxy
+        scenario.kill()
+        was_too_late = scenario.deliveries(waiting) > 1
+        scenario.start_consumer()
+        if was_too_late:
+            continue
+        patience_s = scenario.delay_s(waiting) or MAX_FIRST_UNSEEN_DELAY_S
+        if not scenario.wait(lambda: scenario.deliveries(waiting) > 1, patience_s + STEP_TIMEOUT_S):
+            raise _timeout("retry vanishes", waiting.id)
+        scenario.expect_all_settled("kept")
+        return
+    raise MachineBusy
+
+
+def sets_poison_aside(scenario: Scenario) -> None:
+    history = scenario.history
+    scenario.start_consumer()
+    hopeless = [*_malformed_messages(), scenario.event(falla=ALWAYS), scenario.event(falla=ALWAYS)]
+    flaky = [scenario.event(falla=1) for _ in range(FAILURES_IN_A_ROW)]
+    scenario.publish_together(*hopeless, scenario.event(), *flaky, scenario.event())
+
+    def is_all_over() -> bool:
+        dead, accepted = rules.dead_letter_queues(history), rules.taken_for_events(history)
+        return all(map(scenario.is_done, history.events)) and all(
+            event.id in accepted or rules.was_set_aside(history, event.id, dead)
+            for event in hopeless
+        )
+
+    started_at = scenario.harness.now
+    if not scenario.wait_for_retries(is_all_over, hopeless + flaky, MAX_UNSEEN_DELAY_S):
+        if scenario.harness.now - started_at >= TIME_LIMIT_S:
+            raise StageFailed(violation("slow retries", seconds=TIME_LIMIT_S), by_timeout=True)
+        if held := scenario.unsettled():
+            raise _timeout("kept", held[0])
+        if given_up := [event for event in flaky if not scenario.is_done(event)]:
+            raise _timeout("gave up", given_up[0].id)
+    scenario.expect_all_settled("kept")
+    scenario.publish(scenario.event())
+    scenario.expect_all_done()
+    scenario.kill()
+    scenario.start_consumer()
+    scenario.publish(scenario.event())
+    scenario.expect_all_done()
+    _expect_dead_letters(scenario)
+    scenario.expect_neighbour_got_all()
+
+
+def _malformed_messages() -> list[Event]:
+    """Return messages that are not JSON, not UTF-8, not an object, and without an id."""
+    forms = b"{esto no es JSON: %s", b"\x80\xff %s", b'["%s"]', b'{"sin_id": "%s"}'
+    ids = [str(uuid.uuid4()) for _ in forms]
+    return [Event(id_, "", form % id_.encode(), 0, 0, None) for id_, form in zip(ids, forms)]
+
+
+def _expect_dead_letters(scenario: Scenario) -> None:
+    history = scenario.history
+
+    def are_all_found() -> bool:
+        for queue in rules.dead_letter_queues(history):
+            history.dead_letters += scenario.harness.drain(queue)
+        return not any(rules.missing_dead_letters(history))
+
+    scenario.wait(are_all_found, STEP_TIMEOUT_S)
+    for found in rules.missing_dead_letters(history):
+        raise StageFailed(found, by_timeout=True)
+
+
+def cut_the_connection(scenario: Scenario) -> None:
+    """Record whether the program consumes again after a lost connection. This fails no stage."""
+    scenario.harness.record("cut", "la conexión se corta")
+    scenario.harness.recorder.consuming.clear()
+    scenario.harness.proxy.cut()
+    try:
+        scenario.history.reconnects = scenario.wait(scenario.is_consuming, RECONNECT_TIMEOUT_S)
+    except ProgramEnded:
+        scenario.history.reconnects = False
 
 
 class Stage(NamedTuple):
     title: str
-    run: Callable[[StageHarness], None]
-
-
-def connects(harness: StageHarness) -> None:
-    before = harness.connections
-    harness.start()
-    if not harness.wait(lambda: harness.connections > before, START_TIMEOUT_S):
-        raise StageFailed("no connection")
-
-
-def has_a_queue(harness: StageHarness) -> None:
-    connects(harness)
-    if not harness.wait(lambda: _bound_queues(harness) and harness.proxy.idle_s, STEP_TIMEOUT_S):
-        raise StageFailed("unbound" if harness.proxy.queues else "no queue")
-    for name in _bound_queues(harness):
-        declared = harness.proxy.queues[name]
-        if not declared.queue or not declared.durable or declared.exclusive or declared.auto_delete:
-            raise StageFailed("not durable", queue=name)
-        if name in CONSUMERS.values():
-            raise StageFailed("not its own", queue=name)
-    harness.publish()
-
-
-def works(harness: StageHarness) -> None:
-    _start_consumer(harness)
-    _expect_effect(harness, harness.publish())
-
-
-def acks_after_the_work(harness: StageHarness) -> None:
-    _start_consumer(harness)
-    event = _expect_effect(harness, harness.publish(tarda=SLOW_WORK_S))
-    _expect_ack(harness, event)
-    kinds = [entry.kind for entry in harness.journal if entry.event == event]
-    if kinds.index("ack") < kinds.index("effect"):
-        raise StageFailed("early ack", event)
-    _expect_ack(harness, _expect_effect(harness, harness.publish()))
-    if not harness.has_effect(event):
-        raise StageFailed("overwritten", event)
-
-
-def is_killed_at_work(harness: StageHarness) -> None:
-    _start_consumer(harness)
-    at_work = _expect_delivery(harness, harness.publish(tarda=SLOW_WORK_S))
-    time.sleep(SLOW_WORK_S / 2)
-    harness.kill()
-    meanwhile = harness.publish()
-    _start_consumer(harness)
-    for event in at_work, meanwhile:
-        if not harness.wait(lambda: harness.times(event, "effect"), WORK_TIMEOUT_S):
-            raise StageFailed("skipped" if harness.times(event, *SETTLED) else "lost", event)
-
-
-def gets_it_twice(harness: StageHarness) -> None:
-    _start_consumer(harness)
-    event = _expect_effect(harness, harness.publish())
-    _expect_ack(harness, event)
-    harness.send(event, harness.bodies[event])
-    _expect_one_effect(harness, event, "twice")
-    breakpoint = harness.proxy.catch("ack")
-    event = _expect_effect(harness, harness.publish())
-    harness.wait(breakpoint.caught.is_set, STEP_TIMEOUT_S)
-    harness.kill()
-    _start_consumer(harness)
-    _expect_one_effect(harness, event, "forgets")
-
-
-def retries(harness: StageHarness) -> None:
-    _start_consumer(harness)
-    failing = _expect_delivery(harness, harness.publish(falla=1))
-    other = harness.publish()
-    harness.wait(lambda: harness.times(failing, "effect"), RETRY_TIMEOUT_S)
-    first, *again = harness.times(failing, "delivered")
-    if not again:
-        if harness.times(failing, "effect"):
-            raise StageFailed("never failed", failing)
-        raise StageFailed("no retry" if harness.times(failing, *SETTLED) else "kept", failing)
-    kinds = [entry.kind for entry in harness.journal if entry.event == failing]
-    if "shared" in kinds:
-        raise StageFailed("to everybody", failing)
-    if "copied" in kinds and "ack" in kinds[: kinds.index("copied")]:
-        raise StageFailed("ack before copy", failing)
-    if again[0] - first < MIN_DELAY_S:
-        raise StageFailed("no delay", failing)
-    released_at = min(harness.times(failing, "copied", *SETTLED), default=again[0])
-    other_done_at = harness.times(_expect_effect(harness, other), "effect")[0]
-    if other_done_at > released_at and (
-        again[0] - released_at < MIN_DELAY_S or released_at - first > MAX_HOLD_S
-    ):
-        raise StageFailed("holds up", failing)
-    _expect_one_effect(harness, _expect_effect(harness, failing), "twice")
-
-
-def sets_poison_aside(harness: StageHarness) -> None:
-    _start_consumer(harness)
-    malformed = str(uuid.uuid4())
-    harness.send(malformed, f"{{esto no es JSON: {malformed}".encode())
-    always_failing, healthy = harness.publish(falla=ALWAYS), harness.publish()
-    missing = [malformed, always_failing]
-
-    def are_dead_lettered() -> bool:
-        for body in filter(None, map(harness.take_from, _dead_letter_queues(harness))):
-            if harness.event_in(body) in missing:
-                missing.remove(harness.event_in(body))
-        for event in missing:
-            if len(harness.times(event, "delivered")) > MAX_TRIES:
-                raise StageFailed("for ever", event, tries=MAX_TRIES)
-        return not missing
-
-    if not harness.wait(are_dead_lettered, RETRY_TIMEOUT_S):
-        raise StageFailed("not aside", missing[0])
-    for event in malformed, always_failing:
-        if not harness.wait(lambda: _is_settled(harness, event), STEP_TIMEOUT_S):
-            raise StageFailed("kept", event)
-    for event in healthy, harness.publish():
-        _expect_effect(harness, event)
+    run: Callable[[Scenario], None]
 
 
 STAGES = [
@@ -156,62 +433,3 @@ STAGES = [
     Stage("falla: vuelve más tarde, sin detener a los demás", retries),
     Stage("veneno: acaba entre los mensajes fallidos, y lo demás sigue", sets_poison_aside),
 ]
-
-
-# ---------------------------------------------------------------- building blocks
-
-
-def _bound_queues(harness: StageHarness) -> set[str]:
-    return set(harness.proxy.topology().bound(EXCHANGE)) & harness.proxy.queues.keys()
-
-
-def _dead_letter_queues(harness: StageHarness) -> list[str]:
-    """Return the queues in which a message would stay, whatever their names are."""
-    return [
-        name
-        for name, declared in list(harness.proxy.queues.items())
-        if declared.durable
-        and not declared.exclusive
-        and name not in _bound_queues(harness)
-        and "x-dead-letter-exchange" not in (declared.arguments or {})
-    ]
-
-
-def _start_consumer(harness: StageHarness) -> None:
-    connects(harness)
-    if not harness.wait(
-        lambda: _bound_queues(harness) & set(harness.consumed) and harness.proxy.idle_s,
-        STEP_TIMEOUT_S,
-    ):
-        raise StageFailed("no consumer")
-
-
-def _expect_delivery(harness: StageHarness, event: str) -> str:
-    if not harness.wait(lambda: harness.times(event, "delivered"), WORK_TIMEOUT_S):
-        raise StageFailed("no consumer", event)
-    return event
-
-
-def _expect_effect(harness: StageHarness, event: str) -> str:
-    if not harness.wait(lambda: harness.times(event, "effect"), WORK_TIMEOUT_S):
-        raise StageFailed("no effect", event, seconds=WORK_TIMEOUT_S)
-    return event
-
-
-def _expect_ack(harness: StageHarness, event: str) -> None:
-    if not harness.manual_ack:
-        raise StageFailed("auto ack", event)
-    if not harness.wait(lambda: harness.times(event, "ack"), STEP_TIMEOUT_S):
-        raise StageFailed("no ack", event)
-
-
-def _is_settled(harness: StageHarness, event: str) -> bool:
-    return len(harness.times(event, *SETTLED)) >= len(harness.times(event, "delivered"))
-
-
-def _expect_one_effect(harness: StageHarness, event: str, why: str) -> None:
-    """Expect both deliveries of a duplicate to be answered, with only one effect."""
-    if not harness.wait(lambda: len(harness.times(event, *SETTLED)) > 1, WORK_TIMEOUT_S):
-        raise StageFailed("no ack", event)
-    if len(harness.times(event, "effect")) > 1:
-        raise StageFailed(why, event)

@@ -1,5 +1,6 @@
 """A submitted program: how to run it, which files it needs, and why it may be unable to run."""
 
+import hashlib
 import os
 import re
 import shlex
@@ -7,6 +8,7 @@ import shutil
 import sys
 import warnings
 from collections import deque
+from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
 
@@ -17,8 +19,9 @@ PYTHON = ".py", ".pyw", ".py.txt"  # Windows hides the .txt that an editor appen
 NODE = ".js", ".mjs", ".cjs"
 SOURCES = (*PYTHON, *NODE, ".java")
 DEPENDENCY_FOLDERS = {"venv", "env", "node_modules", "site-packages"}  # also .venv, __pycache__
-# Limits of copy_folder(): the program may be in a large folder, such as Downloads.
+# Limits of the copy: the program may be in a large folder, such as Downloads.
 MAX_FILES, MAX_BYTES = 500, 50_000_000
+MAX_SOURCE_MB = 1
 NOTEBOOK = "lleva órdenes de un cuaderno (las que empiezan por ! o %), que no son Python: quítalas"
 NOT_PROGRAMS = {
     (".ipynb",): "es un cuaderno: descárgalo como archivo .py",
@@ -30,6 +33,9 @@ KNOWN_ERRORS = {
     "EOFError: EOF when reading a line": "el programa pregunta algo con input(), y aquí nadie"
     " contesta: quita la pregunta",
     "name 'get_ipython' is not defined": f"el programa {NOTEBOOK}",
+    "has no attribute 'start_consuming'": "start_consuming() es de BlockingConnection, la de los"
+    " tutoriales de RabbitMQ; con pika.Connection los mensajes llegan sin llamarla: quita esa"
+    " línea, y deja el programa en marcha como hace el esqueleto",
     "Cannot find (module|package) 'amqplib'": "a Node le falta amqplib: en la carpeta del programa,"
     " npm install amqplib",
     "package com.rabbitmq.client does not exist": "a Java le falta el cliente de RabbitMQ: pon sus"
@@ -40,8 +46,26 @@ KNOWN_ERRORS = {
 def text_of(file: Path) -> str:
     """Return the source code, or an empty string if the file is not a readable program."""
     with suppress(OSError, ValueError):
-        return read_text(file) if file.name.lower().endswith(SOURCES) else ""
+        if file.name.lower().endswith(SOURCES) and not _is_too_large(file):
+            return read_text(file)
     return ""
+
+
+def _is_too_large(file: Path) -> bool:
+    with suppress(OSError):
+        return file.stat().st_size > MAX_SOURCE_MB * 1_000_000
+    return False
+
+
+def fingerprint(file: Path) -> str:
+    """Return a digest of the file, and of the sources beside it that it mentions."""
+    digest, text = hashlib.sha256(), text_of(file)
+    with suppress(OSError):  # some editors remove the file for a moment when they save it
+        for other in sorted(file.parent.iterdir()):
+            if other.name == file.name or (other.name.endswith(SOURCES) and other.stem in text):
+                digest.update(f"{other.name} {other.stat().st_size}".encode(errors="replace"))
+                digest.update(text_of(other).encode(errors="replace"))
+    return digest.hexdigest()
 
 
 def is_for_build(file: Path) -> bool:
@@ -81,6 +105,8 @@ def why_cannot_run(file: Path) -> str:
     for suffixes, sentence in NOT_PROGRAMS.items():
         if file.suffix.lower() in suffixes:
             return sentence
+    if file.name.lower().endswith(PYTHON) and _is_too_large(file):
+        return f"pasa de {MAX_SOURCE_MB} MB, que es lo que el juez lee de un programa"
     try:
         with warnings.catch_warnings(), suppress(ValueError, RecursionError, MemoryError):
             warnings.simplefilter("ignore")
@@ -98,13 +124,47 @@ def explain_error(output: str) -> str:
     )
 
 
-def copy_folder(file: Path, work: Path) -> Path:
-    """Copy the program's folder into `work`, and return the copy.
+def run_from_copy(
+    command: list[str] | str, file: Path, work: Path, variables: Mapping[str, str]
+) -> tuple[list[str] | str, Path]:
+    """Copy the program's folder into `work`. Return the command for the copy, and its folder.
 
-    The program runs there, so it finds its own files, and what it writes affects neither the
-    next run nor another student. Files that its source mentions are copied first.
+    The program finds its own files there, and what it writes affects neither the next run nor
+    another student. The copy of a .env file gives the judge's `variables` their values.
     """
-    source, copy, text = file.resolve().parent, work / "carpeta", text_of(file)
+    file, copy = file.resolve(), work / "carpeta"
+    _copy_folder(file, copy)
+    if (dotenv := copy / ".env").is_file():
+        # The last line for a name wins, also with load_dotenv(override=True).
+        lines = [f"{name}='{_escaped(value)}'" for name, value in variables.items()]
+        with suppress(OSError, ValueError):
+            text = "\n".join([read_text(dotenv), *lines, ""])
+            dotenv.write_text(text, encoding="utf-8", errors="surrogateescape")
+    can_run = (copy / file.name).is_file() and _link_node_modules(file, copy)
+    if isinstance(command, str) or not can_run:
+        return command, copy
+    return [str(copy / file.name) if word == str(file) else word for word in command], copy
+
+
+def _escaped(value: str) -> str:
+    return value.replace("\\", "\\\\").replace("'", "\\'")
+
+
+def _link_node_modules(file: Path, copy: Path) -> bool:
+    """Let Node find the program's packages from the copy. Return False if that is impossible."""
+    found = [parent / "node_modules" for parent in file.parents if file.name.endswith(NODE)]
+    for modules in filter(Path.is_dir, found):
+        try:
+            (copy / "node_modules").symlink_to(modules, target_is_directory=True)
+        except OSError:  # Windows allows links only to some users
+            return False
+        break
+    return True
+
+
+def _copy_folder(file: Path, copy: Path) -> None:
+    """Copy the file, then what its source mentions, and then the rest, up to the limits."""
+    source, text = file.parent, text_of(file)
     pending, bytes_left = deque([source]), MAX_BYTES
     for _ in range(MAX_FILES):
         if not pending:
@@ -113,12 +173,17 @@ def copy_folder(file: Path, work: Path) -> Path:
         with suppress(OSError):
             if path.is_dir():
                 (copy / path.relative_to(source)).mkdir()
-                for name in sorted(set(os.listdir(path)) - DEPENDENCY_FOLDERS - {work.name}):
-                    if name in text and name != ".state":  # it gets an empty state folder
+                for name in sorted(set(os.listdir(path)) - DEPENDENCY_FOLDERS - {copy.parent.name}):
+                    if name == ".env" or (name in text and name != ".state"):
                         pending.appendleft(path / name)
-                    elif not name.startswith((".", "__")):
+                    elif not name.startswith((".", "__pycache__")):
                         pending.append(path / name)
+                if path == source:
+                    pending.appendleft(file)
             elif path.is_file() and path.stat().st_size <= bytes_left:
                 bytes_left -= path.stat().st_size
                 shutil.copy(path, copy / path.relative_to(source))
-    return copy
+    # Part of a Python package would hide the whole one, which is on the program's PYTHONPATH.
+    for name in {path.relative_to(source).parts[0] for path in pending}:
+        if (source / name / "__init__.py").exists():
+            shutil.rmtree(copy / name, ignore_errors=True)

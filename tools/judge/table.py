@@ -11,7 +11,7 @@ from terminal.config import ConfigError
 from tools.judge.results import VERDICTS, ChallengeResult
 from tools.judge.rules import RULES
 
-COLUMNS = "archivo", "reto", "veredicto", "regla", "frase", "etapa"
+COLUMNS = "archivo", "reto", "veredicto", "regla", "frase", "etapa", "warnings"
 
 
 class Table:
@@ -40,7 +40,7 @@ class Table:
         self._stream.close()
 
     def add(self, file: str, result: ChallengeResult, sentence: str) -> None:
-        first_rule = next(iter(result.broken), "")
+        first_rule, stages = next(iter(result.broken), ""), result.stages
         self._write(
             (
                 file,
@@ -48,7 +48,8 @@ class Table:
                 VERDICTS[result.verdict][0],
                 RULES.get(first_rule, ""),
                 sentence,
-                result.stages.passed if result.stages else "",
+                stages.passed if stages and not stages.undecided else "",
+                " | ".join(stages.warnings) if stages else "",
             )
         )
 

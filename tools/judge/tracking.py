@@ -10,7 +10,7 @@ from dataclasses import replace
 from math import inf
 
 from common import exchange
-from tools.judge.challenge_harness import ChallengeHarness
+from tools.judge.harness import Harness
 from tools.judge.history import VHOST, BindingChanged
 from tools.judge.sandbox import QUEUE, PrivateVhost
 from tools.trace.entries import Entry
@@ -23,15 +23,15 @@ from tools.wire.events import Closed, Delivered, Published, WireEvent
 SNAPSHOT_INTERVAL_S = 0.1
 
 
-def trace_of(harness: ChallengeHarness) -> list[Entry]:
+def trace_of(harness: Harness) -> list[Entry]:
     """Return the entries up to the moment when the judge ended the program."""
     wire_events = harness.recording.events.copy()
-    while isinstance(wire_events[-1], Closed) and not harness.ended:
+    while isinstance(wire_events[-1], Closed) and not harness.history.ended:
         wire_events.pop()
-    return replay(wire_events, *_topologies(harness, wire_events))
+    return _replay(wire_events, *_topologies(harness, wire_events))
 
 
-def replay(wire_events: list[WireEvent], bound: Topology, unbound: Topology) -> list[Entry]:
+def _replay(wire_events: list[WireEvent], bound: Topology, unbound: Topology) -> list[Entry]:
     """Return the tracker's entries. `bound` and `unbound` are the two states of the topology."""
     entries: list[Entry] = []
     tracker, shown_at = Tracker(VHOST, entries.append), 0.0
@@ -64,10 +64,12 @@ def _counts(tracker: Tracker, at: float) -> Counts:
     return Counts(at, {queue: ready[queue] for queue in state.topology.queues}, {})
 
 
-def _topologies(
-    harness: ChallengeHarness, wire_events: list[WireEvent]
-) -> tuple[Topology, Topology]:
+def _topologies(harness: Harness, wire_events: list[WireEvent]) -> tuple[Topology, Topology]:
     """Return the topology that this program uses, with and without its bindings."""
+    exchange_types = {exchange.EXCHANGE: "fanout"}
+    if not isinstance(harness.sandbox, PrivateVhost):
+        found = harness.history.declared.topology()
+        return found, Topology(found.queues.values(), exchange_types, asked_at=inf)
     taken_from = {
         wire_event.queue for wire_event in wire_events if isinstance(wire_event, Delivered)
     }
@@ -83,14 +85,9 @@ def _topologies(
         - {queue.name for queue in exchange.topology(harness.settings, QUEUE)}
     )
     found = assumed_topology(harness.settings, inf, "", QUEUE)
-    if isinstance(harness.sandbox, PrivateVhost):
-        with suppress(OSError):  # the broker may be down
-            found = topology_of(
-                replace(harness.settings, management_url=harness.sandbox.node.management.address),
-                inf,
-                others,
-            )
-    exchange_types = {exchange.EXCHANGE: "fanout"}
+    with suppress(OSError):  # the broker may be down
+        address = harness.sandbox.node.management.address
+        found = topology_of(replace(harness.settings, management_url=address), inf, others)
     found.queues = {name: queue for name, queue in found.queues.items() if not queue.exclusive}
     if gone := taken_from - found.queues.keys():  # deleted when the program ended
         bound = found.bound(exchange.EXCHANGE) | gone

@@ -1,0 +1,306 @@
+"""The stages of `kit.py build`: right programs pass, and each fault is reported by its name."""
+
+import os
+import shutil
+import subprocess
+import time
+import uuid
+from concurrent.futures import ThreadPoolExecutor
+from textwrap import dedent
+
+import pytest
+from pika.exceptions import AMQPError
+
+from tests.support.grading import checked, judge_of, outcome
+from tests.support.pages import blocks, read
+from tests.support.paths import ROOT
+from tests.support.student_programs import BLOCKING, changed, skeleton_with, stage_solution
+from tests.support.waiting import wait_until
+from tools.judge import reference, stages
+from tools.judge.declarations import Declarations
+from tools.judge.effects import EffectsFile
+from tools.judge.hints import REASONS, warning
+from tools.judge.history import Delivery, Event
+from tools.judge.load import MAX_PAUSE_S
+from tools.judge.recorder import Recorder
+from tools.judge.stage_grading import StageJudge
+from tools.judge.stage_rules import first_violation
+from tools.system.ports import free_port
+
+pytestmark = pytest.mark.slow
+
+SOLUTIONS = dict(blocks(read(ROOT / "docs" / "soluciones.md").partition("## Las etapas")[2]))
+ACK = "channel.basic_ack(method.delivery_tag)"
+NACK = "channel.basic_nack(method.delivery_tag)"
+WORK = "work(json.loads(body), properties)"
+MOVE_TO_RETRY = 'move_to("mi_espera", method, properties, body)'
+COPY = 'channel.basic_publish("", "mi_espera", body)'
+BIND = 'channel.queue_bind("mi_cola", "user_events")'
+CONSUME = 'channel.basic_consume("mi_cola", on_event)'
+DONE = "EFFECTS.read_text().split()"
+IN_THREADS = "lambda *each: __import__('threading').Thread(target=on_event, args=each).start())"
+TO_RETRY_QUEUE = '"x-dead-letter-exchange": ""'
+RECREATE_QUEUE = 'channel.queue_delete("mi_cola"); channel.queue_declare("mi_cola", durable=True)'
+RECREATE_EXCHANGE = (
+    'channel.exchange_delete("user_events");'
+    ' channel.exchange_declare("user_events", "fanout", durable=True)'
+)
+# reason -> (the stage that fails, the stage whose solution is used, old text, new text)
+FAULTS = {
+    "cannot run": (1, 1, "tries =", "input(); tries ="),
+    "ended": (1, 1, "import pika", "import pica"),
+    "no connection": (1, 1, "tries =", "time.sleep(999); tries ="),
+    "no queue": (2, 1),
+    "unbound": (2, 2, BIND, f"{BIND}; {RECREATE_QUEUE}"),
+    "refused": (2, 2, BIND, BIND.replace("events", "event")),
+    "not durable": (2, 2, "durable=True)  # 2", "exclusive=True)"),
+    "not its own": (2, 2, "mi_cola", "loyalty_queue"),
+    "no consumer": (3, 2),
+    "no effect": (3, 3, WORK, "pass"),
+    "too large": (3, 3, WORK, 'EFFECTS.write_text("x" * 11_000_000)'),
+    "no ack": (4, 3),
+    "auto ack": (4, 3, ", on_event)", ", on_event, auto_ack=True)"),
+    "early ack": (4, 3, WORK, f"{ACK}; {WORK}"),
+    "overwritten": (4, 4, '"a"', '"w"'),
+    "lost": (5, 4, '"mi_cola"', 'f"cola_{os.getpid()}"'),
+    "skipped": (5, 4, WORK, f"method.redelivered or {WORK}"),
+    "twice": (6, 4),
+    "at once": (6, 6, "on_event)", IN_THREADS),
+    "short memory": (6, 6, DONE, f"{DONE}[-10:]"),
+    "forgets": (6, 6, DONE, "tries"),
+    "loop": (6, 4, WORK, '[channel.basic_publish("", "nada", "") for _ in range(6000)]'),
+    "kept": (7, 6),
+    "never failed": (7, 7, '"falla"', '"otra"'),
+    "no retry": (7, 7, MOVE_TO_RETRY, ACK),
+    "retry skipped": (7, 7, DONE, "tries"),
+    "no delay": (7, 7, MOVE_TO_RETRY, NACK),
+    "long delay": (7, 7, 'ttl": 1000', 'ttl": 30000'),
+    "holds up": (7, 7, MOVE_TO_RETRY, f"time.sleep(1), {NACK}"),
+    "to everybody": (7, 7, TO_RETRY_QUEUE, '"x-dead-letter-exchange": "user_events"'),
+    "blocks publisher": (7, 7, BIND, f"{RECREATE_EXCHANGE}; {BIND}"),
+    "ack before copy": (7, 7, MOVE_TO_RETRY, f"{ACK}, {COPY}"),
+    "retry vanishes": (7, 7, "copied = []", 'copied = []; channel.queue_purge("mi_espera")'),
+    "for ever": (8, 7),
+    "gave up": (8, 8, "attempt < 3", "sum(tries.values()) < 5"),
+    "not aside": (8, 8, 'else "mis_fallidos"', 'else "ninguna"'),
+    "vanishes": (8, 8, "durable=True)  # 8", "exclusive=True)"),
+}
+
+CONFIRM = "channel.confirm_delivery()"
+SUBSCRIBE = 'channel.basic_consume("mine", on_event)'
+PUBLISH = 'channel.basic_publish("", queue, body, copy)'
+POLL = """while True:
+            got = channel.basic_get("mine")
+            on_event(channel, *got) if got[0] else connection.sleep(0.1)"""
+# name -> (the stages that are checked, the failure, the warnings, changes of BLOCKING)
+VARIANTS = {
+    "ack and copy in one transaction": (
+        (6, 8),
+        None,
+        [],
+        (CONFIRM, "channel.tx_select()"),
+        (PUBLISH, f"return {ACK}, {PUBLISH}"),
+        ('"mine", on_event', '"mine", lambda *each: (on_event(*each), channel.tx_commit())'),
+    ),
+    "basic_get": (
+        (5, 7),
+        None,
+        [],
+        (SUBSCRIBE, POLL),
+    ),
+    "delays of 1 and 14 s": ((8,), None, [], ("= 1, 1", "= 1, 14")),
+    "delays of 5, 30 and 120 s": ((8,), "8 long delay", [], ("= 1, 1", "= 5, 30, 120")),
+    "reads its dead letters": (
+        (8,),
+        None,
+        [],
+        (SUBSCRIBE, f'{SUBSCRIBE}; channel.basic_consume("dead", print, auto_ack=True)'),
+    ),
+    "writes 200 kB before an id": (
+        (4,),
+        None,
+        [],
+        ('print(event["id"]', 'print("x" * 200_000, event["id"]'),
+    ),
+    "survives only what is not JSON": (
+        (8,),
+        "8 ended",
+        [],
+        ("except Exception:", "except (json.JSONDecodeError, RuntimeError):"),
+    ),
+    "acks a dead letter before its copy": (
+        (8,),
+        "8 ack before copy",
+        [],
+        (PUBLISH, f'if queue == "dead": return {ACK}, {PUBLISH}\n        {PUBLISH}'),
+    ),
+    "loses events only if the broker dies": (
+        (8,),
+        None,
+        [
+            warning("transient"),
+            warning("unconfirmed"),
+            warning("expires", queue="dead"),
+            warning("no reconnect"),
+        ],
+        ("delivery_mode=2, ", ""),
+        (CONFIRM, ""),
+        ('"dead", durable=True', '"dead", durable=True, arguments={"x-message-ttl": 100}'),
+        ("time.sleep(0.2)", "break"),
+    ),
+}
+
+
+def test_the_teachers_page_shows_the_solutions_that_the_hints_give():
+    assert SOLUTIONS["python"] == dedent(reference.PYTHON.body(8)) + "\n"
+    assert SOLUTIONS["javascript"] == dedent(reference.NODE.body(8)) + "\n"
+
+
+def test_every_reason_has_a_test_and_hints_that_fit_a_terminal():
+    assert {*FAULTS, "slow retries"} == REASONS.keys()
+    for why, (stage, *_) in FAULTS.items():
+        for for_node in False, True:
+            _, *code = REASONS[why].hints(stage, for_node)[1].splitlines()
+            assert all(len(line) <= 80 for line in code)
+
+
+def test_an_effect_that_is_read_at_an_earlier_ack_stays_after_its_own_delivery(tmp_path):
+    recorder = Recorder(Declarations(), EffectsFile(tmp_path), None)
+    recorder.on_publish(event := Event(str(uuid.uuid4()), "ana", b"{}"))
+    failed = Delivery(recorder.now, "mi_cola", "", 1, 1, True, "ack", settled_at=recorder.now)
+    another_ack_at = recorder.now
+    recorder.history.deliveries[event.id] = [
+        failed,
+        Delivery(recorder.now, "mi_cola", "", 1, 1, True),
+    ]
+    (tmp_path / "efectos.txt").write_text(f"{event.id}\n")
+    recorder.read_effects(another_ack_at)
+    assert recorder.history.times(event.id, "effect") and not first_violation(recorder.history, 4)
+
+
+@pytest.mark.parametrize("stage", range(1, 9))
+def test_the_solution_of_a_stage_passes_it_without_a_warning(kit, tmp_path, stage):
+    judge = judge_of(kit.url, tmp_path / "mío.py", stage_solution(stage))
+    assert outcome(judge, [stage]) == (None, [])
+
+
+@pytest.mark.any_broker
+@pytest.mark.parametrize("stage", range(1, 9))
+def test_each_fault_of_a_stage_is_reported_by_its_name(kit, tmp_path, stage):
+    """The programs run at the same time in one vhost, and their queues have the same names."""
+
+    def reported(why):
+        _, solved, *change = FAULTS[why]
+        text = stage_solution(solved).replace(*change or ("", ""))
+        failure = checked(judge_of(kit.url, tmp_path / f"{why}.py", text), stage).failure
+        return failure and failure.why
+
+    faults = [why for why, fault in FAULTS.items() if fault[0] == stage]
+    with ThreadPoolExecutor(3) as pool:
+        assert list(pool.map(reported, faults)) == faults
+
+
+@pytest.mark.any_broker
+def test_programs_of_other_styles_get_their_verdicts_and_warnings(kit, tmp_path):
+    def judged(name):
+        numbers, _, _, *changes = VARIANTS[name]
+        judge = judge_of(kit.url, tmp_path / f"{name}.py", changed(BLOCKING, changes))
+        failure, warnings = outcome(judge, numbers)
+        return name, (failure, sorted(warnings))
+
+    with ThreadPoolExecutor(3) as pool:
+        assert dict(pool.map(judged, VARIANTS)) == {
+            name: (failure, sorted(warnings))
+            for name, (_, failure, warnings, *_) in VARIANTS.items()
+        }
+
+
+def test_a_retry_queue_that_is_not_durable_is_a_warning_where_the_broker_allows_it(kit, tmp_path):
+    text = changed(BLOCKING, (('{number}", durable=True', '{number}"'),))
+    found = outcome(judge_of(kit.url, tmp_path / "mío.py", text), [7])
+    try:
+        with kit.channel() as channel:
+            channel.queue_declare("transient")
+    except AMQPError:  # docs/facts.md, broker 17
+        assert found == ("7 refused", [])
+    else:
+        assert found[0] is None and warning("not durable", queue="wait0") in found[1]
+
+
+@pytest.mark.any_broker
+def test_retries_that_outlast_the_judge_are_named(kit, tmp_path, monkeypatch):
+    monkeypatch.setattr(stages, "TIME_LIMIT_S", 8)
+    text = changed(BLOCKING, (("= 1, 1", "= 1, 19"),))
+    assert outcome(judge_of(kit.url, tmp_path / "mío.py", text), [8])[0] == "8 slow retries"
+
+
+@pytest.mark.any_broker
+def test_start_consuming_of_the_tutorials_is_named(kit, tmp_path):
+    text = stage_solution(3).replace(CONSUME, "channel.start_consuming()")
+    failure = checked(judge_of(kit.url, tmp_path / "mío.py", text), 3).failure
+    assert failure.reason.startswith("start_consuming() es de BlockingConnection")
+
+
+@pytest.mark.any_broker
+def test_an_env_file_cannot_lead_the_program_away_from_the_judge(kit, tmp_path):
+    (tmp_path / ".env").write_text(own := f"RABBITMQ_URL=amqp://127.0.0.1:{free_port()}")
+    text = "import dotenv; dotenv.load_dotenv(override=True)\n" + stage_solution(3)
+    assert outcome(judge_of(kit.url, tmp_path / "mío.py", text), [3]) == (None, [])
+    assert read(tmp_path / ".env") == own
+
+
+@pytest.mark.any_broker
+def test_the_judge_deletes_no_queue_that_a_program_only_names(kit, tmp_path):
+    with kit.channel() as channel:
+        theirs = channel.queue_declare("", durable=True).method.queue
+        channel.basic_publish("", theirs, b"de antes")
+    names = (
+        f'channel.queue_declare("{theirs}", durable=True); channel.queue_declare("", durable=True)'
+    )
+    text = stage_solution(2).replace(BIND, f"{names}; {BIND}")
+    assert outcome(judge_of(kit.url, tmp_path / "mío.py", text), [2]) == (None, [])
+    listed = kit.node.management.request("GET", f"queues/{kit.url.rpartition('/')[2]}?columns=name")
+    assert [each["name"] for each in listed] == [theirs] and kit.depth(theirs) == 1
+
+
+@pytest.mark.any_broker
+def test_a_broker_that_dies_is_not_blamed_on_the_program(own_kit, tmp_path):
+    started = tmp_path / "started"
+    text = stage_solution(2).replace(BIND, f"{BIND}; open({str(started)!r}, 'w')")
+    with ThreadPoolExecutor(1) as pool:
+        result = pool.submit(judge_of(own_kit.url, tmp_path / "mío.py", text).check, 3)
+        wait_until(started.exists, "the program's start")
+        own_kit.node.kill()
+        assert isinstance(result.exception(), (AMQPError, OSError))
+    own_kit.node.start()
+
+
+@pytest.mark.any_broker
+@pytest.mark.not_on_windows("it freezes the broker with SIGSTOP")
+def test_a_broker_that_stalls_gives_no_verdict(own_kit, tmp_path, monkeypatch):
+    monkeypatch.setattr("tools.judge.stage_grading.MAX_RUNS", 1)
+    started = tmp_path / "started"
+    text = stage_solution(2).replace(BIND, f"{BIND}; open({str(started)!r}, 'w')")
+    with ThreadPoolExecutor(1) as pool:
+        result = pool.submit(judge_of(own_kit.url, tmp_path / "mío.py", text).check, 3)
+        wait_until(started.exists, "the program's start")
+        own_kit.node.freeze()
+        time.sleep(MAX_PAUSE_S + 1)  # the length of the stall is the input of this test
+        own_kit.node.thaw()
+        assert result.result().undecided
+
+
+@pytest.mark.any_broker
+def test_the_solution_in_java_passes_all(kit, tmp_path, class_path):
+    if not shutil.which("javac"):
+        pytest.skip("no javac on this machine")
+    (file := tmp_path / "Consumidor.java").write_text(SOLUTIONS["java"], encoding="utf-8")
+    subprocess.run(["javac", "-cp", class_path, file], check=True)  # once, not at each start
+    command = ["java", "-cp", f"{class_path}{os.pathsep}{tmp_path}", "Consumidor"]
+    assert outcome(StageJudge(kit.url, command, None)) == (None, [])
+
+
+def test_the_same_service_on_common_passes_all(kit, tmp_path):
+    (tmp_path / "mi_consumidor.py").write_text(skeleton_with(""), encoding="utf-8")
+    text = dict(blocks(read(ROOT / "docs" / "construir.md")))["python"]
+    assert outcome(judge_of(kit.url, tmp_path / "mío.py", text)) == (None, [])

@@ -1,0 +1,86 @@
+"""The queues, exchanges and bindings that have been declared in a sandbox."""
+
+import math
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import Any
+
+from pika.spec import Exchange, Queue
+
+from common.exchange import EXCHANGE
+from tools.trace.topology import Binding, BrokerQueue, Topology, UnknownRoute
+
+SERVER_NAMED = "amq.gen-"  # how the name of a queue begins if its client did not choose one
+
+
+@dataclass(frozen=True)
+class DeclaredQueue(BrokerQueue):
+    durable: bool = True
+
+    @property
+    def dead_letters(self) -> bool:
+        """Whether the broker moves its expired and rejected messages to an exchange."""
+        return "x-dead-letter-exchange" in self.arguments
+
+
+class Declarations:
+    """A topology that is built from the clients' requests. Proxy threads call track()."""
+
+    def __init__(self) -> None:
+        self.queues: dict[str, DeclaredQueue] = {}
+        self._exchanges: dict[str, str] = {"amq.fanout": "fanout", "amq.topic": "topic"}  # -> type
+        self._bindings: list[Binding] = []
+        self._last_queue = ""  # in AMQP, an empty name means the queue that was declared last
+
+    def track(self, request: Any) -> None:
+        match request:
+            case Queue.Declare(passive=False):
+                self._last_queue = name = str(request.queue)
+                arguments = request.arguments or {}
+                self.queues[name] = DeclaredQueue(
+                    name,
+                    arguments,
+                    arguments.get("x-queue-type", "classic"),
+                    exclusive=request.exclusive,
+                    auto_delete=request.auto_delete,
+                    durable=request.durable,
+                )
+            case Exchange.Declare(passive=False):
+                self._exchanges.setdefault(str(request.exchange), str(request.type))
+            case Queue.Bind() | Exchange.Bind():
+                if (binding := self._binding_of(request)) not in self._bindings:
+                    self._bindings.append(binding)
+            case Queue.Unbind() | Exchange.Unbind():
+                removed = self._binding_of(request)
+                self._bindings = [each for each in self._bindings if each != removed]
+            case Queue.Delete():
+                name = str(request.queue) or self._last_queue
+                self.queues.pop(name, None)
+                self._bindings = [each for each in self._bindings if each.target != name]
+            case Exchange.Delete():
+                self._exchanges.pop(str(request.exchange), None)
+                self._bindings = [
+                    each for each in self._bindings if each.source != request.exchange
+                ]
+
+    def topology(self) -> Topology:
+        queues = list(self.queues.values())
+        return Topology(queues, self._exchanges, self._bindings.copy(), asked_at=math.inf)
+
+    def route(self, exchange: str, routing_key: str, headers: dict) -> tuple[str, ...]:
+        """Return the queues that get a message, or none if that cannot be predicted."""
+        with suppress(UnknownRoute):
+            return self.topology().route(exchange, routing_key, headers)
+        return ()
+
+    @property
+    def subscribed(self) -> set[str]:
+        """The queues that get the events."""
+        return set(self.route(EXCHANGE, "", {})) & set(self.queues.copy())
+
+    def _binding_of(self, request: Any) -> Binding:
+        key, arguments = str(request.routing_key), request.arguments or {}
+        if isinstance(request, (Exchange.Bind, Exchange.Unbind)):
+            return Binding(str(request.source), key, str(request.destination), True, arguments)
+        queue = str(request.queue) or self._last_queue
+        return Binding(str(request.exchange), key, queue, False, arguments)

@@ -1,0 +1,159 @@
+"""Read what a program has done: the points in its database, or the lines of its effects file."""
+
+import re
+import shutil
+import sqlite3
+from collections import Counter
+from collections.abc import Collection, Iterator
+from contextlib import closing, suppress
+from pathlib import Path
+from typing import Protocol
+
+from tools.judge.history import Event
+from tools.system.wait import wait_until
+
+MAX_FILE_MB = 10
+MAX_DATABASE_MB = 100
+MAX_LINES_COUNTED = 10  # for one event
+COMMIT_POLL_S = 0.0003
+UUID = re.compile(rb"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")
+NO_EVENT = "?"  # stands for the id of an event in a line that has none
+
+
+class LimitExceeded(Exception):
+    """The program wrote more than the judge reads. The argument is a sentence for the user."""
+
+
+class Effects(Protocol):
+    environment: dict[str, str]  # tells the program where to write
+    totals: dict[str, int]  # as last read
+
+    def read_new(self, events: Collection[Event]) -> Iterator[tuple[str, str]]:
+        """Yield the event's id and a description for each effect that has not been read yet."""
+
+    def check_size(self) -> None:
+        """Raise LimitExceeded if the program has written too much."""
+
+    def read_final(self) -> dict[str, int]:
+        """Return the totals that the program has left."""
+
+
+class Accounts:
+    """The effect of a challenge: points in the table `accounts`. The totals are by user."""
+
+    def __init__(self, work: Path) -> None:
+        self.totals: dict[str, int] = {}
+        self._folder, self._copy = work / "state", work / "copy"
+        self._folder.mkdir()
+        self._path = self._folder / "loyalty.db"
+        self.environment = {"STATE_DIR": str(self._folder)}
+
+    def read_new(self, events: Collection[Event]) -> Iterator[tuple[str, str]]:
+        for user, points in (_read_accounts(self._path, "ro") or {}).items():
+            if points == self.totals.get(user):
+                continue
+            self.totals[user] = points
+            own = {event.id for event in events if event.user == user}
+            text = f"efecto: la cuenta tiene {points} puntos"
+            if len(own) > 1:
+                text += f" (de {len(own)} eventos de su usuario)"
+            yield from ((event, text) for event in own)
+
+    def check_size(self) -> None:
+        if sum(map(_megabytes, self._files())) > MAX_DATABASE_MB:
+            raise LimitExceeded(
+                f"loyalty.db pasa de {MAX_DATABASE_MB} MB, que es lo que lee el juez: busca un"
+                " bucle que escribe sin parar"
+            )
+
+    def read_final(self) -> dict[str, int]:
+        """Read a copy, in which SQLite can roll back an interrupted transaction."""
+        self._copy.mkdir(exist_ok=True)
+        for file in self._files():
+            with suppress(OSError):
+                shutil.copy(file, self._copy)
+        found = _read_accounts(self._copy / self._path.name, "rw")
+        return self.totals if found is None else found
+
+    def wait_for_commits(self, count: int, seconds: float) -> None:
+        """Return right after `count` more commits, whatever they wrote."""
+        versions: set[int] = set()  # the one at the start, and one more for each commit
+        with (
+            suppress(sqlite3.Error),
+            closing(sqlite3.connect(f"{self._path.as_uri()}?mode=ro", uri=True, timeout=0)) as db,
+        ):
+
+            def has_committed() -> bool:
+                with suppress(sqlite3.OperationalError):  # the database is locked during a commit
+                    versions.add(db.execute("PRAGMA data_version").fetchone()[0])
+                return len(versions) > count
+
+            wait_until(has_committed, seconds, COMMIT_POLL_S)
+
+    def _files(self) -> list[Path]:
+        """Return the database and its journals."""
+        return [Path(f"{self._path}{suffix}") for suffix in ("", "-wal", "-shm", "-journal")]
+
+
+class EffectsFile:
+    """The effect of a stage: a line with the event's id. The totals are lines by event."""
+
+    def __init__(self, work: Path) -> None:
+        self.totals: dict[str, int] = {}
+        self._path, self._content = work / "efectos.txt", b""
+        self._path.touch()
+        self.environment = {"EFFECTS_FILE": str(self._path), "STATE_DIR": str(work)}
+
+    def read_new(self, events: Collection[Event]) -> Iterator[tuple[str, str]]:
+        before, self._content = self._content, self._read()
+        if self._content == before:
+            return
+        lines = _count_lines(self._content)
+        for event in dict.fromkeys([*(each.id for each in events), NO_EVENT]):
+            while self.totals.get(event, 0) < min(lines[event], MAX_LINES_COUNTED):
+                self.totals[event] = self.totals.get(event, 0) + 1
+                yield event, "efecto: una línea con su id"
+
+    def check_size(self) -> None:
+        if _megabytes(self._path) > MAX_FILE_MB:
+            raise LimitExceeded(
+                f"EFFECTS_FILE pasa de {MAX_FILE_MB} MB, que es lo que lee el juez: escribe una"
+                " sola línea por evento"
+            )
+
+    def read_final(self) -> dict[str, int]:
+        return _count_lines(self._read())
+
+    def _read(self) -> bytes:
+        with suppress(OSError), self._path.open("rb") as file:
+            return file.read(MAX_FILE_MB * 1_000_000)
+        return b""
+
+
+def _count_lines(content: bytes) -> Counter[str]:
+    """Count the lines in which each id occurs. An unfinished line may not have its id yet."""
+    lines: Counter[str] = Counter()
+    for line in content.splitlines(keepends=True):
+        if ids := {found.decode() for found in UUID.findall(line)}:
+            lines.update(ids)
+        elif line.endswith(b"\n") and line.strip():
+            lines[NO_EVENT] += 1
+    return lines
+
+
+def _read_accounts(path: Path, mode: str) -> dict[str, int] | None:
+    """Return the points of each user, or None if the database cannot be read now."""
+    if not path.is_file():
+        return {}
+    try:
+        with closing(sqlite3.connect(f"{path.as_uri()}?mode={mode}", uri=True, timeout=0.2)) as db:
+            rows = db.execute("SELECT user_id, points FROM accounts").fetchall()
+    except sqlite3.Error:
+        return None
+    return {str(user): points for user, points in rows if isinstance(points, int)}
+
+
+def _megabytes(path: Path) -> float:
+    with suppress(OSError):
+        return path.stat().st_size / 1_000_000
+    return 0

@@ -1,0 +1,376 @@
+"""Run a program against a broker, and record its history.
+
+A scenario (challenges.py, stages.py) tells the harness what to publish and what to break. The
+recorder writes down what happens, and the rules read only that history.
+"""
+
+import random
+import time
+import uuid
+from collections.abc import Callable
+from contextlib import suppress
+from pathlib import Path
+
+import pika
+from pika.exceptions import AMQPError, ChannelClosedByBroker, ConnectionClosedByBroker
+from pika.spec import RESOURCE_LOCKED
+
+from terminal import config, console
+from common import exchange
+from common.connection import parameters
+from ecomarket import events
+from tools.brokers.sync_channel import Refused, SyncChannel
+from tools.judge import submission
+from tools.judge.effects import Effects
+from tools.judge.fake_service import FakeService
+from tools.judge.history import POINTS, BindingChanged, Event
+from tools.judge.load import LoadMeter
+from tools.judge.program import Program
+from tools.judge.recorder import Recorder
+from tools.judge.sandbox import QUEUE, PrivateVhost, Sandbox
+from tools.system.wait import wait_until
+from tools.wire.events import BrokerBack, BrokerGone
+
+SETTINGS = {"RETRY_DELAYS": "1,2,4", "QUEUE_TYPE": "quorum"}
+COUNT = 120  # how many events a publisher must publish
+MAX_CALLS = 20  # to the service for one event; further calls get a 200
+POLL_S = 0.05
+MAX_PUBLISH_ATTEMPTS = 100
+PROGRESS_INTERVAL_S = 1
+START_TIMEOUT_S = 15  # from the program's start to its first activity
+CATCH_UP_TIMEOUT_S = 5  # for the broker to catch up with what the program did
+NAMES = ("Ana", "Luis", "Eva", "Iván", "Sofía", "Juan", "Inés", "Noé", "Lía", "Óscar")
+
+
+class ProgramEnded(Exception):
+    """The program exited although the judge had not killed it."""
+
+
+class Harness:
+    """A context manager that owns the program, its sandbox, the proxy and the fake service.
+
+    With a `file`, the command runs a copy of it in `work`; otherwise it runs in the current folder.
+    The methods raise AMQPError and OSError if the broker fails.
+    """
+
+    def __init__(
+        self,
+        sandbox: Sandbox,
+        effects: Effects,
+        command: list[str] | str,
+        file: Path | None,
+        work: Path,
+        seed: int | None = None,
+    ):
+        self.sandbox, self.effects = sandbox, effects
+        self.rng = random.Random(seed)
+        self.verbose = False
+        self.time_limit_s = float("inf")  # no wait goes on beyond this time of the run
+        self.on_poll: Callable[[], None] = lambda: None  # may raise to end the scenario
+        self.settings = config.load({**SETTINGS, "RABBITMQ_URL": sandbox.url})
+        self.load = LoadMeter()
+        self._printed_at = time.monotonic()
+        self._channel: SyncChannel | None = None
+        self.recorder = Recorder(sandbox.declared, effects, self)
+        self.history, self.recording = self.recorder.history, self.recorder.recording
+        self.record = self.recorder.record
+        self.service = FakeService(self.recorder.on_call, MAX_CALLS)
+        self.proxy = sandbox.open_proxy(self.recorder)
+        environment = {
+            "RABBITMQ_URL": sandbox.program_url(self.proxy.port),
+            "SERVICE_URL": self.service.url,
+            "COUNT": str(COUNT),
+            **SETTINGS,
+            **effects.environment,
+        }
+        folder = Path.cwd()
+        if file:
+            command, folder = submission.run_from_copy(command, file, work, environment)
+        self.program = Program(
+            command, folder, environment, self.recorder.on_claim, file and file.resolve().parent
+        )
+        self.history.claims = self.program.claims
+
+    def __enter__(self) -> "Harness":
+        return self
+
+    def prepare(self) -> None:
+        """Create the sandbox, its exchange and its queues."""
+        self.sandbox.watch()
+        self._declare()
+        self.sandbox.wait_until_watched()
+
+    def _declare(self) -> None:
+        if self.sandbox.queues:
+            exchange.declare(self.channel(), self.settings, *self.sandbox.queues)
+        else:
+            exchange.declare_exchange(self.channel())
+
+    def __exit__(self, *_: object) -> None:
+        self.program.end()
+        self.proxy.close()
+        self.service.close()
+        self.load.close()
+        self._close_channel()
+        self.sandbox.close()
+
+    # ------------------------------------------------------------ waiting
+
+    @property
+    def now(self) -> float:
+        return self.recorder.now
+
+    @property
+    def idle_s(self) -> float:
+        """Seconds since anything happened, or 0 while the program waits for the broker."""
+        return 0 if self.sandbox.is_answering else self.now - self.recorder.active_at
+
+    def announce(self, text: str) -> None:
+        """Print what the judge is doing to the program."""
+        self._printed_at = time.monotonic()
+        if self.verbose:
+            console.print_line(f"  {self.now:4.0f} s  {text}")
+
+    def wait(self, condition: Callable[[], object], seconds: float, activity: str = "") -> bool:
+        """Wait for the condition, and return whether it became true in time.
+
+        Meanwhile, call poll() and print a progress line each second.
+        """
+
+        def is_met() -> bool:
+            self.poll()
+            if condition():
+                return True
+            if self.verbose and time.monotonic() - self._printed_at > PROGRESS_INTERVAL_S:
+                self.announce(f"{activity} · {self._progress()}")
+            return False
+
+        return wait_until(is_met, min(seconds, self.time_limit_s - self.now), POLL_S)
+
+    def pause(self, seconds: float, activity: str = "") -> None:
+        self.wait(lambda: False, seconds, activity)
+
+    def wait_until_recorded(self) -> None:
+        """Wait until the broker and the journal have everything that the program has published.
+
+        The judge's next action is then certain to come after those messages.
+        """
+        wait_until(
+            lambda: (
+                self.sandbox.has_reported(self.proxy.published, self.depth)
+                and not self.program.has_unread_output
+            ),
+            CATCH_UP_TIMEOUT_S,
+        )
+
+    def _progress(self) -> str:
+        if not self.history.events:
+            return f"respuestas: {len(self.program.claims)}"
+        expected, totals = self.history.expected(), self.effects.totals
+        done = sum(min(points, totals.get(user, 0)) for user, points in expected.items())
+        return f"efectos: {done // POINTS} de {sum(expected.values()) // POINTS}"
+
+    # ------------------------------------------------------------ the program
+
+    def start(self) -> None:
+        self.recorder.consuming.clear()
+        self.history.processes += 1
+        self.program.start()
+        self.record("started", f"arranca el proceso {self.program.number}")
+
+    def kill(self) -> None:
+        """Send SIGKILL to the program. May be called from any thread."""
+        if self.program.kill():
+            self.record("killed", f"proceso {self.program.number} matado (SIGKILL)")
+
+    def restart(self) -> None:
+        """Start the program again after kill(), and wait until it consumes."""
+        self.program.end()
+        self.poll()
+        accepted, activity = self.proxy.accepted, "el programa arranca otra vez"
+        self.start()
+        self.wait(lambda: self.proxy.accepted > accepted, START_TIMEOUT_S, activity)
+        # The broker's count may still include the consumer of the dead process.
+        self.wait(
+            lambda: self.consumers() if self.proxy.saw_unreadable else self.recorder.consuming,
+            CATCH_UP_TIMEOUT_S,
+            activity,
+        )
+
+    def stop(self) -> None:
+        """End the program, and wait until the broker has requeued its unacked messages.
+
+        An ack that the proxy is holding is lost.
+        """
+        self.program.end()
+        self.proxy.cut()
+        self.recorder.read_effects()
+        exclusive = [each.name for each in self.history.declared.queues.values() if each.exclusive]
+        wait_until(
+            lambda: (
+                not any(map(self.consumers, self.working_queues()))
+                and not any(map(self._is_locked, exclusive))
+            ),
+            CATCH_UP_TIMEOUT_S,
+        )
+
+    def poll(self) -> None:
+        """Record new effects. Raises ProgramEnded, LimitExceeded, and what `on_poll` raises."""
+        code = self.program.exit_code
+        self.effects.check_size()
+        self.recorder.read_effects()
+        self.on_poll()
+        if code is not None and not self.program.killed and not self.history.ended:
+            self.history.exit_code = code
+            self.record(
+                "ended",
+                f"el proceso {self.program.number} terminó sin que nadie lo parara (código {code})",
+            )
+        if self.history.ended:
+            raise ProgramEnded
+
+    # ------------------------------------------------------------ publishing
+
+    def new_event(self, user: str = "") -> Event:
+        """Return an event of this user, or of a new one. The seed determines ids and name."""
+        event_id, fresh = (
+            str(uuid.UUID(int=self.rng.getrandbits(128), version=4)) for _ in range(2)
+        )
+        user, name = user or fresh, self.rng.choice(NAMES)
+        body = events.encode(
+            events.Event(
+                event_id, events.USER_CREATED, events.now(), user, name, f"u{event_id[:6]}@eco.com"
+            )
+        )
+        return Event(event_id, user, body)
+
+    def publish(self, *new: Event, pace_s: float = 0) -> None:
+        """Publish with confirms, pausing `pace_s` after each event."""
+        for event in new:
+            at = self.now
+            self.recorder.on_publish(event)
+            self._send(event)
+            self.load.note_pause(self.now - at)
+            if pace_s:
+                self.pause(pace_s, "publica eventos")
+                self.history.stall_s = max(self.history.stall_s, self.now - at - pace_s - POLL_S)
+
+    def _send(self, event: Event) -> None:
+        """Publish one event, and retry as a publisher would.
+
+        While one of the program's own queues is being deleted, the broker may nack or close the
+        connection (docs/facts.md, broker 27). Raises AMQPError if every attempt fails.
+        """
+        properties = pika.BasicProperties(
+            content_type=event.content_type,
+            message_id=event.id,
+            type=events.USER_CREATED,
+            delivery_mode=2,
+        )
+        for tries_left in reversed(range(MAX_PUBLISH_ATTEMPTS)):
+            try:
+                return self.channel().basic_publish(
+                    exchange.EXCHANGE, "", event.body, properties, mandatory=True
+                )
+            except (Refused, ConnectionClosedByBroker):
+                if not tries_left:
+                    raise
+                time.sleep(POLL_S)
+
+    # ------------------------------------------------------------ the broker
+
+    def stop_broker(self, kill: bool) -> None:
+        assert isinstance(self.sandbox, PrivateVhost)  # grade() refuses this in a SharedVhost
+        self.record("broker", "el broker muere (SIGKILL)" if kill else "el broker se para")
+        self.recording.add(BrokerGone(0, 0))
+        self._close_channel()
+        self.sandbox.stop_watching()
+        (self.sandbox.node.kill if kill else self.sandbox.node.stop)()
+
+    def start_broker(self) -> None:
+        assert isinstance(self.sandbox, PrivateVhost)
+        self.sandbox.node.start()
+        self.recording.add(BrokerBack(0, 0))
+        self.sandbox.wait_until_watched()
+        self.record("broker", "el broker está en marcha otra vez")
+
+    def bind_queues(self, bound: bool) -> None:
+        """Bind the queues to the exchange, or unbind them so that every event is unroutable."""
+        channel = self.channel()
+        for queue in self.sandbox.queues:
+            (channel.queue_bind if bound else channel.queue_unbind)(
+                queue=queue, exchange=exchange.EXCHANGE, routing_key=""
+            )
+        self.recording.add(BindingChanged(0, 0, bound))
+        self.record(
+            "binding",
+            "el exchange tiene colas otra vez" if bound else "el exchange se queda sin colas",
+        )
+
+    def ping(self) -> None:
+        """Wait for an answer of the broker. A slow answer counts as a pause of this machine."""
+        asked_at = self.now
+        self.sandbox.ping()
+        self.load.note_pause(self.now - asked_at)
+
+    def channel(self) -> SyncChannel:
+        """Return the judge's own channel, which bypasses the program's proxy."""
+        if not self._channel or self._channel.is_closed:
+            self._close_channel()
+            self._channel = SyncChannel(parameters(self.sandbox.url, None))
+        return self._channel
+
+    def consumers(self, queue: str = QUEUE) -> int:
+        return self._message_and_consumer_count(queue)[1]
+
+    def depth(self, queue: str) -> int:
+        return self._message_and_consumer_count(queue)[0]
+
+    def _message_and_consumer_count(self, queue: str) -> tuple[int, int]:
+        try:
+            found = self.channel().queue_declare(queue, passive=True).method
+            return found.message_count, found.consumer_count
+        except ChannelClosedByBroker:
+            return 0, 0
+
+    def backlog(self) -> int:
+        """Count the messages in the queues that the program uses."""
+        return sum(self.sandbox.message_counts(self.depth).values())
+
+    def topology_is_intact(self) -> bool:
+        """Return whether the kit's queues are unchanged and loyalty_queue is still bound."""
+        try:
+            self.channel().queue_declare(QUEUE, passive=True)
+            bound = self.sandbox.is_bound()
+            self._declare()
+        except AMQPError:  # a queue is missing, or has other arguments
+            return False
+        return bound
+
+    def drain(self, queue: str) -> list[tuple[str | None, bytes]]:
+        """Remove all messages of a queue, and return the event's id and the body of each."""
+        channel, found = self.channel(), []
+        with suppress(ChannelClosedByBroker):
+            while True:
+                method, _, body = channel.basic_get(queue, auto_ack=True)
+                if method is None:
+                    break
+                found.append((self.recorder.id_of(body), body))
+        return found
+
+    def working_queues(self) -> list[str]:
+        return list(self.sandbox.message_counts(self.depth))
+
+    def _is_locked(self, queue: str) -> bool:
+        """Return whether another connection still has this exclusive queue."""
+        try:
+            self.channel().queue_declare(queue, passive=True)
+        except ChannelClosedByBroker as error:
+            return error.reply_code == RESOURCE_LOCKED
+        return False
+
+    def _close_channel(self) -> None:
+        if self._channel:
+            with suppress(TimeoutError):
+                self._channel.close()
+        self._channel = None

@@ -1,0 +1,51 @@
+"""Measure how busy this machine is, so that its delays are not blamed on the program."""
+
+import threading
+import time
+
+SAMPLE_S = 0.1  # several ticks of the CPU clock of Windows
+TICK_S = 0.05
+MAX_SLOWDOWN = 20
+MAX_PAUSE_S = 1.5
+
+
+class LoadMeter:
+    """Watches for pauses of this process until close() is called."""
+
+    def __init__(self) -> None:
+        self.slowdown = 1.0  # how many times longer than on an idle machine a computation takes
+        self._longest_pause_s, self._ticked_at = 0.0, time.monotonic()
+        self._closed = threading.Event()
+        threading.Thread(target=self._tick, daemon=True).start()
+
+    @property
+    def is_overloaded(self) -> bool:
+        """Whether a timeout says nothing about the program."""
+        return self.has_paused or self.slowdown >= MAX_SLOWDOWN
+
+    @property
+    def has_paused(self) -> bool:
+        return max(self._longest_pause_s, time.monotonic() - self._ticked_at) > MAX_PAUSE_S
+
+    def measure(self) -> None:
+        """Update `slowdown` from the share of a core that this process gets."""
+        started_at, used_before = time.perf_counter(), time.process_time()
+        while (elapsed := time.perf_counter() - started_at) < SAMPLE_S:
+            pass
+        used = max(time.process_time() - used_before, elapsed / MAX_SLOWDOWN)
+        self.slowdown = max(1.0, round(elapsed / used, 1))
+
+    def note_pause(self, seconds: float) -> None:
+        """Count a delay that was not the program's, such as a slow answer of the broker."""
+        self._longest_pause_s = max(self._longest_pause_s, seconds)
+
+    def forget_pauses(self) -> None:
+        self._longest_pause_s = 0.0
+
+    def close(self) -> None:
+        self._closed.set()
+
+    def _tick(self) -> None:
+        while not self._closed.wait(TICK_S):
+            self.note_pause(time.monotonic() - self._ticked_at)
+            self._ticked_at = time.monotonic()

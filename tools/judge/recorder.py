@@ -1,0 +1,257 @@
+"""Write the history of a run. Most methods are called from the threads of the proxy."""
+
+import json
+import math
+import threading
+import time
+from collections.abc import Collection
+from contextlib import suppress
+from typing import Any, Protocol
+
+from pika.spec import Basic, Queue, Tx
+
+from tools.judge.declarations import Declarations
+from tools.judge.effects import UUID, Effects
+from tools.judge.history import (
+    MAX_ENTRIES,
+    Copy,
+    Delivery,
+    Event,
+    History,
+    JournalEntry,
+    Recording,
+)
+from tools.judge.prefixing_proxy import polls
+from tools.judge.program import Program
+from tools.wire.events import (
+    ChannelClosed,
+    Closed,
+    Confirmed,
+    Consuming,
+    Delivered,
+    Opened,
+    Published,
+    Settled,
+    WireEvent,
+)
+from tools.wire.proxy import ACK_LOST, FIRST_DELIVERY, REDELIVERY, AmqpProxy
+
+Tag = tuple[int, int, int]  # connection, channel and delivery tag
+
+
+class Observed(Protocol):
+    program: Program
+    proxy: AmqpProxy
+
+
+class Recorder:
+    """The listener of a sandbox, of the program's claims and of the fake service."""
+
+    def __init__(self, declared: Declarations, effects: Effects, observed: Observed) -> None:
+        self.history, self.recording = History(declared), Recording()
+        self.connections = 0
+        self.consuming: set[str] = set()  # the queues that the newest process takes messages from
+        self.active_at = 0.0
+        self._effects, self._observed = effects, observed
+        self._started_at = time.perf_counter()  # on Windows, monotonic() is too coarse for an order
+        self._ids: dict[bytes, str] = {}  # body -> event id
+        self._effects_lock, self._effect_seen_at = threading.Lock(), 0.0
+        self._unsettled: dict[Tag, tuple[str, Delivery]] = {}
+        self._unconfirmed: dict[Tag, Copy] = {}
+        self._uses_transactions = False
+
+    @property
+    def now(self) -> float:
+        return time.perf_counter() - self._started_at
+
+    def record(
+        self, kind: str, text: str, event: str | None = None, at: float | None = None, **more: Any
+    ) -> None:
+        """Add an entry to the journal, unless it is full. `more` has other fields of the entry."""
+        self.active_at = self.now
+        if len(self.history.journal) < MAX_ENTRIES:
+            at = self.now if at is None else at
+            self.history.journal.append(JournalEntry(at, event, kind, text, **more))
+
+    def read_effects(self, at: float = 0) -> None:
+        """Record the new effects as having happened at `at`, by default now."""
+        with self._effects_lock:
+            for event, text in self._effects.read_new(self.history.events + self.history.poison):
+                # The file is read after `at`, and the event may have been delivered meanwhile.
+                deliveries = self.history.deliveries.get(event, [])
+                is_in_order = at and all(each.at < at for each in deliveries)
+                self._effect_seen_at = at if is_in_order else self.now
+                self.record("effect", text, event, self._effect_seen_at)
+
+    def id_of(self, body: bytes) -> str | None:
+        """Return the id of the event in a message, even if the program has changed the rest."""
+        if event := self._exact_id_of(body):
+            return event
+        known = set(self._ids.copy().values())
+        return next((each for each in map(bytes.decode, UUID.findall(body)) if each in known), None)
+
+    def _exact_id_of(self, body: bytes) -> str | None:
+        if body in self._ids:
+            return self._ids[body]
+        with suppress(ValueError, RecursionError, KeyError, TypeError):
+            event = json.loads(body)["id"]
+            return None if event is None else str(event).lower()
+        return None
+
+    # ------------------------------------------------------------ the judge and its services
+
+    def on_publish(self, event: Event) -> None:
+        (self.history.events if event.points else self.history.poison).append(event)
+        repeated = event.body in self._ids
+        self._ids[event.body] = event.id
+        self.recording.add_published(event.id, event.body)
+        text = "publicado y confirmado otra vez" if repeated else "publicado y confirmado"
+        self.record("published", text, event.id, repeated=repeated)
+
+    def on_neighbour(self, body: bytes) -> None:
+        """Record an event that another subscriber got. A new event of the program has no entry."""
+        if (event := self._exact_id_of(body)) in self._ids.copy().values():
+            self.record("neighbour", "llega a la cola de otro consumidor", event)
+
+    def on_claim(self, event_id: str, outcome: str) -> None:
+        self.record("claim", f"el programa dice {outcome[:20]!r}", event_id)
+
+    def on_call(self, event_id: str, status: int) -> None:
+        text = f"el servicio contesta {status}" if status else "el servicio no contesta"
+        self.record("call", text, event_id, status=status)
+
+    # ------------------------------------------------------------ SandboxListener
+
+    def on_message(self, kind: str, body: bytes, moment: float) -> None:
+        """Record a delivery or the program's answer to it.
+
+        Effects are read first, because whatever is written by now preceded the ack.
+        """
+        at, event = self.now - (time.monotonic() - moment), self.id_of(body)
+        if kind in (FIRST_DELIVERY, REDELIVERY):
+            return self._record_delivery(kind == REDELIVERY, event, at)
+        if kind != ACK_LOST:
+            self.read_effects(at)
+            at = max(at, self._effect_seen_at)  # the main thread may have just seen the effect
+        text = f"{kind} del proceso {self.history.processes}"
+        self.record(kind, text if kind != ACK_LOST else "ese ack no llega al broker", event, at)
+
+    def on_delivered(self, queue: str, body: bytes, redelivered: bool) -> None:
+        """Record that the program received a message from this queue."""
+        self.history.consumed_queues.add(queue)
+        if self._observed.proxy.saw_unreadable:  # otherwise on_message() has recorded it
+            self._record_delivery(redelivered, self.id_of(body), self.now)
+
+    def on_routed(self, queues: Collection[str], body: bytes) -> None:
+        """Record that the broker routed a message of the program to these queues."""
+        where = f"{len(queues)} colas" if len(queues) > 1 else "".join(queues)
+        self.record(
+            "copied" if queues else "unroutable",
+            "publicado por el programa; "
+            + (f"llega a {where}" if queues else "no llega a ninguna cola"),
+            self.id_of(body),
+        )
+
+    def on_request(self, request: Any) -> None:
+        """Record the requests that have no wire event."""
+        if not polls(request):
+            self.active_at = self.now
+        match request:
+            case Basic.Get():
+                self.consuming.add(str(request.queue))
+            case Tx.Select():
+                self._uses_transactions = True
+            case Queue.Purge() | Queue.Delete(if_empty=False):
+                queue = str(request.queue)
+                self.record("emptied", f"el programa vacía o borra {queue}", queue=queue)
+
+    def on_wire_event(self, wire_event: WireEvent) -> None:
+        self.recording.add_from_proxy(wire_event, self._observed.program)
+        self.active_at = self.now
+        if len(self.history.journal) >= MAX_ENTRIES:
+            return
+        match wire_event:
+            case Opened():
+                self.connections += 1
+            case Consuming():
+                self.consuming.add(wire_event.queue)
+            case Delivered():
+                self._add_delivery(wire_event)
+            case Settled():
+                self._settle(wire_event)
+            case Published():
+                self._add_copy(wire_event)
+            case Confirmed():
+                for tag in _tags(wire_event):
+                    if copy := self._unconfirmed.pop(tag, None):
+                        copy.confirmed_at = self.now
+            case Closed() | ChannelClosed():
+                self._requeue_unsettled(wire_event)
+
+    # ------------------------------------------------------------ deliveries and copies
+
+    def _record_delivery(self, redelivered: bool, event: str | None, at: float) -> None:
+        verb = "entregado otra vez" if redelivered else "entregado"
+        text = f"{verb} al proceso {self.history.processes}"
+        self.record("delivered", text, event, at, repeated=redelivered)
+
+    def _add_delivery(self, delivered: Delivered) -> None:
+        event = self.id_of(delivered.message.body) or ""
+        delivery = Delivery(
+            self.now,
+            delivered.queue,
+            delivered.message.routing_key,
+            self.history.processes,
+            delivered.connection,
+            delivered.manual_ack,
+        )
+        self.history.deliveries.setdefault(event, []).append(delivery)
+        if delivered.manual_ack:
+            tag = delivered.connection, delivered.channel, delivered.delivery_tag
+            self._unsettled[tag] = event, delivery
+
+    def _settle(self, settled: Settled) -> None:
+        outcome = "ack" if settled.verb == "ack" else "requeue" if settled.requeue else "reject"
+        for tag in _tags(settled):
+            if not (found := self._unsettled.pop(tag, None)):
+                continue
+            event, delivery = found
+            if outcome == "reject":
+                topology = self.history.declared.topology()
+                if target := topology.dead_letter_target(delivery.queue, delivery.routing_key):
+                    moved = Copy(self.now, (target,), settled.connection, confirmed_at=self.now)
+                    self.history.copies.setdefault(event, []).append(moved)
+            delivery.transaction = self._transaction_of(settled)
+            delivery.settled_at, delivery.outcome = self.now, outcome
+
+    def _add_copy(self, published: Published) -> None:
+        message = published.message
+        self.read_effects()
+        copy = Copy(
+            self.now,
+            self.history.declared.route(message.exchange, message.routing_key, message.headers),
+            published.connection,
+            published.persistent,
+            message.expires_s,
+            math.inf if published.delivery_tag else None,
+            self._transaction_of(published),
+        )
+        if published.delivery_tag:
+            tag = published.connection, published.channel, published.delivery_tag
+            self._unconfirmed[tag] = copy
+        self.history.copies.setdefault(self.id_of(message.body) or "", []).append(copy)
+
+    def _requeue_unsettled(self, closed: Closed | ChannelClosed) -> None:
+        for tag, (_, delivery) in self._unsettled.copy().items():
+            connection, channel, _ = tag
+            if connection == closed.connection and channel == getattr(closed, "channel", channel):
+                self._unsettled.pop(tag, None)
+                delivery.settled_at, delivery.outcome = self.now, "closed"
+
+    def _transaction_of(self, wire_event: WireEvent) -> float:
+        """Identify a commit by its time, which the decoder gives to all of its events."""
+        return wire_event.at if self._uses_transactions else 0
+
+
+def _tags(wire_event: Settled | Confirmed) -> list[Tag]:
+    return [(wire_event.connection, wire_event.channel, tag) for tag in wire_event.delivery_tags]

@@ -1,0 +1,341 @@
+"""The rules of the stages, and the warnings. Each is a function of the history.
+
+A rule is checked all the time, in every stage from the one that teaches it. It reports only what
+has happened. What has not happened yet is a matter of waiting, and belongs to stages.py.
+"""
+
+import math
+from collections.abc import Callable, Iterator
+from itertools import pairwise
+
+from ecomarket import CONSUMERS
+from tools.judge.declarations import SERVER_NAMED
+from tools.judge.effects import NO_EVENT
+from tools.judge.hints import violation, warning
+from tools.judge.history import Copy, Delivery, History
+from tools.judge.results import Violation
+
+MIN_DELAY_S = 0.5  # a retry that comes sooner counts as immediate
+MAX_HOLD_S = 2  # how long a program may keep a failed event while others wait
+MAX_TRIES = 10
+MAX_JOURNAL_ENTRIES = 5000
+REORDERING_S = 0.1  # by how much the proxy may misorder the frames of two connections
+
+
+def first_violation(history: History, stage: int) -> Violation | None:
+    for first_stage, rule in RULES:
+        if stage >= first_stage and (found := next(rule(history), None)):
+            return found
+    return None
+
+
+# ---------------------------------------------------------------- the roles of the queues
+
+
+def work_queues(history: History) -> set[str]:
+    """Return the queues that get the events, and any other whose deliveries have had an effect."""
+    found = history.declared.subscribed
+    for entry in history.journal:
+        if entry.kind == "effect":
+            found |= {each.queue for each in _unsettled_at(history, entry.event or "", entry.at)}
+    return found
+
+
+def retry_queues(history: History) -> set[str]:
+    """Return the queues whose messages expire and move on."""
+    with_expiration = {
+        name for _, copy in _copies(history) if copy.expires_s for name in copy.queues
+    }
+    return {
+        name
+        for name, queue in history.declared.queues.copy().items()
+        if queue.dead_letters and (queue.ttl_s or name in with_expiration)
+    } - history.declared.subscribed
+
+
+def dead_letter_queues(history: History) -> set[str]:
+    """Return the queues in which a message stays, whatever their names are."""
+    return set(history.declared.queues.copy()) - work_queues(history) - retry_queues(history)
+
+
+def attempts(history: History) -> dict[str, list[Delivery]]:
+    """Return each event's deliveries, except those to a program that reads its dead letters."""
+    queues = work_queues(history)
+    return {
+        event: [each for each in deliveries if each.queue in queues]
+        for event, deliveries in history.deliveries.copy().items()
+    }
+
+
+def lifetime_s(history: History, copy: Copy) -> float:
+    """Return after how long a copy expires, or 0 if it does not."""
+    queues = history.declared.queues.copy()
+    limits = [copy.expires_s, *(queues[name].ttl_s for name in copy.queues if name in queues)]
+    return min(filter(None, limits), default=0)
+
+
+def _copies(history: History) -> Iterator[tuple[str, Copy]]:
+    for event, copies in history.copies.copy().items():
+        yield from ((event, copy) for copy in copies if event)
+
+
+def _rescue_copies(history: History) -> Iterator[tuple[str, Copy]]:
+    """Yield the copies of messages that had no effect: those that must not get lost."""
+    known = {event.id for event in history.events + history.poison}
+    done_at = {
+        entry.event: entry.at for entry in reversed(history.journal) if entry.kind == "effect"
+    }
+    for event, copy in _copies(history):
+        if event in known and copy.at < done_at.get(event, math.inf):
+            yield event, copy
+
+
+def _unsettled_at(history: History, event: str, at: float) -> list[Delivery]:
+    return [each for each in history.deliveries.get(event, []) if each.at < at < each.settled_at]
+
+
+def _last_delivery_before(history: History, event: str, at: float) -> Delivery | None:
+    return next((each for each in history.deliveries.get(event, [])[::-1] if each.at < at), None)
+
+
+# ---------------------------------------------------------------- rules
+
+
+def _traffic_is_bounded(history: History) -> Iterator[Violation]:
+    if len(history.journal) > MAX_JOURNAL_ENTRIES:
+        yield violation("loop", entries=MAX_JOURNAL_ENTRIES)
+
+
+def _queue_is_durable_and_its_own(history: History) -> Iterator[Violation]:
+    queues = history.declared.queues.copy()
+    for name in sorted(history.declared.subscribed & set(queues)):
+        queue = queues[name]
+        is_temporary = name.startswith(SERVER_NAMED) or queue.exclusive or queue.auto_delete
+        if is_temporary or not queue.durable:
+            yield violation("not durable", queue=name)
+        elif name in CONSUMERS.values():
+            yield violation("not its own", queue=name)
+
+
+def _acks_are_manual(history: History) -> Iterator[Violation]:
+    for event, deliveries in attempts(history).items():
+        if not all(each.manual_ack for each in deliveries):
+            yield violation("auto ack", event)
+
+
+def _effect_precedes_ack(history: History) -> Iterator[Violation]:
+    """The ack of a duplicate may come early, as long as another delivery is still unsettled."""
+    for event in history.events:
+        for at in history.times(event.id, "effect")[:1]:
+            before = [each for each in history.deliveries.get(event.id, []) if each.at < at]
+            if before and all(each.outcome == "ack" and each.settled_at < at for each in before):
+                yield violation("early ack", event.id)
+
+
+def _nothing_is_done_twice(history: History) -> Iterator[Violation]:
+    for event in history.events:
+        if len(effects := history.times(event.id, "effect")) > 1:
+            yield violation(_why_twice(history, event.id, *effects[:2]), event.id)
+
+
+def _why_twice(history: History, event: str, first: float, second: float) -> str:
+    between = {entry.kind for entry in history.journal if first < entry.at < second}
+    if "started" in between:
+        return "forgets"
+    if len(_unsettled_at(history, event, first)) > 1:
+        return "at once"
+    return "short memory" if "effect" in between else "twice"
+
+
+def _neighbours_get_each_event_once(history: History) -> Iterator[Violation]:
+    for event in history.events + history.poison:
+        if len(history.times(event.id, "neighbour")) > len(history.times(event.id, "published")):
+            yield violation("to everybody", event.id)
+
+
+def _copy_precedes_ack(history: History) -> Iterator[Violation]:
+    for event, copy in _rescue_copies(history):
+        delivery = _last_delivery_before(history, event, copy.at)
+        if not delivery or delivery.outcome != "ack" or _unsettled_at(history, event, copy.at):
+            continue
+        is_atomic = copy.transaction and copy.transaction == delivery.transaction
+        order_is_unknown = (
+            copy.connection != delivery.connection
+            and copy.confirmed_at is None
+            and copy.at - delivery.settled_at < REORDERING_S
+        )
+        if not is_atomic and not order_is_unknown:
+            yield violation("ack before copy", event)
+
+
+def _retries_are_delayed(history: History) -> Iterator[Violation]:
+    by_event = attempts(history)
+    for event in history.events + history.poison:
+        tries = by_event.get(event.id, []) if event.failures else []
+        for one, following in pairwise(tries):
+            if (
+                one.process == following.process
+                and _delay_s(history, event.id, one, following) < MIN_DELAY_S
+            ):
+                yield violation("no delay", event.id)
+
+
+def _delay_s(history: History, event: str, one: Delivery, following: Delivery) -> float:
+    """Return the delay between two attempts, without the time that a busy broker has added."""
+    queue = history.declared.queues.get(one.queue)
+    if one.outcome == "requeue" and queue and "x-delayed-retry-type" not in queue.arguments:
+        return one.settled_at - one.at
+    way_back = retry_queues(history) | {one.queue}
+    planned = [
+        copy.at - one.at + lifetime_s(history, copy)
+        for copy in history.copies.get(event, [])
+        if one.at < copy.at < following.at and way_back.intersection(copy.queues)
+    ]
+    return min([following.at - one.at, *planned])
+
+
+def _retries_outlive_the_process(history: History) -> Iterator[Violation]:
+    return _copies_outlive_the_process(history, retry_queues(history), "retry vanishes")
+
+
+def _dead_letters_outlive_the_process(history: History) -> Iterator[Violation]:
+    return _copies_outlive_the_process(history, dead_letter_queues(history), "vanishes")
+
+
+def _copies_outlive_the_process(history: History, among: set[str], why: str) -> Iterator[Violation]:
+    """Report copies in a queue that goes with its connection, or that the program later empties."""
+    exclusive = {name for name, queue in history.declared.queues.copy().items() if queue.exclusive}
+    emptied_at = {entry.queue: entry.at for entry in history.journal if entry.kind == "emptied"}
+    for event, copy in list(_rescue_copies(history))[::-1]:
+        for name in among.intersection(copy.queues):
+            if name in exclusive or emptied_at.get(name, 0) > copy.at:
+                yield violation(why, event)
+
+
+def _tries_are_limited(history: History) -> Iterator[Violation]:
+    by_event = attempts(history)
+    for event in history.poison:
+        if len(by_event.get(event.id, [])) > MAX_TRIES:
+            yield violation("for ever", event.id, tries=MAX_TRIES)
+
+
+# (the stage that teaches it, the rule). Of two violations, the first one here is reported.
+RULES: list[tuple[int, Callable[[History], Iterator[Violation]]]] = [
+    (1, _traffic_is_bounded),
+    (2, _queue_is_durable_and_its_own),
+    (4, _acks_are_manual),
+    (4, _effect_precedes_ack),
+    (7, _neighbours_get_each_event_once),
+    (6, _nothing_is_done_twice),
+    (7, _retries_are_delayed),
+    (8, _tries_are_limited),
+    (7, _copy_precedes_ack),
+    (7, _retries_outlive_the_process),
+    (8, _dead_letters_outlive_the_process),
+]
+
+
+# ---------------------------------------------------------------- questions of the scenarios
+
+
+def released_at(history: History, event: str) -> float:
+    """Return when the program handed an event's first delivery back to the broker."""
+    copies = [copy.at for copy in history.copies.get(event, [])]
+    return min([history.deliveries[event][0].settled_at, *copies])
+
+
+def waited_in_broker(history: History, event: str) -> bool:
+    """Return whether the delay before an event's second delivery was the broker's."""
+    return history.deliveries[event][1].at - released_at(history, event) >= MIN_DELAY_S
+
+
+def held_up(history: History, failing: str, other: str, slack_s: float) -> bool:
+    """Return whether the event behind a failing one had to wait for its retry."""
+    released = released_at(history, failing)
+    is_kept_long = released - history.deliveries[failing][0].at > MAX_HOLD_S + slack_s
+    return history.times(other, "effect")[0] > released and (
+        is_kept_long or not waited_in_broker(history, failing)
+    )
+
+
+def was_set_aside(history: History, event: str, dead: set[str]) -> bool:
+    """Return whether a message was sent to one of the `dead` queues, or was delivered from one."""
+    sent = any(dead.intersection(copy.queues) for copy in history.copies.get(event, []))
+    return sent or any(each.queue in dead for each in history.deliveries.get(event, []))
+
+
+def taken_for_events(history: History) -> set[str]:
+    """Return the poison messages that the program's work accepted.
+
+    In a language that does not fail on a missing field, JSON without an id leaves an effect without
+    an id. The program has then not dropped a failure: it has not seen one.
+    """
+    if not history.times(NO_EVENT, "effect"):
+        return set()
+    return {
+        event.id
+        for event in history.poison
+        if event.body.endswith((b"]", b"}"))
+        and not event.failures
+        and event.id not in history.copies
+        and [each.outcome for each in history.deliveries.get(event.id, [])] == ["ack"]
+    }
+
+
+def missing_dead_letters(history: History) -> Iterator[Violation]:
+    """Report the poison that the judge has not found, unless the program read it or it expired."""
+    dead = dead_letter_queues(history)
+    excused = {event for event, _ in history.dead_letters} | taken_for_events(history)
+    excused |= {event for event, _ in _expiring_dead_letters(history)}
+    for event in history.poison:
+        was_read = any(each.queue in dead for each in history.deliveries.get(event.id, []))
+        if event.id not in excused and not was_read:
+            why = "vanishes" if was_set_aside(history, event.id, dead) else "not aside"
+            yield violation(why, event.id)
+
+
+def _expiring_dead_letters(history: History) -> Iterator[tuple[str, str]]:
+    """Yield the event and the queue of each dead letter that the broker may delete."""
+    dead, queues = dead_letter_queues(history), history.declared.queues.copy()
+    for event, copy in _rescue_copies(history):
+        for name in dead.intersection(copy.queues, queues):
+            if lifetime_s(history, copy) or "x-expires" in queues[name].arguments:
+                yield event, name
+
+
+# ---------------------------------------------------------------- warnings
+
+
+def warnings(history: History) -> Iterator[str]:
+    """Yield a sentence for each weakness that fails no stage. A sentence may be repeated."""
+    queues = history.declared.queues.copy()
+    keeps_everything = all(queue.kind == "quorum" for queue in queues.values())
+    for event, copy in _rescue_copies(history):
+        if not copy.persistent and not keeps_everything:
+            yield warning("transient")
+        if _is_unconfirmed(history, event, copy):
+            yield warning("unconfirmed")
+        for name in copy.queues:
+            if name in queues and not queues[name].durable and not queues[name].exclusive:
+                yield warning("not durable", queue=name)
+    for _, name in _expiring_dead_letters(history):
+        yield warning("expires", queue=name)
+    for name in sorted(history.declared.subscribed):
+        queue = queues[name]
+        if "x-expires" in queue.arguments or (queue.ttl_s and not queue.dead_letters):
+            yield warning("expires", queue=name)
+    if taken_for_events(history):
+        yield warning("no id")
+    if history.reconnects is False:
+        yield warning("no reconnect")
+
+
+def _is_unconfirmed(history: History, event: str, copy: Copy) -> bool:
+    """Return whether the original was acked before the broker had taken over the copy."""
+    if copy.confirmed_at is None:
+        return not copy.transaction
+    confirmed_at = copy.confirmed_at
+    return any(
+        each.outcome == "ack" and each.settled_at < confirmed_at
+        for each in _unsettled_at(history, event, copy.at)
+    )
