@@ -6,14 +6,11 @@ import pytest
 
 from terminal import cli
 from tests.support.docker import fake_docker, require_docker
-from tests.support.pages import blocks, read
-from tests.support.paths import ROOT
-from tests.support.student_programs import solution, starter
+from tests.support.student_programs import solution, stage_solution, starter
 from tools.brokers import discovery
 from tools.brokers.base import NoBroker
 from tools.commands import build, grade
 from tools.judge import brokers
-from tools.judge.skeleton import SKELETONS
 from tools.system.ports import free_port
 
 
@@ -64,12 +61,8 @@ def test_a_container_tells_a_solution_from_its_starter(number, docker, tmp_path,
 
 @pytest.mark.docker
 def test_the_solution_of_build_passes_every_stage_on_a_container(docker, tmp_path, capsys):
-    page = read(ROOT / "docs" / "soluciones.md").partition("## Las etapas")[2]
-    pieces = [text for language, text in blocks(page) if language == "python"]
-    solved = "".join(pieces) + 'channel.basic_consume("mi_cola", on_event)\n'
     file = tmp_path / "mi_consumidor.py"
-    skeleton = read(SKELETONS / "consumer.py.txt")
-    file.write_text(skeleton.replace("# Aquí va lo tuyo.\n", solved), encoding="utf-8")
+    file.write_text(stage_solution(8), encoding="utf-8")
     exit_code = build.main(file, None, 0, yes=False)
     shown = capsys.readouterr().out
     assert exit_code == cli.EXIT_OK, shown

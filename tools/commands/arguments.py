@@ -85,6 +85,9 @@ def build_flags(parser: Parser) -> None:
         default=0,
         help="una pista: dónde mirar; la segunda vez, qué escribir",
     )
+    parser.add_argument(
+        "--watch", action="store_true", help="comprueba otra vez cada vez que guardas el archivo"
+    )
     parser.add_argument("--json", action="store_true", help="el resultado, como un JSON")
 
 
