@@ -10,7 +10,7 @@ Traffic that is not AMQP 0-9-1 is forwarded without being decoded.
 import socket
 import threading
 import time
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field
 
@@ -20,7 +20,6 @@ from tools.wire.channels import Emitter
 from tools.wire.decoder import ConnectionDecoder
 from tools.wire.events import ChannelClosed, Delivered, Settled, WireEvent
 from tools.wire.relay_process import (
-    BODY,
     FRAME_END,
     FRAME_HEADER,
     FRAME_OVERHEAD,
@@ -150,10 +149,9 @@ class AmqpProxy:
     - on_message(action, body, time.monotonic()) is called when a message is delivered or settled.
       The action is FIRST_DELIVERY, REDELIVERY, "ack", "nack", "reject" or ACK_LOST.
     - on_event(event) is called just before the frame that completes the event is forwarded.
-    - on_client_frame(frame) is called just before a frame of the client is forwarded.
 
-    `names` maps a name that the client uses to the name that the broker gets. Both must have the
-    same length. A proxy that renames closes unreadable connections, since it cannot rename there.
+    A subclass may change the names in the frames. It then closes unreadable connections, because
+    it cannot rename there.
     """
 
     def __init__(
@@ -161,15 +159,10 @@ class AmqpProxy:
         target: tuple[str, int],
         on_message: Callable[[str, bytes, float], None],
         on_event: Callable[[WireEvent], None],
-        names: dict[bytes, bytes] | None = None,
-        on_client_frame: Callable[[bytes], None] = lambda _: None,
     ) -> None:
         self._target = target
         self._on_message = on_message
         self._on_event = on_event
-        self._on_client_frame = on_client_frame
-        self._names = names or {}
-        assert all(len(name) == len(other) for name, other in self._names.items())
         self.saw_unreadable = False  # Some connection was not AMQP 0-9-1.
         self.published = 0  # Number of messages that were forwarded to the broker.
         self.accepted = 0  # Number of connections so far.
@@ -221,15 +214,15 @@ class AmqpProxy:
     @property
     def renames(self) -> bool:
         """Whether the broker gets other names than the client uses."""
-        return bool(self._names)
+        return False
 
     def for_broker(self, frame: bytes) -> bytes:
         """Return a frame of the client as the broker gets it. Subclasses may override this."""
-        return _rename(frame, self._names.items())
+        return frame
 
     def for_program(self, frame: bytes) -> bytes:
         """Return a frame of the broker as the client gets it. Subclasses may override this."""
-        return _rename(frame, ((new, old) for old, new in self._names.items()))
+        return frame
 
     # ------------------------------------------------------------ forwarding
 
@@ -270,7 +263,6 @@ class AmqpProxy:
                     for event in events:
                         self._on_event(event)
                     if from_client:
-                        self._on_client_frame(frame)
                         frame = self.for_broker(frame)
                     sink.sendall(frame)
         if from_client:
@@ -340,17 +332,6 @@ class AmqpProxy:
             matched.caught.set()
             if not matched.then:
                 matched.released.wait()
-
-
-def _rename(frame: bytes, names: Iterable[tuple[bytes, bytes]]) -> bytes:
-    """Replace names in the method and header frames of a channel. Bodies are never changed."""
-    is_protocol_header = frame.startswith(b"A")
-    is_on_channel_zero = frame[1:3] == b"\0\0"
-    if is_protocol_header or is_on_channel_zero or frame[0] == BODY:
-        return frame
-    for old, new in names:
-        frame = frame.replace(old, new)
-    return frame
 
 
 def _reply_text(close_frame: bytes) -> str:
