@@ -1,35 +1,53 @@
 """Play every lesson to its end in a real Chromium, following only the instructions on the page.
 
-KIT_PICTURES=FOLDER saves a screenshot of each task. --record writes docs/img/leccion.png.
+KIT_PICTURES=FOLDER saves a screenshot of each task, and of each step's end on three screens.
+--record writes docs/img/leccion.png.
 """
 
 import os
+import re
 import shlex
-import time
 
 import pytest
 
 from tests.support.board_process import Board
-from tests.support.browser import expect
+from tests.support.browser import (
+    MISPLACED,
+    PROJECTOR,
+    SCREENS,
+    SMALLEST_PX,
+    UNREADABLE,
+    dot,
+    expect,
+)
 from tests.support.kit import Kit
 from tests.support.mail_server import MailServer
 from tests.support.paths import ROOT
 from tests.support.waiting import wait_until
 from tools.brokers.node import new_node
 from tools.lessons import parser
-from tools.lessons.player import TASK_TIMEOUT_S
 
 LESSONS = {lesson.name: lesson for lesson in map(parser.read, parser.files())}
 WAIT_S = 120  # a broker restarts on a busy machine
-STRIP = """() => {
-    const strip = byId("lesson");
-    return !strip.inert && ["title", "task", "text", "done"].map((name) => byId(`lesson-${name}`))
-        .map((part) => part.hidden ? "" : (part.firstElementChild ?? part).textContent);
+MAX_CONTROLS = 12
+PANEL = """() => {
+    const shown = (id) => byId(id).checkVisibility() ? byId(id).innerText : "";
+    const isBusy = byId("go").getAttribute("aria-disabled") === "true";
+    return !byId("lesson").inert && !isBusy && {
+        button: shown("go"),
+        command: document.querySelector("#lesson code")?.textContent ?? "",
+        ...Object.fromEntries(["number", "question", "verdict", "text", "instruction", "done"]
+            .map((name) => [name, shown(`lesson-${name}`)])),
+    };
 }"""
-FITS = """() => [document.documentElement, byId("diagram")]
-    .every((part) => part.scrollHeight <= part.clientHeight + 1)
-    && [...byId("lesson").querySelectorAll("h2, p, button, code")]
-    .every((part) => parseFloat(getComputedStyle(part).fontSize) >= 20)"""
+# The dots count as one control, because they are one stop of the Tab key.
+CONTROLS = """() => [...document.querySelectorAll("button, a, input, select")]
+    .filter((each) => each.checkVisibility({visibilityProperty: true}) && each.tabIndex >= 0)
+    .map((each) => each.className)"""
+NEXT_FRAMES = (
+    "() => new Promise((done) => requestAnimationFrame(() => requestAnimationFrame(done)))"
+)
+LAST_BUTTONS = ("Continuar", "Terminar la lección")
 
 
 class Reader:
@@ -52,71 +70,68 @@ class Reader:
         self.is_at(step)
 
     def is_at(self, step):
-        wait_until(
-            lambda: (self.strip() or [""])[0].startswith(f"{step + 1} de"), "the step", self.text
-        )
+        wait_until(lambda: f"Paso {step + 1} de" in self.panel()["number"], "the step", self.text)
 
-    def strip(self):
-        return self.page.evaluate(STRIP)
+    def panel(self):
+        """Return the texts of the lesson's panel, once it is no longer waiting for anything."""
+        return wait_until(lambda: self.page.evaluate(PANEL), "the panel", self.text, timeout=WAIT_S)
 
     def text(self):
         return self.page.inner_text("body") + (self.terminal.text() if self.terminal else "")
 
     def play_step(self, name=""):
-        while not self.page.locator("#next.pointed").count():
+        """Return False if the step cannot be completed on this version of the broker."""
+        while self.panel()["button"] not in LAST_BUTTONS:
             self.look(name)
             if not self.do_task():
-                return
-        self.look(name)
+                return False
+        return True
 
-    def look(self, name):
-        if folder := os.environ.get("KIT_PICTURES"):
-            self.page.wait_for_timeout(1500)  # the dots arrive
-            self.page.screenshot(path=f"{folder}/{name[:2]}-{len(os.listdir(folder)):03}.png")
-        expect(self.page.locator("#lesson-detour")).to_be_empty()
-        if not self.terminal:  # its queue may be a row more
-            wait_until(lambda: self.page.evaluate(FITS), "all to fit on the wall", self.text)
+    def look(self, name, screen=PROJECTOR):
+        """Check that the page is calm and that all of it can be read."""
+        page = self.page
+        page.set_viewport_size(screen)
+        page.evaluate(NEXT_FRAMES)
+        expect(page.locator("#lesson-detour")).to_be_empty()
+        try:
+            wait_until(  # a dot that is on its way may cover a word
+                lambda: not page.evaluate(MISPLACED),
+                f"every text to have its own place on {screen}",
+                lambda: str(page.evaluate(MISPLACED)),
+            )
+        finally:
+            if folder := os.environ.get("KIT_PICTURES"):
+                number = len(os.listdir(folder))
+                page.screenshot(path=f"{folder}/{name}-{number:03}-{screen['width']}.png")
+        assert page.evaluate(UNREADABLE, SMALLEST_PX) == []
+        assert len(page.evaluate(CONTROLS)) <= MAX_CONTROLS or page.locator("dialog[open]").count()
+        assert sum("primary" in classes for classes in page.evaluate(CONTROLS)) <= 1
+
+    def look_on_all_screens(self, name):
+        for screen in reversed(SCREENS):
+            self.look(name, screen)
 
     def do_task(self):
         """Perform the current task. Return False if its program says it needs a newer broker."""
-        wait_until(self.strip, "the strip")
-        before = self.strip()
-        instruction = before[1]
-        if "Escribe" in instruction:
-            if not self.type(self.page.inner_text("#lesson code")):
+        before = self.panel()
+        if before["command"]:
+            if not self.type(before["command"]):
                 return False
-        elif "Ctrl-C" in instruction:
+        elif "Ctrl-C" in before["instruction"]:
             assert self.terminal.interrupt() == 0
-        elif "ritmo" in instruction:
-            self.page.get_by_label("Ritmo").fill(instruction.split()[-1][:-1].replace(",", "."))
         else:
-            self.page.wait_for_timeout(500)  # so no two are a double click
-            self.page.locator(".pointed").click()
-            if "Descartar" in instruction:
+            self.page.locator("#go").click()
+            if "Descartar" in before["button"]:
                 self.press("Sí, borrarlos")
-            if "quorum" in before[2] and "Publicar" in instruction:
-                self.press_again_if_asked(instruction)
+            # A quorum queue of 3.10 may lose what has no confirm (docs/facts.md, broker 25). The
+            # panel then offers the same button again.
+            may_be_lost = "quorum" in self.text() and "Publicar" in before["button"]
+            if may_be_lost and self.panel() == before and "3.10." in self.kit.node.ctl("version"):
+                self.page.locator("#go").click()
         wait_until(
-            lambda: (
-                (now := self.strip())
-                and (now[1] != instruction or (not instruction and now != before))
-            ),
-            f"the end of {before}",
-            self.text,
-            timeout=WAIT_S,
+            lambda: self.panel() != before, f"the end of {before}", self.text, timeout=WAIT_S
         )
         return True
-
-    def press_again_if_asked(self, instruction):
-        """A quorum queue of 3.10 may lose what has no confirm (docs/facts.md, broker 25)."""
-        ends_at = time.monotonic() + TASK_TIMEOUT_S
-        asked = self.page.locator("#lesson-task").filter(has_text=instruction)
-        wait_until(
-            lambda: not asked.count() or time.monotonic() > ends_at,
-            "the events, or the strip to point at the button again",
-        )
-        if asked.count() and "3.10." in self.kit.node.ctl("version"):
-            self.page.locator(".pointed").click()
 
     def type(self, command):
         if command.startswith("docker"):
@@ -157,8 +172,11 @@ def test_two_clicks_lead_to_the_first_event(reader, request):
     assert reader.press("Empezar la lección") is None
     reader.do_task()
     reader.kit.wait_for_depth("analytics_queue", 1)
+    expect(page.get_by_text("lealtad activada para Ana")).to_be_visible()
+    expect(page.get_by_text("100 puntos")).to_be_visible()
+    expect(page.locator("#code .marked")).to_contain_text("basic_ack")
     if request.config.getoption("--record"):
-        page.wait_for_timeout(1500)  # the dots arrive
+        page.get_by_role("button", name="Los dos").click()
         page.screenshot(path=ROOT / "docs" / "img" / "leccion.png")
     expect(page.get_by_text("Cuenta el caso")).to_be_hidden()
     page.get_by_role("button", name="Notas").click()
@@ -166,21 +184,35 @@ def test_two_clicks_lead_to_the_first_event(reader, request):
 
 
 @pytest.mark.parametrize("lesson", LESSONS.values(), ids=LESSONS)
-def test_a_lesson_is_played_to_its_end_from_its_strip(reader, lesson, smtp_python, tmp_path):
+def test_a_lesson_is_played_to_its_end_and_can_be_read_on_every_screen(
+    reader, lesson, smtp_python, tmp_path
+):
     reader.open(lesson.name)
     with MailServer(smtp_python, tmp_path / "mail") as reader.mail:
         for number, step in enumerate(lesson.steps):
             reader.is_at(number)
-            reader.play_step(lesson.name)
-            if skipped := reader.strip()[1]:
-                assert "4.3" in step.question and reader.kit.node.ctl("version") < "4.3", skipped
-            else:
-                assert reader.strip()[2:] == [
-                    step.conclusion.replace("`", ""),
-                    "✓ hecho" * bool(step.tasks),
-                ]
-            reader.press("Siguiente")
-    expect(reader.page.get_by_role("button", name=lesson.title)).to_be_visible()
+            name = f"{lesson.name[:2]}-{number:02}"
+            if step.choices.texts:
+                reader.look_on_all_screens(f"{name}-start")
+                reader.page.locator("#lesson-choices button").first.click()
+            if not reader.play_step(f"{name}-task"):
+                assert "4.3" in step.context and reader.kit.node.ctl("version") < "4.3"
+                reader.press("Siguiente")
+                continue
+            panel = reader.panel()
+            assert [panel["question"], panel["text"]] == [
+                " ".join(text.replace("`", "").split()) for text in (step.question, step.conclusion)
+            ]
+            assert panel["done"] == ("✓ hecho" if step.tasks else "")
+            assert ("Acertaste" in panel["verdict"]) == (step.choices.right == 0)
+            reader.look_on_all_screens(f"{name}-end")
+            reader.press(panel["button"])
+    expect(reader.page.get_by_role("dialog")).to_contain_text("Lo que has aprendido")
+    reader.look_on_all_screens(f"{lesson.name[:2]}-summary")
+    is_last = lesson.name == max(LESSONS)
+    expect(reader.page.get_by_role("dialog")).to_contain_text(
+        "kit.py build" if is_last else "Seguir con «"
+    )
     assert lesson.name in (reader.kit.state / "lecciones.json").read_text()
 
 
@@ -191,7 +223,7 @@ def test_who_fails_everybody_is_told_so_and_a_terminal_completes_the_step(reader
     reader.kit.run_ok("simulate_fail_publisher.py")
     expect(hint).to_be_visible()
     reader.kit.wait_for_depth("dead_letter_queue", 2)
-    assert not reader.strip()[3]
+    assert not reader.panel()["done"]
     reader.kit.run_ok("simulate_fail_publisher.py", "--mode=flaky", "--times=2", "--consumer=email")
     expect(reader.page.get_by_text("✓ hecho")).to_be_visible()
     expect(hint).to_be_hidden()
@@ -201,12 +233,53 @@ def test_who_fails_everybody_is_told_so_and_a_terminal_completes_the_step(reader
 def test_who_stops_instead_of_killing_is_told_so_and_can_repeat(reader):
     reader.open("09-sin-ack.ini")
     reader.do_task()
+    reader.page.get_by_role("button", name="Más controles").click()
     reader.press("Parar email")
     expect(reader.page.get_by_text("Has pulsado «Parar» de email")).to_be_visible()
-    assert "1 en loyalty_queue" in reader.press("Repetir")
-    expect(reader.page.get_by_text("1/3 Pulsa «Publicar»")).to_be_visible()
+    reader.page.get_by_role("button", name="Más controles").click()
+    reader.kit.publish_event()  # the lesson did not publish this one, so it must ask
+    assert "2 en loyalty_queue" in reader.press("Repetir")
+    assert reader.panel()["button"] == "Publicar un evento"
     reader.play_step()
-    assert reader.strip()[3] == "✓ hecho"
+    assert reader.panel()["done"] == "✓ hecho"
+
+
+@pytest.mark.any_broker
+def test_the_words_wait_for_the_picture_and_a_guess_outlives_a_reload(reader):
+    page = reader.page
+    reader.open("08-reenviar.ini", 1)
+    page.get_by_role("button", name="Sale bien").click()
+    page.reload()
+    reader.do_task()
+    assert dot(page, "mensaje fallido").count() == 1  # at the moment that the panel goes on
+    reader.do_task()
+    assert "Dijiste «Sale bien»" in reader.panel()["verdict"]
+    assert reader.press("Anterior") is None  # all that it deletes is its own
+    reader.is_at(0)
+    assert reader.kit.depth("dead_letter_queue") == 0
+
+
+@pytest.mark.any_broker
+def test_a_command_is_copied_and_a_key_reaches_a_button_that_is_put_away(reader):
+    page = reader.page
+    reader.open("02-no-estaba.ini")
+    page.context.grant_permissions(["clipboard-read", "clipboard-write"])
+    page.get_by_role("button", name="Copiar el comando").click()
+    expect(page.get_by_role("button", name="Copiado")).to_be_visible()
+    assert page.evaluate("navigator.clipboard.readText()") == reader.panel()["command"]
+    page.keyboard.press("a")
+    expect(page.get_by_role("button", name="Arrancar loyalty")).to_be_focused()
+
+
+@pytest.mark.any_broker
+def test_after_the_broker_is_killed_the_next_button_starts_it(reader):
+    reader.open("03-reinicio.ini", 1)
+    reader.do_task()
+    reader.do_task()
+    assert reader.board.page.do(do="broker", act="kill")[0] == 200
+    expect(reader.page.locator("#lesson-detour")).to_contain_text("El broker está parado")
+    reader.press("Arrancar el broker")
+    expect(reader.page.locator("#lesson-detour")).to_be_empty()
 
 
 @pytest.mark.any_broker
@@ -217,7 +290,7 @@ def test_preparing_the_class_says_what_it_deletes_and_does_nothing_without_a_yes
     kit.start_consumer("email")
     page.get_by_role("button", name="Lecciones").click()
     page.get_by_role("button", name="Preparar la clase").click()
-    expect(page.get_by_role("dialog")).to_contain_text("1 en analytics_queue. Detén tú")
+    expect(page.get_by_role("dialog")).to_contain_text(re.compile("1 en analytics_queue.*Detén tú"))
     page.get_by_role("button", name="Cancelar").click()
     assert kit.depth("analytics_queue") == 1
     page.get_by_role("button", name="Lecciones").click()
@@ -231,6 +304,7 @@ def test_preparing_the_class_says_what_it_deletes_and_does_nothing_without_a_yes
 
 def test_who_leaves_among_classic_queues_gets_the_usual_ones_back(reader):
     reader.open("03-reinicio.ini")
+    reader.page.get_by_role("button", name="Más controles").click()
     reader.press("Salir")
     reader.kit.publish_event()
     reader.kit.run_ok("loyalty_consumer_simple.py", "--limit", "1")

@@ -15,6 +15,7 @@ from tests.support.waiting import wait_until
 from tools.system.dev_tools import DRIVER, find_browser, has_driver
 
 PROJECTOR = {"width": 1280, "height": 720}
+SCREENS = [PROJECTOR, {"width": 1024, "height": 768}, {"width": 683, "height": 700}]
 TIMEOUT_MS = 20_000
 EMAIL = "Consumidores de email_queue"
 # Collects every dot label and sentence that appears on the page, however briefly.
@@ -57,6 +58,43 @@ UNREADABLE = """smallest => {
             found.push([texts.currentNode.data, style.fontSize, contrast]);
         }
     }
+    return found;
+}"""
+# Every visible text that is cut off by the window or by a box around it, or that covers another.
+MISPLACED = """() => {
+    const found = [];
+    const pieces = [];
+    const root = document.querySelector("dialog[open]") ?? document.body;
+    const texts = document.createTreeWalker(root, NodeFilter.SHOW_TEXT);
+    while (texts.nextNode()) {
+        const node = texts.currentNode;
+        if (!node.data.trim() || node.parentElement.closest("option")
+            || !node.parentElement.checkVisibility({visibilityProperty: true})) {
+            continue;
+        }
+        const range = document.createRange();
+        range.selectNode(node);
+        for (const box of range.getClientRects()) {
+            pieces.push({node, box});
+            const frames = [new DOMRect(0, 0, innerWidth, innerHeight)];
+            for (let each = node.parentElement; each; each = each.parentElement) {
+                if (getComputedStyle(each).overflow !== "visible" || each.matches(".dot")) {
+                    frames.push(each.getBoundingClientRect());
+                }
+            }
+            if (frames.some((frame) => box.left < frame.left - 1 || box.right > frame.right + 1
+                || box.top < frame.top - 2 || box.bottom > frame.bottom + 2)) {
+                found.push(`cut off: ${node.data}`);
+            }
+        }
+    }
+    pieces.forEach((one, index) => pieces.slice(0, index).forEach((other) => {
+        const shared = (start, end) => Math.min(one.box[end], other.box[end])
+            - Math.max(one.box[start], other.box[start]);
+        if (one.node !== other.node && shared("left", "right") > 1 && shared("top", "bottom") > 3) {
+            found.push(`overlap: ${one.node.data} / ${other.node.data}`);
+        }
+    }));
     return found;
 }"""
 HOSTILE = [

@@ -18,6 +18,9 @@ validation.py             checks the fields of a request
 actions.py                executes a request
 scripts.py                runs the kit's scripts as child processes
 lessons.py                sets up the broker and the scripts for a lesson step (tools/lessons/)
+queues.py                 replaces the kit's queues for a lesson, and says what that would delete
+neighbours.py             asks before invented users are published to somebody else's queue
+work.py                   keeps what the board's scripts have published and processed
 classroom.py              lists the students of a class, and shows one student's virtual host
 export.py                 saves the page and a log as one HTML file
 page/                     the HTML, CSS and JavaScript; .ci/eslint/ has their linter

@@ -16,7 +16,6 @@ from types import MappingProxyType
 from typing import Any
 
 from ecomarket import CONSUMERS
-from ecomarket.formats.fields import BAD_NAME, NAME
 from simulate_fail_publisher import MODES
 from terminal.cli import EXIT_BAD_CONFIG, EXIT_BAD_DATA
 from terminal.config import KitError
@@ -30,7 +29,9 @@ from tools.board.validation import (
     choice,
     event_count,
     integer_flag,
+    user_names,
 )
+from tools.lessons.actions import RATES
 from tools.system.launcher import PAUSES_S
 from tools.trace.clients import Process
 
@@ -38,7 +39,6 @@ DOUBLE_CLICK_S = 0.5  # the default of Windows
 START_TIMEOUT_S = 20  # for the first line of a consumer
 START_GRACE_S = 0.5  # how long a new consumer is watched, in case it exits at once
 SLOW_FAILURE_S = 30  # long enough to ask the class a question and then kill the consumer
-RATES = [half / 2 for half in range(21)]  # the values of the slider, in events per second
 CONSUMER_SCRIPTS = {
     "email": "email_consumer_simple",
     "loyalty": "loyalty_consumer_simple",
@@ -135,17 +135,16 @@ class Actions:
 
     def _publish(self, request: Request) -> str:
         level, count = choice(request, "level", (1, 2, 3)), event_count(request)
-        nombre = request.get("nombre")
-        if not isinstance(nombre, str) or not NAME.fullmatch(nombre):
-            raise InvalidRequest(f"{BAD_NAME}.")
-        # The form --flag=value also accepts a name that begins with a dash.
-        outcomes = self._run_to_completion(
-            "events_publisher_levels",
-            f"--level={level}",
-            f"--count={count}",
-            f"--nombre={nombre}",
-            f"--email={_email_for(nombre)}",
-        )
+        names, outcomes = user_names(request), Counter[str]()
+        for nombre in names:
+            # The form --flag=value also accepts a name that begins with a dash.
+            outcomes += self._run_to_completion(
+                "events_publisher_levels",
+                f"--level={level}",
+                f"--count={count // len(names)}",
+                f"--nombre={nombre}",
+                f"--email={_email_for(nombre)}",
+            )
         return f"{_events(count)} con el nivel {level}: {_describe(outcomes, count)}."
 
     def _publish_failure(self, request: Request) -> str:
@@ -195,8 +194,9 @@ class Actions:
     def _replay(self, _: Request) -> str:
         return self._process_dead_letters("--replay")
 
-    def _discard(self, _: Request) -> str:
-        return self._process_dead_letters("--discard", "--yes")
+    def _discard(self, request: Request) -> str:
+        """Delete the dead letters. "limit" is how many the page showed when the user confirmed."""
+        return self._process_dead_letters("--discard", "--yes", *integer_flag(request, "limit"))
 
     def _process_dead_letters(self, *flags: str) -> str:
         outcomes = self._run_to_completion("dead_letter_consumer", *flags, allow_empty=True)

@@ -20,9 +20,11 @@ from tools.board.classroom import Students
 from tools.board.interception import Interception, find
 from tools.board.lessons import Lessons
 from tools.board.log import Log
+from tools.board.neighbours import Neighbours
 from tools.board.scripts import ScriptRun, Scripts
 from tools.board.startup import create_queues, start_broker
 from tools.board.validation import Request
+from tools.board.work import Work
 from tools.brokers import lifecycle
 from tools.brokers.base import NoBroker
 from tools.brokers.health import answers
@@ -71,9 +73,11 @@ class Board:
         self._events_lock = threading.Lock()
         self._relay = Relay(self._handle_event)
 
-        self._scripts = Scripts(self._handle_unexpected_exit)
+        self._work = Work(config.load().state_dir)
+        self._scripts = Scripts(self._handle_unexpected_exit, self._work.handle_line)
+        self._neighbours = Neighbours(self.log)
         self.students = Students(self.log, lambda: self.interception, self._track)
-        self.lessons = Lessons(self.log, self._scripts, self._ensure_broker)
+        self.lessons = Lessons(self.log, self._scripts, self._work, self._ensure_broker)
         self._actions = Actions(
             self.log,
             self._scripts,
@@ -95,6 +99,9 @@ class Board:
 
     def do(self, request: Request) -> str:
         """Execute a button's request, and return the reply. Raises KitError."""
+        if self.interception and not self.students.watched:  # a student's vhost is the class's
+            settings = _broker_settings(self.interception)
+            self._neighbours.check(request, settings, self.interception.is_managed)
         return self._actions.do(self.lessons.on_request(request))
 
     def refresh(self) -> None:
@@ -172,6 +179,7 @@ class Board:
             if self._tracker:
                 self._tracker.close()
                 self.log.reset()
+                self.lessons.forget_copies()
             self._tracker = LiveTracker(settings, self._handle_entry)
             self._tracker.state.ours = self._scripts.pids
             self._tracker.state.slow = self._scripts.slow_pids

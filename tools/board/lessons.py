@@ -1,34 +1,37 @@
 """Handle the lesson buttons, and set up the broker, the queues and the consumers for each step.
 
-A step that directly follows a completed one keeps the messages that it left. A step that is entered
-in any other way starts with empty queues, and asks for confirmation before it deletes a message.
+A step that directly follows a completed one keeps the messages that it left, unless its file says
+otherwise. Any other step starts with empty queues. The user is asked before anything is deleted
+that the lesson itself did not make.
 """
 
 import threading
+from collections import Counter
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
+from dataclasses import replace
 from typing import TypedDict
 
 from terminal import config, console
-from common.connection import connect
 from terminal.config import KitError, Settings
-from terminal.views import status
-from terminal.views.management import Management
+from tools.board import queues
 from tools.board.actions import CONSUMER_SCRIPTS, consumer_command
 from tools.board.log import Log
+from tools.board.queues import RETRY_DELAYS_S
 from tools.board.scripts import Scripts
 from tools.board.validation import ConfirmationRequired, InvalidRequest, Request, RequestHandler
+from tools.board.work import Work, WorkStatus
 from tools.lessons import parser
 from tools.lessons.actions import BUTTON_LABELS
 from tools.lessons.conditions import queue_alias
 from tools.lessons.parser import Lesson, LessonStep
-from tools.lessons.player import StepPlayer, StepStatus
+from tools.lessons.player import StepPlayer, StepStatus, with_venv_python
 from tools.lessons.progress import Progress
 from tools.system.wait import wait_until
-from tools.trace.entries import Entry, Snapshot
+from tools.trace.entries import LEAVING, Entry, Snapshot, Step
 
-RETRY_DELAYS_S = (1, 2, 4)
 SETUP_TIMEOUT_S = 30
+EMPTY_TIMEOUT_S = 5  # for the tracker to notice that the deleted messages are gone
 
 
 class LessonSummary(TypedDict, total=False):
@@ -37,6 +40,9 @@ class LessonSummary(TypedDict, total=False):
     name: str
     title: str
     done: list[bool]  # for each step
+    summary: str  # what was learned
+    outlook: str  # what comes next
+    command: str  # what to type next, if no lesson follows
     problem: str
 
 
@@ -46,6 +52,9 @@ class LessonsStatus(TypedDict, total=False):
     chosen: bool  # the user has chosen between a lesson and the free board
     changing: bool  # a step is being set up
     management: str  # the URL of the management UI
+    position: int  # the number of the log's latest entry
+    since: int  # the number of its latest entry when the step began
+    work: WorkStatus
     playing: StepStatus  # only during a lesson
     lessons: list[LessonSummary]  # only on request
 
@@ -56,7 +65,9 @@ class Lessons:
     ensure_broker() starts the broker if necessary, and returns the settings of the teacher's
     virtual host."""
 
-    def __init__(self, log: Log, scripts: Scripts, ensure_broker: Callable[[], Settings]) -> None:
+    def __init__(
+        self, log: Log, scripts: Scripts, work: Work, ensure_broker: Callable[[], Settings]
+    ) -> None:
         self.handlers: dict[str, RequestHandler] = {
             "lesson": self._enter_step,
             "go on": self._confirm,
@@ -64,6 +75,10 @@ class Lessons:
             "prepare": self._prepare_class,
         }
         self._log, self._scripts, self._ensure_broker = log, scripts, ensure_broker
+        self._work = work
+        self._since = 0
+        self._live_copies: dict[str, Step] = {}  # the last step of each copy
+        self._settings: Settings | None = None  # with which the queues were last replaced
         settings = config.load()
         self._progress = Progress(settings.state_dir)
         self._configured_queue_type = settings.queue_type
@@ -77,6 +92,16 @@ class Lessons:
         with self._player_lock:
             if self._player:
                 self._player.handle(entry)
+            if isinstance(entry, Step):
+                if entry.state in LEAVING:
+                    self._live_copies.pop(entry.copy, None)
+                else:
+                    self._live_copies[entry.copy] = entry
+
+    def forget_copies(self) -> None:
+        """Forget where the messages were, because a new tracker starts."""
+        with self._player_lock:
+            self._live_copies.clear()
 
     def on_request(self, request: Request) -> Request:
         """Show a request to the current step, and return it with the options that the step adds."""
@@ -89,18 +114,17 @@ class Lessons:
         """Restore the configured queue type when the board exits.
 
         The user cannot be asked at that point, so only empty queues are replaced."""
-        if not self._has_changed_queue_type:
+        if not (self._has_changed_queue_type and self._settings):
             return
-        self._scripts.environment["QUEUE_TYPE"] = self._configured_queue_type
-        del self._scripts.environment["RETRY_DELAYS"]
-        if (
-            self._snapshot.broker != "up"
-            or self._scripts.start("setup_queues", "--reset", "--yes").wait(SETUP_TIMEOUT_S) != 0
-        ):
-            console.print_line(
-                f"La lección deja colas que no son {self._configured_queue_type}. Para borrarlas,"
-                " con sus mensajes, y crear las de siempre: python setup_queues.py --reset --force."
-            )
+        settings = replace(self._settings, queue_type=self._configured_queue_type)
+        with suppress(KitError):
+            if self._snapshot.broker == "up" and not queues.losses(settings, self._snapshot):
+                queues.recreate(settings, settings)
+                return
+        console.print_line(
+            f"La lección deja colas que no son {self._configured_queue_type}. Para borrarlas,"
+            " con sus mensajes, y crear las de siempre: python setup_queues.py --reset --force."
+        )
 
     # ------------------------------------------------------------ status for the page
 
@@ -110,11 +134,13 @@ class Lessons:
             "chosen": self._has_chosen,
             "changing": self._setup_lock.locked(),
             "management": self._management_url,
+            "work": self._work.status(),
         }
         with self._player_lock:
             if player := self._player:
                 player.advance()
                 result["playing"] = player.status()
+            result["since"], result["position"] = self._since, self._log.position
         if player and player.is_done:
             self._progress.mark_completed(player.lesson, player.number)
         if with_list:
@@ -128,8 +154,14 @@ class Lessons:
             except KitError as error:
                 yield {"problem": str(error)}
             else:
-                completed = self._progress.completed(lesson)
-                yield {"name": file.name, "title": lesson.title, "done": completed}
+                yield {
+                    "name": file.name,
+                    "title": lesson.title,
+                    "done": self._progress.completed(lesson),
+                    "summary": lesson.texts.get("resumen", ""),
+                    "outlook": lesson.texts.get("después", ""),
+                    "command": with_venv_python(lesson.texts.get("comando", "")),
+                }
 
     # ------------------------------------------------------------ request handlers
 
@@ -137,13 +169,16 @@ class Lessons:
         lesson, number = _requested_step(request)
         step = lesson.steps[number]
         with self._exclusive_setup():
-            keeps_messages = self._follows_completed_step(lesson, number)
+            keeps_messages = self._follows_completed_step(lesson, number) and not step.starts_empty
             if step.tasks:
                 settings = self._ensure_broker()
                 self._management_url = settings.management_url
                 if not keeps_messages:
                     self._reset_queues(settings, step.queue_type, request)
                 self._start_consumers(step)
+                self._restart_counts()
+            elif not self._player:
+                self._work.forget_published()
             with self._player_lock:
                 self._player = StepPlayer(lesson, number, self._snapshot)
         return lesson.title
@@ -160,6 +195,7 @@ class Lessons:
                 self._reset_queues(self._ensure_broker(), self._configured_queue_type, request)
             if self._player:
                 self._scripts.stop_all()
+                self._restart_counts()
             with self._player_lock:
                 self._player = None
         return "Tablero libre: «Lecciones» las abre cuando quieras."
@@ -169,6 +205,7 @@ class Lessons:
             self._reset_queues(
                 self._ensure_broker(), self._configured_queue_type, request, always_confirm=True
             )
+            self._restart_counts()
             with self._player_lock:
                 self._player = None
         return (
@@ -200,6 +237,11 @@ class Lessons:
         configured = self._configured_queue_type
         return self._scripts.environment.get("QUEUE_TYPE", configured) != configured
 
+    def _restart_counts(self) -> None:
+        """Make the page count the consumers' work from this moment on."""
+        self._work.restart()
+        self._since = self._log.position
+
     def _follows_completed_step(self, lesson: Lesson, number: int) -> bool:
         """Return whether this step can continue on the queues that the current one leaves."""
         current = self._player
@@ -222,31 +264,48 @@ class Lessons:
         self._scripts.environment.update(
             RETRY_DELAYS=",".join(map(str, RETRY_DELAYS_S)), QUEUE_TYPE=queue_type
         )
-        reset = self._scripts.start("setup_queues", "--reset", "--yes", "--force")
-        if reset.wait():
-            raise KitError(reset.last_line)
+        self._settings = settings
+        # The relay's URL lets the tracker see the queues go.
+        through_relay = replace(
+            settings,
+            urls=(self._scripts.environment["RABBITMQ_URL"],),
+            queue_type=queue_type,
+            retry_delays=RETRY_DELAYS_S,
+        )
+        queues.recreate(settings, through_relay)
+        self._work.forget_published()
+        # A timeout is not an error: the counts of the queues are then still right.
+        wait_until(self._is_picture_empty, EMPTY_TIMEOUT_S)
         # A timeout is not an error: the lesson's hints then say what is missing.
         wait_until(lambda: _has_lesson_queues(self._snapshot), SETUP_TIMEOUT_S)
 
-    def _require_confirmation(self, settings: Settings, always: bool) -> None:
-        """Raise ConfirmationRequired if a reset would delete messages or affect other consumers."""
-        with connect(settings) as connection:
-            states = status.look(connection, settings, Management(settings), surely=True)
-        # The broker's own count of unacked messages is some seconds old.
-        unacked = {queue.name: queue.unacked for queue in self._snapshot.queues}
-        losses = []
-        for state in states:
-            name = state.queue.name
-            if count := max(state.messages, (state.ready or 0) + unacked.get(name, 0)):
-                losses.append(f"{count} en {name}")
-        own_consumers = sum(
-            program.ours and program.role == "consumer" for program in self._snapshot.programs
+    def _is_picture_empty(self) -> bool:
+        is_counted = any(
+            queue.ready for queue in self._snapshot.queues if queues.has_kit_name(queue.name)
         )
-        if always or losses or sum(state.consumers or 0 for state in states) > own_consumers:
+        with self._player_lock:
+            return not is_counted and not any(map(queues.has_kit_name, self._count_copies()))
+
+    def _count_copies(self, only_own: bool = False) -> Counter[str]:
+        """Count the live copies by queue; with `only_own`, those that the lesson published."""
+        held_from = {f"program:{each.id}": each.queue for each in self._snapshot.programs}
+        return Counter(
+            held_from.get(step.place) or step.place.removeprefix("queue:")
+            for step in self._live_copies.values()
+            if not only_own or self._work.has_published(step.message)
+        )
+
+    def _require_confirmation(self, settings: Settings, always: bool) -> None:
+        """Raise ConfirmationRequired if a reset would affect what the lesson did not make."""
+        with self._player_lock:
+            own = self._count_copies(only_own=True) if self._player else Counter[str]()
+        losses = queues.losses(settings, self._snapshot)
+        if always or losses.exceed(own):
             raise ConfirmationRequired(
-                "Se paran los programas del tablero, y las colas del kit se crean de"
-                f" nuevo. Mensajes que se borran: {', '.join(losses) or 'ninguno'}."
-                + self._external_consumers_notice()
+                "Se paran los programas del tablero, y las colas del kit se crean de nuevo."
+                f" {losses.describe()}{self._external_consumers_notice()}",
+                title="¿Vaciar las colas?",
+                yes="Sí, vaciarlas",
             )
 
     def _external_consumers_notice(self) -> str:

@@ -45,6 +45,11 @@ class Log:
         self._evicted_snapshot: Record | None = None  # the latest
         self._evicted_steps: dict[str, Record] = {}  # live copy -> its last step, oldest first
 
+    @property
+    def position(self) -> int:
+        """The number of the latest record."""
+        return self._sequence
+
     def set_notice(self, notice: str) -> None:
         """Append this text to the notice of every snapshot from now on. Pass "" to remove it."""
         with self._changed:

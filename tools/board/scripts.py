@@ -59,9 +59,14 @@ class ScriptRun:
 
 class Scripts:
     """The scripts that are running. `on_unexpected_exit` is called for each one that exits without
-    having been stopped or killed by the board."""
+    having been stopped or killed by the board, and on_line(name, line) for all that they print."""
 
-    def __init__(self, on_unexpected_exit: Callable[[ScriptRun], None]) -> None:
+    def __init__(
+        self,
+        on_unexpected_exit: Callable[[ScriptRun], None],
+        on_line: Callable[[str, str], None] = lambda name, line: None,
+    ) -> None:
+        self._on_line = on_line
         self.environment: dict[str, str] = {}  # added to the user's own for each new script
         # The tracker holds references to these two sets, so they are never replaced.
         self.pids: set[int] = set()
@@ -73,7 +78,12 @@ class Scripts:
         script = Script(name, arguments, self.environment)
         run = self._runs[script.script_pid] = ScriptRun(script, (name, *arguments))
         self.pids.add(script.script_pid)
-        script.read_lines(run.handle_line, lambda: self._handle_exit(run))
+
+        def handle_line(line: str) -> None:
+            self._on_line(name, line)
+            run.handle_line(line)
+
+        script.read_lines(handle_line, lambda: self._handle_exit(run))
         return run
 
     def get(self, pid: int) -> ScriptRun | None:

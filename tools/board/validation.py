@@ -3,10 +3,12 @@
 from collections.abc import Callable, Collection, Mapping
 from typing import Any
 
+from ecomarket.formats.fields import BAD_NAME, NAME
 from terminal.cli import EXIT_USAGE
 from terminal.config import KitError
 
 MAX_EVENTS = 100_000  # published by one request
+MAX_NAMES = 10  # in one request; the publisher runs once for each
 
 # The JSON object of a POST to /do. It is untrusted: any key may be missing or have any type.
 Request = dict[str, Any]
@@ -21,9 +23,13 @@ class InvalidRequest(KitError):
 
 
 class ConfirmationRequired(KitError):
-    """The request would delete something, which the message describes.
+    """The request would delete something or reach somebody else, as the message describes.
 
     The page asks the user, and repeats the request with "sure": true."""
+
+    def __init__(self, message: str, title: str, yes: str) -> None:
+        super().__init__(message)
+        self.title, self.yes = title, yes  # of the dialog, and of the button that confirms
 
 
 def choice(request: Request, name: str, choices: Collection[Any], default: Any = None) -> Any:
@@ -43,6 +49,17 @@ def event_count(request: Request) -> int:
     if type(count) is not int or not 1 <= count <= MAX_EVENTS:
         raise InvalidRequest(f"El número de eventos va de 1 a {MAX_EVENTS}.")
     return count
+
+
+def user_names(request: Request) -> list[str]:
+    """Return the name in "nombre", or those in "nombres" if each event is to have its own."""
+    names = request.get("nombres", [request.get("nombre")])
+    is_list = isinstance(names, list) and len(names) <= MAX_NAMES
+    if not is_list or len(names) not in (1, event_count(request)):
+        raise InvalidRequest(f"Hace falta un nombre por evento, y {MAX_NAMES} como mucho.")
+    if not all(isinstance(name, str) and NAME.fullmatch(name) for name in names):
+        raise InvalidRequest(f"{BAD_NAME}.")
+    return list(names)
 
 
 def integer_flag(request: Mapping[str, Any], name: str) -> list[str]:

@@ -104,6 +104,18 @@ NOT_A_STUDENT = re.compile(
     r"|(media|promedio) (de la clase|general)|student test|test student"
     r"|(estudiante|alumno) (de )?prueba|(de )?prueba (estudiante|alumno)( de)?"
 )
+# The label of a row of totals or averages has only words of these two kinds. «Ana Media» has not.
+STATISTIC = re.compile(
+    r"(sub)?total(es|s)?|sumas?|sum|promedios?|medias?|mediana|moda|averages?|avg|mean|median"
+    r"|mitjana|desviacion|recuento|count|(des)?aprobad[oa]s|reprobad[oa]s|suspensos"
+    r"|maxima|minim[oa]|max|min|maximum|minimum|porcentaje|maximo"
+)
+BESIDE_A_STATISTIC = re.compile(
+    r"de|del|la|el|los|las|por|y|of|the|general(es)?|global|final|grand|overall|clase|class|grupo"
+    r"|grupal|group|curso|course|notas?|calificacion(es)?|puntos|alumn[oa]s|estudiantes|students"
+    r"|aritmetica|ponderad[oa]|estandar|tipica|\d+"
+)
+GIVEN_NAMES = {"max", "maximo", "maxima", "min"}  # alone, they may be a student
 # Headers of a meeting's attendance report, which has a row for each time that somebody joined
 ATTENDANCE = re.compile(r"\b(join|leave|duration|user action|union|salida|duracion|accion del?)\b")
 REMARK = re.compile(r"\s*[(\[][^)\]]*[)\]]")  # «Leo Ruiz (Invitado)»
@@ -272,7 +284,7 @@ def _below(first: Line, lines: list[Line]) -> Iterator[Person]:
             attendance or not (name or address) or TITLE.search(_plain(name))
         )
         about_columns = not (name or seen or address or line.cells[0].isdecimal())
-        if is_heading or about_columns or NOT_A_STUDENT.fullmatch(_plain(name or filled[0])):
+        if is_heading or about_columns or _is_no_student(name or filled[0]):
             _leave_out(line, name or " ".join(filled), "no es un estudiante")
         elif not name:
             raise _unclear(line, " ".join(filled), "no tiene nombre: escríbelo o borra la línea")
@@ -283,6 +295,17 @@ def _below(first: Line, lines: list[Line]) -> Iterator[Person]:
         else:
             yield _person(line, name)
             seen[name.casefold()].add(address)
+
+
+def _is_no_student(name: str) -> bool:
+    return bool(NOT_A_STUDENT.fullmatch(_plain(name))) or _is_statistic(name)
+
+
+def _is_statistic(name: str) -> bool:
+    """Return whether this is the label of a row of totals or averages, such as «Nota media»."""
+    plain = _plain(name)
+    words = [word for word in plain.split() if not BESIDE_A_STATISTIC.fullmatch(word)]
+    return bool(words) and plain not in GIVEN_NAMES and all(map(STATISTIC.fullmatch, words))
 
 
 def _name_in(line: Line, header: Line) -> str:
@@ -328,6 +351,9 @@ def _without_header(lines: list[Line], delimiter: str) -> Iterator[Person]:
         if not started and (not words or TITLE.search(_plain(" ".join(words)))):
             continue
         started = True
+        if _is_statistic(" ".join(words) or line.cells[0]):
+            _leave_out(line, " ".join(words) or line.cells[0], "no es un estudiante")
+            continue
         if len(words) > (2 if delimiter == "," else 1):
             raise _unclear(
                 line,

@@ -9,7 +9,9 @@ from collections.abc import Mapping
 from typing import Any, TypedDict, cast
 
 from ecomarket import CONSUMERS
+from ecomarket.formats.fields import NAME
 from simulate_fail_publisher import MODES
+from tools.lessons.spelling import Mistake, find, fold, not_understood, quoted
 
 
 class Action(TypedDict, total=False):
@@ -52,6 +54,32 @@ DEFAULTS: dict[str, Action] = {
     "fail": {"count": 1, "mode": "transient", "consumer": "all"},
 }
 INTEGER_OPTIONS = {"cuántos": "count", "nivel": "level", "veces": "times", "prefetch": "prefetch"}
+MAXIMA = {"count": 1000, "level": 3, "times": 1000, "prefetch": 10_000}  # the minimum is 1
+RATES = [half / 2 for half in range(21)]  # the values of the slider, in events per second
+MAX_LENGTH = 1000  # of an action, in characters
+# With any other of these keys, the action could never match the request of its button.
+RESTRICTED_KEYS = {
+    "count": {"publish", "fail"},
+    "level": {"publish"},
+    "mode": {"fail"},
+    "times": {"fail", "rate"},
+    "consumer": {"fail", "rate", *CONSUMER_ACTIONS},
+}
+BROKER_LABELS = {
+    "restart": "Reiniciar el broker",
+    "start": "Arrancar el broker",
+    "thaw": "Descongelar el broker",
+}
+FAILURES = {  # what an event of each mode does
+    "transient": "que falla siempre",
+    "flaky": "que falla {times}",
+    "permanent": "con un error sin arreglo",
+    "malformed": "mal formado",
+    "crash": "que mata al consumidor",
+    "slow": "que tarda 30 segundos",
+    "duplicate": "que llega dos veces",
+    "unroutable": "que no tiene cola",
+}
 PACES = {"lento": "slow", "atascado": "stuck"}
 FIELD_LABELS = {
     "count": "Cuántos",
@@ -62,45 +90,86 @@ FIELD_LABELS = {
 
 
 def parse(text: str) -> Action:
-    """Parse an action of a lesson file. Raises ValueError with the word that is not valid."""
+    """Parse an action of a lesson file. Raises Mistake."""
     if text.startswith("$"):
         return {"do": "type", "command": text[1:].strip()}
-    if text == "ctrl-c":
+    if len(text) > MAX_LENGTH:
+        raise not_understood(text)
+    if fold(text) in ("ctrl-c", "ctrl+c"):
         return {"do": "interrupt"}
     try:
         verb, *words = shlex.split(text)
     except ValueError:  # the text is empty, or has an unclosed quote
-        raise ValueError(text) from None
-    if verb not in VERBS:
-        raise ValueError(verb)
-    do = VERBS[verb]
+        raise not_understood(text) from None
+    do = VERBS.get(fold(verb))
+    if not do:
+        raise not_understood(verb)
     action: dict[str, object] = {"do": do, **DEFAULTS.get(do, {})}
     for word in words:
-        name, _, value = word.partition("=")
-        if name in INTEGER_OPTIONS and value.isdecimal():
-            action[INTEGER_OPTIONS[name]] = int(value)
-        elif name == "nombre":
-            action["nombre"] = value
-        elif word in CONSUMERS:
-            action["consumer"] = word
-        elif word in MODES:
-            action["mode"] = word
-        elif word in PACES:
-            action["pace"] = PACES[word]
-        elif do == "rate" and word.replace(".", "", 1).isdecimal():
-            action["rate"] = float(word)
-        else:
-            raise ValueError(word)
-    if do in CONSUMER_ACTIONS and "consumer" not in action:
-        raise ValueError(text)
+        key, value = _parse_option(do, word)
+        if do not in RESTRICTED_KEYS.get(key, {do}):
+            raise Mistake(f"{quoted(word)} no se puede usar con «{verb}»")
+        action[key] = value
+    needs_consumer = do in CONSUMER_ACTIONS or (do == "rate" and "times" in action)
+    if needs_consumer and "consumer" not in action:
+        raise Mistake(f"en {quoted(text)} falta el consumidor: {', '.join(CONSUMERS)}")
+    if do == "fail" and "times" in action and action["mode"] != "flaky":
+        raise Mistake("«veces» solo se puede usar con «flaky»")
     return cast(Action, action)
+
+
+def _parse_option(do: str, word: str) -> tuple[str, object]:
+    """Return the key and the value that a word adds to an action. Raises Mistake."""
+    name, _, value = word.partition("=")
+    if (option := find(name, INTEGER_OPTIONS)) and value.isdecimal():
+        key = INTEGER_OPTIONS[option]
+        if not 1 <= int(value) <= MAXIMA[key]:
+            raise Mistake(f"{quoted(word)} no es posible: «{option}» va de 1 a {MAXIMA[key]}")
+        return key, int(value)
+    if fold(name) == "nombre" and NAME.fullmatch(value):
+        return "nombre", value
+    if consumer := find(fold(word).removesuffix("_queue"), CONSUMERS):
+        return "consumer", consumer
+    if mode := find(word, MODES):
+        return "mode", mode
+    if pace := find(word, PACES):
+        return "pace", PACES[pace]
+    number = word.replace(",", ".")
+    if do == "rate" and number.replace(".", "", 1).isdecimal():
+        if float(number) not in RATES:
+            raise Mistake(
+                f"el ritmo {quoted(word)} no es posible: va de 0 a {RATES[-1]:g}, en pasos de 0.5"
+            )
+        return "rate", float(number)
+    raise not_understood(word)
+
+
+def label(action: Action) -> str:
+    """Return the label of the button that performs the action, or "" if it needs a terminal."""
+    do, count = action["do"], action.get("count", 1)
+    if do == "publish":
+        return "Publicar un evento" if count == 1 else f"Publicar {count} eventos"
+    if do == "fail":
+        times = action.get("times", 1)
+        failure = FAILURES[action["mode"]].format(
+            times="una vez" if times == 1 else f"{times} veces"
+        )
+        return f"Publicar {'un' if count == 1 else f'{count} veces un'} evento {failure}"
+    if do == "rate":
+        rate = f"{action['rate']:g}".replace(".", ",")
+        return f"Publicar {rate} por segundo" if action["rate"] else "Dejar de publicar"
+    if do == "broker":
+        return BROKER_LABELS[action["act"]]
+    if do in CONSUMER_ACTIONS:
+        return f"{BUTTON_LABELS[do]} {action['consumer']}"
+    return f"{BUTTON_LABELS[do]} los mensajes fallidos" if do in BUTTON_LABELS else ""
 
 
 def instruction(action: Action) -> str:
     """Return the sentence that asks the user to perform the action."""
     do = action["do"]
     if do == "type":
-        return "Escribe en otra terminal, en la carpeta del kit:"
+        return "Escribe esto en otra terminal, en la carpeta del kit:"
     if do == "interrupt":
         return "Detén con Ctrl-C el consumidor de la terminal."
     if do == "rate":
@@ -121,12 +190,15 @@ def mismatch_hint(request: Mapping[str, Any], expected: Action) -> str:
         or (do in CONSUMER_ACTIONS and consumer != expected["consumer"])
     ):
         button = "otro botón del broker" if do == "broker" else _button_name(do, consumer)
-        return f"Has pulsado {button}, y ahora toca otra cosa. Si el paso no sale, «Repetir»."
+        return (
+            f"Has pulsado {button}, pero este paso pide otra cosa. Si ya no puedes terminarlo,"
+            " pulsa «Repetir»."
+        )
     if consumer != expected.get("consumer"):
         return wrong_target_hint(str(consumer), expected.get("consumer", "all"))
-    for name, label in FIELD_LABELS.items():
+    for name, field in FIELD_LABELS.items():
         if request.get(name) != expected.get(name):
-            return f"Has cambiado «{label}»; repítelo con lo que pone ahora."
+            return f"Has cambiado «{field}». Hazlo otra vez con el botón de la lección."
     return ""
 
 

@@ -10,10 +10,15 @@ A lesson file has four kinds of condition:
 
 import re
 from collections import Counter
+from collections.abc import Iterable
 from dataclasses import dataclass, field
 
 from common.exchange import DEAD_LETTER_QUEUE
+from ecomarket import CONSUMERS
+from tools.lessons.excerpts import SCRIPTS
+from tools.lessons.spelling import Mistake, find, not_understood, quoted
 from tools.trace import entries
+from tools.trace.copies import MAX_COPIES_PER_QUEUE
 from tools.trace.entries import Entry, Snapshot, Step
 
 # The keywords of a path in a lesson file. Most of them name a state of the message.
@@ -30,9 +35,13 @@ REQUEUED, REPLAYED, SURVIVED_RESTART = "vuelve", "reenviado", "sigue"
 KEYWORDS = (*STATE_KEYWORDS.values(), REQUEUED, REPLAYED, SURVIVED_RESTART)
 FAILURE_KEYWORDS = {STATE_KEYWORDS[entries.WAITING], STATE_KEYWORDS[entries.DEAD]}
 
-PATH = re.compile(rf"(\S+):((?: (?:{'|'.join(KEYWORDS)}))+)")
-COUNT = re.compile(r"(\S+ (?:listos|sin-ack|consumidores)|publicadores) (\d+\+?|suben|bajan)")
-EVENTS = re.compile(r"(\d+) eventos?")
+PATH = re.compile(rf"([^\s:]\S*?) ?: ?((?:(?:{'|'.join(KEYWORDS)})(?: |$))+)", re.IGNORECASE)
+COUNT = re.compile(
+    r"(?:(\S+) (listos|sin-ack|consumidores)|publicadores) (\d{1,9}\+?|suben|bajan)", re.IGNORECASE
+)
+EVENTS = re.compile(r"(\d{1,9}) eventos?", re.IGNORECASE)
+DEAD_LETTERS, EPHEMERAL = "fallidos", "efímera"
+KIT_ALIASES = (*CONSUMERS, DEAD_LETTERS, EPHEMERAL)
 MIN_TREND = 3  # how much a count must change to be rising or falling
 MAX_MESSAGES = 500  # the observer keeps the paths of this many messages
 MAX_PATH_LENGTH = 200
@@ -47,29 +56,67 @@ class Conditions:
     events: int = 1
     restarted: bool = False
 
+    @property
+    def queues(self) -> set[str]:
+        """The aliases of the queues that the conditions name."""
+        counted = {name.split()[0] for name in self.counts if name != "publicadores"}
+        return counted | self.paths.keys()
 
-def parse(text: str) -> Conditions:
-    """Parse comma-separated conditions. Raises ValueError with the one that is not valid."""
+
+class QueueNames:
+    """The queues that the conditions of one lesson may name.
+
+    Those are the kit's and the ones that the lesson lists. Once the lesson has run a program that
+    is not one of the kit's scripts, any name is accepted, because that program may declare it."""
+
+    def __init__(self, listed: Iterable[str] = ()) -> None:
+        self._known = [*KIT_ALIASES, *map(queue_alias, listed)]
+        self._accepts_any = False
+
+    def note_command(self, command: str) -> None:
+        if command and not any(script in command for script in (*SCRIPTS, "kit.py")):
+            self._accepts_any = True
+
+    def alias(self, name: str) -> str:
+        """Return the alias of a queue, however its name is written. Raises Mistake."""
+        if known := find(queue_alias(name.lower()), self._known):
+            return known
+        if self._accepts_any:
+            return queue_alias(name)
+        raise Mistake(
+            f"la cola {quoted(name)} no existe: las del kit son {', '.join(KIT_ALIASES)}; si es"
+            " tuya, anótala en «otras colas» de [lección]"
+        )
+
+
+def parse(text: str, queues: QueueNames) -> Conditions:
+    """Parse comma-separated conditions. Raises Mistake."""
     conditions = Conditions()
     for condition in (" ".join(part.split()) for part in text.split(",")):
         if match := PATH.fullmatch(condition):
-            conditions.paths[match[1]] = match[2].split()
+            conditions.paths[queues.alias(match[1])] = match[2].lower().split()
         elif match := COUNT.fullmatch(condition):
-            conditions.counts[match[1]] = match[2]
+            name = f"{queues.alias(match[1])} {match[2].lower()}" if match[1] else "publicadores"
+            conditions.counts[name] = match[3].lower()
         elif match := EVENTS.fullmatch(condition):
             conditions.events = int(match[1])
-        elif condition == "broker reiniciado":
+            if not 1 <= conditions.events <= MAX_COPIES_PER_QUEUE:
+                raise Mistake(
+                    f"{quoted(condition)} no es posible: el tablero sigue de 1 a"
+                    f" {MAX_COPIES_PER_QUEUE} eventos"
+                )
+        elif condition.lower() == "broker reiniciado":
             conditions.restarted = True
         else:
-            raise ValueError(condition)
+            raise not_understood(condition)
     return conditions
 
 
 def queue_alias(queue: str) -> str:
     """Return the name that lesson files use for a queue and its retry queues, such as "email"."""
     if queue == DEAD_LETTER_QUEUE:
-        return "fallidos"
-    return "efímera" if queue.startswith("amq.gen") else queue.partition("_queue")[0]
+        return DEAD_LETTERS
+    return EPHEMERAL if queue.startswith("amq.gen") else queue.partition("_queue")[0]
 
 
 class Observer:

@@ -1,6 +1,6 @@
 """Read a file of lecciones/ into steps and their tasks."""
 
-import configparser
+import re
 import unicodedata
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -8,12 +8,42 @@ from pathlib import Path
 from terminal import console
 from terminal.config import ROOT, KitError
 from terminal.text_files import is_readable, read_text
-from tools.lessons import actions, conditions
+from tools.lessons import actions, conditions, excerpts, sections
+from tools.lessons.sections import MistakeInLine, Section, Value, reading
+from tools.lessons.spelling import Mistake, find, fold, not_understood
 
 FOLDER = ROOT / "lecciones"
 HEADER_SECTION = "lección"
-HEADER_KEYS = {"título", "predice", "por qué", "pregunta", "respuesta"}
-STEP_KEYS = {"con", "colas", "pregunta", "haz", "idea", "notas"}
+DEFAULT_SECTION = "DEFAULT"  # as in configparser, every step inherits its keys
+HEADER_KEYS = {
+    "título",
+    "predice",
+    "por qué",
+    "pregunta",
+    "opciones",
+    "respuesta",
+    "resumen",
+    "después",
+    "comando",
+    "otras colas",
+}
+STEP_KEYS = {
+    "con",
+    "colas",
+    "empieza",
+    "contexto",
+    "pregunta",
+    "opciones",
+    "haz",
+    "código",
+    "idea",
+    "notas",
+}
+ARROW = re.compile("->|→")
+MAX_BYTES = 1_000_000
+MAX_CONSUMERS = 12  # that a step starts; each is a process
+MAX_EXCERPTS = 4
+MIN_CHOICES, MAX_CHOICES = 2, 4
 
 
 @dataclass
@@ -24,6 +54,15 @@ class Task:
 
     action: actions.Action
     until: conditions.Conditions | None
+    explanation: str = ""  # what has happened so far, and why this action follows
+
+
+@dataclass
+class Choices:
+    """The answers that the user may predict."""
+
+    texts: list[str] = field(default_factory=list)
+    right: int = -1  # an index of `texts`
 
 
 @dataclass
@@ -37,6 +76,19 @@ class LessonStep:
     queue_type: str = "quorum"
     consumers: list[actions.Action] = field(default_factory=list)  # started before the first task
     tasks: list[Task] = field(default_factory=list)
+    context: str = ""  # shown before the question
+    choices: Choices = field(default_factory=Choices)
+    code: list[excerpts.Excerpt] = field(default_factory=list)
+    starts_empty: bool = False  # it does not keep the messages that the previous step left
+
+    @property
+    def queues(self) -> set[str]:
+        """The aliases of the queues that the step is about."""
+        named = {action.get("consumer", "all") for action in self.consumers}
+        for task in self.tasks:
+            named.add(task.action.get("consumer", "all"))
+            named.update(task.until.queues if task.until else ())
+        return named - {"all"}
 
 
 @dataclass
@@ -56,70 +108,134 @@ def files() -> list[Path]:
 
 def read(file: Path) -> Lesson:
     """Parse a lesson file. Raises KitError if it cannot be read or is not valid."""
-    parser = configparser.ConfigParser(delimiters="=", interpolation=None)
     try:
+        if file.stat().st_size > MAX_BYTES:
+            raise KitError(f"El archivo {file.name} ocupa más de 1 MB: no puede ser una lección.")
         text = read_text(file)
         if not is_readable(text):
             raise UnicodeError
-        parser.read_string(unicodedata.normalize("NFC", text))
-        sections = {title: dict(parser[title]) for title in parser.sections()}
-        texts = _check_keys(sections.pop(HEADER_SECTION, {}), HEADER_KEYS)
-        steps = [
-            _parse_step(title, _check_keys(keys, STEP_KEYS)) for title, keys in sections.items()
-        ]
-        if steps:
-            return Lesson(
-                file.name, texts.get("título", file.stem), texts, _add_header_texts(steps, texts)
-            )
+        lesson = _parse_lesson(file, unicodedata.normalize("NFC", text))
+        if lesson.steps:
+            return lesson
         problem = "no hay ningún paso"
     except OSError as error:
         raise KitError(f"No se puede leer {file.name}: {console.reason(error)}.") from None
     except UnicodeError:
         raise KitError(f"El archivo {file.name} no está en UTF-8: guárdalo así.") from None
-    except configparser.Error as error:
-        line = getattr(error, "lineno", 0) or vars(error)["errors"][0][0]
-        problem = f"la línea {line} está repetida o no se entiende"
-    except ValueError as word:
-        problem = f"no se entiende «{word}»"
-    raise KitError(f"En {file.name} {problem}: docs/lecciones.md dice cómo se escribe.")
+    except MistakeInLine as mistake:
+        problem = str(mistake)
+    raise KitError(f"En {file.name}, {problem}. La página docs/lecciones.md dice cómo se escribe.")
 
 
-def _check_keys(keys: dict[str, str], known: set[str]) -> dict[str, str]:
-    """Return the section unchanged. Raises ValueError with a key that is not known."""
-    if unknown := keys.keys() - known:
-        raise ValueError(min(unknown))
-    return keys
+def _parse_lesson(file: Path, text: str) -> Lesson:
+    found = sections.split(text, HEADER_KEYS | STEP_KEYS)
+    defaults = found.pop(DEFAULT_SECTION, {})
+    header = found.pop(find(HEADER_SECTION, found), {})
+    _check_keys(header, HEADER_KEYS, f"va en un paso, no en [{HEADER_SECTION}]")
+    texts = {key: value.text for key, value in header.items()}
+    queues = conditions.QueueNames(texts.get("otras colas", "").replace(",", " ").split())
+    steps = [_parse_step(title, defaults | keys, queues) for title, keys in found.items()]
+    if steps:
+        steps[0].question = steps[0].question or texts.get("predice", "")
+        steps += _closing_steps(header)
+    return Lesson(file.name, texts.get("título", file.stem), texts, steps)
 
 
-def _parse_step(title: str, keys: dict[str, str]) -> LessonStep:
-    queue_type = keys.get("colas", "quorum")
-    if queue_type not in ("quorum", "classic"):
-        raise ValueError(queue_type)
+def _check_keys(section: Section, known: set[str], where: str) -> None:
+    for key, value in section.items():
+        if key not in known:
+            with reading(value.lines[0]):
+                raise Mistake(f"la clave «{key}» {where}")
+
+
+def _closing_steps(header: Section) -> list[LessonStep]:
+    """Return the steps that close an experiment: its explanation, and its question."""
+    why, question, choices, answer = (
+        header.get(key, Value()) for key in ("por qué", "pregunta", "opciones", "respuesta")
+    )
+    steps = [
+        LessonStep("Por qué", conclusion=why.text),
+        LessonStep("Pregunta", question.text, answer.text, choices=_parse_choices(choices)),
+    ]
+    return [step for step in steps if step.conclusion]
+
+
+def _parse_step(title: str, section: Section, queues: conditions.QueueNames) -> LessonStep:
+    _check_keys(section, STEP_KEYS, f"va en [{HEADER_SECTION}], no en un paso")
+    values = {key: section.get(key, Value()) for key in STEP_KEYS}
     return LessonStep(
         title,
-        keys.get("pregunta", ""),
-        keys.get("idea", ""),
-        keys.get("notas", ""),
-        queue_type,
-        [
-            actions.parse(f"arrancar {name}")
-            for name in keys.get("con", "").split(",")
-            if name.strip()
-        ],
-        [_parse_task(line) for line in keys.get("haz", "").splitlines() if line],
+        question=values["pregunta"].text,
+        conclusion=values["idea"].text,
+        notes=values["notas"].text,
+        queue_type=_one_of(values["colas"], "quorum", "classic") or "quorum",
+        consumers=_parse_consumers(values["con"]),
+        tasks=_parse_tasks(values["haz"], queues),
+        context=values["contexto"].text,
+        choices=_parse_choices(values["opciones"]),
+        code=_parse_code(values["código"]),
+        starts_empty=bool(_one_of(values["empieza"], "de cero")),
     )
 
 
-def _parse_task(line: str) -> Task:
-    action, _, until = line.partition("->")
-    return Task(actions.parse(action.strip()), conditions.parse(until) if until else None)
+def _one_of(value: Value, *known: str) -> str:
+    """Return the known text that the value spells, or "" if the key is absent."""
+    if value.lines and fold(value.text) not in known:
+        with reading(value.lines[0]):
+            raise not_understood(value.text)
+    return fold(value.text)
 
 
-def _add_header_texts(steps: list[LessonStep], texts: dict[str, str]) -> list[LessonStep]:
-    """Open an experiment with its prediction, and close it with its explanation and question."""
-    steps[0].question = steps[0].question or texts.get("predice", "")
-    ending = [
-        LessonStep("Por qué", conclusion=texts.get("por qué", "")),
-        LessonStep("Pregunta", texts.get("pregunta", ""), texts.get("respuesta", "")),
-    ]
-    return steps + [step for step in ending if step.conclusion]
+def _parse_consumers(value: Value) -> list[actions.Action]:
+    consumers = []
+    for line in value.filled_lines:
+        with reading(line) as text:
+            for name in filter(str.strip, text.split(",")):
+                consumers.append(actions.parse(f"arrancar {name}"))
+                if len(consumers) > MAX_CONSUMERS:
+                    raise Mistake(f"un paso empieza con {MAX_CONSUMERS} consumidores como mucho")
+    return consumers
+
+
+def _parse_tasks(value: Value, queues: conditions.QueueNames) -> list[Task]:
+    """Parse the key `haz`. Lines that begin with > explain the task that follows them."""
+    tasks, explanation = [], ""
+    for line in value.filled_lines:
+        with reading(line) as text:
+            if text.startswith(">"):
+                explanation = f"{explanation} {text[1:].strip()}".strip()
+                if line is value.filled_lines[-1]:
+                    raise Mistake("falta la tarea que sigue a esta explicación")
+                continue
+            order, until, *_ = *ARROW.split(text, maxsplit=1), ""
+            action = actions.parse(order.strip())
+            queues.note_command(action.get("command", ""))
+            tasks.append(
+                Task(action, conditions.parse(until, queues) if until else None, explanation)
+            )
+            explanation = ""
+    return tasks
+
+
+def _parse_choices(value: Value) -> Choices:
+    texts = [line.text for line in value.filled_lines]
+    if not texts:
+        return Choices()
+    marked = [index for index, text in enumerate(texts) if text.startswith("*")]
+    if len(marked) != 1 or not MIN_CHOICES <= len(texts) <= MAX_CHOICES:
+        with reading(value.lines[0]):
+            raise Mistake(
+                f"hacen falta de {MIN_CHOICES} a {MAX_CHOICES} opciones, una por línea, y un *"
+                " delante de la correcta"
+            )
+    return Choices([text.removeprefix("*").strip() for text in texts], marked[0])
+
+
+def _parse_code(value: Value) -> list[excerpts.Excerpt]:
+    code = []
+    for line in value.filled_lines:
+        with reading(line) as text:
+            code.append(excerpts.parse(text))
+            if len(code) > MAX_EXCERPTS:
+                raise Mistake(f"un paso muestra {MAX_EXCERPTS} fragmentos de código como mucho")
+    return code

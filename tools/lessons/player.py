@@ -12,12 +12,19 @@ from terminal.windows import IS_WINDOWS
 from tools.lessons import actions
 from tools.lessons.actions import Action
 from tools.lessons.conditions import Observer, queue_alias
-from tools.lessons.parser import Lesson, Task
+from tools.lessons.excerpts import ShownExcerpt
+from tools.lessons.parser import Lesson, LessonStep, Task
 from tools.trace.entries import Entry, Snapshot
 
-BROKER_HINTS = {
-    "down": "El broker está parado: pulsa su «Arrancar».",
-    "frozen": "El broker está congelado: pulsa «Descongelar».",
+BROKER_HINTS: dict[str, tuple[str, Action]] = {  # each with the action that resolves it
+    "down": (
+        "El broker está parado, y sin él nadie puede publicar ni recibir. Arráncalo para seguir.",
+        {"do": "broker", "act": "start"},
+    ),
+    "frozen": (
+        "El broker está congelado y no contesta. Descongélalo para seguir.",
+        {"do": "broker", "act": "thaw"},
+    ),
 }
 TASK_TIMEOUT_S = 20  # this long after the right button was pressed, the page highlights it again
 
@@ -29,7 +36,11 @@ class TaskStatus(TypedDict, total=False):
     instruction: str
     command: str  # what to type in a terminal
     under_way: bool  # the right button was pressed, and its result is awaited
+    was_pressed: bool  # the right button, however long ago
     detour: str  # a hint after a mistake
+    explanation: str  # what has happened so far, and why this task follows
+    next_order: Action  # `order`, or the action that resolves the hint first
+    button: str  # the label of next_order, or "" if it needs a terminal
 
 
 class StepStatus(TaskStatus):
@@ -48,6 +59,13 @@ class StepStatus(TaskStatus):
     go_on: str  # the label of the button that calls confirm(), or "" to hide it
     has_rate: bool
     rate: float
+    context: str
+    question: str
+    choices: list[str]
+    right: int  # the index of the right choice once the step is done; otherwise -1
+    queues: list[str]  # the aliases of the queues to draw
+    code: list[ShownExcerpt]
+    is_about_code: bool  # the code takes the place of the diagram
 
 
 class StepPlayer:
@@ -62,6 +80,9 @@ class StepPlayer:
         self._presses = 0
         self._rate = 0
         self._task_deadline = 0.0
+        self._is_restarting = False  # the task asks for a restart, and its button was pressed
+        self._pictured = _pictured_step(lesson, number)
+        self._code = [excerpt.read() for excerpt in self._pictured.code]
         self.advance()
 
     @property
@@ -95,8 +116,17 @@ class StepPlayer:
         """Compare a button's request with the current task, and return the request to execute.
 
         A matching request gains the task's other options, such as a consumer's prefetch."""
-        if not self.task or request.get("act") in ("start", "thaw"):
+        if not self.task:
             return request
+        if request["do"] == "broker":
+            self._is_restarting = request.get("act") == self.task.action.get("act") == "restart"
+        if request.get("act") in ("start", "thaw"):
+            self._button_hint, self._task_deadline = "", 0.0
+            return request
+        missing = self._missing_consumer()
+        if missing and request["do"] == "start" and request.get("consumer") == missing["consumer"]:
+            self._button_hint, self._task_deadline = "", 0.0
+            return {**missing, **request}
         expected = self.task.action
         consumer = self._consumer_of(request.get("program"))
         self._button_hint = actions.mismatch_hint({"consumer": consumer} | request, expected)
@@ -124,19 +154,31 @@ class StepPlayer:
             "go_on": "Ver la respuesta" if self._is_answer_hidden else "",
             "has_rate": any(each.action["do"] == "rate" for each in step.tasks),
             "rate": self._rate,
+            "context": step.context,
+            "question": step.question,
+            "choices": step.choices.texts,
+            "right": step.choices.right if self.is_done else -1,
+            "queues": sorted(self._pictured.queues),
+            "code": self._code,
+            "is_about_code": bool(step.code and not step.tasks),
         }
         if task:
             status["order"] = task.action
             status["instruction"] = actions.instruction(task.action)
-            status["command"] = _with_venv_python(task.action.get("command", ""))
+            status["command"] = with_venv_python(task.action.get("command", ""))
             status["under_way"] = time.monotonic() < self._task_deadline
-            status["detour"] = self._hint(task.action)
+            status["was_pressed"] = self._task_deadline > 0
+            status["detour"], remedy = self._hint(task.action)
+            status["explanation"] = task.explanation
+            status["next_order"] = remedy or task.action
+            status["button"] = actions.label(remedy or task.action)
             status["go_on"] = "" if task.until else "Ya está"
         return status
 
     def _complete_task(self) -> None:
         self._completed_tasks += 1
         self._button_hint, self._task_deadline = "", 0.0
+        self._is_restarting = False
         self._observer.begin_task()
 
     def _consumer_of(self, program_id: object) -> str | None:
@@ -147,30 +189,52 @@ class StepPlayer:
 
     # ------------------------------------------------------------ hints
 
-    def _hint(self, action: Action) -> str:
-        """Return what keeps the current task from completing, or "" if nothing is known to."""
-        if action["do"] == "broker":  # a restart takes the broker and its clients away briefly
-            return self._button_hint
+    def _hint(self, action: Action) -> tuple[str, Action | None]:
+        """Return what keeps the current task from completing, and an action that resolves it.
+
+        The hint is "" if nothing is known to be wrong."""
+        if self._is_restarting:  # a restart takes the broker and its clients away briefly
+            return self._button_hint, None
+        if hint := BROKER_HINTS.get(self._observer.snapshot.broker):
+            return hint
+        if action["do"] == "broker":
+            return self._button_hint, None
+        if missing := self._missing_consumer():
+            name = missing["consumer"]
+            return f"Este paso necesita a {name}, que ahora no está conectado.", missing
         return (
-            BROKER_HINTS.get(self._observer.snapshot.broker)
-            or self._consumer_hint()
+            self._extra_consumer_hint()
             or self._button_hint
             or self._failure_hint(action)
             or self._rate_hint(action)
-        )
+        ), None
 
-    def _consumer_hint(self) -> str:
-        """Name a missing or extra consumer, unless a task so far may have started or stopped it."""
+    def _untouched_consumers(self) -> list[str]:
+        """Return the consumers that no task so far may have started or stopped."""
         actions_so_far = [task.action for task in self.step.tasks[: self._completed_tasks + 1]]
+        return [
+            name
+            for name in CONSUMERS
+            if not any(_may_start_or_stop(action, name) for action in actions_so_far)
+        ]
+
+    def _missing_consumer(self) -> Action | None:
+        """Return the action that starts a consumer that the step needs and that is not running."""
+        untouched = self._untouched_consumers()
+        for action in self.step.consumers:
+            name = action["consumer"]
+            if name in untouched and not self._observer.has_consumer(name):
+                return action
+        return None
+
+    def _extra_consumer_hint(self) -> str:
         required = {action["consumer"] for action in self.step.consumers}
-        for name in CONSUMERS:
-            if any(_may_start_or_stop(action, name) for action in actions_so_far):
-                continue
-            is_consuming = self._observer.has_consumer(name)
-            if name in required and not is_consuming:
-                return f"Este paso necesita a {name}, que no escucha: pulsa su «Arrancar»."
-            if name not in required and is_consuming:
-                return f"Este paso es sin {name}: páralo aquí o en su terminal, y «Repetir»."
+        for name in self._untouched_consumers():
+            if name not in required and self._observer.has_consumer(name):
+                return (
+                    f"Este paso es sin {name}. Si lo arrancaste en una terminal, detenlo allí."
+                    " Después, pulsa «Repetir»."
+                )
         return ""
 
     def _failure_hint(self, action: Action) -> str:
@@ -189,10 +253,16 @@ class StepPlayer:
         rate_actions = [each for each in completed if each["do"] == "rate"]
         if action["do"] == "rate" or not rate_actions or rate_actions[-1]["rate"] == self._rate:
             return ""
-        return f"Con ese ritmo puede no salir. {actions.instruction(rate_actions[-1])}"
+        return f"Ese ritmo no es el de este paso. {actions.instruction(rate_actions[-1])}"
 
 
-def _with_venv_python(command: str) -> str:
+def _pictured_step(lesson: Lesson, number: int) -> LessonStep:
+    """Return the step whose queues and code are shown. One with only text keeps those before it."""
+    earlier = reversed(lesson.steps[: number + 1])
+    return next((step for step in earlier if step.tasks or step.code), lesson.steps[number])
+
+
+def with_venv_python(command: str) -> str:
     """Make a `python` command work in a terminal in which .venv has not been activated."""
     folder = ".venv\\Scripts\\" if IS_WINDOWS else ".venv/bin/"
     return folder + command if command.startswith("python ") else command

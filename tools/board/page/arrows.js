@@ -3,24 +3,23 @@
 
 /* exported drawArrows */
 
-const HEAD = 0.45; // rem
+const HEAD = 0.35; // rem
 
 function drawArrows(diagram, places) {
   const boxOf = (selector, parent = diagram) => {
     const element = parent.querySelector(selector);
     return element && places.boxOf(element);
   };
-  const publishers = boxOf("#publishers");
+  const publisher = boxOf("#publishers");
   const exchange = boxOf("#exchange");
-  const middle = exchange.y + exchange.height / 2;
-  const arrows = [["flow", publishers.x + publishers.width, middle, exchange.x, middle]];
-  const consumers = boxOf(".consumers");
-  const gutter = consumers && consumers.x - places.rem;
-  const copies = []; // within the exchange
+  const centre = exchange.x + exchange.width / 2;
+  const arrows = [];
+  const consumers = boxOf("#consumers-title");
+  const gutter = consumers.x - places.rem / 2;
   let lastY = 0;
-  for (const queue of diagram.querySelectorAll(".queue:not(.missing)")) {
+  for (const queue of diagram.querySelectorAll(".queue:not(.missing, [hidden])")) {
     const line = boxOf(".waiting-line", queue);
-    const lanes = boxOf(".retries", queue);
+    const lanes = boxOf(".retries:not([hidden])", queue);
     const y = line.y + line.height / 2;
     if (queue.classList.contains("dead-letters")) {
       if (lastY) {
@@ -30,17 +29,18 @@ function drawArrows(diagram, places) {
     }
     arrows.push(["flow", line.x + line.width, y, consumers.x, y]);
     if (lanes) {
-      lastY = lanes.y + lanes.height / 2;
-      arrows.push(["fails", consumers.x, lastY, lanes.x + lanes.width, lastY]);
+      const lanesY = lanes.y + lanes.height / 2;
+      lastY ||= lanesY;
+      arrows.push(["fails", consumers.x, lanesY, lanes.x + lanes.width, lanesY]);
     }
-    if (queue.dataset.bound !== "true") {
-      continue;
+    if (queue.dataset.bound === "true") {
+      arrows.push(["flow", exchange.x + exchange.width, y, line.x, y]);
     }
-    copies.push(path("line copies", `M${exchange.x} ${middle} C${exchange.x + exchange.width / 2}`
-      + ` ${middle} ${exchange.x + exchange.width / 2} ${y} ${exchange.x + exchange.width} ${y}`));
-    arrows.push(["flow", exchange.x + exchange.width, y, line.x, y]);
   }
-  byId("arrows").replaceChildren(...copies,
+  const head = HEAD * places.rem;
+  byId("arrows").replaceChildren(
+    path("line flow", `M${centre} ${publisher.y + publisher.height} V${exchange.y - head}`),
+    path("head flow", `M${centre} ${exchange.y} l${-head} ${-head * 1.6} h${head * 2}z`),
     ...arrows.flatMap(([kind, ...points]) => arrow(kind, places.rem, ...points)));
 }
 

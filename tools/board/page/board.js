@@ -12,13 +12,16 @@ const BROKER_NEWS = {
 
 const saved = byId("log") && JSON.parse(byId("log").textContent);
 if (saved) {
+  document.body.classList.add("saved");
   document.querySelectorAll(".acts").forEach((element) => element.remove());
 }
 const log = new Log(saved ? [] : [...STARTED_HERE.map((name) => `${name}_queue`), DEAD_LETTERS]);
 const places = new Places(byId("diagram"));
-const diagram = new Diagram(byId("diagram"), places);
+const work = new Work();
+const diagram = new Diagram(byId("diagram"), places, work);
 const time = new Time(log, showMoment, saved !== null);
-const dots = new Dots(byId("dots"), places, () => time.now(), tellStep);
+const dots = new Dots(byId("dots"), places, time, tellStep);
+const code = saved ? null : new Code(byId("code"));
 const line = new Line(byId("line"));
 const news = new News(byId("news"), saved ? "Todavía no ha pasado nada." : BEGINNING);
 const prediction = new Prediction(byId("prediction"), log);
@@ -36,6 +39,7 @@ diagram.onMeasured = () => {
 log.onAnew = () => {
   choose(null);
   prediction.close();
+  work.forgetPrograms();
   time.goLive();
   news.show(null);
 };
@@ -45,7 +49,10 @@ function receive(rawEntries) {
   if (!added.length) {
     return;
   }
-  added.forEach(({scene}) => scene && news.noteConsumers(scene));
+  for (const {scene} of added.filter((entry) => entry.scene)) {
+    news.noteConsumers(scene);
+    work.noteScene(scene);
+  }
   const steps = added.map(({step}) => step).filter(Boolean);
   const hasScene = steps.length < added.length;
   if (time.isLive && !document.hidden && !saved
@@ -70,6 +77,11 @@ function receive(rawEntries) {
 function tellStep(step, isRemark) {
   prediction.hear(step, isRemark);
   if (time.isLive) {
+    work.add(step);
+    diagram.showWorkSoon();
+    if (!isRemark && diagram.isShown(work.queueOf(step))) {
+      code?.follow(step, work.queueOf(step));
+    }
     news.add(step, isRemark);
     followChosen(step);
   }
@@ -112,8 +124,33 @@ function showMoment(n, how) {
   } else {
     dots.show(picture, how !== "back");
   }
+  countWork();
   news.show(step);
   showLife();
+}
+
+// Count again, up to the moment that is shown.
+function countWork() {
+  const entries = log.entries.slice(0, log.countUntil(time.n ?? log.last));
+  work.recount(entries.filter(({step}) => !(time.isLive && dots.isUntold(step))));
+  diagram.showWorkSoon();
+}
+
+// What the board says about its lesson and its scripts. playing: the step that the panel shows.
+function showStatus({since = 0, work: printed}, playing) {
+  if (since !== work.since) {
+    work.since = since;
+    countWork();
+  }
+  work.notePrinted(printed, time.isLive && !dots.isBehind(log.last), time.isLive);
+  diagram.focusOn(playing?.queues);
+  diagram.showWorkSoon();
+  code.show(playing);
+}
+
+// Whether the picture shows all that had happened by the entry with this number.
+function hasShown(n) {
+  return (time.n ?? log.last) >= n && !dots.isBehind(n);
 }
 
 function choose(step) {
@@ -135,29 +172,34 @@ async function run(order, name) {
   }
   line.begin(name);
   const answer = await send(order);
-  if (answer) {
-    line.answer(answer.sentence, !answer.ok);
+  if (answer) { // in a lesson, the picture and the panel tell what went well
+    const isNeeded = !answer.ok || byId("lesson").hidden || order.rate === 0;
+    line.answer(isNeeded ? answer.sentence : "", !answer.ok);
   }
   if (answer?.ok === false) {
     prediction.close();
   }
-  if (answer?.question && await askInFront(
-    "¿Vaciar las colas?", make("p", "", answer.question), ["Sí, vaciarlas"]) === 0) {
+  if (answer?.question
+      && await askInFront(answer.title, make("p", "", answer.question), [answer.yes]) === 0) {
     await run({...order, sure: true}, name);
   }
 }
 
 async function isWanted(order) {
+  if (order.sure) { // it has been asked about
+    return true;
+  }
   if (order.do === "discard") {
-    const question = "Los mensajes fallidos se borran, y nadie los procesará nunca.";
+    const question = `Mensajes que se borran de ${DEAD_LETTERS}, sean del servicio que sean:`
+      + ` ${order.limit}. Nadie los procesará nunca.`;
     return await askInFront("¿Descartar?", make("p", "", question), ["Sí, borrarlos"]) === 0;
   }
-  if (order.do === "lesson") { // the strip takes their place
+  if (order.do === "lesson") { // the code takes their place
     prediction.close();
     choose(null);
   }
-  const stripAsks = !byId("lesson").hidden;
-  return stripAsks || !asksBefore() || prediction.ask(order);
+  const lessonAsks = !byId("lesson").hidden;
+  return lessonAsks || !asksBefore() || prediction.ask(order);
 }
 
 function openSaved({title, message, entries}) {
@@ -183,7 +225,7 @@ if (saved) {
   byId("asks").addEventListener("click", sayIfSilent);
   sayIfSilent();
   new ClassView(run);
-  new Strip(run, buttons);
+  new LessonPanel(run, buttons, {hasShown, onStatus: showStatus});
   listenToLog(() => log.last, receive, (isConnected) => {
     line.say("alone", isConnected ? "" : ALONE);
   });

@@ -3,6 +3,13 @@
 
 /* exported Buttons, ActButton */
 
+// A name that the page has suggested gives way to the next one, so that each event has its own.
+const SUGGESTED_NAMES = ["Juan", "Ana", "Luis", "Eva", "Raúl", "Inés", "Omar", "Sara", "Hugo", "Lía",
+  "Iván", "Rosa"];
+const MOST_NAMES = 10; // as in validation.py
+const DOUBLE_CLICK_MS = 500; // both clicks must send the same name
+const DESTRUCTIVE = new Set(["kill", "cut", "discard"]);
+
 class ActButton {
   constructor(parent, object, key, press) {
     this.element = make("button", "act");
@@ -24,6 +31,7 @@ class ActButton {
     this.element.setAttribute("aria-label", this.name);
     this.element.setAttribute("aria-disabled", String(whyNot !== ""));
     this.element.title = whyNot;
+    this.element.classList.toggle("destructive", DESTRUCTIVE.has(order.act ?? order.do));
   }
 }
 
@@ -32,6 +40,8 @@ class Buttons {
   constructor(run, explain) {
     this._press = (button) => (button.whyNot ? explain(button.whyNot)
       : run(button.order, button.name));
+    this._run = run;
+    this._suggested = 0; // the index of the name that the field offers
     this._rows = new Map(); // queue -> its buttons
     this._chosen = new Map(); // queue -> the id of the program that they are about
     this._scene = NOBODY_IS_HERE;
@@ -41,27 +51,69 @@ class Buttons {
       byId("fail").mode.append(new Option(words, mode));
     }
     byId("fail").consumer.append(...STARTED_HERE.map((name) => new Option(name, name)));
-    onSubmit(byId("publish"), run, ({nombre, level, count}) => ({
-      do: "publish", level: Number(level.value), count: Number(count.value),
-      nombre: nombre.value}));
-    onSubmit(byId("fail"), run, ({mode: chosen, count, consumer}) => {
-      const [mode, times] = chosen.value.split(" ");
-      return {do: "fail", mode, times: times && Number(times), count: Number(count.value),
-        consumer: consumer.value};
-    });
+    byId("publish").nombre.value = SUGGESTED_NAMES[0];
+    onSubmit(byId("publish"), (name) => this._publish(name));
+    onSubmit(byId("fail"), (name) => this._fail(name));
   }
 
-  // The button that gives this order now, if there is one.
-  find(order) {
-    if (order.do === "publish" || order.do === "fail") {
-      return byId(order.do).querySelector("button");
+  // Do what a lesson asks for, as its own button would. Resolves when the board has answered.
+  perform(order, name) {
+    this.fillIn(order);
+    if (order.do === "publish") {
+      return this._publish(name);
     }
+    if (order.do === "fail") {
+      return this._fail(name);
+    }
+    const button = this._find(order);
+    return button ? this._press(button) : this._run(order, name);
+  }
+
+  // Why this order cannot be given now; "" if it can.
+  whyNot(order) {
+    return this._find(order)?.whyNot ?? "";
+  }
+
+  _find(order) {
     const near = order.consumer ? this._rows.get(`${order.consumer}_queue`) ?? []
       : [...BROKER_ACTS, ...DEAD_ACTS].map(({button}) => button);
-    return near.find(({order: own}) => own?.do === order.do && own.act === order.act)?.element;
+    const toggled = {slow: "fast", fast: "slow"}[order.do]; // one button has both orders
+    const gives = (verb) => near.find(({order: own}) => own?.do === verb && own.act === order.act);
+    const other = toggled && gives(toggled);
+    return gives(order.do) ?? (other && {...other, order: {...other.order, do: order.do}});
+  }
+
+  async _publish(name) {
+    const {nombre, level, count} = byId("publish");
+    const order = {do: "publish", level: Number(level.value), count: Number(count.value),
+      nombre: nombre.value};
+    const first = this._suggested;
+    const isSuggested = order.nombre === suggestedName(first);
+    if (isSuggested && order.count > 1 && order.count <= MOST_NAMES) {
+      order.nombres = Array.from({length: order.count}, (_, index) => suggestedName(first + index));
+    }
+    const doubleClick = new Promise((resolve) => setTimeout(resolve, DOUBLE_CLICK_MS));
+    await this._run(order, name);
+    await doubleClick;
+    if (isSuggested && nombre.value === order.nombre && document.activeElement !== nombre) {
+      this._suggested = first + (order.nombres?.length ?? 1);
+      nombre.value = suggestedName(this._suggested);
+    }
+  }
+
+  _fail(name) {
+    const {mode: chosen, count, consumer} = byId("fail");
+    const [mode, times] = chosen.value.split(" ");
+    return this._run({do: "fail", mode, times: times && Number(times), count: Number(count.value),
+      consumer: consumer.value}, name);
   }
 
   fillIn(order) {
+    const {nombre} = byId("publish");
+    if (nombre.value === this._filledName) { // a name that a person has typed stays
+      nombre.value = suggestedName(this._suggested);
+    }
+    this._filledName = order.nombre;
     const values = {...order, mode: [order.mode, order.times].join(" ").trim()};
     for (const field of document.forms[order.do]?.querySelectorAll("[name]") ?? []) {
       const value = String(values[field.name] ?? field.value);
@@ -96,7 +148,7 @@ class Buttons {
     const consumer = consumerOf(queue);
     let row = this._rows.get(queue);
     if (!row || !parent.contains(row[0].element)) {
-      const acts = make("div", "acts consumer-acts");
+      const acts = make("div", "acts extra consumer-acts");
       parent.append(acts);
       row = CONSUMER_ACTS.map((_, index) => new ActButton(
         acts, consumer, keys[index] ?? "", this._press));
@@ -131,12 +183,16 @@ class Buttons {
   }
 }
 
-function onSubmit(form, run, order) {
+function suggestedName(index) {
+  return SUGGESTED_NAMES[index % SUGGESTED_NAMES.length];
+}
+
+function onSubmit(form, submit) {
   const button = form.querySelector("button");
   const name = button.textContent;
   button.append(keyCap(button.dataset.key));
   form.addEventListener("submit", (event) => {
     event.preventDefault();
-    run(order(form), name);
+    submit(name);
   });
 }

@@ -47,7 +47,7 @@ class ClassView {
 
   _open(isOpen) {
     byId("class").hidden = !isOpen;
-    for (const covered of ["diagram", "story", "time"]) {
+    for (const covered of ["controls", "diagram", "story", "time"]) {
       byId(covered).inert = isOpen; // its keys rest, too
     }
     this._button.setAttribute("aria-pressed", String(isOpen));

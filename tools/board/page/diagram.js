@@ -1,6 +1,6 @@
 "use strict";
-// What stands still: the broker with its exchange and queues, and the programs. A row is a queue,
-// the retry queues below it, and its consumers.
+// What stands still: the publisher, the broker with its exchange and queues, and the consumers. A
+// part appears when the step of a lesson or a message needs it.
 
 /* exported Diagram */
 
@@ -9,18 +9,20 @@ const BROKER_WORDS = {
   down: "✕ parado",
   frozen: "‖ congelado",
 };
-const MOST_PUBLISHERS = 3; // that have room
-const FIRST_ROW = 2; // the first row of the grid has the titles
+const MOST_PUBLISHERS = 2; // that have room
+const FIRST_ROW = 3; // of the grid, below the publisher and the titles
 
 class Diagram {
-  constructor(element, places) {
+  constructor(element, places, work) {
     this._element = element;
     this._places = places;
+    this._work = work;
     this._rows = new Map(); // queue -> its row
     this._drawn = "";
+    this._focus = []; // the aliases of the queues that a lesson is about
+    this._frame = 0;
     this.scene = NOBODY_IS_HERE;
-    this._resized = new ResizeObserver(() => this._measure());
-    this._resized.observe(element);
+    new ResizeObserver(() => this._showWork()).observe(element);
   }
 
   show(scene) {
@@ -28,13 +30,65 @@ class Diagram {
     this._showBroker(scene);
     const standing = JSON.stringify([scene.queues.map(namesOf), scene.programs, scene.exchange]);
     if (standing === this._drawn) {
+      this.showWorkSoon();
       return;
     }
     this._drawn = standing;
     this._showRows(scene);
     this._showPublishers(scene);
     setText(byId("exchange").querySelector("h3"), scene.exchange);
-    this._measure();
+    this._showWork(true);
+  }
+
+  focusOn(aliases = []) {
+    this._focus = aliases;
+  }
+
+  // "": the exchange.
+  isShown(queue) {
+    return !this._rows.get(queue)?.queue.hidden;
+  }
+
+  // Once for all changes of a frame.
+  showWorkSoon() {
+    this._frame ||= requestAnimationFrame(() => {
+      this._frame = 0;
+      this._showWork();
+    });
+  }
+
+  // hasNewBoxes: the dots must be drawn again, also if nothing has moved.
+  _showWork(hasNewBoxes = false) {
+    const showsAll = document.body.classList.contains("shows-more");
+    const heights = [];
+    for (const queue of this.scene.queues) {
+      const row = this._rows.get(queue.name);
+      const isShown = showsAll || this._isNeeded(queue);
+      row.place(isShown && FIRST_ROW + heights.length);
+      row.showWork(this._work, queue);
+      if (isShown) {
+        heights.push(row.isDead ? "min-content" : "minmax(min-content, var(--row))");
+      }
+    }
+    const hasOnlyDead = heights.every((height) => height === "min-content");
+    const hasDead = heights.at(-1) === "min-content";
+    this._element.style.setProperty("--rows", heights.join(" ") || "min-content");
+    this._element.classList.toggle("has-dead", hasDead && !hasOnlyDead);
+    if (this._places.measure() || hasNewBoxes) {
+      this.onMeasured?.();
+    }
+  }
+
+  _isNeeded({name, ready, unacked}) {
+    const alias = aliasOf(name);
+    const isConsumed = this.scene.programs.some(({queue}) => queue === name);
+    if (this._focus.includes(alias) || isConsumed) {
+      return true;
+    }
+    if (name === DEAD_LETTERS) {
+      return ready + unacked > 0 || this._work.at(`queue:${name}`).last !== null;
+    }
+    return !this._focus.length || !STARTED_HERE.includes(alias);
   }
 
   _showBroker(scene) {
@@ -50,16 +104,13 @@ class Diagram {
         this._rows.delete(name);
       }
     }
-    scene.queues.forEach((queue, index) => {
+    for (const queue of scene.queues) {
       if (!this._rows.has(queue.name)) {
-        const row = new Row(this._element, queue.name);
-        this._rows.set(queue.name, row);
-        this._resized.observe(row.programs);
+        this._rows.set(queue.name, new Row(this._element, queue.name));
       }
       const programs = scene.programs.filter((program) => program.queue === queue.name);
-      this._rows.get(queue.name).show(queue, programs, index + FIRST_ROW);
-    });
-    this._element.style.setProperty("--rows", scene.queues.length);
+      this._rows.get(queue.name).show(queue, programs);
+    }
   }
 
   _showPublishers(scene) {
@@ -72,116 +123,6 @@ class Diagram {
     if (others.length > MOST_PUBLISHERS) {
       items.push(make("li", "", `y ${others.length - MOST_PUBLISHERS} más`));
     }
-    if (!items.length && !byId("publish")) { // a saved page has no forms here
-      items.push(make("li", "nobody", "nadie ahora"));
-    }
     byId("publisher-programs").replaceChildren(...items);
   }
-
-  _measure() {
-    this._places.measure();
-    this.onMeasured?.();
-  }
-}
-
-class Row {
-  constructor(diagram, name) {
-    this._isDead = name === DEAD_LETTERS;
-    this.queue = make("section", `queue${this._isDead ? " dead-letters" : ""}`);
-    this.queue.setAttribute("aria-label", name);
-    this.consumers = make("section", "consumers");
-    this.consumers.dataset.queue = name;
-    this.consumers.setAttribute("aria-label", `Consumidores de ${name}`);
-    this.programs = make("div", "programs");
-    this.consumers.append(this.programs);
-    diagram.append(this.queue, this.consumers);
-    this._drawnQueue = "";
-  }
-
-  show(queue, programs, gridRow) {
-    this.queue.dataset.bound = queue.bound;
-    this.queue.classList.toggle("missing", queue.missing);
-    this.queue.style.gridRow = this.consumers.style.gridRow = gridRow;
-    const names = JSON.stringify(namesOf(queue));
-    if (names !== this._drawnQueue) {
-      this._drawnQueue = names;
-      this.queue.replaceChildren(this._main(queue), ...this._retries(queue));
-    }
-    this.programs.replaceChildren(...programs.map((program) => programBox(
-      program, programs.length > 1)));
-    if (!programs.length && !this._isDead) {
-      this.programs.append(make("p", "nobody", "nadie escucha esta cola"));
-    }
-  }
-
-  _main(queue) {
-    const main = make("div", `waiting-line${this._isDead ? " dead" : ""}`);
-    Object.assign(main.dataset, this._isDead
-      ? {one: "mensaje fallido", many: "mensajes fallidos"} : {one: "listo", many: "listos"});
-    main.append(make("h3", "", queue.name), make("span", "count"), slots(`queue:${queue.name}`));
-    if (queue.missing) {
-      main.append(make("small", "", "todavía no existe: la crea su consumidor al arrancar"));
-    } else if (this._isDead) {
-      main.append(make("small", "", "los que fallaron en todos los intentos"));
-    }
-    return main;
-  }
-
-  _retries(queue) {
-    if (!queue.retries.length) {
-      return [];
-    }
-    const lanes = make("div", "retries");
-    queue.retries.forEach((retry, index) => {
-      const lane = make("div", "retry");
-      lane.title = retry.name;
-      const delay = make("span", "delay");
-      delay.append(make("span", "when", index ? "otra vez: " : "si falla, espera "),
-        duration(retry.delay_s).replace(",0", ""));
-      lane.append(delay, slots(`queue:${retry.name}`));
-      lanes.append(lane);
-    });
-    return [lanes];
-  }
-
-  remove() {
-    this.queue.remove();
-    this.consumers.remove();
-  }
-}
-
-// One of several can be chosen: the buttons are about it.
-function programBox(program, isOneOfSeveral) {
-  const box = make("div", program.gone ? "program gone" : "program");
-  Object.assign(box.dataset, {program: program.id, one: "sin ack", many: "sin ack"});
-  const head = make("h3");
-  const name = isOneOfSeveral ? head.appendChild(make("button")) : head;
-  name.append(scriptName(program.name));
-  if (program.gone || program.slow) {
-    head.append(make("small", "", program.gone ? `✕ ${program.gone}` : "frenado"));
-  }
-  box.append(head, make("span", "count"), slots(`program:${program.id}`));
-  return box;
-}
-
-function slots(place) {
-  const element = make("div", "slots");
-  element.dataset.place = place;
-  return element;
-}
-
-// A long name may be broken after an underscore.
-function scriptName(name) {
-  const shown = make("bdi", "script");
-  name.split("_").forEach((part, index) => {
-    if (index) {
-      shown.append("_", document.createElement("wbr"));
-    }
-    shown.append(part);
-  });
-  return shown;
-}
-
-function namesOf(queue) {
-  return [queue.name, queue.bound, queue.missing, ...queue.retries.map((retry) => retry.name)];
 }

@@ -2,15 +2,15 @@
 // What a dot looks like: a sign for its state, the name and the short id, and a word if there is
 // something to say about it.
 
-/* exported WIDTHS, SMALLER, dotSize, makeDot, dress, countDown, sign, lookOf, tagOf */
+/* exported dotWidth, makeDot, dress, countDown, sign, lookOf, tagOf */
 
-// In rem, as in dots.css. A tight dot has its tag instead of its id.
-const WIDTHS = {plain: 8, long: 13.75, tagged: 13.75, "long tagged": 19.5, tight: 8, narrow: 6.5,
-  small: 2.125};
-const SMALLER = { // where there is no room
-  long: "plain", "long tagged": "tagged", tagged: "tight", narrow: "small",
-};
-const LONG_NAME = 10; // characters: more of them have no room in a plain dot
+// A dot has one of four forms, by the room that there is: "full", "brief" (no id), "short" (only the
+// first word of a long name) or "small" (only the sign). The sizes are in rem, as in dots.css.
+const SMALL_WIDTH = 1.75;
+const WORD_GAP = 0.4;
+const WIDEST_NAME = 10;
+const SHORT_NAME = 8; // characters
+const ruler = document.createElement("canvas").getContext("2d");
 
 function sign(look) {
   const svg = document.createElementNS("http://www.w3.org/2000/svg", "svg");
@@ -40,19 +40,27 @@ function tagOf(step) {
   return step.replays ? "reenviado" : "";
 }
 
-// A retry queue has room for one name; of several messages it shows only the countdowns.
-function dotSize(step, isAlone) {
-  if (step.state === "published") {
-    return "narrow";
+// What stands beside the sign, as [class, text].
+function wordsOf(step, form) {
+  const name = step.name || "evento";
+  if (form === "small" || form === "short") {
+    return [["name", form === "short" && name.length > SHORT_NAME ? name.split(" ")[0] : name]];
   }
-  if (step.state === "waiting") {
-    return isAlone ? "narrow" : "small";
+  const tag = LEAVING.has(step.state) ? STATE_WORDS[step.state] : tagOf(step);
+  return [["name", name], ["id", form === "full" ? step.short : ""], ["tag", tag]]
+    .filter(([, text]) => text);
+}
+
+// In rem. font: that of the page, in bold and at 1 rem, as {css, rem}.
+function dotWidth(step, form, font) {
+  if (form === "small") {
+    return SMALL_WIDTH;
   }
-  const long = isAlone && step.name.length > LONG_NAME;
-  if (tagOf(step)) {
-    return long ? "long tagged" : "tagged";
+  if (ruler.font !== font.css) {
+    ruler.font = font.css;
   }
-  return long ? "long" : "plain";
+  return wordsOf(step, form).reduce((width, [, text]) => width + WORD_GAP
+    + Math.min(WIDEST_NAME, ruler.measureText(text).width / font.rem), SMALL_WIDTH + WORD_GAP);
 }
 
 function makeDot(copy) {
@@ -63,23 +71,12 @@ function makeDot(copy) {
   return dot;
 }
 
-function dress(dot, step, size, place) {
-  const tag = tagOf(step);
-  const words = make("span", "words");
-  const name = step.name || "evento";
-  words.append(make("bdi", "name", size === "narrow" ? name.split(" ")[0] : name));
-  if (LEAVING.has(step.state)) {
-    words.append(make("span", "last", STATE_WORDS[step.state]));
-  } else {
-    words.append(make("bdi", "id", step.short));
-  }
-  if (tag) {
-    words.append(make("span", "tag", tag));
-  }
-  dot.className = `dot ${lookOf(step)} ${size}`;
-  dot.replaceChildren(sign(lookOf(step)), make("span", "seconds"), words);
-  dot.setAttribute("aria-label", [name, step.short,
-    `${STATE_WORDS[step.state]} en ${place}`, tag].filter(Boolean).join(", "));
+function dress(dot, step, form, place) {
+  dot.className = `dot ${lookOf(step)} ${form}`;
+  dot.replaceChildren(sign(lookOf(step)), make("span", "seconds"),
+    ...wordsOf(step, form).map(([kind, text]) => make("bdi", kind, text)));
+  dot.setAttribute("aria-label", [step.name || "evento", step.short,
+    `${STATE_WORDS[step.state]} en ${place}`, tagOf(step)].filter(Boolean).join(", "));
 }
 
 // The ring empties, and has the seconds in it that are left.

@@ -9,7 +9,7 @@ const MOST_WALKING = 30;
 const FEW_WALKING = 12;
 const STEP_MS = 750; // to travel and to rest; dots.css has the time to travel
 const SHORT_STEP_MS = 450; // with more than a few, and when a message goes its way again
-const REST_MS = {done: 1000, failed: 750, waiting: 1200, lost: 4000, gone: 1500}; // to be read
+const REST_MS = {done: 1000, failed: 750, waiting: 600, lost: 2500, gone: 1500}; // to be read
 const LONGEST_WAY = 6;
 const MOST_DRAWN = 60; // in one place, on the largest screen
 const COUNT_DOWN_MS = 200;
@@ -17,11 +17,11 @@ const ALL = 1e12; // more than any entry's number
 
 class Dots {
   // onStep(step, isRemark): one that go() was told of can be seen now. A remark is about a message
-  // that stays where it is.
-  constructor(layer, places, now, onStep) {
+  // that stays where it is. time: tells which moment the picture shows.
+  constructor(layer, places, time, onStep) {
     this._layer = layer;
     this._places = places;
-    this._now = now; // the time of the picture, in seconds
+    this._time = time;
     this._onStep = onStep;
     this._untold = new Set(); // steps that cannot be seen yet
     this._picture = new Picture();
@@ -87,6 +87,15 @@ class Dots {
     this._drawAll();
   }
 
+  // Whether a step up to the number n cannot be seen yet.
+  isBehind(n) {
+    return [...this._untold].some((step) => step.n <= n);
+  }
+
+  isUntold(step) {
+    return this._untold.has(step);
+  }
+
   stepOf(copy) {
     return this._dots.get(copy)?.step;
   }
@@ -124,7 +133,8 @@ class Dots {
     [...this._moving].forEach((dot, index) => {
       if (index >= walking) {
         this._jump(dot);
-      } else if (time >= dot.restsUntil && !this._waitsForOrigin(dot, time)) {
+      } else if (time >= dot.restsUntil && !this._waitsForOrigin(dot, time)
+          && !this._waitsForRetry(dot)) {
         this._move(dot, time, stepMs);
       }
     });
@@ -152,7 +162,7 @@ class Dots {
       this._put(dot, step);
       this._tell(steps, stays);
       if (!stays) {
-        dot.cameAt = this._now();
+        dot.cameAt = this._time.isLive ? this._time.now() : 0;
         dot.restsUntil = time + (REST_MS[step.state] ?? (step.attempt > 1 ? SHORT_STEP_MS : stepMs));
       }
     } else if (LEAVING.has(dot.step.state)) {
@@ -175,6 +185,13 @@ class Dots {
     const origin = dot.origin;
     return !dot.step && origin && this._dots.has(origin.copy)
       && (origin.way.length > 0 || time < origin.restsUntil);
+  }
+
+  // A dot comes late to its retry queue. It stays there as long as its message did, so that a wait
+  // twice as long looks twice as long.
+  _waitsForRetry({step, way: [next], cameAt}) {
+    return step?.state === "waiting" && next && cameAt > 0 && this._time.isLive
+      && this._time.now() < cameAt + Math.min(next.at, step.due) - step.at;
   }
 
   _put(dot, step) {
@@ -241,10 +258,8 @@ class Dots {
       return;
     }
     const drawn = this._picture.scene.busy ? [] : dots.slice(0, MOST_DRAWN);
-    const sizes = drawn.map(({step}) => this._sizeIn(
-      place, dotSize(step, dots.length + beyond === 1)));
     const arranged = this._places.arrange(
-      place, sizes.map((size) => WIDTHS[size]), dots.length - drawn.length + beyond);
+      place, drawn.map(({step}) => step), dots.length - drawn.length + beyond);
     dots.forEach((dot, index) => {
       const spot = arranged.spots[index];
       if (!spot) {
@@ -258,7 +273,7 @@ class Dots {
         dot.at ??= dot.origin?.at ?? this._places.start(dot.step) ?? spot;
         entering.push(dot);
       }
-      this._dress(dot, sizes[index]);
+      this._dress(dot, spot);
       spots.set(dot, spot);
     });
     const isTold = this._places.showCount(place, staying + beyond);
@@ -266,16 +281,12 @@ class Dots {
     this._drawCounter(place, counter, arranged.counted);
   }
 
-  _sizeIn(place, size) {
-    return this._places.hasRoom(place, WIDTHS[size]) || !SMALLER[size] ? size
-      : this._sizeIn(place, SMALLER[size]);
-  }
-
-  _dress(dot, size) {
-    const look = `${dot.step.n} ${size}`;
+  _dress(dot, {form, width}) {
+    const look = `${dot.step.n} ${form}`;
+    dot.element.style.width = `${width.toFixed(1)}px`;
     if (dot.shown !== look) {
       const place = this._picture.program(dot.step.place)?.name ?? dot.step.place.split(":").at(-1);
-      dress(dot.element, dot.step, size, place);
+      dress(dot.element, dot.step, form, place);
       dot.shown = look;
     }
     dot.element.classList.toggle("chosen", dot.copy === this._chosen);
@@ -307,19 +318,16 @@ class Dots {
       for (const {name, delay_s: delay} of retries) {
         for (const dot of this._here.get(`queue:${name}`) ?? []) {
           if (dot.element) {
-            countDown(dot.element, this._secondsLeft(dot, delay), delay);
+            countDown(dot.element, this._secondsLeft(dot), delay);
           }
         }
       }
     }
   }
 
-  // A short wait may be over before the dot has come. Then it still counts down, but faster.
-  _secondsLeft({step, cameAt}, delay) {
-    const rest = REST_MS.waiting / 1000;
-    const left = step.due < cameAt + rest ? delay * (cameAt + rest - this._now()) / rest
-      : step.due - this._now();
-    return Math.max(0, left);
+  _secondsLeft({step, cameAt}) {
+    const due = cameAt ? cameAt + step.due - step.at : step.due;
+    return Math.max(0, due - this._time.now());
   }
 }
 

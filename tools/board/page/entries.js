@@ -39,7 +39,7 @@ function readStep(raw) {
     short: text(raw.short), name: text(raw.name), state: raw.state, place: text(raw.place),
     why: text(raw.why), again: raw.again === true, due: number(raw.due),
     attempt: number(raw.attempt) || 1, replays: number(raw.replays), origin: text(raw.origin),
-    word: text(raw.word),
+    word: text(raw.word), reason: text(raw.reason),
   };
 }
 

@@ -1,6 +1,6 @@
 "use strict";
-// Each button has a key, which it shows. A letter only chooses its button, and Enter presses it: a name
-// that is typed beside its field must break nothing.
+// Each button has a key, which «Teclas» shows. A letter only chooses its button, and Enter presses it:
+// a name that is typed beside its field must break nothing.
 
 /* exported keyCap, listenToKeys, restKeys */
 
@@ -87,6 +87,9 @@ function chooseByLetter(button) {
     }, ALONE_MS);
     typing.undo = () => clearTimeout(timer);
   } else {
+    if (!button.offsetParent) { // a lesson has put it away
+      byId("more").click();
+    }
     button.focus();
     typing.undo = () => button.blur();
     typing.say(`Enter: ${button.getAttribute("aria-label") ?? button.firstChild.textContent}.`);

@@ -1,28 +1,36 @@
 "use strict";
-// The strip of a lesson. The board knows the step and says when it is done: every page shows the same.
+// The panel of a lesson. The board knows the step and says when a task is done; the panel says so
+// only once the picture has shown it.
 
-/* exported Strip */
+/* exported LessonPanel */
 
 const PLAYING_MS = 250; // between two looks at it
 const RESTING_MS = 1000;
 const DRAGGED_MS = 400; // the slider has come to rest
+const ARRIVAL_MS = 450; // for a dot to travel, as in dots.css
 
-class Strip {
-  // run(order, name) does what a button says.
-  constructor(run, buttons) {
-    this._run = async (order, name) => {
-      await run(order, name);
-      await this._look();
-    };
+class LessonPanel {
+  // run(order, name) does what a button says. hasShown(n): whether the picture has reached entry n of
+  // the log. onStatus(status, playing) is called with each answer of the board.
+  constructor(run, buttons, {hasShown, onStatus}) {
+    this._run = (order, name) => this._await(run(order, name));
     this._buttons = buttons;
-    this._playing = null;
+    this._hasShown = hasShown;
+    this._onStatus = onStatus;
+    this._guess = new Guess(byId("lesson-choices"), byId("lesson-verdict"));
+    this._playing = null; // the step as it is shown
+    this._since = 0;
+    this._ahead = null; // the progress that the picture has yet to show
+    this._pending = 0; // requests without an answer
+    this._looks = this._lastLook = 0;
     this._filledFor = ""; // the fields are filled in once: a person may change them
     this._slider = byId("rate").querySelector("input");
-    byId("lessons-button").onclick = () => welcome(this._run, true);
+    byId("lessons-button").onclick = () => welcome(this._run, {withList: true});
+    byId("previous").onclick = () => this._enter(Math.max(0, this._playing.step - 1));
     byId("next").onclick = () => this._enter(this._playing.step + 1);
     byId("repeat").onclick = () => this._enter(this._playing.step);
     byId("leave").onclick = () => this._run({do: "leave"}, "Salir");
-    byId("go-on").onclick = () => this._run({do: "go on", at: this._filledFor}, "Seguir");
+    byId("more").onclick = () => this._showMore(!document.body.classList.contains("shows-more"));
     byId("notes-button").onclick = () => {
       byId("notes").hidden = !byId("notes").hidden;
       byId("notes-button").setAttribute("aria-pressed", String(!byId("notes").hidden));
@@ -31,14 +39,30 @@ class Strip {
     this._lookOn();
   }
 
+  async _await(answer) {
+    this._pending += 1;
+    this._showButton();
+    await answer;
+    await this._look();
+    this._pending -= 1;
+    this._showButton();
+  }
+
   async _enter(step) {
     const {lesson, steps} = this._playing;
     if (step < steps) {
+      this._guess.forget();
       await this._run({do: "lesson", lesson, step}, "Preparando el paso");
     } else {
       await this._run({do: "leave"}, "Salir");
-      await welcome(this._run, true);
+      await welcome(this._run, {ended: lesson});
     }
+  }
+
+  _showMore(showsMore) {
+    document.body.classList.toggle("shows-more", showsMore);
+    byId("more").setAttribute("aria-pressed", String(showsMore));
+    this._onStatus(this._status, this._playing);
   }
 
   _dragged() {
@@ -59,40 +83,77 @@ class Strip {
   }
 
   async _look() {
+    const look = ++this._looks;
     // Without an answer, the line above says that the board is gone.
-    const told = await fetch("lesson").then((response) => response.json()).catch(() => null);
-    if (!told) {
+    const status = await fetch("lesson").then((response) => response.json()).catch(() => null);
+    if (!status || look < this._lastLook) {
       return;
     }
-    if (byId("lessons-button").hidden && !told.chosen) {
-      welcome(this._run, false);
+    this._lastLook = look;
+    this._status = status;
+    if (byId("lessons-button").hidden && !status.chosen) {
+      welcome(this._run);
     }
+    const isPlaying = Boolean(status.playing);
     byId("lessons-button").hidden = false;
-    this._playing = told.playing;
-    byId("lesson").hidden = !told.playing;
-    byId("lesson").inert = !told.playing || told.changing;
-    byId("asks").hidden = Boolean(told.playing);
-    document.body.classList.toggle("in-lesson", Boolean(told.playing));
-    if (told.playing) {
-      this._show(told.playing, told.management);
+    byId("lesson").hidden = byId("leave").hidden = byId("more").hidden = !isPlaying;
+    byId("lesson").inert = !isPlaying || status.changing;
+    byId("asks").hidden = isPlaying;
+    document.body.classList.toggle("in-lesson", isPlaying);
+    if (!this._isAheadOfPicture(status)) {
+      this._playing = status.playing;
+      this._since = status.since;
     }
-    this._pointAt(told.playing && !told.changing ? this._nextButton(told.playing) : null);
+    document.body.classList.toggle("about-code", Boolean(this._playing?.is_about_code));
+    if (isPlaying) {
+      this._show(this._playing, status.management);
+      this._onStatus(status, this._playing);
+    } else {
+      this._showMore(false);
+    }
+  }
+
+  // Whether a task is done whose last dot is still on its way.
+  _isAheadOfPicture({playing, since, position}) {
+    const shown = this._playing;
+    if (!playing || !shown || since !== this._since || playing.lesson !== shown.lesson
+        || playing.step !== shown.step || playing.task <= shown.task) {
+      this._ahead = null;
+      return false;
+    }
+    if (this._ahead?.task !== playing.task) {
+      this._ahead = {task: playing.task, position, arrivesAt: Infinity};
+    }
+    if (this._hasShown(this._ahead.position)) {
+      this._ahead.arrivesAt = Math.min(this._ahead.arrivesAt, performance.now() + ARRIVAL_MS);
+    }
+    if (performance.now() >= this._ahead.arrivesAt) {
+      this._ahead = null;
+    }
+    return this._ahead !== null;
   }
 
   _show(playing, management) {
-    const {lesson, step, steps, title, text, notes, done, task, tasks, presses, order,
-      instruction = "", command = "", detour = ""} = playing;
-    setText(byId("lesson-title"), `${step + 1} de ${steps} · ${title}`);
+    const {lesson, step, steps, title, context, question, text, notes, done, task, tasks, presses,
+      order, button, instruction = "", explanation = "", detour = ""} = playing;
+    const say = (name, words) => setText(byId(`lesson-${name}`), words.replaceAll("`", ""));
+    this._showProgress(step, steps);
+    say("number", `Paso ${step + 1} de ${steps}`);
+    say("title", title);
+    say("context", task === 0 && !(done && question) && !detour ? context : "");
+    say("question", question);
+    say("text", done ? text : detour || this._ahead ? "" : explanation);
+    say("detour", this._ahead ? "" : detour || this._obstacle());
+    say("instruction", button || this._ahead ? "" : instruction);
     byId("lesson-done").hidden = !(done && tasks);
-    setText(byId("lesson-text"), detour ? "" : text.replaceAll("`", ""));
-    setText(byId("lesson-detour"), detour);
-    const [words, code] = byId("lesson-task").children;
-    setText(words, order && tasks > 1 ? `${task + 1}/${tasks} ${instruction}` : instruction);
-    setText(code, command.replace("{gestión}", management));
-    byId("under-way").hidden = !playing.under_way;
-    setText(byId("go-on"), playing.go_on);
-    setText(byId("notes"), notes || "Este paso no tiene notas.");
+    byId("previous").disabled = step === 0;
+    byId("notes-button").hidden = !notes;
+    setText(byId("notes"), notes);
     byId("rate").hidden = !playing.has_rate || done;
+    this._guess.show(playing);
+    this._showCommand(button || this._ahead ? ""
+      : (playing.command ?? "").replace("{gestión}", management));
+    this._showButton();
     const moment = [lesson, step, task, presses].join();
     if (moment !== this._filledFor) {
       this._filledFor = moment;
@@ -102,21 +163,61 @@ class Strip {
     }
   }
 
-  _nextButton({done, go_on: goOn, under_way: underWay, order}) {
-    if (underWay) {
-      return null;
+  _showProgress(step, steps) {
+    const bar = byId("lesson-progress");
+    if (bar.children.length !== steps) {
+      bar.replaceChildren(...Array.from({length: steps}, () => make("i")));
     }
-    if (done || goOn) {
-      return byId(done ? "next" : "go-on");
-    }
-    return order.do === "rate" ? this._slider : this._buttons.find(order);
+    [...bar.children].forEach((part, index) => part.classList.toggle("reached", index <= step));
   }
 
-  _pointAt(button) {
-    const before = document.querySelector(".pointed");
-    if (before !== button) {
-      before?.classList.remove("pointed");
-      button?.classList.add("pointed");
+  _showCommand(command) {
+    const parent = byId("lesson-command");
+    if ((parent.querySelector("code")?.textContent ?? "") !== command) {
+      parent.replaceChildren(...command ? [commandBox(command)] : []);
     }
+  }
+
+  _isWaiting() {
+    const {under_way: underWay, detour, go_on: goOn} = this._playing;
+    return this._pending > 0 || this._ahead !== null || (underWay && !detour && !goOn);
+  }
+
+  // Why the button of the task cannot be pressed, if it cannot.
+  _obstacle() {
+    const {next_order: order} = this._playing;
+    return order && !this._isWaiting() ? this._buttons.whyNot(order) : "";
+  }
+
+  // The one button that comes next.
+  _showButton() {
+    if (!this._playing) {
+      return;
+    }
+    const {label, press = null} = this._nextAction();
+    const go = byId("go");
+    setText(go.firstChild, label);
+    go.hidden = !label;
+    go.onclick = press;
+    go.setAttribute("aria-disabled", String(!press));
+    go.classList.toggle("primary", !byId("lesson-command").firstChild);
+  }
+
+  _nextAction() {
+    const {step, steps, done, go_on: goOn, button, next_order: order} = this._playing;
+    if (this._isWaiting() && !(this._playing.detour && order.do === "broker")) {
+      return {label: done ? "Un momento…" : "Mira el tablero…"};
+    }
+    if (done) {
+      return {label: step + 1 < steps ? "Continuar" : "Terminar la lección",
+        press: () => this._enter(step + 1)};
+    }
+    if (this._obstacle()) {
+      return {label: "Empezar el paso de nuevo", press: () => this._enter(step)};
+    }
+    if (goOn && (!button || this._playing.was_pressed)) {
+      return {label: goOn, press: () => this._run({do: "go on", at: this._filledFor}, "Seguir")};
+    }
+    return {label: button, press: () => this._await(this._buttons.perform(order, button))};
   }
 }

@@ -4,8 +4,9 @@
 /* exported Places */
 
 const GAP = 0.25; // rem, between two dots
-const DOT_HEIGHT = 2.25; // as in dots.css
-const DIGIT_WIDTH = 0.65; // of a count
+const DOT_HEIGHT = 1.75; // as in dots.css
+const DIGIT_WIDTH = 0.7; // of a count
+const NAMED_OF_MANY = 2; // the first dots of a crowd keep their names
 
 class Places {
   constructor(diagram) {
@@ -15,18 +16,22 @@ class Places {
     this._elements = new Map(); // place -> its element
   }
 
-  // Read the boxes again, after anything in the diagram was moved.
+  // Read the boxes again, after anything in the diagram may have moved. Returns whether one has.
   measure() {
-    this.rem = parseFloat(getComputedStyle(document.documentElement).fontSize);
+    const style = getComputedStyle(document.documentElement);
+    const before = JSON.stringify([...this._boxes]);
+    this.rem = parseFloat(style.fontSize);
+    this._font = {css: `bold ${this.rem}px ${style.fontFamily}`, rem: this.rem};
     this._boxes.clear();
     this._elements.clear();
     for (const element of this._diagram.querySelectorAll("[data-place]")) {
-      this._elements.set(element.dataset.place, element);
-      this._boxes.set(element.dataset.place, this.boxOf(element));
+      if (element.offsetParent) { // it is not hidden
+        this._elements.set(element.dataset.place, element);
+        this._boxes.set(element.dataset.place, this.boxOf(element));
+      }
     }
-    const publishers = this.boxOf(this._diagram.querySelector("#publishers"));
-    const exchange = this._boxes.get("exchange");
-    this._start = {x: publishers.x + publishers.width / 2, y: exchange.y};
+    this._start = this.boxOf(byId("publishers"));
+    return JSON.stringify([...this._boxes]) !== before;
   }
 
   boxOf(element) {
@@ -53,8 +58,9 @@ class Places {
     element.parentElement.classList.toggle("occupied", count > 0);
     const box = element.closest("[data-one]");
     if (box) {
-      const {one, many} = box.dataset;
-      setText(box.querySelector(".count"), count ? plural(count, one, many) : "");
+      const {one, many, none = ""} = box.dataset;
+      setText(box.querySelector(".count"), count ? plural(count, one, many) : none);
+      box.style.setProperty("--length", lengthOf(count));
     }
     return Boolean(box);
   }
@@ -64,53 +70,70 @@ class Places {
     return step.state === "published" ? this._start : null;
   }
 
-  // Whether a dot of this width, in rem, has room there.
-  hasRoom(place, width) {
-    return width * this.rem <= this._boxes.get(place).width + 1;
-  }
-
-  // Where the first dots go, given their widths in rem, and where the count of the others does.
+  // Where the dots of these steps go and in which form, and where the count of the others does.
   // A queue is read like a queue: its first message is the one nearest to the consumer.
-  arrange(place, widths, others) {
+  arrange(place, steps, others) {
     const box = this._boxes.get(place);
     if (place === "exchange") { // a message and its copies are still one
-      return {spots: widths.map(() => ({x: box.x, y: box.y})), counter: null, counted: 0};
+      const spots = steps.map((step) => {
+        const width = Math.min(box.width, dotWidth(step, "short", this._font) * this.rem);
+        return {x: box.x + (box.width - width) / 2, y: box.y, width, form: "short"};
+      });
+      return {spots, counter: null, counted: 0};
     }
-    const counterWidth = DIGIT_WIDTH * (1 + String(widths.length + others).length);
-    let spots = this._fill(box, widths, others ? counterWidth : 0);
-    if (spots.length < widths.length) {
-      spots = this._fill(box, widths, counterWidth);
-    }
-    const counted = widths.length - spots.length + others;
+    const counterWidth = DIGIT_WIDTH * (1 + String(steps.length + others).length);
+    const spots = this._largestForms(box, steps, others, counterWidth);
+    const counted = steps.length - spots.length + others;
     const last = spots.at(-1);
     const counter = {x: last ? last.x + last.width + GAP * this.rem : 0, y: last?.y ?? 0,
       width: counterWidth * this.rem};
     const isQueue = this._elements.get(place).closest(".waiting-line:not(.dead)");
-    const onPage = ({x, y, width}) => ({
-      x: isQueue ? box.x + box.width - x - width : box.x + x, y: box.y + y});
+    const onPage = (spot) => ({...spot,
+      x: isQueue ? box.x + box.width - spot.x - spot.width : box.x + spot.x, y: box.y + spot.y});
     return {spots: spots.map(onPage), counter: counted ? onPage(counter) : null, counted};
+  }
+
+  // All dots with as many words as there is room for; else as many small ones as there is.
+  _largestForms(box, steps, others, counterWidth) {
+    const firstNamed = (named) => (index) => (index < named ? "short" : "small");
+    const choices = [() => "full", () => "brief", () => "short", firstNamed(NAMED_OF_MANY)];
+    for (const formOf of others ? [] : choices) {
+      const spots = this._fill(box, steps, formOf, 0);
+      if (spots.length === steps.length) {
+        return spots;
+      }
+    }
+    const spots = this._fill(box, steps, firstNamed(NAMED_OF_MANY), counterWidth);
+    return spots.length > NAMED_OF_MANY ? spots
+      : this._fill(box, steps, firstNamed(0), others || steps.length > 2 ? counterWidth : 0);
   }
 
   // Lines of dots, as many as the box has room for; at the end of the last line, `reserved` rem
   // are left free.
-  _fill(box, widths, reserved) {
-    const height = DOT_HEIGHT * this.rem;
-    const lines = Math.max(1, Math.floor((box.height + 2) / height));
+  _fill(box, steps, formOf, reserved) {
+    const height = (DOT_HEIGHT + GAP) * this.rem;
+    const lines = Math.max(1, Math.floor((box.height + GAP * this.rem + 1) / height));
     const spots = [];
     let line = 0;
     let x = 0;
-    for (const each of widths) {
-      const width = each * this.rem;
-      if (x + width > box.width + 1 && line < lines - 1) {
+    for (const [index, step] of steps.entries()) {
+      const form = formOf(index);
+      const width = dotWidth(step, form, this._font) * this.rem;
+      if (x > 0 && x + width > box.width + 1 && line < lines - 1) {
         line += 1;
         x = 0;
       }
       if (x + width + (line === lines - 1 ? reserved * this.rem : 0) > box.width + 1) {
         break;
       }
-      spots.push({x, y: line * height, width});
+      spots.push({x, y: line * height, width, form});
       x += width + GAP * this.rem;
     }
     return spots;
   }
+}
+
+// The share of its bar that a queue fills: a tenth with 5 messages, all of it with 500.
+function lengthOf(count) {
+  return Math.min(1, Math.sqrt(count / 500)).toFixed(3);
 }

@@ -29,12 +29,12 @@ class Prediction {
     const copies = found.copies && new Set([...found.copies].filter((copy) => here.has(copy)));
     if (copies?.size === 0) {
       const last = this._log.lifeOf([...found.copies][0], this._log.last).at(-1);
-      this._show("gone", "El mensaje terminó mientras votabais: no queda ninguno que seguir."
-        + " Repetidlo con otro.", last);
+      this._show("gone", "El mensaje terminó antes de la respuesta, y no queda ninguno que seguir."
+        + " Repite la prueba con otro.", last);
       return true;
     }
     this._open = {...found, copies, answers, said: answers[choice], after: this._log.last};
-    this._show("waiting", `Habéis dicho: «${answers[choice].text}» Ahora lo dice el broker…`);
+    this._show("waiting", `Tu predicción: «${answers[choice].text}» Mira ahora qué hace el broker.`);
     return true;
   }
 

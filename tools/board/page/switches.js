@@ -1,6 +1,6 @@
 "use strict";
-// What is as the person left it: light or dark, whether the page asks before something breaks, and
-// whether its keys act.
+// What is as the person left it: light or dark, whether the page asks before something breaks, whether
+// the buttons show their keys, and whether the keys act.
 
 /* exported asksBefore, hasKeys */
 
@@ -41,11 +41,16 @@ function showSwitches() {
   document.documentElement.classList.toggle("dark", isDark);
   byId("dark").setAttribute("aria-pressed", String(isDark));
   byId("asks")?.setAttribute("aria-pressed", String(asksBefore()));
-  byId("keys").setAttribute("aria-pressed", String(hasKeys()));
+  const showsKeys = isOn("badges", false);
+  document.body.classList.toggle("shows-keys", showsKeys && hasKeys());
+  byId("keys").setAttribute("aria-pressed", String(showsKeys));
+  byId("keys-off").hidden = !showsKeys && hasKeys();
+  byId("keys-off").setAttribute("aria-pressed", String(!hasKeys()));
 }
 
 byId("dark").addEventListener("click", () => toggle("dark", prefersDark.matches));
 byId("asks")?.addEventListener("click", () => toggle("asks", true));
-byId("keys").addEventListener("click", () => toggle("keys", true));
+byId("keys").addEventListener("click", () => toggle("badges", false));
+byId("keys-off").addEventListener("click", () => toggle("keys", true));
 prefersDark.addEventListener("change", showSwitches);
 showSwitches();

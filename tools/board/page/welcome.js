@@ -1,10 +1,12 @@
 "use strict";
-// The first thing on the page: the lesson or the free board, and below them all lessons.
+// The first thing on the page: the lesson or the free board, and below them all lessons. After a
+// lesson, it says what was learned and what comes next.
 
 /* exported welcome */
 
-// run(order, name) does what a button says. withList: it is open from the start.
-async function welcome(run, withList) {
+// run(order, name) does what a button says. withList: it is open from the start. ended: the name of
+// the lesson that has just ended.
+async function welcome(run, {withList = false, ended = ""} = {}) {
   const {lessons} = await (await fetch("lesson?list")).json();
   const dialog = byId("welcome");
   const choose = (order, name) => () => {
@@ -12,7 +14,13 @@ async function welcome(run, withList) {
     run(order, name);
   };
   const enter = (lesson, step) => choose({do: "lesson", lesson, step}, "Preparando la lección");
-  byId("begin").onclick = enter(lessons.find(({name}) => name)?.name, 0);
+  const playable = lessons.filter(({name}) => name);
+  const index = playable.findIndex(({name}) => name === ended);
+  const next = playable[index]?.command ? null : playable[index + 1];
+  showEnding(playable[index]);
+  setText(byId("begin"), index < 0 ? "Empezar la lección" : `Seguir con «${next?.title}»`);
+  byId("begin").hidden = !next;
+  byId("begin").onclick = enter(next?.name, 0);
   byId("free").onclick = choose({do: "leave"}, "Tablero libre");
   byId("prepare").onclick = choose({do: "prepare"}, "Preparando la clase");
   byId("lessons").replaceChildren(...lessons.map(({name, title, done, problem}) => {
@@ -29,4 +37,13 @@ async function welcome(run, withList) {
   }));
   dialog.querySelector("details").open = withList;
   dialog.showModal();
+}
+
+function showEnding(lesson) {
+  const {summary, outlook, command} = lesson ?? {};
+  const title = summary ? "Lo que has aprendido" : "Fin de la lección";
+  setText(byId("welcome-title"), lesson ? title : "RabbitMQ en vivo");
+  byId("ending").replaceChildren(
+    ...[summary, outlook].filter(Boolean).map((text) => make("p", "", text.replaceAll("`", ""))),
+    ...command ? [commandBox(command)] : []);
 }

@@ -1,0 +1,87 @@
+"""Ask before the board publishes invented users to a queue that is not the kit's."""
+
+from http.client import HTTPException
+from urllib.error import HTTPError
+
+from common.exchange import EXCHANGE
+from terminal.config import Settings
+from terminal.management import ManagementClient, segment
+from terminal.urls import BrokerUrl
+from tools.board.log import Log
+from tools.board.queues import has_kit_name
+from tools.board.validation import ConfirmationRequired, Request
+from tools.trace.clients import SCRIPT_NAMES
+from tools.trace.messages import MAX_NAME, displayable
+
+MAX_NAMED = 8  # queues in the question
+UNKNOWN = ""  # stands for the queues that cannot be listed
+
+
+class Neighbours:
+    """Remembers for which queues the user has agreed, so that each is asked about once."""
+
+    def __init__(self, log: Log) -> None:
+        self._log = log
+        self._asked = set[str]()
+        self._accepted = set[str]()
+
+    def check(self, request: Request, settings: Settings, is_own_broker: bool) -> None:
+        """Raise ConfirmationRequired if the request publishes to a queue that is new to the user.
+
+        `is_own_broker` says that the kit started the broker."""
+        do = request.get("do")
+        if not (do in ("publish", "fail") or (do == "rate" and request.get("rate"))):
+            return
+        if request.get("sure") is True:
+            self._accepted |= self._asked
+        bound = self._bound(settings)
+        if is_own_broker:
+            bound.discard(UNKNOWN)
+        if strangers := bound - self._accepted:
+            self._asked = strangers
+            raise ConfirmationRequired(
+                _question(strangers), title="¿Publicar usuarios inventados?", yes="Sí, publicar"
+            )
+
+    def _bound(self, settings: Settings) -> set[str]:
+        """Return what receives the exchange's events and is not the kit's."""
+        snapshot = self._log.snapshot
+        if not snapshot or snapshot.broker == "down":
+            return set()  # nothing can be published
+        bound = {queue.name for queue in snapshot.queues if queue.bound}
+        if snapshot.broker == "up":  # the snapshot lags, and lacks the bindings to other exchanges
+            bound |= _destinations(settings)
+        ephemeral = {
+            program.queue
+            for program in snapshot.programs
+            if program.queue.startswith("amq.gen")
+            and program.name.split()[0] in SCRIPT_NAMES.values()
+        }
+        return {name for name in bound - ephemeral if not has_kit_name(name)}
+
+
+def _destinations(settings: Settings) -> set[str]:
+    vhost = segment(BrokerUrl(settings.urls[0]).vhost)
+    try:
+        bindings = ManagementClient.for_settings(settings).request(
+            "GET", f"exchanges/{vhost}/{EXCHANGE}/bindings/source"
+        )
+        return {binding["destination"] for binding in bindings}
+    except HTTPError as error:
+        return set() if error.code == 404 else {UNKNOWN}
+    except (OSError, HTTPException, ValueError, LookupError, TypeError):
+        return {UNKNOWN}
+
+
+def _question(strangers: set[str]) -> str:
+    names = [displayable(name, MAX_NAME) for name in sorted(strangers - {UNKNOWN})]
+    if not names:
+        return (
+            f"La página de gestión no contesta, y el tablero no sabe qué colas están enlazadas con"
+            f" {EXCHANGE}. Si alguna es de otra persona, también recibirá estos eventos."
+        )
+    more = f" y {len(names) - MAX_NAMED} más" if len(names) > MAX_NAMED else ""
+    return (
+        f"Estos eventos llegarán también a colas que no son del kit, porque están enlazadas con"
+        f" {EXCHANGE}: {', '.join(names[:MAX_NAMED])}{more}."
+    )

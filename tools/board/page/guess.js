@@ -1,0 +1,64 @@
+"use strict";
+// The choices of a lesson's question. What was chosen belongs to this tab, and outlives a reload.
+
+/* exported Guess */
+
+class Guess {
+  constructor(choices, verdict) {
+    this._choices = choices;
+    this._verdict = verdict;
+    this._drawn = "";
+    this._chosen = null; // {step, index}
+    try {
+      this._chosen = JSON.parse(sessionStorage.getItem("guess"));
+    } catch {
+      // The browser remembers nothing.
+    }
+  }
+
+  forget() {
+    this._remember(null);
+  }
+
+  show(playing) {
+    const {lesson, choices, right, done} = playing;
+    const step = `${lesson} ${playing.step}`;
+    if (JSON.stringify([step, choices]) !== this._drawn) {
+      this._drawn = JSON.stringify([step, choices]);
+      this._choices.replaceChildren(...choices.map((choice, index) => {
+        const button = make("button", "", choice);
+        button.onclick = () => {
+          this._remember({step, index});
+          this._showChosen(index);
+        };
+        return button;
+      }));
+    }
+    const chosen = this._chosen?.step === step ? this._chosen.index : -1;
+    this._showChosen(chosen);
+    this._choices.hidden = done || !choices.length;
+    this._verdict.classList.toggle("right", chosen === right);
+    setText(this._verdict, done && choices.length ? verdictOn(choices[chosen], choices[right]) : "");
+  }
+
+  _showChosen(chosen) {
+    [...this._choices.children].forEach(
+      (button, index) => button.setAttribute("aria-pressed", String(index === chosen)));
+  }
+
+  _remember(chosen) {
+    this._chosen = chosen;
+    try {
+      sessionStorage.setItem("guess", JSON.stringify(chosen));
+    } catch {
+      // It lasts until the page is reloaded.
+    }
+  }
+}
+
+function verdictOn(said, right) {
+  if (said === right) {
+    return `✓ Acertaste: «${right}».`;
+  }
+  return `${said ? `Dijiste «${said}». ` : ""}La respuesta es «${right}».`;
+}

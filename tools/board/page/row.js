@@ -1,0 +1,204 @@
+"use strict";
+// A row of the diagram: a queue, the retry queues below it, and its consumers with their work.
+
+/* exported Row, scriptName, namesOf, aliasOf */
+
+const NOTABLE_LENGTH = 3; // a queue that was this long says so afterwards
+const QUEUE_NOTES = [ // what has happened in a queue: its name in a tally, and the words
+  ["lost", "perdido", "perdidos"],
+  ["survived", "sobrevivió al reinicio", "sobrevivieron al reinicio"],
+  ["again", "vez volvió un evento sin ack", "veces volvió un evento sin ack"],
+  ["replayed", "reenviado", "reenviados"],
+  ["gone", "borrado", "borrados"],
+];
+
+class Row {
+  constructor(diagram, name) {
+    this._name = name;
+    this.isDead = name === DEAD_LETTERS;
+    this.queue = make("section", `queue${this.isDead ? " dead-letters" : ""}`);
+    this.queue.setAttribute("aria-label", name);
+    this.consumers = make("section", "consumers");
+    this.consumers.dataset.queue = name;
+    this.consumers.setAttribute("aria-label", `Consumidores de ${name}`);
+    this._programs = make("div", "programs");
+    this.consumers.append(this._programs);
+    diagram.append(this.queue, this.consumers);
+    this._drawnQueue = this._drawnPrograms = "";
+  }
+
+  show(queue, programs) {
+    this.queue.dataset.bound = queue.bound;
+    this.queue.classList.toggle("missing", queue.missing);
+    const names = JSON.stringify(namesOf(queue));
+    if (names !== this._drawnQueue) {
+      this._drawnQueue = names;
+      this.queue.replaceChildren(this._main(queue), ...this._retries(queue));
+    }
+    if (JSON.stringify(programs) !== this._drawnPrograms) {
+      this._drawnPrograms = JSON.stringify(programs);
+      this._programs.replaceChildren(...programs.map((program) => programBox(
+        program, programs.length > 1)));
+      if (!programs.length) {
+        this._programs.append(this.isDead ? make("p", "cause") : absentBox(this._name));
+      }
+    }
+  }
+
+  // Without a gridRow, it is hidden.
+  place(gridRow) {
+    for (const part of [this.queue, this.consumers]) {
+      part.hidden = !gridRow;
+      part.style.gridRow = gridRow || "";
+    }
+  }
+
+  showWork(work, queue) {
+    const tally = work.at(`queue:${this._name}`);
+    setText(this.queue.querySelector(".note"), this._note(queue, tally, work));
+    const lanes = this.queue.querySelector(".retries");
+    if (lanes) {
+      const waits = queue.retries.map(({name}) => work.at(`queue:${name}`).waiting);
+      lanes.hidden = !waits.some(Boolean) && !queue.retries.some(({ready}) => ready)
+        && !work.at(`by:${this._name}`).failed;
+      lanes.querySelectorAll(".waits").forEach((element, index) => setText(
+        element, waits[index] ? plural(waits[index], "vez", "veces") : ""));
+    }
+    const cause = this._programs.querySelector(".cause");
+    if (cause) {
+      setText(cause, tally.last?.kind === "dead" && queue.ready ? tally.last.step.why : "");
+    }
+    this._programs.querySelectorAll("[data-tally]").forEach((box, index) => {
+      const points = this._name === "loyalty_queue" && index === 0 ? work.points : null;
+      showDone(box, work, this._name, points);
+    });
+  }
+
+  _note(queue, tally, work) {
+    if (queue.missing) {
+      return "todavía no existe: la crea su consumidor al arrancar";
+    }
+    const counts = {...tally, gone: tally.gone + work.at(`by:${this._name}`).gone};
+    if (this.isDead) { // a replay takes a dead letter away too
+      const arrivals = tally.dead > 1 ? `han llegado ${tally.dead}` : "";
+      return arrivals && !queue.ready ? `${arrivals}, y ya no queda ninguno` : arrivals;
+    }
+    const notes = QUEUE_NOTES.filter(([kind]) => counts[kind])
+      .map(([kind, one, many]) => plural(counts[kind], one, many));
+    if (!notes.length && tally.longest >= NOTABLE_LENGTH && tally.longest > queue.ready) {
+      return `llegó a tener ${tally.longest.toLocaleString("es")} en espera`;
+    }
+    return notes.join(" · ");
+  }
+
+  _main(queue) {
+    const main = make("div", `waiting-line${this.isDead ? " dead" : ""}`);
+    Object.assign(main.dataset, this.isDead
+      ? {one: "mensaje fallido", many: "mensajes fallidos"} : {one: "listo", many: "listos"});
+    main.dataset.none = queue.missing ? "" : "vacía";
+    const title = make("h3", "", aliasOf(queue.name) === "efímera" ? "cola efímera" : queue.name);
+    title.title = queue.name;
+    main.append(title, make("span", "count"), slots(`queue:${queue.name}`), make("small", "note"));
+    return main;
+  }
+
+  _retries(queue) {
+    if (!queue.retries.length) {
+      return [];
+    }
+    const lanes = make("div", "retries");
+    for (const retry of queue.retries) {
+      const lane = make("div", "retry");
+      lane.title = retry.name;
+      lane.append(make("span", "delay", `espera ${duration(retry.delay_s).replace(",0", "")}`),
+        slots(`queue:${retry.name}`), make("span", "waits"));
+      lanes.append(lane);
+    }
+    return [lanes];
+  }
+
+  remove() {
+    this.queue.remove();
+    this.consumers.remove();
+  }
+}
+
+// One of several can be chosen: the buttons are about it.
+function programBox(program, isOneOfSeveral) {
+  const box = make("div", program.gone ? "program gone" : "program");
+  Object.assign(box.dataset, {
+    program: program.id, tally: `program:${program.id}`, one: "sin ack", many: "sin ack"});
+  const head = make("h3");
+  head.append(scriptName(program.name));
+  if (isOneOfSeveral) { // the button takes the name's place while the consumer's buttons are shown
+    head.prepend(make("button", "extra"));
+    head.firstChild.append(scriptName(program.name));
+  }
+  if (program.gone || program.slow) {
+    head.append(make("small", "", program.gone ? `✕ ${program.gone}` : "frenado"));
+  }
+  box.append(head, make("span", "count"), slots(`program:${program.id}`), doneBox());
+  return box;
+}
+
+// It keeps the work of the consumers that have left.
+function absentBox(queue) {
+  const box = make("div", "nobody");
+  box.dataset.tally = `by:${queue}`;
+  const isKnown = STARTED_HERE.includes(consumerOf(queue));
+  box.append(make("p", "", isKnown ? `${consumerOf(queue)} no está en marcha`
+    : "nadie escucha esta cola"), doneBox());
+  return box;
+}
+
+function doneBox() {
+  const box = make("div", "work");
+  box.append(make("p", "totals"), make("bdi", "last-line"));
+  return box;
+}
+
+function showDone(box, work, queue, points) {
+  const {done, duplicates, failed} = work.at(box.dataset.tally);
+  const processed = `${work.isPartial ? "al menos " : ""}${plural(done, "procesado", "procesados")}`;
+  const totals = [
+    [done ? "done" : "", (done || box.matches(".program")) && processed],
+    ["", duplicates && plural(duplicates, "duplicado", "duplicados")],
+    ["failed", failed && plural(failed, "fallo", "fallos")],
+    ["points", done && points !== null && plural(points, "punto", "puntos")],
+  ].filter(([, text]) => text);
+  const element = box.querySelector(".totals");
+  if (element.textContent !== totals.map(([, text]) => text).join("")) {
+    element.replaceChildren(...totals.map(([kind, text]) => make("span", kind, text)));
+  }
+  setText(box.querySelector(".last-line"), work.lastLine(box.dataset.tally, queue));
+}
+
+function slots(place) {
+  const element = make("div", "slots");
+  element.dataset.place = place;
+  return element;
+}
+
+// A long name may be broken after an underscore.
+function scriptName(name) {
+  const shown = make("bdi", "script");
+  name.split("_").forEach((part, index) => {
+    if (index) {
+      shown.append("_", document.createElement("wbr"));
+    }
+    shown.append(part);
+  });
+  return shown;
+}
+
+function namesOf(queue) {
+  return [queue.name, queue.bound, queue.missing, ...queue.retries.map((retry) => retry.name)];
+}
+
+// The name that lessons use for a queue, as in tools/lessons/conditions.py.
+function aliasOf(queue) {
+  if (queue === DEAD_LETTERS) {
+    return "fallidos";
+  }
+  return queue.startsWith("amq.gen") ? "efímera" : queue.split("_queue")[0];
+}

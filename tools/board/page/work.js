@@ -1,0 +1,124 @@
+"use strict";
+// What has been done since the step of a lesson began, or since the page was opened: it stays when
+// the dots are gone. The counts come from the log. The board adds what its own scripts printed.
+
+/* exported Work */
+
+const MOST_REMEMBERED = 5000; // messages, to tell a duplicate
+
+class Work {
+  constructor() {
+    this.since = 0; // the number of the last entry that does not count
+    this.points = null;
+    this._printed = {lines: {}, points: null};
+    this._queues = new Map(); // the place of a program or of a retry queue -> its queue
+    this.recount([]);
+  }
+
+  recount(entries) {
+    this._tallies = new Map(); // place -> what has happened there
+    this._acked = new Set(); // queue and message
+    this.points = null;
+    this.isPartial = false; // too much has passed to count it all
+    entries.forEach(({step, scene}) => (step ? this.add(step) : this.noteScene(scene)));
+  }
+
+  forgetPrograms() {
+    this._queues.clear();
+  }
+
+  noteScene({n, queues, programs, busy}) {
+    programs.forEach(({id, queue}) => this._queues.set(`program:${id}`, queue));
+    for (const {name, ready, retries} of queues) {
+      retries.forEach((retry) => this._queues.set(`queue:${retry.name}`, name));
+      if (n > this.since) {
+        const tally = this._tally(`queue:${name}`);
+        tally.longest = Math.max(tally.longest, ready);
+      }
+    }
+    this.isPartial ||= busy && n > this.since;
+  }
+
+  // The points wait for the dots, unless these have all arrived.
+  notePrinted(printed, hasCaughtUp, isLive) {
+    this._printed = printed;
+    if (hasCaughtUp || !isLive) {
+      this.points = isLive ? printed.points : null;
+    }
+  }
+
+  add(step) {
+    if (step.n <= this.since) {
+      return;
+    }
+    const queue = this.queueOf(step);
+    const kind = this._kindOf(step, queue);
+    if (!kind) {
+      return;
+    }
+    const places = [step.place, ...step.place.startsWith("program:") ? [`by:${queue}`] : []];
+    for (const tally of places.map((place) => this._tally(place))) {
+      tally[kind] += 1;
+      tally.last = {step, kind};
+    }
+    if (kind === "done" && queue === "loyalty_queue") {
+      this.points = this._printed.points;
+    }
+  }
+
+  // The queue that a step is about; "" at the exchange.
+  queueOf({place}) {
+    return this._queues.get(place) ?? (place.startsWith("queue:") ? place.replace("queue:", "") : "");
+  }
+
+  // place: a step's, or "by:QUEUE" for all consumers of a queue together.
+  at(place) {
+    return this._tallies.get(place) ?? emptyTally();
+  }
+
+  // What a consumer did last: the line that it printed, or else what the broker saw.
+  lastLine(place, queue) {
+    const {step, kind} = this.at(place).last ?? {};
+    const name = step?.name || "un evento";
+    if (kind === "done" || kind === "duplicates") {
+      return this._printed.lines[queue]?.[step.short]
+        ?? `dio ${kind === "done" ? "el" : "otro"} ack de ${name}`;
+    }
+    return kind === "failed" ? `falló con ${name}` : "";
+  }
+
+  _kindOf(step, queue) {
+    if (step.state === "done") {
+      const key = `${queue} ${step.message}`;
+      const isDuplicate = step.message !== "" && this._acked.has(key);
+      if (this._acked.add(key).size > MOST_REMEMBERED) {
+        this._acked.delete(this._acked.values().next().value);
+      }
+      return isDuplicate ? "duplicates" : "done";
+    }
+    if (step.reason === "survived") {
+      return "survived";
+    }
+    const before = this.at(step.place).last?.step;
+    if (before?.copy === step.copy && before.state === step.state && step.state !== "queued") {
+      return ""; // it only tells more about the same
+    }
+    if (step.state === "queued") {
+      const isReplayed = step.replays > 0 && step.attempt === 1 && before?.copy !== step.copy;
+      return step.again ? "again" : isReplayed ? "replayed" : "";
+    }
+    return ["failed", "waiting", "dead", "lost", "gone"].includes(step.state) ? step.state : "";
+  }
+
+  _tally(place) {
+    if (!this._tallies.has(place)) {
+      this._tallies.set(place, emptyTally());
+    }
+    return this._tallies.get(place);
+  }
+}
+
+function emptyTally() {
+  return {done: 0, duplicates: 0, failed: 0, waiting: 0, dead: 0, lost: 0, gone: 0, again: 0,
+    replayed: 0, survived: 0, longest: 0, last: null};
+}

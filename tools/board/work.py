@@ -1,0 +1,79 @@
+"""Keep what the board's scripts have done: the events that they published, the line that a consumer
+printed for each event, and the points that loyalty has given."""
+
+import json
+import re
+import sqlite3
+import threading
+from contextlib import closing, suppress
+from pathlib import Path
+from typing import TypedDict
+
+from ecomarket import CONSUMERS
+from tools.board.actions import CONSUMER_SCRIPTS
+
+EVENT_LINE = re.compile(r"\d\d:\d\d:\d\d (.+) · id (\S+) · intento \d+")  # console.print_deliveries
+QUEUES = {script: CONSUMERS[consumer] for consumer, script in CONSUMER_SCRIPTS.items()}
+PUBLISHERS = ("events_publisher_levels", "simulate_fail_publisher")
+MAX_LINES = 30  # of each queue
+MAX_LINE_LENGTH = 300
+MAX_PUBLISHED = 5000
+
+
+class WorkStatus(TypedDict):
+    lines: dict[str, dict[str, str]]  # queue -> the short id of an event -> its line
+    points: int | None  # given since restart(); None unless the board's loyalty has had an event
+
+
+class Work:
+    def __init__(self, state_dir: Path) -> None:
+        self._accounts = (state_dir / "loyalty.db").absolute()
+        self._lock = threading.Lock()
+        self._published = set[str]()
+        self.restart()
+
+    def restart(self) -> None:
+        """Forget the lines, and count the points from now on."""
+        with self._lock:
+            self._lines: dict[str, dict[str, str]] = {}
+            self._points_before = self._total_points()
+            self._points: int | None = None
+            self._has_new_points = False
+
+    def handle_line(self, script: str, line: str) -> None:
+        if script in PUBLISHERS and len(self._published) < MAX_PUBLISHED:
+            with suppress(ValueError, LookupError, TypeError):  # it is not a line of --json
+                self._published.add(json.loads(line)["id"])
+        elif script in QUEUES and (match := EVENT_LINE.fullmatch(line)):
+            with self._lock:
+                lines = self._lines.setdefault(QUEUES[script], {})
+                lines[match[2]] = match[1][:MAX_LINE_LENGTH]
+                if len(lines) > MAX_LINES:
+                    del lines[next(iter(lines))]
+                self._has_new_points |= script == CONSUMER_SCRIPTS["loyalty"]
+
+    def has_published(self, event_id: str) -> bool:
+        return event_id in self._published
+
+    def forget_published(self) -> None:
+        self._published.clear()
+
+    def status(self) -> WorkStatus:
+        with self._lock:
+            if self._has_new_points and self._points_before is not None:
+                total = self._total_points()
+                self._has_new_points = total is None
+                self._points = None if total is None else total - self._points_before
+            lines = {queue: dict(lines) for queue, lines in self._lines.items()}
+            return {"lines": lines, "points": self._points}
+
+    def _total_points(self) -> int | None:
+        """Return the points in loyalty's database, or None if they cannot be read."""
+        if not self._accounts.exists():
+            return 0
+        try:
+            # mode=ro would leave a -shm file behind.
+            with closing(sqlite3.connect(f"{self._accounts.as_uri()}?mode=rw", uri=True)) as db:
+                return int(db.execute("SELECT total(points) FROM accounts").fetchone()[0])
+        except sqlite3.Error:
+            return None

@@ -1,0 +1,112 @@
+"""The lines of the kit's source code that a step shows.
+
+A lesson file names them by their content, because line numbers change:
+
+    events_publisher_levels.py: def level_1_simple > basic_publish ... delivery_mode
+
+That is the first line with `basic_publish` after the one with `def level_1_simple`, up to the next
+line with `delivery_mode`. The lines are read when the step begins, because students edit the files.
+"""
+
+import re
+import textwrap
+from dataclasses import dataclass
+from pathlib import Path
+from typing import TypedDict
+
+from ecomarket import CONSUMERS
+from terminal.config import ROOT
+from tools.lessons.spelling import Mistake, not_understood, quoted
+
+SCRIPTS = (
+    "analytics_consumer.py",
+    "dead_letter_consumer.py",
+    "email_consumer_simple.py",
+    "events_publisher_levels.py",
+    "loyalty_consumer_simple.py",
+    "setup_queues.py",
+    "simulate_fail_publisher.py",
+)
+OTHER_SOURCES = ("common/*.py", "ecomarket/*.py", "retos/reto[0-9]_*.py", "docs/broker_retries.py")
+MAX_LINES = 12
+COMMENT = re.compile(r"(^\s*|\s\s)# .*")  # they are in English, and the page adds its own
+# What happens to a message when a statement with this text runs. page/code.js has their captions.
+MOMENTS = {
+    "basic_publish(": "publish",
+    "queue_bind(": "bind",
+    "basic_consume(": "deliver",
+    ".once(": "work",
+    "basic_ack(": "ack",
+    ".retry(": "retry",
+    ".dead_letter(": "dead",
+    "basic_reject(": "reject",
+    "publish_copy(": "replay",
+}
+
+
+class ShownLine(TypedDict):
+    text: str
+    moment: str  # a value of MOMENTS, or ""
+
+
+class ShownExcerpt(TypedDict):
+    """An excerpt, as the page receives it."""
+
+    file: str
+    queue: str  # the queue that the file consumes from, or ""
+    lines: list[ShownLine]  # empty if they are no longer in the file
+
+
+@dataclass(frozen=True)
+class Excerpt:
+    file: str
+    after: str
+    first: str
+    last: str
+
+    def read(self) -> ShownExcerpt:
+        lines: list[ShownLine] = []
+        moment, open_brackets = "", 0
+        for text in textwrap.dedent("\n".join(self._find())).splitlines():
+            if open_brackets <= 0:  # otherwise the statement of the previous line continues
+                moment = next((name for call, name in MOMENTS.items() if call in text), "")
+                open_brackets = 0
+            open_brackets += text.count("(") - text.count(")")
+            lines.append({"text": text, "moment": moment})
+        queue = CONSUMERS.get(self.file.partition("_")[0], "")
+        return {"file": self.file, "queue": queue, "lines": lines}
+
+    def _find(self) -> list[str]:
+        try:
+            source = _sources()[self.file].read_text(encoding="utf-8", errors="replace")
+        except (KeyError, OSError):
+            return []
+        lines = [code for line in source.splitlines() if (code := COMMENT.sub("", line).rstrip())]
+        for text in self.after, self.first:
+            lines = lines[_index(lines, text) :]
+        end = _index(lines, self.last)
+        return lines[: end + 1][:MAX_LINES] if end < len(lines) else []
+
+
+def parse(text: str) -> Excerpt:
+    """Parse a line of the key `código`. Raises Mistake."""
+    file, _, lines = (part.strip() for part in text.partition(":"))
+    if file not in _sources():
+        raise Mistake(f"{quoted(file)} no es un archivo de código del kit")
+    after, _, lines = lines.rpartition(" > ")
+    first, _, last = lines.partition(" ... ")
+    if not first:
+        raise not_understood(text)
+    return Excerpt(file, after.strip(), first.strip(), last.strip())
+
+
+def _sources() -> dict[str, Path]:
+    """Return the files that a lesson may show. A link is left out, as it may lead anywhere."""
+    root = ROOT.resolve()
+    files = [file for pattern in (*SCRIPTS, *OTHER_SOURCES) for file in root.glob(pattern)]
+    return {file.relative_to(root).as_posix(): file for file in files if file.resolve() == file}
+
+
+def _index(lines: list[str], text: str) -> int:
+    """Return the index of the first line with this text, or len(lines) if there is none."""
+    return next((index for index, line in enumerate(lines) if text in line), len(lines))

@@ -1,0 +1,30 @@
+"""Compare the words of a lesson file as people type them, and report those that are not valid."""
+
+import unicodedata
+from collections.abc import Iterable
+
+MAX_QUOTED = 60  # characters of the file that an error repeats
+
+
+class Mistake(ValueError):
+    """A part of a lesson file is not valid. The message is a Spanish clause that says why."""
+
+
+def fold(text: str) -> str:
+    """Return the text without capitals, accents and repeated spaces."""
+    letters = unicodedata.normalize("NFD", " ".join(text.lower().split()))
+    return "".join(letter for letter in letters if not unicodedata.combining(letter))
+
+
+def find(word: str, known: Iterable[str]) -> str:
+    """Return the known word that this one spells, or "" if there is none."""
+    folded = fold(word)
+    return next((each for each in known if fold(each) == folded), "")
+
+
+def quoted(text: str) -> str:
+    return f"«{text if len(text) <= MAX_QUOTED else text[:MAX_QUOTED] + '…'}»"
+
+
+def not_understood(text: str) -> Mistake:
+    return Mistake(f"no se entiende {quoted(text)}")
