@@ -214,6 +214,10 @@ def test_dead_letters_are_replayed_and_discarded(desk, kit):
         {"do": "x"},
         {"do": "publish"},
         {"do": "publish", "level": True},
+        {"do": "publish", "level": 1, "count": 3, "nombres": ["Ana", "Eva"]},
+        {"do": "publish", "level": 1, "count": 11, "nombres": ["Ana"] * 11},
+        {"do": "publish", "level": 1, "nombres": "A"},
+        {"do": "discard", "limit": "1"},
         {"do": "publish", "level": 1, "nombre": "Ana", "count": 0},
         {"do": "fail", "mode": "--help"},
         {"do": "start", "consumer": "../x"},
@@ -348,7 +352,7 @@ def test_a_class_may_begin_with_nothing_and_leave_nothing_running(up):
 
 def test_the_board_may_stand_beside_a_broker_of_others(kit, tmp_path):
     kit.declare()
-    board = Board(kit, folder=tmp_path)
+    board = Board(kit.using(management=kit.node.management_url), folder=tmp_path)
     notice = board.scene(lambda scene: "RABBITMQ_URL=" in scene["notice"])["notice"]
     kit.using(url=re.search(r"RABBITMQ_URL=(\S+)", notice)[1]).start_consumer("email")
     assert board.page.do(do="publish", level=3, nombre="Ana")[0] == 200

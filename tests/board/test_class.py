@@ -100,7 +100,7 @@ def test_the_demo_of_five_minutes(wall, screenshot):
         press(wall, f"Arrancar {consumer}")
         expect(wall.get_by_text(f"{consumer} está en marcha.")).to_be_visible()
     press(wall, "Publicar")
-    screenshot("tablero.png", "sin ack en email", "sin ack en loyalty")
+    screenshot("tablero.png", ", ack en email", ", ack en loyalty")
     for consumer in ("email", "loyalty"):
         was_shown(wall, f"Juan, .*, sin ack en {consumer}", f"Juan, .*, ack en {consumer}")
     expect(dot(wall, "Juan")).to_have_count(1)
@@ -150,7 +150,7 @@ def test_names_stay_text(wall):
         wall.get_by_label("Nombre").fill(name)
         press(wall, "Publicar")
         shown = clean(name)  # without what would reorder the text around it
-        expect(wall.locator("#dots").get_by_text(shown, exact=True)).to_have_count(3)
+        expect(wall.locator("#dots").get_by_label(f"{shown},")).to_have_count(3)
         expect(wall.locator("#news")).to_contain_text(shown)
     assert wall.locator("#dots :is(b, script), #news :is(b, script)").count() == 0
     assert wall.evaluate("document.body.scrollWidth") <= PROJECTOR["width"]

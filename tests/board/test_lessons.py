@@ -1,11 +1,12 @@
 """The files of the lessons, and when a step counts as done."""
 
 import re
+from contextlib import suppress
 
 import pytest
 
 from terminal.config import ROOT, KitError
-from tools.lessons import page, parser
+from tools.lessons import excerpts, page, parser
 from tools.lessons.player import StepPlayer
 from tools.lessons.progress import Progress
 from tools.trace.entries import DONE, QUEUED, SURVIVED, Program, Snapshot, Step
@@ -49,11 +50,98 @@ def test_the_example_of_the_page_is_read_as_editors_save_it(tmp_path, encoding):
         ("[a]\ncon = correo", "«correo»"),
         ('[a]\nhaz = publicar nombre="Ana', "nombre="),
         ("[lección]", "UTF-8"),
+        ("[a]\nhaz =\n  publicar\n  publicar -> correo: ack", "línea 4.*«correo» no existe"),
+        ("[a]\nhaz = $ python setup_queues.py -> correo listos 1", "línea 2.*«correo»"),
+        ("[a]\n\nhaz = publicar nivel=4", "línea 3.*de 1 a 3"),
+        ("[a]\nhaz = publicar cuantos=0", "línea 2.*de 1 a 1000"),
+        ("[a]\nhaz = ritmo 20", "línea 2.*de 0 a 10"),
+        ("[a]\nhaz = ritmo 1 veces=2", "línea 2.*falta el consumidor"),
+        ("[a]\nhaz = matar email nivel=2", "línea 2.*«nivel=2»"),
+        ("[a]\nhaz = simular transient veces=2", "línea 2.*flaky"),
+        ("[a]\nhaz = publicar -> 600 eventos, email: ack", "línea 2.*de 1 a 300"),
+        ("[a]\ncon = " + "email, " * 13, "línea 2.*12 consumidores"),
+        ("[a]\nidea = x\n nota = y", "línea 3.*«nota»"),
+        ("[a]\nidea = x\nIdea = y", "línea 3.*repetida"),
+        ("[a]\ntitulo = x", "línea 2.*va en .lección"),
+        ("[a]\nopciones =\n  uno\n  dos", "línea 2.*la correcta"),
+        ("[a]\ncolas = stream", "línea 2.*«stream»"),
     ],
 )
 def test_a_wrong_file_gets_a_sentence_that_says_where(tmp_path, text, words):
     with pytest.raises(KitError, match=f"mía.ini.*{words}"):
         lesson_of(tmp_path, text, "cp1252")
+
+
+def test_a_lesson_is_read_as_people_type_it(tmp_path):
+    lesson = lesson_of(
+        tmp_path,
+        "[Leccion]\ntitulo = Una\n[Paso]\n"
+        "Haz = Publicar Cuantos=2 → Email: Ack, loyalty_queue listos 2,"
+        " dead_letter_queue listos 0\n"
+        "  Ritmo 1,5 -> efimera consumidores 1+\n"
+        "idea = Llega.\n notas = Que voten.\n",
+    )
+    [step] = lesson.steps
+    publish, rate = step.tasks
+    assert (lesson.title, step.conclusion, step.notes) == ("Una", "Llega.", "Que voten.")
+    assert publish.action == {"do": "publish", "count": 2, "level": 3}
+    assert publish.until.paths == {"email": ["ack"]}
+    assert publish.until.counts == {"loyalty listos": "2", "fallidos listos": "0"}
+    assert (rate.action["rate"], rate.until.counts) == (1.5, {"efímera consumidores": "1+"})
+
+
+@pytest.mark.parametrize(
+    "start", ["[a]\nhaz = $ python cupones.py", "[lección]\notras colas = cupones\n[a]\nhaz ="]
+)
+def test_a_lesson_may_name_the_queue_of_a_program_of_its_own(tmp_path, start):
+    [step] = lesson_of(tmp_path, f"{start}\n  publicar -> cupones_queue: ack").steps
+    assert step.tasks[-1].until.paths == {"cupones": ["ack"]}
+
+
+def test_a_file_over_1_mb_is_refused(tmp_path):
+    with pytest.raises(KitError, match="más de 1 MB"):
+        lesson_of(tmp_path, "[a]\nidea = x\n" + " y\n" * 400_000)
+
+
+@pytest.mark.parametrize("file", parser.files(), ids=lambda file: file.name)
+def test_each_step_of_the_kit_has_choices_and_its_lines_are_still_in_the_scripts(file):
+    for step in parser.read(file).steps:
+        assert bool(step.choices.texts) == bool(step.question), step.title
+        assert step.code or not step.tasks, step.title
+        for excerpt in step.code:
+            lines = [line["text"] for line in excerpt.read()["lines"]]
+            assert lines and '"""' not in "".join(lines), excerpt
+
+
+@pytest.mark.parametrize(
+    "name",
+    [".env", "../secret.py", "common/../.env", str(ROOT / "kit.py"), "mío.py", "common/x.py"],
+)
+def test_a_lesson_shows_no_file_but_the_source_of_the_kit(tmp_path, monkeypatch, name):
+    root = tmp_path / "kit"
+    (root / "common").mkdir(parents=True)
+    for file in root / ".env", root / "mío.py", tmp_path / "secret.py":
+        file.write_text("password")
+    with suppress(OSError):  # Windows allows few users to make a link
+        (root / "common" / "x.py").symlink_to(root / ".env")
+    monkeypatch.setattr(excerpts, "ROOT", root)
+    with pytest.raises(KitError, match=r"línea 2.*no es un archivo de código del kit"):
+        lesson_of(tmp_path, f"[a]\ncódigo = {name}: password")
+
+
+def test_a_step_whose_lines_a_student_has_removed_is_still_played(tmp_path):
+    lesson = lesson_of(tmp_path, "[a]\ncódigo = setup_queues.py: no such line\nhaz = publicar")
+    [excerpt] = StepPlayer(lesson, 0, Snapshot(0, 0, "up", "", (), ())).status()["code"]
+    assert (excerpt["file"], excerpt["lines"]) == ("setup_queues.py", [])
+
+
+@pytest.mark.parametrize("pressed, button", [("kill", "Arrancar"), ("restart", "Reiniciar")])
+def test_a_broker_that_is_down_is_started_first_unless_it_is_restarting(tmp_path, pressed, button):
+    lesson = lesson_of(tmp_path, "[a]\nhaz = reiniciar -> broker reiniciado")
+    player = StepPlayer(lesson, 0, Snapshot(0, 0, "up", "", (), ()))
+    player.on_button({"do": "broker", "act": pressed})
+    player.handle(Snapshot(1, 0, "down", "", (), ()))
+    assert player.status()["button"] == f"{button} el broker"
 
 
 @pytest.mark.parametrize("messages, is_done", [("aaa", True), ("aba", False)])

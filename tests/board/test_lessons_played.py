@@ -41,7 +41,8 @@ PANEL = """() => {
     };
 }"""
 # The dots count as one control, because they are one stop of the Tab key.
-CONTROLS = """() => [...document.querySelectorAll("button, a, input, select")]
+CONTROLS = """() => [...(document.querySelector("dialog[open]") ?? document)
+    .querySelectorAll("button, a, input, select")]
     .filter((each) => each.checkVisibility({visibilityProperty: true}) && each.tabIndex >= 0)
     .map((each) => each.className)"""
 NEXT_FRAMES = (
@@ -74,7 +75,7 @@ class Reader:
 
     def panel(self):
         """Return the texts of the lesson's panel, once it is no longer waiting for anything."""
-        return wait_until(lambda: self.page.evaluate(PANEL), "the panel", self.text, timeout=WAIT_S)
+        return self.page.wait_for_function(PANEL, timeout=WAIT_S * 1000, polling=50).json_value()
 
     def text(self):
         return self.page.inner_text("body") + (self.terminal.text() if self.terminal else "")
@@ -104,7 +105,7 @@ class Reader:
                 number = len(os.listdir(folder))
                 page.screenshot(path=f"{folder}/{name}-{number:03}-{screen['width']}.png")
         assert page.evaluate(UNREADABLE, SMALLEST_PX) == []
-        assert len(page.evaluate(CONTROLS)) <= MAX_CONTROLS or page.locator("dialog[open]").count()
+        assert len(page.evaluate(CONTROLS)) <= MAX_CONTROLS
         assert sum("primary" in classes for classes in page.evaluate(CONTROLS)) <= 1
 
     def look_on_all_screens(self, name):

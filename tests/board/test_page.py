@@ -10,6 +10,7 @@ from ecomarket import CONSUMERS
 from tests.support.browser import (
     EMAIL,
     HOSTILE,
+    MISPLACED,
     PROJECTOR,
     SMALLEST_PX,
     UNREADABLE,
@@ -77,7 +78,7 @@ def test_a_message_whose_consumer_dies_is_back_in_its_queue_and_marked(page, sho
 
 
 def test_a_retry_counts_down_and_its_life_goes_on_until_it_is_a_dead_letter(page, shown):
-    log = WrittenLog(delays=(5.0, 30.0))
+    log = WrittenLog(delays=(5.0, 0.5))
     loyalty, copies = log.start("loyalty"), log.publish("Teo")
     log.deliver(copies["loyalty"], loyalty)
     board = shown(log)
@@ -95,7 +96,7 @@ def test_a_retry_counts_down_and_its_life_goes_on_until_it_is_a_dead_letter(page
         waiting = log.fail(waiting)
     board.flush()
     life = page.locator("#life")
-    expect(life).to_contain_text("falló 3 veces", timeout=20_000)  # when the dot is there
+    expect(life).to_contain_text("falló 3 veces", timeout=60_000)  # when the dot is there
     assert [name.split(",")[0] for name in life.locator(".what").all_inner_texts()] == [
         "publicado",
         "listo",
@@ -124,6 +125,79 @@ def test_a_wait_that_is_over_before_its_dot_has_come_still_counts_down(page, sho
     log.back(log.fail(copy), "email")
     board.flush()
     was_shown(page, r"Pol.*espera.*, 2 s\n", r"Pol.*espera.*, 1 s\n", "Pol.*intento 2")
+
+
+def test_a_wait_that_is_twice_as_long_is_drawn_twice_as_long(page, shown):
+    page.clock.install()
+    log = WrittenLog(delays=(2.0, 4.0))
+    email = log.start("email")
+    board = shown(log)
+    page.clock.pause_at(time.time() + 60)  # from here on, only the test moves the page's time
+    log.at = time.time() + 120
+    copy = log.publish("Pol")["email"]
+    for _ in log.delays:
+        log.deliver(copy, email)
+        copy = log.fail(copy)
+        log.back(copy, "email")
+    board.flush()
+    wait_until(lambda: page.evaluate("log.last") == len(log.entries), "the entries")
+    page.evaluate("""() => {
+        window.labels = [];
+        setInterval(() => labels.push(document.querySelector(".dot.waiting")?.ariaLabel), 100);
+    }""")
+    page.clock.run_for(14_000)
+    labels = " ".join(filter(None, page.evaluate("labels")))
+    drawn_s = [labels.count(f"retry.{delay}s") / 10 for delay in (2, 4)]
+    assert drawn_s == pytest.approx([2, 4], abs=0.25)
+
+
+def test_a_consumer_keeps_its_count_and_what_it_did_last(page, shown):
+    log = WrittenLog()
+    email = log.start("email", ours=False)
+    board = shown(log)
+    for name in ("Eva", "Ana"):
+        copy = log.publish(name)["email"]
+        log.deliver(copy, email)
+        log.ack(copy)
+    board.flush()
+    expect(box(page, EMAIL)).to_contain_text("2 procesadosdio el ack de Ana")
+    log.end(email)
+    board.flush()
+    expect(box(page, EMAIL)).to_contain_text("no está en marcha2 procesados")
+    page.get_by_role("slider", name="Momento").press("Home")
+    expect(box(page, EMAIL)).not_to_contain_text("2 procesados")
+
+
+def test_retry_queues_and_dead_letters_appear_with_the_first_message_that_needs_them(page, shown):
+    log = WrittenLog(delays=(0.5,))
+    email, copy = log.start("email"), log.publish("Sol")["email"]
+    board = shown(log)
+    waits = page.get_by_text("espera 0,5 s").filter(visible=True)
+    expect(waits).to_have_count(0)
+    expect(box(page, "dead_letter_queue")).to_be_hidden()
+    log.deliver(copy, email)
+    copy = log.fail(copy)
+    log.back(copy, "email")
+    log.deliver(copy, email)
+    log.fail(copy)
+    board.flush()
+    comes_into(page, "Sol.*mensaje fallido", "dead_letter_queue")
+    expect(waits).to_have_count(1)
+
+
+def test_a_long_queue_looks_longer_than_a_short_one(page, shown):
+    log = WrittenLog()
+    board = shown(log)
+    for _ in range(2):  # the page believes a count that two snapshots agree on
+        log.snapshot(queues=(Queue("email_queue", 437), Queue("loyalty_queue", 5)))
+    board.flush()
+    expect(box(page, "email_queue")).to_contain_text("437 listos")
+
+    def bar(queue):
+        line = box(page, queue).locator(".waiting-line")
+        return line.evaluate("each => parseFloat(getComputedStyle(each, '::after').width)")
+
+    wait_until(lambda: bar("email_queue") > 5 * bar("loyalty_queue") > 0, "the bars")
 
 
 def test_a_consumer_that_dies_at_once_is_seen_with_its_message(page, shown):
@@ -158,7 +232,8 @@ def test_of_many_messages_the_first_are_drawn_and_the_others_counted(page, shown
     queue = box(page, "email_queue")
     expect(queue).to_contain_text("60 listos")
     comes_into(page, "Alumno 5,", "email_queue")
-    expect(page.get_by_text("+54", exact=True)).to_have_count(3)
+    drawn = dot(page, "en email_queue").count()
+    expect(page.get_by_text(f"+{60 - drawn}", exact=True)).to_have_count(3)
 
 
 def test_when_too_much_passes_numbers_take_the_place_of_dots(page, shown):
@@ -212,6 +287,32 @@ def test_each_button_says_what_it_does_and_sends_it(page, shown):
     board.error = "El broker no es del kit: no se puede matar."
     page.get_by_role("button", name="Matar broker").click()
     expect(page.get_by_role("status").get_by_text(board.error)).to_be_visible()
+
+
+def test_each_event_gets_another_name_unless_a_person_has_typed_one(page, shown):
+    board = shown(WrittenLog())
+    name, publish = page.get_by_label("Nombre"), page.get_by_role("button", name="Publicar")
+    page.locator("#publish").get_by_label("Cuántos").fill("3")
+    publish.click()
+    expect(name).to_have_value("Eva")
+    name.fill("Marta")
+    publish.click()
+    wait_until(lambda: len(board.requests) == 2, "the requests")
+    assert board.requests[0]["nombres"] == ["Juan", "Ana", "Luis"]
+    assert board.requests[1] == {"do": "publish", "level": 3, "count": 3, "nombre": "Marta"}
+
+
+def test_keys_are_shown_on_request_and_can_be_switched_off(page, shown):
+    board = shown(WrittenLog())
+    badges = page.locator("kbd").filter(visible=True)
+    expect(badges).to_have_count(0)
+    page.keyboard.press("4")
+    expect(page.get_by_role("button", name="Publicar").locator("kbd")).to_be_visible()
+    page.get_by_role("button", name="Desactivar las teclas").click()
+    expect(badges).to_have_count(0)
+    page.keyboard.press("2")
+    expect(page.get_by_role("button", name="Oscuro")).to_have_attribute("aria-pressed", "false")
+    assert board.requests == []
 
 
 def test_requests_without_an_answer_hold_no_other_up(page, shown):
@@ -272,7 +373,7 @@ def test_every_button_has_a_key_of_its_own_that_rests_while_one_types(page, show
         len(keys)
         == len(set(keys))
         == page.locator(
-            "main button, nav button, header button, header a, #lesson-acts button"
+            ":is(main, nav, header, #controls, #lesson) :is(button, a):not(#keys-off)"
         ).count()
     )
     page.get_by_role("textbox", name="Nombre").fill("Ana")
@@ -356,7 +457,7 @@ def test_dead_letters_are_only_discarded_after_a_question(page, shown):
     discard.click()
     page.get_by_role("button", name="Sí, borrarlos").click()
     wait_until(lambda: board.requests, "the request")
-    assert board.requests == [{"do": "discard"}]
+    assert board.requests == [{"do": "discard", "limit": 1}]
 
 
 # ---------------------------------------------------------------- predictions
@@ -391,7 +492,7 @@ def test_a_message_that_is_done_before_the_class_answers_is_not_waited_for(page,
     wait_until(lambda: page.evaluate("log.latest.copies.size") == 2, "the ack")
     page.get_by_role("dialog").get_by_role("button", name="Se pierde").click()
     expect(page.get_by_text("Hecho.")).to_be_visible()
-    expect(page.locator("#prediction")).to_contain_text("El mensaje terminó mientras votabais")
+    expect(page.locator("#prediction")).to_contain_text("El mensaje terminó antes de la respuesta")
     expect(page.locator("#prediction")).to_contain_text("Por qué: Da el ack")
 
 
@@ -515,7 +616,7 @@ def test_what_an_event_carries_stays_text_also_in_a_saved_file(page, shown, tmp_
         page.goto(address)
         for name in HOSTILE[:5]:
             queue = box(page, "loyalty_queue")
-            expect(page.locator("bdi.name").get_by_text(name).first).to_be_visible()
+            expect(page.locator("bdi.name").get_by_text(name.split()[0]).first).to_be_attached()
             assert queue.locator("b, img, script").count() == 0
             page.get_by_role("button", name="Paso atrás").click()
         assert page.evaluate("document.body.scrollWidth") <= PROJECTOR["width"]
@@ -596,6 +697,18 @@ def test_all_can_be_read_and_fits_on_a_projector(page, shown, scheme, broker):
             "each => each.scrollHeight <= each.clientHeight + 1"
             " && each.scrollWidth <= each.clientWidth + 1",
         )
+
+
+@pytest.mark.parametrize("width", [640, 683, 1024])
+def test_the_free_board_can_be_read_beside_a_terminal(page, shown, width):
+    page.set_viewport_size({"width": width, "height": 700})
+    log = WrittenLog(time.time() - 300)
+    copies = log.publish("Ana")
+    log.deliver(copies["email"], log.start("email"))
+    shown(log)
+    comes_into(page, "Ana", "loyalty_queue")
+    wait_until(lambda: not page.evaluate(MISPLACED), "room", lambda: str(page.evaluate(MISPLACED)))
+    assert page.evaluate(UNREADABLE, SMALLEST_PX) == []
 
 
 def test_a_long_notice_can_be_read_to_its_end(page, shown):

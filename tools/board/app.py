@@ -102,6 +102,8 @@ class Board:
         if self.interception and not self.students.watched:  # a student's vhost is the class's
             settings = _broker_settings(self.interception)
             self._neighbours.check(request, settings, self.interception.is_managed)
+        if request.get("do") in ("start", "lesson"):  # why the last consumer exited is old news
+            self._exit_notice_until = 0.0
         return self._actions.do(self.lessons.on_request(request))
 
     def refresh(self) -> None:

@@ -86,7 +86,8 @@ class Diagram {
       return true;
     }
     if (name === DEAD_LETTERS) {
-      return ready + unacked > 0 || this._work.at(`queue:${name}`).last !== null;
+      const {longest, last} = this._work.at(`queue:${name}`);
+      return ready + unacked + longest > 0 || last !== null;
     }
     return !this._focus.length || !STARTED_HERE.includes(alias);
   }

@@ -7,7 +7,7 @@ const NOTABLE_LENGTH = 3; // a queue that was this long says so afterwards
 const QUEUE_NOTES = [ // what has happened in a queue: its name in a tally, and the words
   ["lost", "perdido", "perdidos"],
   ["survived", "sobrevivió al reinicio", "sobrevivieron al reinicio"],
-  ["again", "vez volvió un evento sin ack", "veces volvió un evento sin ack"],
+  ["again", "devolución por falta de ack", "devoluciones por falta de ack"],
   ["replayed", "reenviado", "reenviados"],
   ["gone", "borrado", "borrados"],
 ];
@@ -56,11 +56,13 @@ class Row {
   showWork(work, queue) {
     const tally = work.at(`queue:${this._name}`);
     setText(this.queue.querySelector(".note"), this._note(queue, tally, work));
+    this.queue.classList.toggle("has-failures", work.at(`by:${this._name}`).failed > 0);
     const lanes = this.queue.querySelector(".retries");
     if (lanes) {
-      const waits = queue.retries.map(({name}) => work.at(`queue:${name}`).waiting);
-      lanes.hidden = !waits.some(Boolean) && !queue.retries.some(({ready}) => ready)
-        && !work.at(`by:${this._name}`).failed;
+      const tallies = queue.retries.map(({name}) => work.at(`queue:${name}`));
+      const waits = tallies.map(({waiting}) => waiting);
+      lanes.hidden = !tallies.some(({waiting, longest}) => waiting || longest)
+        && !queue.retries.some(({ready}) => ready);
       lanes.querySelectorAll(".waits").forEach((element, index) => setText(
         element, waits[index] ? plural(waits[index], "vez", "veces") : ""));
     }

@@ -29,9 +29,9 @@ class Work {
 
   noteScene({n, queues, programs, busy}) {
     programs.forEach(({id, queue}) => this._queues.set(`program:${id}`, queue));
-    for (const {name, ready, retries} of queues) {
-      retries.forEach((retry) => this._queues.set(`queue:${retry.name}`, name));
-      if (n > this.since) {
+    for (const queue of queues) {
+      queue.retries.forEach(({name}) => this._queues.set(`queue:${name}`, queue.name));
+      for (const {name, ready} of n > this.since ? [queue, ...queue.retries] : []) {
         const tally = this._tally(`queue:${name}`);
         tally.longest = Math.max(tally.longest, ready);
       }
