@@ -20,6 +20,7 @@ class Code {
     this._element = element;
     this._drawn = "";
     this._step = null;
+    this._level = 3;
   }
 
   // playing: the step of the lesson, if there is one.
@@ -35,6 +36,7 @@ class Code {
     }
     this._drawn = lines;
     this._step = playing?.step;
+    this._level = playing?.order?.level ?? this._level;
     if (playing?.is_about_code) { // the mark is part of the answer
       const first = excerpts.flatMap((each) => each.lines).find(({moment}) => moment);
       this._mark(playing.done && first ? this._find(first.moment, "") : []);
@@ -50,10 +52,15 @@ class Code {
     }
   }
 
-  // A consumer's lines are only about its own queue.
+  // A consumer's lines are only about its own queue. Of several ways to publish, it is the one of the
+  // task's level.
   _find(moment, queue) {
-    return [...this._element.querySelectorAll(`[data-moment="${moment}"]`)].filter(
-      ({parentElement: {dataset}}) => !dataset.queue || ["", DEAD_LETTERS, dataset.queue].includes(queue));
+    const lines = [...this._element.querySelectorAll(`[data-moment="${moment}"]`)].filter(
+      ({parentElement: {dataset}}) => !dataset.queue
+        || ["", DEAD_LETTERS, dataset.queue].includes(queue));
+    const ofLevel = lines.filter(({parentElement}) => parentElement.textContent
+      .includes(`delivery_mode=${this._level === 1 ? 1 : 2}`));
+    return ofLevel.length ? ofLevel : lines;
   }
 
   _mark(lines) {

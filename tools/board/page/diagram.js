@@ -110,7 +110,8 @@ class Diagram {
         this._rows.set(queue.name, new Row(this._element, queue.name));
       }
       const programs = scene.programs.filter((program) => program.queue === queue.name);
-      this._rows.get(queue.name).show(queue, programs);
+      const isElsewhere = scene.programs.some(({name}) => name === consumerOf(queue.name));
+      this._rows.get(queue.name).show(queue, programs, isElsewhere && !programs.length);
     }
   }
 

@@ -27,7 +27,8 @@ class Row {
     this._drawnQueue = this._drawnPrograms = "";
   }
 
-  show(queue, programs) {
+  // isElsewhere: the queue's usual consumer runs, but reads another queue.
+  show(queue, programs, isElsewhere) {
     this.queue.dataset.bound = queue.bound;
     this.queue.classList.toggle("missing", queue.missing);
     const names = JSON.stringify(namesOf(queue));
@@ -35,12 +36,13 @@ class Row {
       this._drawnQueue = names;
       this.queue.replaceChildren(this._main(queue), ...this._retries(queue));
     }
-    if (JSON.stringify(programs) !== this._drawnPrograms) {
-      this._drawnPrograms = JSON.stringify(programs);
+    const standing = JSON.stringify([programs, isElsewhere]);
+    if (standing !== this._drawnPrograms) {
+      this._drawnPrograms = standing;
       this._programs.replaceChildren(...programs.map((program) => programBox(
         program, programs.length > 1)));
       if (!programs.length) {
-        this._programs.append(this.isDead ? make("p", "cause") : absentBox(this._name));
+        this._programs.append(this.isDead ? make("p", "cause") : absentBox(this._name, isElsewhere));
       }
     }
   }
@@ -80,11 +82,10 @@ class Row {
     if (queue.missing) {
       return "todavía no existe: la crea su consumidor al arrancar";
     }
-    const counts = {...tally, gone: tally.gone + work.at(`by:${this._name}`).gone};
-    if (this.isDead) { // a replay takes a dead letter away too
-      const arrivals = tally.dead > 1 ? `han llegado ${tally.dead}` : "";
-      return arrivals && !queue.ready ? `${arrivals}, y ya no queda ninguno` : arrivals;
-    }
+    const taken = work.at(`by:${this._name}`).gone;
+    // A replay takes a dead letter away too, but does not delete it.
+    const counts = {...tally,
+      gone: tally.gone + Math.max(0, taken - (this.isDead ? work.replayed : 0))};
     const notes = QUEUE_NOTES.filter(([kind]) => counts[kind])
       .map(([kind, one, many]) => plural(counts[kind], one, many));
     if (!notes.length && tally.longest >= NOTABLE_LENGTH && tally.longest > queue.ready) {
@@ -144,10 +145,10 @@ function programBox(program, isOneOfSeveral) {
 }
 
 // It keeps the work of the consumers that have left.
-function absentBox(queue) {
+function absentBox(queue, isElsewhere) {
   const box = make("div", "nobody");
   box.dataset.tally = `by:${queue}`;
-  const isKnown = STARTED_HERE.includes(consumerOf(queue));
+  const isKnown = STARTED_HERE.includes(consumerOf(queue)) && !isElsewhere;
   box.append(make("p", "", isKnown ? `${consumerOf(queue)} no está en marcha`
     : "nadie escucha esta cola"), doneBox());
   return box;

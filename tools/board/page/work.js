@@ -19,6 +19,7 @@ class Work {
     this._tallies = new Map(); // place -> what has happened there
     this._acked = new Set(); // queue and message
     this.points = null;
+    this.replayed = 0; // to any queue
     this.isPartial = false; // too much has passed to count it all
     entries.forEach(({step, scene}) => (step ? this.add(step) : this.noteScene(scene)));
   }
@@ -60,6 +61,9 @@ class Work {
     for (const tally of places.map((place) => this._tally(place))) {
       tally[kind] += 1;
       tally.last = {step, kind};
+    }
+    if (kind === "replayed") {
+      this.replayed += 1;
     }
     if (kind === "done" && queue === "loyalty_queue") {
       this.points = this._printed.points;
