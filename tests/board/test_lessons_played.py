@@ -95,7 +95,7 @@ class Reader:
         page.evaluate(NEXT_FRAMES)
         expect(page.locator("#lesson-detour")).to_be_empty()
         try:
-            wait_until(  # a dot that is on its way may cover a word
+            wait_until(
                 lambda: not page.evaluate(MISPLACED),
                 f"every text to have its own place on {screen}",
                 lambda: str(page.evaluate(MISPLACED)),

@@ -61,6 +61,7 @@ UNREADABLE = """smallest => {
     return found;
 }"""
 # Every visible text that is cut off by the window or by a box around it, or that covers another.
+# A dot that is on its way to a queue or a consumer may pass over anything.
 MISPLACED = """() => {
     const found = [];
     const pieces = [];
@@ -68,7 +69,9 @@ MISPLACED = """() => {
     const texts = document.createTreeWalker(root, NodeFilter.SHOW_TEXT);
     while (texts.nextNode()) {
         const node = texts.currentNode;
-        if (!node.data.trim() || node.parentElement.closest("option")
+        const dot = node.parentElement.closest(".dot, .counter");
+        const isOnItsWay = dot?.matches(".published") || dot?.getAnimations().length;
+        if (!node.data.trim() || isOnItsWay || node.parentElement.closest("option")
             || !node.parentElement.checkVisibility({visibilityProperty: true})) {
             continue;
         }
