@@ -21,11 +21,13 @@ class Diagram {
     this._drawn = "";
     this._focus = []; // the aliases of the queues that a lesson is about
     this._frame = 0;
-    this.scene = NOBODY_IS_HERE;
+    this.scene = this._told = NOBODY_IS_HERE;
     new ResizeObserver(() => this._showWork()).observe(element);
   }
 
-  show(scene) {
+  show(told) {
+    const scene = {...told, queues: this._withFocus(told.queues)};
+    this._told = told;
     this.scene = scene;
     this._showBroker(scene);
     const standing = JSON.stringify([scene.queues.map(namesOf), scene.programs, scene.exchange]);
@@ -41,7 +43,18 @@ class Diagram {
   }
 
   focusOn(aliases = []) {
-    this._focus = aliases;
+    if (aliases.join() !== this._focus.join()) {
+      this._focus = aliases;
+      this.show(this._told);
+    }
+  }
+
+  // A queue that a step is about has its row also before its program declares it, and afterwards.
+  _withFocus(queues) {
+    const absent = this._focus
+      .filter((alias) => alias !== "efímera" && !queues.some(({name}) => aliasOf(name) === alias))
+      .map((alias) => readQueue({name: `${alias}_queue`, missing: true, bound: false}));
+    return queues.length ? [...queues.slice(0, -1), ...absent, queues.at(-1)] : queues;
   }
 
   // "": the exchange.

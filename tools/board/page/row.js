@@ -79,7 +79,7 @@ class Row {
   }
 
   _note(queue, tally, work) {
-    if (queue.missing) {
+    if (queue.missing && !tally.last) {
       return "todavía no existe: la crea su consumidor al arrancar";
     }
     const taken = work.at(`by:${this._name}`).gone;
@@ -91,7 +91,7 @@ class Row {
     if (!notes.length && tally.longest >= NOTABLE_LENGTH && tally.longest > queue.ready) {
       return `llegó a tener ${tally.longest.toLocaleString("es")} en espera`;
     }
-    return notes.join(" · ");
+    return [...notes, ...queue.missing ? ["la cola ya no existe"] : []].join(" · ");
   }
 
   _main(queue) {
