@@ -92,6 +92,7 @@ class Reader:
         """Check that the page is calm and that all of it can be read."""
         page = self.page
         page.set_viewport_size(screen)
+        page.emulate_media(color_scheme="dark" if screen is SCREENS[1] else "light")
         page.evaluate(NEXT_FRAMES)
         expect(page.locator("#lesson-detour")).to_be_empty()
         try:

@@ -50,7 +50,8 @@ class Neighbours:
             return set()  # nothing can be published
         bound = {queue.name for queue in snapshot.queues if queue.bound}
         if snapshot.broker == "up":  # the snapshot lags, and lacks the bindings to other exchanges
-            bound |= _destinations(settings)
+            listed = _destinations(settings)
+            bound = bound | listed if UNKNOWN in listed else listed
         ephemeral = {
             program.queue
             for program in snapshot.programs

@@ -20,6 +20,7 @@ class LessonPanel {
     this._guess = new Guess(byId("lesson-choices"), byId("lesson-verdict"));
     this._playing = null; // the step as it is shown
     this._since = 0;
+    this._firstTask = 0; // the step before may have left nothing to do for the earlier ones
     this._ahead = null; // the progress that the picture has yet to show
     this._pending = 0; // requests without an answer
     this._looks = this._lastLook = 0;
@@ -52,7 +53,9 @@ class LessonPanel {
     const {lesson, steps} = this._playing;
     if (step < steps) {
       this._guess.forget();
+      const focused = document.activeElement; // it loses the focus while the panel is inert
       await this._run({do: "lesson", lesson, step}, "Preparando el paso");
+      focused.focus();
     } else {
       await this._run({do: "leave"}, "Salir");
       await welcome(this._run, {ended: lesson});
@@ -101,6 +104,9 @@ class LessonPanel {
     byId("asks").hidden = isPlaying;
     document.body.classList.toggle("in-lesson", isPlaying);
     if (!this._isAheadOfPicture(status)) {
+      if (status.since !== this._since || status.playing?.step !== this._playing?.step) {
+        this._firstTask = status.playing?.task;
+      }
       this._playing = status.playing;
       this._since = status.since;
     }
@@ -140,7 +146,7 @@ class LessonPanel {
     this._showProgress(step, steps);
     say("number", `Paso ${step + 1} de ${steps}`);
     say("title", title);
-    say("context", task === 0 && !(done && question) && !detour ? context : "");
+    say("context", task === this._firstTask && !(done && question) && !detour ? context : "");
     say("question", question);
     say("text", done ? text : detour || this._ahead ? "" : explanation);
     say("detour", this._ahead ? "" : detour || this._obstacle());
