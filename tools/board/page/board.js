@@ -172,9 +172,11 @@ async function run(order, name) {
   }
   line.begin(name);
   const answer = await send(order);
-  if (answer) { // in a lesson, the picture and the panel tell what went well
-    const isNeeded = !answer.ok || byId("lesson").hidden || order.rate === 0;
-    line.answer(isNeeded ? answer.sentence : "", !answer.ok);
+  if (answer?.ok && !byId("lesson").hidden) {
+    // The picture tells what went well, but not how many events the broker has confirmed.
+    line.keep(order.rate === 0 ? answer.sentence : "");
+  } else if (answer) {
+    line.answer(answer.sentence, !answer.ok);
   }
   if (answer?.ok === false) {
     prediction.close();
