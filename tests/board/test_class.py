@@ -109,7 +109,7 @@ def test_the_demo_of_five_minutes(wall, screenshot):
 
 def test_what_a_killed_consumer_had_is_in_its_queue_again_and_the_page_says_why(wall):
     press(wall, "Arrancar email")
-    expect(box(wall, EMAIL)).to_contain_text("email")
+    expect(box(wall, EMAIL).get_by_role("heading", name="email", exact=True)).to_be_visible()
     fail(wall, "slow", "email", "En email, sin ack.")
     was_shown(wall, "Así es. En email, sin ack.Por qué: email lo tiene, sin ack: hasta el ack,")
     comes_into(wall, "sin ack en email", EMAIL)
@@ -128,7 +128,7 @@ def test_what_a_killed_consumer_had_is_in_its_queue_again_and_the_page_says_why(
 
 def test_a_message_that_fails_waits_dies_and_is_replayed(wall, screenshot):
     press(wall, "Arrancar email")
-    expect(box(wall, EMAIL)).to_contain_text("email")
+    expect(box(wall, EMAIL).get_by_role("heading", name="email", exact=True)).to_be_visible()
     fail(wall, "permanent", "email", "Lo aparta sin más intentos en dead_letter_queue.")
     comes_into(wall, "mensaje fallido", "dead_letter_queue")
     fail(wall, "transient", "email", "Lo deja esperar en una cola de reintento.")

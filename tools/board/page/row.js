@@ -84,8 +84,8 @@ class Row {
     }
     const taken = work.at(`by:${this._name}`).gone;
     // A replay takes a dead letter away too, but does not delete it.
-    const counts = {...tally,
-      gone: tally.gone + Math.max(0, taken - (this.isDead ? work.replayed : 0))};
+    const gone = tally.gone + Math.max(0, taken - (this.isDead ? work.replayed : 0));
+    const counts = {...tally, gone: queue.missing ? 0 : gone};
     const notes = QUEUE_NOTES.filter(([kind]) => counts[kind])
       .map(([kind, one, many]) => plural(counts[kind], one, many));
     if (!notes.length && tally.longest >= NOTABLE_LENGTH && tally.longest > queue.ready) {
