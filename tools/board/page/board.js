@@ -144,7 +144,7 @@ function showStatus({since = 0, work: printed}, playing) {
   }
   work.notePrinted(printed, time.isLive && !dots.isBehind(log.last), time.isLive);
   diagram.focusOn(playing?.queues);
-  diagram.showWorkSoon();
+  diagram.showWork(); // at once: a key may be about to choose a button of a hidden row
   code.show(playing);
 }
 

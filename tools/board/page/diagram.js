@@ -22,7 +22,7 @@ class Diagram {
     this._focus = []; // the aliases of the queues that a lesson is about
     this._frame = 0;
     this.scene = this._told = NOBODY_IS_HERE;
-    new ResizeObserver(() => this._showWork()).observe(element);
+    new ResizeObserver(() => this.showWork()).observe(element);
   }
 
   show(told) {
@@ -39,7 +39,7 @@ class Diagram {
     this._showRows(scene);
     this._showPublishers(scene);
     setText(byId("exchange").querySelector("h3"), scene.exchange);
-    this._showWork(true);
+    this.showWork(true);
   }
 
   focusOn(aliases = []) {
@@ -66,12 +66,12 @@ class Diagram {
   showWorkSoon() {
     this._frame ||= requestAnimationFrame(() => {
       this._frame = 0;
-      this._showWork();
+      this.showWork();
     });
   }
 
   // hasNewBoxes: the dots must be drawn again, also if nothing has moved.
-  _showWork(hasNewBoxes = false) {
+  showWork(hasNewBoxes = false) {
     const showsAll = document.body.classList.contains("shows-more");
     const heights = [];
     for (const queue of this.scene.queues) {
