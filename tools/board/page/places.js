@@ -97,8 +97,8 @@ class Places {
   _largestForms(box, steps, others, counterWidth) {
     const firstNamed = (named) => (index) => (index < named ? "short" : "small");
     const choices = [() => "full", () => "brief", () => "short", firstNamed(NAMED_OF_MANY)];
-    for (const formOf of others ? [] : choices) {
-      const spots = this._fill(box, steps, formOf, 0);
+    for (const formOf of choices) {
+      const spots = this._fill(box, steps, formOf, others ? counterWidth : 0);
       if (spots.length === steps.length) {
         return spots;
       }
