@@ -92,7 +92,10 @@ def main(argv=None):
         channel = connection.channel()
         channel.queue_declare(queue=DEAD_LETTER_QUEUE, durable=True,
                               arguments=dead_letter_arguments(settings))
-        channel.queue_delete(queue=QUEUE)  # an interrupted run leaves it
+        # An interrupted run leaves its queue behind. The broker refuses this
+        # declaration if the queue is another program's, with other arguments.
+        channel.queue_declare(queue=QUEUE, durable=True, arguments=ARGUMENTS)
+        channel.queue_delete(queue=QUEUE)
         channel.queue_declare(queue=QUEUE, durable=True, arguments=ARGUMENTS)
         event = events.user_created("Prueba 1", "prueba1@eco.com")
         channel.basic_publish(
