@@ -151,7 +151,7 @@ def _event_of(found: dict) -> Event:
 
 
 def _flat_event_of(content: dict, properties) -> Event:
-    kind = flat.type_of(content, properties)
+    kind = flat.type_of(content)
     if kind != USER_CREATED:  # It is skipped, whatever its other fields hold.
         return Event(_written_id(content, "event_id"), kind, now(), source=flat.SOURCE)
     user = flat.user_of(content, properties)
@@ -164,7 +164,7 @@ def id_of(body: bytes, properties) -> str:
     found = ""
     with suppress(MalformedEvent):
         content = cloudevents.content_of(body, properties)
-        if flat.is_flat(content, properties) and flat.type_of(content, properties) == USER_CREATED:
+        if flat.is_flat(content, properties) and flat.type_of(content) == USER_CREATED:
             found = flat.id_of(content, properties)
         else:
             found = _written_id(cloudevents.event_in(content, properties), "id")

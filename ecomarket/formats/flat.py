@@ -43,14 +43,15 @@ def is_flat(content: object, properties) -> TypeGuard[dict]:
         return False
     if "event_type" in content:
         return True
+    if (getattr(properties, "type", None) or USER_CREATED) != USER_CREATED:
+        return False  # It may be a UsuarioCreado under another name, so it must not be skipped.
     describes_user = len(content.keys() & {"user_id", "nombre", "email"}) >= 2
     return describes_user and not any(map(_NOT_FLAT.fullmatch, content))
 
 
-def type_of(content: dict, properties) -> str:
-    """Return `event_type`, else the message's type, else UsuarioCreado. Raises MalformedEvent."""
-    of_message = getattr(properties, "type", None) or USER_CREATED
-    return _text({"event_type": of_message} | content, "event_type")
+def type_of(content: dict) -> str:
+    """Return `event_type`, else UsuarioCreado. Raises MalformedEvent."""
+    return _text({"event_type": USER_CREATED} | content, "event_type")
 
 
 def id_of(content: dict, properties) -> str:
@@ -61,7 +62,7 @@ def id_of(content: dict, properties) -> str:
     if isinstance(message_id, str) and _is_of_publisher(message_id):
         return message_id
     if user_id := _user_id(content):
-        return str(uuid.uuid5(_NAMESPACE, f"{type_of(content, properties)}\n{user_id}"))
+        return str(uuid.uuid5(_NAMESPACE, f"{type_of(content)}\n{user_id}"))
     return ""
 
 

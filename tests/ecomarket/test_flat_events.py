@@ -75,7 +75,12 @@ def test_a_timestamp_without_a_zone_keeps_its_day(timestamp, day):
 
 def test_an_event_of_another_type_is_no_user_created_whatever_its_fields():
     assert read({"event_type": "PedidoCreado", "timestamp": []}).type == "PedidoCreado"
-    assert read(ANA | {"user_id": 7}, type="UsuarioBorrado").type == "UsuarioBorrado"
+
+
+@pytest.mark.parametrize("kind", ["UsuarioBorrado", "user.created"])
+def test_a_bare_user_under_another_message_type_is_a_dead_letter_and_is_not_skipped(kind):
+    with pytest.raises(events.MalformedEvent):
+        read(ANA | {"user_id": 7}, type=kind)
 
 
 @pytest.mark.parametrize(
