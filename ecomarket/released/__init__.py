@@ -127,6 +127,7 @@ HAD = {
         "common.waiting": "POLL_S Result breakable never",
         "terminal.config": "KitError",
     },
+    "terminal.views.status": {"terminal.problems": "difference"},
     "terminal.views.live": {
         "common.exchange": "DEAD_LETTER_QUEUE",
         "common.retry": "EDITED journey_of kept_headers",
@@ -140,7 +141,10 @@ HAD = {
         "ecomarket.released.management": "ask",
     },
     "terminal.views.tally": {"common.errors": "ConfigError"},
-    "terminal.views.watching": {"common.exchange": "DEAD_LETTER_QUEUE"},
+    "terminal.views.watching": {
+        "ecomarket.dead_letters": "DeadLetters",
+        "common.exchange": "DEAD_LETTER_QUEUE",
+    },
 }
 DEAD_LETTER_HAD = ("as_json", "digest", "event", "id")  # now in ecomarket/dead_letters.py
 

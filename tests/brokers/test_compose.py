@@ -13,6 +13,7 @@ from tests.support.docker import fake_docker
 from tests.support.paths import ROOT
 from tests.support.waiting import wait_until
 from tools.brokers import compose
+from tools.brokers.node import new_node
 from tools.commands import doctor
 from tools.system.ports import free_port
 
@@ -103,14 +104,21 @@ def test_the_environment_changes_the_user_of_docker_compose_and_of_the_scripts(
     assert config.load().urls == (compose.ComposeBroker().url,)
 
 
+@pytest.fixture
+def fresh_node(server, tmp_path):
+    """The board's tests leave a suspended listener on the node that tests may kill."""
+    with new_node(tmp_path / "node") as node:
+        yield node
+
+
 @pytest.mark.slow
 @pytest.mark.not_on_windows("the health check runs in a container of Linux")
-def test_the_health_check_of_the_compose_files_fails_during_an_alarm(own_kit, server):
+def test_the_health_check_of_the_compose_files_fails_during_an_alarm(fresh_node, server):
     [check] = {
         re.findall(r"test: (.+)", (ROOT / name).read_text(encoding="utf-8"))[0]
         for name in ("docker-compose.yml", "docker-compose.cluster.yml")
     }
-    node = own_kit.node
+    node = fresh_node
     environment = node._environment() | {"PATH": f"{server.parent}:{os.environ['PATH']}"}
 
     def is_healthy() -> bool:

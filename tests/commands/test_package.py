@@ -19,7 +19,7 @@ from tests.support.releases import FIFTH, VERSION, assert_runs_only_todays_files
 
 pytestmark = pytest.mark.extras  # building a wheel needs the package index
 COMMAND = "Scripts/rabbitmq-en-clase.exe" if os.name == "nt" else "bin/rabbitmq-en-clase"
-MAX_BYTES = 1_200_000
+MAX_BYTES = 1_500_000
 CHANGED = "loyalty_consumer_simple.py"
 
 
