@@ -15,8 +15,8 @@ MARKER_FIXTURES = {
 }
 # The scripts and what they import. Their tests are quick ones also if they need a broker.
 CORE_FOLDERS = {"scripts", "common", "ecomarket", "terminal"}
-WEIGHTS = {"broker": 1, "browser": 4, "slow": 8, "faults": 30}  # about the seconds of a test
-NOT_QUICK = {"slow", "faults", "browser", "extras", "docker"}
+WEIGHTS = {"broker": 1, "slow": 8, "faults": 30}  # about the seconds of a test
+NOT_QUICK = {"slow", "faults"}
 
 
 def markers_of(item) -> set[str]:
@@ -34,7 +34,7 @@ def add_markers(item) -> None:
             item.add_marker(marker)
     if folder_of(item) == "faults":
         item.add_marker("faults")
-    if item.get_closest_marker("own_node"):  # starting a node takes several seconds
+    if markers_of(item) & {"own_node", "browser", "extras", "docker"}:  # each starts a program
         item.add_marker("slow")
     markers = markers_of(item)
     if not markers & NOT_QUICK and ("broker" not in markers or folder_of(item) in CORE_FOLDERS):
