@@ -207,6 +207,7 @@ def test_several_pages_follow_the_log_each_from_where_it_was(web, page):
         each.close()
 
 
+@pytest.mark.slow
 def test_a_page_that_reads_nothing_holds_no_other_up(web, page):
     web.log.add(snapshot(1))
     dead, alive = page.listen(), page.listen()

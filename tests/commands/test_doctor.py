@@ -121,6 +121,7 @@ def test_docker_without_compose_is_reported(offline_kit, tmp_path, monkeypatch):
     assert DockerProblem.NO_COMPOSE.value in line and "kit.py broker up" in line
 
 
+@pytest.mark.slow
 def test_another_program_on_the_broker_port_is_reported(offline_kit):
     with socket.create_server(("127.0.0.1", 0)) as server:
         port = server.getsockname()[1]

@@ -119,6 +119,7 @@ def test_two_files_with_one_name_both_run(run):
     assert run(files) == (1, "1 failed, 1 passed")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "name, marker, words",
     [

@@ -285,6 +285,7 @@ def test_a_transaction_that_sqlite_undid_is_never_taken_for_a_committed_one(ledg
         getattr(ledger, next_step)()
 
 
+@pytest.mark.slow
 def test_a_new_file_that_another_program_has_locked_is_waited_for_until_a_stop(tmp_path, capsys):
     other = sqlite3.connect(tmp_path / "loyalty.db", isolation_level=None)
     other.execute("BEGIN EXCLUSIVE")

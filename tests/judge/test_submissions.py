@@ -63,6 +63,7 @@ def test_a_program_that_is_too_large_to_read_is_one_sentence(tmp_path):
     assert batch.find_jobs(tmp_path, None)[0].skip_reason.startswith("pasa de 1 MB")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("number", NUMBERS)
 def test_a_challenge_without_a_broker_ends_in_one_sentence(number, tmp_path):
     ran = subprocess.run(

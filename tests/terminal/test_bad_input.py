@@ -257,6 +257,7 @@ def copy(tmp_path):
     return run
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "dotenv, words",
     [

@@ -102,6 +102,7 @@ def test_a_mail_password_with_an_enye_is_refused_for_that_reason():
         config.load({"SMTP_URL": "smtp://ana:contrase%C3%B1a@127.0.0.1:1025"})
 
 
+@pytest.mark.slow
 def test_a_key_log_of_an_earlier_lesson_does_not_break_tls(tmp_path, monkeypatch):
     """https://github.com/python/cpython/issues/90480"""
     authority = certificates(tmp_path / "tls", "DNS:localhost") / "ca.pem"
