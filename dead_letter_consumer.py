@@ -55,9 +55,9 @@ def replay(dead_letters, options):
             if edited is not None:
                 body = edited.pop(exported.key_of(found))
             outcome = why_not(found, options)
-            if outcome in (None, "would_replay"):
-                hopeless[selector_of(
-                    found.error_type, found.error_message)] += 1
+            selector = selector_of(found.error_type, found.error_message)
+            if selector and outcome in (None, "would_replay"):
+                hopeless[selector] += 1  # simulated, so it will fail again
             if outcome:
                 outcomes.add(found, outcome)
                 continue
@@ -71,7 +71,6 @@ def replay(dead_letters, options):
     for key in edited or ():  # what is left in it was not found
         outcomes.add(key, "gone")
     code = outcomes.close(dead_letters.later)
-    del hopeless[""]  # real failures, which may be mended
     for selector, count in hopeless.items():
         console.print_line(
             f"Fallan siempre, y volverán aquí: {count}. Bórralos con"

@@ -14,7 +14,7 @@ from terminal.views.inspection import RESET, Inspection, ask
 from terminal.views.management import Management
 from terminal.views.policies import RISKY_KEYS
 
-LOSE_MESSAGES = RISKY_KEYS
+LOSE_MESSAGES = RISKY_KEYS  # Programs of released versions import this name.
 
 
 @dataclass(frozen=True)
