@@ -50,6 +50,7 @@ ERLANG_ADDRESS = re.compile(r"\{(\d+),(\d+),(\d+),(\d+)\}")
 WINDOWS = os.name == "nt"
 PORT_KEEPER = Path(__file__).with_name("port_keeper.erl")
 CLASS_LISTENER = Path(__file__).with_name("class_listener.erl")
+QUEUE_TICKER = Path(__file__).with_name("queue_ticker.erl")
 
 
 class NodeError(KitError):
@@ -377,12 +378,13 @@ class Node:
         yield "+sbwt none"
         yield "-kernel inet_dist_use_interface {127,0,0,1}"
         yield f"-rabbit quorum_tick_interval {MAX_COUNT_AGE_MS}"
+        if not WINDOWS:  # it is for the RabbitMQ 3 of Debian and Ubuntu
+            yield _spawn_flag(QUEUE_TICKER, str(MAX_COUNT_AGE_MS))
         if self.has_released_port():
             yield f"-eval catch{self._port_keeper_call()}"
         if host := self.class_host:
             # Spawn it: it waits for boot, so an inline call would deadlock.
-            function = _erlang_function(CLASS_LISTENER)
-            yield f"-eval spawn(erlang,apply,[{function},[{self._class_listener_arguments(host)}]])"
+            yield _spawn_flag(CLASS_LISTENER, self._class_listener_arguments(host))
 
     def _broker_pid(self) -> int:
         """Return the pid of the Erlang VM. Raises ProcessLookupError.
@@ -461,6 +463,11 @@ def _server() -> Path:
 
 # Erlang expressions pass through the shell scripts that start RabbitMQ, so these functions write
 # them without spaces or quotes.
+
+
+def _spawn_flag(file: Path, arguments: str) -> str:
+    """Return the flag that runs the function in an .erl file in a process of its own."""
+    return f"-eval spawn(erlang,apply,[{_erlang_function(file)},[{arguments}]])"
 
 
 def _erlang_function(file: Path) -> str:

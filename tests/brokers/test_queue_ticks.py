@@ -1,0 +1,42 @@
+"""A private node refreshes its message counts often, and a slow disk breaks no new queue."""
+
+import time
+
+import pytest
+
+from common.publishing import ConfirmedChannel
+from terminal.urls import BrokerUrl
+from tests.support.waiting import wait_until
+from tools.brokers.node import MAX_COUNT_AGE_MS
+
+DEFAULT_TICK_S = 5
+# Makes each of the next four writes to the log of the quorum queues take longer than a short tick.
+SLOW_DISK = f"""spawn(fun() ->
+    [begin
+         sys:suspend(ra_log_wal), timer:sleep({MAX_COUNT_AGE_MS + 500}), sys:resume(ra_log_wal)
+     end || _ <- lists:seq(1, 4)]
+end)."""
+
+
+@pytest.mark.not_on_windows("its nodes keep the short tick")
+def test_queues_that_are_declared_while_the_disk_is_slow_confirm_an_event(own_kit):
+    own_kit.node.ctl("eval", SLOW_DISK)
+    with ConfirmedChannel(own_kit.settings, timeout_s=30) as channel:
+        channel.publish(b"first", "1")
+    assert {body for _, body in own_kit.messages("email_queue")} == {b"first"}
+
+
+@pytest.mark.slow
+@pytest.mark.flaky(reason="a busy machine delays the ticks")
+def test_the_counts_are_refreshed_more_often_than_by_default(kit):
+    path = f"queues/{BrokerUrl(kit.url).vhost}?disable_stats=true&enable_queue_totals=true"
+
+    def counted() -> int:
+        return sum(queue.get("messages", 0) for queue in kit.node.management.request("GET", path))
+
+    kit.declare()
+    began_at = time.monotonic()
+    for count in range(1, 6):
+        kit.publish_event(queue="email_queue")
+        wait_until(lambda count=count: counted() == count, f"a count of {count}")
+    assert time.monotonic() - began_at < 4 * DEFAULT_TICK_S  # five ticks have four intervals
