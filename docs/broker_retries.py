@@ -30,6 +30,7 @@ from terminal.urls import BrokerUrl
 
 QUEUE = "broker_retry_queue"
 LIMIT = 3  # retries; the next reject makes it a dead letter
+HANDOVER_S = 10  # the longest wait for the dead letter
 ARGUMENTS = {"x-queue-type": "quorum", "x-delivery-limit": LIMIT,
              **dead_lettering(DEAD_LETTER_QUEUE)}
 POLICY = {"pattern": f"^{QUEUE}$", "apply-to": "quorum_queues",
@@ -57,6 +58,7 @@ def policy(management_url, amqp_url):
 
 
 def reject_until_dead(channel):
+    """Return the tag of the consumer, which is still subscribed."""
     arrived = SimpleQueue()  # pika fills it, in a thread of its own
     before = time.monotonic()
     tag = channel.basic_consume(QUEUE, lambda _, *one: arrived.put(one))
@@ -75,7 +77,22 @@ def reject_until_dead(channel):
             f" · {wait_s:.0f} s después")
         channel.basic_reject(method.delivery_tag, requeue=True)
         if attempt > LIMIT:
-            return channel.basic_cancel(tag)
+            break
+    return tag
+
+
+def count_dead_letters(channel):
+    declared = channel.queue_declare(DEAD_LETTER_QUEUE, passive=True)
+    return declared.method.message_count
+
+
+def wait_for_dead_letter(channel, count_before):
+    """The queue keeps the event until dead_letter_queue has confirmed it, so
+    deleting the queue any sooner could lose the event."""
+    for _ in range(HANDOVER_S):
+        time.sleep(1)
+        if count_dead_letters(channel) > count_before:
+            return
 
 
 def main(argv=None):
@@ -101,7 +118,10 @@ def main(argv=None):
         channel.basic_publish(
             exchange="", routing_key=QUEUE, body=events.encode(event),
             properties=events.properties(event, 2))
-        reject_until_dead(channel)
+        count_before = count_dead_letters(channel)
+        tag = reject_until_dead(channel)
+        wait_for_dead_letter(channel, count_before)
+        channel.basic_cancel(tag)
         channel.queue_delete(queue=QUEUE)
     return cli.EXIT_OK
 

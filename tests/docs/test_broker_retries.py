@@ -1,0 +1,20 @@
+"""docs/broker_retries.py, the program of the laboratory that lets the broker retry."""
+
+from common.exchange import DEAD_LETTER_QUEUE
+
+PROGRAM, QUEUE = "docs/broker_retries.py", "broker_retry_queue"
+
+
+def test_its_event_is_a_dead_letter_by_the_time_that_it_ends(kit):
+    assert kit.run_ok(PROGRAM).stdout.count("reject") == 4
+    [(properties, _)] = kit.messages(DEAD_LETTER_QUEUE)
+    assert properties.headers["x-first-death-reason"] == "delivery_limit"
+
+
+def test_it_leaves_a_queue_of_that_name_alone_if_another_program_declared_it(kit):
+    with kit.channel() as channel:
+        channel.queue_declare(QUEUE, durable=True)
+    kit.publish(b"somebody else's", queue=QUEUE)
+    result = kit.run(PROGRAM)
+    assert result.returncode != 0 and QUEUE in result.stderr and "Traceback" not in result.stderr
+    assert [body for _, body in kit.messages(QUEUE)] == [b"somebody else's"]
