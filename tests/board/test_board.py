@@ -65,6 +65,14 @@ def test_a_name_arrives_as_typed(desk, kit):
     assert names_in(kit, "email_queue") == HOSTILE
 
 
+def test_each_event_of_a_steady_rate_has_a_name_of_its_own(desk, kit):
+    desk.do({"do": "rate", "rate": 10})
+    wait_until(lambda: kit.depth("email_queue") >= 10, "ten events")
+    desk.do({"do": "rate", "rate": 0})
+    names = names_in(kit, "email_queue")
+    assert names[:3] == ["Ana 1", "Eva 2", "Leo 3"] and len(set(names)) == len(names)
+
+
 def test_without_a_broker_a_publish_is_answered_at_once(desk, kit):
     desk.log.add(Snapshot(0, 0, "down", "user_events", (), ()))
     with pytest.raises(Exception, match="El broker está parado. Arráncalo antes."):

@@ -32,7 +32,7 @@ from tools.board.validation import (
     user_names,
 )
 from tools.lessons.actions import RATES
-from tools.system.launcher import PAUSES_S
+from tools.system.launcher import NUMBERED_USERS, PAUSES_S
 from tools.trace.clients import Process
 
 DOUBLE_CLICK_S = 0.5  # the default of Windows
@@ -171,6 +171,7 @@ class Actions:
         if type(rate) not in (int, float) or rate not in RATES:
             raise InvalidRequest(f"El ritmo va de 0 a {RATES[-1]:g} eventos por segundo.")
         command = ["events_publisher_levels", "--level=3", "--nombre=Eva", "--email=eva@eco.com"]
+        command.append(NUMBERED_USERS)  # it replaces the name, which the script requires
         if "times" in request:
             command = [
                 "simulate_fail_publisher",

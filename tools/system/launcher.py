@@ -5,6 +5,7 @@ closing it raises SIGINT. A script therefore never outlives its parent, and it c
 Windows too, where Ctrl-C cannot be sent to another process group.
 """
 
+import itertools
 import math
 import os
 import runpy
@@ -17,6 +18,7 @@ from typing import Any
 
 LAUNCHER = Path(__file__).resolve()
 PAUSES_S = {"fast": 0, "slow": 1, "stuck": math.inf}  # before each event, by pace
+NUMBERED_USERS = "--numbered-users"  # the launcher's own flag, which the script does not get
 
 pause_s = 0.0
 
@@ -33,6 +35,9 @@ def main() -> None:
 
     if Path(sys.argv[0]).name.startswith(tuple(CONSUMERS)):
         add_pauses()
+    if NUMBERED_USERS in sys.argv:
+        sys.argv.remove(NUMBERED_USERS)
+        number_users()
     runpy.run_path(sys.argv[0], run_name="__main__")
 
 
@@ -73,6 +78,23 @@ def add_pauses() -> None:
         return once(consumer, *arguments, **more)
 
     Consumer.once = slowly  # type: ignore[assignment, method-assign]
+
+
+def number_users() -> None:
+    """Give each event of a publisher its own user, "Ana 1", "Eva 2" and so on, instead of --nombre.
+
+    A gap or a duplicate can then be seen on the board."""
+    from ecomarket import events
+    from simulate_fail_publisher import NAMES
+
+    user_created = events.user_created
+    users = enumerate(itertools.cycle(NAMES), 1)
+
+    def next_user_created(nombre: str, email: str, *more: Any) -> events.Event:
+        number, name = next(users)
+        return user_created(f"{name} {number}", f"{name.lower()}{number}@eco.com", *more)
+
+    events.user_created = next_user_created  # type: ignore[assignment]
 
 
 if __name__ == "__main__":
