@@ -18,6 +18,7 @@ import pytest
 
 pytest.register_assert_rewrite("tests.support")  # before the imports, for readable failures
 
+from terminal.urls import BrokerUrl
 from tests.support import selection
 from tests.support.kit import own_vhost
 from tests.support.nodes import SharedNode, perhaps_relayed
@@ -29,6 +30,7 @@ from tools.system import dev_tools
 from tools.system.packages import has_apt
 
 SEED = os.environ.get("KIT_SEED") or uuid.uuid4().hex
+MAX_LOG_LINES = 10
 
 
 def pytest_addoption(parser):
@@ -68,6 +70,19 @@ def pytest_collection_modifyitems(config, items):
     yield  # pytest applies -m and -k
     if hasattr(config, "workerinput"):  # under pytest-xdist
         selection.longest_files_first(items)
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_makereport(item):
+    """Add to the report of a failure the errors that the broker logged about the test's vhost."""
+    report = yield
+    fixtures = getattr(item, "funcargs", {})
+    kit = fixtures.get("own_kit") or fixtures.get("kit")
+    if report.failed and kit and kit.node:
+        vhost, log = BrokerUrl(kit.url).vhost, kit.node.log().splitlines()
+        if lines := [line for line in log if "[error]" in line and vhost in line][:MAX_LOG_LINES]:
+            report.sections.append(("Errors in the broker's log", "\n".join(lines)))
+    return report
 
 
 @pytest.fixture(autouse=True)
