@@ -16,6 +16,17 @@ MARKER_FIXTURES = {
 # The scripts and what they import. Their tests are quick ones also if they need a broker.
 CORE_FOLDERS = {"scripts", "common", "ecomarket", "terminal"}
 WEIGHTS = {"broker": 1, "slow": 8, "faults": 30}  # about the seconds of a test
+# About the seconds of the files whose few tests take much longer than their markers suggest
+LONG_FILES = {
+    "board/test_lessons_played.py": 800,
+    "docs/test_lab.py": 200,
+    "faults/test_broker_faults.py": 300,
+    "faults/test_cluster_faults.py": 400,
+    "judge/test_hints.py": 200,
+    "released/test_released.py": 300,
+    "scripts/test_operators.py": 200,
+    "smoke/test_nodes.py": 150,
+}
 NOT_QUICK = {"slow", "faults"}
 
 
@@ -65,4 +76,6 @@ def longest_files_first(items: list) -> None:
     for item in items:
         markers = markers_of(item)
         weights[item.path] += max(WEIGHTS.get(marker, 0) for marker in {"", *markers})
+    for name, seconds in LONG_FILES.items():
+        weights[ROOT / "tests" / name] = seconds
     items.sort(key=lambda item: (-weights[item.path], item.path))
