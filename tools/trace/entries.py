@@ -72,6 +72,7 @@ class Queue:
     delay_s: float = 0.0  # Set only for a retry queue.
     retries: tuple["Queue", ...] = ()  # Its retry queues, shortest delay first.
     bound: bool = True  # It is bound to the kit's exchange.
+    kind: str = ""  # "classic", "quorum" or "stream"
 
 
 @dataclass(frozen=True)

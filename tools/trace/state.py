@@ -165,7 +165,7 @@ class State:
             if self.rates or self.copies.is_full or has_unseen_consumers:
                 # The management API's count lags, but it includes the untracked deliveries.
                 unacked = max(unacked, found.unacked)
-            queue = Queue(name, max(0, self.ready[name]), unacked)
+            queue = Queue(name, max(0, self.ready[name]), unacked, kind=found.kind)
             if not topology.is_retry_queue(name):
                 main_queues.append(queue)
             elif queue.ready or not self._is_obsolete(name):

@@ -56,7 +56,7 @@ function readQueue(raw) {
   const retries = Array.isArray(raw.retries) ? raw.retries : [];
   return {
     name: text(raw.name), ready: number(raw.ready), unacked: number(raw.unacked),
-    delay_s: number(raw.delay_s), bound: raw.bound !== false,
+    delay_s: number(raw.delay_s), bound: raw.bound !== false, kind: text(raw.kind),
     missing: raw.missing === true, retries: retries.filter(hasName).map(readQueue),
   };
 }

@@ -4,6 +4,8 @@
 /* exported Row, scriptName, namesOf, aliasOf */
 
 const NOTABLE_LENGTH = 3; // a queue that was this long says so afterwards
+const QUEUE_TYPES = new Map([["classic", "cola clásica"], ["quorum", "cola quorum"]]);
+const FEWEST_PAUSES = 2; // between the deliveries of one message, for them to be listed
 const QUEUE_NOTES = [ // what has happened in a queue: its name in a tally, and the words
   ["lost", "perdido", "perdidos"],
   ["survived", "sobrevivió al reinicio", "sobrevivieron al reinicio"],
@@ -58,6 +60,7 @@ class Row {
   showWork(work, queue) {
     const tally = work.at(`queue:${this._name}`);
     setText(this.queue.querySelector(".note"), this._note(queue, tally, work));
+    setText(this.queue.querySelector(".pauses"), describePauses(tally.deliveries));
     this.queue.classList.toggle("has-failures", work.at(`by:${this._name}`).failed > 0);
     const lanes = this.queue.querySelector(".retries");
     if (lanes) {
@@ -101,7 +104,9 @@ class Row {
     main.dataset.none = queue.missing ? "" : "vacía";
     const title = make("h3", "", aliasOf(queue.name) === "efímera" ? "cola efímera" : queue.name);
     title.title = queue.name;
-    main.append(title, make("span", "count"), slots(`queue:${queue.name}`), make("small", "note"));
+    main.append(title, make("span", "count"), slots(`queue:${queue.name}`),
+      make("strong", "queue-type", QUEUE_TYPES.get(queue.kind)), make("small", "note"),
+      make("strong", "pauses"));
     return main;
   }
 
@@ -124,6 +129,12 @@ class Row {
     this.queue.remove();
     this.consumers.remove();
   }
+}
+
+// A consumer that rejects a message gets it again, at once or after the broker's own delay.
+function describePauses({pauses}) {
+  return pauses.length < FEWEST_PAUSES ? ""
+    : `Pausas entre las entregas:\n${pauses.map(duration).join(" · ")}`;
 }
 
 // One of several can be chosen: the buttons are about it.
@@ -195,7 +206,8 @@ function scriptName(name) {
 }
 
 function namesOf(queue) {
-  return [queue.name, queue.bound, queue.missing, ...queue.retries.map((retry) => retry.name)];
+  return [queue.name, queue.bound, queue.missing, queue.kind,
+    ...queue.retries.map((retry) => retry.name)];
 }
 
 // The name that lessons use for a queue, as in tools/lessons/conditions.py.

@@ -5,6 +5,7 @@
 /* exported Work */
 
 const MOST_REMEMBERED = 5000; // messages, to tell a duplicate
+const MOST_PAUSES = 3; // between the latest deliveries of one message
 
 class Work {
   constructor() {
@@ -53,6 +54,9 @@ class Work {
       return;
     }
     const queue = this.queueOf(step);
+    if (step.state === "held") {
+      this._noteDelivery(step, this._tally(`queue:${queue}`));
+    }
     const kind = this._kindOf(step, queue);
     if (!kind) {
       return;
@@ -68,6 +72,17 @@ class Work {
     if (kind === "done" && queue === "loyalty_queue") {
       this.points = this._printed.points;
     }
+  }
+
+  // Measure the pauses for as long as one copy is delivered to one process again and again.
+  _noteDelivery(step, tally) {
+    const {last, returns, pauses} = tally.deliveries;
+    const isSame = last?.copy === step.copy && last.place === step.place;
+    if (isSame && returns === tally.again) {
+      return; // it has not returned to its queue, so this only tells more about the same delivery
+    }
+    tally.deliveries = {last: step, returns: tally.again,
+      pauses: isSame ? [...pauses, step.at - last.at].slice(-MOST_PAUSES) : []};
   }
 
   // The queue that a step is about; "" at the exchange.
@@ -124,5 +139,5 @@ class Work {
 
 function emptyTally() {
   return {done: 0, duplicates: 0, failed: 0, waiting: 0, dead: 0, lost: 0, gone: 0, again: 0,
-    replayed: 0, survived: 0, longest: 0, last: null};
+    replayed: 0, survived: 0, longest: 0, last: null, deliveries: {last: null, returns: 0, pauses: []}};
 }
