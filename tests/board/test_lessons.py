@@ -65,6 +65,14 @@ def test_the_example_of_the_page_is_read_as_editors_save_it(tmp_path, encoding):
         ("[a]\ntitulo = x", "línea 2.*va en .lección"),
         ("[a]\nopciones =\n  uno\n  dos", "línea 2.*la correcta"),
         ("[a]\ncolas = stream", "línea 2.*«stream»"),
+        ("[a]\nesquema = uno -> dos", "línea 2.*un título, dos puntos"),
+        ("[a]\nesquema = Fila: uno", "línea 2.*de 2 a 4 cajas"),
+        ("[a]\nesquema = Fila: uno -> *", "línea 2.*de 2 a 4 cajas"),
+        ("[a]\nesquema = Fila: 1 -> 2 -> 3 -> 4 -> 5", "línea 2.*de 2 a 4 cajas"),
+        ("[a]\nesquema = Fila: uno -> " + "x" * 61, "línea 2.*60 caracteres"),
+        ("[a]\nesquema =" + "\n  Fila: uno -> dos" * 4, "línea 6.*3 filas"),
+        ("[a]\nhaz = publicar\nesquema = Fila: uno -> dos", "línea 3.*no lleva «esquema»"),
+        ("[leccion]\nesquema final = Fila: uno -> dos\n[a]", "línea 2.*«respuesta», que falta"),
     ],
 )
 def test_a_wrong_file_gets_a_sentence_that_says_where(tmp_path, text, words):
@@ -96,6 +104,27 @@ def test_a_lesson_is_read_as_people_type_it(tmp_path):
 def test_a_lesson_may_name_the_queue_of_a_program_of_its_own(tmp_path, start):
     [step] = lesson_of(tmp_path, f"{start}\n  publicar -> cupones_queue: ack").steps
     assert step.tasks[-1].until.paths == {"cupones": ["ack"]}
+
+
+def test_a_flowchart_keeps_its_outcome_to_itself_until_the_question_is_answered(tmp_path):
+    lesson = lesson_of(tmp_path, "[a]\npregunta = ¿Y?\nesquema = Sin ack: Muere → Vuelve -> * Sale")
+    player = StepPlayer(lesson, 0, Snapshot(0, 0, "up", "", (), ()))
+
+    def boxes():
+        [row] = player.status()["flowchart"]
+        assert row["title"] == "Sin ack"
+        return [(box["text"], box["outcome"]) for box in row["boxes"]]
+
+    assert boxes() == [("Muere", ""), ("?", "unknown")]
+    player.confirm()
+    assert boxes() == [("Muere", ""), ("Vuelve", ""), ("Sale", "good")]
+
+
+def test_a_step_with_only_text_keeps_the_queues_and_the_code_before_it():
+    lesson = parser.read(parser.FOLDER / "01-dos-consumidores.ini")
+    status = StepPlayer(lesson, 3, Snapshot(0, 0, "up", "", (), ())).status()
+    assert (status["queues"], status["is_about_code"]) == (["analytics", "email", "loyalty"], False)
+    assert "queue_bind" in status["code"][-1]["lines"][0]["text"]
 
 
 def test_a_file_over_1_mb_is_refused(tmp_path):

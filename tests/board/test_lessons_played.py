@@ -28,6 +28,8 @@ from tools.brokers.node import new_node
 from tools.lessons import parser
 
 LESSONS = {lesson.name: lesson for lesson in map(parser.read, parser.files())}
+# The class, and the experiments that show what a version of RabbitMQ may change
+ON_EVERY_VERSION = ("00", "02", "03", "04", "10")
 WAIT_S = 120  # a broker restarts on a busy machine
 MAX_CONTROLS = 12
 PANEL = """() => {
@@ -49,6 +51,13 @@ NEXT_FRAMES = (
     "() => new Promise((done) => requestAnimationFrame(() => requestAnimationFrame(done)))"
 )
 LAST_BUTTONS = ("Continuar", "Terminar la lección")
+# What the diagram must say at the end of a step, by the numbers of the lesson and of the step
+PICTURES = {
+    "03-00": ("cola clásica", "5 perdidos"),
+    "03-01": ("cola quorum", "10 sobrevivieron"),
+    "10-00": (r"Pausas entre las entregas:\s[^·]+ · [^·]+ · \d",),
+    "10-01": (r"Pausas entre las entregas:\s[\d,]+ s · [\d,]+ s · [\d,]+ s",),
+}
 
 
 class Reader:
@@ -109,6 +118,15 @@ class Reader:
         assert len(page.evaluate(CONTROLS)) <= MAX_CONTROLS
         assert sum("primary" in classes for classes in page.evaluate(CONTROLS)) <= 1
 
+    def sees(self, step, *patterns):
+        """Check that the diagram says these things, or that the step's flowchart replaces it."""
+        boxes = [box["text"] for row in step.flowchart for box in row["boxes"]]
+        expect(self.page.locator("#flowchart li")).to_have_text(boxes)
+        diagram = self.page.locator("#diagram")
+        assert not (boxes and diagram.is_visible())
+        for pattern in patterns:
+            expect(diagram).to_contain_text(re.compile(pattern), use_inner_text=True)
+
     def look_on_all_screens(self, name):
         for screen in reversed(SCREENS):
             self.look(name, screen)
@@ -166,6 +184,11 @@ def reader(page, classroom):
         running.kill()
 
 
+def lesson_parameter(name):
+    marks = () if name.startswith(ON_EVERY_VERSION) else pytest.mark.any_broker
+    return pytest.param(LESSONS[name], id=name, marks=marks)
+
+
 def test_two_clicks_lead_to_the_first_event(reader, request):
     page = reader.page
     expect(page.get_by_role("dialog").get_by_role("button")).to_have_text(
@@ -185,7 +208,7 @@ def test_two_clicks_lead_to_the_first_event(reader, request):
     expect(page.get_by_text("Cuenta el caso")).to_be_visible()
 
 
-@pytest.mark.parametrize("lesson", LESSONS.values(), ids=LESSONS)
+@pytest.mark.parametrize("lesson", [lesson_parameter(name) for name in LESSONS])
 def test_a_lesson_is_played_to_its_end_and_can_be_read_on_every_screen(
     reader, lesson, smtp_python, tmp_path
 ):
@@ -196,6 +219,7 @@ def test_a_lesson_is_played_to_its_end_and_can_be_read_on_every_screen(
             name = f"{lesson.name[:2]}-{number:02}"
             if step.choices.texts:
                 reader.look_on_all_screens(f"{name}-start")
+                expect(reader.page.locator("#flowchart :is(.good, .bad)")).to_have_count(0)
                 reader.page.locator("#lesson-choices button").first.click()
             if not reader.play_step(f"{name}-task"):
                 assert "4.3" in step.context and reader.kit.node.ctl("version") < "4.3"
@@ -207,6 +231,7 @@ def test_a_lesson_is_played_to_its_end_and_can_be_read_on_every_screen(
             ]
             assert panel["done"] == ("✓ hecho" if step.tasks else "")
             assert ("Acertaste" in panel["verdict"]) == (step.choices.right == 0)
+            reader.sees(step, *PICTURES.get(name, ()))
             reader.look_on_all_screens(f"{name}-end")
             reader.press(panel["button"])
     expect(reader.page.get_by_role("dialog")).to_contain_text("Lo que has aprendido")

@@ -1,6 +1,5 @@
 """Read a file of lecciones/ into steps and their tasks."""
 
-import re
 import unicodedata
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -8,7 +7,8 @@ from pathlib import Path
 from terminal import console
 from terminal.config import ROOT, KitError
 from terminal.text_files import is_readable, read_text
-from tools.lessons import actions, conditions, excerpts, sections
+from tools.lessons import actions, conditions, excerpts, flowchart, sections
+from tools.lessons.flowchart import ARROW, Row
 from tools.lessons.sections import MistakeInLine, Section, Value, reading
 from tools.lessons.spelling import Mistake, find, fold, not_understood
 
@@ -22,10 +22,20 @@ HEADER_KEYS = {
     "pregunta",
     "opciones",
     "respuesta",
+    "esquema",
+    "código",
+    "esquema final",
+    "código final",
     "resumen",
     "después",
     "comando",
     "otras colas",
+}
+ILLUSTRATED_KEYS = {  # the text that each of these keys of the header illustrates
+    "esquema": "por qué",
+    "código": "por qué",
+    "esquema final": "respuesta",
+    "código final": "respuesta",
 }
 STEP_KEYS = {
     "con",
@@ -36,10 +46,10 @@ STEP_KEYS = {
     "opciones",
     "haz",
     "código",
+    "esquema",
     "idea",
     "notas",
 }
-ARROW = re.compile("->|→")
 MAX_BYTES = 1_000_000
 MAX_CONSUMERS = 12  # that a step starts; each is a process
 MAX_EXCERPTS = 4
@@ -80,6 +90,7 @@ class LessonStep:
     choices: Choices = field(default_factory=Choices)
     code: list[excerpts.Excerpt] = field(default_factory=list)
     starts_empty: bool = False  # it does not keep the messages that the previous step left
+    flowchart: list[Row] = field(default_factory=list)  # only in a step without tasks
 
     @property
     def queues(self) -> set[str]:
@@ -150,19 +161,38 @@ def _check_keys(section: Section, known: set[str], where: str) -> None:
 
 def _closing_steps(header: Section) -> list[LessonStep]:
     """Return the steps that close an experiment: its explanation, and its question."""
-    why, question, choices, answer = (
-        header.get(key, Value()) for key in ("por qué", "pregunta", "opciones", "respuesta")
-    )
+    values = {key: header.get(key, Value()) for key in HEADER_KEYS}
     steps = [
-        LessonStep("Por qué", conclusion=why.text),
-        LessonStep("Pregunta", question.text, answer.text, choices=_parse_choices(choices)),
+        LessonStep(
+            "Por qué",
+            conclusion=values["por qué"].text,
+            code=_parse_code(values["código"]),
+            flowchart=_parse_flowchart(values["esquema"]),
+        ),
+        LessonStep(
+            "Pregunta",
+            question=values["pregunta"].text,
+            conclusion=values["respuesta"].text,
+            choices=_parse_choices(values["opciones"]),
+            code=_parse_code(values["código final"]),
+            flowchart=_parse_flowchart(values["esquema final"]),
+        ),
     ]
+    for key, needed in ILLUSTRATED_KEYS.items():
+        if key in header and needed not in header:
+            with reading(header[key].lines[0]):
+                raise Mistake(
+                    f"la clave «{key}» de [{HEADER_SECTION}] acompaña a «{needed}», que falta"
+                )
     return [step for step in steps if step.conclusion]
 
 
 def _parse_step(title: str, section: Section, queues: conditions.QueueNames) -> LessonStep:
     _check_keys(section, STEP_KEYS, f"va en [{HEADER_SECTION}], no en un paso")
     values = {key: section.get(key, Value()) for key in STEP_KEYS}
+    if values["haz"].lines and values["esquema"].lines:
+        with reading(values["esquema"].lines[0]):
+            raise Mistake("un paso con «haz» muestra el diagrama, así que no lleva «esquema»")
     return LessonStep(
         title,
         question=values["pregunta"].text,
@@ -175,6 +205,7 @@ def _parse_step(title: str, section: Section, queues: conditions.QueueNames) -> 
         choices=_parse_choices(values["opciones"]),
         code=_parse_code(values["código"]),
         starts_empty=bool(_one_of(values["empieza"], "de cero")),
+        flowchart=_parse_flowchart(values["esquema"]),
     )
 
 
@@ -239,3 +270,13 @@ def _parse_code(value: Value) -> list[excerpts.Excerpt]:
             if len(code) > MAX_EXCERPTS:
                 raise Mistake(f"un paso muestra {MAX_EXCERPTS} fragmentos de código como mucho")
     return code
+
+
+def _parse_flowchart(value: Value) -> list[Row]:
+    rows = []
+    for line in value.filled_lines:
+        with reading(line) as text:
+            rows.append(flowchart.parse_row(text))
+            if len(rows) > flowchart.MAX_ROWS:
+                raise Mistake(f"un esquema tiene {flowchart.MAX_ROWS} filas como mucho")
+    return rows

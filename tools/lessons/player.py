@@ -13,7 +13,8 @@ from tools.lessons import actions
 from tools.lessons.actions import Action
 from tools.lessons.conditions import Observer, queue_alias
 from tools.lessons.excerpts import ShownExcerpt
-from tools.lessons.parser import Lesson, LessonStep, Task
+from tools.lessons.flowchart import Row, without_answer
+from tools.lessons.parser import Lesson, Task
 from tools.trace.entries import Entry, Snapshot
 
 BROKER_HINTS: dict[str, tuple[str, Action]] = {  # each with the action that resolves it
@@ -65,7 +66,9 @@ class StepStatus(TaskStatus):
     right: int  # the index of the right choice once the step is done; otherwise -1
     queues: list[str]  # the aliases of the queues to draw
     code: list[ShownExcerpt]
-    is_about_code: bool  # the code takes the place of the diagram
+    flowchart: list[Row]
+    is_about_code: bool  # the code and the flowchart take the place of the diagram
+    shows_queue_types: bool
 
 
 class StepPlayer:
@@ -81,8 +84,11 @@ class StepPlayer:
         self._rate = 0
         self._task_deadline = 0.0
         self._is_restarting = False  # the task asks for a restart, and its button was pressed
-        self._pictured = _pictured_step(lesson, number)
-        self._code = [excerpt.read() for excerpt in self._pictured.code]
+        # A step with only text keeps the queues and the code that were shown before it.
+        newest_first = lesson.steps[number::-1]
+        self._queues = next((step.queues for step in newest_first if step.tasks), self.step.queues)
+        code = next((step.code for step in newest_first if step.tasks or step.code), [])
+        self._code = [excerpt.read() for excerpt in code]
         self.advance()
 
     @property
@@ -158,9 +164,11 @@ class StepPlayer:
             "question": step.question,
             "choices": step.choices.texts,
             "right": step.choices.right if self.is_done else -1,
-            "queues": sorted(self._pictured.queues),
+            "queues": sorted(self._queues),
             "code": self._code,
-            "is_about_code": bool(step.code and not step.tasks),
+            "flowchart": step.flowchart if self.is_done else without_answer(step.flowchart),
+            "is_about_code": bool((step.code or step.flowchart) and not step.tasks),
+            "shows_queue_types": any(each.queue_type != "quorum" for each in self.lesson.steps),
         }
         if task:
             status["order"] = task.action
@@ -254,12 +262,6 @@ class StepPlayer:
         if action["do"] == "rate" or not rate_actions or rate_actions[-1]["rate"] == self._rate:
             return ""
         return f"Ese ritmo no es el de este paso. {actions.instruction(rate_actions[-1])}"
-
-
-def _pictured_step(lesson: Lesson, number: int) -> LessonStep:
-    """Return the step whose queues and code are shown. One with only text keeps those before it."""
-    earlier = reversed(lesson.steps[: number + 1])
-    return next((step for step in earlier if step.tasks or step.code), lesson.steps[number])
 
 
 def with_venv_python(command: str) -> str:

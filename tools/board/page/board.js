@@ -22,6 +22,7 @@ const diagram = new Diagram(byId("diagram"), places, work);
 const time = new Time(log, showMoment, saved !== null);
 const dots = new Dots(byId("dots"), places, time, tellStep);
 const code = saved ? null : new Code(byId("code"));
+const flowchart = saved ? null : new Flowchart(byId("flowchart"));
 const line = new Line(byId("line"));
 const news = new News(byId("news"), saved ? "Todavía no ha pasado nada." : BEGINNING);
 const prediction = new Prediction(byId("prediction"), log);
@@ -146,6 +147,7 @@ function showStatus({since = 0, work: printed}, playing) {
   diagram.focusOn(playing?.queues);
   diagram.showWork(); // at once: a key may be about to choose a button of a hidden row
   code.show(playing);
+  flowchart.show(playing?.flowchart);
 }
 
 // Whether the picture shows all that had happened by the entry with this number.

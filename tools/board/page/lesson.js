@@ -111,6 +111,7 @@ class LessonPanel {
       this._since = status.since;
     }
     document.body.classList.toggle("about-code", Boolean(this._playing?.is_about_code));
+    document.body.classList.toggle("shows-queue-types", Boolean(this._playing?.shows_queue_types));
     if (isPlaying) {
       this._show(this._playing, status.management);
       this._onStatus(status, this._playing);
@@ -142,7 +143,7 @@ class LessonPanel {
   _show(playing, management) {
     const {lesson, step, steps, title, context, question, text, notes, done, task, tasks, presses,
       order, button, instruction = "", explanation = "", detour = ""} = playing;
-    const say = (name, words) => setText(byId(`lesson-${name}`), words.replaceAll("`", ""));
+    const say = (name, words) => setTextWithCode(byId(`lesson-${name}`), words);
     this._showProgress(step, steps);
     say("number", `Paso ${step + 1} de ${steps}`);
     say("title", title);
@@ -225,5 +226,15 @@ class LessonPanel {
       return {label: goOn, press: () => this._run({do: "go on", at: this._filledFor}, "Seguir")};
     }
     return {label: button, press: () => this._await(this._buttons.perform(order, button))};
+  }
+}
+
+// A command between backticks is not broken across lines, unless it is longer than a line.
+function setTextWithCode(element, text) {
+  const parts = text.split("`");
+  if (element.textContent !== parts.join("")) {
+    const nodes = parts.map((part, index) => (
+      index % 2 && /[ -]/.test(part) ? make("span", "unbroken", part) : part));
+    element.replaceChildren(...text ? nodes : []);
   }
 }
