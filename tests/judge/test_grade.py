@@ -64,6 +64,7 @@ def test_the_verdict_shows_the_second_effect_and_why(shared_node, tmp_path, caps
     result = judged(shared_node, starter(2).read_text("utf-8"), 2, tmp_path)
     print_result(result)
     text = capsys.readouterr().out
+    assert next(iter(result.broken), None) == STARTER_FAILS[2], text
     assert "otra vez" not in re.search("entregado.*", text)[0]
     end = 0
     for words in (

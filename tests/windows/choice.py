@@ -12,6 +12,7 @@ WHOLE = (
     "common/test_publishing.py",
     "ecomarket/test_events.py",
     "ecomarket/test_ledger.py",
+    "judge/test_accounts.py",
     "judge/test_grade.py",
     "scripts/test_consumers.py",
     "scripts/test_dead_letters.py",

@@ -1,5 +1,6 @@
 """Read what a program has done: the points in its database, or the lines of its effects file."""
 
+import os
 import re
 import shutil
 import sqlite3
@@ -60,7 +61,7 @@ class Accounts:
             yield from ((event, text) for event in own)
 
     def check_size(self) -> None:
-        if sum(map(_megabytes, self._files())) > MAX_DATABASE_MB:
+        if _megabytes(self._path) + self._journal_megabytes() > MAX_DATABASE_MB:
             raise LimitExceeded(
                 f"loyalty.db pasa de {MAX_DATABASE_MB} MB, que es lo que lee el juez: busca un"
                 " bucle que escribe sin parar"
@@ -89,6 +90,17 @@ class Accounts:
                 return len(versions) > count
 
             wait_until(has_committed, seconds, COMMIT_POLL_S)
+
+    def _journal_megabytes(self) -> float:
+        """Take the sizes from the folder's listing. On Windows, stat() opens the file, and SQLite
+        fails if it deletes or creates its journal at that moment."""
+        size = 0
+        with suppress(OSError), os.scandir(self._folder) as entries:
+            for entry in entries:
+                if entry.name.startswith(f"{self._path.name}-"):
+                    with suppress(OSError):  # it has just been deleted
+                        size += entry.stat().st_size
+        return size / 1_000_000
 
     def _files(self) -> list[Path]:
         """Return the database and its journals."""
