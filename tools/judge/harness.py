@@ -39,6 +39,7 @@ MAX_PUBLISH_ATTEMPTS = 100
 PROGRESS_INTERVAL_S = 1
 START_TIMEOUT_S = 15  # from the program's start to its first activity
 CATCH_UP_TIMEOUT_S = 5  # for the broker to catch up with what the program did
+CLOSE_TIMEOUT_S = 2  # for the connections of a killed process to close
 NAMES = ("Ana", "Luis", "Eva", "Iván", "Sofía", "Juan", "Inés", "Noé", "Lía", "Óscar")
 
 
@@ -190,6 +191,9 @@ class Harness:
         accepted, activity = self.proxy.accepted, "el programa arranca otra vez"
         self.start()
         self.wait(lambda: self.proxy.accepted > accepted, START_TIMEOUT_S, activity)
+        # Under Wine, the socket of a killed process sometimes stays open. The broker would keep
+        # its unacked events from the new process.
+        self.proxy.end_connections(accepted, CLOSE_TIMEOUT_S)
         # The broker's count may still include the consumer of the dead process.
         self.wait(
             lambda: self.consumers() if self.proxy.saw_unreadable else self.recorder.consuming,

@@ -16,6 +16,7 @@ from dataclasses import dataclass, field
 
 from pika.spec import Basic, Channel, Connection
 
+from tools.system.wait import wait_until
 from tools.wire.channels import Emitter
 from tools.wire.decoder import ConnectionDecoder
 from tools.wire.events import ChannelClosed, Delivered, Settled, WireEvent
@@ -64,6 +65,7 @@ class ProxiedConnection:
     def __init__(self, client: socket.socket, broker: socket.socket, number: int) -> None:
         self.client = client
         self.broker = broker
+        self.number = number  # From 1, in the order in which the proxy accepted them.
         self.is_unreadable = False  # The traffic is not AMQP 0-9-1.
         self.is_cut = False
         self.unacked: dict[tuple[int, int], bytes] = {}  # (channel, delivery tag) -> body
@@ -202,6 +204,17 @@ class AmqpProxy:
             connection.is_cut = True
             self._close_connection(connection, reset=True)
         self.release()
+
+    def end_connections(self, last_number: int, timeout_s: float) -> None:
+        """Wait for the connections up to this number to close, and cut those that do not."""
+
+        def still_open() -> list[ProxiedConnection]:
+            return [each for each in list(self._connections) if each.number <= last_number]
+
+        wait_until(lambda: not still_open(), timeout_s)
+        for connection in still_open():
+            connection.is_cut = True
+            self._close_connection(connection, reset=True)
 
     def close(self) -> None:
         """Stop listening and cut every connection."""
