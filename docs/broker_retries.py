@@ -93,6 +93,10 @@ def wait_for_dead_letter(channel, count_before):
         time.sleep(1)
         if count_dead_letters(channel) > count_before:
             return
+    raise config.KitError(
+        f"El evento no aparece en {DEAD_LETTER_QUEUE} tras {HANDOVER_S} s, así"
+        f" que {QUEUE} no se borra. Revisa la cola de mensajes fallidos con"
+        " python setup_queues.py --check.")
 
 
 def main(argv=None):
