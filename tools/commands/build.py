@@ -21,7 +21,10 @@ from tools.judge.stage_grading import StageJudge
 from tools.judge.stages import STAGES
 from tools.system.wait import wait_until
 
-ALL_PASSED = "Las ocho etapas. El mismo servicio, sobre common/: al final de docs/construir.md."
+ALL_PASSED = (
+    "Tu programa pasa las ocho etapas.\n"
+    "El mismo servicio, escrito con common/, está al final de docs/construir.md."
+)
 UNCHANGED = "El programa no ha cambiado: este es su último resultado. Sin --hint, se comprueba."
 WATCHING = "Guarda el archivo para comprobarlo otra vez; Ctrl-C termina."
 HINT_TITLES = "Dónde mirar", "Qué escribir"

@@ -104,7 +104,7 @@ REASONS = {
         "Mira qué le pasas a {declare}: un nombre fijo, durable, y ni exclusive ni auto_delete.",
     ),
     "not its own": Reason(
-        "{queue} es de un consumidor del kit, y os repartiríais sus eventos",
+        "{queue} es de un consumidor del kit, y los dos se repartirían sus eventos",
         "Cada consumidor necesita su copia, y por eso su cola: dale otro nombre a {declare}.",
     ),
     "no consumer": Reason(
