@@ -6,6 +6,7 @@ import subprocess
 import time
 import uuid
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
 from textwrap import dedent
 
 import pytest
@@ -263,13 +264,20 @@ def test_the_judge_deletes_no_queue_that_a_program_only_names(kit, tmp_path):
     assert [each["name"] for each in listed] == [theirs] and kit.depth(theirs) == 1
 
 
-@pytest.mark.any_broker
-def test_a_broker_that_dies_is_not_blamed_on_the_program(own_kit, tmp_path):
+@contextmanager
+def stage_in_progress(kit, tmp_path):
+    """Yield the future result of stage 3, once its program has bound its queue."""
     started = tmp_path / "started"
     text = stage_solution(2).replace(BIND, f"{BIND}; open({str(started)!r}, 'w')")
     with ThreadPoolExecutor(1) as pool:
-        result = pool.submit(judge_of(own_kit.url, tmp_path / "mío.py", text).check, 3)
+        result = pool.submit(judge_of(kit.url, tmp_path / "mío.py", text).check, 3)
         wait_until(started.exists, "the program's start")
+        yield result
+
+
+@pytest.mark.any_broker
+def test_a_broker_that_dies_is_not_blamed_on_the_program(own_kit, tmp_path):
+    with stage_in_progress(own_kit, tmp_path) as result:
         own_kit.node.kill()
         assert isinstance(result.exception(), (AMQPError, OSError))
     own_kit.node.start()
@@ -279,11 +287,7 @@ def test_a_broker_that_dies_is_not_blamed_on_the_program(own_kit, tmp_path):
 @pytest.mark.not_on_windows("it freezes the broker with SIGSTOP")
 def test_a_broker_that_stalls_gives_no_verdict(own_kit, tmp_path, monkeypatch):
     monkeypatch.setattr("tools.judge.stage_grading.MAX_RUNS", 1)
-    started = tmp_path / "started"
-    text = stage_solution(2).replace(BIND, f"{BIND}; open({str(started)!r}, 'w')")
-    with ThreadPoolExecutor(1) as pool:
-        result = pool.submit(judge_of(own_kit.url, tmp_path / "mío.py", text).check, 3)
-        wait_until(started.exists, "the program's start")
+    with stage_in_progress(own_kit, tmp_path) as result:
         own_kit.node.freeze()
         time.sleep(MAX_PAUSE_S + 1)  # the length of the stall is the input of this test
         own_kit.node.thaw()

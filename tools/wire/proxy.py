@@ -201,8 +201,7 @@ class AmqpProxy:
     def cut(self) -> None:
         """End every connection with a TCP reset. A frame that a breakpoint holds is lost."""
         for connection in list(self._connections):
-            connection.is_cut = True
-            self._close_connection(connection, reset=True)
+            self._cut_connection(connection)
         self.release()
 
     def end_connections(self, last_number: int, timeout_s: float) -> None:
@@ -213,8 +212,7 @@ class AmqpProxy:
 
         wait_until(lambda: not still_open(), timeout_s)
         for connection in still_open():
-            connection.is_cut = True
-            self._close_connection(connection, reset=True)
+            self._cut_connection(connection)
 
     def close(self) -> None:
         """Stop listening and cut every connection."""
@@ -281,6 +279,10 @@ class AmqpProxy:
         if from_client:
             time.sleep(LINGER_S)
         self._close_connection(connection)
+
+    def _cut_connection(self, connection: ProxiedConnection) -> None:
+        connection.is_cut = True
+        self._close_connection(connection, reset=True)
 
     def _close_connection(self, connection: ProxiedConnection, reset: bool = False) -> None:
         self._connections.discard(connection)
