@@ -9,6 +9,7 @@ fun(IntervalMs) ->
     Tick =
         fun(Queue) ->
             {Name, _LeaderNode} = amqqueue:get_pid(Queue),
+            %% Any query will do: only the position in the log that comes with it is used.
             case ra:local_query({Name, node()}, fun erlang:is_tuple/1, IntervalMs) of
                 {ok, {{LastApplied, _Term}, _}, _} when LastApplied > 0 -> Name ! tick_timeout;
                 _ -> not_ready
