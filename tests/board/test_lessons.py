@@ -73,6 +73,7 @@ def test_the_example_of_the_page_is_read_as_editors_save_it(tmp_path, encoding):
         ("[a]\nesquema =" + "\n  Fila: uno -> dos" * 4, "línea 6.*3 filas"),
         ("[a]\nhaz = publicar\nesquema = Fila: uno -> dos", "línea 3.*no lleva «esquema»"),
         ("[leccion]\nesquema final = Fila: uno -> dos\n[a]", "línea 2.*«respuesta», que falta"),
+        ("[leccion]\npor que =\nesquema = Fila: uno -> dos\n[a]", "línea 3.*que falta"),
     ],
 )
 def test_a_wrong_file_gets_a_sentence_that_says_where(tmp_path, text, words):
@@ -123,7 +124,7 @@ def test_a_flowchart_keeps_its_outcome_to_itself_until_the_question_is_answered(
 def test_a_step_with_only_text_keeps_the_queues_and_the_code_before_it():
     lesson = parser.read(parser.FOLDER / "01-dos-consumidores.ini")
     status = StepPlayer(lesson, 3, Snapshot(0, 0, "up", "", (), ())).status()
-    assert (status["queues"], status["is_about_code"]) == (["analytics", "email", "loyalty"], False)
+    assert (status["queues"], status["hides_diagram"]) == (["analytics", "email", "loyalty"], False)
     assert "queue_bind" in status["code"][-1]["lines"][0]["text"]
 
 

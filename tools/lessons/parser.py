@@ -1,8 +1,10 @@
 """Read a file of lecciones/ into steps and their tasks."""
 
 import unicodedata
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from pathlib import Path
+from typing import TypeVar
 
 from terminal import console
 from terminal.config import ROOT, KitError
@@ -54,6 +56,8 @@ MAX_BYTES = 1_000_000
 MAX_CONSUMERS = 12  # that a step starts; each is a process
 MAX_EXCERPTS = 4
 MIN_CHOICES, MAX_CHOICES = 2, 4
+
+T = TypeVar("T")
 
 
 @dataclass
@@ -179,7 +183,7 @@ def _closing_steps(header: Section) -> list[LessonStep]:
         ),
     ]
     for key, needed in ILLUSTRATED_KEYS.items():
-        if key in header and needed not in header:
+        if key in header and not values[needed].text:
             with reading(header[key].lines[0]):
                 raise Mistake(
                     f"la clave «{key}» de [{HEADER_SECTION}] acompaña a «{needed}», que falta"
@@ -263,20 +267,21 @@ def _parse_choices(value: Value) -> Choices:
 
 
 def _parse_code(value: Value) -> list[excerpts.Excerpt]:
-    code = []
-    for line in value.filled_lines:
-        with reading(line) as text:
-            code.append(excerpts.parse(text))
-            if len(code) > MAX_EXCERPTS:
-                raise Mistake(f"un paso muestra {MAX_EXCERPTS} fragmentos de código como mucho")
-    return code
+    too_many = f"un paso muestra {MAX_EXCERPTS} fragmentos de código como mucho"
+    return _parse_lines(value, excerpts.parse, MAX_EXCERPTS, too_many)
 
 
 def _parse_flowchart(value: Value) -> list[Row]:
-    rows = []
+    too_many = f"un esquema tiene {flowchart.MAX_ROWS} filas como mucho"
+    return _parse_lines(value, flowchart.parse_row, flowchart.MAX_ROWS, too_many)
+
+
+def _parse_lines(value: Value, parse: Callable[[str], T], limit: int, too_many: str) -> list[T]:
+    """Parse each line of a value. A line beyond the limit is the mistake `too_many`."""
+    parsed = []
     for line in value.filled_lines:
         with reading(line) as text:
-            rows.append(flowchart.parse_row(text))
-            if len(rows) > flowchart.MAX_ROWS:
-                raise Mistake(f"un esquema tiene {flowchart.MAX_ROWS} filas como mucho")
-    return rows
+            parsed.append(parse(text))
+            if len(parsed) > limit:
+                raise Mistake(too_many)
+    return parsed

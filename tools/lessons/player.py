@@ -67,7 +67,7 @@ class StepStatus(TaskStatus):
     queues: list[str]  # the aliases of the queues to draw
     code: list[ShownExcerpt]
     flowchart: list[Row]
-    is_about_code: bool  # the code and the flowchart take the place of the diagram
+    hides_diagram: bool  # the code and the flowchart take the place of the diagram
     shows_queue_types: bool
 
 
@@ -167,7 +167,7 @@ class StepPlayer:
             "queues": sorted(self._queues),
             "code": self._code,
             "flowchart": step.flowchart if self.is_done else without_answer(step.flowchart),
-            "is_about_code": bool((step.code or step.flowchart) and not step.tasks),
+            "hides_diagram": bool((step.code or step.flowchart) and not step.tasks),
             "shows_queue_types": any(each.queue_type != "quorum" for each in self.lesson.steps),
         }
         if task:

@@ -37,7 +37,7 @@ class Code {
     this._drawn = lines;
     this._step = playing?.step;
     this._level = playing?.order?.level ?? this._level;
-    if (playing?.is_about_code) { // the mark is part of the answer
+    if (playing?.hides_diagram) { // the mark is part of the answer
       const first = excerpts.flatMap((each) => each.lines).find(({moment}) => moment);
       this._mark(playing.done && first ? this._find(first.moment, "") : []);
     }

@@ -110,7 +110,7 @@ class LessonPanel {
       this._playing = status.playing;
       this._since = status.since;
     }
-    document.body.classList.toggle("about-code", Boolean(this._playing?.is_about_code));
+    document.body.classList.toggle("hides-diagram", Boolean(this._playing?.hides_diagram));
     document.body.classList.toggle("shows-queue-types", Boolean(this._playing?.shows_queue_types));
     if (isPlaying) {
       this._show(this._playing, status.management);
