@@ -51,6 +51,7 @@ WINDOWS = os.name == "nt"
 PORT_KEEPER = Path(__file__).with_name("port_keeper.erl")
 CLASS_LISTENER = Path(__file__).with_name("class_listener.erl")
 QUEUE_TICKER = Path(__file__).with_name("queue_ticker.erl")
+DEAD_LETTER_WORKERS = Path(__file__).with_name("dead_letter_workers.erl")
 
 
 class NodeError(KitError):
@@ -378,8 +379,9 @@ class Node:
         yield "+sbwt none"
         yield "-kernel inet_dist_use_interface {127,0,0,1}"
         yield f"-rabbit quorum_tick_interval {MAX_COUNT_AGE_MS}"
-        if not WINDOWS:  # it is for the RabbitMQ 3 of Debian and Ubuntu
+        if not WINDOWS:  # these are for the RabbitMQ 3 of Debian and Ubuntu
             yield _spawn_flag(QUEUE_TICKER, str(MAX_COUNT_AGE_MS))
+            yield _spawn_flag(DEAD_LETTER_WORKERS, "")
         if self.has_released_port():
             yield f"-eval catch{self._port_keeper_call()}"
         if host := self.class_host:

@@ -1,0 +1,49 @@
+"""Retries go on after a dead-letter worker of a private node crashes (docs/facts.md, broker 38)."""
+
+import pytest
+
+from terminal.urls import BrokerUrl
+from tests.support.waiting import wait_until
+from tools.brokers.probes import broker_property
+
+RETRY_QUEUE = "email_queue.retry.300ms"
+# This is the state of a worker whose queue was deleted while the worker was starting.
+START_WORKER_WITHOUT_QUEUE = """
+    {ok, Pid} = supervisor:start_child(rabbit_fifo_dlx_sup, [{resource, <<"/">>, queue, <<"x">>}]),
+    Ref = monitor(process, Pid),
+    receive {'DOWN', Ref, _, _, _} -> ok end."""
+KILL_WORKERS = """
+    [exit(Pid, kill) || {_, Pid, _, _} <- supervisor:which_children(rabbit_fifo_dlx_sup)]."""
+
+
+@pytest.fixture
+def kit_on_3_10(own_kit):
+    if not broker_property("127.0.0.1", own_kit.node.port, "version").startswith("3.10."):
+        pytest.skip("only RabbitMQ 3.10 needs dead_letter_workers.erl")
+    own_kit.declare()
+    return own_kit
+
+
+def assert_that_a_retry_returns(kit):
+    kit.publish_event(queue=RETRY_QUEUE)
+    wait_until(lambda: kit.depth("email_queue") == 1, "the retry's return to email_queue")
+
+
+def test_a_worker_whose_queue_was_deleted_does_not_stop_the_other_workers(kit_on_3_10):
+    kit_on_3_10.node.ctl("eval", START_WORKER_WITHOUT_QUEUE)
+    assert_that_a_retry_returns(kit_on_3_10)
+
+
+def test_workers_that_crash_are_replaced(kit_on_3_10):
+    kit_on_3_10.node.ctl("eval", KILL_WORKERS)
+    assert_that_a_retry_returns(kit_on_3_10)
+
+
+def test_queues_can_be_declared_after_a_vhost_was_deleted_during_its_elections(kit_on_3_10):
+    node, vhost = kit_on_3_10.node, BrokerUrl(kit_on_3_10.url).vhost
+    node.stop()
+    node.start()
+    node.management.delete_vhost(vhost)
+    node.management.create_vhost(vhost)
+    kit_on_3_10.declare()
+    assert_that_a_retry_returns(kit_on_3_10)

@@ -1,0 +1,65 @@
+%% Keep one deleted queue from stopping all retries on RabbitMQ 3.10. node.py evaluates this while a
+%% node starts.
+%%
+%% Each queue with at-least-once dead-lettering has a worker that moves its messages. A worker whose
+%% queue is deleted while it starts crashes, is restarted, and crashes again. Their supervisor then
+%% stops for good, with all workers of the node (docs/facts.md, broker 38). This tells the supervisor
+%% not to restart workers. After a crash, the queues that still exist start their own instead.
+fun() ->
+    Supervisor = rabbit_fifo_dlx_sup,
+    %% The supervisor's state is private, so search it for the restart type of its children.
+    WithoutRestarts =
+        fun Replace(permanent) -> temporary;
+            Replace(Tuple) when is_tuple(Tuple) ->
+                list_to_tuple(lists:map(Replace, tuple_to_list(Tuple)));
+            Replace(Map) when is_map(Map) -> maps:map(fun(_, Value) -> Replace(Value) end, Map);
+            Replace(Other) -> Other
+        end,
+    %% A queue ignores this command if it has a worker or needs none.
+    EnsureWorker =
+        fun(Queue) ->
+            {Name, _LeaderNode} = amqqueue:get_pid(Queue),
+            Server = {Name, node()},
+            %% A queue that has not yet applied an entry of its log would crash on the command.
+            case ra:local_query(Server, fun erlang:is_tuple/1) of
+                {ok, {{LastApplied, _Term}, _}, _} when LastApplied > 0 ->
+                    ra:cast_aux_command(Server, {dlx, setup});
+                _ ->
+                    not_ready
+            end
+        end,
+    Keeper = self(),
+    ReportCrash =
+        fun(State, {in, {'EXIT', _Worker, _Reason}}, _) -> Keeper ! crashed, State;
+           (State, _OtherEvent, _) -> State
+        end,
+    Flush = fun Again() -> receive crashed -> Again() after 0 -> ok end end,
+    ReplaceWorkers =
+        fun Again(Monitor) ->
+            receive
+                crashed ->
+                    timer:sleep(1000),  % for the deletion to end, if one caused the crash
+                    Flush(),
+                    [catch EnsureWorker(Queue)
+                     || Queue <- rabbit_amqqueue:list_local_quorum_queues()],
+                    Again(Monitor);
+                {'DOWN', Monitor, _, _, _} ->
+                    stopped
+            end
+        end,
+    %% The supervisor appears during the boot, and again after each `rabbitmqctl start_app`.
+    Repeat =
+        fun Again() ->
+            catch begin
+                      sys:replace_state(Supervisor, WithoutRestarts),
+                      sys:install(Supervisor, {ReportCrash, no_state}),
+                      ReplaceWorkers(monitor(process, Supervisor))
+                  end,
+            timer:sleep(20),
+            Again()
+        end,
+    case application:get_key(rabbit, vsn) of
+        {ok, "3.10." ++ _} -> Repeat();
+        _ -> not_needed
+    end
+end.
