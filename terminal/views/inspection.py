@@ -143,6 +143,9 @@ class Inspection:
             for queue in self._queues
             if queue.bound and queue.name in self.counts and queue.name not in bound
         ]
+        findings += [
+            _stopped(name) for name in stopped_queues(client, vhost) if name in self.counts
+        ]
         version = client.request("GET", "overview")["rabbitmq_version"]
         findings += policies.harmful(self._queues, settings, version)
         for queue in self._queues:
@@ -173,6 +176,12 @@ def _passive(queue: str, channel: Channel) -> Any:
     return channel.queue_declare(queue, passive=True).method
 
 
+def _stopped(name: str) -> Finding:
+    detail = f"la cola {name} existe, pero está parada: no recibe ni entrega mensajes"
+    advice = "Busca la causa en el log del broker, y reinicia el nodo que tiene la cola."
+    return Finding(FAILED, "stopped", detail, advice)
+
+
 def _stuck(name: str, listed: dict[str, Any]) -> list[Finding]:
     unacked = listed.get("messages_unacknowledged")
     if unacked is None:
@@ -198,6 +207,13 @@ def policy_settings(
     }
 
 
+def stopped_queues(client: ManagementClient, vhost: str) -> list[str]:
+    """Return the quorum queues that run on no node. Over AMQP they look like empty queues."""
+    # Without these parameters, the API repeats what a queue reported before it stopped.
+    listed = client.request("GET", f"queues/{vhost}?disable_stats=true&enable_queue_totals=true")
+    return [queue["name"] for queue in listed if queue.get("online") == []]
+
+
 def bound_queues(client: ManagementClient, vhost: str, source: str) -> set[str]:
     """Return the queues that a fanout exchange reaches, also through other exchanges."""
     bindings = client.request("GET", f"bindings/{vhost}")
@@ -215,7 +231,7 @@ def bound_queues(client: ManagementClient, vhost: str, source: str) -> set[str]:
 
 def without_api(client: ManagementClient, error: BaseException) -> Finding:
     why, advice = why_no_api(client, error)
-    detail = f"no se han comprobado los enlaces, las políticas ni las colas llenas: {why}"
+    detail = f"no se han comprobado los enlaces, las políticas ni las colas llenas o paradas: {why}"
     return Finding(NOT_CHECKED, "no_api", detail, advice)
 
 

@@ -8,6 +8,7 @@ import pytest
 
 from tests.support.refusals import SETUP
 from tests.support.smoke import beside_a_team, vhost_of
+from tests.support.waiting import wait_until
 
 
 @pytest.fixture
@@ -31,6 +32,21 @@ def test_a_missing_binding_is_named_and_the_advice_mends_it(team):
     assert "loyalty_queue (sin enlace)" in team.call_ok(SETUP, "--show", "text").stdout
     team.call_ok(SETUP)
     assert "✔" in team.call_ok(SETUP, "--check").stdout
+
+
+def test_a_queue_that_exists_but_does_not_run_is_named(own_kit):
+    own_kit.declare()
+    api, path = own_kit.node.management, f"queues/{vhost_of(own_kit)}/email_queue"
+    wait_until(lambda: "messages" in api.request("GET", path), "statistics that will be outdated")
+    server = f"quorum_queues, {{'{vhost_of(own_kit)}_email_queue', node()}}"
+    own_kit.node.ctl("eval", f"ok = ra:stop_server({server}).")
+    try:
+        checked = own_kit.with_api().call(SETUP, "--check")
+    finally:
+        own_kit.node.ctl("eval", f"ok = ra:restart_server({server}).")
+    assert checked.returncode == 1 and "✔" not in checked.stdout
+    assert "la cola email_queue existe, pero está parada" in checked.stdout
+    assert "loyalty_queue" not in checked.stdout and "--reset" not in checked.stderr
 
 
 def test_a_full_queue_is_named_and_no_reset_is_advised(team):
