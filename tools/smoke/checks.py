@@ -164,7 +164,8 @@ class SmokeTest:
             self._within(CLEAN_UP_BY, trip.clean_up)
         except LOST:
             detail = (
-                f"no se pudo borrar {trip.name}.*; el broker lo borra tras {EXPIRES_S} s sin uso"
+                f"no se pudo borrar {trip.name}.*; si el broker funciona, lo borrará tras"
+                f" {EXPIRES_S} s sin uso"
             )
             finding = Finding(WARNING, "left_over", detail)
         return Step("clean_up", "borrar lo creado", finding, ms_since(started_at))
