@@ -1,5 +1,5 @@
-%% Keep one deleted queue from stopping all retries on RabbitMQ 3.10. node.py evaluates this while a
-%% node starts.
+%% Keep one deleted queue from stopping all retries on RabbitMQ 3.10. node.py evaluates this before
+%% a node boots, so that it is in effect when the first client connects.
 %%
 %% Each queue with at-least-once dead-lettering has a worker that moves its messages. A worker whose
 %% queue is deleted while it starts crashes, is restarted, and crashes again. Their supervisor then
@@ -47,19 +47,21 @@ fun() ->
                     stopped
             end
         end,
+    Protect =
+        fun() ->
+            sys:replace_state(Supervisor, WithoutRestarts),
+            sys:install(Supervisor, {ReportCrash, no_state}),
+            ReplaceWorkers(monitor(process, Supervisor))
+        end,
     %% The supervisor appears during the boot, and again after each `rabbitmqctl start_app`.
     Repeat =
         fun Again() ->
-            catch begin
-                      sys:replace_state(Supervisor, WithoutRestarts),
-                      sys:install(Supervisor, {ReportCrash, no_state}),
-                      ReplaceWorkers(monitor(process, Supervisor))
-                  end,
             timer:sleep(20),
-            Again()
+            case application:get_key(rabbit, vsn) of
+                undefined -> Again();  % RabbitMQ is not loaded yet
+                {ok, "3.10." ++ _} -> catch Protect(), Again();
+                {ok, _OtherVersion} -> not_needed
+            end
         end,
-    case application:get_key(rabbit, vsn) of
-        {ok, "3.10." ++ _} -> Repeat();
-        _ -> not_needed
-    end
+    Repeat()
 end.

@@ -312,10 +312,14 @@ class Node:
         with suppress(OSError):  # Erlang rejects a cookie that others can read, as after a copy
             (self.folder / ".erlang.cookie").chmod(0o600)
         self._log_offset = len(self.log())
+        environment = self._environment()
+        if not WINDOWS:
+            # Erlang runs these flags before RabbitMQ boots, and the others after its ports open.
+            environment["ERL_AFLAGS"] = _spawn_flag(DEAD_LETTER_WORKERS, "")
         with open(self.folder / "console.log", "wb") as console:
             process = subprocess.Popen(
                 [str(server)],
-                env=self._environment(),
+                env=environment,
                 cwd=self.folder,
                 stdin=subprocess.DEVNULL,
                 stdout=console,
@@ -379,9 +383,8 @@ class Node:
         yield "+sbwt none"
         yield "-kernel inet_dist_use_interface {127,0,0,1}"
         yield f"-rabbit quorum_tick_interval {MAX_COUNT_AGE_MS}"
-        if not WINDOWS:  # these are for the RabbitMQ 3 of Debian and Ubuntu
+        if not WINDOWS:  # it is for the RabbitMQ 3 of Debian and Ubuntu
             yield _spawn_flag(QUEUE_TICKER, str(MAX_COUNT_AGE_MS))
-            yield _spawn_flag(DEAD_LETTER_WORKERS, "")
         if self.has_released_port():
             yield f"-eval catch{self._port_keeper_call()}"
         if host := self.class_host:
