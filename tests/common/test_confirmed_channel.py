@@ -16,6 +16,7 @@ from common.publishing import ACK, TIMEOUT, ConfirmedChannel
 from common.settings import Settings
 from tests.support.fault_proxy import Proxy
 from tests.support.orders import ids_in
+from tests.support.waiting import wait_until
 
 QUEUE = "billing_queue"
 PUBLISHER = "events_publisher_levels.py", "--nombre", "Ana", "--email", "ana@eco.com", "--level"
@@ -188,6 +189,18 @@ def test_a_publisher_without_write_permission_names_the_exchange_and_exits_with_
     result = kit.call(*PUBLISHER, level)
     assert result.returncode == 78 and "exchange 'user_events'" in result.stderr
     assert "Conectado de nuevo" not in result.stdout
+
+
+def test_a_refused_publish_is_named_also_if_the_connection_does_not_close_cleanly(kit):
+    forbid_writing(kit, "amq.default")
+    with closing(Proxy(kit.node.port)) as proxy:
+        settings = Settings((kit.url.replace(f":{kit.node.port}/", f":{proxy.port}/"),))
+        with pytest.raises(BrokerRefuses, match="amq.default"), connect(settings) as connection:
+            channel = connection.channel()
+            channel.basic_publish("", QUEUE, b"{}")
+            wait_until(lambda: not channel.is_open, "the refusal")
+            proxy.reset()
+            wait_until(lambda: not connection.is_open, "the end of the connection")
 
 
 def test_a_retry_without_write_permission_exits_with_78_and_the_event_stays(kit):
