@@ -91,7 +91,9 @@ def test_a_leader_killed_while_messages_expire_loses_nothing(cluster, scene):
     set_up(scene)
     waiting = retry_queue("email_queue", 5)
     make_leader(scene, victim, "email_queue", waiting)
-    scene.consume()
+    # On 4.3, what a consumer on the victim held would look like a stall (docs/facts.md, broker 40).
+    with cluster.connections_only_on(third):
+        scene.consume()
     assert scene.publish_failing("flaky", RETRIED, "--consumer", "email").end(DRAIN_S) == 0
     wait_until(lambda: scene.done("email"), "the first retry", lambda: str(queues(scene)))
     victim.kill()
