@@ -192,15 +192,18 @@ def test_a_publisher_without_write_permission_names_the_exchange_and_exits_with_
 
 
 def test_a_refused_publish_is_named_also_if_the_connection_does_not_close_cleanly(kit):
-    forbid_writing(kit, "amq.default")
-    with closing(Proxy(kit.node.port)) as proxy:
+    def publish_and_lose_the_connection(proxy):
         settings = Settings((kit.url.replace(f":{kit.node.port}/", f":{proxy.port}/"),))
-        with pytest.raises(BrokerRefuses, match="amq.default"), connect(settings) as connection:
+        with connect(settings) as connection:
             channel = connection.channel()
             channel.basic_publish("", QUEUE, b"{}")
             wait_until(lambda: not channel.is_open, "the refusal")
             proxy.reset()
             wait_until(lambda: not connection.is_open, "the end of the connection")
+
+    forbid_writing(kit, "amq.default")
+    with closing(Proxy(kit.node.port)) as proxy, pytest.raises(BrokerRefuses, match="amq.default"):
+        publish_and_lose_the_connection(proxy)
 
 
 def test_a_retry_without_write_permission_exits_with_78_and_the_event_stays(kit):
