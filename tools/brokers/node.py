@@ -314,7 +314,7 @@ class Node:
         self._log_offset = len(self.log())
         environment = self._environment()
         if not WINDOWS:
-            # Erlang runs these flags before RabbitMQ boots, and the others after its ports open.
+            # Unlike those of _erlang_flags(), this flag runs before RabbitMQ opens its ports.
             environment["ERL_AFLAGS"] = _spawn_flag(DEAD_LETTER_WORKERS, "")
         with open(self.folder / "console.log", "wb") as console:
             process = subprocess.Popen(
