@@ -143,9 +143,8 @@ class Inspection:
             for queue in self._queues
             if queue.bound and queue.name in self.counts and queue.name not in bound
         ]
-        findings += [
-            _stopped(name) for name in stopped_queues(client, vhost) if name in self.counts
-        ]
+        running = running_queues(client, vhost)
+        findings += [_stopped(name) for name in self.counts if name not in running]
         version = client.request("GET", "overview")["rabbitmq_version"]
         findings += policies.harmful(self._queues, settings, version)
         for queue in self._queues:
@@ -178,7 +177,10 @@ def _passive(queue: str, channel: Channel) -> Any:
 
 def _stopped(name: str) -> Finding:
     detail = f"la cola {name} existe, pero está parada: no recibe ni entrega mensajes"
-    advice = "Busca la causa en el log del broker, y reinicia el nodo que tiene la cola."
+    advice = (
+        "Arranca los nodos del broker que estén parados. Si todos están en marcha, busca la causa"
+        " en su log y reinicia los que tienen la cola."
+    )
     return Finding(FAILED, "stopped", detail, advice)
 
 
@@ -207,11 +209,18 @@ def policy_settings(
     }
 
 
-def stopped_queues(client: ManagementClient, vhost: str) -> list[str]:
-    """Return the quorum queues that run on no node. Over AMQP they look like empty queues."""
-    # Without these parameters, the API repeats what a queue reported before it stopped.
+def running_queues(client: ManagementClient, vhost: str) -> set[str]:
+    """Return the queues that run. A quorum queue needs a majority of its nodes for that.
+
+    A stopped quorum queue still answers a declaration, so AMQP does not show this."""
+    # Without these parameters, the API repeats what a queue reported before it stopped. With them,
+    # it leaves out a queue whose leader's node is down.
     listed = client.request("GET", f"queues/{vhost}?disable_stats=true&enable_queue_totals=true")
-    return [queue["name"] for queue in listed if queue.get("online") == []]
+    return {
+        queue["name"]
+        for queue in listed
+        if queue.get("type") != "quorum" or len(queue["online"]) > len(queue["members"]) / 2
+    }
 
 
 def bound_queues(client: ManagementClient, vhost: str, source: str) -> set[str]:

@@ -1,11 +1,14 @@
 """`setup_queues.py --check` gets its ✔ only for what it has checked."""
 
 import json
-from contextlib import suppress
+from contextlib import closing, suppress
 from urllib.error import HTTPError
 
 import pytest
 
+from common.exchange import topology
+from tests.faults.cluster import Cluster
+from tests.support.kit import Kit
 from tests.support.refusals import SETUP
 from tests.support.smoke import beside_a_team, vhost_of
 from tests.support.waiting import wait_until
@@ -47,6 +50,21 @@ def test_a_queue_that_exists_but_does_not_run_is_named(own_kit):
     assert checked.returncode == 1 and "✔" not in checked.stdout
     assert "la cola email_queue existe, pero está parada" in checked.stdout
     assert "loyalty_queue" not in checked.stdout and "--reset" not in checked.stderr
+
+
+def test_a_queue_that_runs_on_one_of_its_three_nodes_is_named(server, tmp_path):
+    with closing(Cluster(tmp_path)) as cluster:
+        cluster.start()
+        first, *others = cluster.nodes
+        kit = Kit(first.url, tmp_path / "state", node=first).with_api()
+        wait_until(lambda: kit.call(SETUP).returncode == 0, "the queues")
+        for node in others:
+            node.kill()
+        wait_until(lambda: first.ctl("eval", "nodes().").strip() == "[]", "the loss of both nodes")
+        checked = kit.call(SETUP, "--check")
+    assert checked.returncode == 1 and "✔" not in checked.stdout
+    for queue in topology(kit.settings):
+        assert f"la cola {queue.name} existe, pero está parada" in checked.stdout
 
 
 def test_a_full_queue_is_named_and_no_reset_is_advised(team):
