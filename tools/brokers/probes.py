@@ -5,10 +5,8 @@ import re
 import socket
 import ssl
 
+from terminal.greeting import AMQP_HEADER, METHOD_FRAME
 from terminal.urls import LOCAL_HOSTS
-
-AMQP_HEADER = b"AMQP\x00\x00\x09\x01"
-METHOD_FRAME = 1
 
 
 def answers_amqp(host: str, port: int, timeout: float = 2.0) -> bool:
