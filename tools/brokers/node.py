@@ -37,6 +37,9 @@ STOP_TIMEOUT_S = 60
 HTTP_TIMEOUT_S = 30
 POLL_S = 0.1
 MAX_START_ATTEMPTS = 4  # of a new node whose ports are taken
+# A node needs a file for each connection and several for each queue, and a Mac's terminal allows
+# 256. Every macOS grants this many. With a huge limit, Erlang would reserve much memory.
+MAX_OPEN_FILES = 10_240
 MAX_COUNT_AGE_MS = 1000  # of the message counts read with disable_stats and enable_queue_totals
 MAX_CLASS_MESSAGE_BYTES = 1_048_576  # the kit's own messages have at most 256 KiB
 PORT_USES = {
@@ -312,6 +315,7 @@ class Node:
         with suppress(OSError):  # Erlang rejects a cookie that others can read, as after a copy
             (self.folder / ".erlang.cookie").chmod(0o600)
         self._log_offset = len(self.log())
+        processes.raise_open_file_limit(MAX_OPEN_FILES)  # the node inherits it
         environment = self._environment()
         if not WINDOWS:
             # Unlike those of _erlang_flags(), this flag runs before RabbitMQ opens its ports.

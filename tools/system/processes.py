@@ -138,4 +138,5 @@ def raise_open_file_limit(wanted: int) -> None:
         soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
         if soft != resource.RLIM_INFINITY and soft < wanted:
             limit = wanted if hard == resource.RLIM_INFINITY else min(wanted, hard)
-            resource.setrlimit(resource.RLIMIT_NOFILE, (limit, hard))
+            with suppress(ValueError, OSError):  # macOS has a further limit, kern.maxfilesperproc
+                resource.setrlimit(resource.RLIMIT_NOFILE, (limit, hard))
