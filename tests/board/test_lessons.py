@@ -6,6 +6,7 @@ from contextlib import suppress
 import pytest
 
 from terminal.config import ROOT, KitError
+from tools.board.validation import MAX_EVENTS
 from tools.lessons import excerpts, page, parser
 from tools.lessons.player import StepPlayer
 from tools.lessons.progress import Progress
@@ -50,17 +51,8 @@ def test_the_example_of_the_page_is_read_as_editors_save_it(tmp_path, encoding):
         ("[a]\ncon = correo", "«correo»"),
         ('[a]\nhaz = publicar nombre="Ana', "nombre="),
         ("[lección]", "UTF-8"),
-        ("[a]\nhaz =\n  publicar\n  publicar -> correo: ack", "línea 4.*«correo» no existe"),
-        ("[a]\nhaz = $ python setup_queues.py -> correo listos 1", "línea 2.*«correo»"),
-        ("[a]\n\nhaz = publicar nivel=4", "línea 3.*de 1 a 3"),
-        ("[a]\nhaz = publicar cuantos=0", "línea 2.*de 1 a 1000"),
-        ("[a]\nhaz = ritmo 20", "línea 2.*de 0 a 10"),
-        ("[a]\nhaz = ritmo 1 veces=2", "línea 2.*falta el consumidor"),
-        ("[a]\nhaz = matar email nivel=2", "línea 2.*«nivel=2»"),
-        ("[a]\nhaz = simular transient veces=2", "línea 2.*flaky"),
-        ("[a]\nhaz = publicar -> 600 eventos, email: ack", "línea 2.*de 1 a 300"),
-        ("[a]\ncon = " + "email, " * 13, "línea 2.*12 consumidores"),
-        ("[a]\nidea = x\n nota = y", "línea 3.*«nota»"),
+        ("[a]\ncon = " + "email, " * 51, "línea 2.*50 consumidores"),
+        ("[a]\nhaz = publicar\n nota = y", "línea 3.*«nota»"),
         ("[a]\nidea = x\nIdea = y", "línea 3.*repetida"),
         ("[a]\ntitulo = x", "línea 2.*va en .lección"),
         ("[a]\nopciones =\n  uno\n  dos", "línea 2.*la correcta"),
@@ -79,6 +71,86 @@ def test_the_example_of_the_page_is_read_as_editors_save_it(tmp_path, encoding):
 def test_a_wrong_file_gets_a_sentence_that_says_where(tmp_path, text, words):
     with pytest.raises(KitError, match=f"mía.ini.*{words}"):
         lesson_of(tmp_path, text, "cp1252")
+
+
+@pytest.mark.parametrize(
+    "text, words",
+    [
+        ("haz =\n  publicar\n  publicar -> mi_cola: ack", "línea 4.*«mi_cola» no es del kit"),
+        ("haz = $ python setup_queues.py -> correo listos 1", "línea 2.*«correo»"),
+        ("\nhaz = publicar nivel=4", "línea 3.*de 1 a 3"),
+        ("haz = publicar cuantos=0", f"línea 2.*de 1 a {MAX_EVENTS}$"),
+        ("haz = publicar nombre=", "línea 2.*un nombre tiene"),
+        ("haz = ritmo 20", "línea 2.*de 0 a 10"),
+        ("haz = ritmo 1 veces=2", "línea 2.*falta el consumidor"),
+        ("haz = reenviar email", "línea 2.*«email».*no se tiene en cuenta"),
+        ("haz = simular transient veces=2", "línea 2.*flaky"),
+        ("haz = publicar -> 600 eventos, email: ack", "línea 2.*de 1 a 300"),
+        ("haz = $ abre {gestión} → Queues", "línea 2.*parte de la orden"),
+        ("idea = x\n [Dos]\nhaz = publicar", "línea 3.*«.Dos.» lleva sangría"),
+        ("idea = x\n haz = bailar", "línea 3.*«bailar».*se leen como texto"),
+    ],
+)
+def test_a_doubtful_line_gets_a_warning_and_the_lesson_opens(tmp_path, text, words):
+    lesson = lesson_of(tmp_path, f"[a]\n{text}")
+    [warning] = lesson.warnings
+    assert re.search(words, warning)
+    assert len(lesson.steps) == 1
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "conn = pika.Connection(p)",
+        "cola = email_queue",
+        "nota = 10",
+        "[5 minutos]",
+        "[a]",
+        "con = pika.Connection(p)",  # these begin with a key, but are not valid as one
+        "código = print(1)",
+        "título = Otro",
+        "notas = otra vez",
+        "haz = lo que puedas",
+    ],
+)
+@pytest.mark.parametrize("layout", ["{notes}{task}", "{task}{notes}", "{notes}    Sigue.\n{task}"])
+def test_an_indented_line_is_text(tmp_path, line, layout):
+    keys = layout.format(notes=f"notas = Pizarra:\n    {line}\n", task="haz = publicar\n")
+    [step] = lesson_of(tmp_path, f"[a]\n{keys}").steps
+    assert step.notes.removesuffix("\nSigue.") == f"Pizarra:\n{line}"
+    assert len(step.tasks) == 1
+
+
+@pytest.mark.parametrize(
+    "text, titles",
+    [
+        ("[lección]\ntítulo = x\n  [a]\n  idea = x\n  [b]\n  idea = y", ["a", "b"]),
+        ("[a]\nidea = x\n [b]\nidea = y", ["a", "b"]),
+        ("[Lección]\nhaz = publicar\n[b]", ["Lección", "b"]),
+        ("[Lección]\npregunta = ¿Y?", ["Lección"]),
+        ("[DEFAULT]\ncon = email\n[a]\n[DEFAULT]\nidea = x\n[b]", ["a", "b"]),
+        ("[a]\ncon = " + "email, " * 20, ["a"]),
+    ],
+)
+def test_the_steps_that_an_earlier_version_found_are_found(tmp_path, text, titles):
+    lesson = lesson_of(tmp_path, text)
+    assert ([step.title for step in lesson.steps], lesson.warnings) == (titles, [])
+
+
+def test_the_tasks_and_consumers_that_an_earlier_version_read_are_read(tmp_path):
+    lesson = lesson_of(
+        tmp_path,
+        "[a]\ncon = email\n  atascado, loyalty\n  analytics\n"
+        'haz = publicar cuántos=5000 nombre="A → B" -> email listos 5000',
+    )
+    [step] = lesson.steps
+    assert [(each["consumer"], each.get("pace")) for each in step.consumers] == [
+        ("email", "stuck"),
+        ("loyalty", None),
+        ("analytics", None),
+    ]
+    assert step.tasks[0].action == {"do": "publish", "count": 5000, "level": 3, "nombre": "A → B"}
+    assert lesson.warnings == []
 
 
 def test_a_lesson_is_read_as_people_type_it(tmp_path):
@@ -103,8 +175,9 @@ def test_a_lesson_is_read_as_people_type_it(tmp_path):
     "start", ["[a]\nhaz = $ python cupones.py", "[lección]\notras colas = cupones\n[a]\nhaz ="]
 )
 def test_a_lesson_may_name_the_queue_of_a_program_of_its_own(tmp_path, start):
-    [step] = lesson_of(tmp_path, f"{start}\n  publicar -> cupones_queue: ack").steps
-    assert step.tasks[-1].until.paths == {"cupones": ["ack"]}
+    lesson = lesson_of(tmp_path, f"{start}\n  publicar -> cupones_queue: ack")
+    assert lesson.steps[0].tasks[-1].until.paths == {"cupones": ["ack"]}
+    assert lesson.warnings == []
 
 
 def test_a_flowchart_keeps_its_outcome_to_itself_until_the_question_is_answered(tmp_path):
@@ -135,7 +208,9 @@ def test_a_file_over_1_mb_is_refused(tmp_path):
 
 @pytest.mark.parametrize("file", parser.files(), ids=lambda file: file.name)
 def test_each_step_of_the_kit_has_choices_and_its_lines_are_still_in_the_scripts(file):
-    for step in parser.read(file).steps:
+    lesson = parser.read(file)
+    assert lesson.warnings == []
+    for step in lesson.steps:
         assert bool(step.choices.texts) == bool(step.question), step.title
         assert step.code or not step.tasks, step.title
         for excerpt in step.code:

@@ -4,6 +4,7 @@ A lesson file spells an action in words, such as `publicar cuántos=3`. Parsed, 
 as the request that the matching button sends (see tools/board/actions.py).
 """
 
+import re
 import shlex
 from collections.abc import Mapping
 from typing import Any, TypedDict, cast
@@ -11,7 +12,7 @@ from typing import Any, TypedDict, cast
 from ecomarket import CONSUMERS
 from ecomarket.formats.fields import NAME
 from simulate_fail_publisher import MODES
-from tools.lessons.spelling import Mistake, find, fold, not_understood, quoted
+from tools.lessons.spelling import Mistake, Warn, find, fold, not_understood, quoted
 
 
 class Action(TypedDict, total=False):
@@ -54,7 +55,9 @@ DEFAULTS: dict[str, Action] = {
     "fail": {"count": 1, "mode": "transient", "consumer": "all"},
 }
 INTEGER_OPTIONS = {"cuántos": "count", "nivel": "level", "veces": "times", "prefetch": "prefetch"}
-MAXIMA = {"count": 1000, "level": 3, "times": 1000, "prefetch": 10_000}  # the minimum is 1
+# What the board and the scripts accept. The minimum is 1.
+MAXIMA = {"count": 100_000, "level": 3, "times": 1000, "prefetch": 10_000}
+RATE = re.compile(r"\d{1,9}([.,]\d*)?|[.,]\d+")
 RATES = [half / 2 for half in range(21)]  # the values of the slider, in events per second
 MAX_LENGTH = 1000  # of an action, in characters
 # With any other of these keys, the action could never match the request of its button.
@@ -89,7 +92,7 @@ FIELD_LABELS = {
 }
 
 
-def parse(text: str) -> Action:
+def parse(text: str, warn: Warn) -> Action:
     """Parse an action of a lesson file. Raises Mistake."""
     if text.startswith("$"):
         return {"do": "type", "command": text[1:].strip()}
@@ -106,27 +109,34 @@ def parse(text: str) -> Action:
         raise not_understood(verb)
     action: dict[str, object] = {"do": do, **DEFAULTS.get(do, {})}
     for word in words:
-        key, value = _parse_option(do, word)
-        if do not in RESTRICTED_KEYS.get(key, {do}):
-            raise Mistake(f"{quoted(word)} no se puede usar con «{verb}»")
-        action[key] = value
-    needs_consumer = do in CONSUMER_ACTIONS or (do == "rate" and "times" in action)
-    if needs_consumer and "consumer" not in action:
-        raise Mistake(f"en {quoted(text)} falta el consumidor: {', '.join(CONSUMERS)}")
+        key, value = _parse_option(do, word, warn)
+        if do in RESTRICTED_KEYS.get(key, {do}):
+            action[key] = value
+        else:
+            warn(f"{quoted(word)} no se puede usar con «{verb}», y no se tiene en cuenta")
+    if "consumer" not in action:
+        no_consumer = f"en {quoted(text)} falta el consumidor: {', '.join(CONSUMERS)}"
+        if do in CONSUMER_ACTIONS:
+            raise Mistake(no_consumer)
+        if do == "rate" and "times" in action:
+            warn(no_consumer)
     if do == "fail" and "times" in action and action["mode"] != "flaky":
-        raise Mistake("«veces» solo se puede usar con «flaky»")
+        warn("«veces» solo se puede usar con «flaky», y no se tiene en cuenta")
+        del action["times"]
     return cast(Action, action)
 
 
-def _parse_option(do: str, word: str) -> tuple[str, object]:
+def _parse_option(do: str, word: str, warn: Warn) -> tuple[str, object]:
     """Return the key and the value that a word adds to an action. Raises Mistake."""
     name, _, value = word.partition("=")
     if (option := find(name, INTEGER_OPTIONS)) and value.isdecimal():
         key = INTEGER_OPTIONS[option]
         if not 1 <= int(value) <= MAXIMA[key]:
-            raise Mistake(f"{quoted(word)} no es posible: «{option}» va de 1 a {MAXIMA[key]}")
+            warn(f"{quoted(word)} no es posible: «{option}» va de 1 a {MAXIMA[key]}")
         return key, int(value)
-    if fold(name) == "nombre" and NAME.fullmatch(value):
+    if fold(name) == "nombre":
+        if not NAME.fullmatch(value):
+            warn(f"{quoted(word)} no es posible: un nombre tiene de 1 a 200 caracteres de texto")
         return "nombre", value
     if consumer := find(fold(word).removesuffix("_queue"), CONSUMERS):
         return "consumer", consumer
@@ -134,13 +144,11 @@ def _parse_option(do: str, word: str) -> tuple[str, object]:
         return "mode", mode
     if pace := find(word, PACES):
         return "pace", PACES[pace]
-    number = word.replace(",", ".")
-    if do == "rate" and number.replace(".", "", 1).isdecimal():
-        if float(number) not in RATES:
-            raise Mistake(
-                f"el ritmo {quoted(word)} no es posible: va de 0 a {RATES[-1]:g}, en pasos de 0.5"
-            )
-        return "rate", float(number)
+    if do == "rate" and RATE.fullmatch(word):
+        rate = float(word.replace(",", "."))
+        if rate not in RATES:
+            warn(f"el ritmo {quoted(word)} no es posible: va de 0 a {RATES[-1]:g}, en pasos de 0.5")
+        return "rate", rate
     raise not_understood(word)
 
 

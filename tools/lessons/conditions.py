@@ -16,7 +16,7 @@ from dataclasses import dataclass, field
 from common.exchange import DEAD_LETTER_QUEUE
 from ecomarket import CONSUMERS
 from tools.lessons.excerpts import SCRIPTS
-from tools.lessons.spelling import Mistake, find, not_understood, quoted
+from tools.lessons.spelling import Mistake, Warn, fold, not_understood, quoted
 from tools.trace import entries
 from tools.trace.copies import MAX_COPIES_PER_QUEUE
 from tools.trace.entries import Entry, Snapshot, Step
@@ -64,44 +64,49 @@ class Conditions:
 
 
 class QueueNames:
-    """The queues that the conditions of one lesson may name.
+    """The queues that the conditions of one lesson may name without a warning.
 
     Those are the kit's and the ones that the lesson lists. Once the lesson has run a program that
     is not one of the kit's scripts, any name is accepted, because that program may declare it."""
 
     def __init__(self, listed: Iterable[str] = ()) -> None:
-        self._known = [*KIT_ALIASES, *map(queue_alias, listed)]
+        self._known: dict[str, str] = {}  # aliases by their folded spelling
+        for alias in (*KIT_ALIASES, *map(queue_alias, listed)):
+            self._known.setdefault(fold(alias), alias)
         self._accepts_any = False
 
     def note_command(self, command: str) -> None:
         if command and not any(script in command for script in (*SCRIPTS, "kit.py")):
             self._accepts_any = True
 
-    def alias(self, name: str) -> str:
-        """Return the alias of a queue, however its name is written. Raises Mistake."""
-        if known := find(queue_alias(name.lower()), self._known):
+    def alias(self, name: str, warn: Warn) -> str:
+        """Return the alias of a queue, however its name is written."""
+        if known := self._known.get(fold(queue_alias(name.lower()))):
             return known
-        if self._accepts_any:
-            return queue_alias(name)
-        raise Mistake(
-            f"la cola {quoted(name)} no existe: las del kit son {', '.join(KIT_ALIASES)}; si es"
-            " tuya, anótala en «otras colas» de [lección]"
-        )
+        if not self._accepts_any:
+            warn(
+                f"la cola {quoted(name)} no es del kit ({', '.join(KIT_ALIASES)}), así que otro"
+                " programa tiene que crearla; si el nombre está bien, anótalo en «otras colas» de"
+                " [lección]"
+            )
+        return queue_alias(name)
 
 
-def parse(text: str, queues: QueueNames) -> Conditions:
+def parse(text: str, queues: QueueNames, warn: Warn) -> Conditions:
     """Parse comma-separated conditions. Raises Mistake."""
     conditions = Conditions()
     for condition in (" ".join(part.split()) for part in text.split(",")):
         if match := PATH.fullmatch(condition):
-            conditions.paths[queues.alias(match[1])] = match[2].lower().split()
+            conditions.paths[queues.alias(match[1], warn)] = match[2].lower().split()
         elif match := COUNT.fullmatch(condition):
-            name = f"{queues.alias(match[1])} {match[2].lower()}" if match[1] else "publicadores"
+            name = "publicadores"
+            if match[1]:
+                name = f"{queues.alias(match[1], warn)} {match[2].lower()}"
             conditions.counts[name] = match[3].lower()
         elif match := EVENTS.fullmatch(condition):
             conditions.events = int(match[1])
             if not 1 <= conditions.events <= MAX_COPIES_PER_QUEUE:
-                raise Mistake(
+                warn(
                     f"{quoted(condition)} no es posible: el tablero sigue de 1 a"
                     f" {MAX_COPIES_PER_QUEUE} eventos"
                 )
@@ -110,6 +115,15 @@ def parse(text: str, queues: QueueNames) -> Conditions:
         else:
             raise not_understood(condition)
     return conditions
+
+
+def are_valid(text: str) -> bool:
+    """Return whether the text consists of conditions."""
+    try:
+        parse(text, QueueNames(), lambda _: None)
+    except Mistake:
+        return False
+    return True
 
 
 def queue_alias(queue: str) -> str:

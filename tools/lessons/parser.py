@@ -2,21 +2,22 @@
 
 import unicodedata
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TypeVar
 
 from terminal import console
+from ecomarket import CONSUMERS
 from terminal.config import ROOT, KitError
 from terminal.text_files import is_readable, read_text
 from tools.lessons import actions, conditions, excerpts, flowchart, sections
-from tools.lessons.flowchart import ARROW, Row
-from tools.lessons.sections import MistakeInLine, Section, Value, reading
+from tools.lessons.flowchart import Row
+from tools.lessons.sections import DEFAULT_SECTION, Line, MistakeInLine, Section, Value, reading
 from tools.lessons.spelling import Mistake, find, fold, not_understood
 
 FOLDER = ROOT / "lecciones"
 HEADER_SECTION = "lección"
-DEFAULT_SECTION = "DEFAULT"  # as in configparser, every step inherits its keys
 HEADER_KEYS = {
     "título",
     "predice",
@@ -52,8 +53,9 @@ STEP_KEYS = {
     "idea",
     "notas",
 }
+KEYS_BY_SPELLING = {fold(key): key for key in HEADER_KEYS | STEP_KEYS}
 MAX_BYTES = 1_000_000
-MAX_CONSUMERS = 12  # that a step starts; each is a process
+MAX_CONSUMERS = 50  # that a step starts; each is a process
 MAX_EXCERPTS = 4
 MIN_CHOICES, MAX_CHOICES = 2, 4
 
@@ -114,6 +116,7 @@ class Lesson:
     title: str
     texts: dict[str, str]  # the section [lección]
     steps: list[LessonStep]
+    warnings: list[str]  # Spanish clauses about lines that may not work as their author meant
 
 
 def files() -> list[Path]:
@@ -129,31 +132,69 @@ def read(file: Path) -> Lesson:
         text = read_text(file)
         if not is_readable(text):
             raise UnicodeError
-        lesson = _parse_lesson(file, unicodedata.normalize("NFC", text))
-        if lesson.steps:
-            return lesson
-        problem = "no hay ningún paso"
+        return _parse_lesson(file, unicodedata.normalize("NFC", text))
     except OSError as error:
         raise KitError(f"No se puede leer {file.name}: {console.reason(error)}.") from None
     except UnicodeError:
         raise KitError(f"El archivo {file.name} no está en UTF-8: guárdalo así.") from None
     except MistakeInLine as mistake:
-        problem = str(mistake)
-    raise KitError(f"En {file.name}, {problem}. La página docs/lecciones.md dice cómo se escribe.")
+        raise KitError(
+            f"En {file.name}, {mistake}. La página docs/lecciones.md dice cómo se escribe."
+        ) from None
 
 
 def _parse_lesson(file: Path, text: str) -> Lesson:
-    found = sections.split(text, HEADER_KEYS | STEP_KEYS)
-    defaults = found.pop(DEFAULT_SECTION, {})
-    header = found.pop(find(HEADER_SECTION, found), {})
+    """Parse the text. Raises MistakeInLine.
+
+    An indented line is text, unless it begins with a known key. A file that is not valid under
+    that rule may have whole steps indented, or a text with a line such as `con = connect()`."""
+
+    def parse(*, indented_keys: bool, indented_titles: bool) -> Lesson:
+        found = sections.split(
+            text, KEYS_BY_SPELLING, indented_keys=indented_keys, indented_titles=indented_titles
+        )
+        return _parse_sections(file, found)
+
+    try:
+        return parse(indented_keys=True, indented_titles=False)
+    except MistakeInLine as mistake:
+        with suppress(MistakeInLine):
+            return parse(indented_keys=True, indented_titles=True)
+        with suppress(MistakeInLine):
+            lesson = parse(indented_keys=False, indented_titles=False)
+            lesson.warnings.insert(
+                0, f"{mistake}; por eso todas las líneas con sangría se leen como texto"
+            )
+            return lesson
+        raise
+
+
+def _parse_sections(file: Path, found: dict[str, Section]) -> Lesson:
+    of_steps = dict(found)
+    defaults = of_steps.pop(DEFAULT_SECTION, {})
+    header = of_steps.pop(_header_title(found), {})
     _check_keys(header, HEADER_KEYS, f"va en un paso, no en [{HEADER_SECTION}]")
     texts = {key: value.text for key, value in header.items()}
     queues = conditions.QueueNames(texts.get("otras colas", "").replace(",", " ").split())
-    steps = [_parse_step(title, defaults | keys, queues) for title, keys in found.items()]
-    if steps:
-        steps[0].question = steps[0].question or texts.get("predice", "")
-        steps += _closing_steps(header)
-    return Lesson(file.name, texts.get("título", file.stem), texts, steps)
+    steps = [_parse_step(title, defaults | keys, queues) for title, keys in of_steps.items()]
+    if not steps:
+        raise MistakeInLine("no hay ningún paso")
+    steps[0].question = steps[0].question or texts.get("predice", "")
+    steps += _closing_steps(header)
+    return Lesson(file.name, texts.get("título", file.stem), texts, steps, sections.warnings(found))
+
+
+def _header_title(found: dict[str, Section]) -> str:
+    """Return the title of the header as the file spells it, or "" if there is no header.
+
+    A section such as [Lección] is a step if it only makes sense as one."""
+    if HEADER_SECTION in found:
+        return HEADER_SECTION
+    title = find(HEADER_SECTION, found)
+    keys = found.get(title, {}).keys()
+    is_alone = found.keys() <= {title, DEFAULT_SECTION}
+    is_step = keys <= STEP_KEYS and (is_alone or not keys <= HEADER_KEYS)
+    return "" if is_step else title
 
 
 def _check_keys(section: Section, known: set[str], where: str) -> None:
@@ -222,34 +263,55 @@ def _one_of(value: Value, *known: str) -> str:
 
 
 def _parse_consumers(value: Value) -> list[actions.Action]:
-    consumers = []
+    """Parse the key `con`. A consumer's options may continue on the next line."""
+    items: list[tuple[Line, list[str]]] = []  # the first line and the parts of each consumer
+    is_open = False  # no comma has ended the last item
     for line in value.filled_lines:
-        with reading(line) as text:
-            for name in filter(str.strip, text.split(",")):
-                consumers.append(actions.parse(f"arrancar {name}"))
-                if len(consumers) > MAX_CONSUMERS:
-                    raise Mistake(f"un paso empieza con {MAX_CONSUMERS} consumidores como mucho")
+        for index, part in enumerate(line.text.split(",")):
+            if is_open and index == 0 and not any(name in fold(part) for name in CONSUMERS):
+                items[-1][1].append(part)
+            elif part.strip():
+                items.append((line, [part]))
+        is_open = not line.text.endswith(",")
+    consumers = []
+    for line, parts in items:
+        with reading(line):
+            consumers.append(actions.parse(" ".join(["arrancar", *parts]), line.warn))
+            if len(consumers) > MAX_CONSUMERS:
+                raise Mistake(f"un paso empieza con {MAX_CONSUMERS} consumidores como mucho")
     return consumers
 
 
 def _parse_tasks(value: Value, queues: conditions.QueueNames) -> list[Task]:
     """Parse the key `haz`. Lines that begin with > explain the task that follows them."""
-    tasks, explanation = [], ""
+    tasks = []
+    explanation: list[str] = []
     for line in value.filled_lines:
         with reading(line) as text:
             if text.startswith(">"):
-                explanation = f"{explanation} {text[1:].strip()}".strip()
+                explanation.append(text[1:].strip())
                 if line is value.filled_lines[-1]:
                     raise Mistake("falta la tarea que sigue a esta explicación")
                 continue
-            order, until, *_ = *ARROW.split(text, maxsplit=1), ""
-            action = actions.parse(order.strip())
+            action_text, until_text = _split_task(line)
+            action = actions.parse(action_text, line.warn)
             queues.note_command(action.get("command", ""))
-            tasks.append(
-                Task(action, conditions.parse(until, queues) if until else None, explanation)
-            )
-            explanation = ""
+            until = conditions.parse(until_text, queues, line.warn) if until_text else None
+            tasks.append(Task(action, until, " ".join(filter(None, explanation))))
+            explanation = []
     return tasks
+
+
+def _split_task(line: Line) -> tuple[str, str]:
+    """Return the text of a task's action, and that of its conditions.
+
+    An editor may have turned -> into →, but that sign may also be part of a command or a name."""
+    order, arrow, until = line.text.partition("->" if "->" in line.text else "→")
+    is_in_free_text = order.startswith("$") or "nombre=" in order
+    if arrow == "→" and until and is_in_free_text and not conditions.are_valid(until):
+        line.warn("lo que sigue a → no es una condición, así que se lee como parte de la orden")
+        return line.text, ""
+    return order.strip(), until
 
 
 def _parse_choices(value: Value) -> Choices:

@@ -1,43 +1,47 @@
 """Split the text of a lesson file into sections and keys, and remember the number of each line.
 
-The syntax is that of configparser, with one difference: a line that begins with a known key is that
-key even if it is indented.
+The syntax is that of configparser, in which an indented line continues the value above it. The
+caller may ask for indented keys or titles to be recognised too.
 """
 
-import difflib
 import re
-from collections.abc import Collection, Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field
+from functools import cached_property
 
-from tools.lessons.spelling import Mistake, find, fold, not_understood, quoted
+from tools.lessons.spelling import Mistake, fold, not_understood, quoted
 
 SECTION = re.compile(r"\[(.+)\]")
-MAX_KEY_LENGTH = 20
-TYPO_SIMILARITY = 0.75
+DEFAULT_SECTION = "DEFAULT"  # as in configparser, it may be repeated, and steps inherit its keys
 
 
 class MistakeInLine(Exception):
-    """The message is a Spanish clause that names the line and says what is wrong with it."""
+    """The message is a Spanish clause that says what is wrong, and in which line."""
 
 
 @dataclass
 class Line:
     number: int
     text: str
+    warnings: list[str] = field(default_factory=list)  # Spanish clauses that name the line
+
+    def warn(self, clause: str) -> None:
+        """Note that the line is understood, but may not work as its author meant."""
+        self.warnings.append(f"línea {self.number}, {clause}")
 
 
-@dataclass
+@dataclass(eq=False)
 class Value:
     """What follows a key: the rest of its line, and the indented lines below it."""
 
     lines: list[Line] = field(default_factory=list)
 
-    @property
+    @cached_property
     def text(self) -> str:
         return "\n".join(line.text for line in self.lines).strip()
 
-    @property
+    @cached_property
     def filled_lines(self) -> list[Line]:
         return [line for line in self.lines if line.text]
 
@@ -54,8 +58,12 @@ def reading(line: Line) -> Iterator[str]:
         raise MistakeInLine(f"línea {line.number}, {mistake}") from None
 
 
-def split(text: str, keys: Collection[str]) -> dict[str, Section]:
-    """Return the sections by title. Raises MistakeInLine."""
+def split(
+    text: str, keys: Mapping[str, str], *, indented_keys: bool, indented_titles: bool
+) -> dict[str, Section]:
+    """Return the sections by title. Raises MistakeInLine.
+
+    `keys` has the known keys by their folded spelling."""
     sections: dict[str, Section] = {}
     section: Section | None = None
     value: Value | None = None
@@ -64,36 +72,42 @@ def split(text: str, keys: Collection[str]) -> dict[str, Section]:
         line, indent = Line(number, raw.strip()), len(raw) - len(raw.lstrip())
         if line.text.startswith(("#", ";")) or not (line.text or value):
             continue
+        name, equals, rest = line.text.partition("=")
+        key = keys.get(fold(name)) if equals else None
+        is_title = not equals and SECTION.fullmatch(line.text)
+        ends_value = (indented_keys and key) or (indented_titles and is_title)
         with reading(line):
-            is_indented = not line.text or indent > key_indent
-            if value and is_indented and not _begins_something(line.text, keys):
+            if value and (not line.text or indent > key_indent) and not ends_value:
                 value.lines.append(line)
             elif match := SECTION.match(line.text):
-                if match[1] in sections:
+                if match[1] in sections and match[1] != DEFAULT_SECTION:
                     raise Mistake(f"el título {quoted(match[1])} está repetido")
                 section, value = sections.setdefault(match[1], {}), None
             elif section is None:
                 raise Mistake("falta antes el título de un paso, entre corchetes")
+            elif not key:
+                raise not_understood(name.strip())
+            elif key in section:
+                raise Mistake(f"la clave «{key}» está repetida")
             else:
-                value = _add_key(section, line, keys)
-                key_indent = min(indent, key_indent) if len(section) > 1 else indent
+                if value:
+                    _warn_of_indented_title(value)
+                key_indent = min(indent, key_indent) if value else indent
+                value = section[key] = Value([Line(number, rest.strip())])
     return sections
 
 
-def _begins_something(text: str, keys: Collection[str]) -> bool:
-    """Return whether an indented line is a title or a key, even a mistyped one."""
-    name, equals, _ = text.partition("=")
-    if equals and len(name) <= MAX_KEY_LENGTH:
-        return bool(difflib.get_close_matches(fold(name), map(fold, keys), 1, TYPO_SIMILARITY))
-    return bool(SECTION.fullmatch(text))
+def warnings(sections: Mapping[str, Section]) -> list[str]:
+    """Return the warnings that the lines have got while they were read."""
+    values = [value for section in sections.values() for value in section.values()]
+    return [warning for value in values for line in value.lines for warning in line.warnings]
 
 
-def _add_key(section: Section, line: Line, keys: Collection[str]) -> Value:
-    name, equals, rest = line.text.partition("=")
-    key = find(name, keys)
-    if not (equals and key):
-        raise not_understood(name.strip())
-    if key in section:
-        raise Mistake(f"la clave «{key}» está repetida")
-    section[key] = Value([Line(line.number, rest.strip())])
-    return section[key]
+def _warn_of_indented_title(value: Value) -> None:
+    """Warn if a value that another key follows ends with what may be meant as a step's title."""
+    for line in value.filled_lines[-1:]:
+        if line is not value.lines[0] and SECTION.fullmatch(line.text):
+            line.warn(
+                f"{quoted(line.text)} lleva sangría, así que es texto; si es el título de un paso,"
+                " quítale la sangría"
+            )

@@ -1,9 +1,12 @@
 """Compare the words of a lesson file as people type them, and report those that are not valid."""
 
 import unicodedata
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 
 MAX_QUOTED = 60  # characters of the file that an error repeats
+
+# Takes a Spanish clause about something that is understood, but may not work as its author meant.
+Warn = Callable[[str], None]
 
 
 class Mistake(ValueError):

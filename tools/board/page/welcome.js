@@ -4,6 +4,8 @@
 
 /* exported welcome */
 
+const MOST_WARNINGS = 3; // beside one lesson
+
 // run(order, name) does what a button says. withList: it is open from the start. ended: the name of
 // the lesson that has just ended.
 async function welcome(run, {withList = false, ended = ""} = {}) {
@@ -23,7 +25,7 @@ async function welcome(run, {withList = false, ended = ""} = {}) {
   byId("begin").onclick = enter(next?.name, 0);
   byId("free").onclick = choose({do: "leave"}, "Tablero libre");
   byId("prepare").onclick = choose({do: "prepare"}, "Preparando la clase");
-  byId("lessons").replaceChildren(...lessons.map(({name, title, done, problem}) => {
+  byId("lessons").replaceChildren(...lessons.map(({name, title, done, problem, warnings = []}) => {
     const item = make("li", "", problem);
     if (!problem) {
       const step = (done.lastIndexOf(true) + 1) % done.length;
@@ -31,12 +33,20 @@ async function welcome(run, {withList = false, ended = ""} = {}) {
       button.append(make("strong", "", done.every(Boolean) ? "✓ hecho"
         : step ? `paso ${step + 1} de ${done.length}` : ""));
       button.onclick = enter(name, step);
-      item.append(button);
+      item.append(button, ...warningLines(warnings));
     }
     return item;
   }));
   dialog.querySelector("details").open = withList;
   dialog.showModal();
+}
+
+function warningLines(warnings) {
+  const texts = warnings.slice(0, MOST_WARNINGS).map((warning) => `Aviso: ${warning}.`);
+  if (warnings.length > MOST_WARNINGS) {
+    texts.push(`Avisos que no caben aquí: ${warnings.length - MOST_WARNINGS}.`);
+  }
+  return texts.map((text) => make("p", "warning", text));
 }
 
 function showEnding(lesson) {
