@@ -19,6 +19,9 @@ _SPANISH = {
     "invalid choice: %(value)r (choose from %(choices)s)": (
         "%(value)r no vale; elige entre %(choices)s"
     ),
+    "invalid choice: %(value)r, maybe you meant %(closest)r? (choose from %(choices)s)": (
+        "%(value)r no vale (¿es %(closest)r?); elige entre %(choices)s"
+    ),
 }
 _TRANSLATED_FLAGS = {  # what somebody may type in the other language, and the flag
     "--nivel": "--level",
