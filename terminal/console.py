@@ -14,6 +14,7 @@ from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
 from datetime import datetime, timezone
 from pathlib import Path
+from typing import TextIO
 
 from terminal import windows
 from terminal.config import KitError
@@ -46,7 +47,10 @@ OUTCOMES = {
 }
 OUTCOME_COLOURS = {"done": "ok", "retry": "warn", "dead": "error"}
 _lock = threading.Lock()
+_dropped: list[TextIO] = []  # the streams that nobody reads any longer
 json_mode = False
+# Whether a closed pipe raises PipeClosed. Otherwise the output is dropped and the work goes on.
+ends_at_closed_pipe = True
 
 
 class OutputError(KitError):
@@ -56,7 +60,7 @@ class OutputError(KitError):
 
 
 class PipeClosed(OutputError):
-    """`… | head`: the reader has all it asked for."""
+    """`… | head`: the reader has all it asked for, and the program has no end of its own."""
 
     exit_code = 0
 
@@ -112,13 +116,14 @@ def _wrapped(text: str, stream) -> str:
     )
 
 
+def takes_escape_codes(stream: TextIO) -> bool:
+    """Return whether the stream is a terminal that can show colours and move its cursor."""
+    return windows.is_terminal(stream, with_colours=True) and os.environ.get("TERM") != "dumb"
+
+
 @functools.cache
 def _takes_colour(stream) -> bool:
-    return (
-        windows.is_terminal(stream, with_colours=True)
-        and not os.environ.get("NO_COLOR")
-        and os.environ.get("TERM") != "dumb"
-    )
+    return takes_escape_codes(stream) and not os.environ.get("NO_COLOR")
 
 
 def out():
@@ -135,6 +140,8 @@ def print_question(text: str) -> None:
     """Where a person sees it: stdout may go to a file. Raises OutputError."""
     stream = sys.stderr if sys.stderr.isatty() and not out().isatty() else out()
     _write(stream, _wrapped(text, stream) + " ")
+    if stream in _dropped:
+        raise OutputError("No se puede mostrar la pregunta: repite la orden sin la tubería (|).")
 
 
 def print_notice(text: str) -> None:
@@ -211,12 +218,21 @@ def _write(stream, text: str, is_data: bool = False) -> None:
             stream.write(text if is_data else windows.mark_for(stream) + text)
             stream.flush()
     except OSError as error:
-        if error.errno == errno.EPIPE or (os.name == "nt" and error.errno == errno.EINVAL):
-            raise PipeClosed from None
-        raise OutputError(
-            f"No se puede escribir en la salida ({reason(error)}):"
-            " libera espacio o redirige a otro archivo."
-        ) from None
+        if error.errno != errno.EPIPE and (os.name, error.errno) != ("nt", errno.EINVAL):
+            raise OutputError(
+                f"No se puede escribir en la salida ({reason(error)}):"
+                " libera espacio o redirige a otro archivo."
+            ) from None
+        drop_output(stream)
+    if ends_at_closed_pipe and stream in _dropped:
+        raise PipeClosed
+
+
+def drop_output(stream: TextIO) -> None:
+    """Send the stream nowhere. What is left in its buffer would raise again when Python exits."""
+    with open(os.devnull, "wb") as nowhere:
+        os.dup2(nowhere.fileno(), stream.fileno())
+    _dropped.append(stream)
 
 
 def reason(error: OSError) -> str:

@@ -49,7 +49,12 @@ else:
 
 def is_terminal(stream: Any, with_colours: bool = False) -> bool:
     """Windows says isatty() of NUL, too. with_colours: switch them on, if it has them."""
-    with suppress(OSError):  # it has no file, as in an editor
+    try:
+        stream.fileno()
+    except (OSError, AttributeError):
+        # In IDLE a person reads and types, but escape codes are shown as text.
+        return stream.isatty() and not with_colours
+    with suppress(OSError):  # it has no handle of Windows
         return stream.isatty() and _console_mode(stream, ESCAPE_CODES if with_colours else 0)
     return True
 

@@ -1,7 +1,6 @@
 """The live view of the flow: each queue with a bar, its consumers and its next returning retry."""
 
 import math
-import os
 import shutil
 import sys
 import time
@@ -27,7 +26,7 @@ class Flow:
         self._management = Management(settings)
         self._waiting: dict[str, Waiting] = {}
         self._last_line = ""
-        self._redraws = bool(console.width(sys.stdout)) and os.environ.get("TERM") != "dumb"
+        self._redraws = console.takes_escape_codes(sys.stdout) and not console.json_mode
 
     def done(self) -> bool:
         return self.stop_wanted

@@ -30,7 +30,7 @@ class Tally:
         self._kind = {key: vars(options)[key] for key in ("level", "mode") if key in options}
         self.wanted = "returned" if self._kind.get("mode") == "unroutable" else "confirmed"
         self.channel = self.outbox = None
-        self._broke_off, self._is_terminal = False, sys.stderr.isatty()
+        self._broke_off, self._is_terminal = False, console.takes_escape_codes(sys.stderr)
         self._started_at = self._shown_at = time.monotonic()
         self._refusal: BrokerRefuses | None = None  # one that was printed here
         self._progress = 0  # characters on the terminal

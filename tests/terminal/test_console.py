@@ -13,9 +13,16 @@ from terminal.config import KitError
 from terminal.views import tally
 
 
-class Terminal(io.StringIO):
+class IdleShell(io.StringIO):
+    """As IDLE's streams, it says that it is a terminal and has no file."""
+
     def isatty(self) -> bool:
         return True
+
+
+class Terminal(IdleShell):
+    def fileno(self) -> int:
+        return -1
 
 
 @pytest.fixture(autouse=True)
@@ -53,6 +60,17 @@ def test_only_a_terminal_gets_colour(monkeypatch):
     monkeypatch.delenv("NO_COLOR")
     monkeypatch.setenv("TERM", "dumb")
     assert console.paint("hecho", "ok", Terminal()) == "hecho"
+
+
+def test_idle_gets_no_escape_codes_and_can_answer_a_question(monkeypatch):
+    for name in ("stdin", "stdout", "stderr"):
+        monkeypatch.setattr(sys, name, IdleShell("s\n" if name == "stdin" else ""))
+    monkeypatch.setattr(tally, "PROGRESS_S", -1)
+    console.print_line("hecho", "ok")
+    tally.Tally(Namespace(count=100, level=1)).add("x", "sent")
+    assert (sys.stdout.getvalue(), sys.stderr.getvalue()) == ("hecho\n", "")
+    assert not console.takes_escape_codes(sys.stdout)
+    assert cli.confirm("¿Borrarlo todo?")
 
 
 SENTENCE = "El broker no está en \x1b[1mlocalhost:5672\x1b[0m: arráncalo y vuelve a probar."
@@ -154,3 +172,13 @@ def test_a_bar_is_full_for_the_maximum_and_empty_only_for_zero():
     assert console.bar(5, 10, width=8) == "█" * 4
     assert console.bar(1, 10**6) == "█"
     assert console.bar(0, 10) == "" and console.bar(0, 0) == ""
+
+
+def test_a_mistyped_choice_gets_a_spanish_sentence(capsys):
+    """Python 3.15 suggests the closest choice, in a sentence that earlier versions lack."""
+    parser = cli.Parser("")
+    parser.add_argument("--show", choices=("text", "json"))
+    with pytest.raises(SystemExit):
+        parser.parse_args(["--show", "txt"])
+    said = capsys.readouterr().err
+    assert "'txt' no vale" in said and "choice" not in said
