@@ -64,7 +64,7 @@ def replay(dead_letters, options):
             dead_letters.publish_copy(found, body)  # 1. to its queue alone
             settle(0 if options.rate else WINDOW - 1)
         settle(0)
-    finally:  # after Ctrl-C or a closed output, the copies sent get their acks
+    finally:  # after Ctrl-C or a full disk, the copies sent get their acks
         for found, answer in dead_letters.ack_confirmed():
             with suppress(console.OutputError):
                 outcomes.add(found, ANSWERS.get(answer, "refused"))

@@ -48,8 +48,10 @@ class Consumer(Subscriber):
         declare: Callable[[Any, Settings], object] | None = None,
     ) -> None:
         self.options, settings = options, options.settings
-        stop_on_signals(self)  # they set stop_wanted
+        self._signals = stop_on_signals(self)  # they set stop_wanted
         listen(options.steps)
+        if not (options.limit or options.idle_timeout):
+            console.ends_at_closed_pipe = True
         own = "" if options.report else crash_loop.TABLE + announcement(settings)
         ledger = Ledger(state_dir(options, name), name, own + tables, self._stops)
         if name == "email":
@@ -75,7 +77,8 @@ class Consumer(Subscriber):
         self._summary_at = self._forget_at = 0.0  # the next time, of time.monotonic()
 
     def __exit__(self, kind, error, traceback) -> bool:
-        super().__exit__(kind, error, traceback)
+        with self._signals:
+            super().__exit__(kind, error, traceback)
         if self._active_at and kind in (None, Stopped):
             console.print_totals(self.name, self._counts)
         self.ledger.db.close()

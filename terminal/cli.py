@@ -7,13 +7,14 @@ import sys
 import time
 import unicodedata
 from collections.abc import Callable, Iterable, Iterator
+from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime, timedelta, timezone
 from functools import partial
 from pathlib import Path
 from typing import NoReturn
 
-from terminal import config, console, gone, problems, windows
+from terminal import config, console, gone, problems, stopping, windows
 from common.errors import NotConfirmed
 from terminal.argparse_spanish import argparse_in_spanish, flag_meant
 from terminal.listening import listen
@@ -53,6 +54,7 @@ NO_SQLITE = (
 )
 MISSING = {"pika": NO_PACKAGES, "dotenv": NO_PACKAGES, "_sqlite3": NO_SQLITE}
 INTERRUPTED = "Interrumpido con Ctrl-C."
+CUT_SHORT = "La orden no ha terminado, porque su salida se cerró: repítela sin la tubería (|)."
 
 argparse_in_spanish()
 
@@ -85,7 +87,8 @@ def _before_run(kind, error, traceback) -> None:
     if not words:
         return gone.explain(kind, error, traceback)
     console.print_error(words)
-    os._exit(EXIT_INTERRUPTED if stopped else EXIT_BAD_CONFIG)
+    if not stopping.is_interactive():
+        os._exit(EXIT_INTERRUPTED if stopped else EXIT_BAD_CONFIG)
 
 
 sys.excepthook = _before_run
@@ -101,6 +104,7 @@ class Parser(argparse.ArgumentParser):
             allow_abbrev=False,
             formatter_class=argparse.RawDescriptionHelpFormatter,
         )
+        self.color = False  # Python 3.14 would colour the help, from which the flags are read
         self.switch("--json", "datos en la salida estándar, un JSON por línea")
         group = self.add_argument_group("ajustes (también por variable de entorno o en .env)")
         for flag, setting, shown, words in SETTINGS:
@@ -333,18 +337,27 @@ def paced(items: Iterable, rate: float | None, sleep: Callable[[float], None]) -
 
 
 def run(main: Callable[[], int | None]) -> None:
-    """Run a script's main and exit; an error of the kit's own is one sentence, no traceback."""
+    """Run a script's main and exit; an error of the kit's own is one sentence, no traceback.
+
+    Behind `| head`, the script finishes its work, so that its exit code is the true one."""
     try:
         console.set_up("--json" in sys.argv)
         listen()
+        console.ends_at_closed_pipe = False
         try:
-            code = main() or EXIT_OK
+            with stopping.signals_of_a_script():
+                code = main() or EXIT_OK
         finally:
-            console.print_json()  # of no records: flushes stdout, also after argparse's --help
-    except (BrokenPipeError, console.OutputError) as error:
-        # What is still in the buffer would raise again when Python exits.
-        os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
-        code = getattr(error, "exit_code", EXIT_OK)
+            console.ends_at_closed_pipe = True
+            with suppress(console.PipeClosed):
+                console.print_json()  # of no records: flushes stdout, also after argparse's --help
+    except BrokenPipeError:  # of a plain print()
+        console.drop_output(sys.stdout)
+        console.print_error(CUT_SHORT)
+        code = EXIT_PARTLY
+    except console.OutputError as error:
+        console.drop_output(sys.stdout)
+        code = error.exit_code
         if code:
             console.print_error(str(error))
     except (config.KitError, NotConfirmed) as error:

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from pathlib import Path
 from types import ModuleType, TracebackType
 
-from terminal import console
+from terminal import console, stopping
 
 EXIT_BAD_CONFIG = 78
 PACKAGES = ("common", "terminal", "ecomarket")
@@ -31,7 +31,8 @@ def explain(kind: type[BaseException], error: BaseException, trace: TracebackTyp
         f"{_place(trace)}: esta versión del kit no tiene {name}; usa el script de esta versión o,"
         " si el programa es tuyo, escríbelo como explica docs/nuevo-consumidor.md."
     )
-    sys.exit(EXIT_BAD_CONFIG)
+    if not stopping.is_interactive():
+        sys.exit(EXIT_BAD_CONFIG)
 
 
 def _missing_name(error: BaseException) -> str:

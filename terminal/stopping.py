@@ -1,37 +1,81 @@
-"""How Ctrl-C and SIGTERM end a script: what is under way is finished, and no wait goes on."""
+"""How Ctrl-C and SIGTERM end a script: what is under way is finished, and no wait goes on.
+
+A script may also run inside a Python that goes on afterwards, such as Jupyter's or IDLE's. It
+never ends that process, and it gives the signals back.
+"""
 
 import os
 import signal
+import sys
 import threading
+from collections.abc import Callable
+from contextlib import ExitStack
+from typing import Any
 
 from terminal import console
 from common.errors import Stopped as Stopped
 
 EXIT_OK, EXIT_INTERRUPTED = 0, 130
+EXIT_TERMINATED = 143  # what a shell reports for a process that SIGTERM has ended
 SLOW_STOP_S = 1  # a stop that takes longer says so
+SLOW_STOP = "Terminando lo que está en curso. Otro Ctrl-C lo corta; nada se pierde."
+SIGNALS = [
+    getattr(signal, name)
+    for name in ("SIGINT", "SIGTERM", "SIGBREAK")
+    if hasattr(signal, name)  # SIGBREAK exists on Windows only
+]
 
 
-def stop_on_signals(runner, within_s: float | None = None) -> None:
-    """Ctrl-C and SIGTERM set runner.stop_wanted; what is under way is finished. A second one ends
-    the process at once: the broker delivers again what has no ack. within_s: the process of a
-    runner that has nothing to finish ends after that time, whatever it waits for."""
+def is_interactive() -> bool:
+    """Return whether Python's prompt, or IDLE's, comes back after an uncaught exception."""
+    return bool(sys.flags.inspect) or hasattr(sys, "ps1") or "idlelib.run" in sys.modules
 
-    def on_signal(*_) -> None:
-        if runner.stop_wanted:
+
+def owns_process() -> bool:
+    """Return whether Python was started to run this script, and ends with it."""
+    command_line = map(os.path.basename, sys.orig_argv)
+    return os.path.basename(sys.argv[0]) in command_line and not is_interactive()
+
+
+def stop_on_signals(runner: Any, within_s: float | None = None) -> ExitStack:
+    """Make Ctrl-C and SIGTERM set runner.stop_wanted, until the returned stack is closed.
+
+    A second signal ends the script at once: the broker delivers again what has no ack.
+    within_s: a runner that has nothing to finish ends after that time, whatever it waits for."""
+    undo = ExitStack()
+
+    def on_signal(*_: object) -> None:
+        if runner.stop_wanted and owns_process():
             os._exit(EXIT_INTERRUPTED)
+        if runner.stop_wanted:
+            raise KeyboardInterrupt
         runner.stop_wanted = True
-        timer = (
-            threading.Timer(within_s, os._exit, [EXIT_OK])
-            if within_s
-            else threading.Timer(
-                SLOW_STOP_S,
-                console.print_notice,
-                ["Terminando lo que está en curso. Otro Ctrl-C lo corta; nada se pierde."],
-            )
-        )
+        if within_s and owns_process():
+            timer = threading.Timer(within_s, os._exit, [EXIT_OK])
+        else:
+            timer = threading.Timer(SLOW_STOP_S, console.print_notice, [SLOW_STOP])
         timer.daemon = True
         timer.start()
+        undo.callback(timer.cancel)
 
-    for name in ("SIGINT", "SIGTERM", "SIGBREAK"):  # SIGBREAK exists on Windows only
-        if hasattr(signal, name):
-            signal.signal(getattr(signal, name), on_signal)
+    for number in SIGNALS:
+        _handle(number, on_signal, undo)
+    return undo
+
+
+def signals_of_a_script() -> ExitStack:
+    """Let SIGTERM end the script, and restore each handler when the returned stack is closed."""
+    undo = ExitStack()
+    for number in SIGNALS:
+        _handle(number, signal.getsignal(number), undo)
+    # The first process of a container ignores each signal for which it has no handler.
+    if os.getpid() == 1 and signal.getsignal(signal.SIGTERM) == signal.SIG_DFL:
+        _handle(signal.SIGTERM, lambda *_: os._exit(EXIT_TERMINATED), undo)
+    return undo
+
+
+def _handle(number: int, handler: Callable | int | None, undo: ExitStack) -> None:
+    previous = signal.getsignal(number)  # None: it was not set from Python, and cannot be restored
+    if previous is not None and threading.current_thread() is threading.main_thread():
+        signal.signal(number, handler)
+        undo.callback(signal.signal, number, previous)

@@ -2,6 +2,7 @@
 
 import time
 from contextlib import suppress
+from typing import Any
 
 from pika.exceptions import ChannelClosedByBroker
 
@@ -16,7 +17,12 @@ POLL_S = 0.1  # how soon Ctrl-C is noticed
 def keep_looking(view) -> None:
     """Call view.look(connection), which returns how long to pause then, until view.done(); on a new
     connection after each loss. Raises ConfigError, and BrokerUnavailable if there never was one."""
-    cli.stop_on_signals(view, within_s=2)
+    console.ends_at_closed_pipe = True
+    with cli.stop_on_signals(view, within_s=2):
+        _look_until_done(view)
+
+
+def _look_until_done(view: Any) -> None:
     failures, first_problem, connected = 0, None, False
     while not view.done():
         try:

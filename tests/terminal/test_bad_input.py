@@ -15,6 +15,7 @@ import pika
 import pytest
 
 from terminal import config, problems
+from tests.support import smoke
 from tests.support.kit import Kit
 from tests.support.paths import ROOT, copy_packages
 from tests.support.refusals import (
@@ -557,8 +558,8 @@ def test_ctrl_c_in_a_replay_exits_with_130_and_loses_no_dead_letter(kit):
 @pytest.mark.parametrize(
     "script, flags",
     [
-        (PUBLISHER, ("--level", "1", *USER, "--count", "20000", "--json")),
-        (PUBLISHER, ("--level", "3", *USER, "--count", "20000", "--json")),
+        (PUBLISHER, ("--level", "1", *USER, "--count", "2000", "--json")),
+        (PUBLISHER, ("--level", "3", *USER, "--count", "2000", "--json")),
         (EMAIL, ("--limit", "300")),
         (DEAD, ("--limit", "300")),
         (SETUP, ("--show", "mermaid")),
@@ -582,11 +583,7 @@ def test_a_closed_pipe_causes_no_traceback(kit, script, flags):
     if "--help" not in flags:
         process.stdout.readline()
     process.stdout.close()
-    printed = [
-        line
-        for line in process.stderr.read().splitlines()
-        if not line.startswith("Eventos sin confirmar")
-    ]
+    printed = [line for line in process.stderr if not line.startswith("enviados 2000,")]
     assert (process.wait(30), printed) == (0, [])
 
 
@@ -613,6 +610,93 @@ def test_ctrl_c_while_a_script_imports_its_packages_exits_with_130(offline_kit, 
         env=offline_kit.environment(PYTHONPATH=str(tmp_path)),
     )
     assert (result.returncode, result.stderr) == (130, "Interrumpido con Ctrl-C.\n")
+
+
+def behind_head(kit, script: str, *flags: str) -> int:
+    """Run a script whose output nobody reads, and return its exit code."""
+    process = piped(kit, script, *flags)
+    process.stdout.close()
+    assert "Traceback" not in process.stderr.read()
+    return process.wait(60)
+
+
+@pytest.mark.any_broker
+@pytest.mark.parametrize("level", "123")
+def test_a_publisher_finishes_its_work_behind_a_closed_pipe(kit, level):
+    kit.declare()
+    flags = "--level", level, *USER, "--count", "5", "--rate", "15"
+    assert behind_head(kit, PUBLISHER, *flags) == 0
+    if level == "3":
+        kit.wait_for_depth("email_queue", 5)
+    else:  # the last ones may be lost (docs/facts.md, broker 25)
+        wait_until(lambda: kit.depth("email_queue") > 1, "events after the first line")
+
+
+@pytest.mark.any_broker
+@pytest.mark.parametrize(
+    "script, flags, queue",
+    [
+        (DEAD, ("--replay", "--rate", "15"), "dead_letter_queue"),
+        (DEAD, ("--discard", "--yes"), "dead_letter_queue"),
+        (EMAIL, ("--limit", "5", "--prefetch", "1"), "email_queue"),
+        (EMAIL, ("--idle-timeout", "1", "--prefetch", "1"), "email_queue"),
+    ],
+)
+def test_a_script_with_an_end_empties_its_queue_behind_a_closed_pipe(kit, script, flags, queue):
+    kit.declare()
+    for _ in range(5):
+        kit.publish_event(queue=queue, headers={"x-source-queue": "loyalty_queue"})
+    assert behind_head(kit, script, *flags) == 0
+    assert kit.messages(queue) == []
+
+
+@pytest.mark.any_broker
+@pytest.mark.parametrize("script, flags", [(SETUP, ("--check",)), ("kit.py", ("smoke",))])
+def test_a_failed_check_keeps_its_exit_code_behind_a_closed_pipe(kit, script, flags):
+    kit.declare()
+    with kit.channel() as channel:
+        channel.queue_unbind("loyalty_queue", "user_events", "")
+    command = (
+        smoke.command(*smoke.PATIENT) if script == "kit.py" else [sys.executable, SETUP, *flags]
+    )
+    environment = kit.with_api().environment()
+    with subprocess.Popen(command, cwd=ROOT, env=environment, stdout=subprocess.PIPE) as process:
+        process.stdout.close()
+    assert process.returncode == 1
+
+
+@pytest.mark.any_broker
+@pytest.mark.parametrize("script, flags", [(SETUP, ("--watch",)), (DEAD, ())])
+def test_a_view_ends_at_a_closed_pipe(kit, script, flags):
+    kit.declare()
+    kit.publish_event(queue="dead_letter_queue")
+    assert behind_head(kit, script, *flags) == 0
+    kit.wait_for_depth("dead_letter_queue", 1)
+
+
+@pytest.mark.not_on_windows("it types at a pty")
+def test_a_question_that_nobody_can_read_deletes_nothing(kit):
+    kit.declare()
+    kit.publish_event(queue="dead_letter_queue")
+    reading, writing = os.pipe()
+    os.close(reading)
+    with open(writing, "w") as closed:
+        result = kit.run_at_terminal(
+            "s\n", DEAD, "--discard", stdout=closed, stderr=subprocess.PIPE
+        )
+    assert result.returncode != 0
+    kit.wait_for_depth("dead_letter_queue", 1)
+
+
+@pytest.mark.not_on_windows("there, print() raises another error")
+def test_a_program_that_a_closed_pipe_cuts_short_does_not_exit_with_0():
+    program = "from terminal import cli; cli.run(lambda: print(input(), flush=True))"
+    pipes = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.PIPE)
+    with subprocess.Popen([sys.executable, "-c", program], cwd=ROOT, **pipes) as process:
+        process.stdout.close()
+        process.stdin.write(b"a line\n")
+        process.stdin.close()
+    assert process.returncode == 3
 
 
 def test_a_consumer_exits_when_its_pipe_is_closed(kit):

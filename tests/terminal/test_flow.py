@@ -12,7 +12,6 @@ from types import SimpleNamespace
 
 import pytest
 
-from terminal import cli
 from common import exchange
 from terminal.config import load
 from terminal.views import flow, live
@@ -42,7 +41,6 @@ def test_a_view_pauses_after_a_look_however_long_that_took(monkeypatch):
 
     monkeypatch.setattr(live, "time", SimpleNamespace(monotonic=lambda: clock[0], sleep=sleep))
     monkeypatch.setattr(live, "connect", lambda _: nullcontext(SimpleNamespace(sleep=sleep)))
-    monkeypatch.setattr(cli, "stop_on_signals", lambda *_, **__: None)  # those of pytest stay
     live.keep_looking(SimpleNamespace(settings=None, look=look, done=lambda: len(looks) == 2))
     assert looks[1] - looks[0] == pytest.approx(25, abs=0.3)
 
