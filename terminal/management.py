@@ -71,6 +71,13 @@ class ManagementClient:
             text = response.read()
         return json.loads(text) if text else None
 
+    def live_queues(self, vhost: str) -> list[dict[str, Any]]:
+        """Return the queues of a vhost, given as a segment(), as they are now.
+
+        The ordinary list is seconds old, and repeats what a queue reported before it stopped. This
+        one leaves out a queue whose leader's node is down (docs/facts.md, broker 39)."""
+        return self.request("GET", f"queues/{vhost}?disable_stats=true&enable_queue_totals=true")
+
     def create_vhost(self, name: str) -> None:
         """Create a virtual host, and give this client's user all permissions in it."""
         self.request("PUT", f"vhosts/{segment(name)}")

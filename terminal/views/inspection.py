@@ -14,13 +14,13 @@ from pika.exceptions import ChannelClosedByBroker
 
 from common import exchange
 from common.connection import Channel, Connection
-from common.exchange import Queue
 from terminal.config import Settings
 from terminal.management import ManagementClient, segment
 from terminal.problems import difference
 from terminal.urls import BrokerUrl
 from terminal.views import policies
 from terminal.views.findings import FAILED, NOT_CHECKED, WARNING, Finding
+from terminal.views.policies import policy_settings
 
 NOT_FOUND, ACCESS_REFUSED, RESOURCE_LOCKED = 404, 403, 405
 # What urllib raises, and what reading the answer of some other web server raises
@@ -145,7 +145,7 @@ class Inspection:
         ]
         running = running_queues(client, vhost)
         findings += [_stopped(name) for name in self.counts if name not in running]
-        version = client.request("GET", "overview")["rabbitmq_version"]
+        version = client.request("GET", "overview").get("rabbitmq_version", "")
         findings += policies.harmful(self._queues, settings, version)
         for queue in self._queues:
             if answer := self.counts.get(queue.name):  # AMQP's count is newer than the API's
@@ -198,27 +198,13 @@ def _stuck(name: str, listed: dict[str, Any]) -> list[Finding]:
     return []
 
 
-def policy_settings(
-    client: ManagementClient, vhost: str, queues: list[Queue]
-) -> dict[str, list[policies.Setting]]:
-    """Return what policies and operator policies set on each queue, whether it exists or not."""
-    lists = [client.request("GET", f"{kind}/{vhost}") for kind in ("policies", "operator-policies")]
-    return {
-        queue.name: [setting for each in lists for setting in policies.settings_for(queue, each)]
-        for queue in queues
-    }
-
-
 def running_queues(client: ManagementClient, vhost: str) -> set[str]:
     """Return the queues that run. A quorum queue needs a majority of its nodes for that.
 
     A stopped quorum queue still answers a declaration, so AMQP does not show this."""
-    # Without these parameters, the API repeats what a queue reported before it stopped. With them,
-    # it leaves out a queue whose leader's node is down.
-    listed = client.request("GET", f"queues/{vhost}?disable_stats=true&enable_queue_totals=true")
     return {
         queue["name"]
-        for queue in listed
+        for queue in client.live_queues(vhost)
         if queue.get("type") != "quorum" or len(queue["online"]) > len(queue["members"]) / 2
     }
 

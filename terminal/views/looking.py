@@ -18,7 +18,8 @@ from ecomarket.dead_letters import DeadLetters
 from terminal.config import ConfigError, KitError, Settings
 from terminal.management import ManagementClient, segment
 from terminal.urls import BrokerUrl
-from terminal.views.inspection import API_ERRORS, policy_settings
+from terminal.views.inspection import API_ERRORS
+from terminal.views.policies import policy_settings
 
 FIRST_WITHOUT_LIMIT = (4, 0)  # a negative limit means none; before, it deletes at the first return
 FIRST_WITH_FREE_NACK = (4, 3)
@@ -47,7 +48,7 @@ def refuse_under_delivery_limit(settings: Settings) -> bool:
             for setting in found:
                 if setting.key == "delivery-limit" and _deletes(setting.value, client):
                     raise ConfigError(
-                        f"La política «{console.clean(setting.policy)}» pone delivery-limit ="
+                        f"La {console.clean(setting.source)} pone delivery-limit ="
                         f" {setting.value} en {queue.name}, y en este RabbitMQ cada mirada cuenta"
                         " como una entrega: mirar acabaría borrando mensajes. Excluye esa cola de"
                         " la política. Mientras tanto, python setup_queues.py --show text los"
@@ -76,7 +77,7 @@ def counted(connection: Connection, settings: BaseSettings, **more: Any) -> Iter
             f"Mensajes fallidos que han desaparecido de {settings.dead_letter_queue} al"
             f" devolverlos: {dead_letters.missing}. Suele ser una política con delivery-limit, y"
             " entonces cada mirada puede borrar más: no repitas la orden hasta revisar"
-            " rabbitmqctl list_policies."
+            " rabbitmqctl list_policies y list_operator_policies."
         )
 
 

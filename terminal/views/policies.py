@@ -5,48 +5,86 @@ Source: https://www.rabbitmq.com/docs/policies
 """
 
 import re
+import time
 from collections import defaultdict
+from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Any
 
 from common.exchange import Queue
+from terminal.management import ManagementClient
 from terminal.views.findings import FAILED, Finding
 
 LENGTH_LIMITS = {"max-length": "messages_ready", "max-length-bytes": "message_bytes_ready"}
 RISKY_KEYS = ("message-ttl", "expires", "delivery-limit", *LENGTH_LIMITS)
-ADVICE = (
-    "Quita ese ajuste de la política, o cambia su patrón para que no incluya estas colas"
-    " (rabbitmqctl list_policies la muestra)."
-)
+STATISTICS_LAG_S, POLL_S = 8, 0.25
+ADVICE = "Quita ese ajuste de la política, o cambia su patrón para que no incluya estas colas."
 
 
 @dataclass(frozen=True)
 class Setting:
-    """One key of a policy's definition."""
+    """One key of the definition of a policy, or of an operator policy."""
 
     policy: str
     key: str
     value: Any
+    of_operator: bool = False
+
+    @property
+    def source(self) -> str:
+        return f"política {'de operador ' * self.of_operator}«{self.policy}»"
+
+    @property
+    def advice(self) -> str:
+        command = "list_operator_policies" if self.of_operator else "list_policies"
+        return f"{ADVICE} La muestra rabbitmqctl {command}."
 
 
-def settings_for(queue: Queue, policies: list[dict]) -> list[Setting]:
-    """Return the settings of the matching policy with the highest priority.
+def policy_settings(
+    client: ManagementClient, vhost: str, queues: list[Queue]
+) -> dict[str, list[Setting]]:
+    """Ask the broker which policy and which operator policy each queue has; return their settings.
 
-    They are worked out here because the management API shows them on a queue seconds late."""
-    kinds = ("all", "queues", f"{queue.arguments['x-queue-type']}_queues")
-    matching = [
-        policy
-        for policy in policies
-        if policy["apply-to"] in kinds and re.search(policy["pattern"], queue.name)
-    ]
-    highest = max((policy["priority"] for policy in matching), default=0)
-    # Between equal priorities the broker's choice is not defined, so all of them count.
-    return [
-        Setting(policy["name"], key, value)
-        for policy in matching
-        if policy["priority"] == highest
-        for key, value in policy["definition"].items()
-    ]
+    The patterns do not tell: the broker skips a policy with a key that the queue's type lacks."""
+    settings: dict[str, list[Setting]] = {queue.name: [] for queue in queues}
+    listed = [queue for queue in client.live_queues(vhost) if queue["name"] in settings]
+    for field, path in (("policy", "policies"), ("operator_policy", "operator-policies")):
+        defined = {policy["name"]: policy for policy in client.request("GET", f"{path}/{vhost}")}
+        of_operator = field == "operator_policy"
+        if of_operator and defined and not any(field in queue for queue in listed):
+            listed = _from_statistics(client, vhost, settings, defined)
+        for queue in listed:
+            if policy := defined.get(queue.get(field)):
+                settings[queue["name"]] += [
+                    Setting(policy["name"], key, value, of_operator)
+                    for key, value in policy["definition"].items()
+                ]
+    return settings
+
+
+def _from_statistics(
+    client: ManagementClient, vhost: str, names: Iterable[str], operator_policies: dict[str, dict]
+) -> list[dict]:
+    """Return the queues with their operator policies, which older brokers name only seconds late.
+
+    Wait while a policy that could do harm may still be on its way to one of them."""
+
+    def may_be_late(queue: dict) -> bool:
+        shown = operator_policies.get(queue.get("operator_policy", ""))
+        return any(
+            policy["definition"].keys() & RISKY_KEYS
+            and re.search(policy["pattern"], queue["name"])
+            and (not shown or policy["priority"] > shown["priority"])
+            for policy in operator_policies.values()
+        )
+
+    ends_at = time.monotonic() + STATISTICS_LAG_S
+    while True:
+        listed = client.request("GET", f"queues/{vhost}?columns=name,operator_policy")
+        ours = [queue for queue in listed if queue["name"] in names]
+        if not any(map(may_be_late, ours)) or time.monotonic() > ends_at:
+            return ours
+        time.sleep(POLL_S)
 
 
 def harmful(queues: list[Queue], settings: dict[str, list[Setting]], version: str) -> list[Finding]:
@@ -55,17 +93,11 @@ def harmful(queues: list[Queue], settings: dict[str, list[Setting]], version: st
     for queue in queues:
         for setting in settings[queue.name]:
             if harm := _harm(queue, setting, settings[queue.name], version):
-                affected[setting.policy, f"{setting.key} = {setting.value}", harm].append(
-                    queue.name
-                )
+                text = f"la {setting.source} pone {setting.key} = {setting.value}"
+                affected[text, harm, setting.advice].append(queue.name)
     return [
-        Finding(
-            FAILED,
-            "policy",
-            f"la política «{policy}» pone {text} en {', '.join(names)}: {harm}",
-            ADVICE,
-        )
-        for (policy, text, harm), names in affected.items()
+        Finding(FAILED, "policy", f"{text} en {', '.join(names)}: {harm}", advice)
+        for (text, harm, advice), names in affected.items()
     ]
 
 
@@ -73,7 +105,7 @@ def suspects(settings: dict[str, list[Setting]]) -> list[str]:
     """Describe each setting that can delay, refuse or delete a message in one of the queues."""
     return sorted(
         {
-            f"{setting.key} = {setting.value} (política «{setting.policy}»)"
+            f"{setting.key} = {setting.value} ({setting.source})"
             for of_queue in settings.values()
             for setting in of_queue
             if setting.key in RISKY_KEYS
@@ -89,6 +121,9 @@ def _harm(queue: Queue, setting: Setting, all_settings: list[Setting], version: 
         return ""  # the lower of the two counts
     if setting.key == "message-ttl" and own:
         return "los reintentos vuelven antes de tiempo"
+    if setting.key == "overflow" and own and not _refuses_when_full(queue, all_settings):
+        # The queue falls back from at-least-once (docs/facts.md, broker 1).
+        return "un reintento o un mensaje fallido puede perderse al pasar a otra cola"
     if setting.key in LENGTH_LIMITS and _refuses_when_full(queue, all_settings):
         return ""
     if setting.key == "delivery-limit" and queue.arguments["x-queue-type"] == "classic":
@@ -100,8 +135,11 @@ def _harm(queue: Queue, setting: Setting, all_settings: list[Setting], version: 
 
 
 def _refuses_when_full(queue: Queue, settings: list[Setting]) -> bool:
-    of_policy = next((setting.value for setting in settings if setting.key == "overflow"), "")
-    return str(queue.arguments.get("x-overflow") or of_policy).startswith("reject-publish")
+    """A policy's overflow takes precedence over the argument (docs/facts.md, broker 29)."""
+    of_policies = [setting.value for setting in settings if setting.key == "overflow"]
+    overflow = of_policies[-1] if of_policies else queue.arguments.get("x-overflow")
+    is_classic = queue.arguments["x-queue-type"] == "classic"
+    return overflow == "reject-publish" or (is_classic and overflow == "reject-publish-dlx")
 
 
 def full(queue: Queue, settings: list[Setting], counts: dict[str, Any]) -> list[Finding]:
@@ -110,8 +148,8 @@ def full(queue: Queue, settings: list[Setting], counts: dict[str, Any]) -> list[
         Finding(
             FAILED,
             "full",
-            f"{queue.name} está llena ({setting.key} = {setting.value}, de la política"
-            f" «{setting.policy}») y no admite más mensajes",
+            f"{queue.name} está llena ({setting.key} = {setting.value}, de la {setting.source}) y"
+            " no admite más mensajes",
             "Arranca su consumidor, o sube ese límite en la política.",
         )
         for setting in settings

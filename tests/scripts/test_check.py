@@ -1,6 +1,7 @@
 """`setup_queues.py --check` gets its ✔ only for what it has checked."""
 
 import json
+import re
 from contextlib import closing, suppress
 from urllib.error import HTTPError
 
@@ -12,6 +13,7 @@ from tests.support.kit import Kit
 from tests.support.refusals import SETUP
 from tests.support.smoke import beside_a_team, vhost_of
 from tests.support.waiting import wait_until
+from tools.brokers.sync_channel import Refused
 
 
 @pytest.fixture
@@ -103,3 +105,53 @@ def test_only_the_policy_with_the_highest_priority_counts(team):
         body = {"pattern": "^dead_letter_queue$", "priority": priority, "definition": definition}
         team.node.management.request("PUT", f"policies/{vhost_of(team)}/{name}", body)
     team.call_ok(SETUP, "--check")
+
+
+def put_policies(kit, queue: str, *definitions: dict, kind: str = "policies") -> None:
+    """Each has a higher priority than the one before it."""
+    for priority, definition in enumerate(definitions):
+        body = {"pattern": f"^{queue}$", "priority": priority, "definition": definition}
+        path = f"{kind}/{vhost_of(kit)}/policy{priority}"
+        kit.node.management.request("PUT", path, body | {"apply-to": "queues"})
+
+
+@pytest.mark.parametrize("queue", ["email_queue", "dead_letter_queue"])
+@pytest.mark.parametrize("overflow", ["drop-head", "reject-publish-dlx", "reject-publish"])
+def test_a_length_limit_passes_only_if_the_queue_keeps_what_it_confirms(kit, queue, overflow):
+    put_policies(kit, queue, {"max-length": 3, "overflow": overflow})
+    kit.declare()
+    checked = kit.with_api().call(SETUP, "--check")
+    confirmed = 0
+    for _ in range(10):
+        with suppress(Refused):
+            kit.publish(b"confirmed", queue=queue)
+            confirmed += 1
+    keeps_all = len(kit.messages(queue)) == confirmed
+    assert keeps_all == (overflow == "reject-publish")
+    assert checked.returncode == (0 if keeps_all else 1), checked.stdout
+
+
+def test_an_overflow_that_ends_at_least_once_dead_lettering_is_named(kit):
+    put_policies(kit, "email_queue", {"overflow": "drop-head"})
+    kit.declare()
+    checked = kit.with_api().call(SETUP, "--check")
+    assert checked.returncode == 1 and "overflow = drop-head en email_queue" in checked.stdout
+    wait_until(
+        lambda: re.search(f"Falling back.*{vhost_of(kit)}", kit.node.log()), "the broker's warning"
+    )
+
+
+@pytest.mark.parametrize("harm_is_skipped", [False, True])
+def test_a_policy_that_the_broker_skips_for_quorum_queues_does_not_count(team, harm_is_skipped):
+    skipped, harmful = {"queue-mode": "lazy"}, {"expires": 900_000}
+    definitions = [skipped | harmful] if harm_is_skipped else [harmful, skipped]
+    put_policies(team, "dead_letter_queue", *definitions)
+    checked = team.call(SETUP, "--check")
+    assert checked.returncode == (0 if harm_is_skipped else 1), checked.stdout
+
+
+def test_an_operator_policy_is_named_as_one_right_after_it_is_set(team):
+    put_policies(team, "dead_letter_queue", {"expires": 900_000}, kind="operator-policies")
+    checked = team.call(SETUP, "--check")
+    assert checked.returncode == 1 and "política de operador «policy0»" in checked.stdout
+    assert "list_operator_policies" in checked.stderr and "list_policies" not in checked.stderr
