@@ -17,6 +17,7 @@ from common.exchange import DEAD_LETTER_QUEUE, EXCHANGE
 from ecomarket import CONSUMERS
 from terminal.class_vhost import refuse_in_class
 from terminal.config import KitError
+from terminal.greeting import require_quorum_queues
 from terminal.views import neighbours, status, topology
 from terminal.views.findings import report
 from terminal.views.flow import Flow
@@ -75,6 +76,8 @@ def reset(settings, management, options):
     """Look, ask without a connection, which would not outlive a long silence;
     look again, and delete. With --yes, only the second look. The exchange
     stays, with other programs' bindings, unless it is not as the kit's."""
+    if settings.queue_type == "quorum":  # or it could not create them again
+        require_quorum_queues(settings.urls[0], ca_file=settings.ca_file)
     for last_look in (True,) if options.yes else (False, True):
         with connect(settings) as connection:
             there = [state for state in status.look(

@@ -5,17 +5,17 @@ import pytest
 
 from common.connection import connect
 from common.errors import BrokerUnavailable
+from terminal.greeting import read_greeting
 from terminal.problems import sentence
 from tests.support.kit import own_vhost
 from tools.brokers.node import new_node
-from tools.brokers.probes import broker_property
 
 REFUSES = "deprecated_features.permit.transient_nonexcl_queues = false\n"
 
 
 @pytest.fixture(scope="module")
 def strict_node(shared_node, tmp_path_factory):
-    if broker_property("127.0.0.1", shared_node.port, "version").startswith("3."):
+    if read_greeting(shared_node.url).version.startswith("3."):
         pytest.skip("the setting is tested on RabbitMQ 4")
     with new_node(tmp_path_factory.mktemp("strict"), REFUSES) as node:
         yield node

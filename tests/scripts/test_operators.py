@@ -8,10 +8,10 @@ from pika.exceptions import ConnectionClosedByBroker
 
 from common import subscribing
 from common.connection import refusal
+from terminal.greeting import read_greeting
 from terminal.management import ManagementClient
 from terminal.problems import describe
 from tests.support.refusals import DEAD, EMAIL, PUBLISHER, SETUP, USER, assert_refused
-from tools.brokers.probes import broker_property
 
 NO_MORE = '{"max-connections": 0}'
 
@@ -104,7 +104,7 @@ def test_a_script_that_does_not_wait_names_the_limit_and_exits_with_69(
 
 def test_a_consumer_waits_while_the_node_has_all_the_channels_that_it_allows(own_kit):
     node = own_kit.node
-    if broker_property("127.0.0.1", node.port, "version").startswith("3."):
+    if read_greeting(node.url).version.startswith("3."):
         pytest.skip("channel_max_per_node is tested on RabbitMQ 4")
     node.ctl("eval", "application:set_env(rabbit, channel_max_per_node, 0).")
     try:
