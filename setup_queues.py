@@ -5,10 +5,13 @@
   python setup_queues.py --watch       mira sin parar, hasta Ctrl-C
   python setup_queues.py --check       compara; código 1 si algo difiere
   python setup_queues.py --reset       las borra y las crea de nuevo (pregunta)
+  python setup_queues.py --remove coupon_queue    quita un consumidor (pregunta)
 
 Crear otra vez lo que ya está no cambia nada.
 Verás cada cola con sus mensajes listos y sus consumidores.
 """
+
+from functools import partial
 
 from terminal import cli, console
 from common import exchange
@@ -16,9 +19,9 @@ from common.connection import connect
 from common.exchange import DEAD_LETTER_QUEUE, EXCHANGE
 from ecomarket import CONSUMERS
 from terminal.class_vhost import refuse_in_class
-from terminal.config import KitError
 from terminal.greeting import require_quorum_queues
 from terminal.views import neighbours, status, topology
+from terminal.views.deletion import delete_queues, queues_of_consumer
 from terminal.views.findings import report
 from terminal.views.flow import Flow
 from terminal.views.live import keep_looking
@@ -53,8 +56,10 @@ def main(argv=None):
     if options.watch:
         return keep_looking(Flow(settings))
     management = Management(settings)
-    if options.reset:
-        reset(settings, management, options)
+    if options.remove:  # its binding goes with its queue
+        return delete_queues(options, partial(
+            queues_of_consumer, settings=settings, name=options.remove))
+    code = reset(settings, management, options) if options.reset else None
     with connect(settings) as connection:
         if options.check:
             return report(status.findings(connection, settings, management))
@@ -62,7 +67,8 @@ def main(argv=None):
             declare(connection.channel(), settings)
         states = status.look(connection, settings, management)
     if options.json or options.show == "json":
-        return console.print_json(topology.as_json(states))
+        console.print_json(topology.as_json(states))
+        return code
     if options.dry_run:
         lines = [("crearía  " if state.ready is None else "ya está  ")
                  + state.queue.name for state in states]
@@ -70,40 +76,24 @@ def main(argv=None):
         lines = [*topology.tree(states), management.problem]
     for line in filter(None, lines):
         console.print_line(line)
+    return code
 
 
 def reset(settings, management, options):
-    """Look, ask without a connection, which would not outlive a long silence;
-    look again, and delete. With --yes, only the second look. The exchange
-    stays, with other programs' bindings, unless it is not as the kit's."""
+    """Delete the queues. The exchange stays, with other programs' bindings,
+    unless it is not as the kit's."""
     if settings.queue_type == "quorum":  # or it could not create them again
         require_quorum_queues(settings.urls[0], ca_file=settings.ca_file)
-    for last_look in (True,) if options.yes else (False, True):
-        with connect(settings) as connection:
-            there = [state for state in status.look(
-                connection, settings, management, surely=True)
-                     if state.ready is not None]
-            busy = [state for state in there
-                    if state.messages or state.consumers]
-            if busy and not options.force:
-                for state in busy:
-                    name, *counts = filter(None, topology.row(state))
-                    console.print_line(f"{name} · {', '.join(counts)}", "warn")
-                raise KitError(
-                    "No se borra nada: esas colas tienen mensajes o"
-                    " consumidores. Para borrarlas con todo, --force.")
-            messages = sum(state.messages for state in there)
-            replace = neighbours.must_replace_exchange(connection, settings)
-            if last_look:
-                channel = connection.channel()
-                for state in there:
-                    channel.queue_delete(queue=state.queue.name)
-                if replace:
-                    neighbours.delete_unused_exchange(connection, settings)
-        if not last_look and not cli.confirm(
-                f"Colas: {len(there)}, mensajes: {messages}. ¿Borrarlo todo?"):
-            raise KitError("No se borra nada. Para no preguntar: --yes.")
-    console.print_notice(f"Colas borradas: {len(there)}, mensajes: {messages}.")
+
+    def look(connection):
+        neighbours.must_replace_exchange(connection, settings)  # may refuse
+        return status.look(connection, settings, management, surely=True)
+
+    code = delete_queues(options, look)
+    with connect(settings) as connection:
+        if neighbours.must_replace_exchange(connection, settings):
+            neighbours.delete_unused_exchange(connection, settings)
+    return code
 
 
 def parsed(argv):
@@ -117,11 +107,15 @@ def parsed(argv):
             ("--dry-run", "dice qué crearía, sin crear nada"),
             ("--reset", "borra todo y lo crea de nuevo; pregunta antes")):
         action.add_argument(flag, action="store_true", help=words)
-    parser.switch("--yes", "con --reset: sin preguntar")
-    parser.switch("--force", "con --reset: también con mensajes o consumidores")
+    action.add_argument(
+        "--remove", type=cli.amqp_name, metavar="COLA",
+        help="borra la cola de un consumidor, con sus colas de reintento")
+    parser.switch("--yes", "con --reset o --remove: sin preguntar")
+    parser.switch("--force", "con --reset o --remove: también si hay mensajes;"
+                  " con --reset, también si hay consumidores")
     options = parser.parse_args(argv)
-    if (options.yes or options.force) and not options.reset:
-        parser.error("--yes y --force van con --reset")
+    if (options.yes or options.force) and not (options.reset or options.remove):
+        parser.error("--yes y --force van con --reset o con --remove")
     return options
 
 

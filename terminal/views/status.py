@@ -40,20 +40,21 @@ class Found:
 
 
 def look(
-    connection, settings: Settings, management: Management, surely: bool = False
+    connection, settings: Settings, management: Management, surely: bool = False, only: str = ""
 ) -> list[Found]:
     """Each queue of the topology as it is now, and the retry queues that there are of other
     RETRY_DELAYS: the management API lists them, and consumers announce them. Change nothing.
-    surely: for who deletes what is empty."""
+    surely: for who deletes what is empty. only: one consumer's queue instead of the kit's."""
+    queues = (only,) if only else settings.queues
     unacked = management.queues()
-    others = _announced(settings) | {
-        exchange.retry_delay_s(name) for name in unacked if name.startswith(settings.queues)
+    others = _announced(settings, queues) | {
+        exchange.retry_delay_s(name) for name in unacked if name.startswith(queues)
     }
     wider = replace(settings, retry_delays=(*settings.retry_delays, *sorted(filter(None, others))))
-    names = {queue.name for queue in exchange.topology(settings)}
+    names = {queue.name for queue in exchange.topology(settings, *queues)}
     bound = management.bound_queues()
     found = []
-    for queue in exchange.topology(wider):
+    for queue in exchange.topology(wider, *queues):
         counted = (sure_depth if surely else depth)(connection, queue.name)
         ready, consumers = counted or (None, None)
         if bound is not None:
@@ -68,10 +69,10 @@ def look(
     return [state for state in found if state.ready is not None or not state.other]
 
 
-def _announced(settings: Settings) -> set[float | None]:
+def _announced(settings: Settings, queues: tuple[str, ...]) -> set[float | None]:
     """The delays that consumers of this STATE_DIR have used."""
     delays: set[float | None] = set()
-    for consumer in CONSUMERS:
+    for consumer in {*CONSUMERS, *(queue.removesuffix("_queue") for queue in queues)}:
         file = settings.state_dir / f"{consumer}.db"
         with (
             suppress(sqlite3.Error),

@@ -19,6 +19,7 @@ from tests.support.lab import (
 from tests.support.mail_server import MailServer
 from tests.support.pages import blocks, parts, pattern, read
 from tests.support.paths import ROOT, copy_packages
+from tests.support.smoke import definitions
 
 README = (ROOT / "README.md", ROOT / "README.en.md")
 LAB = (ROOT / "docs" / "laboratorio.md", ROOT / "docs" / "en" / "laboratorio.md")
@@ -106,7 +107,8 @@ def test_the_lab_page_shows_the_delayed_retries_of_rabbitmq_4_3(own_kit, record)
 def test_the_new_consumer_page_works_as_described(kit, tmp_path, record):
     copy = tmp_path / "kit"
     copy_packages(copy, "docs")
-    shutil.copy(ROOT / "events_publisher_levels.py", copy)
+    for script in ("events_publisher_levels.py", "setup_queues.py"):
+        shutil.copy(ROOT / script, copy)
     [names] = [body for language, body in blocks(read(NEW_CONSUMER[0])) if language == "python"]
     topology = copy / "ecomarket" / "__init__.py"
     changed, count = re.subn(
@@ -115,8 +117,12 @@ def test_the_new_consumer_page_works_as_described(kit, tmp_path, record):
     assert count == 1
     topology.write_text(changed, encoding="utf-8")
     lab = Lab(kit, record, root=copy)
-    play(lab, NEW_CONSUMER)
+    play(lab, NEW_CONSUMER, lambda part: "--remove" not in part)
     assert len(lab.recorded) == 2
+    shutil.copy(ROOT / "ecomarket" / "__init__.py", topology)  # without the consumer's line
+    play(Lab(kit, record, root=copy), NEW_CONSUMER, lambda part: "--remove" in part)
+    kit.publish_event()
+    assert not [each for each in definitions(kit) if "coupon" in str(each)]
 
 
 # ---------------------------------------------------------------- the text
