@@ -25,6 +25,7 @@ from ecomarket.formats.fields import as_uuid, shown
 from terminal.config import ConfigError, KitError
 from terminal.text_files import is_readable, read_text
 
+CONTEXT_CHARACTERS = 30  # shown before a syntax error
 _DECODER = json.JSONDecoder()
 _NOT_BLANK, _IN_ARRAY = re.compile(r"\S"), re.compile(r"[^\s,\[\]]")  # where an object begins
 
@@ -172,6 +173,8 @@ def read(file: Path) -> Bodies:
             bodies.add(*_parsed(fields))
         except Exception as error:  # whatever an edit made of it
             why = str(error) if isinstance(error, MalformedEvent) else "no es de --export"
+            if isinstance(error, json.JSONDecodeError):
+                line, why = _syntax_error(text, begin.start(), error.pos)
             raise EditError(
                 f"La línea {line} de {file} no vale: {why.rstrip('.')}. No se ha"
                 " reenviado nada: corrígela o quítala."
@@ -181,13 +184,27 @@ def read(file: Path) -> Bodies:
     return bodies
 
 
+def _syntax_error(text: str, start: int, position: int) -> tuple[int, str]:
+    """Return the line and the description of an error in the object that begins at `start`.
+
+    A missing comma or brace is noticed only at the next sign, which may be on a later line."""
+    read = text[:start] + text[start:position].rstrip()
+    before = read.rpartition("\n")[2]
+    why = f"el JSON está mal escrito en la columna {len(before) + 1}"
+    if shown_before := console.clean(before[-CONTEXT_CHARACTERS:].strip()):
+        why += f", después de «{shown_before}»"
+    return read.count("\n") + 1, why
+
+
 def _parsed(fields: dict) -> tuple[Key, bytes, Key]:
     """The key by the id of its event, the body, and the key as the line has it."""
     key = Key(fields["id"], fields["consumer"], fields["failed_at"], fields.get("body_checksum"))
     body = _body_in(fields)
     if not _is_of_kit(fields):  # only its own service knows what a valid body is
         if "body_json" in fields and _object_in(body.decode()) is None:
-            raise MalformedEvent("el cuerpo era un objeto JSON, y ya no lo es")
+            content = cloudevents.content_of(body, None)
+            why = f" ({content})" if isinstance(content, MalformedEvent) else ""
+            raise MalformedEvent(f"el cuerpo era un objeto JSON, y ya no lo es{why}")
         return key, body, key
     attributes = {
         f"cloudEvents:{name}": value for name, value in fields.get("attributes", {}).items()

@@ -831,6 +831,13 @@ def test_an_edited_line_may_stand_below_the_one_it_was_copied_from(kit, tmp_path
     assert events.decode(body).nombre.startswith("Doña ")
 
 
+def test_a_json_error_inside_an_object_of_many_lines_is_named_by_its_own_line(tmp_path):
+    file = tmp_path / "fallidos.json"
+    file.write_text('{\n  "id": "a",\n  "consumer": "email"\n  "attempts": 1\n}\n')
+    with pytest.raises(export.EditError, match="La línea 3 de .* columna 22, después de"):
+        export.read(file)
+
+
 def test_an_export_with_line_separators_in_its_text_is_replayed(kit, tmp_path):
     kit.publish_event(
         queue=DLQ, headers=failed_headers(None, Exception("uno\u2028dos\u0085tres"), None)
@@ -851,7 +858,10 @@ def test_that_a_body_was_edited_stays_known_when_it_fails_again(kit):
     "change, why",
     [
         (lambda line: line.replace("zoe@eco.com", "zoe"), "La dirección de correo no vale"),
-        (lambda line: line[:-9], "no es de --export"),
+        (lambda line: line[:-9], "el JSON está mal escrito en la columna"),
+        (lambda line: line[:-1], "el JSON está mal escrito en la columna"),
+        (lambda line: line.replace('"email", ', '"email" ', 1), '"consumer": "email"»'),
+        (lambda line: f"hola {line}", "el JSON está mal escrito en la columna 1."),
         (lambda line: "[]", "no es de --export"),
         (lambda line: "[" * 200_000, "no es de --export"),
         (lambda line: line.replace('"consumer": "email"', '"consumer": []'), "no es de --export"),
