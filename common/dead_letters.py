@@ -174,7 +174,11 @@ class DeadLetters:
         if self._channel.is_open:
             for tag in self._consumer_tags:
                 self._channel.basic_cancel(tag)
-            self._channel.basic_nack(0, multiple=True, requeue=True)
+            if self._held or self._inbox.peek():  # LavinMQ refuses a nack of nothing
+                self._channel.basic_nack(0, multiple=True, requeue=True)
+            elif self._consumer_tags:  # a message that is still on its way returns with the channel
+                self._channel.close()
+                self._channel = open_channel(self._connection)
             if count:  # before the turn ends, and another program takes them
                 self.missing = self._count_missing()
             self._channel.queue_delete(self._turn)

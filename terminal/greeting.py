@@ -80,6 +80,18 @@ def read_greeting(url: str, ca_file: Path | None = None) -> Greeting:
     )
 
 
+def speaks_tls(address: tuple[str, int]) -> bool:
+    """Return whether a server answers a TLS handshake there. Nothing else is sent to it."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    try:
+        with socket.create_connection(address, TIMEOUT_S) as plain:
+            context.wrap_socket(plain, server_hostname=address[0]).close()
+    except (OSError, UnicodeError) as error:
+        return "ALERT" in str(getattr(error, "reason", ""))  # it wants the client's certificate
+    return True
+
+
 def require_quorum_queues(url: str, needed_for: str = "", ca_file: Path | None = None) -> None:
     """Raise ConfigError if the broker is too old for the kit's quorum queues.
 

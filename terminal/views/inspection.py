@@ -25,6 +25,8 @@ from terminal.views.policies import policy_settings
 NOT_FOUND, ACCESS_REFUSED, RESOURCE_LOCKED = 404, 403, 405
 # What urllib raises, and what reading the answer of some other web server raises
 API_ERRORS = (OSError, HTTPException, ValueError, LookupError, TypeError, AttributeError, re.error)
+# RabbitMQ also says 404 of a queue that exists, if its node or its process is down.
+NOT_ANSWERING = re.compile("home node|has crashed|process is stopped|due to timeout")
 CREATE = "Lo que falta lo crea python setup_queues.py."
 RESET = (
     "Usa los ajustes con los que se creó (QUEUE_TYPE, RETRY_DELAYS), o bórralo todo y créalo de"
@@ -109,7 +111,7 @@ class Inspection:
         if answer.reply_code == RESOURCE_LOCKED:
             detail = f"otro programa tiene {what} en exclusiva"
             return Finding(FAILED, "exclusive", detail, "Cierra ese programa.")
-        if answer.reply_code == NOT_FOUND and not answer.reply_text.startswith("NOT_FOUND - no "):
+        if answer.reply_code == NOT_FOUND and NOT_ANSWERING.search(answer.reply_text):
             detail = f"{what} existe y no responde ({answer.reply_text})"
             return Finding(FAILED, "node", detail, "Arranca el nodo del broker que la tiene.")
         if answer.reply_code == NOT_FOUND:

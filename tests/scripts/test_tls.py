@@ -9,6 +9,7 @@ import pytest
 from common.connection import connect, refusal
 from common.errors import BrokerRefuses
 from common.settings import Settings
+from terminal.greeting import speaks_tls
 from terminal.problems import sentence
 from tests.support.certificates import certificates
 from tests.support.kit import Kit
@@ -86,6 +87,19 @@ def test_a_certificate_of_another_server_exits_with_78(kit, tls_node):
     assert result.returncode == 78
     assert "es de otro servidor" in result.stderr
     assert "Sin conexión" not in result.stderr + result.stdout
+
+
+@pytest.mark.parametrize("command", [
+    (PUBLISHER, "--level", "1", *USER), (PUBLISHER, "--level", "3", *USER, "--timeout", "1"),
+    (EMAIL, "--idle-timeout", "1"), ("setup_queues.py",), ("dead_letter_consumer.py", "--summary")])
+def test_a_url_without_tls_at_a_port_with_tls_is_told_to_use_amqps(kit, command):
+    result = kit.using(url=kit.url.replace("amqps:", "amqp:")).call(*command)
+    assert result.returncode == 69
+    assert "escribe amqps:// en lugar de amqp://" in result.stdout + result.stderr
+
+
+def test_a_port_without_tls_is_not_taken_for_one_with_tls(tls_node):
+    assert [speaks_tls(("127.0.0.1", port)) for port in tls_node[:2]] == [True, False]
 
 
 def test_a_port_without_tls_is_reported(kit, tls_node):
