@@ -1,36 +1,79 @@
 "use strict";
-// A question in front of everything else.
+// A question in front of everything else. Only choosing an answer answers it: a click on it, or its
+// number. The key or the click that opened the question must not choose, even if it comes twice.
 
 /* exported askInFront */
+
+const CANCELLED = -1;
+const DOUBLED_MS = 500; // a key or a click that comes so soon was not meant for what has appeared
+const asking = {
+  finish: null, // ends the open question with this choice
+  lastKey: "",
+  lastKeyAt: -Infinity,
+  wasClicked: false, // the last click began in the dialog
+};
 
 // Returns the number of the choice, from 0 on, or -1 if there was none.
 function askInFront(title, words, choices) {
   const dialog = byId("question");
+  const isOverAnother = dialog.open;
+  const openedAt = performance.now();
+  asking.finish?.(CANCELLED);
+
   const list = make("div", "choices");
   choices.forEach((choice, index) => {
     const button = make("button", "", choice);
-    button.value = index;
     button.prepend(keyCap(String(index + 1)));
+    button.disabled = true;
+    button.onclick = ({detail: clicks}) => clicks < 2 && asking.finish(index);
+    setTimeout(() => (button.disabled = false), DOUBLED_MS);
     list.append(button);
   });
   const cancel = make("button", "cancel", "Cancelar");
-  cancel.value = -1;
   cancel.append(keyCap("esc"));
+  cancel.autofocus = true;
+  cancel.onclick = ({detail: clicks}) => clicks < 2 && asking.finish(CANCELLED);
   dialog.replaceChildren(make("h2", "", title), words, list, cancel);
-  dialog.returnValue = "-1";
-  dialog.onclick = ({target}) => {
-    const button = target.closest("button");
-    if (button) {
-      dialog.close(button.value);
-    }
-  };
+
   dialog.onkeydown = (event) => {
-    event.stopPropagation(); // behind it, the key means something else
-    restKeys(); // also when it is pressed twice
-    list.children[Number(event.key) - 1]?.click();
+    restKeys(); // behind the dialog, the key means something else, also when it is pressed twice
+    const isSameKey = event.key === asking.lastKey;
+    const since = Math.max(openedAt, isSameKey ? asking.lastKeyAt : 0);
+    const isTooSoon = (isSameKey || isOverAnother) && performance.now() < since + DOUBLED_MS;
+    const index = Number(event.key) - 1;
+    if (event.repeat) {
+      event.preventDefault();
+    } else if (index in choices && !isTooSoon && !(event.ctrlKey || event.altKey || event.metaKey)) {
+      asking.finish(index);
+    }
+    noteKey(event);
+    event.stopPropagation();
   };
+  // This event comes late, perhaps when the next question is already open.
+  dialog.onclose = () => dialog.open || asking.finish?.(CANCELLED);
   dialog.showModal();
   return new Promise((resolve) => {
-    dialog.onclose = () => resolve(Number(dialog.returnValue));
+    asking.finish = (choice) => {
+      asking.finish = null;
+      dialog.close();
+      resolve(choice);
+    };
   });
 }
+
+function noteKey({key}) {
+  asking.lastKey = key;
+  asking.lastKeyAt = performance.now();
+}
+
+document.addEventListener("keydown", noteKey);
+document.addEventListener("pointerdown", () => (asking.lastKey = ""));
+// The second half of a double click on an answer must not press a button that was behind it.
+document.addEventListener("click", (event) => {
+  if (event.detail < 2) {
+    asking.wasClicked = byId("question").contains(event.target);
+  } else if (asking.wasClicked) {
+    event.preventDefault();
+    event.stopPropagation();
+  }
+}, true);
