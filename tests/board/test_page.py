@@ -445,21 +445,6 @@ def test_what_came_while_the_page_was_hidden_has_its_buttons(page, shown):
     expect(page.get_by_role("button", name="Parar email 2")).to_be_visible()
 
 
-def test_dead_letters_are_only_discarded_after_a_question(page, shown):
-    log = WrittenLog(delays=())
-    email, copies = log.start("email"), log.publish("Sol")
-    log.deliver(copies["email"], email)
-    log.fail(copies["email"])
-    board = shown(log)
-    discard = page.get_by_role("button", name="Descartar mensajes fallidos")
-    discard.click()
-    page.get_by_role("button", name="Cancelar").click()
-    discard.click()
-    page.get_by_role("button", name="Sí, borrarlos").click()
-    wait_until(lambda: board.requests, "the request")
-    assert board.requests == [{"do": "discard", "limit": 1}]
-
-
 # ---------------------------------------------------------------- predictions
 
 

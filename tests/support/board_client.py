@@ -8,6 +8,7 @@ from typing import Any
 from urllib.parse import urlsplit
 
 TIMEOUT_S = 60
+MAX_QUESTIONS = 3  # about one request: the board asks again if something has arrived meanwhile
 
 
 class Page:
@@ -52,6 +53,21 @@ class Page:
         status, body, _ = self.ask("POST", "do", request)
         answer = json.loads(body)
         return status, answer.get("line") or answer["error"]
+
+    def reply(self, **request: object) -> dict:
+        """Press a button, and return the whole reply, which may be a question."""
+        status, body, _ = self.ask("POST", "do", request)
+        assert status == 200, body
+        return json.loads(body)
+
+    def agree(self, **request: object) -> str:
+        """Press a button and say yes to what the board asks; return the sentence."""
+        reply = self.reply(**request)
+        for _ in range(MAX_QUESTIONS):
+            if "question" in reply:
+                reply = self.reply(**request, sure=True, asked=reply["asked"])
+        assert "line" in reply, reply
+        return reply["line"]
 
     def listen(self, after: int | None = None, **headers: str) -> "Stream":
         return Stream(self, after, headers)

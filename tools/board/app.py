@@ -17,6 +17,8 @@ from terminal.problems import sentence
 from terminal.windows import as_typed_here
 from tools.board.actions import CONSUMER_SCRIPTS, Actions
 from tools.board.classroom import Students
+from tools.board.consent import Consent
+from tools.board.discard import discard
 from tools.board.interception import Interception, find
 from tools.board.lessons import Lessons
 from tools.board.log import Log
@@ -24,7 +26,7 @@ from tools.board.neighbours import Neighbours
 from tools.board.scripts import ScriptRun, Scripts
 from tools.board.startup import create_queues, start_broker
 from tools.board.validation import Request
-from tools.board.work import Work
+from tools.board.work import PUBLISHERS, Work
 from tools.brokers import lifecycle
 from tools.brokers.base import NoBroker
 from tools.brokers.health import answers
@@ -33,7 +35,7 @@ from tools.system.wait import wait_until
 from tools.trace.clients import Process, Processes, RetainedEvents
 from tools.trace.entries import Entry, Snapshot
 from tools.trace.live import LiveTracker
-from tools.wire.events import Opened, WireEvent
+from tools.wire.events import Opened, Published, WireEvent
 from tools.wire.relay import Relay
 
 POLL_S = 0.1
@@ -75,6 +77,7 @@ class Board:
 
         self._work = Work(config.load().state_dir)
         self._scripts = Scripts(self._handle_unexpected_exit, self._work.handle_line)
+        self._discard_consent = Consent()
         self._neighbours = Neighbours(self.log)
         self.students = Students(self.log, lambda: self.interception, self._track)
         self.lessons = Lessons(self.log, self._scripts, self._work, self._ensure_broker)
@@ -104,7 +107,20 @@ class Board:
             self._neighbours.check(request, settings, self.interception.is_managed)
         if request.get("do") in ("start", "lesson"):  # why the last consumer exited is old news
             self._exit_notice_until = 0.0
+        if request.get("do") == "discard" and "limit" not in request:
+            return self._discard(request)
         return self._actions.do(self.lessons.on_request(request))
+
+    def _discard(self, request: Request) -> str:
+        """Ask about the dead letters, or delete them. A request with "limit" names them itself."""
+        if not self.interception:
+            raise config.KitError(NO_BROKER)
+        if request.get("sure") is True:  # for the lesson, a no is not a press of the button
+            self.lessons.on_request(request)
+        # The scripts' settings lead through the relay, so that the page shows what happens.
+        settings = config.load({**self._scripts.environment})
+        settings = replace(settings, management_url=self.interception.management_url)
+        return discard(request, settings, self._discard_consent)
 
     def refresh(self) -> None:
         """Update the notice or, without a broker, check whether one has appeared.
@@ -181,7 +197,7 @@ class Board:
             if self._tracker:
                 self._tracker.close()
                 self.log.reset()
-                self.lessons.forget_copies()
+                self.lessons.inventory.forget_copies()
             self._tracker = LiveTracker(settings, self._handle_entry)
             self._tracker.state.ours = self._scripts.pids
             self._tracker.state.slow = self._scripts.slow_pids
@@ -193,7 +209,17 @@ class Board:
         with self._events_lock:
             self._retained_events.handle(event)
             if self._tracker:
+                if isinstance(event, Published):
+                    self._note_if_own(event, self._tracker.state.processes.of(event.connection))
                 self._tracker.handle(event)
+
+    def _note_if_own(self, event: Published, publisher: Process) -> None:
+        """A publisher prints an event's id only after the confirm, and never if it is killed."""
+        if (
+            publisher.pid in self._scripts.pids
+            and publisher.label.removesuffix(".py") in PUBLISHERS
+        ):
+            self._work.note_published(event.message.id)
 
     def _handle_entry(self, entry: Entry) -> None:
         self.log.add(entry)

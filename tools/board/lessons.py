@@ -2,21 +2,24 @@
 
 A step that directly follows a completed one keeps the messages that it left, unless its file says
 otherwise. Any other step starts with empty queues. The user is asked before anything is deleted
-that the lesson itself did not make.
+that the board itself did not make.
 """
 
 import threading
-from collections import Counter
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import replace
 from typing import TypedDict
 
 from terminal import config, console
+from terminal.class_vhost import refuse_in_class
 from terminal.config import KitError, Settings
+from terminal.greeting import require_quorum_queues
 from tools.board import queues
 from tools.board.actions import CONSUMER_SCRIPTS, consumer_command
+from tools.board.consent import Consent
 from tools.board.log import Log
+from tools.board.losses import Inventory, Losses
 from tools.board.queues import RETRY_DELAYS_S
 from tools.board.scripts import Scripts
 from tools.board.validation import ConfirmationRequired, InvalidRequest, Request, RequestHandler
@@ -28,10 +31,12 @@ from tools.lessons.parser import Lesson, LessonStep
 from tools.lessons.player import StepPlayer, StepStatus, with_venv_python
 from tools.lessons.progress import Progress
 from tools.system.wait import wait_until
-from tools.trace.entries import LEAVING, Entry, Snapshot, Step
+from tools.trace.entries import Entry, Snapshot, Step
 
 SETUP_TIMEOUT_S = 30
 EMPTY_TIMEOUT_S = 5  # for the tracker to notice that the deleted messages are gone
+# A lesson has the user run this program, which publishes an invented event to a queue of its own.
+EXAMPLE_PROGRAM, EXAMPLE_PLACE = "docs/broker_retries.py", "queue:broker_retry_queue"
 
 
 class LessonSummary(TypedDict, total=False):
@@ -43,6 +48,7 @@ class LessonSummary(TypedDict, total=False):
     summary: str  # what was learned
     outlook: str  # what comes next
     command: str  # what to type next, if no lesson follows
+    warnings: list[str]  # about lines that may not work as their author meant
     problem: str
 
 
@@ -76,8 +82,9 @@ class Lessons:
         }
         self._log, self._scripts, self._ensure_broker = log, scripts, ensure_broker
         self._work = work
+        self._consent = Consent()
         self._since = 0
-        self._live_copies: dict[str, Step] = {}  # the last step of each copy
+        self.inventory = Inventory(work.published, lambda: self._snapshot)
         self._settings: Settings | None = None  # with which the queues were last replaced
         settings = config.load()
         self._progress = Progress(settings.state_dir)
@@ -89,19 +96,12 @@ class Lessons:
 
     def handle(self, entry: Entry) -> None:
         """Pass an entry of the trace to the current step."""
+        self.inventory.handle(entry)
         with self._player_lock:
             if self._player:
                 self._player.handle(entry)
-            if isinstance(entry, Step):
-                if entry.state in LEAVING:
-                    self._live_copies.pop(entry.copy, None)
-                else:
-                    self._live_copies[entry.copy] = entry
-
-    def forget_copies(self) -> None:
-        """Forget where the messages were, because a new tracker starts."""
-        with self._player_lock:
-            self._live_copies.clear()
+                if isinstance(entry, Step) and _is_example_event(entry, self._player.step):
+                    self._work.note_published(entry.message)
 
     def on_request(self, request: Request) -> Request:
         """Show a request to the current step, and return it with the options that the step adds."""
@@ -113,13 +113,13 @@ class Lessons:
     def restore_queues(self) -> None:
         """Restore the configured queue type when the board exits.
 
-        The user cannot be asked at that point, so only empty queues are replaced."""
+        The user cannot be asked at that point, so queues that hold something of others stay."""
         if not (self._has_changed_queue_type and self._settings):
             return
         settings = replace(self._settings, queue_type=self._configured_queue_type)
         with suppress(KitError):
-            if self._snapshot.broker == "up" and not queues.losses(settings, self._snapshot):
-                queues.recreate(settings, settings)
+            if self._snapshot.broker == "up":
+                self._replace_queues(settings, settings, request={})
                 return
         console.print_line(
             f"La lección deja colas que no son {self._configured_queue_type}. Para borrarlas,"
@@ -161,6 +161,7 @@ class Lessons:
                     "summary": lesson.texts.get("resumen", ""),
                     "outlook": lesson.texts.get("después", ""),
                     "command": with_venv_python(lesson.texts.get("comando", "")),
+                    "warnings": lesson.warnings,
                 }
 
     # ------------------------------------------------------------ request handlers
@@ -177,8 +178,6 @@ class Lessons:
                     self._reset_queues(settings, step.queue_type, request)
                 self._start_consumers(step)
                 self._restart_counts()
-            elif not self._player:
-                self._work.forget_published()
             with self._player_lock:
                 self._player = StepPlayer(lesson, number, self._snapshot)
         return lesson.title
@@ -258,13 +257,8 @@ class Lessons:
         self, settings: Settings, queue_type: str, request: Request, always_confirm: bool = False
     ) -> None:
         """Stop the board's scripts, and recreate the kit's queues with the lessons' delays."""
-        if request.get("sure") is not True:
-            self._require_confirmation(settings, always_confirm)
-        self._scripts.stop_all(timeout_s=1)
-        self._scripts.environment.update(
-            RETRY_DELAYS=",".join(map(str, RETRY_DELAYS_S)), QUEUE_TYPE=queue_type
-        )
-        self._settings = settings
+        if queue_type == "quorum":
+            require_quorum_queues(settings.urls[0], "las lecciones")
         # The relay's URL lets the tracker see the queues go.
         through_relay = replace(
             settings,
@@ -272,41 +266,52 @@ class Lessons:
             queue_type=queue_type,
             retry_delays=RETRY_DELAYS_S,
         )
-        queues.recreate(settings, through_relay)
-        self._work.forget_published()
+        self._replace_queues(settings, through_relay, request, always_confirm)
+        self._settings = settings
         # A timeout is not an error: the counts of the queues are then still right.
         wait_until(self._is_picture_empty, EMPTY_TIMEOUT_S)
         # A timeout is not an error: the lesson's hints then say what is missing.
         wait_until(lambda: _has_lesson_queues(self._snapshot), SETUP_TIMEOUT_S)
 
+    def _replace_queues(
+        self, old: Settings, new: Settings, request: Request, always_confirm: bool = False
+    ) -> None:
+        """Stop the board's scripts, delete the old queues and declare the new ones.
+
+        Raises ConfirmationRequired if that would affect anything of others that the request's yes
+        does not cover."""
+        refuse_in_class(new)
+        agreed = self._consent.take(request)
+        losses = self.inventory.estimate(old, agreed)
+        if not losses.is_covered_by(agreed) or (always_confirm and request.get("sure") is not True):
+            raise self._question(request, losses)
+        self._scripts.stop_all(timeout_s=1)
+        with self.inventory.hold(old, losses) as losses:
+            if not losses.is_covered_by(agreed):
+                raise self._question(request, losses)
+            self._scripts.environment.update(
+                RETRY_DELAYS=",".join(map(str, RETRY_DELAYS_S)), QUEUE_TYPE=new.queue_type
+            )
+            queues.recreate(losses.counts, new)
+        self.inventory.start_empty(losses.counts.keys())
+
+    def _question(self, request: Request, losses: Losses) -> ConfirmationRequired:
+        is_repeated = request.get("sure") is True
+        return self._consent.question(
+            request,
+            losses.of_others,
+            ("No se ha borrado nada: hay algo que la pregunta no nombraba. " if is_repeated else "")
+            + "Se paran los programas del tablero, y las colas del kit se crean de nuevo."
+            f" {losses.describe()}{self._external_consumers_notice()}",
+            title="¿Vaciar las colas?",
+            yes="Sí, vaciarlas",
+        )
+
     def _is_picture_empty(self) -> bool:
         is_counted = any(
             queue.ready for queue in self._snapshot.queues if queues.has_kit_name(queue.name)
         )
-        with self._player_lock:
-            return not is_counted and not any(map(queues.has_kit_name, self._count_copies()))
-
-    def _count_copies(self, only_own: bool = False) -> Counter[str]:
-        """Count the live copies by queue; with `only_own`, those that the lesson published."""
-        held_from = {f"program:{each.id}": each.queue for each in self._snapshot.programs}
-        return Counter(
-            held_from.get(step.place) or step.place.removeprefix("queue:")
-            for step in self._live_copies.values()
-            if not only_own or self._work.has_published(step.message)
-        )
-
-    def _require_confirmation(self, settings: Settings, always: bool) -> None:
-        """Raise ConfirmationRequired if a reset would affect what the lesson did not make."""
-        with self._player_lock:
-            own = self._count_copies(only_own=True) if self._player else Counter[str]()
-        losses = queues.losses(settings, self._snapshot)
-        if always or losses.exceed(own):
-            raise ConfirmationRequired(
-                "Se paran los programas del tablero, y las colas del kit se crean de nuevo."
-                f" {losses.describe()}{self._external_consumers_notice()}",
-                title="¿Vaciar las colas?",
-                yes="Sí, vaciarlas",
-            )
+        return not is_counted and not self.inventory.has_copies()
 
     def _external_consumers_notice(self) -> str:
         """Ask the user to stop the consumers that the board did not start, if there are any."""
@@ -343,6 +348,13 @@ class Lessons:
                 raise KitError(run.last_line)
         # A timeout is not an error: the lesson's hints then say what is missing.
         wait_until(lambda: _connected_own_consumers(self._snapshot) == len(needed), SETUP_TIMEOUT_S)
+
+
+def _is_example_event(entry: Step, step: LessonStep) -> bool:
+    """Return whether the message comes from the example program, which this step asks to run."""
+    return entry.place == EXAMPLE_PLACE and any(
+        EXAMPLE_PROGRAM in task.action.get("command", "") for task in step.tasks
+    )
 
 
 def _has_lesson_queues(snapshot: Snapshot) -> bool:

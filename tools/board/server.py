@@ -124,6 +124,7 @@ class Handler(BaseHTTPRequestHandler):
             reply["line"] = self.server.do(request)
         except ConfirmationRequired as question:
             reply = {"question": str(question), "title": question.title, "yes": question.yes}
+            reply["asked"] = question.id
         except KitError as error:
             is_invalid = error.exit_code == cli.EXIT_USAGE
             status = HTTPStatus.BAD_REQUEST if is_invalid else HTTPStatus.CONFLICT

@@ -11,13 +11,14 @@ from typing import TypedDict
 
 from ecomarket import CONSUMERS
 from tools.board.actions import CONSUMER_SCRIPTS
+from tools.board.validation import MAX_EVENTS
 
 EVENT_LINE = re.compile(r"\d\d:\d\d:\d\d (.+) · id (\S+) · intento \d+")  # console.print_deliveries
 QUEUES = {script: CONSUMERS[consumer] for consumer, script in CONSUMER_SCRIPTS.items()}
 PUBLISHERS = ("events_publisher_levels", "simulate_fail_publisher")
 MAX_LINES = 30  # of each queue
 MAX_LINE_LENGTH = 300
-MAX_PUBLISHED = 5000
+MAX_PUBLISHED = 2 * MAX_EVENTS  # The board asks before it deletes events beyond these.
 
 
 class WorkStatus(TypedDict):
@@ -29,7 +30,7 @@ class Work:
     def __init__(self, state_dir: Path) -> None:
         self._accounts = (state_dir / "loyalty.db").absolute()
         self._lock = threading.Lock()
-        self._published = set[str]()
+        self.published = set[str]()  # the ids of the events
         self.restart()
 
     def restart(self) -> None:
@@ -41,9 +42,9 @@ class Work:
             self._has_new_points = False
 
     def handle_line(self, script: str, line: str) -> None:
-        if script in PUBLISHERS and len(self._published) < MAX_PUBLISHED:
+        if script in PUBLISHERS:
             with suppress(ValueError, LookupError, TypeError):  # it is not a line of --json
-                self._published.add(json.loads(line)["id"])
+                self.note_published(json.loads(line)["id"])
         elif script in QUEUES and (match := EVENT_LINE.fullmatch(line)):
             with self._lock:
                 lines = self._lines.setdefault(QUEUES[script], {})
@@ -52,11 +53,9 @@ class Work:
                     del lines[next(iter(lines))]
                 self._has_new_points |= script == CONSUMER_SCRIPTS["loyalty"]
 
-    def has_published(self, event_id: str) -> bool:
-        return event_id in self._published
-
-    def forget_published(self) -> None:
-        self._published.clear()
+    def note_published(self, event_id: str) -> None:
+        if len(self.published) < MAX_PUBLISHED:
+            self.published.add(event_id)
 
     def status(self) -> WorkStatus:
         with self._lock:

@@ -166,6 +166,7 @@ function showLife() {
 }
 
 async function run(order, name) {
+  order = {...order, limit: undefined}; // the board counts the dead letters, and asks
   if (!await isWanted(order)) {
     return;
   }
@@ -185,18 +186,13 @@ async function run(order, name) {
   }
   if (answer?.question
       && await askInFront(answer.title, make("p", "", answer.question), [answer.yes]) === 0) {
-    await run({...order, sure: true}, name);
+    await run({...order, sure: true, asked: answer.asked}, name);
   }
 }
 
 async function isWanted(order) {
   if (order.sure) { // it has been asked about
     return true;
-  }
-  if (order.do === "discard") {
-    const question = `Mensajes que se borran de ${DEAD_LETTERS}, sean del servicio que sean:`
-      + ` ${order.limit}. Nadie los procesará nunca.`;
-    return await askInFront("¿Descartar?", make("p", "", question), ["Sí, borrarlos"]) === 0;
   }
   if (order.do === "lesson") { // the code takes their place
     prediction.close();

@@ -1,0 +1,56 @@
+"""Remember what each question has named, so that a yes covers that and nothing else."""
+
+import json
+import operator
+import secrets
+import threading
+from collections import Counter
+from functools import reduce
+from typing import Any
+
+from tools.board.validation import ConfirmationRequired, Request
+
+MAX_OPEN = 100  # A yes to an older question covers nothing, and the board asks again.
+
+Named = Counter[Any]  # the things that a question is about, and how many of each
+
+
+class Consent:
+    """The questions that have had no yes. The board never hears of a no."""
+
+    def __init__(self) -> None:
+        self._open: dict[str, tuple[str, Named]] = {}  # id -> the request, and what was named
+        self._lock = threading.Lock()
+
+    def question(
+        self, request: Request, named: Named, text: str, *, title: str, yes: str
+    ) -> ConfirmationRequired:
+        """Return the exception that makes the page ask about these things."""
+        question_id = secrets.token_hex(8)
+        with self._lock:
+            self._open[question_id] = _without_answer(request), named
+            if len(self._open) > MAX_OPEN:
+                del self._open[next(iter(self._open))]
+        return ConfirmationRequired(text, title, yes, question_id)
+
+    def take(self, request: Request) -> Named:
+        """Return what the request's yes covers, and close the question that it answers.
+
+        A yes without "asked" may answer any open question about the same request, so it covers
+        only what all of them have named."""
+        if request.get("sure") is not True:
+            return Counter()
+        subject = _without_answer(request)
+        with self._lock:
+            answered = [
+                question_id
+                for question_id, (about, _) in self._open.items()
+                if about == subject and request.get("asked", question_id) == question_id
+            ]
+            named = [self._open.pop(question_id)[1] for question_id in answered]
+        return reduce(operator.and_, named) if named else Counter()
+
+
+def _without_answer(request: Request) -> str:
+    fields = {name: value for name, value in request.items() if name not in ("sure", "asked")}
+    return json.dumps(fields, sort_keys=True)

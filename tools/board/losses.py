@@ -1,0 +1,278 @@
+"""Find out what replacing the kit's queues would delete, and whether somebody has agreed to it."""
+
+import math
+import threading
+import time
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass, field, replace
+from typing import Any, NamedTuple
+
+from common.connection import connect
+from common.exchange import DEAD_LETTER_QUEUE
+from terminal.config import ConfigError, Settings
+from terminal.views import looking
+from tools.board import queues
+from tools.board.consent import Named
+from tools.board.queues import UNKNOWN, main_queue
+from tools.system.wait import wait_until
+from tools.trace.copies import MAX_COPIES_PER_QUEUE
+from tools.trace.entries import HELD, LEAVING, Entry, Snapshot, Step
+
+SETTLE_S = 3  # for the trace to catch up with messages that are moving
+STATISTICS_LAG_S = 10  # the management API may go on counting an unacked message for this long
+
+
+class Item(NamedTuple):
+    """One of the things that a question names."""
+
+    kind: str  # "message", "consumer" or "queue"
+    queue: str  # A message of a retry queue counts for its main queue, because it moves there.
+    id: str = UNKNOWN  # of a message
+    # Of a message without an id: how often its queue had been seen empty. Whatever is counted
+    # after the next time is another message.
+    generation: int = 0
+
+
+@dataclass
+class Losses:
+    """What is affected if the kit's queues are deleted."""
+
+    counts: Counter[str] = field(default_factory=Counter)  # all messages, for each existing queue
+    of_others: Named = field(default_factory=Counter)  # each Item that the board did not make
+    seen_arriving: set[str] = field(default_factory=set)  # ids whose publish is in the trace
+    held_unseen: Counter[str] = field(default_factory=Counter)  # by programs outside the trace
+    generations: Counter[str] = field(default_factory=Counter)  # Item.generation, by main queue
+
+    def message(self, queue: str, message_id: str = UNKNOWN) -> Item:
+        queue = main_queue(queue)
+        return Item("message", queue, message_id, 0 if message_id else self.generations[queue])
+
+    def is_covered_by(self, agreed: Named) -> bool:
+        """Return whether a yes to these items covers all that the board did not make.
+
+        A message that was only counted may be known by its id now, and the other way round."""
+        spare = agreed - self.of_others
+        spare_ids = Counter(
+            item.queue for item in spare.elements() if item.kind == "message" and item.id
+        )
+        for item, count in (self.of_others - agreed).items():
+            if item.kind != "message" or item.id in self.seen_arriving:
+                return False
+            if item.id:
+                spare[self.message(item.queue)] -= count
+            else:
+                spare_ids[item.queue] -= count
+        return not (-spare or -spare_ids)
+
+    def queues_with(self, kind: str) -> list[str]:
+        return [item.queue for item in self.of_others if item.kind == kind]
+
+    def describe(self) -> str:
+        counts = ", ".join(f"{count} en {name}" for name, count in self.counts.items() if count)
+        text = f"Mensajes que se borran: {counts or 'ninguno'}."
+        if unproven := sum(n for item, n in self.of_others.items() if item.kind == "message"):
+            text += f" Mensajes que no constan como publicados por este tablero: {unproven}."
+        if foreign := self.queues_with("queue"):
+            text += f" Se borran también colas que el kit no creó: {', '.join(foreign)}."
+        if consumed := self.queues_with("consumer"):
+            text += f" Hay otros programas que leen de {', '.join(consumed)}."
+        return text
+
+
+class Inventory:
+    """Tells the board's own messages from those of others.
+
+    Reading a queue marks its messages as redelivered, and a question that gets a no must change
+    nothing. So estimate() compares the broker's counts with the trace, and hold() reads every
+    queue only when they are about to be deleted.
+
+    `own_ids` holds the ids of the events that the board has published."""
+
+    def __init__(self, own_ids: set[str], snapshot: Callable[[], Snapshot]) -> None:
+        self._own_ids, self._snapshot = own_ids, snapshot
+        self._lock = threading.Lock()
+        self._copies: dict[str, Step] = {}  # the last step of each live copy
+        self._seen_arriving = set[str]()  # the live copies whose publish is in the trace
+        self._has_gaps = False  # the trace may have lost sight of some copies
+        self._generations = Counter[str]()  # Item.generation, by main queue
+        self._filled = set[str]()  # the main queues that had messages in the last snapshot
+        self._consumed_at: dict[str, float] = {}  # by queue: when it last had a known consumer
+
+    # ------------------------------------------------------------ the trace
+
+    def handle(self, entry: Entry) -> None:
+        with self._lock:
+            if isinstance(entry, Snapshot):
+                self._handle_snapshot(entry)
+            elif entry.state in LEAVING:
+                self._copies.pop(entry.copy, None)
+                self._seen_arriving.discard(entry.copy)
+            else:
+                if entry.copy not in self._copies and entry.state != HELD and not entry.origin:
+                    self._seen_arriving.add(entry.copy)
+                self._copies[entry.copy] = entry
+
+    def _handle_snapshot(self, snapshot: Snapshot) -> None:
+        self._has_gaps |= snapshot.busy or snapshot.broker != "up"
+        self._consumed_at |= {program.queue: time.monotonic() for program in snapshot.programs}
+        filled = {
+            queue.name
+            for queue in snapshot.queues
+            if any(each.ready or each.unacked for each in (queue, *queue.retries))
+        }
+        self._generations.update(self._filled - filled)
+        self._filled = filled
+
+    def forget_copies(self) -> None:
+        """Forget where the messages were, because a new tracker starts."""
+        with self._lock:
+            self._copies.clear()
+            self._seen_arriving.clear()
+            self._has_gaps = True
+
+    def start_empty(self, names: Iterable[str]) -> None:
+        """Note that these queues have just been replaced."""
+        with self._lock:
+            self._own_ids.clear()
+            self._has_gaps = False
+            self._generations.update(names)
+            self._filled.clear()
+
+    def has_copies(self) -> bool:
+        """Return whether the trace shows any message in the kit's queues."""
+        return any(queues.has_kit_name(queue) for queue, _ in self._located().values())
+
+    def _located(self) -> dict[str, tuple[str, Step]]:
+        """Return the queue and the last step of each live copy."""
+        held_from = {f"program:{each.id}": each.queue for each in self._snapshot().programs}
+        with self._lock:
+            return {
+                copy: (held_from.get(step.place) or step.place.removeprefix("queue:"), step)
+                for copy, step in self._copies.items()
+            }
+
+    def _arrivals(self) -> set[str]:
+        with self._lock:
+            return {self._copies[copy].message for copy in self._seen_arriving}
+
+    # ------------------------------------------------------------ before the question
+
+    def estimate(self, settings: Settings, agreed: Named) -> Losses:
+        """Return what replacing the queues would affect now. Raises KitError."""
+        with connect(settings) as connection:
+            losses = Losses()
+
+            def is_covered() -> bool:
+                nonlocal losses
+                losses = self._count(connection, settings)
+                return losses.is_covered_by(agreed)
+
+            wait_until(is_covered, SETTLE_S if self._own_ids else 0)
+            if readable := self._worth_reading(settings, losses):
+                channel = connection.channel()
+                losses = self._read(channel, losses, readable)
+                channel.close()
+        return losses
+
+    def _count(self, connection: Any, settings: Settings) -> Losses:
+        """Compare the broker's counts with the copies that were live before or after counting."""
+        before = self._located()
+        states = queues.existing(connection, settings)
+        after = self._located()
+        held = Counter(queue for queue, step in after.values() if step.state == HELD)
+        own_consumers = Counter(
+            program.queue
+            for program in self._snapshot().programs
+            if program.ours and not program.gone
+        )
+        losses, totals = Losses(seen_arriving=self._arrivals()), Counter[str]()
+        with self._lock:
+            losses.generations = self._generations.copy()
+        for state in states:
+            name = state.queue.name
+            is_shared = (state.consumers or 0) > own_consumers[name]
+            if is_shared or not self._had_known_consumer(name):
+                # The management API's count is some seconds old, but includes unseen programs.
+                losses.held_unseen[name] = max(0, (state.unacked or 0) - held[name])
+            losses.counts[name] = (state.ready or 0) + held[name] + losses.held_unseen[name]
+            totals[main_queue(name)] += losses.counts[name]
+            if is_shared:
+                losses.of_others[Item("consumer", name)] = 1
+            if not queues.is_declared_by_kit(connection, settings, name):
+                losses.of_others[Item("queue", name)] = 1
+        untracked = totals.copy()
+        for queue, step in (before | after).values():
+            if totals[main_queue(queue)]:
+                untracked[main_queue(queue)] -= 1
+                self._add_unless_own(losses, queue, {step.message: 1})
+        for queue, count in (+untracked).items():
+            losses.of_others[losses.message(queue)] += count
+        return losses
+
+    def _had_known_consumer(self, queue: str) -> bool:
+        is_recent = time.monotonic() < self._consumed_at.get(queue, -math.inf) + STATISTICS_LAG_S
+        return is_recent or any(program.queue == queue for program in self._snapshot().programs)
+
+    def _worth_reading(self, settings: Settings, losses: Losses) -> set[str]:
+        """Return the main queues whose unknown messages are to be read before the question.
+
+        Reading does dead letters no harm. Another queue is read only if its unknown messages may
+        be the board's own."""
+        unknown = {
+            item.queue for item in losses.of_others if item.kind == "message" and not item.id
+        }
+        if DEAD_LETTER_QUEUE in unknown:
+            try:
+                looking.refuse_under_delivery_limit(settings)
+            except ConfigError:
+                return set()
+        if self._own_ids and (self._has_gaps or len(self._own_ids) >= MAX_COPIES_PER_QUEUE):
+            return unknown
+        return unknown & {DEAD_LETTER_QUEUE}
+
+    # ------------------------------------------------------------ before the deletion
+
+    @contextmanager
+    def hold(self, settings: Settings, estimated: Losses) -> Iterator[Losses]:
+        """Take all ready messages, and yield the exact losses. Raises KitError.
+
+        The messages return at the end of the block, unless it has deleted their queues."""
+        with connect(settings) as connection:
+            channel = connection.channel()
+            try:
+                yield self._read(channel, estimated, set(map(main_queue, estimated.counts)))
+            finally:
+                channel.close()
+
+    def _read(self, channel: Any, counted: Losses, main_queues: set[str]) -> Losses:
+        """Return the losses with the messages that these queues and their retry queues do hold."""
+        # A queue that the kit did not declare may be a stream, which cannot be read in this way.
+        main_queues = main_queues - set(map(main_queue, counted.queues_with("queue")))
+        names = [name for name in counted.counts if main_queue(name) in main_queues]
+        ids = queues.read_ids(channel, sorted(names, reverse=True))  # retry queues come first
+        connected = {f"program:{each.id}" for each in self._snapshot().programs if not each.gone}
+        held = [each for each in self._located().values() if each[1].place in connected]
+        with self._lock:
+            self._consumed_at |= {name: time.monotonic() for name in ids if ids[name]}
+        losses = replace(counted, counts=counted.counts.copy(), seen_arriving=self._arrivals())
+        losses.of_others = Counter(
+            {
+                item: count
+                for item, count in counted.of_others.items()
+                if item.kind != "message" or item.queue not in main_queues
+            }
+        )
+        for queue, found in ids.items():
+            # A message that the trace shows in a consumer may have returned, and been read.
+            found |= Counter(step.message for source, step in held if source == queue)
+            found += Counter({UNKNOWN: counted.held_unseen[queue]})
+            losses.counts[queue] = found.total()
+            self._add_unless_own(losses, queue, found)
+        return losses
+
+    def _add_unless_own(self, losses: Losses, queue: str, ids: dict[str, int]) -> None:
+        for message_id, count in ids.items():
+            if message_id not in self._own_ids:
+                losses.of_others[losses.message(queue, message_id)] += count
