@@ -1,6 +1,7 @@
 """The board's log and its web server: who gets what, and who gets nothing."""
 
 import json
+import socket
 import threading
 import time
 from dataclasses import replace
@@ -116,6 +117,13 @@ def web():
 @pytest.fixture
 def page(web):
     return Page(web.url)
+
+
+def test_the_server_does_not_look_up_its_host_name(monkeypatch):
+    for lookup in "getfqdn", "gethostbyaddr", "gethostbyname":
+        monkeypatch.setattr(socket, lookup, lambda *_: pytest.fail("it can take 35 s on a Mac"))
+    with Server(0, Log(), str) as server:
+        assert server.url.startswith("http://127.0.0.1:")
 
 
 def test_who_knows_the_address_gets_an_answer(web, page):
