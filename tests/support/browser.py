@@ -120,14 +120,19 @@ def expect(found):
     return expect(found)
 
 
+def require(found: object, what: str) -> None:
+    """Skip the test if something was not found; with KIT_REQUIRE_BROWSER, fail it."""
+    if not found:
+        (pytest.fail if os.environ.get("KIT_REQUIRE_BROWSER") else pytest.skip)(
+            f"no {what}: python kit.py test --all installs it"
+        )
+
+
 @contextmanager
 def chromium() -> Iterator:
     path = find_browser()
-    if not (path and has_driver()):
-        missing = f"{DRIVER} in this Python" if path else "Chromium on PATH"
-        (pytest.fail if os.environ.get("KIT_REQUIRE_BROWSER") else pytest.skip)(
-            f"no {missing}: python kit.py test --all installs it"
-        )
+    require(path, "Chromium on PATH")
+    require(has_driver(), f"{DRIVER} in this Python")
     from playwright.sync_api import expect, sync_playwright
 
     expect.set_options(timeout=TIMEOUT_MS)

@@ -13,6 +13,7 @@ from pathlib import Path
 
 from terminal import cli, console
 from terminal.config import ROOT
+from terminal.greeting import require_quorum_queues
 from tools.brokers import discovery
 from tools.brokers.node import new_node
 from tools.system import dev_tools
@@ -21,7 +22,7 @@ WORKERS = 6  # also on two cores, because most of a test is a wait
 SHARED_NODE = "KIT_TEST_NODE"  # environment variable: the folder of the node that workers share
 COMPILED = ("common", "ecomarket", "terminal", "tools")
 LEFT_OUT = """No se han ejecutado estas pruebas:
-  - las lentas, y las que necesitan Chromium, PostgreSQL, Docker o un servidor de correo;
+  - las lentas, y las que necesitan Chromium, Firefox, PostgreSQL, Docker o un servidor de correo;
   - las que prueban con un broker el tablero, el juez, la clase, las órdenes y las páginas{faults}.
 Para ejecutarlas todas: python3 kit.py test --yes --all"""
 FAULTS = ";\n  - las que matan procesos y brokers para buscar pérdidas (--faults las añade)"
@@ -39,6 +40,7 @@ def run(arguments: Namespace) -> int:
     # Starting a node costs as much as fifty tests, so the workers share one that no test kills.
     console.print_line(discovery.STARTING)
     with new_node(Path(tempfile.mkdtemp(prefix="kit-test-"))) as node:
+        require_quorum_queues(node.url, "ejecutar las pruebas")
         code = run_pytest([*parallel_options(), *options], {SHARED_NODE: str(node.folder)})
     if is_quick(arguments) and code != cli.EXIT_INTERRUPTED:
         console.print_line(LEFT_OUT.format(faults="" if arguments.faults else FAULTS))

@@ -11,6 +11,7 @@ from tools.system.packages import InstallError, apt_install, has_apt, pip_instal
 from tools.system.shell import failure_of
 
 BROWSERS = ("chromium", "chromium-browser", "google-chrome", "google-chrome-stable", "chrome")
+FIREFOXES = ("firefox-esr", "firefox")
 DRIVER = "playwright"
 SMTP_PYTHON = "/usr/bin/python3"  # Debian's packages are for Debian's Python
 SMTP_PACKAGE = "python3-aiosmtpd"
@@ -37,6 +38,10 @@ def find_browser() -> str | None:
     return next(filter(None, map(shutil.which, BROWSERS)), None)
 
 
+def find_firefox() -> str | None:
+    return next(filter(None, map(shutil.which, FIREFOXES)), None)
+
+
 def has_driver() -> bool:
     return importlib.util.find_spec(DRIVER) is not None
 
@@ -59,6 +64,7 @@ def missing_programs() -> list[str]:
         return []
     found = {
         "chromium": find_browser(),
+        "firefox-esr": find_firefox(),
         "postgresql": find_postgres(),
         SMTP_PACKAGE: has_smtp_server(),
     }
