@@ -20,9 +20,14 @@ services:
       - "127.0.0.1:15672:15672"
     volumes:
       - rabbitmq-data:/var/lib/rabbitmq
+    ulimits:
+      # Cada conexión y cada cola ocupan archivos, y los 1024 que Docker puede dar no bastan para una clase grande.
+      nofile: 10240
     healthcheck:
+      # Se ejecuta como root, así que espera a que el servidor cree su cookie de Erlang: si la creara
+      # rabbitmq-diagnostics, el servidor no podría leerla (docs/facts.md, broker 42).
       # No vale check_local_alarms: en 4.3 ya no comprueba nada (docs/facts.md, broker 34).
-      test: rabbitmq-diagnostics -q check_port_connectivity && rabbitmq-diagnostics -q check_alarms
+      test: test -s ~/.erlang.cookie && rabbitmq-diagnostics -q check_port_connectivity && rabbitmq-diagnostics -q check_alarms
       interval: 10s
       timeout: 30s
       retries: 12

@@ -15,6 +15,7 @@ from tools.brokers.compose import CHECK_TIMEOUT_S, PULL_TIMEOUT_S
 from tools.brokers.node import (
     HTTP_TIMEOUT_S,
     MAX_COUNT_AGE_MS,
+    MAX_OPEN_FILES,
     START_TIMEOUT_S,
     STOP_TIMEOUT_S,
     NodeError,
@@ -59,6 +60,7 @@ class Container:
             "create",
             f"--name={self.name}",
             "--hostname=rabbitmq",
+            f"--ulimit=nofile={MAX_OPEN_FILES}",
             f"--publish=127.0.0.1:{self.port}:5672",
             f"--publish=127.0.0.1:{self.management_port}:15672",
             f"--env=RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS={ERLANG_FLAGS}",
