@@ -14,6 +14,7 @@ import os
 import re
 import shutil
 import signal
+import socket
 import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
@@ -92,6 +93,7 @@ class Node:
         self.folder = Path(folder).resolve()
         self._released_marker = self.folder / "made-room"  # exists while `port` is released
         self._class_host_file = self.folder / "class-host"
+        self._resolver_file = self.folder / "inetrc"
         self._legacy_start_call = self.folder / "at-start.erl"
         ports_file = self.folder / "ports.json"
         if ports_file.exists():
@@ -348,6 +350,8 @@ class Node:
             f" {{default_pass, {_erlang_binary(self._password)}}}]}}].\n",
             encoding="utf-8",
         )
+        if not WINDOWS:
+            self._resolver_file.write_text(_resolver_configuration(), encoding="utf-8")
 
     def _environment(self) -> dict[str, str]:
         inherited = {
@@ -355,6 +359,8 @@ class Node:
             for key, value in os.environ.items()
             if not key.startswith(("RABBITMQ_", "ERL_", "NOTIFY_SOCKET"))
         }
+        if self._resolver_file.exists():  # not on Windows, nor if an earlier release started it
+            inherited["ERL_INETRC"] = str(self._resolver_file)
         folder = self.folder
         return {
             **inherited,
@@ -455,6 +461,16 @@ def _read_ports(file: Path) -> dict:
             f"{file} está dañado, quizá por un apagón o un disco lleno: cambia el"
             " nombre de su carpeta y el kit creará un broker vacío."
         ) from None
+
+
+def _resolver_configuration() -> str:
+    """Tell Erlang this computer's names, which can take 35 s to look up on a Mac.
+
+    RabbitMQ asks for them as it starts, and for each connection (docs/facts.md, broker 43)."""
+    host = socket.gethostname()
+    names = dict.fromkeys(["localhost", host, host.partition(".")[0]])
+    listed = ",".join(map(_erlang_string, names))
+    return f"{{host, {{127,0,0,1}}, [{listed}]}}.\n{{lookup, [file, native]}}.\n"
 
 
 def _error_class(logged: str) -> type[NodeError]:

@@ -26,6 +26,8 @@ VIRTUAL = re.compile(
 # The ioctl that reads an interface's address (<net/if.h>), and where its result has the address.
 SIOCGIFADDR = 0xC0206921 if sys.platform == "darwin" else 0x8915
 ADDRESS = slice(20, 24)
+# An active route: destination, mask, gateway (words, in the system's language), interface, metric
+WINDOWS_ROUTE = re.compile(r"^ *([\d.]+) +[\d.]+ +\S.* (\d+(?:\.\d+){3}) +\d+ *$", re.MULTILINE)
 RULE = "RabbitMQ en clase"  # the name of the rule in Windows' firewall
 
 
@@ -61,17 +63,19 @@ def own_addresses() -> list[str]:
     ]
 
 
+def _interfaces_of_routes(printed: str) -> list[str]:
+    """Return the addresses in the output of Windows' `route print`, the default routes' first."""
+    routes = WINDOWS_ROUTE.findall(printed)
+    return [address for _, address in sorted(routes, key=lambda route: route[0] != "0.0.0.0")]
+
+
 if sys.platform == "win32":
 
     def _addresses() -> Iterator[str]:
-        """Yield the addresses of the default routes first, then all others.
-
-        In every language, the address is the last but one column that `route` prints."""
         printed = subprocess.run(
-            ["route", "print", "-4", "0.0.0.0"], capture_output=True, text=True, errors="replace"
+            ["route", "print", "-4"], capture_output=True, text=True, errors="replace"
         ).stdout
-        yield from re.findall(r"^ *0\.0\.0\.0 +0\.0\.0\.0 .*?([\d.]+) +\d+ *$", printed, re.M)
-        yield from socket.gethostbyname_ex(socket.gethostname())[2]
+        yield from _interfaces_of_routes(printed)
 
 else:
     import fcntl

@@ -4,7 +4,8 @@ import threading
 import time
 from collections.abc import Callable
 from contextlib import suppress
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from http.server import BaseHTTPRequestHandler
+from socketserver import ThreadingTCPServer
 
 HOLD_TIMEOUT_S = 10
 
@@ -36,7 +37,10 @@ class FakeService:
             def log_message(self, *_: object) -> None:
                 """Do not log requests."""
 
-        class Server(ThreadingHTTPServer):
+        class Server(ThreadingTCPServer):
+            """Unlike HTTPServer, it does not look up its host name, which is slow on a Mac."""
+
+            daemon_threads = True
             request_queue_size = 128
 
             def handle_error(self, *_: object) -> None:
