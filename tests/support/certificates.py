@@ -4,8 +4,10 @@ import subprocess
 from pathlib import Path
 
 
-def certificates(folder: Path, names: str) -> Path:
-    """Make an authority (ca.pem) and a server certificate for the names. Return the folder."""
+def certificates(folder: Path, names: str, days: int = 365) -> Path:
+    """Make an authority (ca.pem) and a server certificate for the names. Return the folder.
+
+    The server's certificate expires after so many days."""
 
     def openssl(*words: str) -> None:
         subprocess.run(["openssl", *words], cwd=folder, check=True, capture_output=True)
@@ -22,7 +24,7 @@ def certificates(folder: Path, names: str) -> Path:
         "-out",
         "ca.pem",
         "-days",
-        "1",
+        "365",
         "-subj",
         "/CN=autoridad de la clase",
         "-addext",
@@ -56,7 +58,7 @@ def certificates(folder: Path, names: str) -> Path:
         "-out",
         "server.pem",
         "-days",
-        "1",
+        str(days),
         "-extfile",
         "names",
     )

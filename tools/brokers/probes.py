@@ -4,9 +4,13 @@ import os
 import re
 import socket
 import ssl
+from datetime import datetime, timedelta, timezone
 
-from terminal.greeting import AMQP_HEADER, METHOD_FRAME
+from terminal.greeting import AMQP_HEADER, METHOD_FRAME, Greeting
 from terminal.urls import LOCAL_HOSTS
+
+CERTIFICATE_NOTICE = timedelta(days=30)
+RENEW_CERTIFICATE = "Renuévalo, o avisa a quien administra el broker: después nadie podrá conectar."
 
 
 def answers_amqp(host: str, port: int, timeout: float = 2.0) -> bool:
@@ -32,6 +36,14 @@ def known_faults(version: str) -> str:
         " de fallos que cualquier usuario del broker puede aprovechar: para una clase,"
         " actualízalo (docker compose pull, brew upgrade rabbitmq) o úsalo solo en el aula."
     )
+
+
+def certificate_warning(greeting: Greeting) -> str:
+    """Return a clause that says when the broker's certificate expires, or "" if that is far off."""
+    expires_at = greeting.certificate_expires_at
+    if not expires_at or expires_at - datetime.now(timezone.utc) > CERTIFICATE_NOTICE:
+        return ""
+    return f"el certificado del broker caduca el {expires_at:%d/%m/%Y a las %H:%M} UTC"
 
 
 def broker_property(host: str, port: int, name: str, tls: ssl.SSLContext | None = None) -> str:

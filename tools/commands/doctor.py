@@ -9,20 +9,21 @@ import functools
 import importlib.util
 import os
 import shutil
-import ssl
 import sys
 from argparse import Namespace
 from collections.abc import Iterator
 from urllib.parse import urlsplit
 
 from terminal import cli, config, console
+from terminal.greeting import Greeting, read_greeting
 from terminal.urls import BrokerUrl
+from terminal.views.findings import COLOURS, FAILED, MARKS, NOT_CHECKED, OK, WARNING
 from tools import environment
 from tools.brokers import compose, portable
 from tools.brokers.compose import DockerProblem
 from tools.brokers.install import find_server
 from tools.brokers.node import PortTaken, local_node
-from tools.brokers.probes import answers_amqp, broker_property, known_faults
+from tools.brokers.probes import RENEW_CERTIFICATE, answers_amqp, certificate_warning, known_faults
 from tools.system.packages import has_apt, has_brew
 from tools.system.ports import accepts
 
@@ -30,10 +31,8 @@ OLDEST_SQLITE = (3, 24)  # ON CONFLICT … DO UPDATE (https://www.sqlite.org/lan
 COLUMNS = 80  # the width of the scripts' tables and event lines
 
 MIN_FREE_MB = 10  # in STATE_DIR, for the ledgers and their write-ahead logs
-MARKS = {True: ("✔", "ok"), False: ("✘", "error"), None: ("?", "warn")}
 
-# Whether the check passed, or None if it could not be made, and the text to print
-Finding = tuple[bool | None, str]
+Finding = tuple[str, str]  # a status, such as OK, and the text to print
 
 
 def run(arguments: Namespace) -> int:
@@ -43,13 +42,16 @@ def run(arguments: Namespace) -> int:
 def main() -> int:
     """Print one line for each finding; return 1 if a check failed."""
     findings = [finding for check in CHECKS for finding in check()]
-    for passed, text in findings:
-        console.print_line(f"{console.paint(*MARKS[passed])} {text}")
-    failures = sum(passed is False for passed, _ in findings)
-    if failures:
-        console.print_error(f"Cosas que arreglar: {failures} (líneas con ✘).")
+    for status, text in findings:
+        console.print_line(f"{console.paint(MARKS[status], COLOURS[status])} {text}")
+    statuses = [status for status, _ in findings]
+    if FAILED in statuses:
+        console.print_error(f"Cosas que arreglar: {statuses.count(FAILED)} (líneas con ✘).")
         return cli.EXIT_CHECK_FAILED
-    if any(passed is None for passed, _ in findings):
+    if WARNING in statuses:
+        warnings = statuses.count(WARNING)
+        console.print_line(f"Avisos: {warnings} (líneas con !). La demo: python kit.py demo")
+    elif NOT_CHECKED in statuses:
         console.print_line("Lo comprobado está bien; lo demás lleva ?. La demo: python kit.py demo")
     else:
         console.print_line("Todo listo. La demo: python kit.py demo", "ok")
@@ -57,7 +59,7 @@ def main() -> int:
 
 
 def python() -> Iterator[Finding]:
-    yield True, f"Python {sys.version.split()[0]}"  # kit.py itself rejects an old one
+    yield OK, f"Python {sys.version.split()[0]}"  # kit.py itself rejects an old one
 
 
 def sqlite() -> Iterator[Finding]:
@@ -65,11 +67,11 @@ def sqlite() -> Iterator[Finding]:
     try:
         import sqlite3
     except ImportError:
-        yield False, cli.NO_SQLITE
+        yield FAILED, cli.NO_SQLITE
         return
     if sqlite3.sqlite_version_info < OLDEST_SQLITE:
         yield (
-            False,
+            FAILED,
             (
                 f"este Python usa SQLite {sqlite3.sqlite_version}, y el kit necesita"
                 f" {'.'.join(map(str, OLDEST_SQLITE))} o más nuevo: usa un Python de"
@@ -81,12 +83,15 @@ def sqlite() -> Iterator[Finding]:
 def packages() -> Iterator[Finding]:
     if all(map(importlib.util.find_spec, ("pika", "dotenv"))):
         importlib.import_module("pika")
-        yield not cli.old_pika(), cli.old_pika() or f"los paquetes del kit están en {sys.prefix}"
+        if problem := cli.old_pika():
+            yield FAILED, problem
+        else:
+            yield OK, f"los paquetes del kit están en {sys.prefix}"
     elif importlib.util.find_spec("ensurepip"):
-        yield False, cli.NO_PACKAGES
+        yield FAILED, cli.NO_PACKAGES
     else:
         package = environment.venv_package()
-        yield False, f"a este Python le falta el módulo venv: sudo apt-get install {package}"
+        yield FAILED, f"a este Python le falta el módulo venv: sudo apt-get install {package}"
 
 
 def settings() -> Iterator[Finding]:
@@ -95,11 +100,11 @@ def settings() -> Iterator[Finding]:
     except ModuleNotFoundError:  # .env needs python-dotenv; packages() reports that it is missing
         return
     except config.KitError as problem:
-        yield False, str(problem)
+        yield FAILED, str(problem)
         return
     delays = ", ".join(f"{delay:g}" for delay in loaded.retry_delays)
     yield (
-        True,
+        OK,
         (
             f"los ajustes valen: espera entre reintentos de {delays} s,"
             f" colas {loaded.queue_type}, estado en {loaded.state_dir}"
@@ -124,14 +129,14 @@ def state_dir(loaded: config.Settings) -> Iterator[Finding]:
             trial.unlink()
         if shutil.disk_usage(folder).free < MIN_FREE_MB * 1_000_000:
             raise OSError(errno.ENOSPC, "")
-        yield True, f"se puede escribir en {folder}"
+        yield OK, f"se puede escribir en {folder}"
     except OSError as error:
         if error.errno in (errno.ENOSPC, errno.EDQUOT):
             problem = f"en el disco de {folder} quedan menos de {MIN_FREE_MB} MB"
-            yield False, f"{problem}: libera espacio, o cambia STATE_DIR"
+            yield FAILED, f"{problem}: libera espacio, o cambia STATE_DIR"
         else:
             problem = f"no se puede escribir en {folder} ({console.reason(error)})"
-            yield False, f"{problem}: cambia STATE_DIR o sus permisos"
+            yield FAILED, f"{problem}: cambia STATE_DIR o sus permisos"
 
 
 def broker(loaded: config.Settings) -> Iterator[Finding]:
@@ -145,25 +150,38 @@ def broker(loaded: config.Settings) -> Iterator[Finding]:
                 if not parts.is_local
                 else how_to_start_a_broker()
             )
-            yield False, f"ningún broker responde en {host}:{port}; {advice}"
+            yield FAILED, f"ningún broker responde en {host}:{port}; {advice}"
         elif parts.scheme == "amqp" and not answers_amqp(host, port):
-            yield False, f"en {host}:{port} {what_is_there(host, port)}"
+            yield FAILED, f"en {host}:{port} {what_is_there(host, port)}"
         else:
-            passed, text = login(loaded, url, f"{host}:{port}")
-            yield passed, text
-            if passed:
+            status, text = login(loaded, url, f"{host}:{port}")
+            findings = [(status, text)]
+            if status != FAILED:
+                greeting = read_greeting(url, loaded.ca_file)
+                findings += version_and_certificate(greeting, loaded.queue_type)
+            yield from findings
+            if all(status in (OK, WARNING) for status, _ in findings):
                 working.append(url)
-            is_tls = parts.scheme == "amqps"
-            tls = ssl.create_default_context(cafile=loaded.ca_file) if is_tls else None
-            if faults := known_faults(broker_property(host, port, "version", tls)):
-                yield True, f"el broker vale para trabajar a solas. {faults}"
     if working:
         yield from alarms_and_queues(dataclasses.replace(loaded, urls=tuple(working)))
 
 
+def version_and_certificate(greeting: Greeting, queue_type: str) -> Iterator[Finding]:
+    if greeting.is_too_old_for_quorum and queue_type == "quorum":
+        yield FAILED, greeting.explain_too_old()
+    elif greeting.is_too_old_for_quorum:
+        way_out = "los scripts funcionan con colas clásicas; las lecciones y los retos, no"
+        yield WARNING, greeting.explain_too_old(way_out)
+    elif faults := known_faults(greeting.rabbitmq_version):
+        yield OK, f"el broker vale para trabajar a solas. {faults}"
+    elif greeting.name:
+        yield OK, f"el broker es {greeting.name}"
+    if warning := certificate_warning(greeting):
+        yield WARNING, f"{warning}. {RENEW_CERTIFICATE}"
+
+
 def alarms_and_queues(loaded: config.Settings) -> Iterator[Finding]:
     """Ask one node: an alarm of any node blocks the publishers of all."""
-    from terminal.views.findings import FAILED, OK
     from tools.brokers import readiness
 
     advised = set()
@@ -172,7 +190,7 @@ def alarms_and_queues(loaded: config.Settings) -> Iterator[Finding]:
         if found.advice and found.advice not in advised:
             advised.add(found.advice)
             text += f". {found.advice}"
-        yield {OK: True, FAILED: False}.get(found.status), console.clean(text)
+        yield found.status, console.clean(text)
 
 
 def what_is_there(host: str, port: int) -> str:
@@ -190,15 +208,15 @@ def login(loaded: config.Settings, url: str, endpoint: str) -> Finding:
     """Connect with the user and password of the URL, if pika is installed."""
     if importlib.util.find_spec("pika") is None or cli.old_pika():
         unchecked = "sin pika no se comprueban la contraseña, las alarmas ni las colas"
-        return None, f"un broker responde en {endpoint}; {unchecked}"
+        return NOT_CHECKED, f"un broker responde en {endpoint}; {unchecked}"
     from common import connection
     from terminal.problems import sentence
 
     try:
         with connection.connect(dataclasses.replace(loaded, urls=(url,))):
-            return True, f"el broker de {endpoint} admite el usuario y la contraseña"
+            return OK, f"el broker de {endpoint} admite el usuario y la contraseña"
     except config.KitError as problem:
-        return False, sentence(problem)
+        return FAILED, sentence(problem)
 
 
 @functools.cache
@@ -240,10 +258,10 @@ def mail_server(loaded: config.Settings) -> Iterator[Finding]:
     parts = urlsplit(loaded.smtp_url)
     host, port = parts.hostname or "", parts.port or config.SMTP_PORTS[parts.scheme]
     if accepts(host, port):
-        yield True, f"el servidor de correo acepta conexiones en {host}:{port}"
+        yield OK, f"el servidor de correo acepta conexiones en {host}:{port}"
     else:
         yield (
-            False,
+            FAILED,
             (
                 f"el servidor de correo no responde en {host}:{port}: revisa o quita"
                 " SMTP_URL; Mailpit se arranca con docker compose --profile mailpit up -d"
@@ -254,9 +272,9 @@ def mail_server(loaded: config.Settings) -> Iterator[Finding]:
 def terminal() -> Iterator[Finding]:
     encoding = (sys.stdout.encoding or "").lower().replace("-", "")
     if sys.stdout.errors == "plain":  # set by windows.choose_encoding()
-        yield True, f"la salida va a un archivo o a otro programa, en {encoding}: á ñ → █"
+        yield OK, f"la salida va a un archivo o a otro programa, en {encoding}: á ñ → █"
     elif encoding == "utf8":
-        yield True, "esta terminal muestra acentos y flechas (UTF-8): á ñ → █"
+        yield OK, "esta terminal muestra acentos y flechas (UTF-8): á ñ → █"
     else:
         command = (
             '$env:PYTHONUTF8 = "1"; [Console]::OutputEncoding = [Text.Encoding]::UTF8'
@@ -265,13 +283,13 @@ def terminal() -> Iterator[Finding]:
         )
         shell = " (PowerShell)" if os.name == "nt" else ""
         yield (
-            False,
+            FAILED,
             (f"lo que se imprime va en {encoding}: escribe  {command}  en cada terminal{shell}"),
         )
     columns = shutil.get_terminal_size((COLUMNS, 24)).columns
     if columns < COLUMNS:
         yield (
-            False,
+            FAILED,
             (f"esta terminal tiene {columns} columnas: con {COLUMNS} caben las líneas enteras"),
         )
 

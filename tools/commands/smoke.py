@@ -21,7 +21,10 @@ def run(arguments: Namespace) -> int:
 
 def show(step: Step) -> None:
     if console.json_mode:
-        console.print_json({"step": step.name, "ms": step.ms, **asdict(step.finding)})
+        fields = {"step": step.name, "ms": step.ms, **asdict(step.finding)}
+        if step.greeting:
+            fields |= {"product": step.greeting.product, "version": step.greeting.version}
+        console.print_json(fields)
     elif step.ms is None:
         print_finding(step.finding, step.title)
     else:

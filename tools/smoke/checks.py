@@ -13,11 +13,13 @@ from common.errors import FatalError, NotConfirmed
 from common.waiting import breakable, in_background, never
 from terminal.class_vhost import in_class
 from terminal.config import Settings
+from terminal.greeting import Greeting, read_greeting
 from terminal.management import ManagementClient, segment
 from terminal.urls import BrokerUrl, url_host
 from terminal.views import inspection, policies
 from terminal.views.findings import FAILED, NOT_CHECKED, OK, WARNING, Finding
 from terminal.views.inspection import API_ERRORS, Inspection
+from tools.brokers.probes import RENEW_CERTIFICATE, certificate_warning
 from tools.smoke import cluster, diagnosis
 from tools.smoke.round_trip import DELAY_S, EXPIRES_S, RoundTrip
 
@@ -40,12 +42,15 @@ Result = TypeVar("Result")
 
 @dataclass(frozen=True)
 class Step:
-    """One line of the report. `name` is for programs; `ms` is None if nothing was timed."""
+    """One line of the report. `name` is for programs; `ms` is None if nothing was timed.
+
+    A step that has connected to a broker has its `greeting`."""
 
     name: str
     title: str
     finding: Finding
     ms: int | None = None
+    greeting: Greeting | None = None
 
 
 class SmokeTest:
@@ -55,6 +60,7 @@ class SmokeTest:
         self._settings, self._prefix, self._timeout_s = settings, prefix, timeout_s
         self._started_at = time.monotonic()
         self._connections: dict[str, Connection] = {}
+        self._greetings: dict[str, Greeting] = {}
 
     def __iter__(self) -> Iterator[Step]:
         try:
@@ -94,6 +100,10 @@ class SmokeTest:
             url: in_background(partial(self._open, url))
             for url in dict.fromkeys(self._settings.urls)
         }
+        greetings = {
+            url: in_background(partial(read_greeting, url, self._settings.ca_file))
+            for url in attempts
+        }
         for url, attempt in attempts.items():
             broker = BrokerUrl(url)
             title = f"conectar con {url_host(broker.host)}:{broker.port}"
@@ -109,7 +119,12 @@ class SmokeTest:
                     ms_since(self._started_at),
                 )
             else:
-                yield Step("connect", title, Finding(OK), ms)
+                greeting = Greeting()
+                with suppress(TimeoutError):
+                    greeting = self._within(CONNECT_BY, greetings[url].result)
+                self._greetings[url] = greeting
+                yield Step("connect", title, Finding(OK, detail=greeting.name), ms, greeting)
+                yield from certificate_steps(greeting, broker, ms)
 
     def _open(self, url: str) -> tuple[Connection, int]:
         return open_connection(url, self._settings.ca_file), ms_since(self._started_at)
@@ -132,6 +147,8 @@ class SmokeTest:
                         finding, has_failed = diagnosis.of_step(error, troubles, trip.alarm), True
                     ms = ms_since(started_at)
                     if name == "declare":
+                        if finding.status == FAILED and self._is_too_old:
+                            finding = diagnosis.of_old_broker(self._greetings[self._url])
                         self._nodes = in_background(
                             partial(self._check_nodes, trip.declared_queues)
                         )
@@ -142,6 +159,11 @@ class SmokeTest:
                 cleaned = self._clean_up(trip)
         if trip.declared_queues:
             yield cleaned
+
+    @property
+    def _is_too_old(self) -> bool:
+        is_quorum = self._settings.queue_type == "quorum"
+        return is_quorum and self._greetings[self._url].is_too_old_for_quorum
 
     def _with_policy(self, finding: Finding, trip: RoundTrip) -> Finding:
         """If a message was late, early or lost, name the policies that apply to the queues."""
@@ -207,6 +229,8 @@ class SmokeTest:
     def _kit_queues(self) -> list[Finding]:
         if in_class(self._settings):
             return [Finding(NOT_CHECKED, "class", "en el vhost de la clase no hay colas comunes")]
+        if self._is_too_old:
+            return [Finding(NOT_CHECKED, "version", "este broker no admite sus colas quorum")]
         found = Inspection(self._connection, self._settings)
         api_error = self._nodes.exception() if self._nodes.done() else TimeoutError()
         if api_error:
@@ -222,6 +246,18 @@ class SmokeTest:
         if missing:
             findings.append(Finding(WARNING, "missing", "; ".join(missing), inspection.CREATE))
         return findings
+
+
+def certificate_steps(greeting: Greeting, broker: BrokerUrl, ms: int) -> Iterator[Step]:
+    """Yield a step only if the certificate expires soon, or if its date could not be read."""
+    title = "revisar el certificado"
+    if warning := certificate_warning(greeting):
+        yield Step(
+            "certificate", title, Finding(WARNING, "expires", warning, RENEW_CERTIFICATE), ms
+        )
+    elif broker.scheme == "amqps" and not greeting.certificate_expires_at:
+        detail = "no se pudo leer a tiempo cuándo caduca"
+        yield Step("certificate", title, Finding(NOT_CHECKED, "timeout", detail), ms)
 
 
 def ms_since(moment: float) -> int:

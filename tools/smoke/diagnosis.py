@@ -10,10 +10,12 @@ from terminal import problems
 from common.connection import refusal
 from common.errors import BrokerRefuses, MessageRefused, NotConfirmed, root_cause
 from common.message import RETURN
+from terminal.greeting import Greeting
 from terminal.views.findings import FAILED, NOT_CHECKED, Finding
 from tools.brokers.readiness import alarm_finding
 
 READ_THE_LOG = "Mira el log del broker, y rabbitmq-diagnostics cluster_status."
+RESOURCE = re.compile(r"\b(queue|exchange) '(.*?)'")  # as RabbitMQ and LavinMQ name it in a refusal
 
 
 class Unexpected(Exception):
@@ -86,8 +88,10 @@ def of_step(error: BaseException, troubles: Troubles, alarm: str) -> Finding:
     said = str(getattr(cause, "reply_text", "") or getattr(cause, "about", ""))
     if limit := _limit(cause):
         return limit
-    if "ACCESS_REFUSED" in said:  # after the declarations, it only publishes and consumes
-        return _permission("read" if "access to queue" in said else "write", said)
+    refused = refusal(error, "") or error
+    if isinstance(refused, BrokerRefuses) and refused.code == "permission":
+        # After the declarations, it only publishes and consumes.
+        return _permission("read" if is_about_a_queue(said) else "write", said)
     if isinstance(error, MessageRefused):
         advice = "Sube max_message_size en el broker." if "size" in said else READ_THE_LOG
         return Finding(FAILED, "message", f"el broker rechaza el mensaje ({said})", advice)
@@ -100,6 +104,18 @@ def of_step(error: BaseException, troubles: Troubles, alarm: str) -> Finding:
     return Finding(FAILED, "lost", problems.describe(error), READ_THE_LOG)
 
 
+def of_old_broker(greeting: Greeting) -> Finding:
+    """Explain why a broker that is too old has refused the quorum queues."""
+    advice = "Para probarlo con colas clásicas, repite la orden con --queue-type classic."
+    return Finding(FAILED, "version", greeting.explain_too_old(), advice)
+
+
+def is_about_a_queue(reply_text: str) -> bool:
+    """Return whether a refusal names a queue. Its reply code is the same for an exchange."""
+    found = RESOURCE.search(reply_text)
+    return found is not None and found[1] == "queue"
+
+
 def _limit(error: BaseException) -> Finding | None:
     if limit := problems.reached_limit(error):
         return Finding(FAILED, "limit", limit, problems.LIMIT_ADVICE)
@@ -107,7 +123,7 @@ def _limit(error: BaseException) -> Finding | None:
 
 
 def _permission(permission: str, reply_text: str) -> Finding:
-    found = re.search(r"access to (queue|exchange) '(.*?)' in vhost", reply_text)
+    found = RESOURCE.search(reply_text)
     resource = reply_text
     if found:
         resource = f"{'la cola' if found[1] == 'queue' else 'el exchange'} {found[2]}"

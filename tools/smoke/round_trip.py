@@ -20,7 +20,7 @@ from common.publishing import ConfirmedChannel
 from common.retry import replays_of
 from common.settings import Settings
 from common.subscribing import Delivery, Subscriber
-from tools.smoke.diagnosis import Refused, Unexpected
+from tools.smoke.diagnosis import Refused, Unexpected, is_about_a_queue
 
 DELAY_S = 0.5
 EARLY_S = 0.02  # the broker's clock and this one may differ by this much within one delay
@@ -197,5 +197,5 @@ def needs(queue: str, exchange: str) -> Iterator[None]:
     except ChannelClosedByBroker as refusal:
         if refusal.reply_code != 403:
             raise
-        permission = queue if "access to queue" in refusal.reply_text else exchange
+        permission = queue if is_about_a_queue(refusal.reply_text) else exchange
         raise Refused(permission, refusal.reply_text) from refusal
