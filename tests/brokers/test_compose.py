@@ -13,7 +13,7 @@ from tests.support.docker import fake_docker
 from tests.support.paths import ROOT
 from tests.support.waiting import wait_until
 from tools.brokers import compose
-from tools.brokers.node import new_node
+from tools.brokers.node import MAX_OPEN_FILES, Node, new_node
 from tools.commands import doctor
 from tools.system.ports import free_port
 
@@ -104,6 +104,26 @@ def test_the_environment_changes_the_user_of_docker_compose_and_of_the_scripts(
     assert config.load().urls == (compose.ComposeBroker().url,)
 
 
+def value_in_both_files(key: str) -> str:
+    [value] = {
+        re.findall(f"{key}: (.+)", (ROOT / name).read_text(encoding="utf-8"))[0]
+        for name in ("docker-compose.yml", "docker-compose.cluster.yml")
+    }
+    return value
+
+
+def test_a_container_may_open_as_many_files_as_a_private_node():
+    assert int(value_in_both_files("nofile")) == MAX_OPEN_FILES
+
+
+@pytest.mark.not_on_windows("the health check runs in a container of Linux")
+def test_a_health_check_that_runs_before_the_server_creates_no_cookie(server, tmp_path):
+    """https://github.com/docker-library/rabbitmq/issues/695"""
+    environment = Node(tmp_path)._environment() | {"PATH": f"{server.parent}:{os.environ['PATH']}"}
+    done = subprocess.run(value_in_both_files("test"), shell=True, env=environment, timeout=120)
+    assert done.returncode != 0 and not (tmp_path / ".erlang.cookie").exists()
+
+
 @pytest.fixture
 def fresh_node(server, tmp_path):
     """The board's tests leave a suspended listener on the node that tests may kill."""
@@ -114,10 +134,7 @@ def fresh_node(server, tmp_path):
 @pytest.mark.slow
 @pytest.mark.not_on_windows("the health check runs in a container of Linux")
 def test_the_health_check_of_the_compose_files_fails_during_an_alarm(fresh_node, server):
-    [check] = {
-        re.findall(r"test: (.+)", (ROOT / name).read_text(encoding="utf-8"))[0]
-        for name in ("docker-compose.yml", "docker-compose.cluster.yml")
-    }
+    check = value_in_both_files("test")
     node = fresh_node
     environment = node._environment() | {"PATH": f"{server.parent}:{os.environ['PATH']}"}
 

@@ -2,9 +2,9 @@
 
 import pytest
 
+from terminal.greeting import read_greeting
 from terminal.urls import BrokerUrl
 from tests.support.waiting import wait_until
-from tools.brokers.probes import broker_property
 
 RETRY_QUEUE = "email_queue.retry.300ms"
 # This is the state of a worker whose queue was deleted while the worker was starting.
@@ -18,7 +18,7 @@ KILL_WORKERS = """
 
 @pytest.fixture
 def kit_on_3_10(own_kit):
-    if not broker_property("127.0.0.1", own_kit.node.port, "version").startswith("3.10."):
+    if not read_greeting(own_kit.url).version.startswith("3.10."):
         pytest.skip("only RabbitMQ 3.10 needs dead_letter_workers.erl")
     own_kit.declare()
     return own_kit

@@ -77,6 +77,30 @@ def test_a_new_node_chooses_again_if_a_port_is_taken_meanwhile(server, tmp_path,
     assert not (tmp_path / "node").exists()
 
 
+@pytest.mark.not_on_windows("it has no such limit")
+@pytest.mark.parametrize(
+    "soft, hard, expected", [(256, 11_000, 10_240), (256, 1000, 1000), (10_500, 11_000, 10_500)]
+)
+def test_a_node_may_open_more_files_than_the_terminal_of_a_mac(soft, hard, expected, tmp_path):
+    """A script that prints its limit stands in for the server."""
+    import resource
+
+    if 0 <= resource.getrlimit(resource.RLIMIT_NOFILE)[1] < hard:
+        pytest.skip("this machine allows fewer open files")
+    server = tmp_path / "rabbitmq-server"
+    server.write_text("#!/bin/sh\nulimit -Sn\n", encoding="utf-8")
+    server.chmod(0o755)
+    program = f"""if True:
+        import resource
+        from tools.brokers import node
+        resource.setrlimit(resource.RLIMIT_NOFILE, ({soft}, {hard}))
+        node.find_server = lambda: {str(server)!r}
+        node.Node({str(tmp_path / "node")!r})._spawn().wait()
+    """
+    subprocess.run([sys.executable, "-c", program], cwd=ROOT, check=True, timeout=60)
+    assert int((tmp_path / "node" / "console.log").read_text()) == expected
+
+
 def test_a_node_that_cannot_start_quotes_the_first_error_of_its_log(server, tmp_path):
     with (
         Node(tmp_path / "node", configuration="no.such.setting = 1\n") as own,

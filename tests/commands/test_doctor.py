@@ -26,7 +26,7 @@ SECRET = "s3cr3t0"
 def run_doctor(kit, code: int, **environment) -> str:
     result = kit.run("kit.py", "doctor", **environment)
     assert result.returncode == code, result.stdout + result.stderr
-    assert all(line[0] in "✔✘?" for line in result.stdout.splitlines()[:-1])
+    assert all(line[0] in "✔✘!?" for line in result.stdout.splitlines()[:-1])
     assert "Traceback" not in result.stderr
     assert SECRET not in result.stdout + result.stderr
     assert not kit.state.exists()
@@ -44,6 +44,7 @@ def test_a_working_setup_exits_with_0(kit):
         shown = run_doctor(team, 0)
     assert "✘" not in shown
     assert "admite el usuario y la contraseña" in shown and "Todo listo" in shown
+    assert f"RabbitMQ {kit.node.management.request('GET', 'overview')['rabbitmq_version']}" in shown
 
 
 def test_what_could_not_be_checked_is_said_and_nothing_is_created(kit):
@@ -89,8 +90,8 @@ def test_an_old_queue_on_which_no_consumer_starts_is_named_and_kept(kit):
 
 def test_a_disk_without_room_for_the_ledgers_is_reported(offline_kit, tmp_path, monkeypatch):
     monkeypatch.setattr(doctor, "MIN_FREE_MB", shutil.disk_usage(tmp_path).total // 1_000_000 + 1)
-    [(passed, text)] = doctor.state_dir(offline_kit.settings)
-    assert passed is False and "libera espacio" in text
+    [(status, text)] = doctor.state_dir(offline_kit.settings)
+    assert status == "failed" and "libera espacio" in text
     assert list(tmp_path.iterdir()) == []
 
 
@@ -134,8 +135,8 @@ def test_a_frozen_broker_is_not_called_another_program(own_kit, monkeypatch):
     """The board freezes it, and leaves it so if it is killed."""
     monkeypatch.setattr(doctor, "local_node", lambda: own_kit.node)
     own_kit.node.freeze()
-    [(passed, line)] = doctor.broker(own_kit.settings)
-    assert not passed and "Lo despierta python kit.py broker up" in line
+    [(status, line)] = doctor.broker(own_kit.settings)
+    assert status == "failed" and "Lo despierta python kit.py broker up" in line
 
 
 def test_an_invalid_setting_is_one_line_and_the_checks_continue(offline_kit):
@@ -151,8 +152,8 @@ def test_a_python_without_sqlite_or_with_an_old_one_is_reported(kit, tmp_path, m
     result = kit.run("loyalty_consumer_simple.py", PYTHONPATH=str(tmp_path))
     assert (result.returncode, result.stderr) == (78, f"{cli.NO_SQLITE}\n")
     monkeypatch.setattr(sqlite3, "sqlite_version_info", (3, 22, 0))
-    [(passed, text)] = doctor.sqlite()
-    assert not passed and "el kit necesita 3.24 o más nuevo" in text
+    [(status, text)] = doctor.sqlite()
+    assert status == "failed" and "el kit necesita 3.24 o más nuevo" in text
 
 
 def test_an_unusable_folder_is_one_line_without_a_traceback(kit):

@@ -62,7 +62,7 @@ def test_the_management_api_of_another_broker_earns_no_tick(kit, mortal_node):
 def test_tls_is_tested_and_a_limit_of_size_is_named(server, tmp_path):
     if not shutil.which("openssl"):
         pytest.skip("no openssl on this machine to make certificates with")
-    made, port = certificates(tmp_path / "certificates", "DNS:localhost"), free_port()
+    made, port = certificates(tmp_path / "certificates", "DNS:localhost", days=29), free_port()
     configuration = f"""
 listeners.ssl.1 = 127.0.0.1:{port}
 ssl_options.cacertfile = {made}/ca.pem
@@ -80,7 +80,11 @@ ssl_options.verify = verify_none
         beside_a_team(kit) as team,
     ):
         secure = team.using(url=f"amqps://guest:guest@localhost:{port}/{vhost_of(team)}")
-        assert smoke(secure, "--ca-file", str(made / "ca.pem")).code == 0
+        trusted = smoke(secure, "--ca-file", str(made / "ca.pem"))
+        warning = trusted.having("warning")[0]
+        assert (trusted.code, warning["step"], warning["code"]) == (0, "certificate", "expires")
+        shown = secure.run_ok("kit.py", "doctor", RABBITMQ_CA_FILE=str(made / "ca.pem")).stdout
+        assert f"! {warning['detail']}" in shown and "Todo listo" not in shown
         untrusted = smoke(secure)
         assert untrusted.code == 78 and "RABBITMQ_CA_FILE" in untrusted.steps[0]["detail"]
         node.ctl("eval", limit)

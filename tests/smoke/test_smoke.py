@@ -5,6 +5,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 
 import pytest
+from pika.exceptions import ChannelClosedByBroker
 
 import kit as kit_py
 from terminal.urls import BrokerUrl
@@ -13,6 +14,7 @@ from tests.support.paths import ROOT
 from tests.support.running import Running
 from tests.support.smoke import PATIENT, command, definitions, run, smoke, vhost_of
 from tests.support.waiting import wait_until
+from tools.smoke import diagnosis
 from tools.system.ports import free_port
 
 STEPS = [
@@ -38,6 +40,10 @@ def test_a_healthy_broker_passes_each_step_and_keeps_nothing(team):
     assert (report.code, passed(report)) == (0, [*STEPS, "nodes", "permissions"]), report.printed
     assert [step["code"] for step in report.having("warning")] == ["no_consumer"]
     assert all(isinstance(step["ms"], int) for step in report.steps)
+    version = team.node.management.request("GET", "overview")["rabbitmq_version"]
+    connect = report.steps[0]
+    assert (connect["product"], connect["version"]) == ("RabbitMQ", version)
+    assert connect["detail"] == f"RabbitMQ {version}"
 
 
 @pytest.mark.parametrize("queue_type", ["quorum", "classic"])
@@ -147,6 +153,14 @@ def test_a_user_who_may_not_create_its_names_could_not_test(user):
 )
 def test_a_missing_permission_is_named_with_its_resource(user, permissions, step, words):
     assert words in smoke(user(**permissions)).failure(step, "permission")
+
+
+@pytest.mark.parametrize("kind, permission", [("queue", "read"), ("exchange", "write")])
+def test_a_missing_permission_is_also_named_in_the_words_of_lavinmq(kind, permission):
+    said = f"ACCESS_REFUSED - User 'ana' doesn't have permissions to {kind} 'a'"
+    finding = diagnosis.of_step(ChannelClosedByBroker(403, said), diagnosis.Troubles(), "")
+    assert finding.code == "permission"
+    assert re.search(f"permiso {permission} sobre (la cola|el exchange) a$", finding.detail)
 
 
 def test_an_administrator_is_told_of_a_permission_that_only_the_real_exchange_lacks(user):
