@@ -87,6 +87,10 @@ ssl_options.verify = verify_none
         assert f"! {warning['detail']}" in shown and "Todo listo" not in shown
         untrusted = smoke(secure)
         assert untrusted.code == 78 and "RABBITMQ_CA_FILE" in untrusted.steps[0]["detail"]
+        plain = secure.using(url=secure.url.replace("amqps://", "amqp://"))
+        refused = smoke(plain)
+        assert refused.code == 69 and "escribe amqps://" in refused.steps[0]["advice"]
+        assert "se habla TLS" in plain.run("kit.py", "doctor").stdout
         node.ctl("eval", limit)
         assert "max_message_size" in smoke(team).failure("publish", "message")
 

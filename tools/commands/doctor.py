@@ -15,7 +15,7 @@ from collections.abc import Iterator
 from urllib.parse import urlsplit
 
 from terminal import cli, config, console
-from terminal.greeting import Greeting, read_greeting
+from terminal.greeting import Greeting, read_greeting, speaks_tls
 from terminal.urls import BrokerUrl
 from terminal.views.findings import COLOURS, FAILED, MARKS, NOT_CHECKED, OK, WARNING
 from tools import environment
@@ -201,6 +201,8 @@ def what_is_there(host: str, port: int) -> str:
             "está el broker de kit.py broker up y no contesta: quizá está congelado. Lo"
             " despierta python kit.py broker up"
         )
+    if speaks_tls((host, port)):
+        return "se habla TLS: en RABBITMQ_URL, escribe amqps:// en lugar de amqp://"
     return "responde otro programa, no un broker: páralo, o cambia RABBITMQ_URL"
 
 

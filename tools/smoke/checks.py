@@ -27,6 +27,7 @@ from tools.smoke.round_trip import DELAY_S, EXPIRES_S, RoundTrip
 CONNECT_BY, ROUND_TRIP_BY, CLEAN_UP_BY, INSPECT_BY = 0.3, 0.65, 0.8, 1.0
 API_WITHIN = 0.15  # the part that one request to the management API may take
 CLOSE_S = 0.3
+SHOW_POLICIES = "Las políticas se ven con rabbitmqctl list_policies y list_operator_policies."
 ROUND_TRIP = {  # the methods of RoundTrip
     "declare": "declarar el exchange y las colas",
     "publish": "publicar, con confirmación del broker",
@@ -169,16 +170,14 @@ class SmokeTest:
         """If a message was late, early or lost, name the policies that apply to the queues."""
         if finding.code not in ("timeout", "unexpected"):
             return finding
-        read = partial(inspection.policy_settings, self._client, segment(self._vhost), trip.queues)
+        read = partial(policies.policy_settings, self._client, segment(self._vhost), trip.queues)
         with suppress(*API_ERRORS):
             settings = self._within((ROUND_TRIP_BY + CLEAN_UP_BY) / 2, read)
             if suspects := policies.suspects(settings):
                 detail = f"{finding.detail}; estas colas tienen {', '.join(suspects)}"
-                return Finding(FAILED, "policy", detail, policies.ADVICE)
+                return Finding(FAILED, "policy", detail, f"{policies.ADVICE} {SHOW_POLICIES}")
             return finding
-        return replace(
-            finding, advice=f"Puede ser una política: rabbitmqctl list_policies. {finding.advice}"
-        )
+        return replace(finding, advice=f"Puede ser una política. {SHOW_POLICIES} {finding.advice}")
 
     def _clean_up(self, trip: RoundTrip) -> Step:
         started_at, finding = time.monotonic(), Finding(OK)

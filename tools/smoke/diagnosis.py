@@ -69,9 +69,9 @@ def of_connection(error: BaseException, url: str) -> Finding:
         return limit
     if isinstance(refused := refusal(error, url), BrokerRefuses):
         return Finding(FAILED, "login", problems.sentence(refused))
-    advice = "Revisa la dirección y el puerto, y mira si ese nodo está en marcha."
-    if problems.advice(error) == problems.VHOST_ADVICE:
-        advice = problems.VHOST_ADVICE
+    advice = problems.advice(error, [url])
+    if advice == problems.NO_BROKER_ADVICE:  # this broker may be on any machine
+        advice = "Revisa la dirección y el puerto, y mira si ese nodo está en marcha."
     return Finding(FAILED, "unreachable", problems.describe(error), advice)
 
 
