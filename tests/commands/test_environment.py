@@ -1,4 +1,4 @@
-"""Creating `.venv` without Internet: from the folder `paquetes`, or from a copy."""
+"""`.venv` without Internet: made from the folder `paquetes`, copied, or brought by the user."""
 
 import os
 import re
@@ -50,7 +50,7 @@ def without_internet(patch, folder):
 
 
 def said_by(python) -> str:
-    return subprocess.run([python, "-m", NAME], capture_output=True, text=True).stdout
+    return subprocess.run([python, "-B", "-m", NAME], capture_output=True, text=True).stdout
 
 
 def test_a_folder_with_the_packages_is_enough(prepared):
@@ -128,3 +128,159 @@ def test_a_package_that_the_folder_lacks_is_named(prepared, folder):
     (folder / "requirements.txt").write_text(f'{NAME}\nkit_otro>=0.4; os_name == "{os.name}"\n')
     with pytest.raises(environment.VenvError, match="En la carpeta paquetes falta kit.otro>=0.4,"):
         ensured(folder, exists=True)
+
+
+# ---------------------------------------------------------------- what the user has put there
+
+
+def packages_of(venv):
+    [packages] = venv.glob("Lib/site-packages" if os.name == "nt" else "lib/python*/site-packages")
+    return packages
+
+
+def add_users_package(venv):
+    file = packages_of(venv) / "of_the_user.py"
+    file.write_text("")
+    return file
+
+
+def contents(folder) -> dict:
+    return {
+        path: os.readlink(path) if path.is_symlink() else path.is_file() and path.read_bytes()
+        for path in folder.rglob("*")
+    }
+
+
+def remove_python(venv):
+    for file in environment._python(venv).parent.glob("python*"):
+        file.unlink()
+
+
+def make_it_of_another_python(venv):
+    """Its Python has been uninstalled, and was not of this version."""
+    remove_python(venv)
+    (venv / "pyvenv.cfg").write_text("home = /uninstalled\nversion = 3.99.0\n")
+
+
+@pytest.fixture
+def by_hand(folder):
+    """Return an environment that the user made, with the kit's packages and one more."""
+    venv = folder / ".venv"
+    (venv / "kit-stamp").unlink()
+    add_users_package(venv)
+    return venv
+
+
+@pytest.mark.parametrize("wanted", [f"{NAME}==1.0", f"{NAME}>=0.9,<2  # why", f"{NAME}==0.5"])
+def test_a_users_environment_that_has_the_packages_is_used_as_it_is(by_hand, folder, wanted):
+    (folder / "requirements.txt").write_text(wanted)
+    before = contents(by_hand)
+    assert environment.is_current(by_hand, folder / "requirements.txt")
+    assert said_by(ensured(folder)) == "hola\n"
+    assert contents(by_hand) == before
+
+
+@pytest.mark.parametrize("wanted", [f"{NAME}>=1.1", f"{NAME}<1", "kit_otro==1.0"])
+def test_a_users_environment_that_lacks_a_package_is_not_taken_for_complete(
+    by_hand, folder, wanted
+):
+    (folder / "requirements.txt").write_text(wanted)
+    assert not environment.is_current(by_hand, folder / "requirements.txt")
+
+
+def test_a_users_environment_without_pip_gets_what_it_lacks_and_stays_the_users(prepared, folder):
+    venv = folder / ".venv"
+    subprocess.run([sys.executable, "-m", "venv", "--clear", "--without-pip", venv], check=True)
+    users = add_users_package(venv)
+    shutil.copytree(prepared / "paquetes", folder / "paquetes")
+    assert said_by(ensured(folder)) == "hola\n" and users.exists()
+    make_it_of_another_python(venv)
+    before = contents(venv)
+    with pytest.raises(environment.VenvError, match="no consta que lo creara el kit"):
+        ensured(folder)
+    assert contents(venv) == before
+
+
+@pytest.mark.parametrize("is_the_kits", [True, False])
+def test_an_environment_that_runs_is_kept_when_another_python_starts_the_kit(
+    folder, monkeypatch, is_the_kits
+):
+    venv = folder / ".venv"
+    ensured(folder)
+    if not is_the_kits:
+        (venv / "kit-stamp").unlink()
+    before = contents(venv)
+    monkeypatch.setattr(environment, "THIS_PYTHON", "3.99")
+    assert said_by(ensured(folder)) == "hola\n" and contents(venv) == before
+
+
+def test_an_environment_of_a_python_that_is_too_old_is_refused_and_kept(
+    by_hand, folder, monkeypatch
+):
+    before = contents(by_hand)
+    monkeypatch.setattr(environment, "OLDEST_PYTHON", (3, 99))
+    with pytest.raises(environment.VenvError, match="demasiado antiguo.*cámbiale el nombre"):
+        ensured(folder)
+    assert contents(by_hand) == before
+
+
+def test_a_users_environment_that_lost_its_python_gets_one_and_loses_nothing(by_hand, folder):
+    scripts = environment._python(by_hand).parent
+    remove_python(by_hand)
+    (scripts / "python-lsp").write_text("the user's")
+    (scripts / "activate").write_text("export KEY=1")
+    assert said_by(ensured(folder)) == "hola\n"
+    assert (packages_of(by_hand) / "of_the_user.py").exists() and (scripts / "python-lsp").exists()
+    assert (scripts / "activate.orig").read_text() == "export KEY=1"
+    assert not (by_hand / "kit-stamp").exists()
+
+
+def test_new_requirements_keep_what_the_user_added_to_the_kits_environment(folder):
+    users = add_users_package(folder / ".venv")
+    (folder / "requirements.txt").write_text(f"{NAME}>=1.0\n")
+    assert said_by(ensured(folder)) == "hola\n" and users.exists()
+    assert environment.is_current(folder / ".venv", folder / "requirements.txt")
+
+
+def test_the_kits_environment_is_rebuilt_when_its_python_is_uninstalled(prepared, folder):
+    """Earlier releases also stamped a user's environment, so even now no package is deleted."""
+    venv = folder / ".venv"
+    add_users_package(venv)
+    if os.name != "nt":
+        packages_of(venv).parent.rename(venv / "lib" / "python3.99")
+    make_it_of_another_python(venv)
+    shutil.copytree(prepared / "paquetes", folder / "paquetes")
+    assert said_by(ensured(folder)) == "hola\n" and [*venv.rglob("of_the_user.py")]
+
+
+def test_a_plain_folder_keeps_its_files_and_does_not_become_the_kits(prepared, folder):
+    venv = folder / ".venv"
+    shutil.rmtree(venv)
+    venv.mkdir()
+    (venv / "notas.txt").write_text("the user's")
+    shutil.copytree(prepared / "paquetes", folder / "paquetes")
+    assert said_by(ensured(folder)) == "hola\n"
+    assert (venv / "notas.txt").read_text() == "the user's" and not (venv / "kit-stamp").exists()
+
+
+def test_a_file_named_like_the_environment_is_refused_and_kept(tmp_path):
+    (tmp_path / ".venv").write_text("the name of an environment, for pipenv")
+    with pytest.raises(environment.VenvError, match="es un archivo"):
+        ensured(tmp_path)
+    assert (tmp_path / ".venv").read_text().endswith("pipenv")
+
+
+@pytest.mark.not_on_windows("only some users may create a symbolic link")
+def test_the_environment_behind_a_link_is_neither_rewritten_nor_repaired(folder):
+    """It is the kit's, but it was copied and its stamp is of other requirements."""
+    real = (folder / ".venv").rename(folder / "real")
+    (folder / ".venv").symlink_to(real)
+    (folder / "requirements.txt").write_text(f"{NAME}>=1.0\n")
+    before = contents(real)
+    assert said_by(ensured(folder)) == said_by(ensured(folder, exists=True)) == "hola\n"
+    assert contents(real) == before
+    remove_python(real)
+    before = contents(real)
+    with pytest.raises(environment.VenvError, match="es un enlace"):
+        ensured(folder)
+    assert contents(real) == before and (folder / ".venv").is_symlink()
