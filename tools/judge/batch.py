@@ -4,7 +4,8 @@ import hashlib
 import os
 import re
 import sys
-from collections.abc import Iterator
+from collections import defaultdict
+from collections.abc import Collection, Iterator
 from pathlib import Path
 from typing import NamedTuple
 
@@ -30,6 +31,7 @@ SUPPORT_FILES = (
     "package.json",
     "package-lock.json",
 )
+ENDING_LETTERS = 4  # of a file's name, by which it is looked for in a program
 NO_NUMBER = "su nombre no dice qué reto es: llámalo reto1_… o elige el reto con --challenge"
 UNCHANGED = "es el programa de partida, sin cambios"
 # The _digest() of retos/reto1_muerte.py to reto7_todo.py. The digests are stored because a student
@@ -121,7 +123,10 @@ def find_jobs(folder: Path, challenges: list[int] | None) -> list[Job]:
     challenge are graded.
     """
     jobs = []
-    for file in sorted(_files_in(folder)):
+    files = sorted(_files_in(folder))
+    others = [file for file in files if not file.name.lower().endswith(submission.PYTHON)]
+    mentioned = _mentioned(others, folder)
+    for file in files:
         name = file.name.lower()
         number = challenge_of(str(file.relative_to(folder))) or 0
         in_kit = _path_in_kit(file, folder)
@@ -133,7 +138,7 @@ def find_jobs(folder: Path, challenges: list[int] | None) -> list[Job]:
         elif name.endswith(submission.PYTHON):
             reason = _skip_reason(file, has_challenge=bool(challenges or number))
             jobs += [Job(file, each, reason) for each in challenges or [number]]
-        elif not name.endswith(SUPPORT_FILES) and not _is_mentioned(file, folder):
+        elif not name.endswith(SUPPORT_FILES) and file not in mentioned:
             jobs.append(Job(file, number, submission.why_cannot_run(file) or NO_PYTHON))
     return jobs
 
@@ -165,13 +170,41 @@ def _skip_reason(file: Path, has_challenge: bool) -> str:
     return submission.why_cannot_run(file) if has_challenge else NO_NUMBER
 
 
-def _is_mentioned(file: Path, folder: Path) -> bool:
-    """Return whether a program in the file's folder, or in one above it, mentions its name."""
-    return any(
-        other != file and other.name[0] != "." and file.name in submission.text_of(other)
-        for parent in file.relative_to(folder).parents
-        for other in (folder / parent).iterdir()
-    )
+def _mentioned(files: list[Path], folder: Path) -> set[Path]:
+    """Return the files that a program mentions by name, in their folder or in one above it."""
+    below: dict[Path, list[Path]] = defaultdict(list)
+    for file in files:
+        for parent in file.relative_to(folder).parents:
+            below[folder / parent].append(file)
+    mentioned = set()
+    for parent, candidates in below.items():
+        programs = _programs_by_mention(parent, {file.name for file in candidates})
+        mentioned |= {file for file in candidates if programs[file.name] not in ([], [file])}
+    return mentioned
+
+
+def _programs_by_mention(folder: Path, names: Collection[str]) -> dict[str, list[Path]]:
+    """Return for each name the programs of the folder that contain it.
+
+    A class has hundreds of names but few endings, such as «.pdf», so each program is searched once
+    for each ending."""
+    lengths: dict[str, set[int]] = defaultdict(set)
+    for name in names:
+        lengths[name[-ENDING_LETTERS:]].add(len(name))
+    programs: dict[str, list[Path]] = {name: [] for name in names}
+    for program in folder.iterdir():
+        if program.name[0] == "." or not (text := submission.text_of(program)):
+            continue
+        pieces = {
+            text[max(0, found.end(1) - length) : found.end(1)]
+            for ending in lengths
+            if ending in text
+            for found in re.finditer(f"(?=({re.escape(ending)}))", text)
+            for length in lengths[ending]
+        }
+        for name in programs.keys() & pieces:
+            programs[name].append(program)
+    return programs
 
 
 def challenge_of(path: str) -> int | None:
