@@ -7,8 +7,10 @@ import csv
 import io
 import re
 import unicodedata
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
+from functools import lru_cache
+from itertools import dropwhile, islice
 from pathlib import Path
 
 from terminal import cli, console
@@ -16,6 +18,7 @@ from terminal.config import KitError
 from terminal.text_files import is_readable, read_text
 
 MAX_STUDENTS = 200
+SAMPLE_LINES = 1000  # the header and the delimiter are looked for in the first lines only
 MAX_LETTERS = 100  # of a name
 END = "\uffff"  # appended as a last row, to detect a quote that is never closed
 MAX_SHOWN_LETTERS = 40  # of a value quoted in a message
@@ -149,20 +152,21 @@ def read_names(file: Path) -> list[Person]:
     """Return the students of a list, in its order. Raises WrongList."""
     text = _text(file)
     delimiter = _delimiter(text)
-    lines = list(_lines(text, delimiter))
-    header = max(lines, key=_likeness_to_a_header, default=None)
+    sample = islice(_lines(text, delimiter), SAMPLE_LINES)
+    header = max(sample, key=_likeness_to_a_header, default=None)
     if header and _known_headers(header):
         if len(header.cells) == 1 and delimiter == ",":
             # Spanish Excel saves one column without quotes, so the commas belong to the names.
-            lines = list(_lines(text, "\t"))
-        people = list(_below(_first_like(header, lines), lines))
+            delimiter = "\t"
+        found = _below(header, _lines(text, delimiter))
     else:
-        people = list(_without_header(lines, delimiter))
+        found = _without_header(_lines(text, delimiter), delimiter)
+    people = list(islice(found, MAX_STUDENTS + 1))  # the rest of a longer list is not parsed
     if not people:
         raise WrongList(f"En {file} no hay ningún nombre: escribe uno en cada línea.")
     if len(people) > MAX_STUDENTS:
         raise WrongList(
-            f"En {file} hay {len(people)} nombres, y una clase tiene {MAX_STUDENTS}"
+            f"En {file} hay {len(people)} nombres o más, y una clase tiene {MAX_STUDENTS}"
             " como mucho: ¿es la lista de otra cosa?"
         )
     return people
@@ -188,8 +192,13 @@ def _text(file: Path) -> str:
         raise WrongList(f"No se puede leer {file}: {console.reason(error)}.") from None
     except UnicodeError:
         raise WrongList(f"{file} está cortado: expórtalo otra vez.") from None
-    text = text if is_readable(text) else _ansi(text)
-    return "".join(sign for sign in text if unicodedata.category(sign) != "Cf")  # invisible
+    signs = "".join(set(text))
+    if not is_readable(signs):
+        return _ansi(text)
+    for sign in signs:
+        if unicodedata.category(sign) == "Cf":  # invisible
+            text = text.replace(sign, "")
+    return text
 
 
 def _ansi(text: str) -> str:
@@ -205,7 +214,8 @@ def _delimiter(text: str) -> str:
     """Return the delimiter that most lines have.
 
     The comma is tried last, because it may be part of a name: «López García, Ana»."""
-    lines = [line for line in text.split("\n") if line.strip(' "\t;,')]
+    filled = (line for line in io.StringIO(text) if line.strip(' "\t;,\n'))
+    lines = list(islice(filled, SAMPLE_LINES))
     return next(
         (sign for sign in "\t;," if sum(sign in line for line in lines) * 2 >= len(lines)), "\t"
     )
@@ -235,6 +245,7 @@ def _lines(text: str, delimiter: str) -> Iterator[Line]:
 # ---------------------------------------------------------------- the columns
 
 
+@lru_cache(maxsize=1000)  # each row asks about the header's cells
 def _kind(cell: str) -> str | None:
     """Return GIVEN, SURNAMES or WHOLE for the header of a name column, or else None."""
     header = OF_THE_STUDENT.sub("", _plain(cell))
@@ -250,11 +261,6 @@ def _likeness_to_a_header(line: Line) -> tuple[int, int]:
     return _known_headers(line), sum(map(bool, line.cells))
 
 
-def _first_like(header: Line, lines: list[Line]) -> Line:
-    """Return the first header of this kind. A Teams report has several tables."""
-    return next(line for line in lines if _is_like(header, line))
-
-
 def _is_like(header: Line, line: Line) -> bool:
     return line.cells == header.cells or (
         line.cells[0] == header.cells[0]
@@ -268,11 +274,15 @@ def _is_attendance(header: Line) -> bool:
     return bool(ATTENDANCE.search(_plain(" ".join(header.cells))))
 
 
-def _below(first: Line, lines: list[Line]) -> Iterator[Person]:
-    """Yield each person below the header once, and print the lines that are skipped."""
+def _below(best: Line, all_lines: Iterable[Line]) -> Iterator[Person]:
+    """Yield each person below the header once, and print the lines that are skipped.
+
+    Begin at the first header that is like `best`, because a Teams report has several tables."""
+    lines = dropwhile(lambda line: not _is_like(best, line), all_lines)
+    first = next(lines, best)
     header, attendance = first, _is_attendance(first)
     seen: dict[str, set[str]] = {}  # the e-mail addresses seen with each name
-    for line in lines[lines.index(first) + 1 :]:
+    for line in lines:
         if _is_like(first, line):  # the header of the next page or table
             header = line
             continue
@@ -341,7 +351,7 @@ def _leave_out(line: Line, value: str, why: str) -> None:
     console.print_line(console.clean(_unclear(line, value, f"{why}: no cuenta")))
 
 
-def _without_header(lines: list[Line], delimiter: str) -> Iterator[Person]:
+def _without_header(lines: Iterable[Line], delimiter: str) -> Iterator[Person]:
     """Yield one person per line, ignoring numbers, e-mail addresses and codes."""
     started = False
     for line in lines:
