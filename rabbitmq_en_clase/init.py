@@ -10,16 +10,17 @@ import shlex
 from argparse import ArgumentParser, Namespace
 from collections.abc import Iterable
 from contextlib import suppress
-from itertools import count
 from pathlib import Path
 
 from terminal import cli, config, console
 from tools.commands.arguments import Parser
+from tools.system.own_files import set_aside
 
 KIT = Path(__file__).parent / "kit"
 FOLDER = "rabbitmq-en-clase"
 # What init wrote, as file -> SHA-256: a file that is still so has not been changed by a person.
 WRITTEN = ".state/init.json"
+UNFINISHED = ".rabbitmq-en-clase.part"  # added to the name of a file while it is being written
 
 
 def parser() -> ArgumentParser:
@@ -107,8 +108,8 @@ def _copy(folder: Path, update: bool) -> list[str]:
 def read_written(folder: Path) -> dict[str, str]:
     """Without the record, or with a damaged one, all that differs is a person's."""
     try:
-        return json.loads((folder / WRITTEN).read_bytes())
-    except (OSError, ValueError):
+        return dict(json.loads((folder / WRITTEN).read_bytes()))
+    except (OSError, ValueError, TypeError):
         return {}
 
 
@@ -123,18 +124,18 @@ def kit_files() -> list[str]:
 
 
 def digests(folder: Path, names: Iterable[str]) -> dict[str, str]:
-    """Name -> SHA-256, of those that are there."""
+    """Name -> SHA-256, of those that are there. A link whose target is missing has no digest."""
     return {
-        name: hashlib.sha256((folder / name).read_bytes()).hexdigest()
+        name: hashlib.sha256(file.read_bytes()).hexdigest() if file.exists() else ""
         for name in names
-        if (folder / name).exists()
+        if os.path.lexists(file := folder / name)
     }
 
 
 def write(file: Path, content: bytes) -> None:
     """All of it or nothing, whenever this is interrupted."""
     file.parent.mkdir(parents=True, exist_ok=True)
-    part = file.with_name(file.name + ".part")
+    part = file.with_name(file.name + UNFINISHED)
     part.write_bytes(content)
     part.replace(file)
 
@@ -151,14 +152,6 @@ def remove(folder: Path, name: str) -> None:
     for parent in (cache, *(folder / above for above in Path(name).parents[:-1])):
         with suppress(OSError):  # it is not empty, or not there
             parent.rmdir()
-
-
-def set_aside(file: Path) -> Path:
-    """Rename it to NAME.orig; if an earlier update has left one, to NAME.orig2, and so on."""
-    free = (
-        file.with_name(f"{file.name}.orig{number if number > 1 else ''}") for number in count(1)
-    )
-    return file.rename(next(path for path in free if not os.path.lexists(path)))
 
 
 def quoted(folder: Path) -> str:

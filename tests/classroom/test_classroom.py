@@ -5,7 +5,9 @@ import os
 import re
 from dataclasses import replace
 from html import unescape
+from itertools import islice, product
 from pathlib import Path
+from string import ascii_lowercase
 from types import SimpleNamespace
 
 import pika
@@ -129,6 +131,26 @@ def test_what_is_no_list_is_told_in_one_sentence(content, words, tmp_path):
     with pytest.raises(roster.WrongList) as told:
         roster.read_names(file)
     assert words in str(told.value) and "\n" not in str(told.value)
+
+
+@pytest.mark.parametrize("form", [*LISTS])
+def test_a_list_far_past_the_limit_is_refused_without_parsing_its_rest(form, tmp_path, monkeypatch):
+    """Each form gets 20,000 copies of the row of Íñigo, with other names."""
+    encoding = next(
+        each
+        for each in ("utf-8", "utf-16", "cp1252")
+        if "Íñigo" in LISTS[form].decode(each, "ignore")
+    )
+    lines = LISTS[form].decode(encoding).splitlines()
+    at = next(number for number, line in enumerate(lines) if "Íñigo" in line)
+    names = islice(map("".join, product(ascii_lowercase, repeat=4)), 20_000)
+    lines[at:at] = [lines[at].replace("Íñigo", f"Z{name}") for name in names]
+    (tmp_path / "alumnos.csv").write_text("\n".join(lines), encoding=encoding)
+    parsed, line = [], roster.Line
+    monkeypatch.setattr(roster, "Line", lambda *row: parsed.append(row) or line(*row))
+    with pytest.raises(roster.WrongList, match="hay 201 nombres o más"):
+        roster.read_names(tmp_path / "alumnos.csv")
+    assert len(parsed) < 2 * roster.SAMPLE_LINES
 
 
 def test_each_line_that_is_left_out_is_named(tmp_path, capsys):
@@ -340,6 +362,22 @@ def test_the_sheet_and_the_passwords_are_for_their_owner_only(students):
     assert {file.name for file in files[1:]} == {store.FILE, store.SHEET}
     assert os.name == "nt" or {file.stat().st_mode & 0o077 for file in files} == {0}
     assert "<h2>Iñigo O&#x27;Brien</h2>" in (store.FOLDER / store.SHEET).read_text("utf-8")
+
+
+def test_a_sheet_that_the_teacher_has_changed_is_neither_replaced_nor_deleted(
+    tmp_path, monkeypatch
+):
+    monkeypatch.setattr(store, "FOLDER", tmp_path / "classroom")
+    file, own = store.FOLDER / store.SHEET, store.SHEET_MARK.decode()
+    for text in f"{own} wifi: 1", f"{own} wifi: 2":
+        store.save_sheet(own)
+        store.save_sheet(own)
+        file.write_text(text)
+    store.delete()
+    assert {kept.name: kept.read_text() for kept in store.FOLDER.iterdir()} == {
+        "hoja.html.orig": f"{own} wifi: 1",
+        "hoja.html": f"{own} wifi: 2",
+    }
 
 
 def test_the_teacher_sees_who_is_connected_and_who_is_stuck(teacher, students):

@@ -262,9 +262,19 @@ def test_an_init_that_was_cut_off_is_finished_by_the_next_one(command):
     made = command.desk / "rabbitmq-en-clase"
     for name in ("kit.py", "setup_queues.py", ".state/init.json"):
         (made / name).unlink()
-    (made / "setup_queues.py.part").write_text("half")
+    (made / "setup_queues.py.rabbitmq-en-clase.part").write_text("half")
     command("init")
     assert content(made) == content(command.kit)
+
+
+@pytest.mark.not_on_windows("only some users may create a symbolic link")
+def test_init_keeps_a_link_without_a_target_and_a_file_named_like_a_draft(command):
+    made = command.desk / "clase"
+    made.mkdir()
+    (made / "README.md").symlink_to("on a disk that is not plugged in")
+    (made / "kit.py.part").write_text("mine")
+    assert "README.md" in command("init", "clase", code=cli.EXIT_PARTLY)
+    assert (made / "README.md").is_symlink() and (made / "kit.py.part").read_text() == "mine"
 
 
 def test_an_update_brings_the_new_files_and_keeps_what_a_person_changed(command):

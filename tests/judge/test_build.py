@@ -13,10 +13,11 @@ from tests.support.pages import read
 from tests.support.paths import ROOT
 from tests.support.running import Running
 from tests.support.student_programs import stage_solution
+from tools.board.export import saved_page
 from tools.brokers import discovery
 from tools.commands import build
-from tools.judge import batch, brokers, load, progress
-from tools.judge.results import BuildResult, ChallengeResult
+from tools.judge import batch, brokers, load, progress, report
+from tools.judge.results import BuildResult, ChallengeResult, Violation
 from tools.judge.skeleton import SKELETONS
 from tools.judge.stage_grading import StageJudge
 from tools.judge.table import Table
@@ -127,9 +128,28 @@ def test_warnings_follow_the_result_and_are_in_the_json_and_the_table(
     assert build.main(tmp_path / "mío.py", None, 0, False) == 0
     assert capsys.readouterr().out.endswith("construir.md.\nAviso: uno.\nAviso: dos.\n")
     assert result.as_json() == {"passed": 8, "of": 8, "warnings": ["uno", "dos"]}
-    with Table(tmp_path / "notas.csv") as table:
+    with Table(tmp_path / "notas.csv", tmp_path) as table:
         table.add("ana.py", ChallengeResult(0, 1, "valid", stages=result), "")
     assert rows(tmp_path / "notas.csv")["ana.py"]["warnings"] == "uno | dos"
+
+
+def test_another_file_with_the_name_of_the_progress_is_set_aside(tmp_path):
+    file = written(tmp_path / "etapas.json", '["mis", "etapas"]')
+    assert progress.update(file, "mío.py", BuildResult(3, 8), 0, "abc").best == 3
+    assert (tmp_path / "etapas.json.orig").read_text() == '["mis", "etapas"]'
+
+
+def test_the_judge_deletes_its_own_page_and_sets_any_other_aside(tmp_path, monkeypatch, capsys):
+    page, own = tmp_path / "etapa.html", saved_page([])
+    monkeypatch.setattr(report, "_render", lambda *_: own)
+    page.write_text(own, encoding="utf-8")  # as a release left it, without a record
+    for text in "<p>mine</p>", f"{own}<p>my notes</p>":
+        assert report.write(None, Violation("lost", ""), "", page)
+        assert capsys.readouterr().out == ""
+        page.write_text(text, encoding="utf-8")
+        report.write(None, None, "", page)
+        kept = tmp_path / capsys.readouterr().out.split()[-1].removesuffix(".")
+        assert kept.read_text(encoding="utf-8") == text and not page.exists()
 
 
 def test_the_progress_of_an_earlier_release_is_kept(tmp_path):

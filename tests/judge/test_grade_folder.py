@@ -2,6 +2,7 @@
 
 import os
 import shutil
+from collections import Counter
 from contextlib import nullcontext
 
 import pytest
@@ -12,13 +13,37 @@ from tests.support.grading import grade_all, rows
 from tests.support.student_programs import NUMBERS, changed, solution, starter
 from tools.brokers import discovery
 from tools.commands import grade
-from tools.judge import batch, brokers, table
+from tools.judge import batch, brokers, submission, table
 
 pytestmark = pytest.mark.any_broker
 
 URL = 'URL = ENV.get("RABBITMQ_URL", "amqp://guest:guest@127.0.0.1:5672/%2F")'
 IN_IT = solution(1).replace(URL, 'URL = "amqp://ana:luna-7@192.168.1.20:5672/ana"')
 FALLS = changed(starter(4).read_text("utf-8"), (("except (ValueError,", "except (IndexError,"),))
+RELEASED_TABLES = {
+    "8c6b579": "archivo;reto;veredicto;regla;frase\nreto1_ana.py;1;VÁLIDO;;\n",
+    "80d967d": "archivo;reto;veredicto;regla;frase;etapa\n"
+    'eva.py;;NO VÁLIDO;;"pasa 3 de 8 etapas; en la 4, falta el ack";3\n',
+    "b942c0e": "archivo;reto;veredicto;regla;frase;etapa;warnings\nreto1_ana.py;1;VÁLIDO;;;;\n"
+    "reto1_leo.py;1;NO VÁLIDO;ningún evento se pierde;faltan 3;;\n"
+    "leo.pdf;;SIN CALIFICAR;;es un documento;;\n",
+}
+OWN_TABLE = RELEASED_TABLES["b942c0e"]
+TEACHERS_TABLES = {
+    "a list of marks": "nombre;nota\nAna;9\n",
+    "a column more": OWN_TABLE.replace("\n", ";9\n").replace("warnings;9", "warnings;nota"),
+    "a mark beside a row": OWN_TABLE.replace("VÁLIDO;;;;", "VÁLIDO;;;;;9"),
+    "a mark in an empty cell": OWN_TABLE.replace("VÁLIDO;;;;", "VÁLIDO;;;9;"),
+    "a mark in the last cell": OWN_TABLE.replace("VÁLIDO;;;;", "VÁLIDO;;;;9"),
+    "a mark as the verdict": OWN_TABLE.replace("SIN CALIFICAR", "7"),
+    "a corrected verdict": OWN_TABLE.replace("NO VÁLIDO", "VÁLIDO"),
+    "a row more": OWN_TABLE + "Media;8\n",
+}
+
+
+@pytest.fixture(autouse=True)
+def own_state(tmp_path, monkeypatch):
+    monkeypatch.setattr(grade, "PAGES", tmp_path / ".state")
 
 
 def test_each_program_of_a_folder_has_its_row_whatever_the_others_do(
@@ -40,7 +65,7 @@ def test_each_program_of_a_folder_has_its_row_whatever_the_others_do(
         (tmp_path / "entregas" / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / "entregas" / name).write_text(text, encoding="utf-8")
     notes = tmp_path / "notas.csv"
-    notes.write_text("the table of an earlier grading", encoding="utf-8")
+    notes.write_text(RELEASED_TABLES["b942c0e"], encoding="utf-8-sig")
     assert grade_all(tmp_path / "entregas", notes) == cli.EXIT_OK
 
     found = rows(notes)
@@ -107,6 +132,58 @@ def test_only_an_unchanged_starter_is_taken_for_one(tmp_path):
     changed_there.write_text(solution(1), encoding="utf-8")
     found = batch.find_jobs(tmp_path, None)
     assert [each.skip_reason for each in found] == ["", *[batch.UNCHANGED] * 6]
+
+
+def test_listing_a_folder_reads_each_program_a_fixed_number_of_times(tmp_path, monkeypatch):
+    for number in range(40):
+        (tmp_path / f"reto1_a{number}.py").write_text(f"open('datos_a{number}.txt')")
+        for name in f"datos_a{number}.txt", f"informe_a{number}.pdf":
+            (tmp_path / name).touch()
+    read, text_of = Counter(), submission.text_of
+    monkeypatch.setattr(submission, "text_of", lambda file: read.update([file]) or text_of(file))
+    found = batch.find_jobs(tmp_path, None)
+    assert Counter(job.file.suffix for job in found) == {".py": 40, ".pdf": 40}
+    assert max(read.values()) < 6
+
+
+@pytest.fixture
+def notes(tmp_path, monkeypatch):
+    """Return the path of a table, beside a program that is not run and so needs no broker."""
+    monkeypatch.setattr(discovery, "stop_it_on_signals", lambda: None)
+    shutil.copy(starter(1), tmp_path)
+    return tmp_path / "notas.csv"
+
+
+def assert_refused(notes, capsys):
+    before = notes.read_bytes()
+    with pytest.raises(SystemExit) as end:
+        grade_all(notes.parent, notes)
+    shown = capsys.readouterr()
+    assert (end.value.code, shown.out) == (2, "") and "da otro nombre a --csv" in shown.err
+    assert notes.read_bytes() == before
+
+
+@pytest.mark.parametrize("text", RELEASED_TABLES.values(), ids=RELEASED_TABLES)
+def test_a_table_of_grade_is_replaced_and_that_is_said_first(text, notes, capsys):
+    notes.write_text(text, encoding="utf-8-sig")
+    for _ in "the released table", "the new one":
+        assert grade_all(notes.parent, notes) == cli.EXIT_OK
+        assert "se sustituye" in capsys.readouterr().out.partition("1 de 1")[0]
+        assert [*rows(notes)] == [starter(1).name]
+
+
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "cp1252"])
+@pytest.mark.parametrize("text", TEACHERS_TABLES.values(), ids=TEACHERS_TABLES)
+def test_a_table_with_the_teachers_marks_is_refused_before_grading(text, encoding, notes, capsys):
+    notes.write_text(text, encoding=encoding)
+    assert_refused(notes, capsys)
+
+
+def test_a_remark_added_to_a_sentence_of_the_table_is_kept(notes, capsys):
+    grade_all(notes.parent, notes)
+    assert "se sustituye" not in capsys.readouterr().out
+    notes.write_bytes(notes.read_bytes().replace(b"sin cambios", b"sin cambios: un 2"))
+    assert_refused(notes, capsys)
 
 
 def test_a_table_that_a_spreadsheet_has_open_is_told_before_anything_is_graded(

@@ -16,7 +16,6 @@ from tools.classroom.passwords import new_password
 from tools.classroom.roster import Person
 from tools.classroom.sheet import sheet
 from tools.classroom.store import Classroom
-from tools.system.files import write_private
 
 
 @dataclass(frozen=True)
@@ -57,7 +56,7 @@ def create(
     definitions = class_definitions(classroom, _full_vhosts(administrator))
     administrator.request("POST", "definitions", definitions)
     target.open(administrator)
-    write_private(store.FOLDER / store.SHEET, sheet(classroom, listed))
+    store.save_sheet(sheet(classroom, listed))
     store.save(classroom)
     return classroom, listed
 

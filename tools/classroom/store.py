@@ -11,10 +11,12 @@ from terminal import console
 from terminal.config import CLASS_VHOST, ROOT, KitError
 from terminal.urls import BrokerUrl
 from tools.classroom.accounts import Student
+from tools.system import own_files
 from tools.system.files import write_private
 
 FOLDER = ROOT / ".state" / "classroom"
 FILE, SHEET = "class.json", "hoja.html"
+SHEET_MARK = b"<title>Clase de RabbitMQ</title>"  # in the sheets of all releases
 
 
 @dataclass(frozen=True)
@@ -79,12 +81,33 @@ def save(classroom: Classroom) -> None:
     write_private(FOLDER / FILE, json.dumps(asdict(classroom), ensure_ascii=False, indent=1))
 
 
+def save_sheet(html: str) -> None:
+    """Write the sheet. One that a person has changed is set aside. Raises KitError."""
+    file = FOLDER / SHEET
+    try:
+        own_files.make_room(file, FOLDER.parent, _has_sheet_format)
+    except OSError as error:
+        raise KitError(f"No se puede escribir {file}: {console.reason(error)}.") from None
+    write_private(file, html)
+    own_files.record(file, FOLDER.parent)
+
+
+def _has_sheet_format(content: bytes) -> bool:
+    return SHEET_MARK in content
+
+
 def delete() -> None:
-    """Delete the stored class and its sheet."""
-    for name in (FILE, SHEET):
-        (FOLDER / name).unlink(missing_ok=True)
+    """Delete the stored class, and its sheet unless a person has changed it."""
+    (FOLDER / FILE).unlink(missing_ok=True)
+    with suppress(OSError):
+        if own_files.may_replace(FOLDER / SHEET, FOLDER.parent, _has_sheet_format):
+            (FOLDER / SHEET).unlink()
     with suppress(OSError):
         FOLDER.rmdir()
+    if FOLDER.exists():
+        console.print_line(
+            f"En {FOLDER} quedan archivos que el kit no escribió o que has cambiado."
+        )
 
 
 def privacy_warning() -> str:

@@ -17,7 +17,7 @@ from tools.judge.results import VERDICTS, ChallengeResult, cannot_run
 from tools.judge.rules import RULES
 from tools.judge.table import Table
 
-PAGES = ROOT / ".state"  # holds one page for each challenge, from its latest run
+PAGES = ROOT / ".state"  # has each challenge's latest page, and the record of the tables
 DEFAULT_CHALLENGES = (1, 2, 4, 5)  # those for a consumer that does not call the service
 
 
@@ -96,7 +96,7 @@ def _grade_folder(
     jobs = batch.find_jobs(folder, challenges)
     if not jobs:
         cli.wrong_usage(f"en la carpeta {folder} no hay ningún programa .py")
-    table = Table(csv_file)
+    table = Table(csv_file, PAGES)
     counts: Counter[str] = Counter()
     # The stages need the same broker as challenge 1, which does not kill it.
     numbers = {job.number or 1 for job in jobs if not job.skip_reason}

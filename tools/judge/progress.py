@@ -9,6 +9,7 @@ from typing import Any
 from terminal import config, console
 from tools.judge.results import BuildResult, Evidence, StageFailure
 from tools.system.files import write_private
+from tools.system.own_files import set_aside
 
 DAMAGED = OSError, ValueError, LookupError, TypeError  # the record is missing or damaged
 
@@ -25,9 +26,8 @@ def update(
     """Store a result. Requests for hints add up for as long as the failure stays the same."""
     failure = [result.failure.stage, result.failure.why] if result.failure else [None, None]
     best, hints = result.passed, new_hints
-    stored: dict[str, Any] = {}
+    stored = _load(file)
     with suppress(*DAMAGED):
-        stored = dict(json.loads(file.read_bytes()))
         best = max(best, stored[program]["best"])
         if stored[program]["failure"] == failure:
             hints += stored[program]["hints"]
@@ -43,6 +43,16 @@ def update(
     except config.KitError as error:  # the result is still valid
         console.print_error(str(error))
     return Progress(best, hints)
+
+
+def _load(file: Path) -> dict[str, Any]:
+    """Return the stored records. A file that has none is set aside: it may be somebody else's."""
+    with suppress(OSError):
+        with suppress(ValueError):
+            if isinstance(stored := json.loads(file.read_bytes()), dict):
+                return stored
+        console.print_line(f"{file} no se entiende, y se llama ahora {set_aside(file).name}.")
+    return {}
 
 
 def last_failure(file: Path, program: str, fingerprint: str) -> BuildResult | None:

@@ -9,11 +9,13 @@ from tools.board.export import saved_page
 from tools.judge.harness import Harness
 from tools.judge.results import Violation
 from tools.judge.tracking import trace_of
+from tools.system import own_files
 from tools.trace.entries import EFFECT, FAILED, HELD, LEAVING, LOST, Entry, Snapshot, Step
 from tools.trace.messages import subject_of
 
 # The kinds of journal entries that become steps, and their labels on the page
 LABELS = {"effect": "efecto", "call": "servicio", "claim": "dice"}
+PAGE_MARK = b'<script type="application/json" id="log">'  # in the pages of all releases
 MAX_STEPS = 80
 MAX_LOOP_STEPS = 16  # for an event in a hot loop
 KILL_WINDOW_S = 1.0  # a kill this soon after the event's last step may explain the violation
@@ -21,16 +23,18 @@ RECORDING_LAG_S = 0.05  # a kill at an ack is recorded just before that ack
 
 
 def write(harness: Harness, violation: Violation | None, title: str, file: Path) -> str:
-    """Replace the previous page, and return the path to show to the user.
+    """Replace the judge's previous page, and return the path to show to the user.
 
     Return an empty string if there is no violation, or if the page cannot be written.
     """
     try:
+        own_files.make_room(file, file.parent, lambda content: PAGE_MARK in content)
         file.unlink(missing_ok=True)
         if not violation:
             return ""
         file.parent.mkdir(parents=True, exist_ok=True)
         file.write_text(_render(harness, violation, title), encoding="utf-8", errors="replace")
+        own_files.record(file, file.parent)
     except Exception as error:
         why = console.reason(error) if isinstance(error, OSError) else type(error).__name__
         console.print_error(f"No se pudo escribir la página {file} ({why}).")

@@ -1,7 +1,9 @@
 """The file that --csv writes, with one row for each program of a folder."""
 
 import csv
+import io
 import os
+import re
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -10,8 +12,10 @@ from terminal import cli, console
 from terminal.config import ConfigError
 from tools.judge.results import VERDICTS, ChallengeResult
 from tools.judge.rules import RULES
+from tools.system import own_files
 
 COLUMNS = "archivo", "reto", "veredicto", "regla", "frase", "etapa", "warnings"
+RELEASED_COLUMNS = COLUMNS[:5], COLUMNS[:6], COLUMNS
 
 
 class Table:
@@ -21,17 +25,32 @@ class Table:
     file cannot be written.
     """
 
-    def __init__(self, path: Path | None) -> None:
-        """Check that the file can be written. Its contents are kept until the block is entered."""
+    def __init__(self, path: Path | None, state: Path) -> None:
+        """Check that the file may be written. Its contents are kept until the block is entered.
+
+        `state` is the folder in which the kit records what it has written."""
         if path and path.suffix.lower() != ".csv":
             cli.wrong_usage(f"el archivo de --csv tiene que acabar en .csv, y es {path.name}")
-        self._path = path or Path(os.devnull)
-        with self._explain_errors():
-            open(self._path, "a").close()
+        self._path, self._state = path, state
+        if path:
+            with self._explain_errors():
+                self._check(path)
+
+    def _check(self, path: Path) -> None:
+        if path.is_file() and not own_files.may_replace(path, self._state, _has_table_format):
+            cli.wrong_usage(
+                f"{path} ya existe y no es una tabla tal como la dejó grade, así que se queda"
+                " como está: da otro nombre a --csv"
+            )
+        open(path, "a").close()
+        if path.stat().st_size:
+            console.print_line(f"{path} es la tabla de una calificación anterior: se sustituye.")
 
     def __enter__(self) -> "Table":
         with self._explain_errors():
-            self._stream = open(self._path, "w", encoding="utf-8-sig", errors="replace", newline="")
+            self._stream = open(
+                self._path or os.devnull, "w", encoding="utf-8-sig", errors="replace", newline=""
+            )
         self._writer = csv.writer(self._stream, delimiter=";")
         self._write(COLUMNS)
         return self
@@ -57,6 +76,8 @@ class Table:
         with self._explain_errors():
             self._writer.writerow(map(_as_text, cells))
             self._stream.flush()
+        if self._path and self._path.is_file():
+            own_files.record(self._path, self._state)
 
     @contextmanager
     def _explain_errors(self) -> Iterator[None]:
@@ -71,6 +92,36 @@ class Table:
             raise ConfigError(
                 f"No se puede escribir {self._path} ({console.reason(error)})."
             ) from None
+
+
+def _has_table_format(content: bytes) -> bool:
+    """Return whether a file has the columns of some release, and only rows that grade writes."""
+    try:
+        text = io.StringIO(content.decode("utf-8-sig"), newline="")
+        header, *rows = csv.reader(text, delimiter=";")
+    except (ValueError, csv.Error):
+        return False
+    return tuple(header) in RELEASED_COLUMNS and all(
+        len(row) == len(header) and _is_graded_row(*row[1:]) for row in rows
+    )
+
+
+def _is_graded_row(
+    challenge: str, verdict: str, rule: str, sentence: str, stage: str = "", warnings: str = ""
+) -> bool:
+    """Return whether the cells agree with each other. A mark or a corrected verdict does not."""
+    stages = re.match(r"pasa (\d) de (\d) etapas", sentence)
+    if stages and not challenge:
+        expected = VERDICTS["valid" if stages[1] == stages[2] else "invalid"][0]
+        return verdict == expected and not rule and stage in ("", stages[1])
+    if stage or (challenge and warnings) or not re.fullmatch("[1-7]?", challenge):
+        return False
+    if verdict == VERDICTS["valid"][0]:
+        return not (rule or sentence)
+    if verdict == VERDICTS["invalid"][0]:
+        return rule in RULES.values()
+    labels = VERDICTS["unknown"][0], VERDICTS["ungraded"][0]
+    return verdict in labels and rule in ("", *RULES.values())
 
 
 def _as_text(cell: object) -> str:
