@@ -24,6 +24,7 @@ from pathlib import Path
 
 from terminal import cli, config, console
 from terminal.config import KitError, Settings
+from terminal.greeting import read_greeting
 from terminal.problems import sentence
 from terminal.urls import BrokerUrl
 from tools.brokers import compose, portable
@@ -35,7 +36,7 @@ from tools.brokers.install import find_server, install_rabbitmq
 from tools.brokers.local import LocalBroker
 from tools.brokers.management import management_url_of
 from tools.brokers.node import local_node, new_node
-from tools.brokers.probes import answers_amqp, broker_property
+from tools.brokers.probes import answers_amqp
 from tools.brokers.vhosts import isolated_url
 from tools.system.packages import has_apt, has_brew
 
@@ -128,8 +129,8 @@ def may_use(broker: Broker, yes: bool) -> bool:
     if not (isinstance(broker, ExternalBroker) and broker.needs_consent):
         return True
     host, port = BrokerUrl(broker.url).address
-    name = broker_property(host, port, "cluster_name")
-    named = f", {console.clean(name)}" if name else ""
+    name = read_greeting(broker.url).cluster_name
+    named = f", {name}" if name else ""
     console.print_line(
         f"En {host}:{port} hay un broker que este kit no arrancó{named}. Puede ser un servicio de"
         " este equipo, un contenedor de Docker o el de otro proyecto."

@@ -22,9 +22,6 @@ from tools.classroom.passwords import new_password
 from tools.classroom.store import Classroom
 from tools.system import dotenv_file
 from tools.system.ports import accepts
-from tools.system.processes import raise_open_file_limit
-
-MAX_OPEN_FILES = 10_240  # the broker needs one for each connection; a Mac's terminal allows 256
 
 
 @dataclass(frozen=True)
@@ -129,7 +126,6 @@ def _on_this_computer(
 ) -> ClassBroker:
     """Return the broker of `kit.py broker up`, and start it if necessary."""
     chosen = choose_host(host, existing.host if existing else "")
-    raise_open_file_limit(MAX_OPEN_FILES)
     node = local_node()
     # A class on the private node stays there, even if Docker is available by now.
     if node and (node.running or (existing and existing.where == LocalBroker.kind)):

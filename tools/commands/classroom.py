@@ -6,6 +6,7 @@ from pathlib import Path
 
 from terminal import cli, config, console
 from terminal.config import KitError, Settings
+from terminal.greeting import require_quorum_queues
 from terminal.urls import BrokerUrl
 from tools.brokers import lifecycle
 from tools.brokers.base import NoBroker
@@ -59,6 +60,7 @@ def up(
     if target.broker.is_managed:
         administrator.wait_until_ready()
     administrator.check_rights()
+    require_quorum_queues(target.broker.url, "una clase", settings.ca_file)
     faults = known_faults(administrator.request("GET", "overview").get("rabbitmq_version", ""))
     classroom, listed = provisioning.create(target, administrator, people, existing, is_for_class)
     if console.json_mode:

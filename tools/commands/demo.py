@@ -9,6 +9,7 @@ from pathlib import Path
 from terminal import cli, config, console
 from common.connection import connect
 from terminal.config import Settings
+from terminal.greeting import read_greeting
 from terminal.views import status
 from tools.brokers import discovery
 from tools.brokers.demo_queues import EMAIL
@@ -34,7 +35,8 @@ def main(yes: bool, full: bool) -> int:
         tempfile.TemporaryDirectory(prefix="kit-demo-", ignore_cleanup_errors=True) as folder,
     ):
         settings = config.load({"RABBITMQ_URL": url})
-        with DemoRunner(url, Path(folder), DELAYS, full, pauses) as runner:
+        queue_type = choose_queue_type(settings)
+        with DemoRunner(url, Path(folder), DELAYS, queue_type, full, pauses) as runner:
             run_all(runner, settings)
         if runner.has_failed:
             with connect(settings):  # raises if the reason is that the broker has gone
@@ -47,6 +49,15 @@ def main(yes: bool, full: bool) -> int:
         return cli.EXIT_CHECK_FAILED
     console.print_line("Todo salió como se esperaba. No queda nada en marcha.", "ok")
     return cli.EXIT_OK
+
+
+def choose_queue_type(settings: Settings) -> str:
+    greeting = read_greeting(settings.urls[0], settings.ca_file)
+    if not greeting.is_too_old_for_quorum:
+        return "quorum"
+    way_out = "la demo usa colas clásicas; para los scripts, pon QUEUE_TYPE=classic en .env"
+    console.print_line(greeting.explain_too_old(way_out), "warn")
+    return "classic"
 
 
 def run_all(runner: DemoRunner, settings: Settings) -> None:

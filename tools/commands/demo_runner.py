@@ -79,7 +79,9 @@ class DemoRunner:
     full: show every line and every check. pauses: wait for Enter between two acts.
     """
 
-    def __init__(self, url: str, folder: Path, delays: str, full: bool, pauses: bool):
+    def __init__(
+        self, url: str, folder: Path, delays: str, queue_type: str, full: bool, pauses: bool
+    ):
         self.has_failed = False
         self._full, self._pauses = full, pauses
         self._acts = 0
@@ -88,7 +90,7 @@ class DemoRunner:
             "RABBITMQ_URL": url,
             "RETRY_DELAYS": delays,
             "STATE_DIR": str(folder),
-            "QUEUE_TYPE": "quorum",
+            "QUEUE_TYPE": queue_type,
             "PYTHONUNBUFFERED": "1",
             "PYTHONUTF8": "1",
         }

@@ -5,16 +5,19 @@ import sys
 import textwrap
 from argparse import Namespace
 from collections import Counter
+from contextlib import ExitStack
 from pathlib import Path
 
 from terminal import cli, console
 from terminal.config import ROOT
+from terminal.greeting import require_quorum_queues
 from tools.judge import batch, brokers, submission
 from tools.judge.challenges import CHALLENGES
 from tools.judge.display import WIDTH, print_evidence
 from tools.judge.grading import grade
 from tools.judge.results import VERDICTS, ChallengeResult, cannot_run
 from tools.judge.rules import RULES
+from tools.judge.sandbox import DisposableBroker
 from tools.judge.table import Table
 
 PAGES = ROOT / ".state"  # has each challenge's latest page, and the record of the tables
@@ -72,6 +75,7 @@ def _grade_program(
         problem = f"este consumidor va por etapas: python kit.py build {file}"
     verdicts = set()
     with brokers.opened(yes, () if problem else numbers) as broker:
+        _check_version(broker)
         for number in numbers:
             _print_title(f"Reto {number}: {CHALLENGES[number].title} · semilla {seed}")
             if problem:
@@ -100,7 +104,10 @@ def _grade_folder(
     counts: Counter[str] = Counter()
     # The stages need the same broker as challenge 1, which does not kill it.
     numbers = {job.number or 1 for job in jobs if not job.skip_reason}
-    with brokers.opened(yes, numbers) as broker, table:
+    with brokers.opened(yes, numbers) as broker, ExitStack() as stack:
+        if any(job.number for job in jobs):  # the stages need no quorum queue
+            _check_version(broker)
+        stack.enter_context(table)
         for position, job in enumerate(jobs, start=1):
             name = str(job.file.relative_to(folder))
             _print_title(f"{position} de {len(jobs)}: {console.clean(name)}")
@@ -120,6 +127,13 @@ def _grade_folder(
         summary += f" La tabla está en {csv_file}."
     console.print_line(f"\n{summary}")
     return cli.EXIT_OK
+
+
+def _check_version(broker: DisposableBroker | str) -> None:
+    """Raise ConfigError if the broker is too old for the queues of the challenges."""
+    if broker:
+        url = broker if isinstance(broker, str) else broker.url
+        require_quorum_queues(url, "calificar los retos")
 
 
 def print_result(result: ChallengeResult) -> None:
