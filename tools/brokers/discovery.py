@@ -39,6 +39,7 @@ from tools.brokers.node import local_node, new_node
 from tools.brokers.probes import answers_amqp
 from tools.brokers.vhosts import isolated_url
 from tools.system.packages import has_apt, has_brew
+from tools.system.piped_input import piped_line
 
 STARTING = "Arrancando un nodo privado de RabbitMQ (tarda unos segundos)…"
 CHOICES = f"""No hay ningún broker. Elige una de estas opciones y repite la orden:
@@ -49,6 +50,15 @@ CHOICES = f"""No hay ningún broker. Elige una de estas opciones y repite la ord
   - En Windows, {portable.ADVICE}.
   - Usar uno que ya tengas: RABBITMQ_URL=amqp://usuario:clave@servidor:5672/%2F, en el entorno
     o en .env."""
+WHOSE_BROKER = (
+    " Puede ser un servicio de este equipo, un contenedor de Docker o el de otro proyecto."
+)
+HOW_TO_AVOID = (
+    " Detenlo y repite la orden; o pon otro puerto en .env, como"
+    " RABBITMQ_URL=amqp://guest:guest@127.0.0.1:5673/%2F, y el kit arrancará ahí"
+    " el suyo, si RabbitMQ está instalado en este equipo."
+)
+YES = "s", "si", "sí", "y", "yes"
 
 
 class Source(Enum):
@@ -97,15 +107,15 @@ def _external_candidates(source: Source, settings: Settings) -> Iterator[Broker]
     def at(url: str, description: str, needs_consent: bool = False) -> Broker:
         return ExternalBroker(url, management_url_of(url, settings), description, needs_consent)
 
-    def came_across(url: str) -> Broker:
+    def unasked(url: str) -> Broker:
         return at(url, "uno que el kit no arrancó", needs_consent=True)
 
     default_url = config.DEFAULTS["RABBITMQ_URL"]
     if source is Source.SETTINGS:
         for url in settings.urls:
-            yield at(url, "el de RABBITMQ_URL") if is_required(url) else came_across(url)
+            yield at(url, "el de RABBITMQ_URL") if is_required(url) else unasked(url)
     elif source is Source.DEFAULT_URL and default_url not in settings.urls:
-        yield came_across(default_url)
+        yield unasked(default_url)
     elif source is Source.LAST_BOARD:
         last = last_board()
         if last and BrokerUrl(settings.urls[0]).address == ("127.0.0.1", last.port):
@@ -124,28 +134,43 @@ def is_required(url: str) -> bool:
     return bool(os.environ.get("RABBITMQ_URL")) or not BrokerUrl(url).is_local
 
 
+def came_across(broker: Broker) -> bool:
+    """Return whether the kit found this broker running, without being told to use it."""
+    return isinstance(broker, ExternalBroker) and broker.needs_consent
+
+
 def may_use(broker: Broker, yes: bool) -> bool:
-    """Return whether the user accepts a broker. Ask only about one that the kit came across."""
-    if not (isinstance(broker, ExternalBroker) and broker.needs_consent):
+    """Return whether the scripts may use a broker. Ask only about one that the kit came across."""
+    if not came_across(broker):
         return True
+    answer = ask_to_use(broker, "Los scripts crearán en él sus colas.", yes)
+    if yes or answer is None:
+        console.print_line("Los scripts lo usarán y crearán en él sus colas.")
+    return answer is not False
+
+
+def ask_to_use(broker: Broker, consequence: str, yes: bool) -> bool | None:
+    """Describe a broker that the kit did not start, and ask whether to use it.
+
+    Without a terminal, the answer may be piped. Return None if there is no answer at all."""
     host, port = BrokerUrl(broker.url).address
     name = read_greeting(broker.url).cluster_name
     named = f", {name}" if name else ""
     console.print_line(
-        f"En {host}:{port} hay un broker que este kit no arrancó{named}. Puede ser un servicio de"
-        " este equipo, un contenedor de Docker o el de otro proyecto."
+        f"En {host}:{port} hay un broker que este kit no arrancó{named}."
+        + (WHOSE_BROKER if came_across(broker) else "")
     )
-    if yes or not cli.at_terminal():
-        console.print_line("Los scripts lo usarán y crearán en él sus colas.")
+    if yes:
         return True
-    if cli.confirm("Los scripts crearán en él sus colas. ¿Usarlo?"):
-        return True
-    console.print_line(
-        "No se usa. Detenlo y repite la orden; o pon otro puerto en .env, como"
-        " RABBITMQ_URL=amqp://guest:guest@127.0.0.1:5673/%2F, y el kit arrancará ahí"
-        " el suyo, si RabbitMQ está instalado en este equipo."
-    )
-    return False
+    if cli.at_terminal():
+        agreed = cli.confirm(f"{consequence} ¿Usarlo?")
+    elif (line := piped_line()) is not None:
+        agreed = line.lower() in YES
+    else:
+        return None
+    if not agreed:
+        console.print_line("No se usa." + (HOW_TO_AVOID if came_across(broker) else ""))
+    return agreed
 
 
 # ---------------------------------------------------------------- the board

@@ -130,7 +130,10 @@ def _on_this_computer(
     # A class on the private node stays there, even if Docker is available by now.
     if node and (node.running or (existing and existing.where == LocalBroker.kind)):
         return ClassBroker(start_local_broker(node.url, yes), chosen)
-    broker = lifecycle.up(yes)
+    broker = find_broker()
+    # The caller asks about a broker that the kit did not start, once it knows what it would create.
+    if not broker or broker.is_managed:
+        broker = lifecycle.up(yes)
     if not broker:
         sys.exit(cli.EXIT_CHECK_FAILED)
     if broker.is_managed:

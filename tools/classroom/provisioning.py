@@ -24,21 +24,19 @@ class Inventory:
 
     vhosts: list[str]
     users: list[str]
-    messages: int
     namesakes: list[str]
 
 
-def create(
+def plan(
     target: ClassBroker,
     administrator: Administrator,
     people: list[Person],
     existing: Classroom | None,
     is_for_class: bool,
 ) -> tuple[Classroom, list[Student]]:
-    """Create the class or add to the existing one, open it, and write its sheet.
+    """Return the class as it will be, and the accounts of `people`. Change nothing.
 
-    Return the class and the accounts of `people`. Students who are no longer listed keep theirs.
-    Raises KitError."""
+    Students who are no longer listed keep their accounts. Raises KitError."""
     taken = _names_of_others(administrator, existing)
     listed, unlisted = enrol(people, existing.students if existing else [], taken)
     classroom = Classroom(
@@ -50,6 +48,19 @@ def create(
         teacher=existing.teacher if existing else Student("Profesor", TEACHER, new_password()),
         students=[*listed, *unlisted],
     )
+    return classroom, listed
+
+
+def create(
+    target: ClassBroker,
+    administrator: Administrator,
+    classroom: Classroom,
+    listed: list[Student],
+    existing: Classroom | None,
+) -> None:
+    """Create the planned class or add to the existing one, open it, and write its sheet.
+
+    Raises KitError."""
     # Save first, so that `classroom down` can clean up after a failure. Keep the old address until
     # the new sheet is written, so that the next attempt still announces the change.
     store.save(replace(classroom, address=existing.address) if existing else classroom)
@@ -58,7 +69,6 @@ def create(
     target.open(administrator)
     store.save_sheet(sheet(classroom, listed))
     store.save(classroom)
-    return classroom, listed
 
 
 def inventory(administrator: Administrator, classroom: Classroom) -> Inventory:
@@ -75,9 +85,7 @@ def inventory(administrator: Administrator, classroom: Classroom) -> Inventory:
     namesakes = (all_vhosts & {*classroom.vhosts} - {*vhosts}) | (
         all_users & {*classroom.users} - {*users}
     )
-    queues = administrator.request("GET", "queues?columns=vhost,messages")
-    messages = sum(queue.get("messages") or 0 for queue in queues if queue["vhost"] in vhosts)
-    return Inventory(vhosts, users, messages, sorted(namesakes))
+    return Inventory(vhosts, users, sorted(namesakes))
 
 
 def _own_users(administrator: Administrator, classroom: Classroom, names: set[str]) -> list[str]:

@@ -124,7 +124,8 @@ def grade_flags(parser: Parser) -> None:
         "--csv",
         type=Path,
         metavar="ARCHIVO.csv",
-        help="de una carpeta: una tabla para la hoja de cálculo, una fila por programa",
+        help="de una carpeta: una tabla para la hoja de cálculo, una fila por programa;"
+        " solo sustituye una tabla suya que nadie haya cambiado",
     )
     parser.add_argument("--json", action="store_true", help="el veredicto, como un JSON por línea")
 
@@ -148,7 +149,7 @@ def classroom_flags(parser: Parser) -> None:
         )
 
     up = add_action("up", "crea la clase, o añade a quien falte")
-    add_yes(up)
+    add_yes(up, "sin preguntar, instala lo que falte y crea las cuentas en un broker ajeno")
     up.add_argument(
         "--names",
         type=Path,

@@ -1,6 +1,7 @@
 """`kit.py classroom up|show|down`: one broker for a whole class."""
 
 from argparse import Namespace
+from collections import Counter
 from dataclasses import asdict
 from pathlib import Path
 
@@ -8,14 +9,16 @@ from terminal import cli, config, console
 from terminal.config import KitError, Settings
 from terminal.greeting import require_quorum_queues
 from terminal.urls import BrokerUrl
-from tools.brokers import lifecycle
-from tools.brokers.base import NoBroker
+from tools.brokers import discovery, lifecycle
+from tools.brokers.base import Broker, NoBroker
 from tools.brokers.local import LocalBroker
 from tools.brokers.management import Administrator
 from tools.brokers.probes import known_faults
 from tools.classroom import access, network, provisioning, roster, status, store
 from tools.classroom.access import ClassBroker
 from tools.classroom.accounts import Student
+from tools.classroom.contents import count_messages
+from tools.classroom.provisioning import Inventory
 from tools.classroom.roster import Person
 from tools.classroom.status import StudentStatus
 from tools.classroom.store import Classroom
@@ -62,7 +65,12 @@ def up(
     administrator.check_rights()
     require_quorum_queues(target.broker.url, "una clase", settings.ca_file)
     faults = known_faults(administrator.request("GET", "overview").get("rabbitmq_version", ""))
-    classroom, listed = provisioning.create(target, administrator, people, existing, is_for_class)
+    classroom, listed = provisioning.plan(target, administrator, people, existing, is_for_class)
+    if not target.broker.is_managed:
+        new_users = set(classroom.users) - administrator.names("users")
+        if new_users and not _may_create(target.broker, len(new_users), url is not None, yes):
+            return cli.EXIT_CHECK_FAILED
+    provisioning.create(target, administrator, classroom, listed, existing)
     if console.json_mode:
         console.print_json(
             *({"name": each.name, "user": each.user, "url": classroom.url(each)} for each in listed)
@@ -72,6 +80,17 @@ def up(
     if faults:
         console.print_line(faults, "warn")
     return cli.EXIT_OK
+
+
+def _may_create(broker: Broker, accounts: int, has_url_flag: bool, yes: bool) -> bool:
+    """Ask before creating accounts on a broker that the kit did not start. Raises KitError.
+
+    If nobody is there to answer, go on only with a broker that the user has named."""
+    consequence = f"Cuentas de la clase que se crearían en él, con sus vhosts: {accounts}."
+    answer = discovery.ask_to_use(broker, consequence, yes)
+    if answer is None and discovery.came_across(broker) and not has_url_flag:
+        raise KitError("No se crea ninguna cuenta en él sin un sí. Para no preguntar: --yes.")
+    return answer is not False
 
 
 def _people(names: Path | None, students: int | None, existing: Classroom | None) -> list[Person]:
@@ -192,10 +211,40 @@ def down(yes: bool, url: str | None = None, management_url: str | None = None) -
         raise NoBroker(f"{error} Si ese broker ya no existe, borra {store.FOLDER}.") from None
     administrator = _administrator(target, settings)
     administrator.check_rights()
+    found, messages = _look(target, administrator, classroom)
+    _print_what_is_deleted(classroom, found, messages)
+    while not yes:
+        if not cli.confirm("¿Borrarlo todo?"):
+            raise KitError("No se borra nada. Para no preguntar: --yes.")
+        # A yes covers only what was named, and the class may have gone on meanwhile.
+        named, named_messages = found, messages
+        classroom = store.load() or classroom
+        found, messages = _look(target, administrator, classroom)
+        if found == named and messages <= named_messages:
+            break
+        console.print_line("La clase ha cambiado desde la pregunta; aún no se borra nada.", "warn")
+        _print_what_is_deleted(classroom, found, messages)
+    provisioning.delete(target, administrator, found)
+    console.print_line("La clase está quitada.", "ok")
+    if classroom.where == LocalBroker.kind:
+        for command in network.close_firewall_commands(classroom.ports):
+            console.print_line(f"Si abriste el cortafuegos, ciérralo: {command}")
+    if classroom.started and not lifecycle.down():
+        return cli.EXIT_CHECK_FAILED
+    return cli.EXIT_OK
+
+
+def _look(
+    target: ClassBroker, administrator: Administrator, classroom: Classroom
+) -> tuple[Inventory, Counter]:
     found = provisioning.inventory(administrator, classroom)
+    return found, count_messages(administrator, target.broker.url, classroom, found.vhosts)
+
+
+def _print_what_is_deleted(classroom: Classroom, found: Inventory, messages: Counter) -> None:
     notice = (
         f"En {classroom.server} se borran {len(found.vhosts)} vhosts, con sus colas y"
-        f" {found.messages} eventos, y {len(found.users)} usuarios: los de la clase, y nada más."
+        f" {messages.total()} eventos, y {len(found.users)} usuarios: los de la clase, y nada más."
         " También la hoja y las contraseñas de este equipo."
     )
     if classroom.started:
@@ -206,13 +255,3 @@ def down(yes: bool, url: str | None = None, management_url: str | None = None) -
             f"Se quedan, porque no consta que los creara esta clase: {', '.join(found.namesakes)}.",
             "warn",
         )
-    if not yes and not cli.confirm("¿Borrarlo todo?"):
-        raise KitError("No se borra nada. Para no preguntar: --yes.")
-    provisioning.delete(target, administrator, found)
-    console.print_line("La clase está quitada.", "ok")
-    if classroom.where == LocalBroker.kind:
-        for command in network.close_firewall_commands(classroom.ports):
-            console.print_line(f"Si abriste el cortafuegos, ciérralo: {command}")
-    if classroom.started and not lifecycle.down():
-        return cli.EXIT_CHECK_FAILED
-    return cli.EXIT_OK

@@ -28,7 +28,7 @@ def run(arguments: Namespace) -> int:
 
 def main(yes: bool, full: bool) -> int:
     """Play the acts; at a terminal Enter leads from one to the next, with `yes` nothing does."""
-    pauses = not yes and sys.stdin.isatty() and sys.stdout.isatty()
+    pauses = not yes and cli.at_terminal() and sys.stdout.isatty()
     discovery.stop_it_on_signals()
     with (
         discovery.find_or_start(yes, DELAYS) as url,

@@ -1,0 +1,46 @@
+"""Count the messages in a class's queues, for the question before they are deleted."""
+
+from collections import Counter, defaultdict
+from contextlib import suppress
+
+from terminal import config
+from common.connection import connect
+from terminal.config import KitError
+from terminal.urls import BrokerUrl
+from terminal.views.status import sure_depth
+from tools.brokers.management import Administrator
+from tools.classroom.store import Classroom
+
+QUEUES = "queues?columns=vhost,name,messages_ready,messages_unacknowledged"
+
+
+def count_messages(
+    administrator: Administrator, url: str, classroom: Classroom, vhosts: list[str]
+) -> Counter[tuple[str, str]]:
+    """Return the number of messages by virtual host and queue. Raises KitError.
+
+    The management API's figures are up to five seconds old, so each queue is also asked over AMQP,
+    with the account of its owner. `url` is that of the broker, with any login."""
+    ready: dict[str, dict[str, int]] = defaultdict(dict)
+    messages: Counter[tuple[str, str]] = Counter()
+    for queue in administrator.request("GET", QUEUES):
+        if (vhost := queue["vhost"]) in vhosts:
+            ready[vhost][queue["name"]] = queue.get("messages_ready") or 0
+            messages[vhost, queue["name"]] = queue.get("messages_unacknowledged") or 0
+    students = {student.user: student for student in classroom.students}
+    for vhost, counts in ready.items():
+        owner = students.get(vhost, classroom.teacher)
+        login = BrokerUrl(url).with_login(owner.user, owner.password)
+        counts |= _ready_now(BrokerUrl(login).with_vhost(vhost), list(counts))
+        messages.update({(vhost, name): count for name, count in counts.items()})
+    return messages
+
+
+def _ready_now(url: str, queues: list[str]) -> dict[str, int]:
+    """Omit what cannot be asked, such as the queues of a student who changed the password."""
+    counts = {}
+    with suppress(KitError), connect(config.load({"RABBITMQ_URL": url})) as connection:
+        for queue in queues:
+            if found := sure_depth(connection, queue):
+                counts[queue] = found[0]
+    return counts
