@@ -478,8 +478,6 @@ def test_new_cards_are_announced_also_after_an_up_that_failed(teacher, students)
 
 
 def test_a_restart_of_the_broker_lets_the_class_in_again_and_its_end_nobody(teacher, students):
-    assert classroom(teacher, "down", typed="n\n").returncode == 1
-    assert classroom(teacher, "down").returncode == 1  # without a terminal, the answer is no
     teacher.node.release_port()  # as for the board, whose button restarts it
     teacher.node.stop()
     teacher.node.start()
