@@ -17,7 +17,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple, NoReturn
 
-from terminal import console
+from terminal import console, stopping
 from terminal.config import ROOT, KitError
 from tools.system.own_files import set_aside
 from tools.system.packages import PIP_TIMEOUT_S, apt_install, has_apt, pip_install
@@ -62,7 +62,7 @@ def enter(yes: bool) -> None:
     inside = Path(sys.prefix).resolve() == VENV.resolve()
     python = ensure(VENV, REQUIREMENTS, yes, inside)
     if not inside:
-        run_again_inside(python)
+        run_again_inside(python, stopping.owns_process())
 
 
 def ensure(venv: Path, requirements: Path, yes: bool, exists: bool = False) -> Path:
@@ -312,12 +312,13 @@ def _install(python: Path, wanted: list[str], requirements: Path) -> None:
     )
 
 
-def run_again_inside(python: Path) -> NoReturn:
+def run_again_inside(python: Path, owns_process: bool = True) -> NoReturn:
+    """Run this command with that Python. A process that is another's, like Jupyter's, is kept."""
     command = [str(python), *sys.argv]
     sys.stdout.flush()
-    if os.name != "nt":
+    # On Windows, exec would return to the shell before the new program ends.
+    if owns_process and os.name != "nt":
         os.execv(command[0], command)
-    # On Windows, exec returns to the shell before the new program ends.
     process = subprocess.Popen(command)
     while True:
         with suppress(KeyboardInterrupt):  # the child also receives the Ctrl-C and exits

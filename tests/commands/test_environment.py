@@ -284,3 +284,18 @@ def test_the_environment_behind_a_link_is_neither_rewritten_nor_repaired(folder)
     with pytest.raises(environment.VenvError, match="es un enlace"):
         ensured(folder)
     assert contents(real) == before and (folder / ".venv").is_symlink()
+
+
+def test_a_notebook_that_runs_kit_py_goes_on_afterwards(tmp_path):
+    (tmp_path / "command.py").write_text("print('the command')")
+    notebook = f"""
+import contextlib, sys
+from tools import environment
+sys.argv, sys.prefix = [{str(tmp_path / "command.py")!r}], "another environment"
+environment.ensure = lambda *_: sys.executable
+with contextlib.suppress(SystemExit):
+    environment.enter(yes=False)
+print('the next cell')
+"""
+    printed = subprocess.check_output([sys.executable, "-c", notebook], cwd=environment.ROOT)
+    assert printed.splitlines() == [b"the command", b"the next cell"]

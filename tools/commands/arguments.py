@@ -8,7 +8,7 @@ import re
 import textwrap
 from collections.abc import Callable
 from pathlib import Path
-from typing import NamedTuple, NoReturn
+from typing import Any, NamedTuple, NoReturn
 
 from terminal import cli
 from terminal.config import ROOT
@@ -23,6 +23,10 @@ HELP_COLUMNS = 78
 
 class Parser(argparse.ArgumentParser):
     """A parser that answers a wrong argument with one sentence and exit code 2."""
+
+    def __init__(self, **options: Any) -> None:
+        super().__init__(**options)
+        self.color = False  # Python 3.14 would colour the help also where colours do not work
 
     def error(self, message: str) -> NoReturn:
         cli.wrong_usage(message)
