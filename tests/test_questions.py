@@ -40,8 +40,9 @@ QUESTIONS = {
     "set_old_data_aside": ["local._set_data_aside"],
     "install_test_tools": ["test.install_tools"],
     "discard": ["dead_letter_consumer.question"],
-    "reset": ["setup_queues.reset"],
-    "reset_with_force": ["setup_queues.reset"],
+    "reset": ["deletion._ask"],
+    "reset_with_force": ["deletion._ask"],
+    "remove_a_consumer": ["deletion._ask"],
 }
 NOT_QUESTIONS = {
     "cli.confirm",  # how the others ask
@@ -371,3 +372,11 @@ def reset_with_force(kit):
         channel.queue_declare("email_queue", durable=True)
     kit.publish_event(queue="email_queue")
     return Scene(kit, "setup_queues.py --reset --force", lambda: kit.depth("email_queue"))
+
+
+@pytest.fixture
+def remove_a_consumer(kit):
+    with kit.channel() as channel:
+        for queue in "coupon_queue", "coupon_queue.retry.0.3s":
+            channel.queue_declare(queue, durable=True)
+    return Scene(kit, "setup_queues.py --remove coupon_queue", lambda: queues(kit))
