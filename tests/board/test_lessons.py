@@ -1,7 +1,10 @@
 """The files of the lessons, and when a step counts as done."""
 
+import json
 import re
+import sys
 from contextlib import suppress
+from functools import partial
 
 import pytest
 
@@ -199,6 +202,78 @@ def test_a_step_with_only_text_keeps_the_queues_and_the_code_before_it():
     status = StepPlayer(lesson, 3, Snapshot(0, 0, "up", "", (), ())).status()
     assert (status["queues"], status["hides_diagram"]) == (["analytics", "email", "loyalty"], False)
     assert "queue_bind" in status["code"][-1]["lines"][0]["text"]
+
+
+def lines_run_by(function):
+    """Return how many lines of Python a call runs. Each round of a loop counts."""
+    count = 0
+
+    def trace(*_):
+        nonlocal count
+        count += 1
+        return trace
+
+    previous = sys.gettrace()
+    sys.settrace(trace)
+    try:
+        function()
+    finally:
+        sys.settrace(previous)
+    return count
+
+
+LONG_LESSONS = {  # "N" stands for the number of each repetition
+    "steps": ("", "[paso N]\nidea = x\n"),
+    "tasks": ("[a]\nhaz =\n", " > Sigue.\n publicar\n"),
+    "queues": (
+        "[lección]\notras colas =\n",
+        " colaN\n",
+        "[a]\nhaz =\n",
+        " parar email -> colaN listos 0\n",
+    ),
+    "inherited tasks": ("[DEFAULT]\nhaz =\n", " publicar -> email: ack\n", "", "[paso N]\n"),
+}
+
+
+@pytest.mark.parametrize("kind", LONG_LESSONS)
+def test_the_work_for_a_long_lesson_grows_no_faster_than_the_lesson(tmp_path, kind):
+    def read_and_play(size):
+        text = "".join(
+            "".join(part.replace("N", str(n)) for n in range(size)) if index % 2 else part
+            for index, part in enumerate(LONG_LESSONS[kind])
+        )
+        steps = lesson_of(tmp_path, text).steps
+        for number in range(1 if kind == "inherited tasks" else len(steps)):
+            lesson = parser.read(tmp_path / "mía.ini")  # as the board does for each step
+            player = StepPlayer(lesson, number, Snapshot(0, 0, "up", "", (), ()))
+            while player.status()["go_on"]:
+                player.confirm()
+
+    small, large = (lines_run_by(partial(read_and_play, size)) for size in (50, 200))
+    assert large < 4.2 * small
+
+
+def test_the_progress_of_a_long_lesson_compares_each_title_once(tmp_path):
+    class Title(str):
+        comparisons = 0
+        __hash__ = str.__hash__
+
+        def __eq__(self, other):
+            Title.comparisons += 1
+            return super().__eq__(other)
+
+    titles = [f"paso {number}" for number in range(200)]
+    (tmp_path / "lecciones.json").write_text(json.dumps({"mía.ini": titles}))
+    lesson = parser.Lesson("mía.ini", "", {}, [parser.LessonStep(Title(t)) for t in titles], [])
+    progress = Progress(tmp_path)
+    progress.mark_completed(lesson, 0)
+    assert all(progress.completed(lesson))
+    assert Title.comparisons <= len(titles) + 1
+
+
+def test_a_lesson_that_was_edited_is_read_again(tmp_path):
+    for word in "uno", "dos":
+        assert lesson_of(tmp_path, f"[a]\nidea = {word}").steps[0].conclusion == word
 
 
 def test_a_file_over_1_mb_is_refused(tmp_path):

@@ -10,6 +10,7 @@ line with `delivery_mode`. The lines are read when the step begins, because stud
 
 import re
 import textwrap
+from collections.abc import Container
 from dataclasses import dataclass
 from pathlib import Path
 from typing import TypedDict
@@ -78,7 +79,7 @@ class Excerpt:
 
     def _find(self) -> list[str]:
         try:
-            source = _sources()[self.file].read_text(encoding="utf-8", errors="replace")
+            source = sources()[self.file].read_text(encoding="utf-8", errors="replace")
         except (KeyError, OSError):
             return []
         lines = [code for line in source.splitlines() if (code := COMMENT.sub("", line).rstrip())]
@@ -88,10 +89,10 @@ class Excerpt:
         return lines[: end + 1][:MAX_LINES] if end < len(lines) else []
 
 
-def parse(text: str) -> Excerpt:
-    """Parse a line of the key `código`. Raises Mistake."""
+def parse(text: str, files: Container[str]) -> Excerpt:
+    """Parse a line of the key `código`, which must name one of these files. Raises Mistake."""
     file, _, lines = (part.strip() for part in text.partition(":"))
-    if file not in _sources():
+    if file not in files:
         raise Mistake(f"{quoted(file)} no es un archivo de código del kit")
     after, _, lines = lines.rpartition(" > ")
     first, _, last = lines.partition(" ... ")
@@ -100,7 +101,7 @@ def parse(text: str) -> Excerpt:
     return Excerpt(file, after.strip(), first.strip(), last.strip())
 
 
-def _sources() -> dict[str, Path]:
+def sources() -> dict[str, Path]:
     """Return the files that a lesson may show. A link is left out, as it may lead anywhere."""
     root = ROOT.resolve()
     files = [file for pattern in (*SCRIPTS, *OTHER_SOURCES) for file in root.glob(pattern)]

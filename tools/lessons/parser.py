@@ -1,9 +1,10 @@
 """Read a file of lecciones/ into steps and their tasks."""
 
 import unicodedata
-from collections.abc import Callable
+from collections.abc import Callable, Container
 from contextlib import suppress
 from dataclasses import dataclass, field
+from functools import cache, cached_property, lru_cache, partial
 from pathlib import Path
 from typing import TypeVar
 
@@ -57,6 +58,7 @@ KEYS_BY_SPELLING = {fold(key): key for key in HEADER_KEYS | STEP_KEYS}
 MAX_BYTES = 1_000_000
 MAX_CONSUMERS = 50  # that a step starts; each is a process
 MAX_EXCERPTS = 4
+MAX_CACHED_LESSONS = 64
 MIN_CHOICES, MAX_CHOICES = 2, 4
 
 T = TypeVar("T")
@@ -98,14 +100,14 @@ class LessonStep:
     starts_empty: bool = False  # it does not keep the messages that the previous step left
     flowchart: list[Row] = field(default_factory=list)  # only in a step without tasks
 
-    @property
-    def queues(self) -> set[str]:
+    @cached_property
+    def queues(self) -> list[str]:
         """The aliases of the queues that the step is about."""
         named = {action.get("consumer", "all") for action in self.consumers}
         for task in self.tasks:
             named.add(task.action.get("consumer", "all"))
             named.update(task.until.queues if task.until else ())
-        return named - {"all"}
+        return sorted(named - {"all"})
 
 
 @dataclass
@@ -118,6 +120,24 @@ class Lesson:
     steps: list[LessonStep]
     warnings: list[str]  # Spanish clauses about lines that may not work as their author meant
 
+    @cached_property
+    def has_classic_queues(self) -> bool:
+        return any(step.queue_type == "classic" for step in self.steps)
+
+    @cached_property
+    def pictures(self) -> list[tuple[LessonStep, list[excerpts.Excerpt]]]:
+        """For each step, the step whose queues it shows, and the code that it shows.
+
+        A step with only text keeps the queues and the code that were shown before it."""
+        pictures = []
+        last_with_tasks = None
+        code: list[excerpts.Excerpt] = []
+        for step in self.steps:
+            last_with_tasks = step if step.tasks else last_with_tasks
+            code = step.code if step.tasks or step.code else code
+            pictures.append((last_with_tasks or step, code))
+        return pictures
+
 
 def files() -> list[Path]:
     """Return the lesson files, including those to whose name Notepad has appended .txt."""
@@ -129,10 +149,7 @@ def read(file: Path) -> Lesson:
     try:
         if file.stat().st_size > MAX_BYTES:
             raise KitError(f"El archivo {file.name} ocupa más de 1 MB: no puede ser una lección.")
-        text = read_text(file)
-        if not is_readable(text):
-            raise UnicodeError
-        return _parse_lesson(file, unicodedata.normalize("NFC", text))
+        return _parse_lesson(file, read_text(file))
     except OSError as error:
         raise KitError(f"No se puede leer {file.name}: {console.reason(error)}.") from None
     except UnicodeError:
@@ -143,11 +160,15 @@ def read(file: Path) -> Lesson:
         ) from None
 
 
+@lru_cache(MAX_CACHED_LESSONS)  # the file is read for each step, because its author may edit it
 def _parse_lesson(file: Path, text: str) -> Lesson:
-    """Parse the text. Raises MistakeInLine.
+    """Parse the text. Raises MistakeInLine or UnicodeError.
 
     An indented line is text, unless it begins with a known key. A file that is not valid under
     that rule may have whole steps indented, or a text with a line such as `con = connect()`."""
+    if not is_readable(text):
+        raise UnicodeError
+    text = unicodedata.normalize("NFC", text)
 
     def parse(*, indented_keys: bool, indented_titles: bool) -> Lesson:
         found = sections.split(
@@ -176,11 +197,16 @@ def _parse_sections(file: Path, found: dict[str, Section]) -> Lesson:
     _check_keys(header, HEADER_KEYS, f"va en un paso, no en [{HEADER_SECTION}]")
     texts = {key: value.text for key, value in header.items()}
     queues = conditions.QueueNames(texts.get("otras colas", "").replace(",", " ").split())
-    steps = [_parse_step(title, defaults | keys, queues) for title, keys in of_steps.items()]
+    parse_tasks = cache(partial(_parse_tasks, queues=queues))  # all steps may inherit one value
+    sources = excerpts.sources()
+    steps = [
+        _parse_step(title, defaults | keys, parse_tasks, sources)
+        for title, keys in of_steps.items()
+    ]
     if not steps:
         raise MistakeInLine("no hay ningún paso")
     steps[0].question = steps[0].question or texts.get("predice", "")
-    steps += _closing_steps(header)
+    steps += _closing_steps(header, sources)
     return Lesson(file.name, texts.get("título", file.stem), texts, steps, sections.warnings(found))
 
 
@@ -204,14 +230,14 @@ def _check_keys(section: Section, known: set[str], where: str) -> None:
                 raise Mistake(f"la clave «{key}» {where}")
 
 
-def _closing_steps(header: Section) -> list[LessonStep]:
+def _closing_steps(header: Section, sources: Container[str]) -> list[LessonStep]:
     """Return the steps that close an experiment: its explanation, and its question."""
     values = {key: header.get(key, Value()) for key in HEADER_KEYS}
     steps = [
         LessonStep(
             "Por qué",
             conclusion=values["por qué"].text,
-            code=_parse_code(values["código"]),
+            code=_parse_code(values["código"], sources),
             flowchart=_parse_flowchart(values["esquema"]),
         ),
         LessonStep(
@@ -219,7 +245,7 @@ def _closing_steps(header: Section) -> list[LessonStep]:
             question=values["pregunta"].text,
             conclusion=values["respuesta"].text,
             choices=_parse_choices(values["opciones"]),
-            code=_parse_code(values["código final"]),
+            code=_parse_code(values["código final"], sources),
             flowchart=_parse_flowchart(values["esquema final"]),
         ),
     ]
@@ -232,7 +258,12 @@ def _closing_steps(header: Section) -> list[LessonStep]:
     return [step for step in steps if step.conclusion]
 
 
-def _parse_step(title: str, section: Section, queues: conditions.QueueNames) -> LessonStep:
+def _parse_step(
+    title: str,
+    section: Section,
+    parse_tasks: Callable[[Value], list[Task]],
+    sources: Container[str],
+) -> LessonStep:
     _check_keys(section, STEP_KEYS, f"va en [{HEADER_SECTION}], no en un paso")
     values = {key: section.get(key, Value()) for key in STEP_KEYS}
     if values["haz"].lines and values["esquema"].lines:
@@ -245,10 +276,10 @@ def _parse_step(title: str, section: Section, queues: conditions.QueueNames) -> 
         notes=values["notas"].text,
         queue_type=_one_of(values["colas"], "quorum", "classic") or "quorum",
         consumers=_parse_consumers(values["con"]),
-        tasks=_parse_tasks(values["haz"], queues),
+        tasks=parse_tasks(values["haz"]),
         context=values["contexto"].text,
         choices=_parse_choices(values["opciones"]),
-        code=_parse_code(values["código"]),
+        code=_parse_code(values["código"], sources),
         starts_empty=bool(_one_of(values["empieza"], "de cero")),
         flowchart=_parse_flowchart(values["esquema"]),
     )
@@ -328,9 +359,9 @@ def _parse_choices(value: Value) -> Choices:
     return Choices([text.removeprefix("*").strip() for text in texts], marked[0])
 
 
-def _parse_code(value: Value) -> list[excerpts.Excerpt]:
+def _parse_code(value: Value, sources: Container[str]) -> list[excerpts.Excerpt]:
     too_many = f"un paso muestra {MAX_EXCERPTS} fragmentos de código como mucho"
-    return _parse_lines(value, excerpts.parse, MAX_EXCERPTS, too_many)
+    return _parse_lines(value, partial(excerpts.parse, files=sources), MAX_EXCERPTS, too_many)
 
 
 def _parse_flowchart(value: Value) -> list[Row]:

@@ -84,17 +84,22 @@ class StepPlayer:
         self._rate = 0
         self._task_deadline = 0.0
         self._is_restarting = False  # the task asks for a restart, and its button was pressed
-        # A step with only text keeps the queues and the code that were shown before it.
-        newest_first = lesson.steps[number::-1]
-        self._queues = next((step.queues for step in newest_first if step.tasks), self.step.queues)
-        code = next((step.code for step in newest_first if step.tasks or step.code), [])
+        self._has_rate = any(task.action["do"] == "rate" for task in self.step.tasks)
+        self._last_rate_action: Action | None = None  # of the completed tasks
+        self._untouched_consumers = list(
+            CONSUMERS
+        )  # no task so far may have started or stopped them
+        drawn_step, code = lesson.pictures[number]
+        self._queues = drawn_step.queues
         self._code = [excerpt.read() for excerpt in code]
+        self._begin_task()
         self.advance()
 
     @property
     def task(self) -> Task | None:
         """The current task, or None once all are complete."""
-        return next(iter(self.step.tasks[self._completed_tasks :]), None)
+        tasks = self.step.tasks
+        return tasks[self._completed_tasks] if self._completed_tasks < len(tasks) else None
 
     @property
     def is_done(self) -> bool:
@@ -158,17 +163,17 @@ class StepPlayer:
             "tasks": len(step.tasks),
             "presses": self._presses,
             "go_on": "Ver la respuesta" if self._is_answer_hidden else "",
-            "has_rate": any(each.action["do"] == "rate" for each in step.tasks),
+            "has_rate": self._has_rate,
             "rate": self._rate,
             "context": step.context,
             "question": step.question,
             "choices": step.choices.texts,
             "right": step.choices.right if self.is_done else -1,
-            "queues": sorted(self._queues),
+            "queues": self._queues,
             "code": self._code,
             "flowchart": step.flowchart if self.is_done else without_answer(step.flowchart),
             "hides_diagram": bool((step.code or step.flowchart) and not step.tasks),
-            "shows_queue_types": any(each.queue_type != "quorum" for each in self.lesson.steps),
+            "shows_queue_types": self.lesson.has_classic_queues,
         }
         if task:
             status["order"] = task.action
@@ -184,10 +189,21 @@ class StepPlayer:
         return status
 
     def _complete_task(self) -> None:
+        if self.task and self.task.action["do"] == "rate":
+            self._last_rate_action = self.task.action
         self._completed_tasks += 1
+        self._begin_task()
+
+    def _begin_task(self) -> None:
         self._button_hint, self._task_deadline = "", 0.0
         self._is_restarting = False
         self._observer.begin_task()
+        if task := self.task:
+            self._untouched_consumers = [
+                name
+                for name in self._untouched_consumers
+                if not _may_start_or_stop(task.action, name)
+            ]
 
     def _consumer_of(self, program_id: object) -> str | None:
         for program in self._observer.snapshot.programs:
@@ -217,27 +233,17 @@ class StepPlayer:
             or self._rate_hint(action)
         ), None
 
-    def _untouched_consumers(self) -> list[str]:
-        """Return the consumers that no task so far may have started or stopped."""
-        actions_so_far = [task.action for task in self.step.tasks[: self._completed_tasks + 1]]
-        return [
-            name
-            for name in CONSUMERS
-            if not any(_may_start_or_stop(action, name) for action in actions_so_far)
-        ]
-
     def _missing_consumer(self) -> Action | None:
         """Return the action that starts a consumer that the step needs and that is not running."""
-        untouched = self._untouched_consumers()
         for action in self.step.consumers:
             name = action["consumer"]
-            if name in untouched and not self._observer.has_consumer(name):
+            if name in self._untouched_consumers and not self._observer.has_consumer(name):
                 return action
         return None
 
     def _extra_consumer_hint(self) -> str:
         required = {action["consumer"] for action in self.step.consumers}
-        for name in self._untouched_consumers():
+        for name in self._untouched_consumers:
             if name not in required and self._observer.has_consumer(name):
                 return (
                     f"Este paso es sin {name}. Si lo arrancaste en una terminal, detenlo allí."
@@ -257,11 +263,10 @@ class StepPlayer:
 
     def _rate_hint(self, action: Action) -> str:
         """Point out that the publishing rate is no longer the one that an earlier task set."""
-        completed = [task.action for task in self.step.tasks[: self._completed_tasks]]
-        rate_actions = [each for each in completed if each["do"] == "rate"]
-        if action["do"] == "rate" or not rate_actions or rate_actions[-1]["rate"] == self._rate:
+        earlier = self._last_rate_action
+        if action["do"] == "rate" or not earlier or earlier["rate"] == self._rate:
             return ""
-        return f"Ese ritmo no es el de este paso. {actions.instruction(rate_actions[-1])}"
+        return f"Ese ritmo no es el de este paso. {actions.instruction(earlier)}"
 
 
 def with_venv_python(command: str) -> str:

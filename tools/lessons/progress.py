@@ -16,10 +16,11 @@ from tools.system.files import write_private
 class Progress:
     def __init__(self, state_dir: Path) -> None:
         self._file = state_dir / "lecciones.json"
-        self._titles: dict[str, list[str]] = {}
+        self._titles: dict[str, set[str]] = {}
         with suppress(OSError, ValueError, TypeError, AttributeError):  # missing or damaged
             self._titles = {
-                name: list(titles) for name, titles in json.loads(self._file.read_bytes()).items()
+                name: set(map(str, titles))
+                for name, titles in json.loads(self._file.read_bytes()).items()
             }
 
     def completed(self, lesson: Lesson) -> list[bool]:
@@ -27,9 +28,10 @@ class Progress:
         return [step.title in self._titles.get(lesson.name, ()) for step in lesson.steps]
 
     def mark_completed(self, lesson: Lesson, number: int) -> None:
-        if not self.completed(lesson)[number]:
-            self._titles.setdefault(lesson.name, []).append(lesson.steps[number].title)
+        titles, title = self._titles.setdefault(lesson.name, set()), lesson.steps[number].title
+        if title not in titles:
+            titles.add(title)
             try:
-                write_private(self._file, json.dumps(self._titles))
+                write_private(self._file, json.dumps(self._titles, default=sorted))
             except KitError as error:  # the lesson can continue without saved progress
                 console.print_error(str(error))

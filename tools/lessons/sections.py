@@ -98,9 +98,10 @@ def split(
 
 
 def warnings(sections: Mapping[str, Section]) -> list[str]:
-    """Return the warnings that the lines have got while they were read."""
+    """Return the warnings that the lines have got while they were read, each once."""
     values = [value for section in sections.values() for value in section.values()]
-    return [warning for value in values for line in value.lines for warning in line.warnings]
+    lines = [line for value in values for line in value.lines]
+    return list(dict.fromkeys(warning for line in lines for warning in line.warnings))
 
 
 def _warn_of_indented_title(value: Value) -> None:

@@ -8,6 +8,7 @@ const PLAYING_MS = 250; // between two looks at it
 const RESTING_MS = 1000;
 const DRAGGED_MS = 400; // the slider has come to rest
 const ARRIVAL_MS = 450; // for a dot to travel, as in dots.css
+const MOST_PARTS = 30; // of the progress bar; in a longer lesson, each stands for several steps
 
 class LessonPanel {
   // run(order, name) does what a button says. hasShown(n): whether the picture has reached entry n of
@@ -172,10 +173,12 @@ class LessonPanel {
 
   _showProgress(step, steps) {
     const bar = byId("lesson-progress");
-    if (bar.children.length !== steps) {
-      bar.replaceChildren(...Array.from({length: steps}, () => make("i")));
+    const parts = Math.min(steps, MOST_PARTS);
+    if (bar.children.length !== parts) {
+      bar.replaceChildren(...Array.from({length: parts}, () => make("i")));
     }
-    [...bar.children].forEach((part, index) => part.classList.toggle("reached", index <= step));
+    [...bar.children].forEach(
+      (part, index) => part.classList.toggle("reached", index * steps < (step + 1) * parts));
   }
 
   _showCommand(command) {
