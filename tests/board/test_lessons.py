@@ -13,7 +13,7 @@ from tools.board.validation import MAX_EVENTS
 from tools.lessons import excerpts, page, parser
 from tools.lessons.player import StepPlayer
 from tools.lessons.progress import Progress
-from tools.trace.entries import DONE, QUEUED, SURVIVED, Program, Snapshot, Step
+from tools.trace.entries import DEAD, DONE, QUEUED, SURVIVED, Program, Snapshot, Step
 
 [EXAMPLE] = re.findall(r"```ini\n(.*?)```", (ROOT / "docs/lecciones.md").read_text("utf-8"), re.S)
 
@@ -351,6 +351,46 @@ def test_a_message_has_survived_a_restart_only_if_its_step_has_that_reason(
 )
 def test_a_consumer_too_few_or_too_many_is_named(consumers, words):
     assert words in player_of("01-dos-consumidores.ini", *consumers).status()["detour"]
+
+
+@pytest.mark.parametrize(
+    "keys, is_named",
+    [
+        ("con = email lento\nhaz = publicar", True),
+        ("con = email prefetch=1\nhaz = parar email", True),
+        ("haz = arrancar email atascado", True),
+        ("con = email\nhaz = publicar", False),
+        ("con = email lento\nhaz = arrancar email", False),
+        ("con = email lento\nhaz = $ python email_consumer_simple.py", False),
+    ],
+)
+def test_a_second_consumer_in_a_terminal_is_named_if_it_spoils_the_step(tmp_path, keys, is_named):
+    programs = tuple(Program("", "", "consumer", "email_queue", ours) for ours in (True, False))
+    snapshot = Snapshot(0, 0, "up", "", (), programs)
+    player = StepPlayer(lesson_of(tmp_path, f"[a]\n{keys}"), 0, snapshot)
+    assert ("otro email en una terminal" in player.status()["detour"]) == is_named
+
+
+@pytest.mark.parametrize(
+    "task, state, replays, words, command",
+    [
+        ("reenviar -> email: reenviado ack", DEAD, 1, "no está arreglada", "arregla"),
+        ("reenviar -> email: reenviado ack", DEAD, 3, "ya no se reenvía", ""),
+        ("reenviar -> email: reenviado ack", DEAD, 0, "^$", ""),  # somebody has only looked at it
+        ("reenviar -> email: reenviado fallido", DEAD, 1, "^$", ""),
+        ("publicar -> email: espera fallido", DONE, 0, "necesita que falle", ""),
+        ("publicar -> loyalty: espera fallido", DONE, 0, "^$", ""),
+    ],
+)
+def test_an_event_that_ends_the_wrong_way_is_named(tmp_path, task, state, replays, words, command):
+    lesson = lesson_of(tmp_path, f"[a]\nhaz = $ arregla\n  {task}")
+    player = StepPlayer(lesson, 0, Snapshot(0, 0, "up", "", (), ()))
+    player.confirm()
+    player.handle(Step(0, 0, "c", "m", "m", "", state, "queue:email_queue", "", replays=replays))
+    assert re.search(words, player.status()["detour"])
+    assert player.status()["command"] == command
+    player.confirm()
+    assert not player.is_done and not player.status()["command"]
 
 
 @pytest.mark.parametrize(

@@ -60,6 +60,14 @@ PICTURES = {
 }
 
 
+# What the marked line of code must say at the end of a step
+CAPTIONS = {
+    "05-01": "sin más reintentos, lo aparta",
+    "08-01": "lo aparta como fallido",
+    "10-00": "lo rechaza, y el broker lo aparta",
+}
+
+
 class Reader:
     def __init__(self, page, kit, board):
         self.page, self.kit, self.board = page, kit, board
@@ -139,6 +147,10 @@ class Reader:
                 return False
         elif "Ctrl-C" in before["instruction"]:
             assert self.terminal.interrupt() == 0
+        elif before["button"] == "Reiniciar el broker":
+            self.page.locator("#go").click()
+            expect(self.page.locator("#go")).to_contain_text(re.compile(r"broker arranque… \d+ s"))
+            expect(self.page.locator("#line")).to_contain_text(re.compile(r"… \d+ s"))
         else:
             self.page.locator("#go").click()
             if "Descartar" in before["button"]:
@@ -231,6 +243,8 @@ def test_a_lesson_is_played_to_its_end_and_can_be_read_on_every_screen(
             ]
             assert panel["done"] == ("✓ hecho" if step.tasks else "")
             assert ("Acertaste" in panel["verdict"]) == (step.choices.right == 0)
+            if name in CAPTIONS:
+                expect(reader.page.locator("#code .captioned")).to_contain_text(CAPTIONS[name])
             reader.sees(step, *PICTURES.get(name, ()))
             reader.look_on_all_screens(f"{name}-end")
             reader.press(panel["button"])
@@ -269,6 +283,37 @@ def test_who_stops_instead_of_killing_is_told_so_and_can_repeat(reader):
     assert reader.panel()["button"] == "Publicar un evento"
     reader.play_step()
     assert reader.panel()["done"] == "✓ hecho"
+
+
+@pytest.mark.any_broker
+def test_who_has_no_mail_server_is_told_so_and_then_to_stop_its_consumer(
+    reader, smtp_python, tmp_path
+):
+    page, hint = reader.page, reader.page.locator("#lesson-detour")
+    reader.open("11-correo.ini")
+    with MailServer(smtp_python, tmp_path / "mail") as reader.mail:
+        reader.do_task()
+        reader.do_task()
+        reader.press("Ya está")  # although the server is not running
+        assert "arreglada" not in reader.panel()["text"]
+        reader.press("Reenviar los mensajes fallidos")
+        expect(page.locator("#code .captioned")).to_contain_text("pide un reintento")
+        assert "No hay más reintentos" not in page.inner_text("#diagram")
+        expect(hint).to_contain_text(
+            re.compile("no está arreglada.*«Siguiente»"), timeout=WAIT_S * 1000
+        )
+        assert dot(page, "mensaje fallido").count() == 1  # the hint has waited for the picture
+        expect(page.locator("#code .captioned")).to_contain_text("sin más reintentos")
+        assert "mailpit" in reader.panel()["command"]
+        reader.do_task()  # now the server starts
+        expect(hint).to_be_empty()
+        reader.do_task()
+        assert "Ctrl-C" in reader.panel()["instruction"] and len(reader.mail.messages()) == 1
+        reader.open("12-demasiados.ini")
+        expect(hint).to_contain_text("Hay otro email en una terminal")
+        assert reader.terminal.interrupt() == 0
+        expect(hint).to_be_empty()
+    expect(page.locator("#go")).to_contain_text("Publicar 3 por segundo")
 
 
 @pytest.mark.any_broker
@@ -327,6 +372,24 @@ def test_preparing_the_class_says_what_it_deletes_and_does_nothing_without_a_yes
         lambda: not page.evaluate("log.latest.scene.programs.some(({ours}) => ours)"),
         "the board's consumers to end",
     )
+
+
+@pytest.mark.any_broker
+def test_a_teachers_lesson_shows_its_warning_and_plays_with_5000_events(page, kit, tmp_path):
+    (tmp_path / "mía.ini").write_text(
+        "[lección]\ntítulo = Mía\n[Muchos]\nhaz = publicar cuántos=5000 -> email listos 5000\n"
+        "[Tu cola]\nhaz = publicar -> mi_cola listos 1\n",
+        encoding="utf-8",
+    )
+    kit = kit.using(management=kit.node.management_url)
+    more = f"from tools.lessons import parser; parser.FOLDER = Path({str(tmp_path)!r})"
+    reader = Reader(page, kit, Board(kit, folder=kit.state / "no node", more=more))
+    page.get_by_text("elegir un experimento").click()
+    expect(page.get_by_role("listitem")).to_contain_text("Aviso: línea 6, la cola «mi_cola»")
+    reader.look_on_all_screens("warning")
+    reader.press("Mía")
+    reader.do_task()
+    assert reader.panel()["done"] and kit.depth("email_queue") == 5000
 
 
 def test_who_leaves_among_classic_queues_gets_the_usual_ones_back(reader):

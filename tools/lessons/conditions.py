@@ -33,7 +33,8 @@ STATE_KEYWORDS = {
 }
 REQUEUED, REPLAYED, SURVIVED_RESTART = "vuelve", "reenviado", "sigue"
 KEYWORDS = (*STATE_KEYWORDS.values(), REQUEUED, REPLAYED, SURVIVED_RESTART)
-FAILURE_KEYWORDS = {STATE_KEYWORDS[entries.WAITING], STATE_KEYWORDS[entries.DEAD]}
+ACKED, DEAD = STATE_KEYWORDS[entries.DONE], STATE_KEYWORDS[entries.DEAD]
+FAILURE_KEYWORDS = {STATE_KEYWORDS[entries.WAITING], DEAD}
 
 PATH = re.compile(rf"([^\s:]\S*?) ?: ?((?:(?:{'|'.join(KEYWORDS)})(?: |$))+)", re.IGNORECASE)
 COUNT = re.compile(
@@ -144,9 +145,10 @@ class Observer:
         self.handle(snapshot)
 
     def begin_task(self) -> None:
-        """Measure trends and detect restarts from this moment on."""
+        """Measure trends, and detect restarts and wrong endings, from this moment on."""
         self._ranges: dict[str, tuple[int, int]] = {}  # the minimum and maximum of each count
-        self._was_down = False
+        self._latest_steps: dict[str, Step] = {}  # by queue alias
+        self.was_down = False
 
     def handle(self, entry: Entry) -> None:
         if isinstance(entry, Step):
@@ -156,7 +158,7 @@ class Observer:
 
     def satisfies(self, conditions: Conditions) -> bool:
         """Return whether all the conditions are true now."""
-        if self.snapshot.broker != "up" or (conditions.restarted and not self._was_down):
+        if self.snapshot.broker != "up" or (conditions.restarted and not self.was_down):
             return False
         matching_messages = sum(
             all(
@@ -177,9 +179,19 @@ class Observer:
         paths = next(reversed(self._paths.values()), {})
         return {alias for alias, path in paths.items() if FAILURE_KEYWORDS.intersection(path)}
 
+    def wrong_ending(self, conditions: Conditions) -> tuple[str, Step] | None:
+        """Return the alias and the last step of a message that has just ended the wrong way.
+
+        It is a dead letter although its path asks for an ack, or the other way round."""
+        for alias, step in self._latest_steps.items():
+            ending, keywords = STATE_KEYWORDS.get(step.state), conditions.paths.get(alias, [])
+            if {ending, *keywords[-1:]} == {ACKED, DEAD} and ending not in keywords:
+                return alias, step
+        return None
+
     def _handle_snapshot(self, snapshot: Snapshot) -> None:
         self.snapshot, self._counts = snapshot, _counts(snapshot)
-        self._was_down |= snapshot.broker == "down"
+        self.was_down |= snapshot.broker == "down"
         for name, count in self._counts.items():
             minimum, maximum = self._ranges.get(name, (count, count))
             self._ranges[name] = min(minimum, count), max(maximum, count)
@@ -192,6 +204,8 @@ class Observer:
         if keyword := _keyword(step, previous_state):
             path = self._paths.setdefault(step.message, {}).setdefault(alias, [])
             path[:] = [*path[-MAX_PATH_LENGTH:], keyword]
+            if step.state != entries.GONE:  # a replay removes its dead letter at any moment
+                self._latest_steps[alias] = step
         if len(self._paths) > MAX_MESSAGES:
             del self._paths[next(iter(self._paths))]
 

@@ -5,6 +5,7 @@ or in a terminal.
 """
 
 import time
+from collections import Counter
 from typing import Any, TypedDict
 
 from ecomarket import CONSUMERS
@@ -15,7 +16,7 @@ from tools.lessons.conditions import Observer, queue_alias
 from tools.lessons.excerpts import ShownExcerpt
 from tools.lessons.flowchart import Row, without_answer
 from tools.lessons.parser import Lesson, Task
-from tools.trace.entries import Entry, Snapshot
+from tools.trace.entries import DONE, Entry, Snapshot
 
 BROKER_HINTS: dict[str, tuple[str, Action]] = {  # each with the action that resolves it
     "down": (
@@ -28,6 +29,8 @@ BROKER_HINTS: dict[str, tuple[str, Action]] = {  # each with the action that res
     ),
 }
 TASK_TIMEOUT_S = 20  # this long after the right button was pressed, the page highlights it again
+RESTART_TIMEOUT_S = 90  # the same, while the broker is down for a restart
+MAX_REPLAYS = 3  # the default of dead_letter_consumer.py --max-replays
 
 
 class TaskStatus(TypedDict, total=False):
@@ -38,7 +41,9 @@ class TaskStatus(TypedDict, total=False):
     command: str  # what to type in a terminal
     under_way: bool  # the right button was pressed, and its result is awaited
     was_pressed: bool  # the right button, however long ago
+    awaited: str  # what a restart is waiting for, with the seconds so far; otherwise ""
     detour: str  # a hint after a mistake
+    has_ended_wrong: bool  # a message has ended in another way than the task needs
     explanation: str  # what has happened so far, and why this task follows
     next_order: Action  # `order`, or the action that resolves the hint first
     button: str  # the label of next_order, or "" if it needs a terminal
@@ -82,13 +87,15 @@ class StepPlayer:
         self._button_hint = ""  # what was wrong with the last button that was pressed
         self._presses = 0
         self._rate = 0
-        self._task_deadline = 0.0
+        self._pressed_at: float | None = None  # when the task's button was last pressed
         self._is_restarting = False  # the task asks for a restart, and its button was pressed
         self._has_rate = any(task.action["do"] == "rate" for task in self.step.tasks)
         self._last_rate_action: Action | None = None  # of the completed tasks
-        self._untouched_consumers = list(
-            CONSUMERS
-        )  # no task so far may have started or stopped them
+        # The consumers that no task so far may have started or stopped
+        self._untouched_consumers = list(CONSUMERS)
+        # How many processes of each consumer the step has asked for so far
+        self._starts = Counter(action["consumer"] for action in self.step.consumers)
+        self._with_options = set(map(_consumer_with_options, self.step.consumers))
         drawn_step, code = lesson.pictures[number]
         self._queues = drawn_step.queues
         self._code = [excerpt.read() for excerpt in code]
@@ -122,6 +129,9 @@ class StepPlayer:
         self._is_answer_hidden = False
         if self.task and not self.task.until:
             self._complete_task()
+        elif self._wrong_ending_hint()[1]:  # the user has repeated the command before this task
+            self._pressed_at = None
+            self._observer.begin_task()
 
     def on_button(self, request: dict[str, Any]) -> dict[str, Any]:
         """Compare a button's request with the current task, and return the request to execute.
@@ -132,11 +142,11 @@ class StepPlayer:
         if request["do"] == "broker":
             self._is_restarting = request.get("act") == self.task.action.get("act") == "restart"
         if request.get("act") in ("start", "thaw"):
-            self._button_hint, self._task_deadline = "", 0.0
+            self._button_hint, self._pressed_at = "", None
             return request
         missing = self._missing_consumer()
         if missing and request["do"] == "start" and request.get("consumer") == missing["consumer"]:
-            self._button_hint, self._task_deadline = "", 0.0
+            self._button_hint, self._pressed_at = "", None
             return {**missing, **request}
         expected = self.task.action
         consumer = self._consumer_of(request.get("program"))
@@ -146,7 +156,7 @@ class StepPlayer:
         if self._button_hint or request["do"] != expected["do"]:
             return request
         if request.get("rate") == expected.get("rate"):
-            self._task_deadline = time.monotonic() + TASK_TIMEOUT_S
+            self._pressed_at = time.monotonic()
         return {**expected, **request}
 
     def status(self) -> StepStatus:
@@ -176,17 +186,32 @@ class StepPlayer:
             "shows_queue_types": self.lesson.has_classic_queues,
         }
         if task:
-            status["order"] = task.action
-            status["instruction"] = actions.instruction(task.action)
-            status["command"] = with_venv_python(task.action.get("command", ""))
-            status["under_way"] = time.monotonic() < self._task_deadline
-            status["was_pressed"] = self._task_deadline > 0
             status["detour"], remedy = self._hint(task.action)
+            status["has_ended_wrong"] = bool(self._wrong_ending_hint()[0])
+            action = remedy or task.action
+            is_command_repeated = remedy and remedy["do"] == "type"
+            status["order"], status["next_order"] = task.action, action
+            status["instruction"] = actions.instruction(action)
+            status["command"] = with_venv_python(action.get("command", ""))
+            status["button"] = actions.label(action)
             status["explanation"] = task.explanation
-            status["next_order"] = remedy or task.action
-            status["button"] = actions.label(remedy or task.action)
-            status["go_on"] = "" if task.until else "Ya está"
+            status["was_pressed"] = self._pressed_at is not None
+            status["under_way"], status["awaited"] = self._wait()
+            status["go_on"] = "Ya está" if is_command_repeated or not task.until else ""
         return status
+
+    def _wait(self) -> tuple[bool, str]:
+        """Return whether the result of the task's button is awaited, and a label for a restart."""
+        if self._pressed_at is None:
+            return False, ""
+        waited_s = time.monotonic() - self._pressed_at
+        if self._is_restarting and self._observer.snapshot.broker == "down":
+            label = f"Esperando a que el broker arranque… {waited_s:.0f} s"
+            return waited_s < RESTART_TIMEOUT_S, label
+        if self._is_restarting and not self._observer.was_down:
+            label = f"Esperando a que el broker se detenga… {waited_s:.0f} s"
+            return waited_s < TASK_TIMEOUT_S, label
+        return waited_s < TASK_TIMEOUT_S, ""
 
     def _complete_task(self) -> None:
         if self.task and self.task.action["do"] == "rate":
@@ -195,10 +220,12 @@ class StepPlayer:
         self._begin_task()
 
     def _begin_task(self) -> None:
-        self._button_hint, self._task_deadline = "", 0.0
+        self._button_hint, self._pressed_at = "", None
         self._is_restarting = False
         self._observer.begin_task()
         if task := self.task:
+            self._starts.update(name for name in CONSUMERS if _may_start(task.action, name))
+            self._with_options.add(_consumer_with_options(task.action))
             self._untouched_consumers = [
                 name
                 for name in self._untouched_consumers
@@ -226,12 +253,14 @@ class StepPlayer:
         if missing := self._missing_consumer():
             name = missing["consumer"]
             return f"Este paso necesita a {name}, que ahora no está conectado.", missing
-        return (
+        text = (
             self._extra_consumer_hint()
+            or self._competing_consumer_hint()
             or self._button_hint
             or self._failure_hint(action)
             or self._rate_hint(action)
-        ), None
+        )
+        return (text, None) if text else self._wrong_ending_hint()
 
     def _missing_consumer(self) -> Action | None:
         """Return the action that starts a consumer that the step needs and that is not running."""
@@ -250,6 +279,51 @@ class StepPlayer:
                     " Después, pulsa «Repetir»."
                 )
         return ""
+
+    def _competing_consumer_hint(self) -> str:
+        """Point out a consumer in a terminal that takes the events of one with special options."""
+        connected = [
+            program
+            for program in self._observer.snapshot.programs
+            if program.role == "consumer" and not program.gone
+        ]
+        for name in filter(self._with_options.__contains__, CONSUMERS):
+            programs = [program for program in connected if queue_alias(program.queue) == name]
+            if len(programs) > self._starts[name] and not all(each.ours for each in programs):
+                return (
+                    f"Hay otro {name} en una terminal, y se lleva los eventos de este paso. Detenlo"
+                    " allí con Ctrl-C. Después, pulsa «Repetir»."
+                )
+        return ""
+
+    def _wrong_ending_hint(self) -> tuple[str, Action | None]:
+        """Point out that a message has failed although the task needs an ack, or the reverse.
+
+        If only the user's word has completed the command before the task, offer it again."""
+        task = self.task
+        if not (task and task.until and task.action["do"] in ("publish", "replay")):
+            return "", None
+        found = self._observer.wrong_ending(task.until)
+        if not found or (task.action["do"] == "replay" and not found[1].replays):
+            return "", None
+        name, ending = found
+        if ending.state == DONE:
+            return (
+                f"El evento salió bien en {name}, pero este paso necesita que falle. Pulsa"
+                " «Repetir», y revisa lo que el paso pide al empezar."
+            ), None
+        if ending.replays >= MAX_REPLAYS:
+            return (
+                f"El evento falló tras {MAX_REPLAYS} reenvíos, y ya no se reenvía más. Pulsa"
+                " «Repetir», o salta el paso con «Siguiente»."
+            ), None
+        text = f"El evento falló en {name}, así que la causa no está arreglada."
+        previous = self.step.tasks[self._completed_tasks - 1] if self._completed_tasks else None
+        if previous and previous.action["do"] == "type" and not previous.until:
+            return (
+                f"{text} Si este comando no te funciona, salta el paso con «Siguiente»."
+            ), previous.action
+        return f"{text} Inténtalo otra vez, o salta el paso con «Siguiente».", None
 
     def _failure_hint(self, action: Action) -> str:
         """Point out that the newest message failed in a consumer other than the expected one."""
@@ -275,8 +349,20 @@ def with_venv_python(command: str) -> str:
     return folder + command if command.startswith("python ") else command
 
 
-def _may_start_or_stop(action: Action, consumer: str) -> bool:
+def _consumer_with_options(action: Action) -> str:
+    """Return the consumer that the action starts with a pace or a prefetch, or "" for none."""
+    has_options = action["do"] == "start" and ("pace" in action or "prefetch" in action)
+    return action["consumer"] if has_options else ""
+
+
+def _may_start(action: Action, consumer: str) -> bool:
     return f"{consumer}_consumer" in action.get("command", "") or (
+        action["do"] == "start" and action["consumer"] == consumer
+    )
+
+
+def _may_start_or_stop(action: Action, consumer: str) -> bool:
+    return _may_start(action, consumer) or (
         action.get("consumer") in (consumer, "all")
         and (action["do"] in actions.CONSUMER_ACTIONS or action.get("mode") == "crash")
     )

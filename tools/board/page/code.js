@@ -14,6 +14,10 @@ const CAPTIONS = { // by the moments of tools/lessons/excerpts.py
   reject: "lo devuelve a su cola",
   replay: "lo reenvía a su cola",
 };
+const LAST_CAPTIONS = { // of the same lines, when they leave a dead letter
+  retry: "sin más reintentos, lo aparta",
+  reject: "lo rechaza, y el broker lo aparta",
+};
 
 class Code {
   constructor(element) {
@@ -47,7 +51,9 @@ class Code {
   follow(step, queue) {
     const lines = momentsOf(step).map((moment) => this._find(moment, queue))
       .find((found) => found.length);
-    if (lines) {
+    if (step.state === "dead") { // no earlier mark may go on promising a retry
+      this._mark(lines ?? [], {...CAPTIONS, ...LAST_CAPTIONS});
+    } else if (lines) {
       this._mark(lines);
     }
   }
@@ -63,10 +69,13 @@ class Code {
     return ofLevel.length ? ofLevel : lines;
   }
 
-  _mark(lines) {
+  _mark(lines, captions = CAPTIONS) {
     for (const line of this._element.querySelectorAll("[data-moment]")) {
       line.classList.toggle("marked", lines.includes(line));
       line.classList.toggle("captioned", line === lines[0]);
+    }
+    if (lines.length) {
+      setText(lines[0].querySelector(".caption"), `← ${captions[lines[0].dataset.moment]}`);
     }
   }
 }
@@ -80,7 +89,7 @@ function linesOf({queue, lines}) {
   for (const {text, moment} of lines) {
     const line = make("div");
     line.dataset.moment = moment;
-    line.append(make("code", "", text), make("span", "caption", moment && `← ${CAPTIONS[moment]}`));
+    line.append(make("code", "", text), make("span", "caption"));
     block.append(line);
   }
   return block;
@@ -99,6 +108,6 @@ function momentsOf({state, again, attempt, replays}) {
     held: ["work", "deliver"],
     done: ["ack"],
     waiting: ["retry"],
-    dead: attempt > 1 ? ["retry", "dead"] : ["dead", "reject", "retry"],
+    dead: attempt > 1 ? ["retry", "dead"] : ["dead", "reject"],
   }[state] ?? [];
 }

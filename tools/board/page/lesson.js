@@ -121,11 +121,13 @@ class LessonPanel {
     }
   }
 
-  // Whether a task is done whose last dot is still on its way.
+  // Whether a task is done, or has gone wrong, while its last dot is still on its way.
   _isAheadOfPicture({playing, since, position}) {
     const shown = this._playing;
-    if (!playing || !shown || since !== this._since || playing.lesson !== shown.lesson
-        || playing.step !== shown.step || playing.task <= shown.task) {
+    const hasNews = playing?.task > shown?.task
+      || (playing?.has_ended_wrong && !shown?.has_ended_wrong);
+    if (!shown || !hasNews || since !== this._since || playing.lesson !== shown.lesson
+        || playing.step !== shown.step) {
       this._ahead = null;
       return false;
     }
@@ -214,9 +216,9 @@ class LessonPanel {
   }
 
   _nextAction() {
-    const {step, steps, done, go_on: goOn, button, next_order: order} = this._playing;
+    const {step, steps, done, go_on: goOn, button, awaited, next_order: order} = this._playing;
     if (this._isWaiting() && !(this._playing.detour && order.do === "broker")) {
-      return {label: done ? "Un momento…" : "Mira el tablero…"};
+      return {label: done ? "Un momento…" : awaited || "Mira el tablero…"};
     }
     if (done) {
       return {label: step + 1 < steps ? "Continuar" : "Terminar la lección",

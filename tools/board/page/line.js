@@ -4,6 +4,7 @@
 /* exported Line */
 
 const ANSWER_MS = 12_000; // unless there is something new before
+const QUICK_S = 2; // a longer wait shows its seconds
 const KINDS = ["alone", "error", "answer", "notice"]; // the first one wins
 
 class Line {
@@ -11,11 +12,22 @@ class Line {
     this._element = element;
     this._said = {};
     this._timer = 0;
+    this._ticker = 0;
+    this._seconds = make("span"); // since the button was pressed
+    this._seconds.setAttribute("aria-hidden", "true"); // a screen reader would read out each one
   }
 
   // A button was pressed: until its answer.
   begin(name) {
     this._answer(`${name}…`, "");
+    const start = performance.now();
+    this._ticker = setInterval(() => {
+      const seconds = Math.round((performance.now() - start) / 1000);
+      if (seconds >= QUICK_S && this._element.className === "answer") {
+        setText(this._seconds, ` ${seconds} s`);
+        this._element.append(this._seconds);
+      }
+    }, 1000);
   }
 
   // The board's answer to a button, for a while.
@@ -31,6 +43,7 @@ class Line {
 
   _answer(answer, error) {
     clearTimeout(this._timer);
+    clearInterval(this._ticker);
     this._said.error = error;
     this.say("answer", answer);
   }
@@ -42,7 +55,10 @@ class Line {
     }
     this._said[kind] = text;
     const shown = KINDS.find((each) => this._said[each]) ?? "title";
+    const words = this._said[shown] ?? "RabbitMQ en vivo";
     this._element.className = shown;
-    setText(this._element, this._said[shown] ?? "RabbitMQ en vivo");
+    if (kind === "answer" || this._element.firstChild?.textContent !== words) {
+      setText(this._element, words);
+    }
   }
 }

@@ -68,6 +68,8 @@ class Work {
     }
     if (kind === "replayed") {
       this.replayed += 1;
+      // The picture stops saying why it was a dead letter: it has its retries again.
+      this._tally(`queue:${DEAD_LETTERS}`).last = {step, kind};
     }
     if (kind === "done" && queue === "loyalty_queue") {
       this.points = this._printed.points;
