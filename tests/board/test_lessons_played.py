@@ -83,7 +83,7 @@ class Reader:
         return question
 
     def open(self, name, step=0):
-        assert self.board.page.do(do="lesson", lesson=name, step=step, sure=True)[0] == 200
+        self.board.page.agree(do="lesson", lesson=name, step=step)
         self.page.reload()
         self.is_at(step)
 
@@ -154,6 +154,7 @@ class Reader:
         else:
             self.page.locator("#go").click()
             if "Descartar" in before["button"]:
+                expect(self.page.get_by_role("dialog")).to_contain_text("¿Descartar?")
                 self.press("Sí, borrarlos")
             # A quorum queue of 3.10 may lose what has no confirm (docs/facts.md, broker 25). The
             # panel then offers the same button again.
@@ -247,7 +248,7 @@ def test_a_lesson_is_played_to_its_end_and_can_be_read_on_every_screen(
                 expect(reader.page.locator("#code .captioned")).to_contain_text(CAPTIONS[name])
             reader.sees(step, *PICTURES.get(name, ()))
             reader.look_on_all_screens(f"{name}-end")
-            reader.press(panel["button"])
+            assert reader.press(panel["button"]) is None  # all that it deletes is its own
     expect(reader.page.get_by_role("dialog")).to_contain_text("Lo que has aprendido")
     reader.look_on_all_screens(f"{lesson.name[:2]}-summary")
     is_last = lesson.name == max(LESSONS)
@@ -255,6 +256,8 @@ def test_a_lesson_is_played_to_its_end_and_can_be_read_on_every_screen(
         "kit.py build" if is_last else "Seguir con «"
     )
     assert lesson.name in (reader.kit.state / "lecciones.json").read_text()
+    if not is_last:
+        assert reader.press(re.compile("^Seguir con")) is None  # nor does the next one ask
 
 
 @pytest.mark.any_broker

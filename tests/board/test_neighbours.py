@@ -38,7 +38,7 @@ def shared(kit):
 
 def test_lessons_leave_a_neighbour_bound_and_send_it_nothing_unasked(shared):
     board = board_of(shared)
-    assert ask(board, do="prepare", sure=True) == ""
+    board.page.agree(do="prepare")
     assert ask(board, do="lesson", lesson="03-reinicio.ini") == ""
     for request in PUBLISH, {"do": "fail", "mode": "transient"}, {"do": "rate", "rate": 1}:
         assert NEIGHBOUR in ask(board, **request)

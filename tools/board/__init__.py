@@ -18,7 +18,10 @@ validation.py             checks the fields of a request
 actions.py                executes a request
 scripts.py                runs the kit's scripts as child processes
 lessons.py                sets up the broker and the scripts for a lesson step (tools/lessons/)
-queues.py                 replaces the kit's queues for a lesson, and says what that would delete
+queues.py                 reads the kit's queues, and replaces them for a lesson
+losses.py                 says what that would delete, and which of it the board did not make
+discard.py                asks about the dead letters, and deletes those that it has named
+consent.py                remembers what each question has named, which is all that a yes covers
 neighbours.py             asks before invented users are published to somebody else's queue
 work.py                   keeps what the board's scripts have published and processed
 classroom.py              lists the students of a class, and shows one student's virtual host
@@ -27,7 +30,7 @@ page/                     the HTML, CSS and JavaScript; .ci/eslint/ has their li
 
 To add a button, put its label, key and request in page/acts.js, and its handler in actions.Actions.
 The two forms that publish are in page/index.html and page/buttons.js. List the key in
-docs/tablero.md.
+docs/tablero.md. A new question needs a row in tests/board/test_questions.py.
 
 To add an explanation of what happens to a message, write a function in tools/trace/sentences.py.
 Call it where the copy changes state: in publishing.py, in deliveries.py (which includes acks), or

@@ -1,5 +1,6 @@
 """Ask before the board publishes invented users to a queue that is not the kit's."""
 
+from collections import Counter
 from http.client import HTTPException
 from urllib.error import HTTPError
 
@@ -7,9 +8,10 @@ from common.exchange import EXCHANGE
 from terminal.config import Settings
 from terminal.management import ManagementClient, segment
 from terminal.urls import BrokerUrl
+from tools.board.consent import Consent
 from tools.board.log import Log
 from tools.board.queues import has_kit_name
-from tools.board.validation import ConfirmationRequired, Request
+from tools.board.validation import Request
 from tools.trace.clients import SCRIPT_NAMES
 from tools.trace.messages import MAX_NAME, displayable
 
@@ -22,7 +24,7 @@ class Neighbours:
 
     def __init__(self, log: Log) -> None:
         self._log = log
-        self._asked = set[str]()
+        self._consent = Consent()
         self._accepted = set[str]()
 
     def check(self, request: Request, settings: Settings, is_own_broker: bool) -> None:
@@ -32,15 +34,17 @@ class Neighbours:
         do = request.get("do")
         if not (do in ("publish", "fail") or (do == "rate" and request.get("rate"))):
             return
-        if request.get("sure") is True:
-            self._accepted |= self._asked
+        self._accepted.update(self._consent.take(request))
         bound = self._bound(settings)
         if is_own_broker:
             bound.discard(UNKNOWN)
         if strangers := bound - self._accepted:
-            self._asked = strangers
-            raise ConfirmationRequired(
-                _question(strangers), title="¿Publicar usuarios inventados?", yes="Sí, publicar"
+            raise self._consent.question(
+                request,
+                Counter(strangers),
+                _question(strangers),
+                title="¿Publicar usuarios inventados?",
+                yes="Sí, publicar",
             )
 
     def _bound(self, settings: Settings) -> set[str]:

@@ -25,17 +25,12 @@ const DEAD_ACTS = [
   {key: "n", now: (scene) => ({
     verb: "Reenviar", order: {do: "replay"}, whyNot: whyNoDeadLetters(scene)})},
   {key: "m", now: (scene) => ({
-    verb: "Descartar", order: {do: "discard", limit: deadLetterCount(scene)},
-    whyNot: whyNoDeadLetters(scene)})},
+    verb: "Descartar", order: {do: "discard"}, whyNot: whyNoDeadLetters(scene)})},
 ];
 
-function deadLetterCount({queues}) {
+function whyNoDeadLetters({queues}) {
   const queue = queues.find(({name}) => name === DEAD_LETTERS);
-  return queue ? queue.ready + queue.unacked : 0;
-}
-
-function whyNoDeadLetters(scene) {
-  return deadLetterCount(scene) ? "" : "No hay mensajes fallidos.";
+  return queue?.ready || queue?.unacked ? "" : "No hay mensajes fallidos.";
 }
 
 // `program` is the one of the queue's consumers that is chosen, if there is any.

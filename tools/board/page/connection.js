@@ -32,7 +32,7 @@ function entriesIn(data) {
   }
 }
 
-// Returns {ok, sentence, question, title, yes}; null if later orders needed the connection.
+// Returns {ok, sentence, question, title, yes, asked}; null if later orders needed the connection.
 async function send(order) {
   const own = new AbortController();
   waiting.push(own);
@@ -43,8 +43,8 @@ async function send(order) {
     const response = await fetch("do", {
       method: "POST", headers: {"Content-Type": "application/json"}, body: JSON.stringify(order),
       signal: own.signal});
-    const {line, error, question, title, yes} = await response.json();
-    return {ok: response.ok, sentence: line ?? error ?? "", question, title, yes};
+    const {line, error, question, title, yes, asked} = await response.json();
+    return {ok: response.ok, sentence: line ?? error ?? "", question, title, yes, asked};
   } catch {
     return own.signal.aborted ? null : {ok: false, sentence: "El tablero no contesta. Mira si"
       + " «kit.py board» sigue en marcha."};
