@@ -378,7 +378,7 @@ def test_preparing_the_class_says_what_it_deletes_and_does_nothing_without_a_yes
 
 
 @pytest.mark.any_broker
-def test_a_teachers_lesson_shows_its_warning_and_plays_with_5000_events(page, kit, tmp_path):
+def test_a_teachers_lesson_shows_its_warning_and_plays_with_5000_events(kit, page, tmp_path):
     (tmp_path / "mía.ini").write_text(
         "[lección]\ntítulo = Mía\n[Muchos]\nhaz = publicar cuántos=5000 -> email listos 5000\n"
         "[Tu cola]\nhaz = publicar -> mi_cola listos 1\n",
