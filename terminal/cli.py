@@ -53,6 +53,7 @@ NO_SQLITE = (
     " antes libsqlite3-dev."
 )
 MISSING = {"pika": NO_PACKAGES, "dotenv": NO_PACKAGES, "_sqlite3": NO_SQLITE}
+YES = "s", "si", "sí", "y", "yes"
 INTERRUPTED = "Interrumpido con Ctrl-C."
 CUT_SHORT = "La orden no ha terminado, porque su salida se cerró: repítela sin la tubería (|)."
 
@@ -379,4 +380,7 @@ def confirm(question: str) -> bool:
     if not at_terminal():
         return False
     console.print_question(f"{question} [s/N]")
-    return sys.stdin.readline().strip().lower() in ("s", "si", "sí", "y", "yes")
+    try:
+        return sys.stdin.readline().strip().lower() in YES
+    except (OSError, ValueError):  # the terminal was closed, or it sent bytes that are no text
+        return False

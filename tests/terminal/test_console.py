@@ -1,5 +1,6 @@
 """Text from events is cleaned before it is printed on a terminal."""
 
+import errno
 import io
 import json
 import os
@@ -128,6 +129,15 @@ def test_a_question_is_asked_on_the_terminal_if_the_output_goes_to_a_file(monkey
         monkeypatch.setattr(sys, name, stream)
     assert cli.confirm("¿Borrarlo todo?")
     assert (sys.stdout.getvalue(), sys.stderr.getvalue()) == ("", "¿Borrarlo todo? [s/N] ")
+
+
+def test_a_terminal_that_is_closed_during_a_question_says_no(monkeypatch):
+    class Closed(Terminal):
+        def readline(self):
+            raise OSError(errno.EIO, "Input/output error")
+
+    monkeypatch.setattr(sys, "stdin", Closed())
+    assert not cli.confirm("¿Borrarlo todo?")
 
 
 def test_with_json_data_goes_to_stdout_and_text_to_stderr(capsys, monkeypatch):
