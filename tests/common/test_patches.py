@@ -162,7 +162,7 @@ def smtp_port():
 
 STARTTLS = """
 import smtplib, ssl
-server = smtplib.SMTP(timeout=10)
+server = smtplib.SMTP(local_hostname="localhost", timeout=10)
 {patch}
 server.connect("localhost", {port})
 try:

@@ -46,7 +46,10 @@ def test_a_queue_with_other_arguments_ends_the_script(lavin, command):
 
 
 def test_a_publish_to_a_missing_exchange_is_refused(lavin):
-    channel = ConfirmedChannel(lavin.settings)
-    with pytest.raises(BrokerRefuses, match="declare it first"), channel:
-        channel.basic_publish("missing", "", b"{}", pika.BasicProperties(), mandatory=True)
-        list(channel.answers(0))
+    def publish() -> None:
+        with ConfirmedChannel(lavin.settings) as channel:
+            channel.basic_publish("missing", "", b"{}", pika.BasicProperties(), mandatory=True)
+            list(channel.answers(0))
+
+    with pytest.raises(BrokerRefuses, match="declare it first"):
+        publish()

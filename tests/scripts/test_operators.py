@@ -1,7 +1,8 @@
 """What the operator of a broker does to the kit: limits, connections closed by hand, timeouts."""
 
 import threading
-from http.server import BaseHTTPRequestHandler, HTTPServer
+from http.server import BaseHTTPRequestHandler
+from socketserver import TCPServer
 
 import pytest
 from pika.exceptions import ConnectionClosedByBroker
@@ -260,9 +261,9 @@ def test_check_names_a_policy_that_deletes_messages(kit, shared_node):
 
 
 def test_a_proxy_that_refuses_a_get_with_a_body_is_passed():
-    with HTTPServer(("127.0.0.1", 0), StrictProxy) as proxy:
+    with TCPServer(("127.0.0.1", 0), StrictProxy) as proxy:
         threading.Thread(target=proxy.serve_forever, daemon=True).start()
-        address = f"http://127.0.0.1:{proxy.server_port}"
+        address = f"http://127.0.0.1:{proxy.server_address[1]}"
         assert [
             ManagementClient(address, "guest", "guest").request(method, "queues")
             for method in ("GET", "DELETE")

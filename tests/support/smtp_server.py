@@ -44,7 +44,8 @@ def main(port: str, maildir: str, certificate: str = "", key: str = "", scheme: 
         options |= ({"tls_context": context, "require_starttls": True} if scheme == "smtp"
                     # aiosmtpd counts STARTTLS only as TLS
                     else {"ssl_context": context, "auth_require_tls": False})
-    controller = Controller(Handler(maildir), hostname="127.0.0.1", port=int(port), **options)
+    controller = Controller(Handler(maildir), hostname="127.0.0.1", port=int(port),
+                            server_hostname="localhost", **options)
     controller.start()
     asyncio.new_event_loop().run_forever()
 
