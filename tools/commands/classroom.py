@@ -7,7 +7,7 @@ from pathlib import Path
 
 from terminal import cli, config, console
 from terminal.config import KitError, Settings
-from terminal.greeting import require_quorum_queues
+from terminal.greeting import read_greeting, require_quorum_queues
 from terminal.urls import BrokerUrl
 from tools.brokers import discovery, lifecycle
 from tools.brokers.base import Broker, NoBroker
@@ -64,7 +64,7 @@ def up(
         administrator.wait_until_ready()
     administrator.check_rights()
     require_quorum_queues(target.broker.url, "una clase", settings.ca_file)
-    faults = known_faults(administrator.request("GET", "overview").get("rabbitmq_version", ""))
+    faults = known_faults(read_greeting(target.broker.url, settings.ca_file).rabbitmq_version)
     classroom, listed = provisioning.plan(target, administrator, people, existing, is_for_class)
     if not target.broker.is_managed:
         new_users = set(classroom.users) - administrator.names("users")
