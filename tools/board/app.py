@@ -115,6 +115,8 @@ class Board:
         """Ask about the dead letters, or delete them. A request with "limit" names them itself."""
         if not self.interception:
             raise config.KitError(NO_BROKER)
+        if self.log.snapshot and self.log.snapshot.broker == "down":
+            raise config.KitError("El broker está parado. Arráncalo antes.")
         if request.get("sure") is True:  # for the lesson, a no is not a press of the button
             self.lessons.on_request(request)
         # The scripts' settings lead through the relay, so that the page shows what happens.

@@ -1,6 +1,8 @@
 """«Descartar»: delete the dead letters that the question has named, as `--discard` does."""
 
 from collections import Counter
+from dataclasses import replace
+from urllib.parse import urlencode
 
 from common.exchange import DEAD_LETTER_QUEUE
 from terminal.class_vhost import refuse_in_class
@@ -8,6 +10,8 @@ from terminal.config import KitError, Settings
 from terminal.views import looking
 from tools.board.consent import Consent, Named
 from tools.board.validation import Request
+
+NAME_OPTION = urlencode({"client_properties": {"connection_name": "El tablero"}})  # on the page
 
 
 def discard(request: Request, settings: Settings, consent: Consent) -> str:
@@ -18,7 +22,9 @@ def discard(request: Request, settings: Settings, consent: Consent) -> str:
     looking.refuse_under_delivery_limit(settings)
     agreed, deleted = consent.take(request), 0
     left: Named = Counter()
-    with looking.opened(settings) as dead_letters:
+    [url] = settings.urls
+    named_url = url + ("&" if "?" in url else "?") + NAME_OPTION
+    with looking.opened(replace(settings, urls=(named_url,))) as dead_letters:
         for found in dead_letters:
             if agreed[found.digest] > 0:
                 agreed[found.digest] -= 1

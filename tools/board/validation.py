@@ -28,7 +28,7 @@ class ConfirmationRequired(KitError):
     The page asks the user, and repeats the request with "sure": true and with the question's id in
     "asked". consent.py makes these exceptions, and knows what such a yes covers."""
 
-    def __init__(self, message: str, title: str, yes: str, question_id: str = "") -> None:
+    def __init__(self, message: str, title: str, yes: str, question_id: str) -> None:
         super().__init__(message)
         self.id = question_id
         self.title, self.yes = title, yes  # of the dialog, and of the button that confirms

@@ -166,7 +166,6 @@ function showLife() {
 }
 
 async function run(order, name) {
-  order = {...order, limit: undefined}; // the board counts the dead letters, and asks
   if (!await isWanted(order)) {
     return;
   }
