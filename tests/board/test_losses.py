@@ -1,0 +1,219 @@
+"""The board deletes its own messages without asking, and those of others only if a yes named them.
+
+These tests send the page's requests. test_questions.py has the ways of answering on the page.
+"""
+
+import uuid
+
+import pytest
+
+from common.exchange import DEAD_LETTER_QUEUE, EXCHANGE
+from tests.support.board_process import Board
+from tests.support.kit import Kit, own_vhost
+from tests.support.waiting import wait_until
+from tools.brokers.node import new_node
+from tools.trace.copies import MAX_COPIES_PER_QUEUE
+
+QUEUE = "analytics_queue"  # no consumer reads it in these tests
+PREPARE = {"do": "prepare"}
+DISCARD = {"do": "discard"}
+FIRST = {"do": "lesson", "lesson": "01-dos-consumidores.ini"}
+CLASSIC = {"do": "lesson", "lesson": "03-reinicio.ini"}
+PUBLISH = {"do": "publish", "level": 3, "nombre": "Ana"}
+LEAVE = {"do": "leave"}
+
+
+@pytest.fixture(scope="module")
+def board_in_front(server, tmp_path_factory):
+    folder = tmp_path_factory.mktemp("in-front")
+    with new_node(folder / "node") as node:
+        kit = Kit(node.url, folder / "state", node=node)
+        yield kit, Board(kit)
+        kit.close()
+
+
+@pytest.fixture(scope="module")
+def board_beside(shared_node, tmp_path_factory):
+    with own_vhost(shared_node, tmp_path_factory.mktemp("beside")) as kit:
+        kit.state.mkdir()
+        yield kit, Board(kit.with_api(), folder=kit.state / "no node")
+
+
+@pytest.fixture
+def in_front(board_in_front):
+    """Return a Kit and a board that sees all that the Kit publishes. The queues are empty."""
+    board_in_front[1].page.agree(**PREPARE)
+    return board_in_front
+
+
+@pytest.fixture
+def beside(board_beside):
+    """Return a Kit and a board that can only count what the Kit publishes. The queues are empty."""
+    board_beside[1].page.agree(**PREPARE)
+    return board_beside
+
+
+def put(kit, queue, count=1):
+    for _ in range(count):
+        kit.publish(uuid.uuid4().hex.encode(), queue=queue)
+
+
+def replace_all(kit, queue):
+    put(kit, queue, len(kit.messages(queue)))
+
+
+def yes(board, request, question):
+    return board.page.reply(**request, sure=True, asked=question["asked"])
+
+
+# ---------------------------------------------------------------- a yes covers what was named
+
+
+@pytest.mark.parametrize("request_, queue", [(FIRST, QUEUE), (PREPARE, DEAD_LETTER_QUEUE)])
+def test_a_yes_does_not_cover_what_arrived_after_its_question(beside, request_, queue):
+    kit, board = beside
+    put(kit, queue)
+    stale = board.page.reply(**request_)
+    put(kit, queue, 3)
+    assert f"4 en {queue}" in board.page.reply(**request_)["question"]  # in a second tab
+    again = yes(board, request_, stale)
+    assert f"4 en {queue}" in again["question"]
+    kit.wait_for_depth(queue, 4)
+    assert "line" in yes(board, request_, again)
+    assert kit.depth(queue) == 0
+
+
+@pytest.mark.any_broker
+def test_a_bare_yes_covers_only_what_every_open_question_has_named(beside):
+    kit, board = beside
+    put(kit, QUEUE)
+    assert "question" in board.page.reply(**FIRST, sure=True)  # nothing has been asked yet
+    put(kit, QUEUE)
+    wait_until(lambda: f"2 en {QUEUE}" in board.page.reply(**FIRST)["question"], "a second tab")
+    again = board.page.reply(**FIRST, sure=True)
+    assert "question" in again and kit.depth(QUEUE) == 2
+    wait_until(lambda: "line" in board.page.reply(**FIRST, sure=True), "a yes to the new question")
+    assert kit.depth(QUEUE) == 0
+
+
+@pytest.mark.any_broker
+@pytest.mark.parametrize("place, queue", [("in_front", QUEUE), ("beside", DEAD_LETTER_QUEUE)])
+def test_a_yes_does_not_cover_as_many_other_messages(request, place, queue):
+    kit, board = request.getfixturevalue(place)
+    put(kit, queue, 2)
+    question = board.page.reply(**PREPARE)
+    replace_all(kit, queue)
+    assert "question" in yes(board, PREPARE, question)
+    kit.wait_for_depth(queue, 2)
+
+
+@pytest.mark.any_broker
+def test_a_yes_does_not_cover_a_queue_that_was_emptied_and_filled_again(beside):
+    kit, board = beside
+    put(kit, QUEUE)
+    stale = board.page.reply(**FIRST)
+    board.page.agree(**PREPARE)  # in a second tab
+    put(kit, QUEUE)
+    assert "question" in yes(board, FIRST, stale)
+    assert kit.depth(QUEUE) == 1
+
+
+def test_a_message_that_took_the_place_of_the_boards_own_unseen_is_asked_about(beside):
+    kit, board = beside
+    board.page.reply(**PUBLISH)
+    replace_all(kit, QUEUE)
+    question = board.page.reply(**FIRST)
+    kit.wait_for_depth(QUEUE, 1)
+    assert "line" in yes(board, FIRST, question)
+    assert kit.depth(QUEUE) == 0
+
+
+@pytest.mark.any_broker
+def test_a_question_does_not_mark_a_waiting_message_as_redelivered(beside):
+    kit, board = beside
+    put(kit, QUEUE)
+    assert "question" in board.page.reply(**FIRST)
+    with kit.channel() as channel:
+        assert not channel.basic_get(QUEUE, auto_ack=True)[0].redelivered
+
+
+@pytest.mark.any_broker
+def test_leaving_a_lesson_with_classic_queues_asks_about_a_message_of_others(beside):
+    kit, board = beside
+    board.page.reply(**CLASSIC)
+    put(kit, QUEUE)
+    assert f"1 en {QUEUE}" in board.page.reply(**LEAVE)["question"]
+    assert kit.depth(QUEUE) == 1
+
+
+def test_a_yes_to_discarding_deletes_the_dead_letters_that_were_named_and_no_others(beside):
+    kit, board = beside
+    put(kit, DEAD_LETTER_QUEUE, 2)
+    stale = board.page.reply(**DISCARD)
+    replace_all(kit, DEAD_LETTER_QUEUE)
+    again = yes(board, DISCARD, stale)
+    assert "que sean: 2." in again["question"]
+    kit.publish(b"later", queue=DEAD_LETTER_QUEUE)
+    assert yes(board, DISCARD, again)["line"] == (
+        "2 mensajes fallidos: el broker los borró."
+        " Se conservan los que llegaron después de la pregunta: 1."
+    )
+    assert [body for _, body in kit.messages(DEAD_LETTER_QUEUE)] == [b"later"]
+
+
+@pytest.mark.any_broker
+def test_a_stale_yes_to_publishing_does_not_cover_a_newer_neighbour(beside):
+    kit, board = beside
+    questions = []
+    with kit.channel() as channel:
+        for neighbour in "facturas", "envios":
+            channel.queue_declare(neighbour, exclusive=True)
+            channel.queue_bind(neighbour, EXCHANGE)
+            questions.append(board.page.reply(**PUBLISH))
+        assert "envios" in yes(board, PUBLISH, questions[0])["question"]
+    assert kit.depth(QUEUE) == 0
+
+
+# ---------------------------------------------------------------- the board's own messages
+
+
+def test_nothing_is_asked_about_own_retries_and_dead_letters_that_are_still_moving(in_front):
+    kit, board = in_front
+    board.page.reply(do="lesson", lesson="05-reintento.ini")
+    board.page.reply(do="fail", mode="malformed", consumer="email")
+    board.page.reply(do="rate", rate=5, times=2, consumer="email")
+    wait_until(lambda: kit.depth("email_queue.retry.2s"), "a second retry")
+    assert kit.depth(DEAD_LETTER_QUEUE) == 1
+    assert "line" in board.page.reply(**FIRST)
+    assert kit.depth(DEAD_LETTER_QUEUE) == kit.depth(QUEUE) == 0
+
+
+@pytest.mark.any_broker
+def test_nothing_is_asked_about_own_events_that_a_consumer_held_when_the_lesson_ended(beside):
+    kit, board = beside
+    board.page.reply(do="lesson", lesson="09-sin-ack.ini")  # its email consumer is stuck
+    board.page.reply(**PUBLISH, count=7)
+    assert "line" in board.page.reply(**LEAVE)
+    assert "line" in board.page.reply(**FIRST)
+    assert kit.depth(QUEUE) == 0
+
+
+def test_among_more_own_events_than_the_trace_follows_only_one_of_others_is_asked_about(beside):
+    kit, board = beside
+    many = MAX_COPIES_PER_QUEUE + 100
+    board.page.reply(**PUBLISH, count=many)
+    assert "line" in board.page.reply(**CLASSIC)
+    board.page.reply(**PUBLISH, count=many)
+    put(kit, QUEUE)
+    assert "por este tablero: 1." in board.page.reply(**FIRST)["question"]
+    kit.wait_for_depth(QUEUE, many + 1)
+
+
+@pytest.mark.any_broker
+def test_an_event_from_a_terminal_is_asked_about_and_the_consumers_go_on(in_front):
+    kit, board = in_front
+    board.page.reply(**FIRST)
+    board.page.reply(**PUBLISH)
+    kit.call_ok("events_publisher_levels.py", "--level=3", "--nombre=Ana", "--email=a@eco.com")
+    assert f"2 en {QUEUE}" in board.page.reply(**CLASSIC)["question"]
+    assert (kit.depth(QUEUE), kit.consumers("email_queue")) == (2, 1)
