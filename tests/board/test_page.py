@@ -494,6 +494,26 @@ def test_an_answer_that_is_pressed_twice_switches_nothing(page, shown, key):
     assert page.evaluate("localStorage.length") == 0
 
 
+def test_a_click_that_is_doubled_reaches_neither_an_answer_nor_what_was_behind_it(page, shown):
+    log = WrittenLog()
+    log.start("email")
+    board = shown(log)
+    is_disabled = "byId('fail').requestSubmit(), byId('question').querySelector('button').disabled"
+    assert page.evaluate(is_disabled)  # also for a click that the browser does not call doubled
+    cancel = page.get_by_role("button", name="Cancelar")
+    behind = "style => Object.assign(byId('publish').querySelector('button').style, style)"
+    place = cancel.bounding_box()
+    page.evaluate(
+        behind,
+        {"position": "fixed", "zIndex": 99, "left": f"{place['x']}px", "top": f"{place['y']}px"},
+    )
+    page.mouse.dblclick(place["x"] + 20, place["y"] + 10)
+    expect(cancel).to_be_hidden()
+    page.get_by_role("button", name="Arrancar loyalty").click()
+    wait_until(lambda: board.requests, "the request")
+    assert [request["do"] for request in board.requests] == ["start"]
+
+
 def test_a_prediction_ends_also_when_the_message_fails_more_often_than_asked(page, shown):
     log = WrittenLog(delays=(1.0, 2.0))
     email = log.start("email")
