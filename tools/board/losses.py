@@ -44,6 +44,7 @@ class Losses:
     seen_arriving: set[str] = field(default_factory=set)  # ids whose publish is in the trace
     held_unseen: Counter[str] = field(default_factory=Counter)  # by programs outside the trace
     generations: Counter[str] = field(default_factory=Counter)  # Item.generation, by main queue
+    was_moving: bool = False  # messages moved while they were counted, so some count twice
 
     def message(self, queue: str, message_id: str = UNKNOWN) -> Item:
         queue = main_queue(queue)
@@ -85,8 +86,8 @@ class Inventory:
     """Tells the board's own messages from those of others.
 
     Reading a queue marks its messages as redelivered, and a question that gets a no must change
-    nothing. So estimate() compares the broker's counts with the trace, and hold() reads every
-    queue only when they are about to be deleted.
+    nothing. So estimate() relies on the broker's counts and on the trace wherever it can. hold()
+    reads all the queues, when they are about to be deleted.
 
     `own_ids` holds the ids of the events that the board has published."""
 
@@ -188,12 +189,13 @@ class Inventory:
             if program.ours and not program.gone
         )
         losses, totals = Losses(seen_arriving=self._arrivals()), Counter[str]()
+        losses.was_moving = before != after
         with self._lock:
             losses.generations = self._generations.copy()
         for state in states:
             name = state.queue.name
             is_shared = (state.consumers or 0) > own_consumers[name]
-            if is_shared or not self._had_known_consumer(name):
+            if is_shared or not self._had_known_consumer(main_queue(name)):
                 # The management API's count is some seconds old, but includes unseen programs.
                 losses.held_unseen[name] = max(0, (state.unacked or 0) - held[name])
             losses.counts[name] = (state.ready or 0) + held[name] + losses.held_unseen[name]
@@ -228,7 +230,8 @@ class Inventory:
                 looking.refuse_under_delivery_limit(settings)
             except ConfigError:
                 return set()
-        if self._own_ids and (self._has_gaps or len(self._own_ids) >= MAX_COPIES_PER_QUEUE):
+        is_beyond_trace = self._has_gaps or len(self._own_ids) >= MAX_COPIES_PER_QUEUE
+        if self._own_ids and (is_beyond_trace or losses.was_moving):
             return unknown
         return unknown & {DEAD_LETTER_QUEUE}
 
@@ -255,7 +258,7 @@ class Inventory:
         connected = {f"program:{each.id}" for each in self._snapshot().programs if not each.gone}
         held = [each for each in self._located().values() if each[1].place in connected]
         with self._lock:
-            self._consumed_at |= {name: time.monotonic() for name in ids if ids[name]}
+            self._consumed_at |= {main_queue(name): time.monotonic() for name in ids if ids[name]}
         losses = replace(counted, counts=counted.counts.copy(), seen_arriving=self._arrivals())
         losses.of_others = Counter(
             {
