@@ -100,6 +100,8 @@ def write(target: Path, letters: Iterable[DeadLetter]) -> int:
         if os.path.lexists(target):  # since the script looked
             raise KitError(f"{target} ya existe: elige otro nombre.")
         draft.replace(target)
+    except (ConnectionError, TimeoutError):  # of the broker, while the messages are read
+        raise
     except OSError as error:
         raise ConfigError(
             f"No se puede escribir {target} ({console.reason(error)}):"

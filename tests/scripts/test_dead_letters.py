@@ -838,6 +838,16 @@ def test_a_json_error_inside_an_object_of_many_lines_is_named_by_its_own_line(tm
         export.read(file)
 
 
+def test_a_broker_that_stops_answering_during_an_export_is_not_taken_for_the_disk(tmp_path):
+    def dead_letters():
+        raise TimeoutError
+        yield
+
+    with pytest.raises(TimeoutError):
+        export.write(tmp_path / "fallidos.jsonl", dead_letters())
+    assert not list(tmp_path.iterdir())
+
+
 def test_an_export_with_line_separators_in_its_text_is_replayed(kit, tmp_path):
     kit.publish_event(
         queue=DLQ, headers=failed_headers(None, Exception("uno\u2028dos\u0085tres"), None)
