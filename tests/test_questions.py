@@ -61,6 +61,7 @@ AT_A_TERMINAL = {
     "Enter": lambda keyboard: keyboard.write(b"\n"),
     "Escape": lambda keyboard: keyboard.write(b"\x1b\n"),
     "other text": lambda keyboard: keyboard.write("sí, pero luego\n".encode()),
+    "bytes that are no text": lambda keyboard: keyboard.write(b"s\xed\n"),
     "Ctrl-D": lambda keyboard: keyboard.write(b"\x04"),
     "Ctrl-C": lambda keyboard: signal.raise_signal(signal.SIGINT),
     "closed terminal": lambda keyboard: keyboard.close(),

@@ -58,7 +58,6 @@ HOW_TO_AVOID = (
     " RABBITMQ_URL=amqp://guest:guest@127.0.0.1:5673/%2F, y el kit arrancará ahí"
     " el suyo, si RabbitMQ está instalado en este equipo."
 )
-YES = "s", "si", "sí", "y", "yes"
 
 
 class Source(Enum):
@@ -165,7 +164,7 @@ def ask_to_use(broker: Broker, consequence: str, yes: bool) -> bool | None:
     if cli.at_terminal():
         agreed = cli.confirm(f"{consequence} ¿Usarlo?")
     elif (line := piped_line()) is not None:
-        agreed = line.lower() in YES
+        agreed = line.lower() in cli.YES
     else:
         return None
     if not agreed:
