@@ -1,4 +1,4 @@
-"""A private RabbitMQ node, run from the `rabbitmq-server` of this machine (3.10 to 4.3).
+"""A private RabbitMQ node, run from the `rabbitmq-server` of this machine (3.9 to 4.3).
 
 It has its own ports, data folder and epmd, and listens on 127.0.0.1 only. It can be killed, frozen
 and restarted without affecting any other broker:

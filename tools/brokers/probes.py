@@ -3,7 +3,6 @@
 import os
 import re
 import socket
-import ssl
 from datetime import datetime, timedelta, timezone
 
 from terminal.greeting import AMQP_HEADER, METHOD_FRAME, Greeting
@@ -44,19 +43,3 @@ def certificate_warning(greeting: Greeting) -> str:
     if not expires_at or expires_at - datetime.now(timezone.utc) > CERTIFICATE_NOTICE:
         return ""
     return f"el certificado del broker caduca el {expires_at:%d/%m/%Y a las %H:%M} UTC"
-
-
-def broker_property(host: str, port: int, name: str, tls: ssl.SSLContext | None = None) -> str:
-    """Return a server property of the broker's greeting, such as "version", or else ""."""
-    try:
-        with (
-            socket.create_connection((host, port), timeout=2) as plain,
-            tls.wrap_socket(plain, server_hostname=host) if tls else plain as connection,
-        ):
-            connection.sendall(AMQP_HEADER)
-            greeting = connection.recv(4096)
-    except OSError:
-        return ""
-    # A field is its name, the type S, a four-byte length and the value.
-    found = re.search(name.encode() + rb"S\0\0\0(.)", greeting, re.DOTALL)
-    return greeting[found.end() :][: found[1][0]].decode(errors="replace") if found else ""
