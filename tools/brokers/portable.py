@@ -49,7 +49,7 @@ def unpack() -> None:
 def _unpack(archive: Path) -> None:
     """Unpack under a temporary name, so that an interrupted attempt does not count as complete."""
     console.print_line(f"Descomprimiendo {archive.name}…")
-    draft = FOLDER / "incompleto"
+    draft = FOLDER / ".kit-incompleto"
     try:
         with zipfile.ZipFile(archive) as opened:
             opened.extractall(draft)

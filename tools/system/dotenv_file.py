@@ -3,6 +3,7 @@
 import codecs
 import os
 import re
+import secrets
 import shutil
 from io import StringIO
 from pathlib import Path
@@ -84,9 +85,10 @@ def _replace(file: Path, content: bytes) -> None:
     """Replace the file atomically, so that a full disk cannot destroy the old one.
 
     An existing file keeps its mode. A new one is readable by its owner only."""
-    new = file.with_name(f"{file.name}.{os.getpid()}")
+    new = file.with_name(f"{file.name}.{secrets.token_hex(4)}")
+    descriptor = os.open(new, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
     try:
-        with open(os.open(new, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as stream:
+        with open(descriptor, "wb") as stream:
             stream.write(content)
         if file.exists():
             shutil.copymode(file, new)
