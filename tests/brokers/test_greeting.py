@@ -66,7 +66,9 @@ def test_only_rabbitmq_is_judged_by_its_version(product, version, queue_type, st
 @pytest.mark.parametrize("answer", [b"", b"\x01\0", b"HTTP/1.1 400 Bad Request\r\n\r\n"])
 def test_what_is_no_greeting_names_no_version(answer):
     with answering(answer) as port:
-        assert read_greeting(f"amqp://127.0.0.1:{port}") == Greeting()
+        greeting = read_greeting(f"amqp://127.0.0.1:{port}")
+    [(status, _)] = doctor.version_and_certificate(greeting, "quorum")
+    assert (greeting, status) == (Greeting(), "not_checked")
 
 
 @pytest.mark.slow

@@ -176,6 +176,8 @@ def version_and_certificate(greeting: Greeting, queue_type: str) -> Iterator[Fin
         yield OK, f"el broker vale para trabajar a solas. {faults}"
     elif greeting.name:
         yield OK, f"el broker es {greeting.name}"
+    else:
+        yield NOT_CHECKED, "no se pudo leer la versión del broker ni, si lo tiene, su certificado"
     if warning := certificate_warning(greeting):
         yield WARNING, f"{warning}. {RENEW_CERTIFICATE}"
 
