@@ -155,7 +155,9 @@ def planned(monkeypatch, capsys, tmp_path):
     monkeypatch.setattr(command.discovery, "require_server", lambda yes: None)
     monkeypatch.setattr(command, "COMPILED", ())
     monkeypatch.setattr(command.tempfile, "tempdir", str(tmp_path))
-    monkeypatch.setattr(command, "new_node", lambda path: nullcontext(SimpleNamespace(folder=path)))
+    node = SimpleNamespace(folder=tmp_path, url="")
+    monkeypatch.setattr(command, "new_node", lambda path: nullcontext(node))
+    monkeypatch.setattr(command, "require_quorum_queues", lambda url, purpose: None)
     monkeypatch.setattr(command, "run_pytest", lambda options, *_: steps.append(options) or 1)
 
     def plan(*flags: str) -> tuple[list, str]:
