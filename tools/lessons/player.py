@@ -287,7 +287,7 @@ class StepPlayer:
             for program in self._observer.snapshot.programs
             if program.role == "consumer" and not program.gone
         ]
-        for name in filter(self._with_options.__contains__, CONSUMERS):
+        for name in sorted(self._with_options & CONSUMERS.keys()):
             programs = [program for program in connected if queue_alias(program.queue) == name]
             if len(programs) > self._starts[name] and not all(each.ours for each in programs):
                 return (
