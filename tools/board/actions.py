@@ -39,6 +39,7 @@ DOUBLE_CLICK_S = 0.5  # the default of Windows
 START_TIMEOUT_S = 20  # for the first line of a consumer
 START_GRACE_S = 0.5  # how long a new consumer is watched, in case it exits at once
 SLOW_FAILURE_S = 30  # long enough to ask the class a question and then kill the consumer
+RATE_TIMEOUT_S = 600  # the slider's publisher must outlast a restart on a slow computer
 CONSUMER_SCRIPTS = {
     "email": "email_consumer_simple",
     "loyalty": "loyalty_consumer_simple",
@@ -172,6 +173,7 @@ class Actions:
             raise InvalidRequest(f"El ritmo va de 0 a {RATES[-1]:g} eventos por segundo.")
         command = ["events_publisher_levels", "--level=3", "--nombre=Eva", "--email=eva@eco.com"]
         command.append(NUMBERED_USERS)  # it replaces the name, which the script requires
+        command.append(f"--timeout={RATE_TIMEOUT_S}")
         if "times" in request:
             command = [
                 "simulate_fail_publisher",
