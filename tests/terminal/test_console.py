@@ -12,6 +12,7 @@ import pytest
 from terminal import cli, console
 from terminal.config import KitError
 from terminal.views import tally
+from tools.system import piped_input
 
 
 class IdleShell(io.StringIO):
@@ -192,3 +193,13 @@ def test_a_mistyped_choice_gets_a_spanish_sentence(capsys):
         parser.parse_args(["--show", "txt"])
     said = capsys.readouterr().err
     assert "'txt' no vale" in said and "choice" not in said
+
+
+@pytest.mark.parametrize("piped, answer", [(b"n\r\n", "n"), (b"", None)])
+def test_an_answer_is_read_from_a_pipe_that_stays_open(monkeypatch, piped, answer):
+    reading, writing = os.pipe()
+    with open(reading) as stdin, open(writing, "wb", buffering=0) as pipe:
+        pipe.write(piped)
+        monkeypatch.setattr(sys, "stdin", stdin)
+        monkeypatch.setattr(piped_input, "SILENCE_S", 0)
+        assert piped_input.piped_line() == answer

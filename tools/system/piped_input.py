@@ -37,11 +37,12 @@ def _read(stdin: TextIO) -> str:
 def _is_ready(descriptor: int) -> bool:
     """Return whether a read would return at once."""
     if sys.platform == "win32":  # where select() works on sockets only
-        import _winapi
+        import ctypes
         import msvcrt
 
-        try:
-            return _winapi.PeekNamedPipe(msvcrt.get_osfhandle(descriptor))[0] != 0
-        except OSError:  # a file, NUL, or a pipe that has been closed
-            return True
+        handle, waiting = ctypes.c_void_p(msvcrt.get_osfhandle(descriptor)), ctypes.c_ulong()
+        peek = ctypes.windll.kernel32.PeekNamedPipe
+        # It fails for a file, for NUL, and for a pipe that has been closed.
+        is_open_pipe = peek(handle, None, 0, None, ctypes.byref(waiting), None)
+        return not is_open_pipe or waiting.value > 0
     return bool(select.select([descriptor], [], [], 0)[0])
