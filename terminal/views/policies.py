@@ -17,6 +17,7 @@ from terminal.views.findings import FAILED, Finding
 
 LENGTH_LIMITS = {"max-length": "messages_ready", "max-length-bytes": "message_bytes_ready"}
 RISKY_KEYS = ("message-ttl", "expires", "delivery-limit", *LENGTH_LIMITS)
+CLASSIC_ONLY_KEYS = ("ha-mode", "queue-mode", "queue-version")
 STATISTICS_LAG_S, POLL_S = 8, 0.25
 ADVICE = "Quita ese ajuste de la política, o cambia su patrón para que no incluya estas colas."
 
@@ -45,7 +46,8 @@ def policy_settings(
 ) -> dict[str, list[Setting]]:
     """Ask the broker which policy and which operator policy each queue has; return their settings.
 
-    The patterns do not tell: the broker skips a policy with a key that the queue's type lacks."""
+    The patterns do not tell: the broker skips a policy with a key that the queue's type lacks.
+    Only for a queue that does not exist yet are they all there is to go by."""
     settings: dict[str, list[Setting]] = {queue.name: [] for queue in queues}
     listed = [queue for queue in client.live_queues(vhost) if queue["name"] in settings]
     for field, path in (("policy", "policies"), ("operator_policy", "operator-policies")):
@@ -53,13 +55,28 @@ def policy_settings(
         of_operator = field == "operator_policy"
         if of_operator and defined and not any(field in queue for queue in listed):
             listed = _from_statistics(client, vhost, settings, defined)
-        for queue in listed:
-            if policy := defined.get(queue.get(field)):
-                settings[queue["name"]] += [
+        in_effect = {queue["name"]: defined.get(queue.get(field)) for queue in listed}
+        for queue in queues:
+            exists = queue.name in in_effect
+            if policy := in_effect[queue.name] if exists else _expected(queue, defined.values()):
+                settings[queue.name] += [
                     Setting(policy["name"], key, value, of_operator)
                     for key, value in policy["definition"].items()
                 ]
     return settings
+
+
+def _expected(queue: Queue, policies: Iterable[dict]) -> dict | None:
+    """Return the policy that a queue will probably get when it is declared."""
+    queue_type = queue.arguments["x-queue-type"]
+    matching = [
+        policy
+        for policy in policies
+        if policy["apply-to"] in ("all", "queues", f"{queue_type}_queues")
+        and re.search(policy["pattern"], queue.name)
+        and (queue_type == "classic" or not policy["definition"].keys() & CLASSIC_ONLY_KEYS)
+    ]
+    return max(matching, key=lambda policy: policy["priority"], default=None)
 
 
 def _from_statistics(
