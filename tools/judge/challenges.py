@@ -11,7 +11,7 @@ from tools.judge.harness import COUNT, START_TIMEOUT_S, Harness, ProgramEnded
 from tools.judge.history import Event
 from tools.judge.sandbox import QUEUE
 
-TIME_LIMIT_S = 55  # for one challenge, not counting the node's start
+TIME_LIMIT_S = 55  # for one challenge, not counting the node's start and restarts
 FAILURE_S = 2.5  # how long the service fails for an event, from its first call
 KILLS = 8  # several are needed, because each may miss a window of a few milliseconds
 BURST = 8  # how many events are waiting when the program restarts
@@ -218,10 +218,12 @@ def restart_broker(harness: Harness, kill: bool) -> None:
         harness.stop_broker(kill)
         harness.start_broker()
 
+    stopped_at = harness.now
     with ThreadPoolExecutor(1) as pool:
         done = pool.submit(work)
         harness.wait(done.done, 60, "el broker arranca")
     done.result()
+    harness.time_limit_s += harness.now - stopped_at  # a slow broker is not the program's fault
     harness.wait(lambda: harness.consumers() > 0, 12, "espera a que el programa vuelva")
     harness.publish(*(harness.new_event() for _ in range(5)))
 
