@@ -19,8 +19,8 @@ WEIGHTS = {"broker": 1, "slow": 8, "faults": 30}  # about the seconds of a test
 # About the seconds of the files whose few tests take much longer than their markers suggest
 LONG_FILES = {
     "board/test_lessons_played.py": 800,
-    "board/test_losses.py": 300,
-    "board/test_questions.py": 700,
+    "board/test_losses.py": 150,
+    "board/test_questions.py": 250,
     "docs/test_lab.py": 200,
     "faults/test_broker_faults.py": 300,
     "faults/test_cluster_faults.py": 400,
