@@ -198,7 +198,7 @@ def test_a_value_that_no_python_type_holds_leaves_the_headers_behind_it(value):
     assert headers["good"] is True and set(headers) == {"bad", "good"}
 
 
-@pytest.mark.parametrize("levels", [32, 33, 400])
+@pytest.mark.parametrize("levels", [32, 33, 400, 10_000])
 @pytest.mark.parametrize("more", [{}, {"content_type": "a/b", "content_encoding": "utf-8",
                                        "message_id": "7", "timestamp": 9}], ids=["alone", "more"])
 def test_only_the_header_that_nests_too_deep_is_left_out(levels, more):

@@ -127,7 +127,9 @@ HEADERS = {
     "year 30000": {"t": Raw(b"T" + struct.pack(">Q", 10**12))},
     "year without end": {"t": Raw(b"T" + struct.pack(">Q", 2**63 - 1))},
     "400 deep": {"d": nested(400)},
-    "10,000 deep": {"d": nested(10_000)},
+    # Beyond Python's recursion limit. RabbitMQ's time grows with the square of the depth: 10,000
+    # levels cost it over a second at each delivery, and a busy one misses the kit's timeouts.
+    "1,200 deep": {"d": nested(1200)},
     "400 deep in the history": {"x-journey": nested(400)},
     "100 KB in one": {"big": "x" * 100_000},
     "100 KB in many": {f"h{number}": "x" * 90 for number in range(1000)},
