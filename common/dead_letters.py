@@ -23,13 +23,13 @@ from typing import Any, TypeVar
 import pika
 from pika.exceptions import ChannelClosedByBroker
 
+from ._waiting import Inbox
 from .connection import Channel, check, check_connection, open_channel
 from .errors import FatalError
 from .exchange import DEAD_LETTER_QUEUE, Arguments, dead_letter_arguments, retry_delay_s
 from .publishing import ACK, ConfirmedChannel
 from .retry import EDITED, attempt_of, copied_properties, cut, now, replay_headers, replays_of
 from .settings import Settings
-from .waiting import Inbox
 
 WINDOW = 5000  # messages that wait to be read, at most; a consumer's prefetch has 16 bits
 POLL_S = 0.05

@@ -11,8 +11,8 @@ from collections import deque
 from dataclasses import dataclass, field
 from typing import Protocol
 
-from .message import NACK, RETURN, TIMEOUT, Message
-from .waiting import POLL_S
+from ._message import NACK, RETURN, TIMEOUT, Message
+from ._waiting import POLL_S
 
 GAP_S = 0.0006  # between two messages to a distant broker
 

@@ -20,8 +20,8 @@ from functools import partial
 from urllib.parse import unquote, urlsplit
 
 from terminal import console
+from common._waiting import breakable
 from common.retry import PermanentError, cut
-from common.waiting import breakable
 from ecomarket.database import COMFORT
 from ecomarket.events import EMAIL, Event
 from ecomarket.formats.fields import UUID

@@ -11,7 +11,7 @@ from datetime import datetime, timedelta, timezone
 from pathlib import Path
 
 from terminal import console
-from common.urls import tls_of
+from common._urls import tls_of
 from terminal.config import ConfigError
 from terminal.urls import BrokerUrl
 

@@ -35,13 +35,15 @@ MOVED = {  # a module, and all that is below it
     "common.simulation": "ecomarket.simulation",
     "common.work": "ecomarket",
     "common.confirms": "common.publishing",
+    "common.pika_patches": "common._pika_patches",
+    "common.waiting": "common._waiting",
     "common.subscription": "ecomarket.released.consuming",
     "common.consuming.subscription": "common.subscribing",
     "common.consuming.verbs": "common.subscribing",
     "common.consuming": "ecomarket.released.consuming",
     "common.consumer": "ecomarket.released.consumer",
     "common.patches.argparse_spanish": "terminal.argparse_spanish",
-    "common.patches.pika_headers": "common.pika_patches",
+    "common.patches.pika_headers": "common._pika_patches",
     "common.patches.pika_cut_off": "ecomarket.released.pika_cut_off",
     "common.patches.smtplib_host": "ecomarket.smtplib_host",
     "common.patches": "ecomarket.released",
@@ -60,7 +62,7 @@ FOLDERS = {
 ELSEWHERE = {  # module -> where else to look for a name that it does not have
     "common.connection": (
         "common.errors",
-        "common.waiting",
+        "common._waiting",
         "terminal.problems",
         "ecomarket.released.problems",
     ),
@@ -72,7 +74,7 @@ ELSEWHERE = {  # module -> where else to look for a name that it does not have
     "ecomarket.dead_letters": ("common.dead_letters",),
     "ecomarket.released.consuming": ("common.subscribing", "ecomarket.consumer"),
     "terminal.problems": ("common.connection", "ecomarket.released.problems"),
-    "terminal.stopping": ("common.waiting",),
+    "terminal.stopping": ("common._waiting",),
     "terminal.views.live": ("terminal.views.dead_letters", "terminal.views.watching"),
 }
 # The names that a module had in 710ba27 or 80d967d and has no longer, by the module that has them
@@ -80,13 +82,13 @@ ELSEWHERE = {  # module -> where else to look for a name that it does not have
 # tests/released/test_names.py says which ones are missing here.
 HAD = {
     "common.connection": {
-        "common.waiting": "Inbox",
+        "common._waiting": "Inbox",
         "terminal.problems": "advice describe",
         "ecomarket.released.pika_cut_off": "tell_who_is_cut_off",
         "ecomarket.released.problems": "lost no_broker",
     },
     "common.consuming.subscription": {
-        "common.waiting": "breakable",
+        "common._waiting": "breakable",
         "terminal.config": "endpoints",
         "ecomarket.released.subscription": "CANCEL_TIMEOUT_S Subscription",
     },
@@ -124,7 +126,7 @@ HAD = {
         "ecomarket.released.problems": "lost no_broker",
     },
     "terminal.stopping": {
-        "common.waiting": "POLL_S Result breakable never",
+        "common._waiting": "POLL_S Result breakable never",
         "terminal.config": "KitError",
     },
     "terminal.views.status": {"terminal.problems": "difference"},

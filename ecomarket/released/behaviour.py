@@ -7,7 +7,8 @@ from types import ModuleType
 from typing import Any
 
 from terminal import console, listening, problems
-from common import connection, dead_letters, errors, exchange, publishing, waiting
+from common import _waiting as waiting
+from common import connection, dead_letters, errors, exchange, publishing
 from ecomarket import events
 from ecomarket.dead_letters import DeadLetter, DeadLetters
 from ecomarket.ledger import Ledger

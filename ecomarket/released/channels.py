@@ -17,9 +17,9 @@ from typing import Any, NamedTuple
 from pika.exceptions import ChannelClosedByBroker, NackError, UnroutableError
 from pika.spec import Basic
 
+from common._waiting import POLL_S, Inbox, breakable
 from common.connection import Connection, check, check_connection, open_channel
 from common.errors import ChannelLost
-from common.waiting import POLL_S, Inbox, breakable
 from ecomarket.released import is_early_program
 
 ANSWER_TIMEOUT_S = 10

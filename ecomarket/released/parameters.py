@@ -8,8 +8,8 @@ from typing import Any
 
 from terminal import class_vhost, config
 from common import exchange
+from common._waiting import never
 from common.settings import Settings
-from common.waiting import never
 from ecomarket import CONSUMERS, events
 from ecomarket.ledger import Ledger
 from ecomarket.released import is_early_program

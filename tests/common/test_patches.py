@@ -14,15 +14,15 @@ import pika
 import pytest
 from pika.adapters.thread_safe_connection import Channel
 
-from common import waiting
-from common.waiting import breakable
+from common import _waiting as waiting
+from common._waiting import breakable
 from tests.support.hostile_messages import nested, raw_values
 from tests.support.paths import PACKAGES, ROOT
 
 PATCHES = {
     "terminal/argparse_spanish.py": {"_"},
     "ecomarket/smtplib_host.py": {"_host"},
-    "common/pika_patches.py": {"_channel", "_closing_reason"},
+    "common/_pika_patches.py": {"_channel", "_closing_reason"},
     "ecomarket/released/channels.py": {"_channel", "_blocking_rpc"},
 }  # their private names
 OLDEST_PYTHON = tuple(
@@ -225,6 +225,7 @@ def private_names(path) -> list[str]:
             if name.startswith("_")
             and not name.startswith("__")
             and not DOCUMENTED & {name, ast.unparse(node)}
+            and not (ROOT / "common" / f"{name}.py").exists()  # the kit's own
         ]
     return found
 

@@ -6,7 +6,7 @@ from urllib.parse import urlsplit
 import pika
 import pytest
 
-from common import urls
+from common import _urls as urls
 from common.connection import HEARTBEAT_S, connect, parameters
 from common.dead_letters import DeadLetters
 from common.errors import ConfigError, FatalError, NotConfirmed

@@ -11,7 +11,7 @@ from typing import Any
 from urllib.error import HTTPError
 
 from terminal import cli, console
-from common.waiting import breakable
+from common._waiting import breakable
 from terminal.config import ConfigError, KitError, Settings
 from terminal.management import ManagementClient, default_address
 from tools.system.wait import wait_until

@@ -6,9 +6,9 @@ from functools import partial
 
 from pika.spec import Connection as Alarm
 
+from common._pika_patches import closing_reason
+from common._waiting import breakable
 from common.connection import CLOSE_TIMEOUT_S, LOST, connect, open_connection
-from common.pika_patches import closing_reason
-from common.waiting import breakable
 from terminal.class_vhost import at_home, in_class
 from terminal.config import KitError, Settings
 from terminal.problems import sentence

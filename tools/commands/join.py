@@ -12,7 +12,7 @@ from pathlib import Path
 from urllib.error import HTTPError
 
 from terminal import cli, config, console
-from common.waiting import breakable
+from common._waiting import breakable
 from terminal.config import CLASS_VHOST
 from terminal.management import default_address, direct_opener
 from terminal.urls import BrokerUrl

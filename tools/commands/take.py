@@ -21,21 +21,21 @@ SERVICE = ROOT / "tools" / "templates" / "service"
 HELPERS = (
     "__init__.py",
     "connection.py",
-    "copies.py",
+    "_copies.py",
     "dead_letters.py",
     "delivery.py",
     "errors.py",
     "exchange.py",
-    "message.py",
-    "pika_patches.py",
+    "_message.py",
+    "_pika_patches.py",
     "publish_calls.py",
     "publishing.py",
     "retry.py",
     "settings.py",
     "sqlite_ledger.py",
     "subscribing.py",
-    "urls.py",
-    "waiting.py",
+    "_urls.py",
+    "_waiting.py",
 )
 KIT_ONLY = re.compile(r"import importlib\n|from pathlib import Path\n|\n# In the kit only.*", re.S)
 # The kit's pages are not copied, so the comments lose what cites them.

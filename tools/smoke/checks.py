@@ -8,9 +8,9 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import TypeVar
 
+from common._waiting import breakable, in_background, never
 from common.connection import LOST, Connection, open_connection
 from common.errors import FatalError, NotConfirmed
-from common.waiting import breakable, in_background, never
 from terminal.class_vhost import in_class
 from terminal.config import Settings
 from terminal.greeting import Greeting, read_greeting

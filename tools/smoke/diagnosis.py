@@ -9,7 +9,7 @@ from typing import Any
 from terminal import problems
 from common.connection import refusal
 from common.errors import BrokerRefuses, MessageRefused, NotConfirmed, root_cause
-from common.message import RETURN
+from common.publishing import RETURN
 from terminal.greeting import Greeting
 from terminal.views.findings import FAILED, NOT_CHECKED, Finding
 from tools.brokers.readiness import alarm_finding
