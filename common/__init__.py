@@ -1,16 +1,14 @@
 """Helpers for a service that uses RabbitMQ. They need pika 1.5.2 or newer, and nothing else.
 
-    settings.py       where the broker is
-    exchange.py       the exchange, which copies each event to the queue of each consumer
-    publishing.py     send an event, and learn that the broker has it
-    subscribing.py    take events from a queue, and apply the effect of each once
-    sqlite_ledger.py  note in SQLite which events are done, together with their effects
-    retry.py          where an event goes that failed
-    dead_letters.py   read, replay and delete those that failed for good
-    connection.py     connect, and connect again
-    errors.py         what they raise
+    Settings           where the broker is, and how its queues are made
+    Subscriber         takes each Delivery from a queue, and retries an event that fails
+    SQLiteLedger       notes which events are done, together with their effects
+    ConfirmedChannel   publishes an event, and waits until the broker has it
+    OutboxSender       publishes the events that a service has stored in its own database
+    DeadLetters        reads, replays and deletes the events that failed for good
+    connect, exchange  open a plain connection, and declare the topology
 
-The other files are parts of these. Each says its job in its first line.
+The other names of __all__ are the errors. A module that begins with an underscore is internal.
 
 Copy the folder into your project, under any name. It prints nothing. What happens goes to the
 logger of that name, and each record has a `code`.
@@ -19,8 +17,46 @@ logger of that name, and each record has a `code`.
 import importlib
 import logging
 from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+if TYPE_CHECKING:
+    from . import exchange
+    from ._outbox import OutboxSender
+    from .connection import connect
+    from .dead_letters import DeadLetters
+    from .errors import BrokerRefuses, BrokerUnavailable, ConfigError, FatalError, PermanentError
+    from .publishing import ConfirmedChannel, MessageRefused, NotConfirmed
+    from .settings import Settings
+    from .sqlite_ledger import SQLiteLedger
+    from .subscribing import Delivery, Subscriber
+
+__all__ = [
+    "BrokerRefuses", "BrokerUnavailable", "ConfigError", "ConfirmedChannel", "DeadLetters",
+    "Delivery", "FatalError", "MessageRefused", "NotConfirmed", "OutboxSender", "PermanentError",
+    "SQLiteLedger", "Settings", "Subscriber", "connect", "exchange",
+]  # fmt: skip
+_MODULE_OF = {
+    "ConfirmedChannel": ".publishing",
+    "DeadLetters": ".dead_letters",
+    "Delivery": ".delivery",
+    "OutboxSender": "._outbox",
+    "SQLiteLedger": ".sqlite_ledger",
+    "Settings": ".settings",
+    "Subscriber": ".subscribing",
+    "connect": ".connection",
+}
 
 logging.getLogger(__name__).addHandler(logging.NullHandler())
+
+
+def __getattr__(name: str) -> Any:
+    """Import a name at its first use, so that Settings can be read before pika is installed."""
+    if name == "exchange":
+        return importlib.import_module(".exchange", __name__)
+    if name in __all__:
+        return getattr(importlib.import_module(_MODULE_OF.get(name, ".errors"), __name__), name)
+    raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+
 
 # In the kit only: programs of its earlier versions import other names from here.
 if __name__ == "common" and Path(__file__).parents[1].joinpath("ecomarket", "released").is_dir():

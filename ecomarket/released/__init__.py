@@ -234,7 +234,13 @@ def _explain_what_is_missing() -> None:
 
 def _add_earlier_names(module: ModuleType) -> None:
     """Python asks a module's __getattr__() for a name that it does not have (PEP 562)."""
-    is_folder = module.__name__ == "common" or module.__name__ in FOLDERS
+    if module.__name__ == "common":
+        own = module.__getattr__
+        vars(module)["__getattr__"] = lambda name: (
+            own(name) if name in module.__all__ else _submodule(module, name)
+        )
+        return
+    is_folder = module.__name__ in FOLDERS
     vars(module)["__getattr__"] = partial(_submodule if is_folder else _earlier_value, module)
 
 

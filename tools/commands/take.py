@@ -27,6 +27,7 @@ HELPERS = (
     "errors.py",
     "exchange.py",
     "_message.py",
+    "_outbox.py",
     "_pika_patches.py",
     "publish_calls.py",
     "publishing.py",
@@ -37,7 +38,7 @@ HELPERS = (
     "_urls.py",
     "_waiting.py",
 )
-KIT_ONLY = re.compile(r"import importlib\n|from pathlib import Path\n|\n# In the kit only.*", re.S)
+KIT_ONLY = re.compile(r"from pathlib import Path\n|\n# In the kit only.*", re.S)
 # The kit's pages are not copied, so the comments lose what cites them.
 CITATION = re.compile(r"(\s+#)?\s+\(docs/[^)]*\)|\n+The kit's page docs/.*")
 # What a package beside the service must not hide, apart from the standard library

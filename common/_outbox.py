@@ -1,0 +1,5 @@
+"""The transactional outbox."""
+
+
+class OutboxSender:
+    pass
