@@ -122,3 +122,8 @@ def _context(options: dict[str, Any], ca_file: Path | None) -> ssl.SSLContext:
     if "ciphers" in options:
         context.set_ciphers(options["ciphers"])
     return context
+
+
+def without_login(url: str) -> str:
+    parts = urlsplit(url)
+    return f"{parts.scheme}://{parts.netloc.rpartition('@')[2]}"

@@ -15,7 +15,7 @@ import pytest
 from pika.exceptions import StreamLostError
 
 from terminal import config
-from common import connection, publishing
+from common import _confirms, connection, publishing
 from common.publishing import ACK, NACK, RETURN, TIMEOUT, ConfirmedChannel
 from ecomarket.outbox import Outbox
 from terminal.listening import listen
@@ -58,7 +58,7 @@ class Broker:
         )
 
     def alarm(self, method) -> None:
-        self.connections[-1].on_alarm(None, SimpleNamespace(method=method()))
+        self.connections[-1].on_alarm[method](None, SimpleNamespace(method=method()))
 
     def lose(self) -> None:
         self.connections[-1].is_open = False
@@ -76,14 +76,19 @@ class Broker:
 class FakeConnection:
     """A connection, and the one channel on it."""
 
+    blocked, unblocked_at = False, 0.0
+    watch_alarms = connection.Connection.watch_alarms
+    _on_blocked = connection.Connection._on_blocked
+    _on_unblocked = connection.Connection._on_unblocked
+
     def __init__(self, broker: Broker):
-        self.broker, self.is_open, self.published = broker, True, []
+        self.broker, self.is_open, self.published, self.on_alarm = broker, True, [], {}
 
     def add_on_connection_blocked_callback(self, callback):
-        self.on_alarm = callback
+        self.on_alarm[Blocked] = callback
 
     def add_on_connection_unblocked_callback(self, callback):
-        pass  # the same one
+        self.on_alarm[Unblocked] = callback
 
     def add_on_return_callback(self, callback):
         self.on_return = callback
@@ -115,7 +120,8 @@ class FakeConnection:
 def broker(monkeypatch):
     monkeypatch.setattr(connection, "FIRST_BACKOFF_S", 0.02)
     monkeypatch.setattr(publishing, "BATCH", 1)  # each message goes out at once
-    monkeypatch.setattr(publishing, "AGAIN_S", 0.05)
+    monkeypatch.setattr(_confirms, "AGAIN_S", 0.05)
+    monkeypatch.setattr(publishing, "_repeat", lambda _: None)  # no thread beside the test's
     own = Broker()
     listen()
     monkeypatch.setattr(connection, "Connection", own.connect)
@@ -288,7 +294,7 @@ def test_a_returned_message_is_sent_again_to_a_queue_that_is_declared_again(
 
 def test_a_channel_that_nacks_a_message_for_long_is_replaced(broker, channel, capsys, monkeypatch):
     """However quickly it does."""
-    monkeypatch.setattr(publishing, "CONFIRM_TIMEOUT_S", 4 * publishing.AGAIN_S)
+    monkeypatch.setattr(_confirms, "CONFIRM_TIMEOUT_S", 4 * _confirms.AGAIN_S)
     broker.on_publish = lambda: broker.answer_last(Nack if len(broker.connections) == 1 else Ack)
     publish(channel, 1)
     outcomes = []
@@ -305,7 +311,7 @@ def test_a_channel_that_nacks_a_message_for_long_is_replaced(broker, channel, ca
 def test_a_message_refused_for_long_costs_a_new_connection_no_time_of_its_own(broker, channel):
     publish(channel, 1)
     message = nacked(broker, channel, 1)
-    channel.answered_at -= publishing.CONFIRM_TIMEOUT_S + 1
+    channel.answered_at -= _confirms.CONFIRM_TIMEOUT_S + 1
     broker.lose()
     channel.publish_again(message)
     broker.on_publish = lambda: broker.answer_last(Nack)
@@ -341,9 +347,8 @@ def test_a_message_that_pika_cannot_write_is_the_error_of_its_caller_alone(broke
     """On pika's thread it would end the connection (docs/facts.md, pika 16)."""
     with pytest.raises(pika.exceptions.ShortStringTooLong):
         channel.basic_publish("", "q", b"x", pika.BasicProperties(message_id="m" * 256), True)
-    publish(channel, 1, to="q" * 256)
     with pytest.raises(pika.exceptions.ShortStringTooLong):
-        answers(channel, 0)
+        publish(channel, 1, to="q" * 256)
     assert [made.is_open for made in broker.connections] == [True]
 
 
@@ -381,7 +386,7 @@ def test_a_queue_that_the_broker_does_not_declare_holds_up_nobody_who_gives_up(b
 
 
 def test_a_broker_that_stays_silent_gets_a_new_connection(broker, channel, capsys, monkeypatch):
-    monkeypatch.setattr(publishing, "CONFIRM_TIMEOUT_S", 0.1)
+    monkeypatch.setattr(_confirms, "CONFIRM_TIMEOUT_S", 0.1)
     broker.on_publish = lambda: len(broker.connections) == 3 and broker.answer_last(Ack)
     publish(channel, 1)
     assert answers(channel, 0) == [("1", ACK)]
@@ -393,7 +398,7 @@ def test_a_broker_that_stays_silent_gets_a_new_connection(broker, channel, capsy
 def test_a_broker_with_an_alarm_is_not_silent(broker, channel, monkeypatch):
     """At its end, the time for an answer begins anew."""
     moments = chain([None] * 5, [partial(broker.alarm, Unblocked), partial(broker.answer, Ack, 1)])
-    monkeypatch.setattr(publishing, "CONFIRM_TIMEOUT_S", 2 * publishing.POLL_S)
+    monkeypatch.setattr(_confirms, "CONFIRM_TIMEOUT_S", 2 * publishing.POLL_S)
     publish(channel, 1)
     broker.alarm(Blocked)
     broker.on_wait = lambda: (next(moments) or bool)()
@@ -402,7 +407,7 @@ def test_a_broker_with_an_alarm_is_not_silent(broker, channel, monkeypatch):
 
 
 def test_an_alarm_ends_with_its_connection(broker, channel, monkeypatch):
-    monkeypatch.setattr(publishing, "CONFIRM_TIMEOUT_S", 0.1)
+    monkeypatch.setattr(_confirms, "CONFIRM_TIMEOUT_S", 0.1)
     publish(channel, 1)
     broker.alarm(Blocked)
     broker.lose()
@@ -419,10 +424,10 @@ def test_an_answer_after_a_message_was_given_up_does_not_count(broker):
     assert answers(channel, 0) == []
 
 
-def test_an_ack_that_comes_while_the_connection_closes_counts(broker, monkeypatch):
-    monkeypatch.setattr(FakeConnection, "close", lambda *_: broker.answer(Ack, 1))
+def test_an_ack_that_comes_while_the_connection_closes_counts(broker):
     with new_channel(timeout_s=0.1) as channel:
         publish(channel, 1)
+        broker.connections[-1].close = lambda *_: broker.answer(Ack, 1)
     assert channel.left == {ACK: 1}
 
 
@@ -442,7 +447,7 @@ def test_a_second_ctrl_c_leaves_the_last_batch_and_the_last_answers_in_the_outbo
     assert outbox.count() == 1
     wait_in_their_batch(monkeypatch)
     publish(channel, 2)
-    monkeypatch.setattr(FakeConnection, "close", close)
+    broker.connections[-1].close = close
     with pytest.raises(KeyboardInterrupt):
         channel.close()
     interrupted.set()

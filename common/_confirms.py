@@ -1,0 +1,306 @@
+"""The one loop that sends messages, matches the broker's answers with them, and sends again.
+
+A message is first in _unsent, and then in _sent until its answer. After a lost connection, those
+of _sent are published again, so they may arrive twice. Whichever thread waits for an answer turns
+the loop with poll(); pika's thread gives each answer to its message.
+"""
+
+import logging
+import threading
+import time
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from functools import partial
+from itertools import count, islice, takewhile
+from typing import Any
+
+import pika
+from pika.spec import Basic
+
+from ._waiting import POLL_S, breakable
+from .connection import LOST, Broker, Channel, Connection
+from .errors import BrokerRefuses, ChannelLost, require_result
+from .retry import without_history
+from .settings import Settings
+
+ACK, NACK, RETURN, TIMEOUT = "ack", "nack", "return", "timeout"
+CONFIRM_TIMEOUT_S = 10  # without an ack: a new connection (docs/facts.md, broker 13 and 24)
+AGAIN_S = 0.5  # the pause before a message is sent again
+log = logging.getLogger(__name__)
+
+
+class EncodedProperties(pika.BasicProperties):
+    """Properties as they were at the call: the caller may change its object for the next one."""
+
+    def __init__(self, properties: pika.BasicProperties) -> None:
+        self._encoded = b"".join(properties.encode())
+
+    def encode(self) -> list[bytes]:
+        return [self._encoded]
+
+
+@dataclass(slots=True, eq=False)
+class Message:
+    """A message and the future of its answer: `answered` is set when it has one."""
+
+    id: str
+    exchange: str
+    routing_key: str
+    body: bytes
+    properties: pika.BasicProperties
+    mandatory: bool
+    noted: bool = False  # in the outbox, if there is one
+    answer: str = ""
+    failed: str = ""  # NACK or RETURN, until it is sent again
+    refused_at: float = 0.0  # its first nack on this connection; 0: none
+    abandoned: bool = False  # the caller no longer waits for it, so it is not sent again
+    answered: threading.Event = field(default_factory=threading.Event)
+    resend_after: tuple[str, ...] = ()  # the loop resends it after each NACK, or after one RETURN
+    owns_error: bool = False  # its caller gets an error only if this message has caused it
+    error: Exception | None = None  # why its answer is TIMEOUT before its time
+    alone: bool = False  # it may be one that the broker refuses, so no other travels with it
+    encoded: EncodedProperties = field(init=False, repr=False)
+
+    def __post_init__(self) -> None:
+        self.encoded = EncodedProperties(self.properties)  # raises for a wrong property
+
+
+def persistent(exchange: str, key: str, body: bytes, id: str, **properties: Any) -> Message:
+    """Return a new event. It begins at its first attempt, whatever headers were passed on."""
+    new = pika.BasicProperties(message_id=id, delivery_mode=2, **properties)
+    new.headers = new.headers and without_history(new.headers)
+    message = Message(as_text(id), exchange, key, body, new, mandatory=True, owns_error=True)
+    message.resend_after = NACK, RETURN
+    return message
+
+
+def as_text(name: object) -> str:
+    """pika sends an id or a routing key that is given as bytes, and returns it as text."""
+    return name.decode(errors="replace") if isinstance(name, bytes) else str(name)
+
+
+class ConfirmLoop:
+    """Any thread may call it. declare(channel) runs on each new connection."""
+
+    def __init__(
+        self, settings: Settings, declare: Callable[[Channel], object], quiet: bool = False
+    ) -> None:
+        self.broker, self._declare = Broker(settings, quiet=quiet), declare
+        self.connection: Connection | None = None  # the newest, also after its end
+        self.error: Exception | None = None  # of the messages that do not own theirs
+        self._sending = threading.RLock()  # held during a connect, too
+        self._lock = threading.RLock()  # of the messages; never held for long
+        self._unsent: list[Message] = []
+        self._sent: dict[int, Message] = {}  # by delivery tag: 1, 2, 3 … on each channel
+        self._tags = count(1)
+        self._is_connected = self._has_answered = False
+        self._pause_until = self._silent_since = 0.0  # of time.monotonic()
+
+    @property
+    def blocked(self) -> bool:
+        return bool(self._is_connected and self.connection and self.connection.blocked)
+
+    def is_idle(self) -> bool:
+        """Return whether no message is waited for."""
+        with self._lock:
+            return all(
+                one.abandoned for part in (self._sent.values(), self._unsent) for one in part
+            )
+
+    def add(self, messages: list[Message]) -> None:
+        """Send them at the next turn of the loop."""
+        with self._lock:
+            self._unsent += messages
+
+    def pause(self) -> None:
+        self._pause_until = time.monotonic() + AGAIN_S
+
+    def confirm(self, messages: list[Message], gives_up: Callable[[float], bool]) -> None:
+        """Wait for the answers of messages that were added, and abandon those that get none.
+        gives_up(since) says whether the wait since the last answer has been too long."""
+        try:
+            for message in messages:
+                give_up = partial(gives_up, time.monotonic())
+                while not message.answer:
+                    self.poll(message.answered, give_up)
+                    if not message.answer and give_up():
+                        return
+        finally:
+            for message in messages:
+                message.abandoned = True
+
+    def poll(
+        self, answered: threading.Event, give_up: Callable[[], bool], timeout_s: float = POLL_S
+    ) -> None:
+        """Send what waits, on a new connection if the last one is lost. Then wait for an answer."""
+        if not self._sending.acquire(timeout=timeout_s):
+            return  # another thread is connecting
+        try:
+            if time.monotonic() > self._pause_until and not self.is_idle():
+                self._send(lambda: self.is_idle() or give_up())
+        except Exception as error:
+            self._fail(error)
+        finally:
+            self._sending.release()
+        if timeout_s and answered.wait(timeout_s):
+            answered.clear()
+
+    def time_out(self, messages: list[Message]) -> None:
+        """Answer TIMEOUT for those that have no answer. The next message gets a new connection."""
+        with self._lock:
+            for message in messages:
+                message.answer = message.answer or TIMEOUT
+                message.answered.set()
+            self._take_back()
+
+    def close(self) -> None:
+        """An answer that comes during the close still counts."""
+        with self._sending:
+            self._is_connected = False
+            self.broker.close()
+
+    # What goes to the broker
+
+    def _send(self, give_up: Callable[[], bool]) -> None:
+        try:
+            with self._lock:  # if all have timed out, another node may answer sooner
+                is_stale = self._sent and all(one.abandoned for one in self._sent.values())
+            if is_stale or not self._is_connected:
+                self._connect(give_up)
+            self.broker.check()
+            self._check_silence()
+            self._publish(give_up)
+        except LOST as error:
+            self._is_connected = False
+            # An exchange that was deleted later is declared again by the next connection.
+            not_found = getattr(error.__cause__, "reply_code", 0) == 404  # of a publish
+            if not_found and self._sent and not self._has_answered:
+                raise BrokerRefuses(f"{error}: declare it first", "exchange") from error
+            self._pause_until = time.monotonic() + self.broker.lost(error)
+
+    def _connect(self, give_up: Callable[[], bool]) -> None:
+        sent: dict[int, Message] = {}  # of this channel alone: a late answer finds no message
+
+        def prepare(connection: Connection, channel: Channel) -> None:
+            require_result(self._declare(channel))
+            connection.watch_alarms()
+            channel.add_on_return_callback(lambda _, *frame: self._on_return(sent, *frame[:2]))
+            channel.confirm_delivery(lambda frame: self._dispatch(sent, frame.method))
+
+        self.broker.connect(prepare, give_up)
+        with self._lock:
+            self._take_back()
+            for message in self._unsent:
+                message.refused_at = 0
+            self.connection, self._sent, self._tags = self.broker.connection, sent, count(1)
+            self._is_connected, self._has_answered = True, False
+
+    def _take_back(self) -> None:
+        """Give the channel up. What is still without an answer is to be sent on the next one."""
+        self._unsent = [one for one in (*self._sent.values(), *self._unsent) if not one.answer]
+        self._sent.clear()
+        self._is_connected = False
+
+    def _check_silence(self) -> None:
+        """Raise ChannelLost if a message has had no answer, or only nacks, for CONFIRM_TIMEOUT_S.
+        The time of an alarm does not count."""
+        assert self.connection is not None
+        too_old = time.monotonic() - CONFIRM_TIMEOUT_S
+        if self._sent:
+            is_silent = max(self._silent_since, self.connection.unblocked_at) < too_old
+        else:
+            is_silent = any(0 < message.refused_at < too_old for message in self._unsent)
+        if is_silent and not self.blocked:
+            raise ChannelLost(f"no ack for {CONFIRM_TIMEOUT_S} s", "silent", CONFIRM_TIMEOUT_S)
+
+    def _publish(self, give_up: Callable[[], bool]) -> None:
+        channel = self.broker.channel
+        if self.blocked:  # pika would keep the messages in memory, also the abandoned ones
+            return
+        if returned := next((one for one in self._unsent if one.failed == RETURN), None):
+            problem = "no queue for routing key %r: declaring again"
+            log.warning(problem, returned.routing_key, extra={"code": "queue_gone"})
+            breakable(partial(self._declare, channel), give_up)
+
+        def publish_all() -> None:
+            try:
+                for one in batch:
+                    channel.basic_publish(
+                        one.exchange, one.routing_key, one.body, one.encoded, one.mandatory
+                    )
+            except Exception as error:  # a body or a name that pika cannot write
+                if channel.is_open:  # else it is the loss, which the next check() raises
+                    self._fail(error)
+
+        # On pika's thread basic_publish() never waits; elsewhere an alarm would stop it.
+        if batch := self._next_batch():
+            self.broker.call(publish_all)
+
+    def _next_batch(self) -> list[Message]:
+        """Move the messages that may travel together from _unsent to _sent."""
+        with self._lock:
+            if not self._is_connected or any(one.alone for one in islice(self._sent.values(), 1)):
+                return []
+            waiting = [message for message in self._unsent if not message.abandoned]
+            batch = list(takewhile(lambda message: not message.alone, waiting))
+            if not self._sent:
+                batch, self._silent_since = batch or waiting[:1], time.monotonic()
+            for message in batch:
+                message.failed = ""
+                self._sent[next(self._tags)] = message
+            self._unsent = waiting[len(batch) :]
+            return batch
+
+    def _fail(self, error: Exception) -> None:
+        """Give the error to the messages that may have caused it. The broker does not say which
+        one it refuses, so those that own their error are first tried again one by one."""
+        with self._lock:
+            suspects = set(self._sent.values())
+            self._take_back()
+            for message in self._unsent:
+                if message.owns_error and suspects - {message}:
+                    message.alone = message.alone or message in suspects
+                elif not message.abandoned:
+                    message.error = error
+                    self.error = self.error if message.owns_error else error
+            self.time_out([message for message in self._unsent if message.error])
+
+    # What comes from the broker, on pika's thread
+
+    def _on_return(
+        self, sent: dict[int, Message], frame: Basic.Return, properties: pika.BasicProperties
+    ) -> None:
+        """The ack of a returned message follows (docs/facts.md, broker 12)."""
+        returned = as_text(properties.message_id), as_text(frame.routing_key)
+        with self._lock:
+            for message in sent.values():
+                if not message.failed and (message.id, as_text(message.routing_key)) == returned:
+                    message.failed = RETURN
+                    return
+
+    def _dispatch(self, sent: dict[int, Message], frame: Basic.Ack | Basic.Nack) -> None:
+        """Give an ack or a nack to its message, or to all messages up to it."""
+        with self._lock:
+            first, last = next(iter(sent), 0), frame.delivery_tag
+            tags = list(takewhile(lambda tag: tag <= last, sent)) if frame.multiple else [last]
+            for tag in tags:
+                if message := sent.pop(tag, None):
+                    self._has_answered = True
+                    self._settle(message, is_nack=isinstance(frame, Basic.Nack))
+            if first and first not in sent:
+                self._silent_since = time.monotonic()
+
+    def _settle(self, message: Message, is_nack: bool) -> None:
+        if is_nack:
+            message.failed = message.failed or NACK
+            message.refused_at = message.refused_at or time.monotonic()
+        if message.failed not in message.resend_after:
+            message.answer = message.failed or ACK
+        else:
+            self._unsent.append(message)
+            if message.failed == NACK:
+                self.pause()
+            else:
+                message.resend_after = tuple(set(message.resend_after) - {RETURN})
+        if not message.answered.is_set():  # set() takes a lock
+            message.answered.set()
