@@ -3,6 +3,7 @@
 import json
 from collections.abc import Callable
 from dataclasses import dataclass
+from enum import Enum, auto
 from typing import Any, Protocol
 
 import pika
@@ -15,7 +16,8 @@ class Ledger(Protocol):
     """Which events are done. It lives in the database of their effects, so that one transaction
     writes both.
 
-    If it also has a method attach(queue, stop_wanted), that is called before each event."""
+    It may also have attach(queue, stop_wanted), which is called before each event, and the methods
+    undo_event() and rollback() of SQLiteLedger."""
 
     def once(self, event: Any, handler: Callable[[Any, Any], Any]) -> Any:
         """Call handler(event, database) and note the event, both or neither. Return what it
@@ -26,6 +28,29 @@ class Ledger(Protocol):
 
     def commit(self) -> object:
         """All that was done since the last commit is on disk when this returns."""
+
+
+class State(Enum):
+    RECEIVED = auto()
+    WORKING = auto()  # within once()
+    WORKED = auto()  # once() has called the handler, and the ledger has noted the event
+    SKIPPED = auto()  # once() had nothing to do
+    FAILED = auto()  # once() has raised
+    TRUSTED = auto()  # basic_ack() without once(): nothing tells whether its work was committed
+    ENDED = auto()  # any other verb
+
+
+# What each call does in each state; "fail" stands for retry() and dead_letter(). A call is refused
+# if it could lose the event, and the first verb holds.
+ACTIONS = {
+    State.RECEIVED: {"once": "work", "ack": "trust", "fail": "copy"},
+    State.WORKING: {"once": "refuse", "ack": "ack", "fail": "refuse"},
+    State.WORKED: {"once": "refuse", "ack": "ack", "fail": "undo and copy"},
+    State.SKIPPED: {"once": "work", "ack": "ack", "fail": "copy"},
+    State.FAILED: {"once": "work", "ack": "dead letter", "fail": "copy"},
+    State.TRUSTED: {"once": "refuse", "ack": "ignore", "fail": "refuse"},
+    State.ENDED: {"once": "refuse", "ack": "ignore", "fail": "ignore"},
+}
 
 
 @dataclass(slots=True)
@@ -49,6 +74,8 @@ class Delivery:
     has_verb: bool = False  # basic_ack(), retry() or dead_letter() was called for it
     waits_since: float = 0.0  # for the confirm of the copy, of time.monotonic()
     routing_key: str = ""  # the publisher's, also after a retry or a replay
+    state: State = State.RECEIVED
+    noted: Any = None  # the event as the ledger gets it: without what `before` writes into it
 
     def __str__(self) -> str:
         """For a log. It leaves out the body, which may be long or private."""

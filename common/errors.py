@@ -22,6 +22,7 @@ class FatalError(Exception):
     not_run      a function is `async def` or has a yield, so its body never ran
     call_order   once(), a verb or finish() was called where it could lose the event
     two_loops    one Subscriber was used for two loops at a time
+    forked       a child process used the Subscriber of its parent
     """
 
     exit_code = 1
@@ -57,7 +58,7 @@ class ConfigError(FatalError):
 class BrokerRefuses(ConfigError):
     """A new connection would be refused, too: "login", "vhost", "certificate", "permission",
     "exclusive" (another program has the queue), "arguments" (the queue exists with other ones),
-    "exchange" (it does not exist, and the program does not declare it)."""
+    "exchange" or "missing" (a publisher's exchange or a consumer's queue does not exist)."""
 
     def __init__(self, text: str = "", code: str = "", url: str = "") -> None:
         super().__init__(text, code)

@@ -49,6 +49,7 @@ class SQLiteLedger(ABC):
     ) -> None:
         self.path, self.stop_wanted = path, stop_wanted
         self._in_batch = self._in_handler = False
+        self._undoable: list[Any] = []  # the last event, while its savepoint is open
         self._committed_at = self._turn_ends_at = 0.0  # of time.monotonic()
         self.open(tables)
         self.db.set_authorizer(self._authorize)
@@ -77,18 +78,27 @@ class SQLiteLedger(ABC):
         returns, or None for a duplicate."""
         result = None
         self.begin()
+        if self._undoable:
+            self.execute("RELEASE kit_event")
         self.execute("SAVEPOINT kit_event")  # a failure undoes this event, not the batch
+        self._undoable = [event]
         try:
             if self.note(event):
                 result = self.handle(event, handler)
         except BaseException as error:
             self._raise_if_undone(error)
-            self.execute("ROLLBACK TO kit_event")
-            self.execute("RELEASE kit_event")
+            self.undo_event(event)
             raise
         self._raise_if_undone()
-        self.execute("RELEASE kit_event")
         return result
+
+    def undo_event(self, event: Any) -> bool:
+        """Undo all that was written since the last once() began. Return False if that was of
+        another event, or is committed."""
+        if not (self.db.in_transaction and self._undoable and self._undoable[0] is event):
+            return False
+        self.execute("ROLLBACK TO kit_event")
+        return True
 
     def handle(self, event: Any, handler: Callable[[Any, sqlite3.Connection], Any]) -> Any:
         """Call the handler, which may write but may not end the transaction."""
@@ -110,6 +120,7 @@ class SQLiteLedger(ABC):
         if not self.db.in_transaction:
             self._raise_if_undone()
             self._take_turn()
+            self._undoable = []
         self._in_batch = True
 
     def commit(self) -> None:
@@ -122,6 +133,13 @@ class SQLiteLedger(ABC):
             # for the same text. The comment keeps a handler's COMMIT from passing as this one.
             self.execute("COMMIT /* kit */")
             self._in_batch, self._committed_at = False, time.monotonic()
+
+    def rollback(self) -> None:
+        """Undo the batch and release the lock. The broker delivers its events again."""
+        if self._in_handler:
+            raise self.explain(sqlite3.DatabaseError("not authorized"))
+        self.db.rollback()
+        self._in_batch = False
 
     def _raise_if_undone(self, cause: BaseException | None = None) -> None:
         """Raise if the transaction was begun and is gone. After some errors (a full disk, a

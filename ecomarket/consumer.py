@@ -8,6 +8,7 @@ from typing import Any
 
 from terminal import class_vhost, console
 from common import exchange
+from common.delivery import State
 from common.errors import FatalError
 from common.subscribing import Delivery, Subscriber
 from ecomarket import crash_loop, simulation
@@ -88,7 +89,7 @@ class Consumer(Subscriber):
 
     # ------------------------------------------------------------ an event
 
-    def _handle(self, delivery: Delivery, handler: Callable, before: Callable | None) -> Any:
+    def run_handler(self, delivery: Delivery, handler: Callable, before: Callable | None) -> Any:
         """The work of once(); returns the line to print. An event at which the process dies again
         and again is a dead letter."""
         event = delivery.event = decode(delivery.body, delivery.properties)
@@ -105,11 +106,11 @@ class Consumer(Subscriber):
         headers = delivery.properties.headers
         if headers and simulation.HEADER in headers:
             simulation.obey(headers, self.name, attempts=len(self.settings.retry_delays) + 1)
-        return super()._handle(delivery, handler, before)
+        return super().run_handler(delivery, handler, before)
 
-    def _is_fatal(self, error: Exception) -> bool:
+    def is_fatal(self, error: Exception) -> bool:
         """A program may catch InvalidUser and go on: it is about one event."""
-        return super()._is_fatal(error) and not isinstance(error, InvalidUser)
+        return super().is_fatal(error) and not isinstance(error, InvalidUser)
 
     def retry(self, delivery: Delivery, error: Exception) -> None:
         if self._ephemeral and not isinstance(error, FatalError):  # it has no retry queues
@@ -117,9 +118,10 @@ class Consumer(Subscriber):
         else:
             super().retry(delivery, error)
 
-    def _fail(self, delivery: Delivery, error: Exception, delay_s: float | None) -> None:
+    def before_copy(self, delivery: Delivery) -> None:
         prepare_copy(delivery.body, delivery.properties)
-        super()._fail(delivery, error, delay_s)
+        if delivery.redelivered and delivery.state is State.WORKED:  # its end was undone with it
+            crash_loop.forget(self.ledger, delivery.event_id)
 
     def stands_alone(self, delivery: Delivery) -> bool:
         headers = delivery.properties.headers

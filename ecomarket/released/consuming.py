@@ -48,7 +48,7 @@ class Consumer(consumer.Consumer):
         """Also for a KitError, as InvalidUser. The kit's ledger commits no batch that is lost."""
         self._fail(delivery, error, None)
 
-    def _is_fatal(self, error: Exception) -> bool:
+    def is_fatal(self, error: Exception) -> bool:
         """The verb decides, except for a handler that never ran."""
         return isinstance(error, FatalError) and error.code == "not_run"
 

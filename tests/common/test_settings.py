@@ -46,7 +46,12 @@ def test_a_url_that_cannot_be_honoured_is_refused_without_its_password(url):
 
 
 @pytest.mark.parametrize(
-    "wrong", [{"ca_file": "missing.pem"}, {"dead_letter_queue": ""}, {"declare": False}]
+    "wrong",
+    [
+        {"ca_file": "missing.pem", "urls": ("amqps://rabbit.example",)},
+        {"dead_letter_queue": ""},
+        {"declare": False},
+    ],
 )
 def test_a_setting_that_cannot_be_used_is_named(wrong):
     with pytest.raises(ConfigError, match=next(iter(wrong))):

@@ -258,15 +258,19 @@ def test_an_sql_error_in_a_handler_is_an_ordinary_error(ledger):
 
 
 @pytest.mark.skipif(sqlite3.sqlite_version_info < (3, 35), reason="this SQLite has no RETURNING")
-def test_a_handler_that_left_a_returning_unread_is_told_to_read_it(ledger):
+@pytest.mark.parametrize(
+    "next_step", [Ledger.commit, lambda ledger: ledger.once(new_event(), lambda *_: None)]
+)
+def test_a_handler_that_left_a_returning_unread_is_told_to_read_it(ledger, next_step):
     kept = []
+    ledger.once(
+        new_event(),
+        lambda event, db: kept.append(
+            db.execute("INSERT INTO points VALUES (?, 100) RETURNING points", (event.id,))
+        ),
+    )
     with pytest.raises(StateError, match="usa fetchall"):
-        ledger.once(
-            new_event(),
-            lambda event, db: kept.append(
-                db.execute("INSERT INTO points VALUES (?, 100) RETURNING points", (event.id,))
-            ),
-        )
+        next_step(ledger)
 
 
 def test_a_handler_that_returns_nothing_is_no_duplicate(ledger):
