@@ -11,11 +11,10 @@ from common import exchange
 from common.delivery import State
 from common.errors import FatalError
 from common.subscribing import Delivery, Subscriber
-from ecomarket import crash_loop, simulation
+from ecomarket import crash_loop, maildir, simulation
 from ecomarket.database import problem
 from ecomarket.events import USER_CREATED, InvalidUser, decode, id_of, prepare_copy
 from ecomarket.ledger import Ledger
-from ecomarket.released import emails
 from terminal.cli import state_dir
 from terminal.config import Settings, endpoints
 from terminal.listening import listen
@@ -56,7 +55,7 @@ class Consumer(Subscriber):
         own = "" if options.report else crash_loop.TABLE + announcement(settings)
         ledger = Ledger(state_dir(options, name), name, own + tables, self._stops)
         if name == "email":
-            emails.add_from_files(ledger, settings.state_dir)
+            maildir.add_from_files(ledger, settings.state_dir)
         if options.report:  # all its figures are of one moment, also while the consumer works
             ledger.db.execute("BEGIN")
         in_class = class_vhost.in_class(settings)

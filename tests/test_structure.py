@@ -91,7 +91,7 @@ LAYERS = [
     ["ecomarket/released/"],  # the names of earlier versions lead anywhere
     SCRIPTS,
     ["terminal/views/"],
-    ["ecomarket/", "ecomarket/released/emails.py"],
+    ["ecomarket/"],
     ["terminal/"],
     ["ecomarket/__init__.py"],  # the names of the consumers
     ["common/"],

@@ -19,8 +19,8 @@ from pathlib import Path
 import pika
 import pytest
 
+from ecomarket import maildir
 from ecomarket.ledger import Ledger
-from ecomarket.released import emails
 from tests.support.environments import new_environment
 from tests.support.kit import succeeded
 from tests.support.paths import ROOT
@@ -194,7 +194,7 @@ def taken_in(state: Path) -> list[str]:
     """Take them in as the consumer does, and return the events in the order of the rows."""
     ledger = Ledger(state, "email", EMAILS)
     try:
-        emails.add_from_files(ledger, state)
+        maildir.add_from_files(ledger, state)
         return [
             event_id for [event_id] in ledger.execute("SELECT event_id FROM outbox ORDER BY rowid")
         ]
@@ -227,7 +227,7 @@ def test_a_start_does_not_read_the_ids_of_all_stored_emails(tmp_path):
     ledger = Ledger(None, "email", EMAILS)
     ledger.db.executemany("INSERT INTO outbox VALUES (?, '', '')", zip(range(50_000)))
     tracemalloc.start()
-    emails.add_from_files(ledger, tmp_path)
+    maildir.add_from_files(ledger, tmp_path)
     _, most_bytes = tracemalloc.get_traced_memory()
     tracemalloc.stop()
     assert most_bytes < 500_000
