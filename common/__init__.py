@@ -16,7 +16,8 @@ logger of that name, and each record has a `code`.
 
 import importlib
 import logging
-from pathlib import Path
+import os  # in the kit only
+from types import MethodType, ModuleType  # in the kit only
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
@@ -58,6 +59,27 @@ def __getattr__(name: str) -> Any:
     raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
 
 
-# In the kit only: programs of its earlier versions import other names from here.
-if __name__ == "common" and Path(__file__).parents[1].joinpath("ecomarket", "released").is_dir():
-    importlib.import_module("ecomarket.released")
+# In the kit only: two ways to ecomarket/released/, for the programs of its earlier versions.
+def _earlier(owner: object, name: str) -> Any:
+    if name.startswith("_") and name != "__all__":  # every import tries such names
+        return object.__getattribute__(owner, name)
+    return importlib.import_module("ecomarket.released").earlier_value(owner, name)
+
+
+class _Package(ModuleType):
+    def __setattr__(self, name: str, value: Any) -> None:  # `import` sets each module that it loads
+        super().__setattr__(name, value)
+        if isinstance(value, ModuleType) and getattr(value.__spec__, "parent", "") == self.__name__:
+            vars(value).setdefault("__getattr__", MethodType(_earlier, value))
+            if value.__name__ == "common.dead_letters":
+                value.DeadLetter.__getattr__ = _earlier
+
+    def __getattr__(self, name: str) -> Any:  # `import common` once gave common.terminal too
+        had = self.__name__ == "common" and f"{name}.py" in os.listdir(_EARLIER)
+        return importlib.import_module(f"common.{name}") if had else self.__getattribute__(name)
+
+
+_EARLIER = os.path.join(os.path.dirname(__path__[0]), "ecomarket", "released", "common")
+if __name__ == "common" and os.path.isdir(_EARLIER):
+    __path__.insert(0, _EARLIER)  # first, because an older kit may have left its files here
+    importlib.import_module(__name__).__class__ = _Package

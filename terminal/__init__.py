@@ -14,3 +14,8 @@ except ImportError:  # before cli.py, which needs it
         file=sys.stderr,
     )
     sys.exit(namesakes.EXIT_BAD_CONFIG)
+
+import common  # noqa: E402  only now does a file that hides a module get its sentence
+
+# As in common/, each module answers to the names that it had in released versions.
+sys.modules[__name__].__class__ = type(common)

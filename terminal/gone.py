@@ -18,7 +18,7 @@ def _as_it_is(name: str) -> str:
 
 
 # Returns a name as the program wrote it. ecomarket/released/ replaces this function as soon as a
-# program uses a name of an earlier version.
+# program imports a module of an earlier version.
 earlier_name: Callable[[str], str] = _as_it_is
 
 

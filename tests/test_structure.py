@@ -8,7 +8,7 @@ from importlib.util import resolve_name
 
 import pytest
 
-from ecomarket.released import MOVED
+from ecomarket.released import MOVED, RENAMED
 from tests.support.paths import PACKAGES, ROOT
 from tools.commands.take import HELPERS
 
@@ -36,6 +36,7 @@ def text_of(name: str) -> str:
 
 
 SHARED = python_files(*PACKAGES)
+EARLIER_MODULES = {".".join(name.split(".")[:2]) for name in [*MOVED, *RENAMED]}
 
 
 def test_common_has_the_helpers_that_people_take_and_nothing_else():
@@ -151,6 +152,11 @@ def test_imports_stand_at_the_top(name):
     """But for python-dotenv: kit.py reads the settings before it is installed. And for what only
     Windows has, or only a type checker reads."""
     tree = ast.parse(text_of(name))
+    tree.body = [
+        node
+        for node in tree.body
+        if not (isinstance(node, ast.If) and ast.unparse(node.test) == "TYPE_CHECKING")
+    ]
     late = [
         ast.unparse(node)
         for node in ast.walk(tree)
@@ -203,4 +209,4 @@ def test_the_kit_itself_uses_no_module_by_the_name_that_it_had_before(module):
         for alias in node.names
         for prefix in ("", f"{getattr(node, 'module', '')}.")
     }
-    assert names & set(MOVED) == set()
+    assert {".".join(name.split(".")[:2]) for name in names} & EARLIER_MODULES == set()

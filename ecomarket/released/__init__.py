@@ -1,64 +1,86 @@
 """Programs written against a released version of the kit go on working: the names that they import
-from common/ lead to where the code is now. A name that is gone ends in one sentence.
+lead to where the code is now. A name that is gone ends in one sentence.
 
-Only the standard library is imported here, and nothing changes for a program that uses today's
-names: common/__init__.py imports this in the kit, and not in a copy.
+A program that uses only today's names never imports this. The end of common/__init__.py opens two
+ways to it:
+
+- An earlier module. The folder common/ beside this file is first in `common.__path__`. Python needs
+  a file for each module that it is to find, so there is one for each, which calls stand_in().
+- An earlier name in one of today's modules. The module's __getattr__() calls earlier_value().
 """
 
-import importlib
 import sys
-from collections.abc import Callable
 from functools import partial
-from importlib.abc import Loader, MetaPathFinder
-from importlib.machinery import ModuleSpec, PathFinder
-from importlib.util import find_spec
+from importlib import import_module
 from types import ModuleType
 from typing import Any
 
-MOVED = {  # a module, and all that is below it
-    "common.terminal": "terminal",
+MOVED = {  # the modules of 710ba27 and before, and where they are now
+    "common.terminal.cli": "terminal.cli",
+    "common.terminal.config": "terminal.config",
+    "common.terminal.console": "terminal.console",
+    "common.terminal.problems": "terminal.problems",
+    "common.terminal.stopping": "terminal.stopping",
+    "common.terminal.text_files": "terminal.text_files",
     "common.cli": "terminal.cli",
     "common.config": "terminal.config",
     "common.console": "terminal.console",
     "common.problems": "terminal.problems",
     "common.views.dead_letters": "ecomarket.dead_letters",
-    "common.views": "terminal.views",
+    "common.views.export": "terminal.views.export",
+    "common.views.flow": "terminal.views.flow",
+    "common.views.live": "terminal.views.live",
+    "common.views.management": "terminal.views.management",
+    "common.views.outcomes": "terminal.views.outcomes",
+    "common.views.status": "terminal.views.status",
+    "common.views.tally": "terminal.views.tally",
+    "common.views.topology": "terminal.views.topology",
     "common.events": "ecomarket.events",
-    "common.formats": "ecomarket.formats",
+    "common.formats.cloudevents": "ecomarket.formats.cloudevents",
+    "common.formats.fields": "ecomarket.formats.fields",
+    "common.formats.times": "ecomarket.formats.times",
     "common.ledger": "ecomarket.ledger",
     "common.crash_loop": "ecomarket.crash_loop",
     "common.database": "ecomarket.database",
     "common.outbox": "ecomarket.outbox",
+    "common.state.crash_loop": "ecomarket.crash_loop",
+    "common.state.database": "ecomarket.database",
+    "common.state.ledger": "ecomarket.ledger",
     "common.state.unconfirmed": "ecomarket.outbox",
-    "common.state": "ecomarket",
     "common.mail": "ecomarket.mail",
     "common.simulation": "ecomarket.simulation",
-    "common.work": "ecomarket",
+    "common.work.mail": "ecomarket.mail",
+    "common.work.simulation": "ecomarket.simulation",
     "common.confirms": "common.publishing",
-    "common.pika_patches": "common._pika_patches",
-    "common.waiting": "common._waiting",
     "common.subscription": "ecomarket.released.consuming",
+    "common.consuming": "ecomarket.released.consuming",
     "common.consuming.subscription": "common.subscribing",
     "common.consuming.verbs": "common.subscribing",
-    "common.consuming": "ecomarket.released.consuming",
     "common.consumer": "ecomarket.released.consumer",
     "common.patches.argparse_spanish": "terminal.argparse_spanish",
-    "common.patches.pika_headers": "common._pika_patches",
     "common.patches.pika_cut_off": "ecomarket.released.pika_cut_off",
+    "common.patches.pika_headers": "common._pika_patches",
     "common.patches.smtplib_host": "ecomarket.smtplib_host",
-    "common.patches": "ecomarket.released",
+    "common.released.channels": "ecomarket.released.channels",
+    "common.released.consumer": "ecomarket.released.consumer",
+    "common.released.emails": "ecomarket.maildir",
     "common.released.gone": "terminal.gone",
-    "common.released": "ecomarket.released",
 }
-FOLDERS = {
-    "common.terminal",
-    "common.views",
-    "common.formats",
-    "common.state",
-    "common.work",
-    "common.patches",
-    "common.released",
-}  # of MOVED: they had modules, and no names
+RENAMED = {  # the modules of 80d967d and b942c0e, whose programs need nothing of behaviour.py
+    "common.copies": "common._copies",
+    "common.message": "common._message",
+    "common.pika_patches": "common._pika_patches",
+    "common.urls": "common._urls",
+    "common.waiting": "common._waiting",
+}
+GONE = {
+    "common.deliveries",
+    "common.flow",
+    "common.letters",
+    "common.smtp",
+    "common.status",
+    "common.watching",
+}
 ELSEWHERE = {  # module -> where else to look for a name that it does not have
     "common.connection": (
         "common.errors",
@@ -77,7 +99,7 @@ ELSEWHERE = {  # module -> where else to look for a name that it does not have
     "terminal.stopping": ("common._waiting",),
     "terminal.views.live": ("terminal.views.dead_letters", "terminal.views.watching"),
 }
-# The names that a module had in 710ba27 or 80d967d and has no longer, by the module that has them
+# The names that a module had in 710ba27 or later and has no longer, by the module that has them
 # now. Unlike those that only ELSEWHERE finds, they also come with `import *`.
 # tests/released/test_names.py says which ones are missing here.
 HAD = {
@@ -142,6 +164,8 @@ HAD = {
         "terminal.urls": "AMQP_PORTS",
         "ecomarket.released.management": "ask",
     },
+    "terminal.views.inspection": {"common.exchange": "Queue"},
+    "terminal.views.policies": {"ecomarket.released.policies": "settings_for"},
     "terminal.views.tally": {"common.errors": "ConfigError"},
     "terminal.views.watching": {
         "ecomarket.dead_letters": "DeadLetters",
@@ -151,50 +175,26 @@ HAD = {
 DEAD_LETTER_HAD = ("as_json", "digest", "event", "id")  # now in ecomarket/dead_letters.py
 
 
-class EarlierNames(MetaPathFinder, Loader):
-    """Finds the modules of MOVED by their earlier name: both names are one module."""
-
-    def find_spec(self, name: str, path: Any = None, target: object = None) -> ModuleSpec | None:
-        if _moved(name):
-            return ModuleSpec(name, self, is_package=name in FOLDERS)
-        if not _had_other_names(name):
-            return None
-        spec = PathFinder.find_spec(name, path)
-        if spec and spec.loader:
-            spec.loader.exec_module = partial(  # type: ignore[method-assign]
-                _load, spec.loader.exec_module
-            )
-        else:
-            _explain_what_is_missing()
-        return spec
-
-    def exec_module(self, module: ModuleType) -> None:
-        """The program was written for an earlier version."""
-        _explain_what_is_missing()
-        if module.__name__ in FOLDERS:
-            _add_earlier_names(module)
-            return
-        found = importlib.import_module(_moved(module.__name__))
-        vars(found).setdefault("__path__", [])  # the earlier one may have been a package
-        sys.modules[module.__name__] = found
-        _add_earlier_names(found)
-        importlib.import_module("ecomarket.released.behaviour")
+# ---------------------------------------------------------------- earlier modules
 
 
-def _moved(name: str) -> str:
-    """Where a module is now; "" if it has the name that it had."""
-    return next(
-        (
-            new + name[len(old) :]
-            for old, new in MOVED.items()
-            if name == old or name.startswith(f"{old}.")
-        ),
-        "",
-    )
-
-
-def _had_other_names(module_name: str) -> bool:
-    return module_name.partition(".")[0] == "common" or module_name in HAD
+def stand_in(name: str) -> None:
+    """Let the earlier name that is being imported mean today's module: both are one module. A
+    package gets all its modules at once, so that they need no files."""
+    if name in RENAMED:
+        sys.modules[name] = import_module(RENAMED[name])
+        return
+    _explain_what_is_missing()
+    vars(import_module("terminal.gone"))["earlier_name"] = earlier_name
+    if name in GONE:
+        raise ModuleNotFoundError(f"No module named {name!r}", name=name)
+    for old, new in MOVED.items():
+        package, _, child = old.rpartition(".")
+        if name in (old, package):
+            module = sys.modules[old] = import_module(new)
+            vars(module).setdefault("__getattr__", partial(earlier_value, module))
+            setattr(sys.modules[package], child, module)
+    import_module("ecomarket.released.behaviour")
 
 
 def is_early_program() -> bool:
@@ -214,57 +214,35 @@ def earlier_name(name: str) -> str:
     )
 
 
-def _load(exec_module: Callable[[ModuleType], None], module: ModuleType) -> None:
-    """Run one of today's modules, and add the names that it had."""
-    try:
-        exec_module(module)
-    except BaseException:
-        _explain_what_is_missing()
-        raise
-    _add_earlier_names(module)
-    if module.__name__ == "common.dead_letters":
-        module.DeadLetter.__getattr__ = _dead_letter_member
-
-
 def _explain_what_is_missing() -> None:
-    """From now on, an import that fails ends in one sentence."""
-    importlib.import_module("terminal.cli")
-    vars(importlib.import_module("terminal.gone"))["earlier_name"] = earlier_name
+    """From now on, a name that is missing ends the program in one sentence."""
+    import_module("terminal.cli")
 
 
-def _add_earlier_names(module: ModuleType) -> None:
-    """Python asks a module's __getattr__() for a name that it does not have (PEP 562)."""
-    if module.__name__ == "common":
-        own = module.__getattr__
-        vars(module)["__getattr__"] = lambda name: (
-            own(name) if name in module.__all__ else _submodule(module, name)
-        )
-        return
-    is_folder = module.__name__ in FOLDERS
-    vars(module)["__getattr__"] = partial(_submodule if is_folder else _earlier_value, module)
+# ---------------------------------------------------------------- earlier names
 
 
-def _submodule(folder: ModuleType, name: str) -> ModuleType:
-    """Return `common.terminal` or `common.terminal.cli` to a program that has not imported it. In
-    710ba27, `import common` did that."""
-    full_name = f"{folder.__name__}.{name}"
-    if not name.startswith("_") and _moved(full_name) and find_spec(_moved(full_name)):
-        return importlib.import_module(full_name)
-    raise _no_attribute(folder, name)
+def earlier_value(owner: object, name: str) -> Any:
+    """Return what a module or a DeadLetter once had by this name, or raise AttributeError."""
+    if isinstance(owner, ModuleType):
+        return _of_module(owner, name)
+    return _of_dead_letter(owner, name)
 
 
-def _earlier_value(module: ModuleType, name: str) -> Any:
+def _of_module(module: ModuleType, name: str) -> Any:
     sources = _sources(module)
     if name == "__all__" and sources:  # `import *` asks for it
         return [own for own in {**vars(module), **sources} if not own.startswith("_")]
     if name in sources:
-        return getattr(importlib.import_module(sources[name]), name)
+        return getattr(import_module(sources[name]), name)
     if not name.startswith("_"):
-        for other in map(importlib.import_module, ELSEWHERE.get(module.__name__, ())):
+        for other in map(import_module, ELSEWHERE.get(module.__name__, ())):
             if name in vars(other):
                 return vars(other)[name]
         _explain_what_is_missing()
-    raise _no_attribute(module, name)
+    raise AttributeError(
+        f"module {module.__name__!r} has no attribute {name!r}", name=name, obj=module
+    )
 
 
 def _sources(module: ModuleType) -> dict[str, str]:
@@ -278,25 +256,9 @@ def _sources(module: ModuleType) -> dict[str, str]:
     }
 
 
-def _no_attribute(module: ModuleType, name: str) -> AttributeError:
-    return AttributeError(
-        f"module {module.__name__!r} has no attribute {name!r}", name=name, obj=module
-    )
-
-
-def _dead_letter_member(found: Any, name: str) -> Any:
+def _of_dead_letter(found: Any, name: str) -> Any:
     """Return what the DeadLetter of common/ had when it still knew the shop's events."""
-    shops = importlib.import_module("ecomarket.dead_letters") if name in DEAD_LETTER_HAD else None
+    shops = import_module("ecomarket.dead_letters") if name in DEAD_LETTER_HAD else None
     if shops is None or isinstance(found, shops.DeadLetter):
         return object.__getattribute__(found, name)  # raises the usual AttributeError
     return getattr(shops.DeadLetter(found.properties, found.body, found.tag), name)
-
-
-def _install() -> None:
-    # Before the other finders: a kit that is unpacked over an older one still has the old files.
-    sys.meta_path.insert(0, EarlierNames())
-    for name in filter(_had_other_names, list(sys.modules)):  # their import has led here
-        _add_earlier_names(sys.modules[name])
-
-
-_install()

@@ -1,37 +1,47 @@
 """The public names of released versions can still be imported, and called as they were."""
 
 import json
+import shutil
 import sys
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 import pytest
 
+from ecomarket.released import GONE, MOVED, RENAMED
 from tests.support.environments import run
 from tests.support.kit import succeeded
-from tests.support.paths import ROOT
-from tests.support.releases import FIFTH, FOURTH, RELEASED
+from tests.support.paths import PACKAGES, ROOT, copy_packages
+from tests.support.releases import FIFTH, FOURTH, RELEASED, SIXTH
 
-# The modules by which 710ba27 served programs of its own earlier versions. No program names them.
-OWN_COMPATIBILITY = ("common.released", "common.released.channels")
+# The modules by which a release served programs of its own earlier versions. No program names them.
+OWN_COMPATIBILITY = ("common.released", "common.released.channels", "ecomarket.released")
+NEVER_OFFERED = ("common.publish_calls",)
 ACCEPTED = {
     FOURTH: (
         "Settings(",  # in the modules of common/, 80d967d gave this name to another class
         "OlderVerbs is missing",  # a class of common.released.channels
     ),
     FIFTH: (),
+    SIXTH: ("PublishCalls",),  # it was never offered
 }
 
 
-def printed(*arguments) -> str:
-    return succeeded(run(sys.executable, *arguments, folder=ROOT)).stdout.strip()
+def printed(*arguments, folder: Path = ROOT) -> str:
+    return succeeded(run(sys.executable, *arguments, folder=folder)).stdout.strip()
+
+
+def names_file(version: str) -> Path:
+    return RELEASED / (f"names-{version}.json" if version == SIXTH else f"{version}/names.json")
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("version", ACCEPTED)
 def test_each_module_has_its_names_also_with_import_star_and_takes_the_same_calls(version):
     """A name that is missing goes into HAD, in ecomarket/released/__init__.py."""
-    file = RELEASED / version / "names.json"
-    modules = [name for name in json.loads(file.read_bytes()) if name not in OWN_COMPATIBILITY]
+    file = names_file(version)
+    left_out = *OWN_COMPATIBILITY, *NEVER_OFFERED
+    modules = [name for name in json.loads(file.read_bytes()) if name not in left_out]
     with ThreadPoolExecutor(2) as pool:  # a process each: one import may bring another's names
         answers = pool.map(lambda module: printed(RELEASED / "names.py", module, file), modules)
     assert [
@@ -73,6 +83,11 @@ PROGRAMS = {  # a program, and what it printed with its release
         "2 clase",
     ),
     "an attribute that never was": ("import common; print(hasattr(common, 'nothing'))", "False"),
+    "a module that now begins with an underscore": (
+        "import sys, common.waiting, common.pika_patches; from common import copies, message, urls;"
+        " print(common.waiting.Inbox.__name__, sys.excepthook is sys.__excepthook__)",
+        "Inbox True",
+    ),
     "import * first": ("from common.exchange import *; print(CONSUMERS['email'])", "email_queue"),
     "a dead letter as JSON": (
         DEAD_LETTER + "print(found.as_json()['consumer'], found.id, hasattr(found, 'nothing'))",
@@ -96,3 +111,85 @@ PROGRAMS = {  # a program, and what it printed with its release
 @pytest.mark.parametrize("program, expected", PROGRAMS.values(), ids=PROGRAMS)
 def test_a_program_prints_what_it_did_with_its_release(program, expected):
     assert printed("-c", program) == expected
+
+
+# ---------------------------------------------------------------- earlier modules
+
+STAND_INS = ROOT / "ecomarket" / "released" / "common"
+EARLIER_MODULES = sorted({*MOVED, *RENAMED, *GONE})
+
+
+def test_each_earlier_module_has_its_file_and_hides_none_of_todays():
+    files = {file.stem: file.read_text(encoding="utf-8") for file in STAND_INS.glob("*.py")}
+    assert set(files) == {name.split(".")[1] for name in EARLIER_MODULES}
+    assert set(files.values()) == {files["cli"]}
+    assert [name for name in files if (ROOT / "common" / f"{name}.py").exists()] == []
+
+
+IMPORT_EACH = """
+import importlib, sys
+for name in sys.argv[1:]:
+    try:
+        importlib.import_module(name)
+    except ModuleNotFoundError as error:
+        print(error.name)
+"""
+
+
+def test_no_file_that_an_older_kit_left_in_common_is_read(tmp_path):
+    copy_packages(tmp_path)
+    for name in EARLIER_MODULES:
+        file = tmp_path / f"{name.replace('.', '/')}.py"
+        file.parent.mkdir(exist_ok=True)
+        file.write_text("raise SystemExit(__file__)")
+        if name.count(".") == 2:
+            shutil.copy(file, file.with_name("__init__.py"))
+    assert printed("-c", IMPORT_EACH, *EARLIER_MODULES, folder=tmp_path).split() == sorted(GONE)
+
+
+# ---------------------------------------------------------------- programs of today
+
+# Runs a program, and prints at its end what it has loaded of released/ and whether Python still
+# looks for modules as before.
+WATCHED = f"""
+import atexit, runpy, sys
+
+before = sys.meta_path[:], sys.path_hooks[:]
+
+@atexit.register
+def report():
+    loaded = [name for name in sys.modules if name.startswith("ecomarket.released")]
+    print(loaded, (sys.meta_path, sys.path_hooks) == before)
+
+del sys.argv[0]
+sys.path[0] = {str(ROOT)!r}
+runpy.run_path(sys.argv[0], run_name="__main__")
+"""
+UNTOUCHED = "[] True"
+
+
+def test_no_import_of_todays_names_loads_the_earlier_ones_or_adds_a_finder(tmp_path):
+    files = [file.relative_to(ROOT) for name in PACKAGES for file in (ROOT / name).rglob("*.py")]
+    lines = [
+        f"from {'.'.join(file.parent.parts)} import {file.stem}"
+        for file in files
+        if file.stem != "__init__" and "released" not in file.parts
+    ]
+    (tmp_path / "program.py").write_text("\n".join(["from common import *", *lines]))
+    assert printed("-c", WATCHED, tmp_path / "program.py") == UNTOUCHED
+
+
+@pytest.mark.any_broker
+def test_none_of_the_seven_scripts_loads_the_earlier_names_or_adds_a_finder(kit, tmp_path):
+    (tmp_path / "watched.py").write_text(WATCHED, encoding="utf-8")
+    for script, *arguments in (
+        ["setup_queues.py"],
+        ["events_publisher_levels.py", "--level", "3", "--nombre", "Ana", "--email", "a@eco.com"],
+        ["simulate_fail_publisher.py", "--mode", "permanent", "--consumer", "email"],
+        ["email_consumer_simple.py", "--limit", "2"],
+        ["loyalty_consumer_simple.py", "--limit", "1"],
+        ["analytics_consumer.py", "--limit", "1"],
+        ["dead_letter_consumer.py", "--replay"],
+    ):
+        result = kit.run_ok(str(tmp_path / "watched.py"), str(ROOT / script), *arguments)
+        assert result.stdout.splitlines()[-1] == UNTOUCHED, script

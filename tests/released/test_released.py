@@ -30,6 +30,7 @@ from tests.support.releases import (
     FOURTH,
     RELEASED,
     SECOND,
+    SIXTH,
     THIRD,
     VERSIONS,
     Classroom,
@@ -276,7 +277,7 @@ def second(kit, tmp_path):
     return Classroom(kit, tmp_path / "copies", SECOND)
 
 
-@pytest.fixture(params=VERSIONS[1:])
+@pytest.fixture(params=[*VERSIONS[1:], SIXTH])
 def later(kit, tmp_path, request):
     return Classroom(kit, tmp_path / "copies", request.param)
 
@@ -296,7 +297,8 @@ def test_publishers_and_consumers_of_later_versions_run_as_they_stand(later):
 def test_failures_and_dead_letters_of_later_versions_run_as_they_stand(later):
     kit = later.kit
     later.run_ok(SETUP)
-    later.run_ok(SETUP, "--check")
+    # Since b942c0e, 3 says that the check had no management API to ask.
+    assert later.run(SETUP, "--check").returncode == (3 if later.version == SIXTH else 0)
     later.run_ok(SIMULATOR, "--mode", "permanent", "--consumer", "email", "--count", "2")
     later.run_ok(SIMULATOR, "--mode", "flaky", "--consumer", "email")
     assert "procesados 1, a reintentar 1, a dead_letter_queue 2." in later.run_ok(
@@ -396,6 +398,9 @@ def test_a_script_of_the_first_version_that_cannot_run_says_what_to_use(first, s
         ("from common.watching import Watcher", "common.watching"),
         ("import common.letters", "common.letters"),
         ("from common import smtp", "common.smtp"),
+        ("from common.retry import nothing", "common.retry.nothing"),
+        ("import common.terminal.nothing", "common.terminal.nothing"),
+        ("from terminal import cli\ncli.nothing", "terminal.cli.nothing"),
         ("from common.state import unwritable", "common.state.unwritable"),
         ("from common import cli\ncli.run(lambda: cli.parser(''))", "common.terminal.cli.parser"),
         (

@@ -23,6 +23,7 @@ VERSIONS = FIRST, SECOND, THIRD, FOURTH, FIFTH = (
     "710ba27",
     "80d967d",
 )
+SIXTH = "b942c0e"  # only its names are recorded; its scripts come from the repository's history
 VERSION = re.search(r'^version = "(.+)"$', read(ROOT / "pyproject.toml"), re.MULTILINE)[
     1
 ]  # of today
@@ -94,9 +95,11 @@ class Classroom:
     """The scripts of a released version beside today's common/, and a broker."""
 
     def __init__(self, kit, folder: Path, version: str):
-        self.kit, self.folder = kit, folder
+        self.kit, self.folder, self.version = kit, folder, version
         copy_packages(folder)
-        for script in (RELEASED / version).glob("*.py"):
+        recorded = version in VERSIONS
+        source = RELEASED / version if recorded else unpack(version, folder.with_name(version))
+        for script in source.glob("*.py"):
             shutil.copy(script, folder)
 
     def run(self, script: str, *arguments: str, **more):

@@ -38,7 +38,7 @@ HELPERS = (
     "_urls.py",
     "_waiting.py",
 )
-KIT_ONLY = re.compile(r"from pathlib import Path\n|\n# In the kit only.*", re.S)
+KIT_ONLY = re.compile(r"[^\n]*  # in the kit only\n|\n\n# In the kit only.*", re.S)
 # The kit's pages are not copied, so the comments lose what cites them.
 CITATION = re.compile(r"(\s+#)?\s+\(docs/[^)]*\)|\n+The kit's page docs/.*")
 # What a package beside the service must not hide, apart from the standard library
