@@ -68,7 +68,7 @@ MOVED = {  # the modules of 710ba27 and before, and where they are now
 }
 RENAMED = {  # the modules of 80d967d and b942c0e, whose programs need nothing of behaviour.py
     "common.copies": "common._copies",
-    "common.message": "common._message",
+    "common.message": "common._confirms",
     "common.pika_patches": "common._pika_patches",
     "common.urls": "common._urls",
     "common.waiting": "common._waiting",
@@ -77,6 +77,7 @@ GONE = {
     "common.deliveries",
     "common.flow",
     "common.letters",
+    "common.publish_calls",
     "common.smtp",
     "common.status",
     "common.watching",
@@ -139,8 +140,18 @@ HAD = {
         "ecomarket": "CONSUMERS",
         "ecomarket.consumer": "announcement",
     },
-    "common.publishing": {"ecomarket.events": "Event properties"},
-    "common.subscribing": {"common.publishing": "ACK NACK TIMEOUT Message"},
+    "common.message": {"common.publishing": "Outbox"},
+    "common.publishing": {
+        "common._confirms": "AGAIN_S",
+        "common._waiting": "Inbox breakable",
+        "common.connection": "LOST Connection",
+        "common.errors": "ChannelLost MessageRefused require_result",
+        "ecomarket.events": "Event properties",
+    },
+    "common.subscribing": {
+        "common.errors": "BrokerUnavailable",
+        "common.publishing": "ACK NACK TIMEOUT Message",
+    },
     "ecomarket.ledger": {"common.sqlite_ledger": "LOCK_POLL_S"},
     "terminal.problems": {
         "common.connection": "refusal",

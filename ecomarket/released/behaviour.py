@@ -8,7 +8,7 @@ from typing import Any
 
 from terminal import console, listening, problems
 from common import _waiting as waiting
-from common import connection, dead_letters, errors, exchange, publishing
+from common import connection, dead_letters, errors, exchange, publishing, subscribing
 from ecomarket import events
 from ecomarket.dead_letters import DeadLetter, DeadLetters
 from ecomarket.ledger import Ledger
@@ -71,6 +71,7 @@ add(Ledger, __init__=parameters.open_ledger, once=parameters.once, close=paramet
 add(Outbox, close=parameters.close)
 substitute(dead_letters, DeadLetter=DeadLetter, DeadLetters=DeadLetters)
 substitute(events, check_user=parameters.check_user)
+substitute(subscribing, stop_on_signals=parameters.stop_on_signals)
 substitute(
     exchange,
     topology=parameters.topology,

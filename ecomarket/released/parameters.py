@@ -6,8 +6,8 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
-from terminal import class_vhost, config
-from common import exchange
+from terminal import class_vhost, config, stopping
+from common import _process, exchange
 from common._waiting import never
 from common.settings import Settings
 from ecomarket import CONSUMERS, events
@@ -106,3 +106,10 @@ def once(
 
 def close(file: Ledger) -> None:
     file.db.close()
+
+
+def stop_on_signals(runner: Any, within_s: float | None = None) -> Any:
+    """The verbs of 710ba27 had that of terminal/. Today's Subscriber passes a function."""
+    if callable(runner):
+        return _process.stop_on_signals(runner)
+    return stopping.stop_on_signals(runner, within_s)
