@@ -2,16 +2,23 @@
 
 import importlib.util
 import json
+import os
 import re
+import runpy
+import shlex
 import sqlite3
 import sys
 from contextlib import closing
 
 import pytest
 
+from terminal import url_parts
 from tests.support.examples import require
 from tests.support.kit import Kit
 from tests.support.orders import billed, start
+from tests.support.pages import blocks, read
+from tests.support.paths import ROOT
+from tests.support.releases import VERSION, unpack
 from tools.commands import take
 from tools.system.ports import free_port
 
@@ -84,14 +91,14 @@ def test_the_folder_cites_no_page_that_it_lacks():
 
 @pytest.mark.extras
 @pytest.mark.not_on_windows("mypy is not installed there")
-def test_the_folder_passes_strict_mypy_and_a_misspelt_verb_does_not(offline, folder):
+def test_the_folder_passes_strict_mypy_and_a_misspelt_method_does_not(offline, folder):
     require(importlib.util.find_spec("mypy"), "mypy")
     text = (folder / "consumer.py").read_text(encoding="utf-8")
-    (folder / "misspelt.py").write_text(text.replace("basic_ack", "basic_akc"), encoding="utf-8")
+    (folder / "misspelt.py").write_text(text.replace(".run(", ".rnu("), encoding="utf-8")
     mypy = start(offline, folder, sys.executable, "-m", "mypy", "--strict", ".")
     mypy.end(180)
     errors = [line for line in mypy.out if ": error:" in line]
-    assert len(errors) == 1 and re.match('misspelt.py.*"basic_akc"', errors[0]), mypy.text()
+    assert len(errors) == 1 and re.match('misspelt.py.*"rnu"', errors[0]), mypy.text()
 
 
 def test_two_events_of_one_order_are_both_billed_to_the_cent(kit, folder):
@@ -156,3 +163,103 @@ def test_the_publisher_tells_a_refusal_from_a_timeout(kit, folder):
     assert kit.depth("billing_queue") == 0
     silent = last_words("(SETTINGS)", "(SETTINGS, timeout_s=1)", f"amqp://127.0.0.1:{free_port()}")
     assert silent.startswith("Sin confirmar (timeout)") and "--id" in silent
+
+
+# ---------------------------------------------------------------- the parts of the URL
+
+
+@pytest.fixture
+def urls_with(monkeypatch):
+    """Return a function that runs the service's config.py with only these RABBITMQ_ variables."""
+    for name in [name for name in os.environ if name.startswith("RABBITMQ_")]:
+        monkeypatch.delenv(name)
+
+    def urls(variables: dict[str, str]) -> tuple[str, ...]:
+        for name, value in variables.items():
+            monkeypatch.setenv(f"RABBITMQ_{name}", value)
+        return runpy.run_path(str(take.SERVICE / "config.py"))["SETTINGS"].urls
+
+    return urls
+
+
+@pytest.mark.parametrize(
+    "parts",
+    [
+        {},
+        {"HOST": "broker", "PORT": "5673", "USER": "a@b", "PASSWORD": "p/ñ,%41:#", "VHOST": "a/b"},
+        {"HOST": "::1", "PASS": "short"},
+        {"HOST": "[::1]", "PASS": "short", "PASSWORD": "long"},
+        {"HOST": "rabbitmq", "PORT": "tcp://127.0.0.1:5672"},
+        {"PORT": "5671", "VHOST": "%2f"},
+        {"URL": "", "HOST": "broker", "USER": ""},
+    ],
+)
+def test_the_service_makes_the_same_url_of_its_parts_as_the_scripts(urls_with, parts):
+    variables = {f"RABBITMQ_{name}": value for name, value in parts.items()}
+    assert urls_with(parts) == (url_parts.url_of(url_parts.parts_in(variables)),)
+
+
+def test_the_url_takes_precedence_over_its_parts(urls_with):
+    assert urls_with({"URL": "amqp://a,amqp://b", "HOST": "c"}) == ("amqp://a", "amqp://b")
+
+
+@pytest.mark.parametrize(
+    "name, value",
+    [("HOST", "amqp://broker"), ("HOST", "broker:5672"), ("PORT", "15672"), ("PORT", "amqp")],
+)
+def test_a_wrong_part_is_named_in_one_sentence(urls_with, capsys, name, value):
+    with pytest.raises(SystemExit, match="78"):
+        urls_with({name: value, "PASSWORD": "s3cret"})
+    [sentence] = capsys.readouterr().err.splitlines()
+    assert f"RABBITMQ_{name}" in sentence and "s3cret" not in sentence
+
+
+# ---------------------------------------------------------------- a newer package
+
+
+def test_the_package_carries_the_version_and_the_licence_of_the_kit(offline, folder):
+    asked = start(
+        offline, folder, sys.executable, "-c", "import billing as b; print(b.__version__)"
+    )
+    assert (asked.end(), asked.out) == (0, [VERSION]), "change VERSION in tools/commands/take.py"
+    assert read(folder / "billing" / "LICENSE") == read(ROOT / "LICENSE")
+
+
+@pytest.mark.not_on_windows("the steps are run by sh")
+def test_the_steps_of_the_readme_update_an_earlier_folder_and_keep_all_of_its_files(kit, tmp_path):
+    def run(*command) -> int:
+        return start(kit, folder, *command).end()
+
+    def contents(top) -> dict[str, bytes]:
+        files = (file for file in top.rglob("*") if file.is_file() and file.suffix != ".pyc")
+        return {file.relative_to(top).as_posix(): file.read_bytes() for file in files}
+
+    def bill_until(words: str) -> None:
+        consumer = start(kit, folder, sys.executable, "consumer.py")
+        consumer.wait_for(words)
+        assert consumer.interrupt() == 0
+
+    folder, earlier = tmp_path / "billing", unpack("b942c0e", tmp_path / "earlier")
+    assert run(sys.executable, earlier / "kit.py", "take", folder) == 0
+    assert run(sys.executable, "publisher.py", "--id", "1") == 0
+    bill_until("1, attempt 1: done")
+    (folder / "billing" / "mine.py").write_text("# in the package, against the README's advice")
+    before = contents(folder)
+
+    new = take.files("billing")
+    steps = blocks(new["README.md"])[-1][1].replace("python3", shlex.quote(sys.executable))
+    steps = steps.replace("RUTA_DEL_KIT", shlex.quote(str(ROOT)))
+    assert run("sh", "-c", steps) == 0
+    after = contents(folder)
+    kept = {re.sub("^billing/", ".nuevo/anterior/", name): data for name, data in before.items()}
+    assert kept.items() <= after.items()
+    assert {f"billing/{name}" for name in contents(folder / "billing")} == {
+        name for name in new if name.startswith("billing/")
+    }
+    assert (run("sh", "-c", steps), contents(folder)) == (1, after)  # a second time does nothing
+
+    assert run(sys.executable, "-m", "pytest") == 0
+    assert [run(sys.executable, "publisher.py", "--id", one) for one in "12"] == [0, 0]
+    bill_until("2, attempt 1: done")
+    assert (billed(folder / "billing.db"), kit.depth("billing_queue")) == ([1, 2], 0)
+    assert kit.depth("dead_letter_queue") == 0

@@ -16,6 +16,8 @@ from pathlib import Path
 from terminal import cli, console
 from terminal.config import ROOT, ConfigError, KitError
 
+# That of pyproject.toml, which an installed kit does not have. A test compares the two.
+VERSION = "4.0"
 SERVICE = ROOT / "tools" / "templates" / "service"
 # By name: a kit that was unpacked over an older one has more files in common/.
 HELPERS = (
@@ -92,6 +94,7 @@ def files(package: str) -> dict[str, str]:
         f"{package}/{name}": CITATION.sub("", _read(ROOT / "common" / name)) for name in HELPERS
     }
     texts[f"{package}/__init__.py"] = KIT_ONLY.sub("", texts[f"{package}/__init__.py"])
+    texts[f"{package}/__init__.py"] += f'\n\n__version__ = "{VERSION}"  # of rabbitmq-en-clase\n'
     texts[f"{package}/LICENSE"] = _read(ROOT / "LICENSE")
     return texts | {
         file.name: _read(file).replace("common", package)

@@ -1,6 +1,5 @@
 """Bill each order once: python consumer.py"""
 
-import signal
 import sqlite3
 from decimal import Decimal
 from typing import Any
@@ -8,7 +7,7 @@ from typing import Any
 from config import QUEUE, SETTINGS, log_to_terminal
 from ledger import Ledger
 
-from common.subscribing import Subscriber
+from common import Subscriber
 
 TABLES = "CREATE TABLE IF NOT EXISTS bills (order_id TEXT, total TEXT NOT NULL);"
 
@@ -22,13 +21,5 @@ def bill(event: dict[str, Any], db: sqlite3.Connection) -> str:
 
 if __name__ == "__main__":
     log_to_terminal()
-    with Subscriber("common", SETTINGS, Ledger("common.db", TABLES)) as consumer:
-        signal.signal(signal.SIGINT, consumer.stop)
-        signal.signal(signal.SIGTERM, consumer.stop)
-        for delivery in consumer.basic_consume(QUEUE):
-            try:
-                line = consumer.once(delivery, bill)
-            except Exception as error:
-                consumer.retry(delivery, error)  # a PermanentError gets no retry
-            else:
-                consumer.basic_ack(delivery, line)  # sent after the commit
+    # Until Ctrl-C or SIGTERM. An exception of bill() is a retry, and the ack follows the commit.
+    Subscriber("common", SETTINGS, Ledger("common.db", TABLES)).run(QUEUE, bill)

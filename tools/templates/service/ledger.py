@@ -9,8 +9,7 @@ import logging
 from collections.abc import Callable
 from pathlib import Path
 
-from common.errors import ConfigError, PermanentError
-from common.sqlite_ledger import SQLiteLedger
+from common import ConfigError, PermanentError, SQLiteLedger
 
 FOLDER = Path(__file__).resolve().parent
 TABLE = """CREATE TABLE IF NOT EXISTS done_events (

@@ -8,8 +8,7 @@ import uuid
 
 from config import SETTINGS, log_to_terminal
 
-from common.errors import FatalError, MessageRefused, NotConfirmed
-from common.publishing import ConfirmedChannel
+from common import ConfirmedChannel, FatalError, MessageRefused, NotConfirmed
 
 
 def event_of_the_command_line() -> dict[str, str]:
