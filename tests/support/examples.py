@@ -1,4 +1,4 @@
-"""The examples of docs/en-tu-proyecto.md, and the PostgreSQL server that some of them need."""
+"""The examples of the pages for a service of one's own, and the PostgreSQL that some need."""
 
 import importlib.util
 import os
@@ -19,7 +19,10 @@ from tools.system.packages import has_apt
 from tools.system.ports import free_port
 
 BLOCKS = blocks(read(ROOT / "docs" / "en-tu-proyecto.md"))
-EXAMPLES = {body.split()[1]: body for language, body in BLOCKS if language == "python"}
+OUTBOX_BLOCKS = blocks(read(ROOT / "docs" / "outbox.md"))
+EXAMPLES = {
+    body.split()[1]: body for language, body in BLOCKS + OUTBOX_BLOCKS if language == "python"
+}
 COMMANDS = {body.split()[0]: body for language, body in BLOCKS if language == "bash"}
 
 
