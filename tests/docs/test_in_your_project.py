@@ -11,11 +11,11 @@ from http.client import HTTPConnection
 
 import pytest
 
+from common import ConfirmedChannel, NotConfirmed, Settings, Subscriber
 from common.connection import HEARTBEAT_S
-from common.settings import Settings
-from tests.support.examples import COMMANDS, private_postgres, require, taken
-from tests.support.orders import billed, publish_orders, start
-from tests.support.waiting import wait_until
+from tests.support.examples import COMMANDS, EXAMPLES, private_postgres, require, taken
+from tests.support.orders import MemoryLedger, billed, ids_in, publish_orders, start
+from tests.support.waiting import WAIT_S, wait_until
 from tools.system.ports import accepts, free_port
 
 pytestmark = pytest.mark.any_broker
@@ -33,6 +33,57 @@ def order(kit, ids, **fields) -> None:
         ids,
         **{"total": 5} | fields,
     )
+
+
+# ---------------------------------------------------------------- the first consumers
+
+
+def test_the_first_consumer_has_under_ten_lines_and_bills_each_order_once(kit, folder):
+    assert len([line for line in EXAMPLES["billing.py"].splitlines()[1:] if line]) < 10
+    for one in (1, 1, 2):
+        order(kit, [one], order_id=one)
+    consumer = start(kit, folder, sys.executable, "billing.py")
+    consumer.wait_for("2, attempt 1: done")
+    assert consumer.interrupt() == 0
+    assert (billed(folder / "facturas.db"), kit.depth(QUEUE)) == ([1, 2], 0)
+
+
+def test_the_loop_gives_each_of_the_three_verbs(kit, folder):
+    order(kit, [1], total="no number")
+    kit.publish(b'{"id": 2}', queue=QUEUE)
+    order(kit, [3])
+    consumer = start(kit, folder, sys.executable, "verbs.py")
+    consumer.wait_for(f"1, attempt 1: retry -> {QUEUE}.retry.5s")
+    consumer.wait_for("3, attempt 1: done")
+    kit.wait_for_depth("dead_letter_queue", 1)
+    assert [body for _, body in kit.messages("dead_letter_queue")] == [b'{"id": 2}']
+    assert billed(folder / "facturas.db") == [3]
+
+
+def test_a_retry_comes_after_later_events_and_runs_before_again(kit):
+    settings = Settings((kit.url,), (0.2,), exchange="facturas_events", queues=(QUEUE,))
+    publish_orders(settings, [1, 2])
+    called, ledger = [], MemoryLedger()
+
+    def before(event: dict) -> None:
+        called.append(event["id"])
+        if called == ["1"]:
+            raise TimeoutError
+
+    consumer = Subscriber("facturas", settings, ledger, limit=3, idle_timeout=WAIT_S)
+    consumer.run(QUEUE, lambda _event, _db: None, before=before)
+    assert (called, ledger.committed) == (["1", "2", "1"], ["2", "1"])
+
+
+def test_the_default_exchange_reaches_a_queue_by_its_name_and_returns_what_none_takes(kit):
+    settings = Settings(
+        (kit.url,), exchange="", declare=lambda channel: channel.queue_declare("mail", durable=True)
+    )
+    with ConfirmedChannel(settings) as channel:
+        channel.publish(b"{}", "1", routing_key="mail")
+        with pytest.raises(NotConfirmed) as raised:
+            channel.publish(b"{}", "2", routing_key="nobody")
+    assert (raised.value.code, ids_in(kit, "mail")) == ("return", ["1"])
 
 
 # ---------------------------------------------------------------- web applications
