@@ -18,21 +18,17 @@ from queue import Empty, SimpleQueue
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent))
 
 from terminal import cli, config, console
-from common.connection import connect
-from common.exchange import (
-    DEAD_LETTER_QUEUE,
-    dead_letter_arguments,
-    dead_lettering,
-)
+from common import connect, exchange
 from ecomarket import events
 from terminal.management import ManagementClient, segment
 from terminal.urls import BrokerUrl
 
 QUEUE = "broker_retry_queue"
+DEAD_LETTER_QUEUE = exchange.DEAD_LETTER_QUEUE
 LIMIT = 3  # retries; the next reject makes it a dead letter
 HANDOVER_S = 10  # the longest wait for the dead letter
 ARGUMENTS = {"x-queue-type": "quorum", "x-delivery-limit": LIMIT,
-             **dead_lettering(DEAD_LETTER_QUEUE)}
+             **exchange.dead_lettering(DEAD_LETTER_QUEUE)}
 POLICY = {"pattern": f"^{QUEUE}$", "apply-to": "quorum_queues",
           "definition": {"delayed-retry-type": "failed",
                          "delayed-retry-min": 1_000,  # ms
@@ -111,8 +107,9 @@ def main(argv=None):
           policy(options.policy, settings.urls[0]) if options.policy
           else nullcontext()):
         channel = connection.channel()
-        channel.queue_declare(queue=DEAD_LETTER_QUEUE, durable=True,
-                              arguments=dead_letter_arguments(settings))
+        channel.queue_declare(
+            queue=DEAD_LETTER_QUEUE, durable=True,
+            arguments=exchange.dead_letter_arguments(settings))
         # An interrupted run leaves its queue behind. The broker refuses this
         # declaration if the queue is another program's, with other arguments.
         channel.queue_declare(queue=QUEUE, durable=True, arguments=ARGUMENTS)

@@ -9,8 +9,7 @@ Los cupones quedan en STATE_DIR/coupon.db (SQLite).
 """
 
 from terminal import cli, console
-from common.exchange import EXCHANGE, declare_retries, work_arguments
-from common.retry import PermanentError
+from common import PermanentError, exchange
 from ecomarket.consumer import Consumer
 
 QUEUE = "coupon_queue"
@@ -36,11 +35,13 @@ def draw(db):
 
 
 def declare(channel, settings):
-    channel.exchange_declare(EXCHANGE, exchange_type="fanout", durable=True)
-    declare_retries(channel, settings, QUEUE)  # and dead_letter_queue
+    channel.exchange_declare(
+        exchange.EXCHANGE, exchange_type="fanout", durable=True)
+    exchange.declare_retries(channel, settings, QUEUE)  # and dead_letter_queue
     channel.queue_declare(
-        QUEUE, durable=True, arguments=work_arguments(settings))
-    channel.queue_bind(QUEUE, EXCHANGE, routing_key="")  # a copy of each event
+        QUEUE, durable=True, arguments=exchange.work_arguments(settings))
+    # The queue gets a copy of each event.
+    channel.queue_bind(QUEUE, exchange.EXCHANGE, routing_key="")
 
 
 def main(argv=None):
