@@ -192,6 +192,18 @@ def test_without_its_database_the_consumer_ends_and_the_orders_stay_in_their_que
     assert database.execute("SELECT count(*) FROM done").fetchone() == (5,)
 
 
+def test_an_async_handler_ends_the_consumer_and_its_order_is_not_noted(
+    kit, folder, postgres, database
+):
+    script = folder / "consumer_postgres.py"
+    script.write_text(script.read_text().replace("def bill", "async def bill"))
+    order(kit, [1])
+    host = start_host(kit, folder, postgres)
+    assert host.end() == 1 and "bill() has not run" in host.text()
+    kit.wait_for_depth(QUEUE, 1)
+    assert database.execute("SELECT count(*) FROM done").fetchone() == (0,)
+
+
 def test_money_comes_back_exact_and_a_table_without_digests_keeps_its_events(
     kit, folder, postgres, database
 ):

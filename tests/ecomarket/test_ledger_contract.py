@@ -179,7 +179,7 @@ async def async_generator(event, db):
     yield work(event, db)
 
 
-@every
+@in_sqlite  # the page's ledger leaves this check to the Subscriber
 @pytest.mark.parametrize("handler", [coroutine, generator, async_generator])
 def test_a_handler_that_has_not_run_is_refused(ledger, event, stored, handler):
     with pytest.raises(FatalError) as raised:
