@@ -6,10 +6,10 @@ Source: https://www.rabbitmq.com/docs/uri-spec
 
 import ast
 import ssl
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from pathlib import Path
 from typing import Any
-from urllib.parse import parse_qsl, urlsplit
+from urllib.parse import SplitResult, parse_qsl, urlsplit
 
 from .errors import ConfigError
 
@@ -19,47 +19,46 @@ INVALID_URL = (
 )
 # The options of pika.URLParameters, each with the function that reads its value
 OPTIONS: dict[str, Callable[[str], Any]] = {
-    "blocked_connection_timeout": float,
-    "channel_max": int,
-    "client_properties": ast.literal_eval,
-    "connection_attempts": int,
-    "frame_max": int,
-    "heartbeat": int,
+    **dict.fromkeys(("heartbeat", "channel_max", "frame_max", "connection_attempts"), int),
+    **dict.fromkeys(("socket_timeout", "stack_timeout", "blocked_connection_timeout"), float),
+    **dict.fromkeys(("client_properties", "ssl_options", "tcp_options"), ast.literal_eval),
     "locale": str,
     "max_inbound_message_body_size": int,
     "retry_delay": float,
-    "socket_timeout": float,
-    "ssl_options": ast.literal_eval,
-    "stack_timeout": float,
-    "tcp_options": ast.literal_eval,
 }
 # None of these turns the verification of the broker's certificate off.
-SSL_OPTIONS = {
-    "ca_certs",
-    "cafile",
-    "ca_path",
-    "capath",
-    "ca_data",
-    "cadata",
-    "certfile",
-    "keyfile",
-    "password",
-    "ciphers",
-    "server_hostname",
-}
+SSL_OPTIONS = {"ca_certs", "cafile", "ca_path", "capath", "ca_data", "cadata"}
+SSL_OPTIONS |= {"certfile", "keyfile", "password", "ciphers", "server_hostname"}
+
+
+def split_url(url: str, schemes: Collection[str] = ("amqp", "amqps")) -> SplitResult:
+    """Return the parts of a server's URL. Raises ValueError, whose text may quote the password."""
+    parts = urlsplit(url)
+    (parts.hostname or "").encode("idna")
+    if (
+        not url.lower().startswith(tuple(f"{scheme}://" for scheme in schemes))
+        or (parts.netloc and not parts.hostname)
+        or (parts.username is not None and parts.password is None)
+        or parts.port == 0
+        or parts.fragment
+    ):
+        raise ValueError(url)
+    return parts
 
 
 def options_of(url: str) -> dict[str, Any]:
     """Check a URL and return the options of its query. Raises ConfigError."""
-    if not _is_valid(url):
-        raise ConfigError(INVALID_URL, "settings")
+    try:
+        parts = split_url(url if isinstance(url, str) else "")
+        if "/" in parts.path.strip("/"):
+            raise ValueError("a slash in a vhost is written %2F")
+    except ValueError:
+        raise ConfigError(INVALID_URL, "settings") from None
     options = {}
-    for name, text in parse_qsl(urlsplit(url).query):
+    for name, text in parse_qsl(parts.query):
         if name not in OPTIONS or name in options:
-            raise ConfigError(
-                f"a URL has an unknown or repeated option: use one of {', '.join(OPTIONS)}",
-                "settings",
-            )
+            problem = f"a URL has an unknown or repeated option: use one of {', '.join(OPTIONS)}"
+            raise ConfigError(problem, "settings")
         try:
             options[name] = OPTIONS[name](text)
             if text.startswith("-"):
@@ -69,59 +68,33 @@ def options_of(url: str) -> dict[str, Any]:
     return options
 
 
-def _is_valid(url: object) -> bool:
-    if not isinstance(url, str) or not url.lower().startswith(("amqp://", "amqps://")):
-        return False
-    try:
-        parts = urlsplit(url)
-        port = parts.port
-    except ValueError:
-        return False
-    lacks_host = parts.netloc and not parts.hostname
-    return not (lacks_host or port == 0 or parts.fragment or "/" in parts.path.strip("/"))
-
-
 def tls_of(url: str, ca_file: Path | None) -> tuple[ssl.SSLContext, str] | None:
     """Return the TLS context and the name that the broker's certificate must have, or None for a
     URL without TLS. Raises ConfigError."""
-    options = options_of(url).get("ssl_options")
-    parts = urlsplit(url)
+    options, parts = options_of(url).get("ssl_options"), urlsplit(url)
     if parts.scheme == "amqp" and options is None:
         return None
     options = options or {}
     if not isinstance(options, dict) or set(options) - SSL_OPTIONS:
-        raise ConfigError(
-            f"ssl_options in a URL may have only {', '.join(sorted(SSL_OPTIONS))};"
-            " the broker's certificate is always verified",
-            "settings",
-        )
+        problem = f"ssl_options in a URL may have only {', '.join(sorted(SSL_OPTIONS))}"
+        raise ConfigError(f"{problem}; the broker's certificate is always verified", "settings")
     try:
-        context = _context(options, ca_file)
-    except (OSError, TypeError, ValueError) as error:
-        raise ConfigError(
-            f"ca_file or ssl_options cannot be used ({error}): check that each file"
-            " exists and is in PEM format",
-            "settings",
-        ) from error
-    return context, options.get("server_hostname") or parts.hostname or "localhost"
-
-
-def _context(options: dict[str, Any], ca_file: Path | None) -> ssl.SSLContext:
-    context = ssl.create_default_context(
-        cafile=options.get("ca_certs") or options.get("cafile") or ca_file,
-        capath=options.get("ca_path") or options.get("capath"),
-        cadata=options.get("ca_data") or options.get("cadata"),
-    )
-    if ca_file:  # also beside an authority that the URL names
-        context.load_verify_locations(ca_file)
-    if "certfile" in options or "keyfile" in options:
-        # With no password at all, OpenSSL would ask for one on the terminal.
-        context.load_cert_chain(
-            options.get("certfile", ""), options.get("keyfile"), options.get("password") or ""
+        context = ssl.create_default_context(
+            cafile=options.get("ca_certs") or options.get("cafile") or ca_file,
+            capath=options.get("ca_path") or options.get("capath"),
+            cadata=options.get("ca_data") or options.get("cadata"),
         )
-    if "ciphers" in options:
-        context.set_ciphers(options["ciphers"])
-    return context
+        if ca_file:  # also beside an authority that the URL names
+            context.load_verify_locations(ca_file)
+        if "certfile" in options or "keyfile" in options:
+            password = options.get("password") or ""  # with none, OpenSSL would ask on the terminal
+            context.load_cert_chain(options.get("certfile", ""), options.get("keyfile"), password)
+        if "ciphers" in options:
+            context.set_ciphers(options["ciphers"])
+    except (OSError, TypeError, ValueError) as error:
+        problem = f"ca_file or ssl_options cannot be used ({error})"
+        raise ConfigError(f"{problem}: each must be a file in PEM format", "settings") from error
+    return context, options.get("server_hostname") or parts.hostname or "localhost"
 
 
 def without_login(url: str) -> str:
