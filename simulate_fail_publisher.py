@@ -37,7 +37,6 @@ def publish(channel, options, names):
     numbers = {"flaky": options.times, "slow": round(options.seconds * 1000)}
     instruction = {"consumer": options.consumer, "mode": options.mode,
                    "number": numbers.get(options.mode, 0)}
-    channel.confirm_delivery()
     first = random.randrange(1000, 9000)  # two runs have different users
     users = range(first, first + options.count)
     for number in cli.paced(users, options.rate, time.sleep):
