@@ -1,13 +1,12 @@
 """A ledger in SQLite: the effect of an event and the row "it is done" are written together.
 
 A batch is one transaction, and each event is a savepoint in it. Processes that share the file write
-in turn. A subclass says how an event is stored, in note() and knows().
-
-Source: https://www.sqlite.org/lang_transaction.html
+in turn. Source: https://www.sqlite.org/lang_transaction.html
 """
 
 import logging
 import random
+import re
 import sqlite3
 import time
 from abc import ABC, abstractmethod
@@ -16,6 +15,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
+from ._waiting import never
 from .errors import FatalError, Stopped, require_result
 
 LOCK_POLL_S = 0.1  # how soon a stop is noticed while another process writes
@@ -23,36 +23,22 @@ WARN_AFTER_POLLS = 20
 # SQLite has no queue for its lock. So a process that has written for TURN_S leaves the file free
 # for PAUSE_S, and those that wait try at random moments, at least once in each such pause.
 TURN_S, PAUSE_S = 0.5, 0.005
-# The errors for which no event is to blame. Python 3.10 gives their text, but not their code.
-_OF_THE_FILE = (
-    "disk is full",
-    "image is malformed",
-    "not a database",
-    "readonly database",
-    "unable to open database",
-    "disk I/O error",
-    "locking protocol",
-    "is locked",
+# The errors that no retry of the event can mend. Python 3.10 gives their text, but not their code.
+_FATAL = re.compile(
+    "not authorized|disk is full|image is malformed|not a database|readonly database"
+    "|unable to open database|disk I/O error|locking protocol|is locked"
 )
 _DENIED = sqlite3.SQLITE_TRANSACTION, sqlite3.SQLITE_SAVEPOINT  # to handlers: a batch shares one
+_UNDONE = "the transaction is lost (undone); if a handler has OR ROLLBACK, remove it"
 log = logging.getLogger(__name__)
 
 
-class SQLiteLedger(ABC):
-    """Open or create the file, and run the SQL of `tables`: CREATE … IF NOT EXISTS.
+class SharedFile:
+    """An SQLite file that several processes write."""
 
-    Raises FatalError if the file cannot be used, and Stopped if stop_wanted() becomes true while
-    another process has the lock."""
-
-    def __init__(
-        self, path: Path, tables: str = "", stop_wanted: Callable[[], bool] = lambda: False
-    ) -> None:
+    def __init__(self, path: Path, tables: str = "", stop_wanted: Callable[[], bool] = never):
         self.path, self.stop_wanted = path, stop_wanted
-        self._in_batch = self._in_handler = False
-        self._undoable: list[Any] = []  # the last event, while its savepoint is open
-        self._committed_at = self._turn_ends_at = 0.0  # of time.monotonic()
         self.open(tables)
-        self.db.set_authorizer(self._authorize)
 
     def open(self, tables: str) -> None:
         """Set self.db. With WAL no reader delays a commit; with FULL a commit is on disk."""
@@ -62,96 +48,6 @@ class SQLiteLedger(ABC):
             self.db.executescript(script)
         except sqlite3.Error as error:
             self._repeat_while_locked(error, lambda: self.db.executescript(script))
-
-    @abstractmethod
-    def note(self, event: Any) -> bool:
-        """Write the row of the event, with execute(). Return False if it is done already."""
-
-    @abstractmethod
-    def knows(self, event: Any) -> bool:
-        """Return whether the event is done."""
-
-    # ------------------------------------------------------------ the transaction
-
-    def once(self, event: Any, handler: Callable[[Any, sqlite3.Connection], Any]) -> Any:
-        """Call handler(event, db) and note the event, both or neither. Return what the handler
-        returns, or None for a duplicate."""
-        result = None
-        self.begin()
-        if self._undoable:
-            self.execute("RELEASE kit_event")
-        self.execute("SAVEPOINT kit_event")  # a failure undoes this event, not the batch
-        self._undoable = [event]
-        try:
-            if self.note(event):
-                result = self.handle(event, handler)
-        except BaseException as error:
-            self._raise_if_undone(error)
-            self.undo_event(event)
-            raise
-        self._raise_if_undone()
-        return result
-
-    def undo_event(self, event: Any) -> bool:
-        """Undo all that was written since the last once() began. Return False if that was of
-        another event, or is committed."""
-        if not (self.db.in_transaction and self._undoable and self._undoable[0] is event):
-            return False
-        self.execute("ROLLBACK TO kit_event")
-        return True
-
-    def handle(self, event: Any, handler: Callable[[Any, sqlite3.Connection], Any]) -> Any:
-        """Call the handler, which may write but may not end the transaction."""
-        self._in_handler = True
-        try:
-            return require_result(handler(event, self.db))
-        except sqlite3.Error as error:
-            if any(sign in str(error) for sign in ("not authorized", *_OF_THE_FILE)):
-                raise self.explain(error) from error
-            raise  # a mistake in the handler's own SQL
-        finally:
-            self._in_handler = False
-
-    def _authorize(self, action: int, *_: str | None) -> int:
-        return sqlite3.SQLITE_DENY if self._in_handler and action in _DENIED else sqlite3.SQLITE_OK
-
-    def begin(self) -> None:
-        """Begin the transaction of a batch, unless it is open."""
-        if not self.db.in_transaction:
-            self._raise_if_undone()
-            self._take_turn()
-            self._undoable = []
-        self._in_batch = True
-
-    def commit(self) -> None:
-        """All of the batch is on disk when this returns."""
-        if self._in_handler:
-            raise self.explain(sqlite3.DatabaseError("not authorized"))
-        self._raise_if_undone()
-        if self.db.in_transaction:
-            # SQLite authorizes a statement when it compiles it, and Python reuses a compiled one
-            # for the same text. The comment keeps a handler's COMMIT from passing as this one.
-            self.execute("COMMIT /* kit */")
-            self._in_batch, self._committed_at = False, time.monotonic()
-
-    def rollback(self) -> None:
-        """Undo the batch and release the lock. The broker delivers its events again."""
-        if self._in_handler:
-            raise self.explain(sqlite3.DatabaseError("not authorized"))
-        self.db.rollback()
-        self._in_batch = False
-
-    def _raise_if_undone(self, cause: BaseException | None = None) -> None:
-        """Raise if the transaction was begun and is gone. After some errors (a full disk, a
-        handler's OR ROLLBACK) SQLite undoes all of it: then nothing of the batch is done."""
-        if self._in_batch and not self.db.in_transaction:
-            if isinstance(cause, FatalError):
-                raise cause
-            raise self.explain(
-                sqlite3.Error(
-                    "the transaction is lost (undone); if a handler has OR ROLLBACK, remove it"
-                )
-            ) from cause
 
     def execute(self, sql: str, *values: object) -> sqlite3.Cursor:
         """Run a statement of the ledger itself. It waits for other processes, and its failure is
@@ -164,23 +60,9 @@ class SQLiteLedger(ABC):
     def explain(self, error: sqlite3.Error) -> BaseException:
         """Return what to raise for an error of the file, or for a handler's commit."""
         if "not authorized" in str(error):
-            return FatalError(
-                "the ledger commits, not the handler: remove commit(), rollback(),"
-                " executescript(), savepoints and `with db:`",
-                "ledger",
-            )
+            calls = "commit(), rollback(), executescript(), savepoints and `with db:`"
+            return FatalError(f"the ledger commits, not the handler: remove {calls}", "ledger")
         return FatalError(f"the ledger {self.path} failed: {error}", "ledger")
-
-    # ------------------------------------------------------------ other processes
-
-    def _take_turn(self) -> None:
-        now = time.monotonic()
-        turn_is_over = now > self._turn_ends_at
-        if turn_is_over:
-            time.sleep(max(0, self._committed_at + PAUSE_S - now))
-        self.execute("BEGIN IMMEDIATE")
-        if turn_is_over:
-            self._turn_ends_at = time.monotonic() + TURN_S
 
     def _repeat_while_locked(
         self, error: sqlite3.Error, statement: Callable[[], sqlite3.Cursor]
@@ -206,6 +88,102 @@ class SQLiteLedger(ABC):
         if self.stop_wanted():
             raise Stopped(f"stopped while another process had {self.path}") from error
         if polls == WARN_AFTER_POLLS:
-            log.warning(
-                "waiting for another process that writes to %s", self.path, extra={"code": "locked"}
-            )
+            log.warning("waiting while another process has %s", self.path, extra={"code": "locked"})
+
+
+class SQLiteLedger(SharedFile, ABC):
+    """Open or create the file, and run the SQL of `tables`: CREATE … IF NOT EXISTS. A subclass says
+    how an event is stored, in note() and knows().
+
+    Raises FatalError if the file cannot be used, and Stopped if stop_wanted() becomes true while
+    another process has the lock."""
+
+    def __init__(self, path: Path, tables: str = "", stop_wanted: Callable[[], bool] = never):
+        self._in_batch = self._in_handler = False
+        self._undoable: list[Any] = []  # the last event, while its savepoint is open
+        self._committed_at = self._turn_ends_at = 0.0  # of time.monotonic()
+        super().__init__(path, tables, stop_wanted)
+        self.db.set_authorizer(self._authorize)
+
+    @abstractmethod
+    def note(self, event: Any) -> bool:
+        """Write the row of the event, with execute(). Return False if it is done already."""
+
+    @abstractmethod
+    def knows(self, event: Any) -> bool:
+        """Return whether the event is done."""
+
+    def once(self, event: Any, handler: Callable[[Any, sqlite3.Connection], Any]) -> Any:
+        """Call handler(event, db) and note the event, both or neither. Return what the handler
+        returns, or None for a duplicate."""
+        self.begin()
+        if self._undoable:
+            self.execute("RELEASE kit_event")
+        self.execute("SAVEPOINT kit_event")  # a failure undoes this event, not the batch
+        self._undoable = [event]
+        try:
+            result = self.handle(event, handler) if self.note(event) else None
+        except BaseException as error:
+            self._raise_if_undone(error)
+            self.undo_event(event)
+            raise
+        self._raise_if_undone()
+        return result
+
+    def handle(self, event: Any, handler: Callable[[Any, sqlite3.Connection], Any]) -> Any:
+        """Call the handler, which may write but may not end the transaction."""
+        self._in_handler = True
+        try:
+            return require_result(handler(event, self.db))
+        except sqlite3.Error as error:
+            if _FATAL.search(str(error)):
+                raise self.explain(error) from error
+            raise  # a mistake in the handler's own SQL
+        finally:
+            self._in_handler = False
+
+    def _authorize(self, action: int, *_: str | None) -> int:
+        return sqlite3.SQLITE_DENY if self._in_handler and action in _DENIED else sqlite3.SQLITE_OK
+
+    def begin(self) -> None:
+        """Begin the transaction of a batch, unless it is open."""
+        if not self.db.in_transaction:
+            self._raise_if_undone()
+            if turn_is_over := time.monotonic() > self._turn_ends_at:
+                time.sleep(max(0, self._committed_at + PAUSE_S - time.monotonic()))
+            self.execute("BEGIN IMMEDIATE")
+            self._undoable = []
+            if turn_is_over:
+                self._turn_ends_at = time.monotonic() + TURN_S
+        self._in_batch = True
+
+    def commit(self) -> None:
+        """All of the batch is on disk when this returns."""
+        if self._in_handler:
+            raise self.explain(sqlite3.DatabaseError("not authorized"))
+        self._raise_if_undone()
+        if self.db.in_transaction:
+            # SQLite authorizes a statement when it compiles it, and Python reuses a compiled one
+            # for the same text. The comment keeps a handler's COMMIT from passing as this one.
+            self.execute("COMMIT /* kit */")
+            self._in_batch, self._committed_at = False, time.monotonic()
+
+    def undo_event(self, event: Any) -> bool:
+        """Undo the last once(). Return False if that was of another event, or is committed."""
+        if not (self.db.in_transaction and self._undoable and self._undoable[0] is event):
+            return False
+        self.execute("ROLLBACK TO kit_event")
+        return True
+
+    def rollback(self) -> None:
+        """Undo the batch and release the lock. The broker delivers its events again."""
+        self.db.rollback()
+        self._in_batch = False
+
+    def _raise_if_undone(self, cause: BaseException | None = None) -> None:
+        """Raise if the transaction was begun and is gone. After some errors (a full disk, a
+        handler's OR ROLLBACK) SQLite undoes all of it: then nothing of the batch is done."""
+        if self._in_batch and not self.db.in_transaction:
+            if isinstance(cause, FatalError):
+                raise cause
+            raise self.explain(sqlite3.Error(_UNDONE)) from cause

@@ -11,11 +11,12 @@ from pathlib import Path
 
 from terminal import console
 from common.retry import PermanentError
-from common.sqlite_ledger import LOCK_POLL_S
+from common.sqlite_ledger import LOCK_POLL_S, SharedFile
 from terminal.config import KitError
 from terminal.stopping import Stopped
 
-COMFORT = "Lo que ya estaba en el broker o en STATE_DIR no se pierde."
+NO_DATA_LOST = "Lo que ya estaba en el broker o en STATE_DIR no se pierde."
+COMFORT = NO_DATA_LOST  # its released name
 _ADVICE = {
     "disk is full": "el disco está lleno: libera espacio",
     "image is malformed": "está dañado: apártalo, sin borrarlo,",
@@ -36,24 +37,29 @@ class StateError(KitError):
     exit_code = 78
 
 
-def open_database(path: Path, tables: str, stop_wanted=lambda: False) -> sqlite3.Connection:
-    """Open or create a file that several processes share, as soon as they let it; a commit is on
-    disk. tables: SQL, CREATE … IF NOT EXISTS. Raises StateError, Stopped."""
-    tries = 0
-    while True:
+class StateFile(SharedFile):
+    """A file that says in Spanish what goes wrong with it. Raises StateError, Stopped."""
+
+    def open(self, tables: str) -> None:
         try:
-            path.parent.mkdir(parents=True, exist_ok=True)
-            db = sqlite3.connect(path, timeout=LOCK_POLL_S, isolation_level=None)
-            db.executescript(f"PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; {tables}")
-            return db
+            self.path.parent.mkdir(parents=True, exist_ok=True)
         except OSError as error:
             raise StateError(
-                f"No se puede escribir en {path} ({console.reason(error)}): revisa"
-                f" STATE_DIR, sus permisos y el espacio libre. {COMFORT}"
+                f"No se puede escribir en {self.path} ({console.reason(error)}): revisa"
+                f" STATE_DIR, sus permisos y el espacio libre. {NO_DATA_LOST}"
             ) from None
-        except sqlite3.Error as error:
-            tries += 1
-            wait_longer(path, error, tries, stop_wanted())
+        super().open(tables)
+
+    def explain(self, error: sqlite3.Error) -> BaseException:
+        return problem(self.path, error)
+
+    def still_locked(self, error: sqlite3.Error, polls: int) -> None:
+        wait_longer(self.path, error, polls, self.stop_wanted())
+
+
+def open_database(path: Path, tables: str, stop_wanted=lambda: False) -> sqlite3.Connection:
+    """Open or create a file that several processes share. tables: SQL, CREATE … IF NOT EXISTS."""
+    return StateFile(path, tables, stop_wanted).db
 
 
 def problem(path: Path, error: BaseException) -> BaseException:
@@ -64,7 +70,9 @@ def problem(path: Path, error: BaseException) -> BaseException:
         return PermanentError("el trabajo de un evento no hace commit ni rollback: los hace el kit")
     for sign, advice in _ADVICE.items():
         if sign in str(error).lower():
-            return StateError(f"No se puede usar {path}: {advice} y arranca de nuevo. {COMFORT}")
+            return StateError(
+                f"No se puede usar {path}: {advice} y arranca de nuevo. {NO_DATA_LOST}"
+            )
     return error
 
 

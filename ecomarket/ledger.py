@@ -16,7 +16,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from common.sqlite_ledger import SQLiteLedger
-from ecomarket.database import open_database, problem, wait_longer
+from ecomarket.database import StateFile
 from ecomarket.events import SOURCE, Event
 from ecomarket.formats.fields import UUID, as_uuid
 
@@ -27,7 +27,7 @@ TABLE = """CREATE TABLE IF NOT EXISTS done (
     event_id BLOB PRIMARY KEY, done_at INTEGER NOT NULL) WITHOUT ROWID;"""
 
 
-class Ledger(SQLiteLedger):
+class Ledger(StateFile, SQLiteLedger):
     """One consumer's file, STATE_DIR/<consumer>.db, shared by all its processes. tables: SQL of the
     handler's own. state_dir None: in memory. Raises StateError, Stopped."""
 
@@ -97,17 +97,6 @@ class Ledger(SQLiteLedger):
 
     def _newest_before(self, moment: int) -> float | None:
         return self.execute("SELECT max(done_at) FROM done WHERE done_at < ?", moment).fetchone()[0]
-
-    # What goes wrong with the file is said in Spanish, as for the outbox.
-
-    def open(self, tables: str) -> None:
-        self.db = open_database(self.path, tables, self.stop_wanted)
-
-    def explain(self, error: sqlite3.Error) -> BaseException:
-        return problem(self.path, error)
-
-    def still_locked(self, error: sqlite3.Error, polls: int) -> None:
-        wait_longer(self.path, error, polls, self.stop_wanted())
 
 
 def _row_key(event: Event) -> bytearray | str:

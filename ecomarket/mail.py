@@ -22,7 +22,7 @@ from urllib.parse import unquote, urlsplit
 from terminal import console
 from common._waiting import breakable
 from common.retry import PermanentError, cut
-from ecomarket.database import COMFORT
+from ecomarket.database import NO_DATA_LOST
 from ecomarket.events import EMAIL, Event
 from ecomarket.formats.fields import UUID
 from ecomarket.formats.times import clock_seconds
@@ -260,13 +260,13 @@ def _refusal(
         return ConfigError(
             "La cuenta de SMTP_URL no puede enviar más correos por ahora"
             f" ({code} {_text(text)}): arranca de nuevo más tarde, o usa otra."
-            f" {COMFORT}"
+            f" {NO_DATA_LOST}"
         )
     if of_sender or SENDER_REFUSED.match(_text(text)):
         return ConfigError(
             f"El servidor de correo no acepta el remitente {smtp_from}"
             f" ({code} {_text(text)}): pon en SMTP_FROM una dirección que admita."
-            f" {COMFORT}"
+            f" {NO_DATA_LOST}"
         )
     too_large = code == 552 and not _text(text).startswith("5.")
     kind = PermanentError if too_large or OF_THE_MESSAGE.match(_text(text)) else MailRefused
@@ -276,7 +276,7 @@ def _refusal(
 def _account_refused(smtp_url: str) -> ConfigError:
     return ConfigError(
         "El servidor de correo no acepta el usuario o la contraseña de SMTP_URL"
-        f" ({masked(smtp_url)}): corrígelos ahí o en .env. {COMFORT}"
+        f" ({masked(smtp_url)}): corrígelos ahí o en .env. {NO_DATA_LOST}"
     )
 
 

@@ -10,7 +10,7 @@ import time
 
 from terminal import console
 from ecomarket import mail
-from ecomarket.database import COMFORT
+from ecomarket.database import NO_DATA_LOST
 from ecomarket.events import Event
 from terminal.config import ConfigError
 
@@ -32,7 +32,7 @@ class Mailer:
         except mail.ClientRefused as refused:
             raise ConfigError(
                 f"No sale ningún correo ({refused}): revisa SMTP_URL y que ese servidor admita a"
-                f" este equipo, y arranca de nuevo. {COMFORT}"
+                f" este equipo, y arranca de nuevo. {NO_DATA_LOST}"
             ) from None
         except mail.MailRefused as refused:
             self._refused |= {event.key} - self._suspects
@@ -40,7 +40,7 @@ class Mailer:
                 raise mail.MailNotSent(str(refused)) from None
             raise ConfigError(
                 f"No sale ningún correo ({refused}): revisa SMTP_URL, SMTP_FROM y los límites de"
-                f" la cuenta, y arranca de nuevo. {COMFORT}"
+                f" la cuenta, y arranca de nuevo. {NO_DATA_LOST}"
             ) from None
         self._suspects |= self._refused
         self._suspects.discard(event.key)

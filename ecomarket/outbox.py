@@ -9,7 +9,7 @@ from pathlib import Path
 from ecomarket.database import open_database, state_errors
 from ecomarket.events import Event, decode
 
-TABLE = """PRAGMA busy_timeout = 10000; CREATE TABLE IF NOT EXISTS unconfirmed
+TABLE = """CREATE TABLE IF NOT EXISTS unconfirmed
     (event_id TEXT UNIQUE NOT NULL, body BLOB NOT NULL);"""
 
 
@@ -19,6 +19,7 @@ class Outbox:
     def __init__(self, state_dir: Path):
         self.path = state_dir / "publisher.db"
         self.db = open_database(self.path, TABLE)
+        self.db.execute("PRAGMA busy_timeout = 10000")  # other publishers write in turn
 
     def write(self, events: Iterable[tuple[str, bytes]], confirmed: Iterable[str] = ()) -> None:
         """In one transaction, add events, as (id, body), and remove the ids that have an ack."""
