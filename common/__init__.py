@@ -37,16 +37,10 @@ __all__ = [
     "SQLiteLedger", "Settings", "Subscriber", "connect", "exchange",
 ]  # fmt: skip
 _MODULE_OF = {
-    "ConfirmedChannel": ".publishing",
-    "DeadLetters": ".dead_letters",
-    "Delivery": ".delivery",
-    "OutboxSender": "._outbox",
-    "SQLiteLedger": ".sqlite_ledger",
-    "Settings": ".settings",
-    "Subscriber": ".subscribing",
-    "connect": ".connection",
-}
-
+    "Settings": ".settings", "connect": ".connection", "ConfirmedChannel": ".publishing",
+    "Subscriber": ".subscribing", "Delivery": ".delivery", "SQLiteLedger": ".sqlite_ledger",
+    "OutboxSender": "._outbox", "DeadLetters": ".dead_letters",
+}  # fmt: skip
 logging.getLogger(__name__).addHandler(logging.NullHandler())
 
 

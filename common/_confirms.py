@@ -6,12 +6,12 @@ the loop with poll(); pika's thread gives each answer to its message.
 """
 
 import logging
-import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Set
 from dataclasses import dataclass, field
 from functools import partial
-from itertools import count, islice, takewhile
+from itertools import chain, count, islice, takewhile
+from threading import Event, RLock
 from typing import Any
 
 import pika
@@ -54,27 +54,26 @@ class Message:
     failed: str = ""  # NACK or RETURN, until it is sent again
     refused_at: float = 0.0  # its first nack on this connection; 0: none
     abandoned: bool = False  # the caller no longer waits for it, so it is not sent again
-    answered: threading.Event = field(default_factory=threading.Event)
-    resend_after: tuple[str, ...] = ()  # the loop resends it after each NACK, or after one RETURN
+    answered: Event = field(default_factory=Event)
+    resend_after: Set[str] = frozenset()  # the loop resends it after each NACK, or one RETURN
     owns_error: bool = False  # its caller gets an error only if this message has caused it
     error: Exception | None = None  # why its answer is TIMEOUT before its time
     alone: bool = False  # it may be one that the broker refuses, so no other travels with it
     encoded: EncodedProperties = field(init=False, repr=False)
 
     def __post_init__(self) -> None:
+        self.id = _as_text(self.id)
         self.encoded = EncodedProperties(self.properties)  # raises for a wrong property
 
-
-def persistent(exchange: str, key: str, body: bytes, id: str, **properties: Any) -> Message:
-    """Return a new event. It begins at its first attempt, whatever headers were passed on."""
-    new = pika.BasicProperties(message_id=id, delivery_mode=2, **properties)
-    new.headers = new.headers and without_history(new.headers)
-    message = Message(as_text(id), exchange, key, body, new, mandatory=True, owns_error=True)
-    message.resend_after = NACK, RETURN
-    return message
+    @classmethod
+    def of_event(cls, exchange: str, key: str, body: bytes, id: str, **more: Any) -> "Message":
+        """It is persistent, and begins at its first attempt, whatever headers were passed on."""
+        new = pika.BasicProperties(message_id=id, delivery_mode=2, **more)
+        new.headers = new.headers and without_history(new.headers)
+        return cls(id, exchange, key, body, new, True, resend_after={NACK, RETURN}, owns_error=True)
 
 
-def as_text(name: object) -> str:
+def _as_text(name: object) -> str:
     """pika sends an id or a routing key that is given as bytes, and returns it as text."""
     return name.decode(errors="replace") if isinstance(name, bytes) else str(name)
 
@@ -82,14 +81,12 @@ def as_text(name: object) -> str:
 class ConfirmLoop:
     """Any thread may call it. declare(channel) runs on each new connection."""
 
-    def __init__(
-        self, settings: Settings, declare: Callable[[Channel], object], quiet: bool = False
-    ) -> None:
+    def __init__(self, settings: Settings, declare: Callable[[Channel], object], quiet: bool):
         self.broker, self._declare = Broker(settings, quiet=quiet), declare
         self.connection: Connection | None = None  # the newest, also after its end
         self.error: Exception | None = None  # of the messages that do not own theirs
-        self._sending = threading.RLock()  # held during a connect, too
-        self._lock = threading.RLock()  # of the messages; never held for long
+        self._sending = RLock()  # held during a connect, too
+        self._lock = RLock()  # of the messages; never held for long
         self._unsent: list[Message] = []
         self._sent: dict[int, Message] = {}  # by delivery tag: 1, 2, 3 … on each channel
         self._tags = count(1)
@@ -101,19 +98,15 @@ class ConfirmLoop:
         return bool(self._is_connected and self.connection and self.connection.blocked)
 
     def is_idle(self) -> bool:
-        """Return whether no message is waited for."""
         with self._lock:
-            return all(
-                one.abandoned for part in (self._sent.values(), self._unsent) for one in part
-            )
+            return all(message.abandoned for message in chain(self._sent.values(), self._unsent))
 
-    def add(self, messages: list[Message]) -> None:
-        """Send them at the next turn of the loop."""
+    def add(self, messages: list[Message], pause: bool = False) -> None:
+        """Send them at the next turn of the loop, which may come after a pause."""
         with self._lock:
             self._unsent += messages
-
-    def pause(self) -> None:
-        self._pause_until = time.monotonic() + AGAIN_S
+        if pause:
+            self._pause_until = time.monotonic() + AGAIN_S
 
     def confirm(self, messages: list[Message], gives_up: Callable[[float], bool]) -> None:
         """Wait for the answers of messages that were added, and abandon those that get none.
@@ -129,9 +122,7 @@ class ConfirmLoop:
             for message in messages:
                 message.abandoned = True
 
-    def poll(
-        self, answered: threading.Event, give_up: Callable[[], bool], timeout_s: float = POLL_S
-    ) -> None:
+    def poll(self, answered: Event, give_up: Callable[[], bool], timeout_s: float = POLL_S) -> None:
         """Send what waits, on a new connection if the last one is lost. Then wait for an answer."""
         if not self._sending.acquire(timeout=timeout_s):
             return  # another thread is connecting
@@ -140,6 +131,9 @@ class ConfirmLoop:
                 self._send(lambda: self.is_idle() or give_up())
         except Exception as error:
             self._fail(error)
+        except BaseException:  # Ctrl-C: the tags may no longer be those that the broker counts
+            self._is_connected = False
+            raise
         finally:
             self._sending.release()
         if timeout_s and answered.wait(timeout_s):
@@ -158,8 +152,6 @@ class ConfirmLoop:
         with self._sending:
             self._is_connected = False
             self.broker.close()
-
-    # What goes to the broker
 
     def _send(self, give_up: Callable[[], bool]) -> None:
         try:
@@ -225,9 +217,8 @@ class ConfirmLoop:
         def publish_all() -> None:
             try:
                 for one in batch:
-                    channel.basic_publish(
-                        one.exchange, one.routing_key, one.body, one.encoded, one.mandatory
-                    )
+                    to = one.exchange, one.routing_key
+                    channel.basic_publish(*to, one.body, one.encoded, one.mandatory)
             except Exception as error:  # a body or a name that pika cannot write
                 if channel.is_open:  # else it is the loss, which the next check() raises
                     self._fail(error)
@@ -265,16 +256,12 @@ class ConfirmLoop:
                     self.error = self.error if message.owns_error else error
             self.time_out([message for message in self._unsent if message.error])
 
-    # What comes from the broker, on pika's thread
-
-    def _on_return(
-        self, sent: dict[int, Message], frame: Basic.Return, properties: pika.BasicProperties
-    ) -> None:
+    def _on_return(self, sent: dict[int, Message], frame: Basic.Return, properties: Any) -> None:
         """The ack of a returned message follows (docs/facts.md, broker 12)."""
-        returned = as_text(properties.message_id), as_text(frame.routing_key)
+        returned = _as_text(properties.message_id), _as_text(frame.routing_key)
         with self._lock:
             for message in sent.values():
-                if not message.failed and (message.id, as_text(message.routing_key)) == returned:
+                if not message.failed and (message.id, _as_text(message.routing_key)) == returned:
                     message.failed = RETURN
                     return
 
@@ -296,11 +283,9 @@ class ConfirmLoop:
             message.refused_at = message.refused_at or time.monotonic()
         if message.failed not in message.resend_after:
             message.answer = message.failed or ACK
+        elif message.failed == NACK:
+            self.add([message], pause=True)
         else:
-            self._unsent.append(message)
-            if message.failed == NACK:
-                self.pause()
-            else:
-                message.resend_after = tuple(set(message.resend_after) - {RETURN})
-        if not message.answered.is_set():  # set() takes a lock
-            message.answered.set()
+            message.resend_after -= {RETURN}
+            self.add([message])
+        message.answered.set()

@@ -60,8 +60,5 @@ class Copies:
             silent = not (copy.answer or self.channel.blocked or delivery.waits_since > slow_before)
             if (copy.failed == NACK or silent) and copy.routing_key not in self._refusing:
                 self._refusing.add(copy.routing_key)
-                log.warning(
-                    "%s takes no messages now: what failed waits without an ack",
-                    copy.routing_key,
-                    extra={"code": "refused"},
-                )
+                problem = "%s takes no messages now: what failed waits without an ack"
+                log.warning(problem, copy.routing_key, extra={"code": "refused"})

@@ -1,27 +1,25 @@
-"""The sender of a transactional outbox. A service stores each event as a row, in the transaction of
-its own data, so that both exist or neither does. The sender publishes the rows.
-
-Source: https://microservices.io/patterns/data/transactional-outbox.html
-"""
+"""The transactional outbox: a service stores each event as a row, in the transaction of its own
+data, so that both exist or neither does. OutboxSender publishes the rows."""
 
 import logging
 import math
 import threading
 import time
 from collections.abc import Callable, Iterable, Sequence
+from contextlib import closing
 from functools import partial
 from typing import Any
 
 from . import exchange
-from ._confirms import ACK, CONFIRM_TIMEOUT_S, RETURN, ConfirmLoop, Message, as_text, persistent
+from ._confirms import ACK, CONFIRM_TIMEOUT_S, RETURN, ConfirmLoop, Message
 from ._process import call_after_fork, stop_on_signals
 from .errors import ConfigError, FatalError, require_result
 from .settings import Settings
 
 BATCH, HELD_BATCH = 200, 20  # the most rows in a round of new ones, and of held-back ones
-IDLE_S, FAILED_S = 0.2, 2  # the pause when there are no rows, and after a failure
+IDLE_S, FAILED_S = 0.2, 1  # the pause when there are no rows, and after a failure
 STOP_TIMEOUT_S = 1  # for the confirms of the last round
-LONGEST_HOLD_S = 30
+LONGEST_HOLD_S = 30  # the pause of a held-back row doubles up to this
 log = logging.getLogger(__name__)
 
 
@@ -30,7 +28,7 @@ class OutboxSender:
     sender, causes a duplicate. Call run(), or start it as a thread with a `with` block.
 
     read(count)   returns the `count` oldest rows, each as (id, body) or (id, body, routing_key)
-    delete(ids)   deletes those rows
+    delete(ids)   deletes those rows; each row needs an id of its own, which is its message_id
     properties    of each message, such as content_type
 
     A row that the broker refuses, or that no queue takes, is held back: it stays, is logged, and is
@@ -43,16 +41,17 @@ class OutboxSender:
         delete: Callable[[list[Any]], object],
         **properties: Any,
     ) -> None:
-        self._settings, self._read, self._delete = settings, read, delete
-        self._properties = properties
-        persistent("", "", b"", "", **properties)  # raises for a wrong property
+        self._settings, self._properties = settings, properties
+        self._read, self._delete = read, delete
+        Message.of_event("", "", b"", "", **properties)  # raises for a wrong property
         self._confirmed: list[Any] = []  # ids that are still to be deleted
         self._held: dict[Any, tuple[float, float]] = {}  # by id: the pause, and when it ends
         self._reset()
         call_after_fork(self._reset)
 
     def _reset(self) -> None:
-        self._loop = ConfirmLoop(self._settings, partial(exchange.declare, settings=self._settings))
+        declare = partial(exchange.declare, settings=self._settings)
+        self._loop = ConfirmLoop(self._settings, declare, quiet=False)
         self._thread: threading.Thread | None = None
         self._woken, self._stopped_at = threading.Event(), math.inf
 
@@ -64,7 +63,6 @@ class OutboxSender:
 
     def __exit__(self, *_: object) -> None:
         self.stop()
-        self.wake()
         if self._thread:
             self._thread.join()
 
@@ -83,19 +81,16 @@ class OutboxSender:
         self._woken.set()
 
     def _send_all(self, ends_at: type[Exception] | tuple[()]) -> None:
-        try:
+        with closing(self._loop):
             while self._stopped_at == math.inf:
                 self._woken.clear()
                 try:
-                    if not self._send_round():
-                        self._woken.wait(IDLE_S)
+                    self._woken.wait(0 if self._send_round() else IDLE_S)
                 except ends_at:
                     raise
                 except Exception as error:
                     log.error("the outbox failed: %r", error, extra={"code": "outbox_failed"})
-                    self._woken.wait(FAILED_S)
-        finally:
-            self._loop.close()
+                    time.sleep(FAILED_S)
 
     def _send_round(self) -> bool:
         """Publish the oldest rows that are due. Return whether there were any."""
@@ -122,9 +117,9 @@ class OutboxSender:
             try:
                 _, body, *key = rows[id]
                 body = body.encode() if isinstance(body, str) else bytes(memoryview(body))
-                to = self._settings.exchange, "".join(key)
-                messages[id] = message = persistent(*to, body, as_text(id), **self._properties)
-                message.resend_after, message.answered = (RETURN,), answered
+                event = self._settings.exchange, "".join(filter(None, key)), body, str(id)
+                messages[id] = message = Message.of_event(*event, **self._properties)
+                message.resend_after, message.answered = {RETURN}, answered
             except Exception as error:
                 self._hold_back(id, error)
         return messages

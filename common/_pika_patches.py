@@ -38,16 +38,11 @@ def without_deep_headers(encoded: bytes) -> bytes:
     for flag in (1 << 15, 1 << 14):  # content type, content encoding: a length, then the text
         if flags & flag:
             table_at += 1 + encoded[table_at]
-    [table_size] = struct.unpack_from(">I", encoded, table_at)
-    header_at = table_at + 4
-    table_end = header_at + table_size
-    kept = b""
+    header_at, kept = table_at + 4, b""
+    table_end = header_at + struct.unpack_from(">I", encoded, table_at)[0]
     while header_at < table_end:
         _, value_at = pika.data.decode_short_string(encoded, header_at)
-        if encoded[value_at : value_at + 1] in (
-            b"F",
-            b"A",
-        ):  # a table, an array: type, size, content
+        if encoded[value_at] in b"FA":  # a table or an array: its type, its size, its content
             next_at = value_at + 5 + struct.unpack_from(">I", encoded, value_at + 1)[0]
         else:
             _, next_at = pika.data.decode_value(encoded, value_at)

@@ -29,9 +29,8 @@ def in_background(call: Callable[[], Result]) -> "Future[Result]":
 
 
 def breakable(call: Callable[[], Result], give_up: Callable[[], bool] = never) -> Result:
-    """The result of a call that may wait long for the broker. Ctrl-C ends the wait, also on
-    Windows, where it ends none of pika's own. Raises what the call raises, and TimeoutError as soon
-    as give_up() says so."""
+    """Return the result of a call that may wait long, or raise TimeoutError once give_up() is true.
+    Ctrl-C ends the wait, also on Windows, where it ends none of pika's own."""
     outcome = in_background(call)
     while not wait([outcome], POLL_S).done:
         if give_up():

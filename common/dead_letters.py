@@ -1,15 +1,8 @@
 """The dead letters: look at all of them without taking them away, replay them, remove them.
 
-    with connect(settings) as connection, DeadLetters(connection, settings) as dead_letters:
-        for found in dead_letters:
-            dead_letters.replay(found)
-
 A replay has three steps: publish a copy, wait for its confirm, ack the original. A crash between
 them may leave both, but never neither. To replay many without a wait for each, call publish_copy()
 for each and take the answers from ack_confirmed().
-
-A dead letter comes from a Subscriber, with the headers of retry.py, or from the broker, with the
-header x-death. Both are read here.
 """
 
 import itertools
@@ -18,6 +11,7 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from datetime import datetime
+from functools import partial
 from typing import Any, TypeVar
 
 import pika
@@ -37,7 +31,8 @@ PATIENCE_S = 2  # for what another consumer holds: it may return
 ALONE_PATIENCE_S = 0.3  # when there is no other
 REPLAY_TIMEOUT_S = 10
 RETURN_TIMEOUT_S = 2  # without one more of the returned messages being counted
-TURN = f"{DEAD_LETTER_QUEUE}.turn"  # exclusive: who declares it looks, the others wait
+LOCK_QUEUE = f"{DEAD_LETTER_QUEUE}.turn"  # exclusive: the program that has it looks, others wait
+TURN = LOCK_QUEUE  # its released name
 DEATHS = "delivery_limit", "rejected", "expired", "maxlen"  # the reasons in x-death
 REPLY_TO = "amq.rabbitmq.reply-to"  # no queue: the broker may confirm a message and drop it
 Self = TypeVar("Self", bound="DeadLetters")
@@ -45,12 +40,9 @@ log = logging.getLogger(__name__)
 
 
 def can_be_source(queue: str, dead_letter_queue: str = DEAD_LETTER_QUEUE) -> bool:
-    """Whether a replay may go there. The queue of the turn is deleted when the look ends."""
-    return (
-        cut(queue, 255) == queue
-        and not queue.startswith(REPLY_TO)
-        and queue not in ("", dead_letter_queue, f"{dead_letter_queue}.turn")
-    )
+    """Whether a replay may go there. The lock queue is deleted when the look ends."""
+    is_name = cut(queue, 255) == queue and not queue.startswith(REPLY_TO)
+    return is_name and queue not in ("", dead_letter_queue, f"{dead_letter_queue}.turn")
 
 
 def trip(queue: str, body: bytes, properties: pika.BasicProperties) -> int:
@@ -59,7 +51,7 @@ def trip(queue: str, body: bytes, properties: pika.BasicProperties) -> int:
 
 
 class DeadLetter:
-    """A message of the dead letter queue, with what is known of its failure."""
+    """A dead letter and its failure, from the headers of retry.py or from the broker's x-death."""
 
     def __init__(self, properties: pika.BasicProperties, body: bytes, tag: int = 0) -> None:
         self.properties, self.body, self.tag = properties, body, tag
@@ -80,9 +72,8 @@ class DeadLetter:
         self.error_type = self.reason or self.text("x-error-type")
         self.error_message = "" if self.reason else self.text("x-error-message")
         at = death.get("time")
-        self.failed_at = (
-            f"{at:%Y-%m-%dT%H:%M:%S.000Z}" if isinstance(at, datetime) else self.text("x-failed-at")
-        )
+        died_at = f"{at:%Y-%m-%dT%H:%M:%S.000Z}" if isinstance(at, datetime) else ""
+        self.failed_at = died_at or self.text("x-failed-at")
 
     def text(self, name: str) -> str:
         """A header; empty if it is missing or no text."""
@@ -101,8 +92,7 @@ class DeadLetters:
     later: how many died after the start, perhaps of a replay just made. They are left alone.
     missing: how many of those that returned are not in the queue, as under a policy with a
         delivery-limit (docs/facts.md, broker 29). None until they are counted, and if the queue has
-        another consumer.
-    """
+        another consumer."""
 
     kind = DeadLetter
 
@@ -118,7 +108,7 @@ class DeadLetters:
         self._connection, self._settings, self._wait, self.later = connection, settings, wait, 0
         self._queue = settings.dead_letter_queue
         self._arguments = arguments or dead_letter_arguments(settings)
-        self._turn = f"{self._queue}.turn"
+        self._lock_queue = f"{self._queue}.turn"
         self.missing: int | None = None
         self.on_idle: Callable[[], object] = lambda: None
         self.stop_wanted = False  # raises KeyboardInterrupt, but not between a copy and its ack
@@ -133,12 +123,11 @@ class DeadLetters:
         self._consumer_tags: list[str] = []
 
     def __enter__(self: Self) -> Self:
-        """Take the turn, an exclusive queue: two programs would hide messages from each other. The
-        broker deletes it with the connection; a refusal of it closes the channel."""
+        """Declare the lock queue, because two programs would hide messages from each other."""
         for tries in itertools.count(1):
-            self._channel = open_channel(self._connection)
+            self._channel = open_channel(self._connection)  # a refusal closes it
             try:
-                self._channel.queue_declare(self._turn, exclusive=True)
+                self._channel.queue_declare(self._lock_queue, exclusive=True)
                 return self
             except ChannelClosedByBroker as refusal:
                 if refusal.reply_code != 405:  # RESOURCE_LOCKED
@@ -147,10 +136,7 @@ class DeadLetters:
                 self.missing = 0
                 return self  # its channel is closed: there are none to see
             if tries == 10:
-                log.warning(
-                    "another program looks at the dead letters: waiting for its end",
-                    extra={"code": "no_turn"},
-                )
+                log.warning("waiting for another reader of dead letters", extra={"code": "no_turn"})
             self._pause(0.2)
         raise AssertionError  # count() has no end
 
@@ -179,9 +165,9 @@ class DeadLetters:
             elif self._consumer_tags:  # a message that is still on its way returns with the channel
                 self._channel.close()
                 self._channel = open_channel(self._connection)
-            if count:  # before the turn ends, and another program takes them
+            if count:  # while no other program can take them
                 self.missing = self._count_missing()
-            self._channel.queue_delete(self._turn)
+            self._channel.queue_delete(self._lock_queue)
             self._channel.close()
 
     def _count_missing(self) -> int | None:
@@ -221,16 +207,13 @@ class DeadLetters:
         """Publish it to the queue that it came from, as a first attempt, and remove it when the
         broker has confirmed that. False: the queue is unknown, gone or full, and the dead letter
         stays; or it is removed already. Raises BrokerRefuses, MessageRefused."""
-        if not self.publish_copy(found):
-            return False
-        return dict(self.ack_confirmed())[found] == ACK
+        return self.publish_copy(found) and dict(self.ack_confirmed())[found] == ACK
 
     def publish_copy(self, found: DeadLetter, body: bytes | None = None) -> bool:
         """Begin a replay, with a corrected body if one is given. Return False if nothing is sent:
         its queue is unknown, it is removed already, or a copy of it is under way."""
-        if not self._holds(found) or found.tag in self._copied:
-            return False
-        if not can_be_source(found.source_queue, self._queue):
+        is_free = self._holds(found) and found.tag not in self._copied
+        if not is_free or not can_be_source(found.source_queue, self._queue):
             return False
         body = found.body if body is None else body
         headers = replay_headers(found.headers)
@@ -240,13 +223,8 @@ class DeadLetters:
         self._originals[id(properties)] = found
         self._copied.add(found.tag)
         self._replayed.add(trip(found.source_queue, body, properties))
-        self._replays.basic_publish(
-            exchange="",  # the default exchange routes to the queue of that name alone
-            routing_key=found.source_queue,
-            body=body,
-            properties=properties,
-            mandatory=True,
-        )
+        # The default exchange routes to the queue of that name alone.
+        self._replays.basic_publish("", found.source_queue, body, properties, mandatory=True)
         return True
 
     def ack_confirmed(self, most_unanswered: int = 0) -> Iterator[tuple[DeadLetter, str]]:
@@ -262,15 +240,9 @@ class DeadLetters:
     def _holds(self, found: DeadLetter) -> bool:
         """Whether it has no ack yet. On another channel, its tag would remove another message."""
         if found.channel not in (None, self._channel):
-            raise FatalError(
-                "replay or remove a dead letter within the `with` block that found it", "call_order"
-            )
+            raise FatalError("use a dead letter within the `with` block of its look", "call_order")
         check(self._connection, self._channel)
         return found.tag in self._held
-
-    def _is_back(self, found: DeadLetter) -> bool:
-        """Whether it was replayed here and failed again. Its time may be of a wrong clock."""
-        return trip(found.source_queue, found.body, found.properties) in self._replayed
 
     def sleep(self, seconds: float) -> None:
         ends_at = time.monotonic() + seconds
@@ -279,29 +251,28 @@ class DeadLetters:
             self._pause(min(left_s, 0.2))
 
     def __iter__(self) -> Iterator[DeadLetter]:
-        if not self._channel.is_open:  # no turn
+        if not self._channel.is_open:  # another program has the lock queue
             return
         started_at, later = now(), 0
         at_start, quiet_since = self._look(), time.monotonic()
         self._ready_at_start = max(self._ready_at_start, at_start.message_count or 0)
         self._is_shared = (at_start.consumer_count or 0) > len(self._consumer_tags)
         self._channel.basic_qos(prefetch_count=WINDOW)
+        consume = partial(self._channel.basic_consume, self._queue)
         while True:
             if len(self._held) >= WINDOW * len(self._consumer_tags):
-                # the first, and one more when all have what they may hold
-                self._consumer_tags.append(
-                    self._channel.basic_consume(
-                        self._queue, lambda *message: self._inbox.put(message)
-                    )
-                )
+                # Add a consumer when every prefetch window is full.
+                self._consumer_tags.append(consume(lambda *message: self._inbox.put(message)))
             found = self._receive()
             self._check_stop()
-            if found and (started_at < found.failed_at <= now() or self._is_back(found)):
-                self.later += 1
-            elif found:
-                yield found
-                quiet_since = time.monotonic()
             if found:
+                # One that was replayed here and failed again may have the time of a wrong clock.
+                is_back = trip(found.source_queue, found.body, found.properties) in self._replayed
+                if is_back or started_at < found.failed_at <= now():
+                    self.later += 1
+                else:
+                    yield found
+                    quiet_since = time.monotonic()
                 continue
             self.on_idle()
             alone = self._received >= (at_start.message_count or 0) and not at_start.consumer_count
@@ -322,20 +293,15 @@ class DeadLetters:
         check_connection(self._connection)
 
     def _is_empty(self) -> bool:
-        """Ask twice. A message may still arrive after the first answer, but not after the second. A
-        busy broker reports 0 messages and 0 consumers, and we are one (docs/facts.md, broker 31).
-        """
-        for _ in range(2):
-            found = self._look()
-            if found.message_count or not found.consumer_count:
-                return False
-        return True
+        """Ask twice: a message may still arrive after the first answer. A busy broker reports 0
+        messages and 0 consumers, although this program is one (docs/facts.md, broker 31)."""
+        looks = (self._look() for _ in range(2))
+        return all(found.consumer_count and not found.message_count for found in looks)
 
     def _look(self) -> pika.spec.Queue.DeclareOk:
         """How many messages are ready, how many consumers there are."""
-        return self._channel.queue_declare(
-            self._queue, durable=True, arguments=self._arguments
-        ).method
+        found = self._channel.queue_declare(self._queue, durable=True, arguments=self._arguments)
+        return found.method
 
     def _receive(self) -> DeadLetter | None:
         arrived = self._inbox.take(POLL_S)

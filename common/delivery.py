@@ -3,7 +3,7 @@
 import json
 from collections.abc import Callable
 from dataclasses import dataclass
-from enum import Enum, auto
+from enum import Enum
 from typing import Any, Protocol
 
 import pika
@@ -31,26 +31,19 @@ class Ledger(Protocol):
 
 
 class State(Enum):
-    RECEIVED = auto()
-    WORKING = auto()  # within once()
-    WORKED = auto()  # once() has called the handler, and the ledger has noted the event
-    SKIPPED = auto()  # once() had nothing to do
-    FAILED = auto()  # once() has raised
-    TRUSTED = auto()  # basic_ack() without once(): nothing tells whether its work was committed
-    ENDED = auto()  # any other verb
+    """The states of a delivery. Each says what once() does in it, what basic_ack() does, and what
+    retry() and dead_letter() do. A call that could lose the event is refused."""
 
+    RECEIVED = "work", "trust", "copy"
+    WORKING = "refuse", "ack", "refuse"  # within once()
+    WORKED = "refuse", "ack", "undo and copy"  # the handler has returned
+    SKIPPED = "work", "ack", "copy"  # once() had nothing to do
+    FAILED = "work", "dead letter", "copy"  # once() has raised
+    TRUSTED = "refuse", "ignore", "refuse"  # acked without once(): its work may not be committed
+    ENDED = "refuse", "ignore", "ignore"  # it has any other verb, and the first verb holds
 
-# What each call does in each state; "fail" stands for retry() and dead_letter(). A call is refused
-# if it could lose the event, and the first verb holds.
-ACTIONS = {
-    State.RECEIVED: {"once": "work", "ack": "trust", "fail": "copy"},
-    State.WORKING: {"once": "refuse", "ack": "ack", "fail": "refuse"},
-    State.WORKED: {"once": "refuse", "ack": "ack", "fail": "undo and copy"},
-    State.SKIPPED: {"once": "work", "ack": "ack", "fail": "copy"},
-    State.FAILED: {"once": "work", "ack": "dead letter", "fail": "copy"},
-    State.TRUSTED: {"once": "refuse", "ack": "ignore", "fail": "refuse"},
-    State.ENDED: {"once": "refuse", "ack": "ignore", "fail": "ignore"},
-}
+    def __init__(self, on_once: str, on_ack: str, on_failure: str) -> None:
+        self.on_once, self.on_ack, self.on_failure = on_once, on_ack, on_failure
 
 
 @dataclass(slots=True)
@@ -79,9 +72,8 @@ class Delivery:
 
     def __str__(self) -> str:
         """For a log. It leaves out the body, which may be long or private."""
-        to = f" -> {self.copy[0]}" if self.copy else ""
-        shown = self.why or self.line
-        return f"{self.event_id}, attempt {self.attempt}: {self.outcome}{to} {shown}"
+        outcome = f"{self.outcome} -> {self.copy[0]}" if self.copy else self.outcome
+        return f"{self.event_id}, attempt {self.attempt}: {outcome} {self.why or self.line}"
 
 
 def from_json(body: bytes, _properties: pika.BasicProperties) -> Any:

@@ -13,9 +13,8 @@ class PermanentError(Exception):
 
 class FatalError(Exception):
     """The program cannot go on, and no event is to blame: a full disk, a wrong setting. What has no
-    ack stays at the broker. A handler or a ledger may raise it, too.
+    ack stays at the broker. A handler or a ledger may raise it, too. Its codes:
 
-    code         what happened
     batch        the commit of a batch failed, or an event was interrupted
     ledger       the file of the ledger failed, or a handler committed
     no_verb      the loop left a delivery without a verb
@@ -106,10 +105,8 @@ def require_result(result: Result) -> Result:
     if isinstance(result, CoroutineType):
         result.close()  # or Python would warn that it was never awaited
     name = getattr(result, "__name__", "")
-    raise FatalError(
-        f"{name}() has not run: write a plain def without yield; it may call asyncio.run()",
-        "not_run",
-    )
+    advice = "write a plain def without yield; it may call asyncio.run()"
+    raise FatalError(f"{name}() has not run: {advice}", "not_run")
 
 
 def root_cause(error: BaseException) -> BaseException:

@@ -7,7 +7,7 @@ from http import HTTPStatus
 from typing import Any
 from urllib.error import HTTPError
 
-from common.dead_letters import TURN
+from common.dead_letters import LOCK_QUEUE
 from terminal.config import Settings
 from terminal.management import ManagementClient, segment
 from terminal.urls import BrokerUrl
@@ -17,7 +17,9 @@ MAX_QUEUES = 60  # The page displays no more. The kit's own queues take preceden
 EFFECTIVE_POLICY = "effective_policy_definition"
 
 
-def topology_of(settings: Settings, asked_at: float, hidden: Collection[str] = (TURN,)) -> Topology:
+def topology_of(
+    settings: Settings, asked_at: float, hidden: Collection[str] = (LOCK_QUEUE,)
+) -> Topology:
     """Return the topology of the vhost in the first URL. Raises what ManagementClient raises.
 
     The `hidden` queues are left out, and so is the ".turn" lock queue of any dead letter queue."""
