@@ -16,7 +16,7 @@ from ._process import call_after_fork, stop_on_signals
 from .errors import ConfigError, FatalError, require_result
 from .settings import Settings
 
-BATCH, HELD_BATCH = 200, 20  # the most rows in a round of new ones, and of held-back ones
+BATCH, HELD_BATCH = 200, 20  # the most new rows in one round, and the most held-back ones
 IDLE_S, FAILED_S = 0.2, 1  # the pause when there are no rows, and after a failure
 STOP_TIMEOUT_S = 1  # for the confirms of the last round
 LONGEST_HOLD_S = 30  # the pause of a held-back row doubles up to this
@@ -113,13 +113,14 @@ class OutboxSender:
         new = [id for id in rows if id not in self._held]
         again = [id for id, (_, ends_at) in self._held.items() if ends_at < time.monotonic()]
         messages, answered = {}, threading.Event()
-        for id in new or again[:HELD_BATCH]:
+        for id in new + again[:HELD_BATCH]:
             try:
                 _, body, *key = rows[id]
                 body = body.encode() if isinstance(body, str) else bytes(memoryview(body))
                 event = self._settings.exchange, "".join(filter(None, key)), body, str(id)
                 messages[id] = message = Message.of_event(*event, **self._properties)
                 message.resend_after, message.answered = {RETURN}, answered
+                message.alone = [id] == again[:1]  # so that a refusal cannot double the new ones
             except Exception as error:
                 self._hold_back(id, error)
         return messages

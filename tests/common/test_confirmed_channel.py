@@ -1,6 +1,7 @@
 """ConfirmedChannel in other people's code: its end, its threads, and what the broker refuses."""
 
 import gc
+import sys
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, suppress
@@ -11,11 +12,12 @@ import pika
 import pytest
 
 from common.connection import connect
-from common.errors import BrokerRefuses, MessageRefused, NotConfirmed
-from common.publishing import ACK, TIMEOUT, ConfirmedChannel
+from common.errors import BrokerRefuses, BrokerUnavailable, MessageRefused, NotConfirmed
+from common.publishing import ACK, RETURN, TIMEOUT, ConfirmedChannel
 from common.settings import Settings
 from tests.support.fault_proxy import Proxy
-from tests.support.orders import ids_in
+from tests.support.orders import ids_in, start, through
+from tests.support.paths import ROOT
 from tests.support.waiting import wait_until
 
 QUEUE = "billing_queue"
@@ -71,8 +73,87 @@ def test_close_does_not_raise_for_answers_that_were_taken_or_given_up():
 def test_a_channel_that_is_never_closed_warns():
     channels = [ConfirmedChannel(NO_BROKER)]
     send(channels[0], IDS)
-    with pytest.warns(RuntimeWarning, match="never closed"):
-        channels.clear() or gc.collect()
+    with pytest.warns(RuntimeWarning, match="never closed") as warned:
+        wait_until(lambda: (channels.clear(), gc.collect()) and warned.list, "the warning")
+
+
+@pytest.mark.any_broker
+def test_a_channel_that_is_dropped_closes_its_connection_and_says_so(kit, settings, records):
+    with closing(Proxy(kit.node.port)) as proxy:
+        ConfirmedChannel(through(proxy, settings)).publish(b"{}", "1")
+        wait_until(lambda: not proxy.open, "the end of the connection")
+    assert "never_closed" in records.codes and ids_in(kit, QUEUE) == ["1"]
+
+
+@pytest.mark.any_broker
+def test_the_block_may_be_left_at_a_failure_to_read_what_is_left(settings):
+    with ConfirmedChannel(settings) as channel:
+        send(channel, "123", queue="misspelt")
+        assert next(channel.answers(0))[1] == RETURN
+    assert channel.left == {RETURN: 2}
+
+
+@pytest.mark.any_broker
+def test_an_earlier_failure_excuses_no_later_message(settings):
+    channel = ConfirmedChannel(settings)
+    send(channel, "1", queue="misspelt")
+    assert [answer for _, answer in channel.answers(0)] == [RETURN]
+    send(channel, "2", queue="misspelt")
+    with pytest.raises(NotConfirmed, match="no queue takes message 2"):
+        channel.close()
+
+
+@pytest.mark.any_broker
+@pytest.mark.parametrize("id, key", [(b"1", "a"), ("1", b"a"), (b"\xff", b"\xff")])
+def test_an_id_or_a_key_in_bytes_hides_no_return(settings, id, key):
+    with ConfirmedChannel(replace(settings, queues=())) as channel:
+        with pytest.raises(NotConfirmed) as raised:
+            channel.publish(b"{}", id, routing_key=key)
+        assert raised.value.code == RETURN
+
+
+def test_the_error_for_an_absent_broker_names_its_address_and_no_password():
+    settings = Settings(("amqp://ana:s3cret@127.0.0.1:9",))
+    with pytest.raises(NotConfirmed) as unconfirmed, ConfirmedChannel(settings, 0.1) as channel:
+        channel.publish(b"{}", "1")
+    with pytest.raises(BrokerUnavailable) as unavailable, connect(settings):
+        pass
+    assert all("at amqp://127.0.0.1:9" in str(one.value) for one in (unconfirmed, unavailable))
+
+
+# ---------------------------------------------------------------- in a server
+
+
+@pytest.mark.any_broker
+def test_what_basic_publish_leaves_behind_is_sent_without_another_call(kit, settings, records):
+    with closing(Proxy(kit.node.port)) as proxy, ConfirmedChannel(through(proxy, settings)) as one:
+        send(one, IDS[:3])
+        wait_until(lambda: all(message.answer for message in list(one.unanswered)), "the acks")
+        proxy.reset()
+        send(one, IDS[3:6])
+        kit.wait_for_depth(QUEUE, 6)
+        wait_until(lambda: "unconfirmed" in records.codes, "the advice to take the answers")
+    assert ids_in(kit, QUEUE) == IDS[:6]
+
+
+FORK = """
+import os, pika
+from common import ConfirmedChannel, Settings
+
+with ConfirmedChannel(Settings((os.environ["RABBITMQ_URL"],), queues=("q",))) as channel:
+    for id in "12":
+        channel.basic_publish("", "q", b"{}", pika.BasicProperties(message_id=id), True)
+    if child := os.fork():
+        assert os.waitpid(child, 0)[1] == 0
+    channel.publish(b"{}", "parent" if child else "child")
+"""
+
+
+@pytest.mark.any_broker
+@pytest.mark.not_on_windows("it has no fork")
+def test_a_forked_child_has_a_connection_of_its_own_and_none_of_the_parents_messages(kit):
+    assert start(kit, ROOT, sys.executable, "-c", FORK).end() == 0
+    assert ids_in(kit, "q") == ["1", "2", "child", "parent"]
 
 
 @pytest.mark.any_broker

@@ -1,5 +1,6 @@
 """The settings of other people's services: their URLs, topologies and dead letter queues."""
 
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from urllib.parse import urlsplit
 
@@ -9,11 +10,12 @@ import pytest
 from common import _urls as urls
 from common.connection import HEARTBEAT_S, connect, parameters
 from common.dead_letters import DeadLetters
-from common.errors import ConfigError, FatalError, NotConfirmed
+from common.errors import BrokerRefuses, ConfigError, FatalError, NotConfirmed
 from common.publishing import ConfirmedChannel
 from common.settings import Settings
 from common.subscribing import Subscriber
 from tests.support.orders import ids_in, publish_orders
+from tests.support.waiting import wait_until
 
 URL = "amqp://ana:s3cret@rabbit.example/shop"
 
@@ -56,6 +58,15 @@ def test_a_url_that_cannot_be_honoured_is_refused_without_its_password(url):
 def test_a_setting_that_cannot_be_used_is_named(wrong):
     with pytest.raises(ConfigError, match=next(iter(wrong))):
         Settings(**wrong)
+
+
+def test_a_missing_ca_file_does_not_matter_without_tls():
+    assert parameters(Settings((URL,), ca_file="missing.pem").urls[0], "missing.pem").port == 5672
+
+
+@pytest.mark.parametrize("path, vhost", [("", "/"), ("/", "/"), ("//", "/"), ("//shop", "/shop")])
+def test_a_vhost_may_be_written_as_celery_writes_it(path, vhost):
+    assert parameters(f"amqp://rabbit.example{path}", None).virtual_host == vhost
 
 
 def test_the_options_of_a_url_take_precedence():
@@ -163,3 +174,42 @@ def test_two_services_in_one_vhost_keep_their_dead_letters_apart(kit):
         [],
         ["mails"],
     ]
+
+
+def test_a_queue_without_a_name_is_refused_before_anything_is_declared():
+    with pytest.raises(ConfigError, match="give the queue a name"):
+        Subscriber("mail", Settings(("amqp://127.0.0.1:9",))).run("", print)
+
+
+def test_a_missing_queue_is_named_and_gets_no_retry_queues(kit, records):
+    settings = Settings((kit.url,), declare=lambda _: None)
+    consumer = Subscriber("mail", settings)
+    with ThreadPoolExecutor(1) as pool:
+        running = pool.submit(consumer.run, "maill", print)
+        try:
+            wait_until(lambda: "missing" in records.codes, "the warning")
+        finally:
+            consumer.stop()
+    assert running.result() is None
+    with pytest.raises(BrokerRefuses, match="no queue 'maill'"):
+        Subscriber("mail", settings, idle_timeout=3).run("maill", print)
+    assert kit.node.management.request("GET", f"queues{urlsplit(kit.url).path}") == []
+
+
+def test_a_failure_on_a_stream_is_a_dead_letter_and_reaches_no_other_reader(kit, records):
+    def declare(channel):
+        channel.queue_declare("log", durable=True, arguments={"x-queue-type": "stream"})
+
+    def fail(_):
+        raise OSError
+
+    class Reader(Subscriber):
+        def now_and_then(self):  # a reader of a stream gets what is published after its start
+            if not published:
+                published.append(kit.publish(b"{}", queue="log"))
+
+    published = []
+    Reader("log", Settings((kit.url,), (600,), declare=declare), limit=1).run("log", fail)
+    [(properties, _)] = kit.messages("dead_letter_queue")
+    assert "x-stream-offset" not in properties.headers and "stream" in records.codes
+    assert kit.depth("log.retry.600s") == 0

@@ -1,10 +1,12 @@
-"""A service on common/ alone, with the ledger of `take`: python service.py publish|consume|replay
+"""A service on common/ alone, with the ledger of `take`: python service.py ACT
 
-It makes the calls that the seven scripts do not, so that their lines can be killed too.
+ACT is publish, send, consume, run or replay. It makes the calls that the seven scripts do not, so
+that their lines can be killed too.
 """
 
 import json
 import os
+import sqlite3
 import sys
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
@@ -12,12 +14,16 @@ from pathlib import Path
 
 import pika
 
-from common.connection import connect
-from common.dead_letters import DeadLetters
-from common.errors import FatalError, NotConfirmed
-from common.publishing import ConfirmedChannel
-from common.settings import Settings
-from common.subscribing import Subscriber
+from common import (
+    ConfirmedChannel,
+    DeadLetters,
+    FatalError,
+    NotConfirmed,
+    OutboxSender,
+    Settings,
+    Subscriber,
+    connect,
+)
 from tools.templates.service.ledger import Ledger
 
 QUEUE, DEAD, KEY = "orders", "orders.dead", "order.placed"
@@ -83,6 +89,40 @@ def consume(settings, state):
             consumer.basic_ack(delivery)
 
 
+def send(settings, state):
+    """Send the rows of outbox.db until only those are left that cannot go."""
+
+    def read(count):
+        rows = db.execute("SELECT * FROM outbox ORDER BY rowid LIMIT ?", [count]).fetchall()
+        if all(key != KEY for _, _, key in rows):
+            sender.stop()
+        return rows
+
+    def delete(ids):
+        with db:
+            db.executemany("DELETE FROM outbox WHERE id = ?", zip(ids))
+
+    db = sqlite3.connect(state / "outbox.db")
+    sender = OutboxSender(settings, read, delete)
+    sender.run()
+
+
+def run(settings, state):
+    """Use run(), with a Subscriber for which the first attempt of event 2 fails after once()."""
+
+    class FailsLate(Subscriber):
+        def once(self, delivery, handler, before=None):
+            super().once(delivery, handler, before)
+            if (delivery.event["id"], delivery.attempt) == (2, 1):
+                raise OSError("the mail server is down")
+
+    def bill(event, db):
+        db.execute("INSERT INTO bills VALUES (?)", [event["id"]])
+
+    ledger = Ledger(state / "bills.db", TABLES)
+    FailsLate("billing", settings, ledger, idle_timeout=1).run(QUEUE, bill)
+
+
 def replay(settings, _):
     with connect(settings) as connection, DeadLetters(connection, settings) as dead_letters:
         for found in dead_letters:
@@ -90,5 +130,5 @@ def replay(settings, _):
 
 
 if __name__ == "__main__":
-    act = {"publish": publish, "consume": consume, "replay": replay}[sys.argv[1]]
+    act = {one.__name__: one for one in (publish, send, consume, run, replay)}[sys.argv[1]]
     act(settings_of(os.environ["RABBITMQ_URL"]), Path(os.environ["STATE_DIR"]))

@@ -11,6 +11,7 @@ import os
 import random
 import re
 import signal
+import sqlite3
 import subprocess
 import sys
 import time
@@ -57,7 +58,9 @@ SAME_TO_THE_BROKER = (
     "analytics",
     "resume",
     "service publishes",
+    "service sends",
     "service consumes",
+    "service runs",
     "service replays",
 )
 BEFORE_THE_CONNECTION = ("terminal/cli.py", "terminal/config.py")
@@ -155,6 +158,28 @@ def service_consumes(kit, run) -> None:
     drain_service(kit, [1, 3, 4], {"fails", "other"})
 
 
+def service_sends(kit, run) -> None:
+    good, stuck = list("1234"), [("returned", "{}", "nowhere"), ("unwritable", "{}", "k" * 300)]
+    with closing(sqlite3.connect(kit.state / "outbox.db")) as db:
+        with db:
+            db.execute("CREATE TABLE outbox (id TEXT PRIMARY KEY, body TEXT, key TEXT)")
+            rows = [*stuck, *((one, "{}", service.KEY) for one in good)]
+            db.executemany("INSERT INTO outbox VALUES (?, ?, ?)", rows)
+        run(SERVICE, "send")
+        assert run_one(kit, {}, SERVICE, "send").returncode == 0
+        assert db.execute("SELECT * FROM outbox ORDER BY rowid").fetchall() == stuck
+    assert set(ids_in(kit, service.QUEUE)) == set(good)
+
+
+def service_runs(kit, run) -> None:
+    with kit.channel() as channel:
+        declare(channel, service.settings_of(kit.url), service.QUEUE)
+        for number in (1, 2, 1, 3):
+            channel.basic_publish("shop", service.KEY, json.dumps({"id": number}).encode())
+    run(SERVICE, "run")
+    drain_service(kit, [1, 2, 3], set())
+
+
 def service_replays(kit, run) -> None:
     _, copied = failed_copy(
         pika.BasicProperties(),
@@ -193,7 +218,9 @@ SCENARIOS = {
     "replay": replay,
     "discard": discard,
     "service publishes": service_publishes,
+    "service sends": service_sends,
     "service consumes": service_consumes,
+    "service runs": service_runs,
     "service replays": service_replays,
 }
 

@@ -3,10 +3,12 @@
 import json
 import sqlite3
 from contextlib import closing
+from dataclasses import replace
 
 import pika
 
 from common.publishing import ACK, ConfirmedChannel
+from terminal.urls import BrokerUrl
 from tests.support.running import Running
 
 
@@ -21,6 +23,13 @@ def publish_orders(settings, ids, **fields) -> None:
                 True,
             )
         assert {answer for _, answer in channel.answers(0)} == {ACK}
+
+
+def through(proxy, settings):
+    """Return the same settings with the address of the proxy."""
+    return replace(
+        settings, urls=(BrokerUrl(settings.urls[0]).with_address("127.0.0.1", proxy.port),)
+    )
 
 
 def billed(file) -> list[int]:
