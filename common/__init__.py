@@ -8,10 +8,8 @@
     DeadLetters        reads, replays and deletes the events that failed for good
     connect, exchange  open a plain connection, and declare the topology
 
-The other names of __all__ are the errors. A module that begins with an underscore is internal.
-
-Copy the folder into your project, under any name. It prints nothing. What happens goes to the
-logger of that name, and each record has a `code`.
+The other names of __all__ are the errors. Copy the folder into your project, under any name. It
+prints nothing: what happens goes to the logger of that name, and each record has a `code`.
 """
 
 import importlib

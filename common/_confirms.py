@@ -196,9 +196,8 @@ class ConfirmLoop:
     def _check_silence(self) -> None:
         """Raise ChannelLost if a message has had no answer, or only nacks, for CONFIRM_TIMEOUT_S.
         The time of an alarm does not count."""
-        assert self.connection is not None
         too_old = time.monotonic() - CONFIRM_TIMEOUT_S
-        if self._sent:
+        if self._sent and self.connection:
             is_silent = max(self._silent_since, self.connection.unblocked_at) < too_old
         else:
             is_silent = any(0 < message.refused_at < too_old for message in self._unsent)
@@ -281,11 +280,10 @@ class ConfirmLoop:
         if is_nack:
             message.failed = message.failed or NACK
             message.refused_at = message.refused_at or time.monotonic()
-        if message.failed not in message.resend_after:
-            message.answer = message.failed or ACK
-        elif message.failed == NACK:
-            self.add([message], pause=True)
+        if message.failed in message.resend_after:
+            if message.failed == RETURN:  # a second return is final
+                message.resend_after -= {RETURN}
+            self.add([message], pause=message.failed == NACK)
         else:
-            message.resend_after -= {RETURN}
-            self.add([message])
+            message.answer = message.failed or ACK
         message.answered.set()

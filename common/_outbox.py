@@ -96,8 +96,8 @@ class OutboxSender:
         """Publish the oldest rows that are due. Return whether there were any."""
         self._delete_confirmed()
         messages = self._due_messages()
-        self._loop.add(list(messages.values()))
-        self._loop.confirm(list(messages.values()), self._gives_up)
+        self._loop.add(batch := list(messages.values()))
+        self._loop.confirm(batch, self._gives_up)
         self._confirmed = [id for id, message in messages.items() if message.answer == ACK]
         self._delete_confirmed()
         for id, message in messages.items():

@@ -16,7 +16,6 @@ def closing_reason(channel: Any) -> ChannelClosedByBroker | None:
 
 def leave_out_deep_headers(properties_class: Any) -> None:
     """Make a message arrive without those of its headers that nest deeper than pika reads.
-
     pika would reject it before any callback sees it (docs/facts.md, pika 10). If the queue has no
     dead-letter exchange, that deletes the message."""
     decode = properties_class.decode

@@ -29,8 +29,7 @@ def stop_on_signals(stop: Callable[[], None]) -> Iterator[None]:
 
 
 def call_after_fork(method: Any) -> None:
-    """Call this method in each forked child, for as long as its object lives. A child inherits
-    locks and connections, but not the threads that release and serve them."""
+    """A forked child inherits locks and connections, but not the threads that serve them."""
     _after_fork[method.__self__] = method.__func__
 
 

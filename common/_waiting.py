@@ -41,7 +41,6 @@ def breakable(call: Callable[[], Result], give_up: Callable[[], bool] = never) -
 class Inbox:
     """What pika's threads put in, the program's thread takes out, in order. A callback does nothing
     else: pika only logs an exception in one, and its message would stay without an ack.
-
     arrived: set at each put(). If two inboxes share it, take() on one also wakes for the other."""
 
     def __init__(self, arrived: threading.Event | None = None) -> None:

@@ -11,7 +11,6 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from datetime import datetime
-from functools import partial
 from typing import Any, TypeVar
 
 import pika
@@ -82,8 +81,7 @@ class DeadLetter:
 
 
 class DeadLetters:
-    """The dead letters that are there now, each once, while the `with` block lasts; those without
-    an ack return at its end.
+    """The dead letters that are there now. Those without an ack return at the end of the `with`.
 
     wait: for another program that looks at them now; without it, there are none to see then.
     timeout_s: how long a replay waits for a confirm.
@@ -142,10 +140,9 @@ class DeadLetters:
 
     def __exit__(self, kind: object, *_: object) -> None:
         if kind is None:
-            self.close()
-        else:
-            with suppress(Exception):  # the first error says why
-                self._return_all()
+            return self.close()
+        with suppress(Exception):  # the first error says why
+            self._return_all()
 
     def close(self) -> None:
         """Return those without an ack and count them, as the end of the `with` block does."""
@@ -192,10 +189,9 @@ class DeadLetters:
     def _sure_count(self) -> int:
         """A busy broker reports 0 messages, but basic.get waits (docs/facts.md, broker 31)."""
         method: Any = self._channel.basic_get(self._queue)[0]  # pika's type leaves out None
-        if method is None:
-            return 0
-        self._channel.basic_nack(method.delivery_tag, requeue=True)
-        return int(method.message_count) + 1
+        if method:
+            self._channel.basic_nack(method.delivery_tag, requeue=True)
+        return int(method.message_count) + 1 if method else 0
 
     def basic_ack(self, found: DeadLetter) -> None:
         """Remove it, unless it is removed already."""
@@ -258,11 +254,11 @@ class DeadLetters:
         self._ready_at_start = max(self._ready_at_start, at_start.message_count or 0)
         self._is_shared = (at_start.consumer_count or 0) > len(self._consumer_tags)
         self._channel.basic_qos(prefetch_count=WINDOW)
-        consume = partial(self._channel.basic_consume, self._queue)
         while True:
             if len(self._held) >= WINDOW * len(self._consumer_tags):
                 # Add a consumer when every prefetch window is full.
-                self._consumer_tags.append(consume(lambda *message: self._inbox.put(message)))
+                tag = self._channel.basic_consume(self._queue, lambda *got: self._inbox.put(got))
+                self._consumer_tags.append(tag)
             found = self._receive()
             self._check_stop()
             if found:
@@ -288,7 +284,6 @@ class DeadLetters:
             raise KeyboardInterrupt
 
     def _pause(self, seconds: float) -> None:
-        """Raises one of LOST if the connection is lost by then."""
         time.sleep(seconds)
         check_connection(self._connection)
 

@@ -14,10 +14,8 @@ from .errors import PermanentError
 
 class Ledger(Protocol):
     """Which events are done. It lives in the database of their effects, so that one transaction
-    writes both.
-
-    It may also have attach(queue, stop_wanted), which is called before each event, and the methods
-    undo_event() and rollback() of SQLiteLedger."""
+    writes both. It may also have attach(queue, stop_wanted), which is called before each event,
+    and the methods undo_event() and rollback() of SQLiteLedger."""
 
     def once(self, event: Any, handler: Callable[[Any, Any], Any]) -> Any:
         """Call handler(event, database) and note the event, both or neither. Return what it

@@ -104,9 +104,8 @@ def require_result(result: Result) -> Result:
         return result
     if isinstance(result, CoroutineType):
         result.close()  # or Python would warn that it was never awaited
-    name = getattr(result, "__name__", "")
     advice = "write a plain def without yield; it may call asyncio.run()"
-    raise FatalError(f"{name}() has not run: {advice}", "not_run")
+    raise FatalError(f"{getattr(result, '__name__', '')}() has not run: {advice}", "not_run")
 
 
 def root_cause(error: BaseException) -> BaseException:

@@ -93,10 +93,8 @@ class SharedFile:
 
 class SQLiteLedger(SharedFile, ABC):
     """Open or create the file, and run the SQL of `tables`: CREATE … IF NOT EXISTS. A subclass says
-    how an event is stored, in note() and knows().
-
-    Raises FatalError if the file cannot be used, and Stopped if stop_wanted() becomes true while
-    another process has the lock."""
+    how an event is stored, in note() and knows(). Raises FatalError if the file cannot be used, and
+    Stopped if stop_wanted() becomes true while another process has the lock."""
 
     def __init__(self, path: Path, tables: str = "", stop_wanted: Callable[[], bool] = never):
         self._in_batch = self._in_handler = False

@@ -106,6 +106,7 @@ ELSEWHERE = {  # module -> where else to look for a name that it does not have
 HAD = {
     "common.connection": {
         "common._waiting": "Inbox",
+        "common.errors": "ConfigError",
         "terminal.problems": "advice describe",
         "ecomarket.released.pika_cut_off": "tell_who_is_cut_off",
         "ecomarket.released.problems": "lost no_broker",
@@ -142,17 +143,23 @@ HAD = {
     },
     "common.message": {"common.publishing": "Outbox"},
     "common.publishing": {
-        "common._confirms": "AGAIN_S",
         "common._waiting": "Inbox breakable",
         "common.connection": "LOST Connection",
-        "common.errors": "ChannelLost MessageRefused require_result",
+        "common.errors": "ChannelLost require_result",
         "ecomarket.events": "Event properties",
     },
     "common.subscribing": {
         "common.errors": "BrokerUnavailable",
         "common.publishing": "ACK NACK TIMEOUT Message",
+        "common.retry": "attempt_of cut failed_copy headers_on_arrival next_delay_s now"
+        " routing_key_of",
     },
-    "ecomarket.ledger": {"common.sqlite_ledger": "LOCK_POLL_S"},
+    "ecomarket.ledger": {
+        "common.sqlite_ledger": "LOCK_POLL_S",
+        "ecomarket.database": "open_database problem wait_longer",
+    },
+    "ecomarket.mail": {"ecomarket.database": "COMFORT"},
+    "ecomarket.mailer": {"ecomarket.database": "COMFORT"},
     "terminal.problems": {
         "common.connection": "refusal",
         "common.errors": "ConfigError",
