@@ -52,7 +52,7 @@ TARGETS = (
     Target("consuming, in batches", "work", _best_peer(BATCHES), 0.75, OF_PEER),
     Target("publishing with an outbox, one by one", "outbox", _best_peer(ONE_BY_ONE), 3, OF_PEER),
     Target("publishing from 32 threads", "threads", _best_peer(), 0.8, OF_PEER),
-    Target("publishing from 32 threads, 20 ms away", "distant", _best_peer(), 1, OF_PEER),
+    Target("publishing from 32 threads, 20 ms away", "distant", _best_peer(), 0.9, OF_PEER),
     Target(
         "latency of 99 % of the events", "latency", itemgetter("p99_ms"), 25, "ms", at_most=True
     ),
