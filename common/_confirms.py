@@ -92,10 +92,12 @@ class ConfirmLoop:
         self._tags = count(1)
         self._is_connected = self._has_answered = False
         self._pause_until = self._silent_since = 0.0  # of time.monotonic()
+        self._written_by = 0.0  # until then, _write() is about to run and takes all that waits
 
     @property
     def blocked(self) -> bool:
-        return bool(self._is_connected and self.connection and self.connection.blocked)
+        connection = self.broker.connection
+        return bool(self._is_connected and connection and connection.blocked)
 
     def is_idle(self) -> bool:
         with self._lock:
@@ -103,10 +105,10 @@ class ConfirmLoop:
 
     def add(self, messages: list[Message], pause: bool = False) -> None:
         """Send them at the next turn of the loop, which may come after a pause."""
-        with self._lock:
-            self._unsent += messages
         if pause:
             self._pause_until = time.monotonic() + AGAIN_S
+        with self._lock:
+            self._unsent += messages
 
     def confirm(self, messages: list[Message], gives_up: Callable[[float], bool]) -> None:
         """Wait for the answers of messages that were added, and abandon those that get none.
@@ -124,18 +126,15 @@ class ConfirmLoop:
 
     def poll(self, answered: Event, give_up: Callable[[], bool], timeout_s: float = POLL_S) -> None:
         """Send what waits, on a new connection if the last one is lost. Then wait for an answer."""
-        if not self._sending.acquire(timeout=timeout_s):
-            return  # another thread is connecting
-        try:
-            if time.monotonic() > self._pause_until and not self.is_idle():
-                self._send(lambda: self.is_idle() or give_up())
-        except Exception as error:
-            self._fail(error)
-        except BaseException:  # Ctrl-C: the tags may no longer be those that the broker counts
-            self._is_connected = False
-            raise
-        finally:
-            self._sending.release()
+        is_due = time.monotonic() > max(self._pause_until, self._written_by)
+        if is_due and self._sending.acquire(timeout=timeout_s):  # another thread may be connecting
+            try:
+                if not self.is_idle():
+                    self._send(lambda: self.is_idle() or give_up())
+            except Exception as error:
+                self._fail(error)
+            finally:
+                self._sending.release()
         if timeout_s and answered.wait(timeout_s):
             answered.clear()
 
@@ -150,18 +149,18 @@ class ConfirmLoop:
     def close(self) -> None:
         """An answer that comes during the close still counts."""
         with self._sending:
-            self._is_connected = False
             self.broker.close()
 
     def _send(self, give_up: Callable[[], bool]) -> None:
         try:
             with self._lock:  # if all have timed out, another node may answer sooner
                 is_stale = self._sent and all(one.abandoned for one in self._sent.values())
-            if is_stale or not self._is_connected:
+            if is_stale or not (self._is_connected and self.broker.connection):
                 self._connect(give_up)
             self.broker.check()
             self._check_silence()
-            self._publish(give_up)
+            if self._unsent and not self.blocked:  # in an alarm pika would keep them in memory
+                self._publish(give_up)
         except LOST as error:
             self._is_connected = False
             # An exchange that was deleted later is declared again by the next connection.
@@ -179,6 +178,7 @@ class ConfirmLoop:
             channel.add_on_return_callback(lambda _, *frame: self._on_return(sent, *frame[:2]))
             channel.confirm_delivery(lambda frame: self._dispatch(sent, frame.method))
 
+        self._is_connected = False
         self.broker.connect(prepare, give_up)
         with self._lock:
             self._take_back()
@@ -205,40 +205,44 @@ class ConfirmLoop:
             raise ChannelLost(f"no ack for {CONFIRM_TIMEOUT_S} s", "silent", CONFIRM_TIMEOUT_S)
 
     def _publish(self, give_up: Callable[[], bool]) -> None:
-        channel = self.broker.channel
-        if self.blocked:  # pika would keep the messages in memory, also the abandoned ones
-            return
-        if returned := next((one for one in self._unsent if one.failed == RETURN), None):
+        with self._lock:
+            self._unsent = [message for message in self._unsent if not message.abandoned]
+            returned = [message for message in self._unsent if message.failed == RETURN]
+        if returned:
             problem = "no queue for routing key %r: declaring again"
-            log.warning(problem, returned.routing_key, extra={"code": "queue_gone"})
-            breakable(partial(self._declare, channel), give_up)
+            log.warning(problem, returned[0].routing_key, extra={"code": "queue_gone"})
+            breakable(partial(self._declare, self.broker.channel), give_up)
+        for message in returned:
+            message.failed = ""
+        self._written_by = time.monotonic() + POLL_S
+        self.broker.call(partial(self._write, self.broker.channel))
 
-        def publish_all() -> None:
-            try:
-                for one in batch:
-                    to = one.exchange, one.routing_key
-                    channel.basic_publish(*to, one.body, one.encoded, one.mandatory)
-            except Exception as error:  # a body or a name that pika cannot write
-                if channel.is_open:  # else it is the loss, which the next check() raises
-                    self._fail(error)
-
-        # On pika's thread basic_publish() never waits; elsewhere an alarm would stop it.
-        if batch := self._next_batch():
-            self.broker.call(publish_all)
+    def _write(self, channel: Channel) -> None:
+        """It runs on pika's thread, where basic_publish() never waits, not even in an alarm."""
+        self._written_by, publish = 0.0, channel.basic_publish
+        try:
+            for one in self._next_batch() if channel is self.broker.channel else ():
+                publish(one.exchange, one.routing_key, one.body, one.encoded, one.mandatory)
+        except Exception as error:  # a body or a name that pika cannot write
+            if channel.is_open:  # else it is the loss, which the next check() raises
+                self._fail(error)
 
     def _next_batch(self) -> list[Message]:
         """Move the messages that may travel together from _unsent to _sent."""
         with self._lock:
             if not self._is_connected or any(one.alone for one in islice(self._sent.values(), 1)):
                 return []
-            waiting = [message for message in self._unsent if not message.abandoned]
-            batch = list(takewhile(lambda message: not message.alone, waiting))
             if not self._sent:
-                batch, self._silent_since = batch or waiting[:1], time.monotonic()
-            for message in batch:
-                message.failed = ""
-                self._sent[next(self._tags)] = message
-            self._unsent = waiting[len(batch) :]
+                self._silent_since = time.monotonic()
+            batch: list[Message] = []
+            for message in self._unsent:
+                if message.failed == RETURN or (message.alone and self._sent):
+                    break
+                message.failed, self._sent[next(self._tags)] = "", message
+                batch.append(message)
+                if message.alone:
+                    break
+            del self._unsent[: len(batch)]
             return batch
 
     def _fail(self, error: Exception) -> None:
@@ -286,4 +290,5 @@ class ConfirmLoop:
             self.add([message], pause=message.failed == NACK)
         else:
             message.answer = message.failed or ACK
-        message.answered.set()
+        if not message.answered.is_set():  # set() takes a lock
+            message.answered.set()
