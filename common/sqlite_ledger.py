@@ -88,7 +88,7 @@ class SharedFile:
         if self.stop_wanted():
             raise Stopped(f"stopped while another process had {self.path}") from error
         if polls == WARN_AFTER_POLLS:
-            log.warning("waiting while another process has %s", self.path, extra={"code": "locked"})
+            log.warning("waiting for another process at %s", self.path, extra={"code": "locked"})
 
 
 class SQLiteLedger(SharedFile, ABC):
