@@ -300,3 +300,14 @@ def starts(kit) -> list[tuple]:
     """As committed."""
     with closing(sqlite3.connect(kit.state / "loyalty.db")) as db:
         return db.execute("SELECT starts FROM started").fetchall()
+
+
+@pytest.mark.any_broker
+def test_a_retry_after_once_is_not_counted_as_a_crash_of_a_redelivered_event(kit):
+    with consuming(kit) as (consumer, _, begun):
+        begun.redelivered = True
+        consumer.once(begun, done)
+        consumer.retry(begun, OSError("the mail server is down"))
+        consumer.finish()
+        assert not consumer.ledger.is_done(begun.event_id)
+        assert consumer.ledger.db.execute("SELECT * FROM started").fetchall() == []

@@ -6,10 +6,13 @@ that their lines can be killed too.
 
 import json
 import os
+import signal
 import sqlite3
 import sys
+import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 
 import pika
@@ -90,21 +93,29 @@ def consume(settings, state):
 
 
 def send(settings, state):
-    """Send the rows of outbox.db until only those are left that cannot go."""
+    """Send the rows of outbox.db until only those are left that cannot go: first on a thread, whose
+    first deletion fails, and then with run(), until a SIGTERM."""
 
     def read(count):
         rows = db.execute("SELECT * FROM outbox ORDER BY rowid LIMIT ?", [count]).fetchall()
-        if all(key != KEY for _, _, key in rows):
-            sender.stop()
+        if all(key != KEY or not body for _, body, key in rows):
+            on_end()
         return rows
 
     def delete(ids):
+        if failures:
+            raise failures.pop()
         with db:
             db.executemany("DELETE FROM outbox WHERE id = ?", zip(ids))
 
-    db = sqlite3.connect(state / "outbox.db")
-    sender = OutboxSender(settings, read, delete)
-    sender.run()
+    db = sqlite3.connect(state / "outbox.db", check_same_thread=False)
+    failures, ended = [OSError("the database is away")], threading.Event()
+    on_end = ended.set
+    with OutboxSender(settings, read, delete) as sender:
+        sender.wake()
+        ended.wait()
+    on_end = partial(signal.raise_signal, signal.SIGTERM)
+    OutboxSender(settings, read, delete).run()
 
 
 def run(settings, state):

@@ -159,7 +159,14 @@ def service_consumes(kit, run) -> None:
 
 
 def service_sends(kit, run) -> None:
-    good, stuck = list("1234"), [("returned", "{}", "nowhere"), ("unwritable", "{}", "k" * 300)]
+    good = list("1234")
+    stuck = [("returned", "{}", "nowhere"), ("nacked", "{}", "full"), ("long", "{}", "k" * 300)]
+    stuck.append(("no body", None, service.KEY))
+    with kit.channel() as channel:
+        service.declare(channel)
+        full = {"x-max-length": 0, "x-overflow": "reject-publish"}
+        channel.queue_declare("full", durable=True, arguments=full)
+        channel.queue_bind("full", "shop", "full")
     with closing(sqlite3.connect(kit.state / "outbox.db")) as db:
         with db:
             db.execute("CREATE TABLE outbox (id TEXT PRIMARY KEY, body TEXT, key TEXT)")
