@@ -147,6 +147,8 @@ def test_a_row_that_the_broker_refuses_doubles_its_neighbours_at_most(kit, recor
         channel.queue_declare(QUEUE, durable=True)
         channel.queue_bind(QUEUE, "shop", "#")
 
+    with kit.channel() as channel:
+        declare_topic(channel)  # RabbitMQ 4 gives permissions only for an exchange that exists
     vhost, allowed = kit.url.rpartition("/")[2], {"exchange": "shop", "write": "user", "read": ".*"}
     kit.node.management.request("PUT", f"topic-permissions/{vhost}/guest", allowed)
     table = Table().add(IDS[:10]).add(["wrong"], key="secret").add(IDS[10:20])
