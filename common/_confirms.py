@@ -2,8 +2,7 @@
 
 A message is first in _unsent, and then in _sent until its answer. After a lost connection, those
 of _sent are published again, so they may arrive twice. Whichever thread waits for an answer turns
-the loop with poll(); pika's thread gives each answer to its message.
-"""
+the loop with poll(); pika's thread gives each answer to its message."""
 
 import logging
 import time

@@ -5,6 +5,7 @@ import logging
 import math
 import threading
 import time
+from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import closing
 from functools import partial
@@ -29,10 +30,7 @@ class OutboxSender:
 
     read(count)   returns the `count` oldest rows, each as (id, body) or (id, body, routing_key)
     delete(ids)   deletes those rows; each row needs an id of its own, which is its message_id
-    properties    of each message, such as content_type
-
-    A row that the broker refuses, or that no queue takes, is held back: it stays, is logged, and is
-    tried again after a pause. The rows behind it go on."""
+    properties    of each message, such as content_type"""
 
     def __init__(
         self,
@@ -45,6 +43,7 @@ class OutboxSender:
         self._read, self._delete = read, delete
         Message.of_event("", "", b"", "", **properties)  # raises for a wrong property
         self._confirmed: list[Any] = []  # ids that are still to be deleted
+        self._deleted: set[Any] = set()  # ids that the next read must not return
         self._held: dict[Any, tuple[float, float]] = {}  # by id: the pause, and when it ends
         self._reset()
         call_after_fork(self._reset)
@@ -108,13 +107,17 @@ class OutboxSender:
         return bool(messages)
 
     def _due_messages(self) -> dict[Any, Message]:
-        rows = {row[0]: row for row in self._read(BATCH + len(self._held))}
+        found = list(self._read(BATCH + len(self._held)))
+        rows, counts = {row[0]: row for row in found}, Counter(row[0] for row in found)
+        deleted, self._deleted = self._deleted, set()
         self._held = {id: hold for id, hold in self._held.items() if id in rows}
         new = [id for id in rows if id not in self._held]
         again = [id for id, (_, ends_at) in self._held.items() if ends_at < time.monotonic()]
         messages, answered = {}, threading.Event()
         for id in new + again[:HELD_BATCH]:
             try:
+                if counts[id] > 1 or id in deleted:
+                    raise ValueError("another row has the same id, or delete() did not commit")
                 _, body, *key = rows[id]
                 body = body.encode() if isinstance(body, str) else bytes(memoryview(body))
                 event = self._settings.exchange, "".join(filter(None, key)), body, str(id)
@@ -133,9 +136,10 @@ class OutboxSender:
     def _delete_confirmed(self) -> None:
         if self._confirmed:
             require_result(self._delete(self._confirmed))
-            self._confirmed = []
+            self._deleted, self._confirmed = set(self._confirmed), []
 
     def _hold_back(self, id: Any, why: object) -> None:
+        """The row stays and is tried again after a pause. The rows behind it go on."""
         if id not in self._held:
             why = "no queue takes it" if why == RETURN else why
             log.warning("event %s stays in the outbox: %s", id, why, extra={"code": "held_back"})

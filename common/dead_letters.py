@@ -1,9 +1,7 @@
 """The dead letters: look at all of them without taking them away, replay them, remove them.
 
 A replay has three steps: publish a copy, wait for its confirm, ack the original. A crash between
-them may leave both, but never neither. To replay many without a wait for each, call publish_copy()
-for each and take the answers from ack_confirmed().
-"""
+them may leave both, but never neither."""
 
 import itertools
 import logging

@@ -178,6 +178,30 @@ def test_a_database_that_fails_loses_nothing_and_has_nothing_sent_twice(kit, set
 
 
 @pytest.mark.any_broker
+def test_two_rows_with_one_id_both_stay_and_hold_up_no_other(kit, settings, records):
+    def delete(ids):
+        rows[:] = [row for row in rows if row[0] not in ids]
+
+    twins = [("ana", "created", "user"), ("ana", "verified", "user")]
+    rows = [*twins, ("other", "{}", "user")]
+    with OutboxSender(settings, lambda count: rows[:count], delete):
+        wait_until(lambda: len(rows) < 3, "a deletion")
+    assert (rows, arrived(kit)) == (twins, ["other"]) and "the same id" in records.text
+
+
+@pytest.mark.any_broker
+def test_a_delete_that_does_not_commit_is_named_and_floods_no_queue(kit, settings, records):
+    def read(count):
+        reads.append(count)
+        return [("1", "{}", "user")]
+
+    reads = []
+    with OutboxSender(settings, read, lambda _: None):
+        wait_until(lambda: len(reads) >= 4, "some rounds")
+    assert len(arrived(kit)) <= len(reads) / 2 and "did not commit" in records.text
+
+
+@pytest.mark.any_broker
 def test_two_senders_cause_duplicates_at_worst(kit, settings):
     table = Table().add(IDS)
     with table.sender(settings), table.sender(settings):
