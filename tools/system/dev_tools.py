@@ -1,6 +1,7 @@
 """Find and install what only the tests need."""
 
 import importlib.util
+import platform
 import shutil
 import sys
 from pathlib import Path
@@ -10,7 +11,15 @@ from terminal.config import ROOT
 from tools.system.packages import InstallError, apt_install, has_apt, pip_install
 from tools.system.shell import failure_of
 
-BROWSERS = ("chromium", "chromium-browser", "google-chrome", "google-chrome-stable", "chrome")
+HEADLESS_SHELL = "chromium-headless-shell"  # Chromium without its windows: it needs half the CPU
+BROWSERS = (
+    HEADLESS_SHELL,
+    "chromium",
+    "chromium-browser",
+    "google-chrome",
+    "google-chrome-stable",
+    "chrome",
+)
 FIREFOXES = ("firefox-esr", "firefox")
 DRIVER = "playwright"
 SMTP_PYTHON = "/usr/bin/python3"  # Debian's packages are for Debian's Python
@@ -62,8 +71,9 @@ def missing_programs() -> list[str]:
     """Return the Debian packages that the tests lack. Without apt-get, return none."""
     if not has_apt():
         return []
+    is_debian = platform.freedesktop_os_release()["ID"] == "debian"  # Ubuntu has only "chromium"
     found = {
-        "chromium": find_browser(),
+        HEADLESS_SHELL if is_debian else "chromium": find_browser(),
         "firefox-esr": find_firefox(),
         "postgresql": find_postgres(),
         SMTP_PACKAGE: has_smtp_server(),
