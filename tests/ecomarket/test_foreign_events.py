@@ -246,10 +246,12 @@ def test_a_header_of_binary_mode_that_is_missing_is_named():
 
 
 @pytest.mark.parametrize(
-    "encoding, bomb",
-    [("gzip", gzip.compress(b" " * 200_000_000)), ("deflate", zlib.compress(b" " * 200_000_000))],
+    "encoding, compress", [("gzip", gzip.compress), ("deflate", zlib.compress)]
 )
-def test_a_small_body_that_unpacks_to_a_huge_one_is_refused_within_little_memory(encoding, bomb):
+def test_a_small_body_that_unpacks_to_a_huge_one_is_refused_within_little_memory(
+    encoding, compress
+):
+    bomb = compress(b" " * 200_000_000)
     assert len(bomb) < events.MAX_BYTES
     tracemalloc.start()
     try:

@@ -18,7 +18,8 @@ from tools.brokers import discovery
 from tools.brokers.node import new_node
 from tools.system import dev_tools
 
-WORKERS = 6  # also on two cores, because most of a test is a wait
+# Two workers keep a core busy. More would only slow each other down, until their waits time out.
+WORKERS = min(6, 2 * (os.cpu_count() or 1))
 SHARED_NODE = "KIT_TEST_NODE"  # environment variable: the folder of the node that workers share
 COMPILED = ("common", "ecomarket", "terminal", "tools")
 LEFT_OUT = """No se han ejecutado estas pruebas:
@@ -101,6 +102,7 @@ def parallel_options() -> list[str]:
 def run_pytest(options: list[str], variables: dict[str, str] | None = None) -> int:
     # With KIT_REQUIRE_BROKER a missing broker fails the tests instead of skipping them.
     environment = os.environ | {"KIT_REQUIRE_BROKER": "1", "PYTHONUTF8": "1"} | (variables or {})
+    environment.pop("PYTHONDONTWRITEBYTECODE", None)  # each worker would compile all tests again
     sys.stdout.flush()
     process = subprocess.Popen(
         [sys.executable, "-m", "pytest", *options], cwd=ROOT, env=environment
