@@ -62,6 +62,8 @@ class Scene:
         ENDLESS: it publishes for as long as the fault takes, however slow the machine is.
         """
         self.attempted += count
+        if count == ENDLESS:
+            flags = ("--timeout", "600", *flags)
         running = self.under_fault.start("events_publisher_levels.py", "--level", "3", *USER,
                                          "--count", str(count), "--json", *flags)
         (self.endless if count == ENDLESS else self.publishers).append(running)

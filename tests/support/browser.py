@@ -11,12 +11,12 @@ from contextlib import contextmanager
 
 import pytest
 
-from tests.support.waiting import wait_until
+from tests.support.waiting import WAIT_S, wait_until
 from tools.system.dev_tools import DRIVER, find_browser, has_driver
 
 PROJECTOR = {"width": 1280, "height": 720}
 SCREENS = [PROJECTOR, {"width": 1024, "height": 768}, {"width": 683, "height": 700}]
-TIMEOUT_MS = 20_000
+TIMEOUT_MS = WAIT_S * 1000
 EMAIL = "Consumidores de email_queue"
 # Collects every dot label and sentence that appears on the page, however briefly.
 NOTE_WHAT_IS_SHOWN = """

@@ -33,7 +33,7 @@ from tools.system.ports import accepts, free_port, is_free
 from tools.system.wait import wait_until
 
 LOCAL_NODE = ROOT / ".state" / "broker"  # the folder of the node of `kit.py broker up`
-START_TIMEOUT_S = 90
+START_TIMEOUT_S = 180  # a start needs about 10 s of CPU, which a busy machine gives slowly
 STOP_TIMEOUT_S = 60
 HTTP_TIMEOUT_S = 30
 POLL_S = 0.1

@@ -12,6 +12,7 @@ from pika.spec import Basic
 from common.connection import prepare_pika
 
 CLOSE_TIMEOUT_S = 10
+DECLARE_TIMEOUT_S = 60  # on a busy machine, a new quorum queue can take longer than pika's 10 s
 POLL_S = 0.1
 
 
@@ -52,6 +53,9 @@ class SyncChannel:
             self._connection.add_callback_threadsafe(self._connection.close)
         if not self._closed.wait(CLOSE_TIMEOUT_S):
             raise TimeoutError("the broker did not close the connection")
+
+    def queue_declare(self, *arguments: Any, **options: Any) -> Any:
+        return self._channel.queue_declare(*arguments, timeout=DECLARE_TIMEOUT_S, **options)
 
     def confirm_delivery(self) -> None:
         """Enable publisher confirms. basic_publish() calls this itself."""
