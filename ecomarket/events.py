@@ -153,7 +153,10 @@ def _event_of(found: dict) -> Event:
 def _flat_event_of(content: dict, properties) -> Event:
     kind = flat.type_of(content)
     if kind != USER_CREATED:  # It is skipped, whatever its other fields hold.
-        return Event(_written_id(content, "event_id"), kind, now(), source=flat.SOURCE)
+        event_id = ""
+        with suppress(MalformedEvent):
+            event_id = _as_id(flat.value_of(content, "event_id"))
+        return Event(event_id, kind, now(), source=flat.SOURCE)
     user = flat.user_of(content, properties)
     event_id, at = flat.id_of(content, properties), flat.time_of(content, properties)
     return Event(event_id, kind, at, *user, source=flat.SOURCE)
@@ -167,13 +170,12 @@ def id_of(body: bytes, properties) -> str:
         if flat.is_flat(content, properties) and flat.type_of(content) == USER_CREATED:
             found = flat.id_of(content, properties)
         else:
-            found = _written_id(cloudevents.event_in(content, properties), "id")
+            found = _as_id(cloudevents.event_in(content, properties).get("id"))
     return found or str(properties.message_id or "")
 
 
-def _written_id(found: dict, name: str) -> str:
-    """Return a field as text if it can be an id, and otherwise ""."""
-    value = found.get(name)
+def _as_id(value: object) -> str:
+    """Return a value as text if it can be an id, and otherwise ""."""
     is_id = isinstance(value, (str, int)) and fields.TEXT.fullmatch(str(value))
     return str(value) if is_id else ""
 

@@ -9,8 +9,9 @@ from common.retry import PermanentError
 from terminal.console import clean
 
 USER_CREATED = "UsuarioCreado"
+MAX_NAME_LENGTH = 200
 # Text without control characters, surrogates and line separators
-NAME = re.compile(r"(?=.*\S)[^\0-\x1f\x7f-\x9f\ud800-\udfff\u2028\u2029]{1,200}")
+NAME = re.compile(rf"(?=.*\S)[^\0-\x1f\x7f-\x9f\ud800-\udfff\u2028\u2029]{{1,{MAX_NAME_LENGTH}}}")
 # https://html.spec.whatwg.org/multipage/input.html#valid-e-mail-address, with a dot in the domain;
 # at most 254 characters (RFC 5321, 4.5.3.1.3: a path of 256 less its two angle brackets)
 _LABEL = r"[A-Za-z0-9](?:[A-Za-z0-9-]{0,61}[A-Za-z0-9])?"
@@ -97,7 +98,7 @@ def _meant(name: str, fields: dict) -> str:
     """The field that was probably written instead."""
     for key in fields:
         plain = re.sub("[^a-z]", "", key.lower())
-        if plain in (name, *_OTHER_NAMES.get(name, ())):
+        if key != name and plain in (name, *_OTHER_NAMES.get(name, ())):
             return f" (¿es {shown(key)}?)"
     return ""
 

@@ -2,7 +2,9 @@
 
     {"event_type": …, "event_id": …, "user_id": …, "nombre": …, "email": …, "timestamp": …}
     {"event_type": …, "id": the user's, "nombre": …, "email": …}
-    {"user_id": …, "nombre": …, "email": …}
+    {"user_id": …, "email": …}
+
+Each language spells the names in its own way: event_id, eventId, EventId. `name` is `nombre`.
 
 The id of the event is `event_id`. Without it, it is the message_id that the publisher gave. Without
 that, it is derived from the type and the user's id, so that each delivery has the same one.
@@ -28,7 +30,10 @@ _FORMS = {
     "id": _ID,
     "timestamp": (fields.ATTRIBUTES["time"][0], "Debe ser una hora, como 2026-01-31T10:00:00"),
 }
-_USER = {name: fields.USER[name] for name in ("nombre", "email")}
+_USER = {name: fields.USER[name] for name in ("email", "nombre")}
+_SPELLINGS = {"name": "nombre"} | {  # in lower case
+    name.replace("_", separator): name for name in (*_FORMS, *_USER) for separator in ("_", "-", "")
+}
 _NO_ID = (
     "el evento no trae ningún id (event_id, user_id o id), y sin él no se sabe si ya se procesó;"
     f" cómo se escribe un evento: {PAGE}"
@@ -41,17 +46,37 @@ def is_flat(content: object, properties) -> TypeGuard[dict]:
         return False
     if cloudevents.attributes_in(getattr(properties, "headers", None)):
         return False
-    if "event_type" in content:
+    names = {_SPELLINGS.get(key.lower()) for key in content}
+    if "event_type" in names:
         return True
     if (getattr(properties, "type", None) or USER_CREATED) != USER_CREATED:
         return False  # It may be a UsuarioCreado under another name, so it must not be skipped.
-    describes_user = len(content.keys() & {"user_id", "nombre", "email"}) >= 2
+    describes_user = len(names & {"user_id", "nombre", "email"}) >= 2
     return describes_user and not any(map(_NOT_FLAT.fullmatch, content))
+
+
+def value_of(content: dict, name: str) -> object:
+    """Return a field, however it is spelled, or None if it is missing or empty.
+
+    Raises MalformedEvent if two spellings of it have different values."""
+    keys = [key for key in _spellings_in(content, name) if content[key] not in (None, "")]
+    for key in keys[1:]:
+        one, other = content[keys[0]], content[key]
+        if str(one) != str(other):
+            raise MalformedEvent(
+                f"{keys[0]} es {fields.shown(one)} y {key} es {fields.shown(other)}. Son el mismo"
+                " campo: escribe solo uno de los dos"
+            )
+    return content[keys[0]] if keys else None
+
+
+def _spellings_in(content: dict, name: str) -> list[str]:
+    return [key for key in content if _SPELLINGS.get(key.lower()) == name]
 
 
 def type_of(content: dict) -> str:
     """Return `event_type`, else UsuarioCreado. Raises MalformedEvent."""
-    return _text({"event_type": USER_CREATED} | content, "event_type")
+    return _text(content, "event_type") if _spellings_in(content, "event_type") else USER_CREATED
 
 
 def id_of(content: dict, properties) -> str:
@@ -73,13 +98,23 @@ def user_of(content: dict, properties) -> tuple[str, str, str]:
     user_id = _user_id(content)
     if not user_id:
         raise MalformedEvent("falta el id del usuario: user_id o id")
-    fields.check(content, _USER)
-    return user_id, content["nombre"], content["email"]
+    return user_id, *name_and_address_of(content)
+
+
+def name_and_address_of(content: dict) -> tuple[str, str]:
+    """Return the user's name and e-mail address. Without a name, the address takes its place.
+
+    Raises MalformedEvent."""
+    nombre, email = value_of(content, "nombre"), value_of(content, "email")
+    if nombre is None:
+        nombre = str(email)[: fields.MAX_NAME_LENGTH]
+    fields.check(content | {"nombre": nombre, "email": email}, _USER)
+    return str(nombre), str(email)
 
 
 def time_of(content: dict, properties) -> str:
     """Return the time in RFC 3339. One without a zone counts as UTC. Raises MalformedEvent."""
-    written = content.get("timestamp")
+    written = value_of(content, "timestamp")
     if written is None:
         return times.of_timestamp(getattr(properties, "timestamp", None))
     if type(written) in (int, float) and 1 <= written < times.MAX_TIMESTAMP:
@@ -101,12 +136,13 @@ def _user_id(content: dict) -> str:
 
 def _id_in(content: dict, name: str) -> str:
     """Return an id as text, so that 7 and "7" are the same one. Return "" if it is missing."""
-    value = content.get(name)
-    if value is None or value == "":
+    value = value_of(content, name)
+    if value is None:
         return ""
     return str(value) if type(value) is int else _text(content, name)
 
 
 def _text(content: dict, name: str) -> str:
-    fields.check(content, {name: _FORMS[name]})
-    return content[name]
+    value = value_of(content, name)
+    fields.check({name: value}, {name: _FORMS[name]})
+    return str(value)

@@ -28,6 +28,36 @@ def test_each_of_the_three_forms_is_a_user_created(fields):
     assert events.id_of(compressed, pika.BasicProperties()) == event.id
 
 
+@pytest.mark.parametrize(
+    "names",
+    [
+        "event_type name email event_id user_id timestamp",
+        "eventType name email eventId userId timestamp",
+        "EventType Name Email EventId UserId Timestamp",
+        "EventType Nombre Email EventID UserID TimeStamp",
+        "event-type nombre email event-id user-id timestamp",
+    ],
+)
+def test_fields_are_read_however_a_language_spells_them(names):
+    spelled = dict(zip(names.split(), FULL.values(), strict=True))
+    assert read(spelled) == read(FULL) == read(spelled | FULL)
+    assert events.id_of(json.dumps(spelled).encode(), pika.BasicProperties()) == "A-1"
+
+
+def test_an_empty_spelling_does_not_disagree_with_another():
+    assert read(FULL | {"EventId": None, "name": ""}) == read(FULL)
+
+
+@pytest.mark.parametrize("no_name", [{}, {"name": None}, {"nombre": ""}])
+def test_without_a_name_the_address_takes_its_place(no_name):
+    assert read({"user_id": 1, "email": "uno@eco.com"} | no_name).nombre == "uno@eco.com"
+
+
+def test_the_longest_address_also_does_for_a_name():
+    email = f"{'a' * 64}@{'b' * 63}.{'c' * 63}.{'d' * 61}"
+    assert read({"user_id": 1, "email": email}).email == email
+
+
 def test_the_id_is_event_id_else_message_id_else_derived_from_the_user():
     assert read(FULL, message_id="m-1").id == "A-1"
     for missing in (None, ""):
@@ -75,6 +105,8 @@ def test_a_timestamp_without_a_zone_keeps_its_day(timestamp, day):
 
 def test_an_event_of_another_type_is_no_user_created_whatever_its_fields():
     assert read({"event_type": "PedidoCreado", "timestamp": []}).type == "PedidoCreado"
+    assert read({"EventType": "PedidoCreado", "EventId": 1, "event_id": 2}).type == "PedidoCreado"
+    assert read(ANA | {"user_id": 7, "eventType": "UsuarioBorrado"}).type == "UsuarioBorrado"
 
 
 @pytest.mark.parametrize("kind", ["UsuarioBorrado", "user.created"])
@@ -98,11 +130,18 @@ def test_a_bare_user_under_another_message_type_is_a_dead_letter_and_is_not_skip
         (FULL | {"timestamp": "ayer"}, 'timestamp es "ayer"'),
         (FULL | {"timestamp": 1e300}, "timestamp es 1e+300"),
         (FULL | {"email": "ana@eco.com\r\nBcc: x@y.z"}, "La dirección de correo no vale"),
-        ({"user_id": 7, "name": "Ana", "email": "ana@eco.com"}, 'falta nombre (¿es "name"?)'),
+        ({"user_id": 7, "name": "Ana", "mail": "ana@eco.com"}, 'falta email (¿es "mail"?)'),
+        ({"user_id": 7, "name": 0, "email": "ana@eco.com"}, "nombre es 0. El nombre no vale"),
+        (FULL | {"event_type": None}, "falta event_type"),
+        (FULL | {"eventId": "B-2"}, 'event_id es "A-1" y eventId es "B-2". Son el mismo campo'),
+        (FULL | {"UserId": 7}, "y UserId es 7"),
+        (FULL | {"name": "Eva"}, 'nombre es "Ana Peña" y name es "Eva"'),
+        (FULL | {"Email": "eva@eco.com"}, 'y Email es "eva@eco.com"'),
+        (FULL | {"EventType": "UsuarioBorrado"}, 'y EventType es "UsuarioBorrado"'),
         (FULL | {"specversion": "1.0"}, "faltan id, source y type"),
         (FULL | {"specversion": None}, "faltan specversion"),
         (ANA | {"user_id": 7, "type": "UsuarioBorrado"}, "faltan specversion"),
-        (ANA | {"user_id": 7, "eventType": "UsuarioBorrado"}, "faltan specversion"),
+        (ANA | {"user_id": 7, "tipo": "UsuarioBorrado"}, "faltan specversion"),
     ],
 )
 def test_a_refusal_says_what_is_wrong(fields, words):

@@ -49,6 +49,24 @@ def test_each_consumer_does_each_form_once_though_it_arrives_twice(kit):
 
 
 @pytest.mark.any_broker
+def test_a_user_without_a_name_is_greeted_by_the_address(kit):
+    kit.declare()
+    publish(kit, {"user_id": 1, "email": "uno@eco.com"}, queue="email_queue")
+    assert consume(kit, 1, "email_consumer_simple.py") == ["done"]
+    assert "Hola, uno@eco.com:" in kit.call_ok("email_consumer_simple.py", "--report").stdout
+
+
+@pytest.mark.any_broker
+def test_two_spellings_that_disagree_make_a_dead_letter_that_names_both(kit):
+    kit.declare()
+    publish(kit, FORMS[0] | {"eventId": 2})
+    assert consume(kit, 1) == ["dead"]
+    [(properties, _)] = kit.messages(DLQ)
+    assert "event_id es 1 y eventId es 2" in properties.headers["x-error-message"]
+    assert kit.report(LOYALTY)["accounts"] == 0
+
+
+@pytest.mark.any_broker
 @pytest.mark.parametrize("message_id", [None, "4f8e2c1a-0b5d-4c3e-9a7f-1d2e3f4a5b6c"])
 def test_an_event_is_the_same_one_after_its_retry(kit, message_id):
     kit.declare()
