@@ -94,12 +94,13 @@ def parsed(argv):
                  "eventos por segundo, como mucho")
     parser.value("--timeout", cli.seconds(1, 86_400), "S",
                  "se rinde tras S segundos sin respuesta", 60)
-    cli.add_format(parser, default="cloudevents")
+    cli.add_format(parser)
     options = parser.parse_args(argv)
     if options.times and options.mode != "flaky":
         parser.error("--times va con --mode flaky")
     if options.seconds is not None and options.mode != "slow":
         parser.error("--seconds va con --mode slow")
+    options.format = options.format or options.settings.event_format
     options.times = options.times or 1
     options.seconds = 5 if options.seconds is None else options.seconds
     return options

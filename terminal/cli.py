@@ -185,9 +185,9 @@ def _check_folder(folder: Path) -> None:
 def add_format(parser: Parser, default: str | None = None) -> None:
     parser.add_argument(
         "--format",
-        choices=("cloudevents", "flat"),
+        choices=config.EVENT_FORMATS,
         default=default,
-        help="flat: JSON plano, sin data (por defecto, cloudevents)",
+        help="flat: JSON plano, sin data (por defecto, EVENT_FORMAT o cloudevents)",
     )
 
 
@@ -215,7 +215,7 @@ def publisher_options(description: str, argv: list[str] | None) -> argparse.Name
         _check_folder(given.settings.state_dir)
     elif missing:
         parser.error(f"falta{'n' * (len(missing) > 1)} {', '.join(missing)}")
-    given.format = given.format or "cloudevents"
+    given.format = given.format or given.settings.event_format
     return given
 
 

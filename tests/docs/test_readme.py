@@ -283,7 +283,7 @@ def test_every_flag_is_documented(page):
     tables = option_tables(page)
     assert sorted(tables) == SCRIPTS
     of_settings = {row[1].strip("`") for row in rows(page) if row[0].strip("`") in config.DEFAULTS}
-    assert of_settings | {"--json", "--help"} == common_flags()
+    assert of_settings - {"--format"} | {"--json", "--help"} == common_flags()
     assert all(f"`{flag}`" in page for flag in common_flags())
     for script, table in tables.items():
         expected = flags_of(script) - common_flags() - {"--help"}
@@ -324,8 +324,9 @@ def test_the_documented_settings_are_correct(page):
     # An empty default is the word "none", without backticks.
     defaults = {name: row[2].strip("`") if "`" in row[2] else "" for name, row in table.items()}
     assert defaults == config.DEFAULTS
+    flags = re.split(r"\n  (?=-)", help_of("events_publisher_levels.py"))
     for name, row in table.items():
-        assert re.search(rf"{row[1].strip('`')} .*\s*{name}\b", help_of("setup_queues.py"))
+        assert any(flag.startswith(row[1].strip("`")) and name in flag for flag in flags), name
 
 
 @both

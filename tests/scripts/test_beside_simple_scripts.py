@@ -138,6 +138,17 @@ def test_a_simple_consumer_reads_the_flat_format_of_each_publisher_and_of_resume
     assert "No queda nada" in kit.call_ok(PUBLISHER, "--resume").stdout
 
 
+@pytest.mark.any_broker
+@pytest.mark.parametrize("command", [(PUBLISHER, "--level", "3", *USER), (SIMULATOR,)])
+def test_event_format_does_what_its_flag_does_and_the_flag_takes_precedence(kit, command):
+    kit.call_ok(*command, EVENT_FORMAT="flat")
+    kit.call_ok(*command, "--format", "cloudevents", EVENT_FORMAT="flat")
+    mistyped = kit.call_ok(*command, EVENT_FORMAT="plano")
+    assert "EVENT_FORMAT no vale" in mistyped.stderr
+    is_flat = ["event_type" in json.loads(body) for _, body in kit.messages(QUEUE)]
+    assert is_flat == [True, False, False]
+
+
 # ---------------------------------------------------------------- other libraries' dead letters
 
 
