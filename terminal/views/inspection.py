@@ -16,7 +16,7 @@ from common import exchange
 from common.connection import Channel, Connection
 from terminal.config import Settings
 from terminal.management import ManagementClient, segment
-from terminal.problems import difference
+from terminal.problems import ALTERNATE_ADVICE, difference, is_about_alternate_exchange
 from terminal.urls import BrokerUrl
 from terminal.views import policies
 from terminal.views.findings import FAILED, NOT_CHECKED, WARNING, Finding
@@ -116,7 +116,8 @@ class Inspection:
             return Finding(FAILED, "node", detail, "Arranca el nodo del broker que la tiene.")
         if answer.reply_code == NOT_FOUND:
             return Finding(FAILED, "missing", f"falta {what}", CREATE)
-        return Finding(FAILED, "arguments", difference(answer.reply_text), RESET)
+        advice = ALTERNATE_ADVICE if is_about_alternate_exchange(answer.reply_text) else RESET
+        return Finding(FAILED, "arguments", difference(answer.reply_text), advice)
 
     def bindings_and_policies(self) -> list[Finding]:
         """Check what only the management API shows."""

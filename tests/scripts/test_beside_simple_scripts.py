@@ -6,7 +6,7 @@ import pika
 import pytest
 
 from tests.support.dead_letters import DLQ, objects
-from tests.support.refusals import DEAD, PUBLISHER, SIMULATOR, USER
+from tests.support.refusals import DEAD, PUBLISHER, SETUP, SIMULATOR, USER, assert_refused
 from tools.system.ports import free_port
 
 LOYALTY, QUEUE = "loyalty_consumer_simple.py", "loyalty_queue"
@@ -147,6 +147,37 @@ def test_event_format_does_what_its_flag_does_and_the_flag_takes_precedence(kit,
     assert "EVENT_FORMAT no vale" in mistyped.stderr
     is_flat = ["event_type" in json.loads(body) for _, body in kit.messages(QUEUE)]
     assert is_flat == [True, False, False]
+
+
+# ---------------------------------------------------------------- their exchange
+
+
+def declare_with_alternate_exchange(kit) -> None:
+    with kit.channel() as channel:
+        arguments = {"alternate-exchange": "amq.fanout"}
+        channel.exchange_declare("user_events", "fanout", durable=True, arguments=arguments)
+
+
+@pytest.mark.slow
+def test_an_alternate_exchange_is_named_with_a_way_out_that_works(kit):
+    declare_with_alternate_exchange(kit)
+    words = "con alternate-exchange = 'amq.fanout'", "quita alternate-exchange", "--reset"
+    for command in (LOYALTY,), (SETUP,), *((PUBLISHER, "--level", level, *USER) for level in "13"):
+        assert_refused(kit.call(*command), 78, *words)
+    for command in (SETUP, "--check"), ("kit.py", "doctor"):
+        checked = kit.run(*command)
+        assert checked.returncode == 1 and all(word in checked.stdout for word in words)
+    kit.call_ok(SETUP, "--reset", "--yes")
+    kit.call_ok(PUBLISHER, "--resume")
+    assert kit.depth(QUEUE) == 1
+
+
+@pytest.mark.slow
+def test_doctor_names_the_alternate_exchange_also_if_the_kit_came_first(kit):
+    kit.declare()
+    with pytest.raises(pika.exceptions.ChannelClosedByBroker, match="406.*alternate-exchange"):
+        declare_with_alternate_exchange(kit)
+    assert "sin alternate-exchange" in kit.with_api().run_ok("kit.py", "doctor").stdout
 
 
 # ---------------------------------------------------------------- other libraries' dead letters

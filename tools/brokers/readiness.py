@@ -21,6 +21,11 @@ ALARMS = {
     "memory": ("memoria", "Libera memoria en el broker, o sube vm_memory_high_watermark."),
     "disk": ("disco", "Libera espacio en el disco del broker, o baja disk_free_limit."),
 }
+NO_CONFLICT = "ninguna cola del broker choca con estos ajustes"
+HOW_TO_DECLARE = (  # The broker tells only the program that it refuses.
+    "Si tu programa recibe un 406 al declarar {exchange}, decláralo como el kit: fanout, durable"
+    " y sin alternate-exchange."
+)
 MENDED_BY_A_SCRIPT = "missing", "binding"  # each consumer declares and binds what it needs
 
 
@@ -69,4 +74,5 @@ def queues(settings: Settings) -> list[Finding]:
     except KitError as problem:
         return [Finding(NOT_CHECKED, "lost", "no se han comprobado las colas", sentence(problem))]
     found = [finding for finding in found if finding.code not in MENDED_BY_A_SCRIPT]
-    return found or [Finding(OK, "", "ninguna cola del broker choca con estos ajustes")]
+    advice = HOW_TO_DECLARE.format(exchange=settings.exchange)
+    return found or [Finding(OK, "", NO_CONFLICT, advice)]
