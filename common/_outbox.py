@@ -19,7 +19,7 @@ from .settings import Settings
 
 BATCH, HELD_BATCH = 200, 20  # the most new rows in one round, and the most held-back ones
 IDLE_S, FAILED_S = 0.2, 1  # the pause when there are no rows, and after a failure
-STOP_TIMEOUT_S = 1  # for the confirms of the last round
+STOP_TIMEOUT_S = 0.5  # for the confirms of the last round
 LONGEST_HOLD_S = 30  # the pause of a held-back row doubles up to this
 log = logging.getLogger(__name__)
 

@@ -3,10 +3,12 @@
 Source: https://www.sqlite.org/pragma.html#pragma_synchronous
 """
 
+import os
 import sqlite3
+import threading
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from pathlib import Path
 
 from terminal import console
@@ -17,6 +19,7 @@ from terminal.stopping import Stopped
 
 NO_DATA_LOST = "Lo que ya estaba en el broker o en STATE_DIR no se pierde."
 COMFORT = NO_DATA_LOST  # its released name
+_LOCK_TIMEOUT_S = 2  # a request waits no longer for another program that writes
 _ADVICE = {
     "disk is full": "el disco está lleno: libera espacio",
     "image is malformed": "está dañado: apártalo, sin borrarlo,",
@@ -55,6 +58,52 @@ class StateFile(SharedFile):
 
     def still_locked(self, error: sqlite3.Error, polls: int) -> None:
         wait_longer(self.path, error, polls, self.stop_wanted())
+
+
+class Database:
+    """The file of a service, which its threads use in turn. Without a folder, it is in memory.
+
+    tables: SQL, CREATE … IF NOT EXISTS. Raises StateError."""
+
+    def __init__(self, folder: Path | None, name: str, tables: str) -> None:
+        self._path = folder / name if folder else Path(":memory:")
+        self._lock = threading.Lock()
+        with state_errors(self._path):
+            if os.path.isfile(self._path):
+                _refuse_other_tables(self._path, tables)
+            open_database(self._path, tables).close()
+            self._db = sqlite3.connect(
+                self._path, timeout=_LOCK_TIMEOUT_S, isolation_level=None, check_same_thread=False
+            )
+            self._db.executescript(f"PRAGMA synchronous = FULL; {tables}")
+
+    @contextmanager
+    def transaction(self) -> Iterator[sqlite3.Connection]:
+        """What the block writes is on disk at its end. If the block raises, none of it is."""
+        with self._lock, state_errors(self._path), self._db:
+            self._db.execute("BEGIN")
+            yield self._db
+
+
+def _refuse_other_tables(path: Path, tables: str) -> None:
+    """Leave a file alone that another program has made: its rows are not the kit's to delete."""
+    with closing(sqlite3.connect(":memory:")) as new, closing(sqlite3.connect(path)) as db:
+        new.executescript(tables)
+        wanted, found = _columns_by_table(new), _columns_by_table(db)
+    shared = wanted.keys() & found.keys()
+    if found and (not shared or any(wanted[table] != found[table] for table in shared)):
+        raise StateError(
+            f"Las tablas de {path} no son las de este script, y no se tocan: apártalo, sin"
+            " borrarlo, o usa otro STATE_DIR."
+        )
+
+
+def _columns_by_table(db: sqlite3.Connection) -> dict[str, list[str]]:
+    names = db.execute("SELECT name FROM sqlite_master WHERE type = 'table'").fetchall()
+    return {
+        name: [column for [column] in db.execute("SELECT name FROM pragma_table_info(?)", [name])]
+        for [name] in names
+    }
 
 
 def open_database(path: Path, tables: str, stop_wanted=lambda: False) -> sqlite3.Connection:

@@ -23,6 +23,8 @@ from ecomarket.formats.times import now, utc_day
 from terminal.config import KitError
 
 SOURCE = "/ecomarket/usuarios"
+_APP_ID = "ecomarket"
+_CONTENT_TYPES = {"cloudevents": "application/cloudevents+json", "flat": "application/json"}
 
 
 class InvalidUser(KitError):
@@ -81,6 +83,21 @@ def check_user(nombre: str, email: str) -> None:
         raise InvalidUser(f"{fields.BAD_EMAIL}.")
 
 
+def user_in(request: dict) -> tuple[str, str]:
+    """Return the name and the e-mail address in the JSON of a request. Raises InvalidUser."""
+    try:
+        user = flat.name_and_address_of(request)
+    except MalformedEvent as error:
+        raise InvalidUser(f"En el JSON, {error}.") from None
+    if user["email"] is None:
+        raise InvalidUser('Falta la dirección de correo: añade "email": "juan@eco.com" al JSON.')
+    for name in ("email", "nombre"):
+        form, sentence = fields.USER[name]
+        if not (isinstance(user[name], str) and form.fullmatch(user[name])):
+            raise InvalidUser(f"{sentence}.")
+    return user["nombre"], user["email"]
+
+
 def encode(event: Event) -> bytes:
     """The body: JSON in UTF-8; of an event that the outbox kept, the very bytes it kept."""
     if event.body:
@@ -108,14 +125,19 @@ def properties(
 ) -> pika.BasicProperties:
     """The AMQP properties of an event; delivery_mode 1 is transient, 2 persistent."""
     return pika.BasicProperties(
-        content_type="application/json" if event.is_flat else "application/cloudevents+json",
+        content_type=_CONTENT_TYPES["flat" if event.is_flat else "cloudevents"],
         message_id=event.id,
         type=event.type,
-        app_id="ecomarket",
+        app_id=_APP_ID,
         timestamp=int(time.time()),
         delivery_mode=delivery_mode,
         headers=headers,
     )
+
+
+def fixed_properties(event_format: str) -> dict[str, str]:
+    """Return the AMQP properties that every UsuarioCreado of this format has."""
+    return {"content_type": _CONTENT_TYPES[event_format], "type": USER_CREATED, "app_id": _APP_ID}
 
 
 _to_json = json.JSONEncoder(ensure_ascii=False, separators=(",", ":")).encode

@@ -160,6 +160,19 @@ def consumer_options(description: str, argv: list[str] | None) -> argparse.Names
     return parser.parse_args(argv)
 
 
+def service_options(description: str, argv: list[str] | None) -> argparse.Namespace:
+    parser = Parser(description)
+    parser.value("--host", str, "DIRECCIÓN", "dónde escucha; 0.0.0.0: toda la red", "127.0.0.1")
+    parser.value("--port", whole(0, 65_535), "PUERTO", "su puerto; 0: uno libre", 8000)
+    parser.switch("--report", "cuenta los usuarios y los eventos en espera, y termina")
+    add_format(parser)
+    given = parser.parse_args(argv)
+    if not given.host:  # Python would take it for 0.0.0.0
+        parser.error("--host no puede estar vacío")
+    given.format = given.format or given.settings.event_format
+    return given
+
+
 def state_dir(options: argparse.Namespace, consumer: str) -> Path | None:
     """None: a report of a file that is not there, as a report creates nothing."""
     folder = options.settings.state_dir
@@ -167,8 +180,8 @@ def state_dir(options: argparse.Namespace, consumer: str) -> Path | None:
         return folder
     _check_folder(folder)
     console.print_notice(
-        f"Todavía no hay nada en {folder / consumer}.db: arranca este"
-        " consumidor sin --report y publica un evento."
+        f"Todavía no hay nada en {folder / consumer}.db: arranca este script sin --report y"
+        " repite la orden cuando haya hecho algo."
     )
     return None
 

@@ -20,6 +20,7 @@ SCRIPTS = [
     "simulate_fail_publisher.py",
     "setup_queues.py",
     "dead_letter_consumer.py",
+    "users_service.py",
 ]
 
 

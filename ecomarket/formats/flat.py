@@ -12,7 +12,7 @@ that, it is derived from the type and the user's id, so that each delivery has t
 
 import re
 import uuid
-from typing import TypeGuard
+from typing import Any, TypeGuard
 
 from ecomarket.formats import cloudevents, fields, times
 from ecomarket.formats.fields import PAGE, TEXT, USER_CREATED, MalformedEvent
@@ -55,7 +55,7 @@ def is_flat(content: object, properties) -> TypeGuard[dict]:
     return describes_user and not any(map(_NOT_FLAT.fullmatch, content))
 
 
-def value_of(content: dict, name: str) -> object:
+def value_of(content: dict, name: str) -> Any:
     """Return a field, however it is spelled, or None if it is missing or empty.
 
     Raises MalformedEvent if two spellings of it have different values."""
@@ -64,8 +64,8 @@ def value_of(content: dict, name: str) -> object:
         one, other = content[keys[0]], content[key]
         if str(one) != str(other):
             raise MalformedEvent(
-                f"{keys[0]} es {fields.shown(one)} y {key} es {fields.shown(other)}. Son el mismo"
-                " campo: escribe solo uno de los dos"
+                f"{keys[0]} es {fields.shown(one)} y {key} es {fields.shown(other)}, pero son el"
+                " mismo campo: escribe solo uno de los dos"
             )
     return content[keys[0]] if keys else None
 
@@ -98,18 +98,19 @@ def user_of(content: dict, properties) -> tuple[str, str, str]:
     user_id = _user_id(content)
     if not user_id:
         raise MalformedEvent("falta el id del usuario: user_id o id")
-    return user_id, *name_and_address_of(content)
+    user = name_and_address_of(content)
+    fields.check(content | user, _USER)
+    return user_id, user["nombre"], user["email"]
 
 
-def name_and_address_of(content: dict) -> tuple[str, str]:
-    """Return the user's name and e-mail address. Without a name, the address takes its place.
+def name_and_address_of(content: dict) -> dict[str, Any]:
+    """Return `nombre` and `email`, not yet checked. Without a name, the address takes its place.
 
     Raises MalformedEvent."""
     nombre, email = value_of(content, "nombre"), value_of(content, "email")
     if nombre is None:
         nombre = str(email)[: fields.MAX_NAME_LENGTH]
-    fields.check(content | {"nombre": nombre, "email": email}, _USER)
-    return str(nombre), str(email)
+    return {"nombre": nombre, "email": email}
 
 
 def time_of(content: dict, properties) -> str:

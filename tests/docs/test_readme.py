@@ -302,13 +302,14 @@ def test_the_documented_defaults_and_choices_are_correct(page):
     given = {
         "events_publisher_levels.py": cli.publisher_options("", required),
         "email_consumer_simple.py": cli.consumer_options("", []),
+        "users_service.py": cli.service_options("", []),
         "dead_letter_consumer.py": cli.dead_letter_options("", []),
         "simulate_fail_publisher.py": simulate_fail_publisher.parsed([]),
     }
     checked = 0
     for script, options in given.items():
         for row in option_tables(page)[script]:
-            stated = re.search(r"(?:Por defecto,|Default:) `?(\w+)`?\.$", row[1])
+            stated = re.search(r"(?:Por defecto,|Default:) `?([\w.]+?)`?\.$", row[1])
             name = first_flag(row).strip("-").replace("-", "_")
             default = getattr(options, name, None) if first_flag(row) not in required else None
             assert (stated and stated[1]) == (str(default) if default else None), row

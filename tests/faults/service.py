@@ -1,6 +1,6 @@
 """A service on common/ alone, with the ledger of `take`: python service.py ACT
 
-ACT is publish, send, consume, run or replay. It makes the calls that the seven scripts do not, so
+ACT is publish, send, consume, run or replay. It makes the calls that the kit's scripts do not, so
 that their lines can be killed too.
 """
 

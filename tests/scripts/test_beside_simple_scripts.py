@@ -6,7 +6,7 @@ import pika
 import pytest
 
 from tests.support.dead_letters import DLQ, objects
-from tests.support.refusals import DEAD, PUBLISHER, SETUP, SIMULATOR, USER, assert_refused
+from tests.support.refusals import DEAD, PUBLISHER, SETUP, SIMULATOR, USER
 from tools.system.ports import free_port
 
 LOYALTY, QUEUE = "loyalty_consumer_simple.py", "loyalty_queue"
@@ -162,8 +162,10 @@ def declare_with_alternate_exchange(kit) -> None:
 def test_an_alternate_exchange_is_named_with_a_way_out_that_works(kit):
     declare_with_alternate_exchange(kit)
     words = "con alternate-exchange = 'amq.fanout'", "quita alternate-exchange", "--reset"
-    for command in (LOYALTY,), (SETUP,), *((PUBLISHER, "--level", level, *USER) for level in "13"):
-        assert_refused(kit.call(*command), 78, *words)
+    publishers = [(PUBLISHER, "--level", level, *USER) for level in "13"]
+    for command in (LOYALTY,), (SETUP,), ("users_service.py", "--port", "0"), *publishers:
+        refused = kit.call(*command)
+        assert refused.returncode == 78 and all(word in refused.stderr for word in words)
     for command in (SETUP, "--check"), ("kit.py", "doctor"):
         checked = kit.run(*command)
         assert checked.returncode == 1 and all(word in checked.stdout for word in words)

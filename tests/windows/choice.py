@@ -16,6 +16,7 @@ WHOLE = (
     "judge/test_grade.py",
     "scripts/test_consumers.py",
     "scripts/test_dead_letters.py",
+    "scripts/test_users_service.py",
     "terminal/test_console.py",
     "terminal/test_settings.py",
     "windows/test_windows.py",

@@ -55,7 +55,8 @@ class SyncChannel:
             raise TimeoutError("the broker did not close the connection")
 
     def queue_declare(self, *arguments: Any, **options: Any) -> Any:
-        return self._channel.queue_declare(*arguments, timeout=DECLARE_TIMEOUT_S, **options)
+        options.setdefault("timeout", DECLARE_TIMEOUT_S)
+        return self._channel.queue_declare(*arguments, **options)
 
     def confirm_delivery(self) -> None:
         """Enable publisher confirms. basic_publish() calls this itself."""

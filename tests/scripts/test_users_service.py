@@ -1,0 +1,323 @@
+"""users_service.py: what a request stores, what is published, and what is refused."""
+
+import json
+import socket
+import sqlite3
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, closing, suppress
+
+import pytest
+
+from ecomarket import CONSUMERS, events
+from terminal.urls import BrokerUrl
+from tests.support.kit import Kit
+from tests.support.refusals import SECRET, assert_refused
+from tests.support.signups import (
+    JSON,
+    JUAN,
+    SERVICE,
+    column,
+    register,
+    request,
+    start_service,
+    stored_users,
+    waiting_events,
+)
+from tests.support.waiting import WAIT_S
+from tools.system.ports import free_port
+
+pytestmark = pytest.mark.any_broker
+QUEUE = "loyalty_queue"
+ACCENTS = '{"nombre": "Íñigo Peña", "email": "ana@eco.com"}'
+POST = b"POST /users HTTP/1.1\r\nContent-Type: application/json\r\n"
+
+
+def without_broker(folder) -> Kit:
+    return Kit(f"amqp://guest:guest@127.0.0.1:{free_port()}/%2F", folder / "state")
+
+
+@pytest.fixture(scope="module")
+def shared(tmp_path_factory):
+    """A service without a broker, and its Kit. All that it stores stays in its outbox."""
+    with closing(without_broker(tmp_path_factory.mktemp("service"))) as kit:
+        service = start_service(kit)
+        yield kit, service.port
+        assert service.interrupt() == 0 and service.err == []
+
+
+@pytest.fixture
+def offline(tmp_path):
+    with closing(without_broker(tmp_path)) as kit:
+        yield kit
+
+
+def connected(port: int) -> socket.socket:
+    return socket.create_connection(("127.0.0.1", port), WAIT_S)
+
+
+def name_of(kit, answer: dict) -> str:
+    """Return the name in the user's row, which must also be that in the event."""
+    [stored] = column(
+        kit, "users.db", f"SELECT nombre FROM users WHERE user_id = '{answer['user_id']}'"
+    )
+    [body] = column(
+        kit, "users.db", f"SELECT body FROM outbox WHERE event_id = '{answer['event_id']}'"
+    )
+    assert events.decode(body).nombre == stored
+    return stored
+
+
+# ---------------------------------------------------------------- with a broker
+
+
+def test_a_user_is_stored_and_the_event_reaches_every_queue(kit):
+    service = start_service(kit)
+    answer = register(service.port)
+    short_id = answer["event_id"][-8:]
+    service.wait_for(f"usuario guardado: Juan · id {short_id} · eventos en espera: 1")
+    service.wait_for(f"confirmado por el broker · id {short_id}")
+    for queue in CONSUMERS.values():
+        [(properties, body)] = kit.messages(queue)
+        event = events.decode(body, properties)
+        assert {"user_id": event.user_id, "event_id": event.id} == answer
+        assert (properties.message_id, properties.delivery_mode) == (event.id, 2)
+        assert properties.content_type == "application/cloudevents+json"
+    assert stored_users(kit) == {answer["user_id"]}
+    health = request(service.port, "GET", "/health")
+    assert health == (200, kit.report(SERVICE)) == (200, {"users": 1, "waiting": 0})
+    assert service.interrupt() == 0 and service.out[-1] == "usuarios: 1, eventos en espera: 0."
+
+
+def test_each_of_many_equal_requests_at_once_is_a_user_with_one_event(kit):
+    service = start_service(kit, "--json")
+    with ThreadPoolExecutor(8) as pool:
+        answers = list(pool.map(register, [service.port] * 40))
+    service.wait_for('"confirmed"', count=40)
+    assert stored_users(kit) == {answer["user_id"] for answer in answers}
+    published = [properties.message_id for properties, _ in kit.messages(QUEUE)]
+    assert sorted(published) == sorted({answer["event_id"] for answer in answers})
+    outcomes = [json.loads(line)["outcome"] for line in service.out]
+    assert sorted(outcomes) == ["confirmed"] * 40 + ["stored"] * 40
+
+
+def test_events_wait_without_a_broker_and_leave_in_order_at_the_next_start(kit, offline):
+    service = start_service(offline)
+    service.wait_for("No hay broker")
+    ids = [register(service.port)["event_id"] for _ in range(3)]
+    assert request(service.port, "GET", "/health") == (200, {"users": 3, "waiting": 3})
+    assert service.interrupt() == 0 and "confirmado" not in service.text()
+    assert "eventos en espera: 3. Saldrán" in service.out[-1]
+
+    service = start_service(kit)
+    service.wait_for("usuarios: 3, eventos en espera: 3")
+    service.wait_for("confirmado", count=3)
+    assert [properties.message_id for properties, _ in kit.messages(QUEUE)] == ids
+
+
+def test_an_event_finds_its_queues_also_after_they_were_deleted(kit):
+    service = start_service(kit)
+    register(service.port)
+    service.wait_for("confirmado")
+    with kit.channel() as channel:
+        for queue in CONSUMERS.values():
+            channel.queue_delete(queue)
+    event_id = register(service.port)["event_id"]
+    service.wait_for("confirmado", count=2)
+    assert [properties.message_id for properties, _ in kit.messages(QUEUE)] == [event_id]
+    assert "El exchange no tiene ninguna cola" in service.text()
+
+
+def test_an_event_that_the_broker_does_not_take_is_not_called_confirmed(kit):
+    vhost = BrokerUrl(kit.url).vhost
+    read_only = {"configure": ".*", "read": ".*", "write": "_queue|^amq.default$"}
+    kit.node.management.request("PUT", f"permissions/{vhost}/guest", read_only)
+    service = start_service(kit)
+    event_id = register(service.port)["event_id"]
+    service.wait_for(f"El evento {event_id[-8:]} sigue en la bandeja de salida")
+    assert "no tiene permiso" in service.text() and "confirmado" not in service.text()
+    assert waiting_events(kit) == [event_id]
+
+
+def test_with_event_format_flat_a_simple_consumer_finds_its_fields(kit):
+    service = start_service(kit, EVENT_FORMAT="flat")
+    answer = register(service.port)
+    service.wait_for("confirmado")
+    [(properties, body)] = kit.messages(QUEUE)
+    assert json.loads(body).items() > (answer | JUAN | {"event_type": "UsuarioCreado"}).items()
+    assert properties.content_type == "application/json"
+
+
+def test_a_wrong_password_ends_the_service_at_its_start(kit):
+    wrong = kit.using(url=BrokerUrl(kit.url).with_login("guest", SECRET))
+    assert_refused(wrong.call(SERVICE, "--port", "0"), 78, "no acepta el usuario o la contraseña")
+
+
+# ---------------------------------------------------------------- requests
+
+
+@pytest.mark.parametrize(
+    "fields, name",
+    [
+        ({"name": "Ana"}, "Ana"),
+        ({"Name": "Ana", "nombre": "Ana", "password": "not stored"}, "Ana"),
+        ({}, "ana@eco.com"),
+        ({"nombre": "007"}, "007"),
+        ({"nombre": "'); DROP TABLE users; -- 🎉"}, "'); DROP TABLE users; -- 🎉"),
+    ],
+)
+def test_the_name_is_nombre_or_name_or_else_the_address(shared, fields, name):
+    kit, port = shared
+    assert name_of(kit, register(port, fields | {"email": "ana@eco.com"})) == name
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "latin-1", "utf-16"])
+def test_accents_arrive_whole(shared, encoding):
+    kit, port = shared
+    status, answer = request(port, "POST", "/users", ACCENTS.encode(encoding))
+    assert status == 201 and name_of(kit, answer) == "Íñigo Peña"
+
+
+def test_a_body_may_come_in_chunks(shared):
+    kit, port = shared
+    chunks = iter([ACCENTS[:15].encode(), ACCENTS[15:].encode()])
+    status, answer = request(port, "POST", "/users/?from=node", chunks)
+    assert status == 201 and name_of(kit, answer) == "Íñigo Peña"
+
+
+def test_powershell_5_is_told_to_continue_and_sends_latin_1(shared):
+    kit, port = shared
+    body = ACCENTS.encode("latin-1")
+    with connected(port) as client, client.makefile("rb") as answers:
+        client.sendall(POST + b"Content-Length: %d\r\nExpect: 100-continue\r\n\r\n" % len(body))
+        assert b" 100 " in answers.readline()
+        client.sendall(body)
+        answer = json.loads(answers.read().splitlines()[-1])
+    assert name_of(kit, answer) == "Íñigo Peña"
+
+
+def post(fields: object) -> tuple:
+    return "POST", "/users", json.dumps(fields)
+
+
+FORM = {"Content-Type": "application/x-www-form-urlencoded"}
+REFUSED = {
+    "no body": (("POST", "/users"), 400, "no es un objeto JSON"),
+    "no quotes": (("POST", "/users", "{email: juan@eco.com}"), 400, "comillas"),
+    "a list": (post([JUAN]), 400, "no es un objeto JSON"),
+    "too deep": (("POST", "/users", "[" * 60_000), 400, "no es un objeto JSON"),
+    "no text": (("POST", "/users", b'{"email": "\x81"}'), 400, "no es un objeto JSON"),
+    "a form": ((*post(JUAN), FORM), 415, "Content-Type: application/json"),
+    "no type": ((*post(JUAN), {}), 415, "Content-Type: application/json"),
+    "a wrong length": (("POST", "/users", "{}", JSON | {"Content-Length": "-1"}), 400, "Length"),
+    "no address": (post({"nombre": "Juan"}), 422, "Falta la dirección de correo"),
+    "a wrong address": (post({"email": "juan"}), 422, "La dirección de correo no vale"),
+    "a number for an address": (post({"email": 7}), 422, "La dirección de correo no vale"),
+    "a list for a name": (post(JUAN | {"nombre": ["Juan"]}), 422, "El nombre no vale"),
+    "an escape code": (post(JUAN | {"nombre": "\x1b[2J"}), 422, "El nombre no vale"),
+    "half a character": (post(JUAN | {"nombre": "\ud800", "name": "\udfff"}), 422, "mismo campo"),
+    "two names": (post(JUAN | {"name": "Eva"}), 422, "son el mismo campo"),
+    "over 64 kB": (post(JUAN | {"more": "x" * 64_000}), 413, "más de 64 kB"),
+    "far over 64 kB": (post(JUAN | {"more": "x" * 5_000_000}), 413, "más de 64 kB"),
+    "over 64 kB in chunks": (("POST", "/users", [b" " * 40_000] * 2), 413, "más de 64 kB"),
+    "another path": (("POST", "/usuarios", json.dumps(JUAN)), 404, "usa POST /users o GET /health"),
+    "a browser": (("GET", "/users"), 405, "usa POST /users"),
+    "another method": (("PUT", "/users", json.dumps(JUAN)), 405, "usa POST /users"),
+    "an unknown method": (("BREW", "/users"), 400, "no se entiende"),
+}
+
+
+@pytest.mark.parametrize("sent, status, words", REFUSED.values(), ids=REFUSED)
+def test_bad_input_gets_one_sentence_and_stores_nothing(shared, sent, status, words):
+    kit, port = shared
+    before = stored_users(kit), waiting_events(kit)
+    found, answer = request(port, *sent)
+    assert (found, list(answer)) == (status, ["error"])
+    assert words in answer["error"] and answer["error"].endswith(".")
+    assert (stored_users(kit), waiting_events(kit)) == before
+
+
+def test_a_body_that_is_cut_short_stores_nothing(shared):
+    kit, port = shared
+    before = stored_users(kit)
+    with connected(port) as client, client.makefile("rb") as answers:
+        client.sendall(POST + b"Content-Length: 500\r\n\r\n" + json.dumps(JUAN).encode())
+        client.shutdown(socket.SHUT_WR)
+        assert b" 400 " in answers.readline()
+    assert stored_users(kit) == before
+
+
+@pytest.mark.flaky(reason="a silent client is answered after 10 s")
+def test_clients_that_send_nothing_hold_up_neither_a_request_nor_the_stop(offline):
+    service = start_service(offline)
+    with ExitStack() as stack:
+        silent = [stack.enter_context(connected(service.port)) for _ in range(20)]
+        silent[0].sendall(POST + b"Content-Length: 500\r\n\r\n")
+        register(service.port)
+        assert service.interrupt() == 0
+        with suppress(ConnectionResetError):
+            assert silent[0].recv(1) == b""  # after its timeout, it would have got an answer
+
+
+# ---------------------------------------------------------------- its file and its port
+
+
+def test_a_user_whose_event_cannot_be_stored_is_not_stored(offline):
+    service = start_service(offline)
+    with closing(sqlite3.connect(offline.state / "users.db")) as db:
+        db.execute("CREATE TRIGGER no BEFORE INSERT ON outbox BEGIN SELECT raise(ABORT, 'no'); END")
+    status, _ = request(service.port, *post(JUAN))
+    service.wait_for("Falló una petición")
+    assert status == 500 and stored_users(offline) == set() and "guardado" not in service.text()
+
+
+def test_while_another_program_locks_the_file_a_request_fails_and_the_service_goes_on(offline):
+    service = start_service(offline)
+    with closing(sqlite3.connect(offline.state / "users.db")) as db:
+        db.execute("BEGIN IMMEDIATE")
+        assert request(service.port, *post(JUAN))[0] == 503
+    service.wait_for("otro programa lo tiene bloqueado")
+    assert {register(service.port)["user_id"]} == stored_users(offline)
+
+
+@pytest.mark.parametrize("table", ["outbox (position, event_id, body)", "usuarios (id)"])
+def test_the_users_db_of_another_program_is_left_as_it_is(offline, table):
+    file = offline.state / "users.db"
+    offline.state.mkdir()
+    with closing(sqlite3.connect(file)) as db:
+        db.execute(f"CREATE TABLE {table}")
+    before = file.read_bytes()
+    assert_refused(offline.call(SERVICE, "--port", "0"), 78, "no son las de este script")
+    assert file.read_bytes() == before
+
+
+def test_a_damaged_file_is_one_sentence(offline):
+    offline.state.mkdir()
+    (offline.state / "users.db").write_text("usuarios\n" * 100)
+    assert_refused(offline.call(SERVICE, "--port", "0"), 78, "no es una base de datos")
+
+
+def test_a_report_creates_no_file(offline):
+    offline.state.mkdir()
+    assert offline.report(SERVICE) == {"users": 0, "waiting": 0}
+    assert list(offline.state.iterdir()) == []
+
+
+def test_a_port_in_use_is_one_sentence(offline):
+    with socket.create_server(("127.0.0.1", 0)) as other:
+        port = str(other.getsockname()[1])
+        assert_refused(offline.call(SERVICE, "--port", port), 78, f"usa el puerto {port}", "--port")
+
+
+@pytest.mark.parametrize("host, code", [("192.0.2.1", 78), ("ñ" * 100, 78), ("", 2)])
+def test_a_host_that_is_not_this_computer_is_one_sentence(offline, host, code):
+    assert_refused(offline.call(SERVICE, "--port", "0", "--host", host), code, "--host")
+
+
+@pytest.mark.not_on_windows("it has no SIGTERM")
+def test_sigterm_ends_the_service_with_0_and_it_can_listen_on_its_port_again(offline):
+    service = start_service(offline)
+    register(service.port)
+    service.process.terminate()
+    assert service.end() == 0
+    again = start_service(offline, "--port", str(service.port))
+    assert request(again.port, "GET", "/health") == (200, {"users": 1, "waiting": 1})

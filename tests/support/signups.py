@@ -1,0 +1,48 @@
+"""Run users_service.py, send it requests, and read what it has stored."""
+
+import json
+import re
+import sqlite3
+from contextlib import closing
+from http.client import HTTPConnection
+
+from tests.support.waiting import WAIT_S
+
+SERVICE = "users_service.py"
+JUAN = {"nombre": "Juan", "email": "juan@eco.com"}
+JSON = {"Content-Type": "application/json"}
+
+
+def request(port: int, method: str, path: str, body=None, headers=JSON) -> tuple[int, dict]:
+    """Return the status and the JSON of the answer."""
+    with closing(HTTPConnection("127.0.0.1", port, timeout=WAIT_S)) as http:
+        http.request(method, path, body, headers)
+        answer = http.getresponse()
+        return answer.status, json.load(answer)
+
+
+def register(port: int, user: dict = JUAN) -> dict:
+    status, answer = request(port, "POST", "/users", json.dumps(user))
+    assert status == 201, answer
+    return answer
+
+
+def start_service(kit, *arguments: str, **environment):
+    """Start the service on a free port, which the result has as `port`."""
+    service = kit.start(SERVICE, "--port", "0", *arguments, **environment)
+    [line] = service.wait_for("escucha en")
+    service.port = int(re.search(r"http://127\.0\.0\.1:(\d+)", line)[1])
+    return service
+
+
+def column(kit, file: str, query: str) -> list:
+    with closing(sqlite3.connect(kit.state / file, timeout=WAIT_S)) as db:
+        return [value for [value] in db.execute(query)]
+
+
+def stored_users(kit) -> set[str]:
+    return set(column(kit, "users.db", "SELECT user_id FROM users"))
+
+
+def waiting_events(kit) -> list[str]:
+    return column(kit, "users.db", "SELECT event_id FROM outbox ORDER BY rowid")
