@@ -42,6 +42,7 @@ from benchmarks.rig import (
     took,
     wait_until,
 )
+from benchmarks.signup import signup
 from common.publishing import WINDOW, ConfirmedChannel
 from common.retry import failed_copy
 from ecomarket import CONSUMERS
@@ -330,6 +331,7 @@ PARTS = {
         race.outbox,
         race.work,
         race.flow,
+        signup,
         letters,
         latency,
         board,

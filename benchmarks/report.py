@@ -9,6 +9,7 @@ from operator import itemgetter
 KIT = "kit"
 NOTHING = "Not measured in this run."
 ONE_BY_ONE, BATCHES = "one by one", "batches"  # how a peer commits, or publishes
+CONNECTION_EACH, OUTBOX = "a connection for each event", "outbox"  # how a service publishes
 
 
 @dataclass(frozen=True)
@@ -46,6 +47,14 @@ def _start_up_ms(found: dict) -> float:
     return _largest("--help")(found) - found["python -c pass"]
 
 
+def _signup_speed(found: dict) -> float:
+    return found[OUTBOX]["events_per_s"] / found[CONNECTION_EACH]["events_per_s"]
+
+
+def _signup_delay(found: dict) -> float:
+    return found[OUTBOX]["without_broker_ms"] / found[OUTBOX]["with_broker_ms"]
+
+
 OF_PEER = "× the best peer"
 TARGETS = (
     Target("consuming, a commit for each event", "work", _best_peer(ONE_BY_ONE), 3, OF_PEER),
@@ -53,6 +62,10 @@ TARGETS = (
     Target("publishing with an outbox, one by one", "outbox", _best_peer(ONE_BY_ONE), 3, OF_PEER),
     Target("publishing from 32 threads", "threads", _best_peer(), 0.8, OF_PEER),
     Target("publishing from 32 threads, 20 ms away", "distant", _best_peer(), 0.9, OF_PEER),
+    Target("registering users", "signup", _signup_speed, 5, f"× {CONNECTION_EACH}"),
+    Target(
+        "a request without a broker", "signup", _signup_delay, 1.1, "× one with it", at_most=True
+    ),
     Target(
         "latency of 99 % of the events", "latency", itemgetter("p99_ms"), 25, "ms", at_most=True
     ),
@@ -200,6 +213,23 @@ def _lateness(found: dict) -> list[tuple]:
     ]
 
 
+def _signups(found: dict) -> list[tuple]:
+    return [
+        ("", "requests/s", "latency", "without a broker", "users without their event", "rounds"),
+        *(
+            (
+                way,
+                one["events_per_s"],
+                f"{one['with_broker_ms']} ms",
+                f"{one['status_without_broker']} in {one['without_broker_ms']} ms",
+                f"{one['without_event']} of {one['users']}",
+                _rounds(one),
+            )
+            for way, one in found.items()
+        ),
+    ]
+
+
 def _plain(found: dict) -> list[tuple]:
     return [
         ("", ""),
@@ -214,4 +244,9 @@ def _plain(found: dict) -> list[tuple]:
 
 
 COMPARED = "publish", "apart", "threads", "distant", "consume", "outbox", "work", "flow"
-LAYOUTS = {**dict.fromkeys(COMPARED, _comparison), "scale": _scaling, "retries": _lateness}
+LAYOUTS = {
+    **dict.fromkeys(COMPARED, _comparison),
+    "scale": _scaling,
+    "retries": _lateness,
+    "signup": _signups,
+}

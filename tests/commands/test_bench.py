@@ -103,6 +103,15 @@ work.main(None, consume)
     assert found.pop(wrong) > 0 and set(found.values()) == {0}
 
 
+@pytest.mark.slow
+def test_of_three_ways_to_register_users_only_the_outbox_leaves_none_without_the_event(measured):
+    found = bench.signup(measured)
+    outbox = found.pop(report.OUTBOX)
+    assert (outbox["status_without_broker"], outbox["without_event"]) == (201, 0)
+    assert [way["status_without_broker"] for way in found.values()] == [503, 503]
+    assert all(way["without_event"] and way["events_per_s"] for way in found.values())
+
+
 def test_dead_letters_are_counted_exported_and_replayed(measured):
     assert bench.letters(measured)["dead letters"] == 200
     assert (
