@@ -133,7 +133,7 @@ def test_a_bare_user_under_another_message_type_is_a_dead_letter_and_is_not_skip
         ({"user_id": 7, "name": "Ana", "mail": "ana@eco.com"}, 'falta email (¿es "mail"?)'),
         ({"user_id": 7, "name": 0, "email": "ana@eco.com"}, "nombre es 0. El nombre no vale"),
         (FULL | {"event_type": None}, "falta event_type"),
-        (FULL | {"eventId": "B-2"}, 'event_id es "A-1" y eventId es "B-2". Son el mismo campo'),
+        (FULL | {"eventId": "B-2"}, 'event_id es "A-1" y eventId es "B-2", pero son el mismo'),
         (FULL | {"UserId": 7}, "y UserId es 7"),
         (FULL | {"name": "Eva"}, 'nombre es "Ana Peña" y name es "Eva"'),
         (FULL | {"Email": "eva@eco.com"}, 'y Email es "eva@eco.com"'),

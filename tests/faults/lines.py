@@ -32,7 +32,7 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[2]
 FOLDER = str(ROOT) + os.sep
 PUBLISHER = "events_publisher_levels.py"
-TRACED = "common", "ecomarket", "terminal", "tools/templates/service"
+TRACED = "common", "ecomarket", "terminal", "tools/templates/service", "users_service.py"
 HOUR_S = 3600
 sys.path[0] = str(ROOT)  # as for a script in the root folder
 

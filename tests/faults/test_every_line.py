@@ -29,7 +29,7 @@ import pytest
 from common.exchange import DEAD_LETTER_QUEUE, declare, topology
 from common.retry import failed_copy
 from ecomarket import CONSUMERS
-from ecomarket.events import encode, now, properties, user_created
+from ecomarket.events import decode, encode, now, properties, user_created
 from ecomarket.outbox import Outbox
 from terminal.cli import EXIT_BAD_CONFIG, EXIT_NO_BROKER
 from tests.faults import account, service
@@ -37,10 +37,11 @@ from tests.faults.scene import SCRIPTS, USER
 from tests.support.kit import Kit
 from tests.support.orders import billed, ids_in
 from tests.support.paths import ROOT
+from tests.support.signups import stored_users
 
 LINES = Path(__file__).with_name("lines.py")
 PUBLISHER, DEAD_LETTERS = "events_publisher_levels.py", "dead_letter_consumer.py"
-SERVICE = "tests/faults/service.py"
+SERVICE, SIGNUPS = "tests/faults/service.py", "tests/faults/signups.py"
 IMPORTED_AT_ONCE = 25  # lines that run on import: so many deaths before one account
 AT_ONCE = 3  # deaths at other lines; MAX_STARTS in crash_loop.py allows no more
 WORKERS = 3 * (os.cpu_count() or 1)
@@ -62,6 +63,7 @@ SAME_TO_THE_BROKER = (
     "service consumes",
     "service runs",
     "service replays",
+    "users",
 )
 BEFORE_THE_CONNECTION = ("terminal/cli.py", "terminal/config.py")
 
@@ -206,6 +208,21 @@ def service_replays(kit, run) -> None:
     drain_service(kit, [0, 1, 2], set())
 
 
+def users(kit, run) -> None:
+    with kit.channel() as channel:
+        declare(channel, kit.settings)
+        channel.queue_declare("witness", durable=True)
+        channel.queue_bind("witness", kit.settings.exchange)
+    run(SIGNUPS)
+    assert run_one(kit, {}, SIGNUPS).returncode == 0
+    assert set((kit.state / "registered.txt").read_text().split()) <= stored_users(kit)
+    # A duplicate has the id of its original, so each user has one event.
+    published = {found.message_id: decode(body).user_id for found, body in kit.messages("witness")}
+    assert sorted(published.values()) == sorted(stored_users(kit))
+    for name in CONSUMERS:
+        drain(kit, name, set(published), set())
+
+
 def drain_service(kit, done: list[int], dead: set[str]) -> None:
     found: Counter = Counter()
     for _ in range(DRAINS_AT_MOST):
@@ -229,6 +246,7 @@ SCENARIOS = {
     "service consumes": service_consumes,
     "service runs": service_runs,
     "service replays": service_replays,
+    "users": users,
 }
 
 
