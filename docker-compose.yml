@@ -1,4 +1,5 @@
-# RabbitMQ para la clase:  docker compose up -d --wait
+# RabbitMQ para la clase:             docker compose up -d --wait
+# Con el servicio y los consumidores: docker compose --profile services up --build
 services:
   rabbitmq:
     # 4.3.0 a 4.3.4 tienen fallos de recuperación; esta etiqueta es la última 4.3 al descargarla
@@ -34,6 +35,47 @@ services:
       start_period: 30s
     restart: unless-stopped
 
+  # Los consumidores y el servicio de usuarios, hechos con el Dockerfile. Los demás copian lo que tiene el primero.
+  email: &script
+    command: python email_consumer_simple.py
+    profiles: [services]
+    build: .
+    environment:
+      RABBITMQ_HOST: rabbitmq
+      RABBITMQ_USER: ${RABBITMQ_USER:-guest}
+      RABBITMQ_PASSWORD: ${RABBITMQ_PASSWORD:-guest}
+      RETRY_DELAYS: ${RETRY_DELAYS:-}
+      QUEUE_TYPE: ${QUEUE_TYPE:-}
+      EVENT_FORMAT: ${EVENT_FORMAT:-}
+    volumes:
+      - state:/state
+    depends_on:
+      rabbitmq:
+        condition: service_healthy
+    healthcheck:
+      # Un consumidor está sano si tiene una conexión abierta (01) con el puerto 5672 (1628, en hexadecimal).
+      test: grep -qs ':1628 01 ' /proc/net/tcp /proc/net/tcp6
+      interval: 5s
+    restart: unless-stopped
+
+  loyalty:
+    <<: *script
+    command: python loyalty_consumer_simple.py
+
+  analytics:
+    <<: *script
+    command: python analytics_consumer.py
+
+  users:
+    <<: *script
+    command: python users_service.py --host 0.0.0.0
+    ports:
+      - "127.0.0.1:8000:8000"
+    healthcheck:
+      # El servicio está sano si contesta, también sin broker.
+      test: no_proxy='*' python -c "from urllib.request import urlopen; urlopen('http://127.0.0.1:8000/health')"
+      interval: 5s
+
   # Un servidor de correo que no envía nada y lo enseña todo en http://localhost:8025
   #   docker compose --profile mailpit up -d --wait    y en .env  SMTP_URL=smtp://127.0.0.1:1025
   mailpit:
@@ -48,3 +90,4 @@ services:
 
 volumes:
   rabbitmq-data:
+  state:

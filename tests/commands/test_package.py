@@ -90,6 +90,9 @@ def test_the_wheel_is_one_small_package_with_all_that_a_class_opens(wheel):
         for pattern in (
             "*.py",
             "*.md",
+            "Dockerfile",
+            ".dockerignore",
+            "docker-compose*.yml",
             "common/**/*",
             "ecomarket/**/*",
             "terminal/**/*",
