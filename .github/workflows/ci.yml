@@ -24,7 +24,7 @@ jobs:
         with:
           python-version: "3.14"
       - uses: mamba-org/setup-micromamba@v2
-        if: matrix.stage == 'windows' || matrix.stage == 'versions'
+        if: matrix.stage != 'lint' && matrix.stage != 'docker'
       - run: sudo --preserve-env env "PATH=$PATH" .ci/run ${{ matrix.stage }}
 
   quick:

@@ -2,8 +2,8 @@
 
     python kit.py test -- tests/docs/test_lab.py tests/docs/test_readme.py --record
 
-writes the current output into README.md, docs/laboratorio.md, docs/nuevo-consumidor.md and their
-English twins, and makes the pictures again. Read the difference before you commit it.
+writes the current output into the pages of PLAYED, and makes the pictures again. Read the
+difference before you commit it.
 """
 
 import re
@@ -12,19 +12,22 @@ from pathlib import Path
 
 import pytest
 
+from ecomarket import CONSUMERS
+from tests.faults.account import count_done
 from tests.support.lab import (
     STEP,
     Lab,
 )
 from tests.support.mail_server import MailServer
 from tests.support.pages import blocks, parts, pattern, read
-from tests.support.paths import ROOT, copy_packages
+from tests.support.paths import ROOT, WINDOWS, copy_packages
 from tests.support.smoke import definitions
 
 README = (ROOT / "README.md", ROOT / "README.en.md")
 LAB = (ROOT / "docs" / "laboratorio.md", ROOT / "docs" / "en" / "laboratorio.md")
 NEW_CONSUMER = (ROOT / "docs" / "nuevo-consumidor.md", ROOT / "docs" / "en" / "nuevo-consumidor.md")
-PLAYED = [README, LAB, NEW_CONSUMER]
+WORKSHOP = (ROOT / "docs" / "taller.md", ROOT / "docs" / "en" / "taller.md")
+PLAYED = [README, LAB, NEW_CONSUMER, WORKSHOP]
 NATIVE = "10"  # the experiment that needs RabbitMQ 4.3
 
 
@@ -123,6 +126,33 @@ def test_the_new_consumer_page_works_as_described(kit, tmp_path, record):
     play(Lab(kit, record, root=copy), NEW_CONSUMER, lambda part: "--remove" in part)
     kit.publish_event()
     assert not [each for each in definitions(kit) if "coupon" in str(each)]
+
+
+def workshop_in(kit, folder: Path, record: bool) -> Lab:
+    copy_packages(folder, "docs")
+    for script in ROOT.glob("*.py"):
+        shutil.copy(script, folder)
+    return Lab(kit, record, root=folder)
+
+
+@pytest.mark.any_broker
+def test_the_workshop_page_works_as_described(own_kit, tmp_path, record):
+    def has_every_effect() -> bool:
+        effects = [count_done(own_kit, name) for name in (*CONSUMERS, "coupon")]
+        return effects == [5, 5, 5, 2]
+
+    lab = workshop_in(own_kit, tmp_path / "kit", record)
+    lab.is_finished = has_every_effect
+    play(lab, WORKSHOP, lambda part: "\nTerminal " in part)
+    assert own_kit.report("users_service.py") == {"users": 4, "waiting": 0}
+    assert own_kit.report("loyalty_consumer_simple.py") == {"accounts": 5, "points": 500}
+
+
+@pytest.mark.skipif(not WINDOWS, reason="the test above does more; Wine cannot restart a broker")
+def test_the_three_tests_of_the_workshop_work_on_windows(kit, tmp_path):
+    lab = workshop_in(kit, tmp_path / "kit", record=False)
+    play(lab, WORKSHOP, lambda part: "\nTerminal " in part and "broker down" not in part)
+    assert kit.report("users_service.py") == {"users": 3, "waiting": 0}
 
 
 # ---------------------------------------------------------------- the text

@@ -12,10 +12,11 @@ from tools.system.shell import failure_of
 WITHOUT_COMPOSE = "[ $1 = info ] && exit 0; echo \"unknown shorthand flag: 'd' in -d\"; exit 125"
 
 
-def require_docker() -> None:
-    """Skip the test unless Docker runs and already has the image. A test downloads nothing."""
-    if failure_of(["docker", "image", "inspect", image()], 20) is not None:
-        pytest.skip("no Docker with the image of docker-compose.yml")
+def require_docker(wanted: str = "") -> None:
+    """Skip the test unless Docker runs and already has the image, by default RabbitMQ's. A test
+    downloads no image."""
+    if failure_of(["docker", "image", "inspect", wanted or image()], 20) is not None:
+        pytest.skip(f"no Docker with the image {wanted or image()}")
 
 
 def fake_docker(script: str, folder: Path, monkeypatch) -> None:

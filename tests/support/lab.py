@@ -3,7 +3,6 @@
 import re
 import shlex
 import shutil
-import signal
 import sys
 import time
 from itertools import chain
@@ -13,7 +12,9 @@ from tests.support.mail_server import MailServer
 from tests.support.pages import pattern
 from tests.support.paths import ROOT
 from tests.support.running import Running
+from tests.support.signups import SERVICE, curl
 from tests.support.waiting import wait_until
+from tools.system.ports import free_port
 
 STEP = re.compile(
     r"^Terminal (?P<stop>\d): (?P<keys>Ctrl-C(?:, Ctrl-C)?)\.$"
@@ -22,6 +23,7 @@ STEP = re.compile(
     re.MULTILINE | re.DOTALL,
 )
 MAILPIT, MANAGEMENT = "smtp://127.0.0.1:1025", "http://127.0.0.1:15672"  # as the pages name them
+SERVICE_PORT = ":8000"
 MORE = "…"  # the last line of a block that shows some entries, all about one event
 ENDS = {"--report", "--summary", "--replay", "--discard", "--export"}  # a consumer that exits
 LOOKS = {"--show", "--summary"}  # may be repeated until the broker's counts are up to date
@@ -80,7 +82,7 @@ class Terminal:
             assert self.running.interrupt() == 0, self.running.text()
         else:
             while self.running.process.poll() is None:
-                self.running.process.send_signal(signal.SIGINT)
+                self.running.ctrl_c()
                 time.sleep(0.3)
             assert self.running.end() == 130
         self.end()
@@ -91,9 +93,11 @@ class Lab:
 
     def __init__(self, kit, record: bool, mail: MailServer | None = None, root: Path = ROOT):
         self.kit, self.record, self.mail, self.root = kit, record, mail, root
-        self.terminals = {str(number): Terminal() for number in range(1, 6)}
+        self.terminals = {str(number): Terminal() for number in range(1, 7)}
         self.ids: dict[str, str] = {}  # event id on the page -> event id of this run
         self.recorded: list[str] = []
+        self.port = free_port()  # of the users' service
+        self.is_finished = lambda: True  # until it is, the terminals stay open after the page
         self.matched = 0  # number of lines in the last match
 
     def play(self, page: str) -> None:
@@ -111,6 +115,7 @@ class Lab:
                     self.type(terminal, line)
             else:
                 self.show(terminal, step["body"].splitlines())
+        wait_until(self.is_finished, "the effects of the page")
         for terminal in self.terminals.values():
             if terminal.running:
                 terminal.press("Ctrl-C")
@@ -120,12 +125,16 @@ class Lab:
         for shown, used in (
             (MAILPIT, self.mail and self.mail.url),
             (MANAGEMENT, self.kit.node and self.kit.node.management_url),
+            (SERVICE_PORT, f":{self.port}"),
+            (SERVICE, f"{SERVICE} --port {self.port}"),
         ):
             line = line.replace(shown, used or shown)
         words = shlex.split(line)
         terminal.look = line if LOOKS & set(words) else ""
         if words[0] == "docker":
             (self.mail.stop if "stop" in words else self.mail.start)()
+        elif words[0] == "curl":
+            assert "user_id" in curl(words)
         elif words[0] == "cp":
             shutil.copy(self.root / words[1], self.root / words[2])
         elif words[1] == "kit.py":
@@ -145,7 +154,7 @@ class Lab:
     def _wait_until_started(self, terminal: Terminal, words: list[str]) -> None:
         """Wait until the program listens, has made some progress, or has ended."""
         running = terminal.running
-        if "consumer" in words[1] and not ENDS & set(words):
+        if ("consumer" in words[1] or words[1] == SERVICE) and not ENDS & set(words):
             wait_until(
                 lambda: "escucha" in running.text() or "Mirando" in running.text(),
                 f"{words} to listen",
@@ -201,7 +210,10 @@ class Lab:
             terminal.end()
         port = self.kit.url.rpartition(":")[2].partition("/")[0]
         lines = [
-            line.replace(f"127.0.0.1:{port}", "127.0.0.1:5672") for line in terminal.new_lines()
+            line.replace(f"127.0.0.1:{port}", "127.0.0.1:5672").replace(
+                f":{self.port}", SERVICE_PORT
+            )
+            for line in terminal.new_lines()
         ]
         if old[-1] != MORE:
             return lines

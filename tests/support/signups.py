@@ -3,9 +3,12 @@
 import json
 import re
 import sqlite3
+import subprocess
 from contextlib import closing
 from http.client import HTTPConnection
+from urllib.parse import urlsplit
 
+from tests.support.paths import WINDOWS
 from tests.support.waiting import WAIT_S
 
 SERVICE = "users_service.py"
@@ -25,6 +28,16 @@ def register(port: int, user: dict = JUAN) -> dict:
     status, answer = request(port, "POST", "/users", json.dumps(user))
     assert status == 201, answer
     return answer
+
+
+def curl(words: list[str]) -> dict:
+    """Run a page's `curl URL -H TYPE -d JSON`, and return the answer.
+
+    Wine has neither curl nor PowerShell, so there the body is sent as PowerShell 5 sends it."""
+    if WINDOWS:
+        return request(urlsplit(words[1]).port, "POST", "/users", words[-1].encode("latin-1"))[1]
+    done = subprocess.run([*words, "--noproxy", "*"], capture_output=True, timeout=WAIT_S)
+    return json.loads(done.stdout)
 
 
 def start_service(kit, *arguments: str, **environment):

@@ -36,6 +36,7 @@ SAMPLE = (
     "terminal/test_machines.py",
 )
 ALSO = {
+    "test_the_three_tests_of_the_workshop_work_on_windows",
     "test_a_second_ctrl_c_ends_a_wait_for_a_mail_server",
     "test_a_package_that_the_folder_lacks_is_named",
 }
