@@ -52,7 +52,8 @@ class _Refusal(Exception):
 def serving(host: str, port: int, routes: Routes) -> Iterator[str]:
     """Answer requests in the background while the block lasts, and yield the server's URL.
 
-    Raises ConfigError if it cannot listen there."""
+    Ctrl-C and SIGTERM end the process with 0, unless the block handles them itself. Raises
+    ConfigError if the server cannot listen there."""
     with _listening(host, port, routes) as server, stop_on_signals(server, STOP_TIMEOUT_S):
         threading.Thread(target=server.serve_forever, args=[POLL_S], daemon=True).start()
         try:
