@@ -65,6 +65,13 @@ def test_a_name_arrives_as_typed(desk, kit):
     assert names_in(kit, "email_queue") == HOSTILE
 
 
+def test_with_event_format_flat_the_buttons_publish_flat_events(desk, kit):
+    desk.scripts.environment["EVENT_FORMAT"] = "flat"
+    desk.do({"do": "publish", "level": 3, "count": 1, "nombre": "Ana"})
+    [(_, body)] = kit.messages("email_queue")
+    assert json.loads(body)["event_type"] == "UsuarioCreado"
+
+
 def test_each_event_of_a_steady_rate_has_a_name_of_its_own(desk, kit):
     desk.do({"do": "rate", "rate": 10})
     wait_until(lambda: kit.depth("email_queue") >= 10, "ten events")
