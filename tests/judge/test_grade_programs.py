@@ -24,6 +24,7 @@ from tests.support.student_programs import (
     solution,
     starter,
 )
+from tools.judge.harness import Harness
 from tools.judge.program import Program
 from tools.judge.recorder import Recorder
 
@@ -97,6 +98,26 @@ def test_a_slow_machine_changes_no_verdict_on_a_publisher(
     result = judged(mortal_node, text, 6, tmp_path)
     assert result.verdict == ("invalid" if first else "valid"), result
     assert next(iter(result.broken), None) == first, result
+
+
+@pytest.mark.any_broker
+@pytest.mark.skipif(SEEDS == 1, reason="it is slow, so it runs only with KIT_SEEDS")
+@pytest.mark.parametrize("is_right", [False, True], ids=["wrong", "right"])
+def test_a_slow_machine_changes_no_verdict_on_a_retry_that_waits_in_memory(
+    is_right, mortal_node, tmp_path, monkeypatch
+):
+    """The judge publishes so slowly that the service's failures are over before the first kill."""
+    publish = Harness.publish
+    monkeypatch.setattr(
+        Harness,
+        "publish",
+        lambda harness, *events, pace_s=0: publish(harness, *events, pace_s=4 * pace_s),
+    )
+    number, rule, changes = WRONG["acks what still has to wait"]
+    mortal_node.start()
+    text = solution(number) if is_right else changed(solution(number), changes)
+    result = judged(mortal_node, text, number, tmp_path)
+    assert result.verdict == "valid" if is_right else rule in result.broken, result
 
 
 @pytest.mark.any_broker

@@ -196,6 +196,14 @@ def fail_for_some(harness: Harness, seconds: float, poison: tuple[Event, ...] = 
     harness.publish(*events, pace_s=0.06)
 
 
+def fail_for_one(harness: Harness, seconds: float) -> None:
+    """Make the service fail for one more event, so that the next kill finds a retry waiting."""
+    event = harness.new_event()
+    harness.service.failing[event.id] = seconds
+    harness.publish(event)
+    harness.wait(lambda: event.id in harness.service.calls, 5, "el servicio falla para otro evento")
+
+
 def kill_while_it_calls(harness: Harness) -> None:
     """Kill the program while it waits for the service's answer."""
     event = harness.new_event()
@@ -317,7 +325,10 @@ def broker_restarts(harness: Harness) -> None:
 
 def everything(harness: Harness) -> None:
     begin(harness)
+    failing_since = harness.now
     fail_for_some(harness, 2 * FAILURE_S, poison_messages(harness))
+    if harness.now > failing_since + 1.5 * FAILURE_S:  # a slow machine: the failures are ending
+        fail_for_one(harness, 2 * FAILURE_S)
     kill_while_it_calls(harness)
     kill_before_ack(harness)
     kill_and_restart(harness, "ack")
