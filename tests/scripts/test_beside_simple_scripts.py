@@ -168,7 +168,8 @@ def test_an_alternate_exchange_is_named_with_a_way_out_that_works(kit):
         assert refused.returncode == 78 and all(word in refused.stderr for word in words)
     for command in (SETUP, "--check"), ("kit.py", "doctor"):
         checked = kit.run(*command)
-        assert checked.returncode == 1 and all(word in checked.stdout for word in words)
+        printed = checked.stdout + checked.stderr
+        assert checked.returncode == 1 and all(word in printed for word in words)
     kit.call_ok(SETUP, "--reset", "--yes")
     kit.call_ok(PUBLISHER, "--resume")
     assert kit.depth(QUEUE) == 1

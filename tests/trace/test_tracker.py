@@ -817,7 +817,7 @@ def test_a_killed_consumer_returns_its_event_and_the_next_one_says_why(board):
 
 def test_a_purge_and_a_deleted_queue_are_noticed(board, kit):
     board.kit.declare()
-    wait_until(lambda: len(board.snapshot().queues) == 4, "the queues")
+    wait_until(lambda: sum(queue.bound for queue in board.snapshot().queues) == 3, "the queues")
     board.kit.publish_event()
     board.wait_for(3, state=QUEUED)
     with kit.channel() as channel:  # Bypass the relay, as the management UI does.
@@ -832,7 +832,7 @@ def test_a_purge_and_a_deleted_queue_are_noticed(board, kit):
 def test_a_management_api_that_is_silent_for_a_moment_causes_no_notice(board, kit, monkeypatch):
     """That happens whenever the broker stops or starts."""
     kit.declare()
-    wait_until(lambda: len(board.snapshot().queues) == 4, "the queues")
+    wait_until(lambda: sum(queue.bound for queue in board.snapshot().queues) == 3, "the queues")
     asked = []
 
     def refuse(*_, **__):
