@@ -62,12 +62,17 @@ def value_of(content: dict, name: str) -> Any:
     keys = [key for key in _spellings_in(content, name) if content[key] not in (None, "")]
     for key in keys[1:]:
         one, other = content[keys[0]], content[key]
-        if str(one) != str(other):
+        if _canonical(one) != _canonical(other):
             raise MalformedEvent(
                 f"{keys[0]} es {fields.shown(one)} y {key} es {fields.shown(other)}, pero son el"
                 " mismo campo: escribe solo uno de los dos"
             )
     return content[keys[0]] if keys else None
+
+
+def _canonical(value: object) -> str:
+    """Return a value as text. A UUID is the same id however it is written."""
+    return str(fields.as_uuid(str(value)) or value)
 
 
 def _spellings_in(content: dict, name: str) -> list[str]:
@@ -114,15 +119,19 @@ def name_and_address_of(content: dict) -> dict[str, Any]:
 
 
 def time_of(content: dict, properties) -> str:
-    """Return the time in RFC 3339. One without a zone counts as UTC. Raises MalformedEvent."""
-    written = value_of(content, "timestamp")
-    if written is None:
-        return times.of_timestamp(getattr(properties, "timestamp", None))
+    """Return the time in RFC 3339. One without a zone counts as UTC. Raises MalformedEvent.
+
+    A time that cannot be read is refused only under the exact name `timestamp`."""
+    written, (form, _) = value_of(content, "timestamp"), _FORMS["timestamp"]
     if type(written) in (int, float) and 1 <= written < times.MAX_TIMESTAMP:
         return times.of_timestamp(int(written))
-    if isinstance(written, str) and _FORMS["timestamp"][0].fullmatch(f"{written}Z"):
+    if isinstance(written, str) and form.fullmatch(f"{written}Z"):
         return f"{written}Z"
-    return _text(content, "timestamp")
+    if isinstance(written, str) and form.fullmatch(written):
+        return written
+    if content.get("timestamp") not in (None, ""):
+        raise fields.refusal(content, "timestamp", _FORMS)
+    return times.of_timestamp(getattr(properties, "timestamp", None))
 
 
 def _is_of_publisher(message_id: str) -> bool:
@@ -130,9 +139,8 @@ def _is_of_publisher(message_id: str) -> bool:
 
 
 def _user_id(content: dict) -> str:
-    """Return the user's id, or "". A UUID is the same id however it is written."""
-    written = _id_in(content, "user_id") or _id_in(content, "id")
-    return str(fields.as_uuid(written) or written)
+    """Return the user's id, or ""."""
+    return _canonical(_id_in(content, "user_id") or _id_in(content, "id"))
 
 
 def _id_in(content: dict, name: str) -> str:

@@ -44,6 +44,15 @@ def test_fields_are_read_however_a_language_spells_them(names):
     assert events.id_of(json.dumps(spelled).encode(), pika.BasicProperties()) == "A-1"
 
 
+def test_one_uuid_under_two_spellings_agrees_however_it_is_written():
+    assert read(FULL | {"UserId": UUID.upper().replace("-", "")}) == read(FULL)
+
+
+def test_an_unreadable_time_under_another_spelling_is_ignored():
+    event = read(TYPED | {"id": 7, "Timestamp": "26/12/2026"}, timestamp=1792625400)
+    assert event.day == "2026-10-21"
+
+
 def test_an_empty_spelling_does_not_disagree_with_another():
     assert read(FULL | {"EventId": None, "name": ""}) == read(FULL)
 
