@@ -27,7 +27,8 @@ WAYS = {
 }
 CLIENTS = 8
 EVENTS_PER_REQUEST = 20  # a round has this many times fewer requests than the bench has events
-LATENCY_RATE, LATENCY_REQUESTS, LATENCY_S = 20, 60, 3  # one client; it ends at either limit
+LATENCY_RATE = 20  # requests a second
+LATENCY_REQUESTS, LATENCY_S = 60, 3  # the measurement ends at the first of these limits
 BODY = b'{"nombre": "Juan", "email": "juan@eco.com"}'
 HEAD = b"POST /users HTTP/1.1\r\nContent-Type: application/json\r\nContent-Length: %d\r\n\r\n"
 
@@ -42,7 +43,8 @@ class Service:
         with socket.create_connection(("127.0.0.1", self.port), TIMEOUT_S) as client:
             client.sendall(HEAD % len(BODY) + BODY)
             with client.makefile("rb") as answer:
-                return int(answer.read()[len(b"HTTP/1.1 ") :][:3])
+                _version, status, _rest = answer.read().split(maxsplit=2)
+        return int(status)
 
     def health(self) -> dict[str, int]:
         url = f"http://127.0.0.1:{self.port}/health"
@@ -109,7 +111,9 @@ def under_faults(bench: Bench, way: str, count: int) -> dict:
 
 def latency(service: Service, count: int) -> tuple[int, float]:
     """Return the worst status code of one client's requests, and their median time in ms."""
-    statuses, times_ms, ends_at = list[int](), [], time.monotonic() + LATENCY_S
+    statuses: list[int] = []
+    times_ms: list[float] = []
+    ends_at = time.monotonic() + LATENCY_S
     for _ in cli.paced(range(min(count, LATENCY_REQUESTS)), LATENCY_RATE, time.sleep):
         times_ms.append(1000 * took(lambda: statuses.append(service.post())))
         if time.monotonic() > ends_at:

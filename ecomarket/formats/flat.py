@@ -31,7 +31,8 @@ _FORMS = {
     "timestamp": (fields.ATTRIBUTES["time"][0], "Debe ser una hora, como 2026-01-31T10:00:00"),
 }
 _USER = {name: fields.USER[name] for name in ("email", "nombre")}
-_SPELLINGS = {"name": "nombre"} | {  # in lower case
+# Each accepted spelling, in lower case, and the field that it names
+_SPELLINGS = {"name": "nombre"} | {
     name.replace("_", separator): name for name in (*_FORMS, *_USER) for separator in ("_", "-", "")
 }
 _NO_ID = (

@@ -327,7 +327,8 @@ def everything(harness: Harness) -> None:
     begin(harness)
     failing_since = harness.now
     fail_for_some(harness, 2 * FAILURE_S, poison_messages(harness))
-    if harness.now > failing_since + 1.5 * FAILURE_S:  # a slow machine: the failures are ending
+    # On a slow machine, publishing takes so long that those failures are almost over.
+    if harness.now > failing_since + 1.5 * FAILURE_S:
         fail_for_one(harness, 2 * FAILURE_S)
     kill_while_it_calls(harness)
     kill_before_ack(harness)
