@@ -6,6 +6,7 @@ The broker of the class is at 127.0.0.2.
 import errno
 import shutil
 import socket
+import ssl
 import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
@@ -13,7 +14,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 import kit as kit_script
-from terminal import config
+from terminal import config, problems
 from tests.support.kit import Kit
 from tests.support.other_host import OtherHost
 from tests.support.paths import ROOT, WINDOWS, copy_packages
@@ -209,6 +210,10 @@ def test_a_broker_without_tls_is_told(laptop, broker):
     with pytest.raises(reachability.Unreachable) as told:
         join.main(f"amqps://ana:luna-7@{broker}/ana", None, yes=False)
     assert "ahí no se habla TLS" in str(told.value) and "broker up" not in str(told.value)
+
+
+def test_a_port_that_closes_without_answering_tls_is_told_the_same():
+    assert "ahí no se habla TLS" in problems.describe(ssl.SSLEOFError())
 
 
 def test_the_page_of_a_classroom_on_another_port_is_written_and_forgotten(
