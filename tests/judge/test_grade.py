@@ -19,7 +19,9 @@ from tests.support.student_programs import FAKE, NUMBERS, STARTER_FAILS, solutio
 from tests.support.waiting import wait_until
 from tools.commands.grade import print_result
 from tools.judge.challenges import CHALLENGES
+from tools.judge.history import Event, History, JournalEntry
 from tools.judge.program import Program
+from tools.judge.rules import check_rules
 
 PAGES = ["README.md", "README.en.md"]
 
@@ -84,6 +86,18 @@ def test_the_verdict_shows_the_second_effect_and_why(shared_node, tmp_path, caps
     assert [entry["at"] for entry in result.evidence.history] == sorted(
         entry["at"] for entry in result.evidence.history
     )
+
+
+@pytest.mark.parametrize("acks, hint", [(1, ""), (2, "doubled: remembers")])
+def test_a_program_is_said_to_remember_only_once_it_has_acked_a_duplicate(acks, hint):
+    doubled, sent_twice = Event("a", "ana", b"a"), Event("b", "luis", b"b")
+    journal = [("a", "published"), ("b", "published"), ("b", "published"), *[("b", "ack")] * acks]
+    history = History(
+        events=[doubled, sent_twice, sent_twice],
+        journal=[JournalEntry(0, event, kind, "") for event, kind in journal],
+        totals={"ana": 200, "luis": 100},
+    )
+    assert check_rules(history, CHALLENGES[2])["doubled"].hint == hint
 
 
 def test_a_program_in_any_language_is_graded_from_its_own_folder(server, tmp_path):

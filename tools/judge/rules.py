@@ -135,16 +135,24 @@ def _doubled(history: History, points: dict[str, int]) -> Iterator[Violation]:
         found = _clearest_first(
             history, [event.id for event in history.events if event.user in users]
         )
-        sent_again = {
-            entry.event for entry in history.journal if entry.kind == "published" and entry.repeated
-        }
-        remembers = sent_again and not sent_again & set(found)
+        duplicates = _acked_duplicates(history)
+        remembers = duplicates and not duplicates & set(found)
         yield Violation(
             "doubled",
             _count(users, "usuario con puntos de más", "usuarios con puntos de más"),
             found,
             "doubled: remembers" if remembers else "",
         )
+
+
+def _acked_duplicates(history: History) -> set[str | None]:
+    """Return the events that were published again, and of which the program acked every copy."""
+    counts = Counter((entry.kind, entry.event) for entry in history.journal)
+    return {
+        event
+        for (kind, event), copies in counts.items()
+        if kind == "published" and 1 < copies <= counts["ack", event]
+    }
 
 
 def _clearest_first(history: History, ids: list[str]) -> list[str]:
