@@ -45,7 +45,8 @@ SCREEN_TARGET_MS = 100
 EXIT_TARGET_MISSED = 1
 
 # For each copy, record the time from its publication to the end of the frame that first shows it.
-RECORD_DELAYS = """() => {
+RECORD_DELAYS = """async () => {
+    const {dots} = await import("./board.js");
     window.delays = [];
     const go = dots.go.bind(dots);
     dots.go = (step) => {

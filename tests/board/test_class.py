@@ -10,7 +10,16 @@ import pytest
 from ecomarket import CONSUMERS
 from terminal.console import clean
 from tests.support.board_process import Board
-from tests.support.browser import EMAIL, PROJECTOR, box, comes_into, dot, expect, was_shown
+from tests.support.browser import (
+    EMAIL,
+    PROJECTOR,
+    box,
+    comes_into,
+    dot,
+    expect,
+    on_board,
+    was_shown,
+)
 from tests.support.kit import Kit
 from tests.support.paths import ROOT
 from tests.support.waiting import wait_until
@@ -24,15 +33,10 @@ RATE = 100  # events per second
 HOSTILE = ["<b>Ana</b>", "\"Ana\" & 'Eva'</script>", "\u200fשלום\u200e", "👩‍🚀 Zoë", "ñ" * 200]
 
 # As soon as there is a dot with each of these words in its name, all dots stand still.
-HOLD = """words => {
-    const found = words.every((each) => document.querySelector(`.dot[aria-label*="${each}"]`));
-    if (found) {
-        dots._moveAll = () => {};
-    }
-    return found;
-}"""
-COPIES_IN_STATE = """([name, state]) => log.entries
-    .filter(({step}) => step?.name === name && step.state === state).map(({step}) => step.copy)"""
+HOLD = """argument.every((each) => document.querySelector(`.dot[aria-label*="${each}"]`))
+    && Boolean(dots._moveAll = () => {})"""
+COPIES_IN_STATE = """log.entries
+    .filter(({step}) => step?.name === "Rita" && step.state === argument).map(({step}) => step.copy)"""
 
 
 @pytest.fixture(scope="module")
@@ -54,14 +58,14 @@ def wall(page, classroom):
     page.goto(board.url)
     expect(page.get_by_role("heading", name="user_events")).to_be_visible()
     yield page
-    for program in page.evaluate("log.latest.scene.programs"):
+    for program in on_board(page, "log.latest.scene.programs"):
         board.page.do(do="kill", program=program["id"])
-    queues = page.evaluate("log.latest.scene.queues.flatMap((each) => [each, ...each.retries])")
+    queues = on_board(page, "log.latest.scene.queues.flatMap((each) => [each, ...each.retries])")
 
     def is_empty() -> bool:
         for queue in queues:  # again and again: what waits for a retry moves on
             channel.queue_purge(queue["name"])
-        return not page.evaluate("log.latest.copies.size")
+        return not on_board(page, "log.latest.copies.size")
 
     with kit.channel() as channel:
         wait_until(is_empty, "an empty page")
@@ -74,10 +78,10 @@ def screenshot(wall, request):
 
     def take(name: str, *words: str) -> None:
         if request.config.getoption("--record"):
-            wall.wait_for_function(HOLD, arg=words)
+            wait_until(lambda: on_board(wall, HOLD, words), "the dots")
             wall.wait_for_timeout(600)  # what is on its way arrives
             wall.screenshot(path=ROOT / "docs" / "img" / name)
-            wall.evaluate("delete dots._moveAll; dots._drawSoon()")
+            on_board(wall, "delete dots._moveAll, dots._drawSoon()")
 
     return take
 
@@ -172,7 +176,7 @@ def test_at_100_events_a_second_the_page_gets_every_copy_and_its_ack(wall, class
     )
 
     def copies(state: str) -> set[str]:
-        return set(wall.evaluate(COPIES_IN_STATE, ["Rita", state]))
+        return set(on_board(wall, COPIES_IN_STATE, state))
 
     wait_until(lambda: len(copies("done")) == EVENTS * len(CONSUMERS), "the ack of every copy")
     assert copies("published") == copies("done")

@@ -19,6 +19,7 @@ from tests.support.browser import (
     UNREADABLE,
     dot,
     expect,
+    on_board,
 )
 from tests.support.kit import Kit
 from tests.support.mail_server import MailServer
@@ -372,7 +373,7 @@ def test_preparing_the_class_says_what_it_deletes_and_does_nothing_without_a_yes
     reader.press("Preparar la clase")
     assert kit.depth("analytics_queue") == kit.depth("loyalty_queue.retry.4s") == 0
     wait_until(
-        lambda: not page.evaluate("log.latest.scene.programs.some(({ours}) => ours)"),
+        lambda: not on_board(page, "log.latest.scene.programs.some(({ours}) => ours)"),
         "the board's consumers to end",
     )
 

@@ -18,6 +18,7 @@ from tests.support.browser import (
     comes_into,
     dot,
     expect,
+    on_board,
     was_shown,
 )
 from tests.support.waiting import wait_until
@@ -140,7 +141,7 @@ def test_a_wait_that_is_twice_as_long_is_drawn_twice_as_long(page, shown):
         copy = log.fail(copy)
         log.back(copy, "email")
     board.flush()
-    wait_until(lambda: page.evaluate("log.last") == len(log.entries), "the entries")
+    wait_until(lambda: on_board(page, "log.last") == len(log.entries), "the entries")
     page.evaluate("""() => {
         window.labels = [];
         setInterval(() => labels.push(document.querySelector(".dot.waiting")?.ariaLabel), 100);
@@ -413,7 +414,7 @@ def test_the_big_sentence_is_about_the_queue_whose_consumer_was_stopped(page, sh
     board.flush()
     was_shown(page, "ack en loyalty")
     expect(dot(page, "loyalty")).to_have_count(0)
-    wait_until(lambda: page.evaluate("news._next === null"), "the last sentence")
+    wait_until(lambda: on_board(page, "news._next === null"), "the last sentence")
     expect(page.locator("#news")).to_contain_text("en email_queue")
 
 
@@ -439,7 +440,7 @@ def test_what_came_while_the_page_was_hidden_has_its_buttons(page, shown):
     for _ in range(2):
         log.start("email")
     board.flush()
-    wait_until(lambda: page.evaluate("log.latest.scene.programs.length") == 2, "the consumers")
+    wait_until(lambda: on_board(page, "log.latest.scene.programs.length") == 2, "the consumers")
     page.evaluate("isHidden = false; document.dispatchEvent(new Event('visibilitychange'))")
     page.get_by_role("button", name="email 2", exact=True).click()
     expect(page.get_by_role("button", name="Parar email 2")).to_be_visible()
@@ -474,7 +475,7 @@ def test_a_message_that_is_done_before_the_class_answers_is_not_waited_for(page,
     page.get_by_role("button", name="Matar email").click()
     log.ack(copies["email"])
     board.flush()
-    wait_until(lambda: page.evaluate("log.latest.copies.size") == 2, "the ack")
+    wait_until(lambda: on_board(page, "log.latest.copies.size") == 2, "the ack")
     page.get_by_role("dialog").get_by_role("button", name="Se pierde").click()
     expect(page.get_by_text("Hecho.")).to_be_visible()
     expect(page.locator("#prediction")).to_contain_text("El mensaje terminó antes de la respuesta")
@@ -602,7 +603,7 @@ def test_a_wrong_or_lost_entry_breaks_nothing(page, shown):
         {"scene": {**right[0]["scene"], "n": 901, "queues": [None, {}, 3], "programs": [{}]}},
         {"scene": {**right[-1]["scene"], "n": 902}},
     ]
-    page.evaluate("entries => receive(entries)", [*right[:4], *right[5:], *wrong])
+    on_board(page, "receive(argument)", [*right[:4], *right[5:], *wrong])
     expect(dot(page, "Eva").first).to_be_visible()
 
 

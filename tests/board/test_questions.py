@@ -32,18 +32,24 @@ PREDICTION = "¿Qué pasará?"
 WAITING = "analytics_queue"  # it has no consumer
 # Adds the button that opens the question, and records the page's requests.
 PREPARE_PAGE = """
-const [button, sendToBoard] = [make("button", "", "Abrir"), window.send];
-button.id = "opener";
+const [button, fetchFromBoard] = [document.createElement("button"), window.fetch];
+Object.assign(button, {id: "opener", textContent: "Abrir"});
 button.dataset.key = "1";
 button.style.cssText = "position: fixed; z-index: 99; translate: -50% -50%";
 document.body.prepend(button);
-Object.assign(window, {sent: [], pending: 0, async send(order) {
-    window.sent.push(order);
+Object.assign(window, {sent: [], pending: 0, async fetch(address, options) {
+    if (address !== "do") {
+        return fetchFromBoard.call(window, address, options);
+    }
+    window.sent.push(JSON.parse(options.body));
     window.pending += 1;
-    const answer = await sendToBoard(order);
+    const response = await fetchFromBoard.call(window, address, options);
+    const answer = await response.json();
     window.pending -= 1;
-    return answer;
+    return {ok: response.ok, json: () => answer};
 }});
+Promise.all(["dialog.js", "board.js"].map((name) => import(new URL(name, location.href).href)))
+    .then((modules) => Object.assign(window, ...modules));
 """
 IS_ASKING = "byId('question').open"
 YES = "document.querySelector('#question .choices button')"
@@ -59,8 +65,10 @@ class Classroom:
 
     def load(self):
         self.page.goto(self.board.url)
+        self.run("window.byId = (id) => document.getElementById(id)")
         self.wait("!byId('lessons-button').hidden && document.querySelector('.dot.held')")
         self.run(PREPARE_PAGE)
+        self.wait("window.run")
         self.place_opener(self._opening, self.spot)
 
     def close_tab(self):
@@ -182,7 +190,7 @@ def holding_the_click(room):
 def answering_a_second_question(room):
     room.open_question()
     room.run(
-        "window.other = null; askInFront('¿Otra?', make('p'), ['Sí']).then((n) => window.other = n)"
+        "window.other = null; askInFront('¿Otra?', document.createElement('p'), ['Sí']).then((n) => window.other = n)"
     )
     room.click_yes()
     room.wait("window.other === 0")

@@ -20,6 +20,7 @@ TIMEOUT_MS = WAIT_S * 1000
 EMAIL = "Consumidores de email_queue"
 # Collects every dot label and sentence that appears on the page, however briefly.
 NOTE_WHAT_IS_SHOWN = """
+window.byId = (id) => document.getElementById(id);
 window.shown = new Set();
 window.noting = new MutationObserver(() => {
     for (const dot of document.querySelectorAll(".dot")) {
@@ -162,6 +163,12 @@ def projector(browser) -> Iterator:
     yield page
     context.close()
     assert errors == []
+
+
+def on_board(page, expression: str, argument=None):
+    """Evaluate an expression that may use `argument` and what the page's board.js exports."""
+    names = "const {log, dots, news, receive} = await import('./board.js')"
+    return page.evaluate(f"async (argument) => {{ {names}; return {expression}; }}", argument)
 
 
 def box(page, name: str):

@@ -13,7 +13,7 @@ from tools.trace.entries import Entry, as_json
 PAGE = Path(__file__).parent / "page"
 STYLE = re.compile(r'<link rel="stylesheet" href="([^"]+)">')
 ICON = '<link rel="icon" href="icon.svg">\n'
-SCRIPT = re.compile(r'<script src="([^"]+)"></script>')
+SCRIPT = '<script type="module" src="board.js"></script>'
 POLICY = re.compile(r'(http-equiv="Content-Security-Policy" content=")[^"]*')
 # Characters that could close the <script> element, open a comment in it, or be read as a line end
 # by an older browser
@@ -35,25 +35,31 @@ def saved_page(
             "entries": [entry if isinstance(entry, dict) else as_json(entry) for entry in entries],
         }
     )
+    import_map, start = _import_map(), 'import "board.js";'
+    scripts = (
+        f'<script type="application/json" id="log">{data}</script>\n'
+        f'<script type="importmap">{import_map}</script>\n'
+        f'<script type="module">{start}</script>'
+    )
     html = _read_asset("index.html").replace(ICON, "")
-    scripts: list[str] = []
-
-    def inline_style(link: re.Match[str]) -> str:
-        return f"<style>{_read_asset(link[1])}</style>"
-
-    def inline_script(link: re.Match[str]) -> str:
-        scripts.append(_read_asset(link[1]))
-        return f"<script>{scripts[-1]}</script>"
-
-    html = SCRIPT.sub(inline_script, STYLE.sub(inline_style, html))
-    log_element = f'<script type="application/json" id="log">{data}</script>\n'
-    html = html.replace("<script>", f"{log_element}<script>", 1)
-    allowed = " ".join(f"'sha256-{_digest(script)}'" for script in scripts)
-    return POLICY.sub(
-        rf"\g<1>default-src 'none'; script-src {allowed}; style-src 'unsafe-inline';"
-        " base-uri 'none'; form-action 'none'",
+    html = STYLE.sub(lambda link: f"<style>{_read_asset(link[1])}</style>", html)
+    html = POLICY.sub(
+        rf"\g<1>default-src 'none'; script-src {_source(import_map)} {_source(start)} data:;"
+        " style-src 'unsafe-inline'; base-uri 'none'; form-action 'none'",
         html,
     )
+    return html.replace(SCRIPT, scripts)
+
+
+def _import_map() -> str:
+    """Return an import map that holds each module of the page as a data: URL.
+
+    Such a module has no folder, so it imports the others by their bare names."""
+    urls = {}
+    for file in sorted(PAGE.glob("*.js")):
+        source = _read_asset(file.name).replace(' from "./', ' from "')
+        urls[file.name] = f"data:text/javascript;base64,{_base64(source.encode())}"
+    return json.dumps({"imports": urls})
 
 
 def _read_asset(name: str) -> str:
@@ -65,5 +71,10 @@ def _embedded_json(value: Any) -> str:
     return "".join(ESCAPED.get(character, character) for character in text)
 
 
-def _digest(script: str) -> str:
-    return base64.b64encode(hashlib.sha256(script.encode()).digest()).decode()
+def _source(script: str) -> str:
+    """Return the source expression with which a Content Security Policy allows an inline script."""
+    return f"'sha256-{_base64(hashlib.sha256(script.encode()).digest())}'"
+
+
+def _base64(data: bytes) -> str:
+    return base64.b64encode(data).decode()

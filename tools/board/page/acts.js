@@ -1,14 +1,13 @@
-"use strict";
 // What the buttons do, given what the diagram shows: a verb, the order for the board, and if it does
 // not apply now, why not.
 
-/* exported STARTED_HERE, BROKER_ACTS, DEAD_ACTS, CONSUMER_ACTS, CONSUMER_KEYS, MODES */
+import {DEAD_LETTERS} from "./picture.js";
 
-const STARTED_HERE = ["email", "loyalty", "analytics"]; // consumers
-const CONSUMER_KEYS = ["qwert", "asdfg", "zxcvb"]; // a row of keys for each row of the diagram
+export const STARTED_HERE = ["email", "loyalty", "analytics"]; // consumers
+export const CONSUMER_KEYS = ["qwert", "asdfg", "zxcvb"]; // a row of keys for each row of the diagram
 
 const BROKER_IS_DOWN = "El broker está parado. Arráncalo antes.";
-const BROKER_ACTS = [
+export const BROKER_ACTS = [
   {key: "j", now: ({broker}) => ({
     verb: "Reiniciar", order: {do: "broker", act: "restart"},
     whyNot: broker === "down" ? BROKER_IS_DOWN : ""})},
@@ -21,7 +20,7 @@ const BROKER_ACTS = [
     : {verb: "Matar", order: {do: "broker", act: "kill"}})},
 ];
 
-const DEAD_ACTS = [
+export const DEAD_ACTS = [
   {key: "n", now: (scene) => ({
     verb: "Reenviar", order: {do: "replay"}, whyNot: whyNoDeadLetters(scene)})},
   {key: "m", now: (scene) => ({
@@ -34,7 +33,7 @@ function whyNoDeadLetters({queues}) {
 }
 
 // `program` is the one of the queue's consumers that is chosen, if there is any.
-const CONSUMER_ACTS = [
+export const CONSUMER_ACTS = [
   (consumer) => ({
     verb: "Arrancar", object: consumer, order: {do: "start", consumer},
     whyNot: STARTED_HERE.includes(consumer) ? ""
@@ -67,7 +66,7 @@ function whyNotOurs(consumer, program) {
 }
 
 // Of simulate_fail_publisher.py: --mode, and --times.
-const MODES = {
+export const MODES = {
   transient: "falla siempre",
   flaky: "falla una vez",
   "flaky 2": "falla 2 veces",

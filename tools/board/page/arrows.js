@@ -1,11 +1,10 @@
-"use strict";
 // The lines between the boxes: where messages go.
 
-/* exported drawArrows */
+import {byId} from "./words.js";
 
 const HEAD = 0.35; // rem
 
-function drawArrows(diagram, places) {
+export function drawArrows(diagram, places) {
   const boxOf = (selector, parent = diagram) => {
     const element = parent.querySelector(selector);
     return element && places.boxOf(element);

@@ -1,5 +1,30 @@
-"use strict";
 // Starts the page and connects its parts. A saved page has its log in it, and no board to talk to.
+// The exports are for the tests and for benchmarks/board_latency.py.
+
+import {STARTED_HERE} from "./acts.js";
+import {drawArrows} from "./arrows.js";
+import {Buttons} from "./buttons.js";
+import {listenToChoice} from "./choosing.js";
+import {ClassView} from "./class.js";
+import {Code} from "./code.js";
+import {listenToLog, send} from "./connection.js";
+import {Diagram} from "./diagram.js";
+import {askInFront} from "./dialog.js";
+import {Dots} from "./dots.js";
+import {Flowchart} from "./flowchart.js";
+import {listenToKeys} from "./keys.js";
+import {LessonPanel} from "./lesson.js";
+import {Life} from "./life.js";
+import {Line} from "./line.js";
+import {Log} from "./log.js";
+import {BEGINNING, News} from "./news.js";
+import {DEAD_LETTERS} from "./picture.js";
+import {Places} from "./places.js";
+import {Prediction} from "./prediction.js";
+import {asksBefore} from "./switches.js";
+import {Time} from "./time.js";
+import {byId, make} from "./words.js";
+import {Work} from "./work.js";
 
 const HISTORY_S = 3; // what is older when it arrives is shown as it was left
 const ALONE = "Sin conexión con el tablero: lo que se ve ya no cambia. Se conecta otra vez…";
@@ -15,16 +40,16 @@ if (saved) {
   document.body.classList.add("saved");
   document.querySelectorAll(".acts").forEach((element) => element.remove());
 }
-const log = new Log(saved ? [] : [...STARTED_HERE.map((name) => `${name}_queue`), DEAD_LETTERS]);
+export const log = new Log(saved ? [] : [...STARTED_HERE.map((name) => `${name}_queue`), DEAD_LETTERS]);
 const places = new Places(byId("diagram"));
 const work = new Work();
 const diagram = new Diagram(byId("diagram"), places, work);
 const time = new Time(log, showMoment, saved !== null);
-const dots = new Dots(byId("dots"), places, time, tellStep);
+export const dots = new Dots(byId("dots"), places, time, tellStep);
 const code = saved ? null : new Code(byId("code"));
 const flowchart = saved ? null : new Flowchart(byId("flowchart"));
 const line = new Line(byId("line"));
-const news = new News(byId("news"), saved ? "Todavía no ha pasado nada." : BEGINNING);
+export const news = new News(byId("news"), saved ? "Todavía no ha pasado nada." : BEGINNING);
 const prediction = new Prediction(byId("prediction"), log);
 const life = new Life(byId("life"), log, {
   onClose: () => choose(null), onMoment: (n) => time.goTo(n, "jump")});
@@ -45,7 +70,7 @@ log.onAnew = () => {
   news.show(null);
 };
 
-function receive(rawEntries) {
+export function receive(rawEntries) {
   const added = log.add(rawEntries);
   if (!added.length) {
     return;
@@ -165,7 +190,7 @@ function showLife() {
   life.show(chosen?.copy, time.isLive ? log.last : time.n);
 }
 
-async function run(order, name) {
+export async function run(order, name) {
   if (!await isWanted(order)) {
     return;
   }

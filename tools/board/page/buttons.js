@@ -1,7 +1,10 @@
-"use strict";
 // The buttons that act on real processes.
 
-/* exported Buttons, ActButton */
+import {BROKER_ACTS, CONSUMER_ACTS, CONSUMER_KEYS, DEAD_ACTS, MODES, STARTED_HERE} from "./acts.js";
+import {NOBODY_IS_HERE} from "./entries.js";
+import {keyCap} from "./keys.js";
+import {consumerOf, DEAD_LETTERS} from "./picture.js";
+import {byId, make, setText} from "./words.js";
 
 // A name that the page has suggested gives way to the next one, so that each event has its own.
 const SUGGESTED_NAMES = ["Juan", "Ana", "Luis", "Eva", "Raúl", "Inés", "Omar", "Sara", "Hugo", "Lía",
@@ -35,7 +38,7 @@ class ActButton {
   }
 }
 
-class Buttons {
+export class Buttons {
   // run(order, name) does what a button says; explain(sentence) tells why it cannot.
   constructor(run, explain) {
     this._press = (button) => (button.whyNot ? explain(button.whyNot)

@@ -1,8 +1,5 @@
-"use strict";
 // Choosing a message: with a click, or with the keyboard. The dots are one stop of the Tab key; from
 // there the arrows go to the next dot in their direction.
-
-/* exported listenToChoice */
 
 const DIRECTIONS = {
   ArrowLeft: {x: -1, y: 0}, ArrowRight: {x: 1, y: 0}, ArrowUp: {x: 0, y: -1},
@@ -10,7 +7,7 @@ const DIRECTIONS = {
 };
 const ASIDE = 2; // a dot that is aside counts as further away
 
-function listenToChoice(layer, onChoose) {
+export function listenToChoice(layer, onChoose) {
   layer.addEventListener("click", ({target}) => {
     const dot = target.closest(".dot");
     if (dot) {

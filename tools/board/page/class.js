@@ -1,8 +1,8 @@
-"use strict";
 // The class: a tile for each student, whose vhost the diagram can show. Without a class there is no
 // button for it, and the broker is asked nothing. A saved page has none of this.
 
-/* exported ClassView */
+import {sign} from "./dot.js";
+import {byId, make, plural, setText} from "./words.js";
 
 const LOOK_MS = 2000;
 const MOST_SHOWN = 9999; // of a count that has room
@@ -12,7 +12,7 @@ const COUNTS = [ // of a tile: its sign, and the words for one and for many
   ["dead", "dead", "mensaje fallido", "mensajes fallidos"],
 ];
 
-class ClassView {
+export class ClassView {
   // run(order, name) does what a button says.
   constructor(run) {
     this._run = run;

@@ -1,7 +1,7 @@
-"use strict";
 // The lines of the real scripts that a step is about. The one that the message has reached is marked.
 
-/* exported Code */
+import {DEAD_LETTERS} from "./picture.js";
+import {make, setText} from "./words.js";
 
 const CAPTIONS = { // by the moments of tools/lessons/excerpts.py
   publish: "publica el evento",
@@ -19,7 +19,7 @@ const LAST_CAPTIONS = { // of the same lines, when they leave a dead letter
   reject: "lo rechaza, y el broker lo aparta",
 };
 
-class Code {
+export class Code {
   constructor(element) {
     this._element = element;
     this._drawn = "";

@@ -1,9 +1,8 @@
-"use strict";
 // A command to type in a terminal, with a button that copies it.
 
-/* exported commandBox */
+import {make, setText} from "./words.js";
 
-function commandBox(command) {
+export function commandBox(command) {
   const box = make("div", "command");
   const text = make("code");
   for (const word of command.split(" ")) { // a line must not end in the middle of a flag

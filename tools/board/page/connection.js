@@ -1,7 +1,4 @@
-"use strict";
 // The board at the other end: its log arrives as server-sent events, orders go back.
-
-/* exported listenToLog, send */
 
 const TRY_AGAIN_MS = 1000;
 // A browser opens six connections to a board, for all its pages, and a frozen broker lets an order
@@ -11,7 +8,7 @@ const waiting = []; // for their answers, the oldest first
 
 // The browser connects again by itself and tells what it had heard last; but not after an answer
 // like 404 or 500, so it is done here then.
-function listenToLog(lastNumber, onEntries, onConnected) {
+export function listenToLog(lastNumber, onEntries, onConnected) {
   const source = new EventSource(`log?after=${lastNumber()}`);
   source.addEventListener("open", () => onConnected(true));
   source.addEventListener("message", ({data}) => onEntries(entriesIn(data)));
@@ -33,7 +30,7 @@ function entriesIn(data) {
 }
 
 // Returns {ok, sentence, question, title, yes, asked}; null if later orders needed the connection.
-async function send(order) {
+export async function send(order) {
   const own = new AbortController();
   waiting.push(own);
   if (waiting.length > MOST_ANSWERS) {

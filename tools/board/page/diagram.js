@@ -1,8 +1,11 @@
-"use strict";
 // What stands still: the publisher, the broker with its exchange and queues, and the consumers. A
 // part appears when the step of a lesson or a message needs it.
 
-/* exported Diagram */
+import {STARTED_HERE} from "./acts.js";
+import {NOBODY_IS_HERE, readQueue} from "./entries.js";
+import {consumerOf, DEAD_LETTERS} from "./picture.js";
+import {aliasOf, namesOf, Row, scriptName} from "./row.js";
+import {byId, make, setText} from "./words.js";
 
 const BROKER_WORDS = {
   up: "en marcha",
@@ -12,7 +15,7 @@ const BROKER_WORDS = {
 const MOST_PUBLISHERS = 2; // that have room
 const FIRST_ROW = 3; // of the grid, below the publisher and the titles
 
-class Diagram {
+export class Diagram {
   constructor(element, places, work) {
     this._element = element;
     this._places = places;

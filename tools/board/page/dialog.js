@@ -1,8 +1,8 @@
-"use strict";
 // A question in front of everything else. Only choosing an answer answers it: a click on it, or its
 // number. The key or the click that opened the question must not choose, even if it comes twice.
 
-/* exported askInFront */
+import {keyCap, restKeys} from "./keys.js";
+import {byId, make} from "./words.js";
 
 const CANCELLED = -1;
 const DOUBLED_MS = 500; // a key or a click that comes so soon was not meant for what has appeared
@@ -14,7 +14,7 @@ const asking = {
 };
 
 // Returns the number of the choice, from 0 on, or -1 if there was none.
-function askInFront(title, words, choices) {
+export function askInFront(title, words, choices) {
   const dialog = byId("question");
   const isOverAnother = dialog.open;
   const openedAt = performance.now();

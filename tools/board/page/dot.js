@@ -1,8 +1,8 @@
-"use strict";
 // What a dot looks like: a sign for its state, the name and the short id, and a word if there is
 // something to say about it.
 
-/* exported dotWidth, makeDot, dress, countDown, sign, lookOf, tagOf */
+import {LEAVING, STATE_WORDS} from "./entries.js";
+import {make, setText} from "./words.js";
 
 // A dot has one of four forms, by the room that there is: "full", "brief" (no id), "short" (only the
 // first word of a long name) or "small" (only the sign). The sizes are in rem, as in dots.css.
@@ -12,7 +12,7 @@ const WIDEST_NAME = 10;
 const SHORT_NAME = 8; // characters
 const ruler = document.createElement("canvas").getContext("2d");
 
-function sign(look) {
+export function sign(look) {
   const svg = document.createElementNS("http://www.w3.org/2000/svg", "svg");
   const use = document.createElementNS("http://www.w3.org/2000/svg", "use");
   use.setAttribute("href", `#sign-${look}`);
@@ -23,11 +23,11 @@ function sign(look) {
 }
 
 // The name of its sign and colour.
-function lookOf(step) {
+export function lookOf(step) {
   return step.state === "queued" && step.again ? "again" : step.state;
 }
 
-function tagOf(step) {
+export function tagOf(step) {
   if (step.state !== "queued" && step.state !== "held") {
     return "";
   }
@@ -52,7 +52,7 @@ function wordsOf(step, form) {
 }
 
 // In rem. font: that of the page, in bold and at 1 rem, as {css, rem}.
-function dotWidth(step, form, font) {
+export function dotWidth(step, form, font) {
   if (form === "small") {
     return SMALL_WIDTH;
   }
@@ -63,7 +63,7 @@ function dotWidth(step, form, font) {
     + Math.min(WIDEST_NAME, ruler.measureText(text).width / font.rem), SMALL_WIDTH + WORD_GAP);
 }
 
-function makeDot(copy) {
+export function makeDot(copy) {
   const dot = make("button", "dot");
   dot.type = "button";
   dot.tabIndex = -1;
@@ -71,7 +71,7 @@ function makeDot(copy) {
   return dot;
 }
 
-function dress(dot, step, form, place) {
+export function dress(dot, step, form, place) {
   dot.className = `dot ${lookOf(step)} ${form}`;
   dot.replaceChildren(sign(lookOf(step)), make("span", "seconds"),
     ...wordsOf(step, form).map(([kind, text]) => make("bdi", kind, text)));
@@ -80,7 +80,7 @@ function dress(dot, step, form, place) {
 }
 
 // The ring empties, and has the seconds in it that are left.
-function countDown(dot, left, delay) {
+export function countDown(dot, left, delay) {
   setText(dot.querySelector(".seconds"), String(Math.ceil(left)));
   dot.style.setProperty("--left", (delay ? Math.min(1, left / delay) : 0).toFixed(3));
 }

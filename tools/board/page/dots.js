@@ -1,9 +1,11 @@
-"use strict";
 // Where the dots are. Each is a copy of a message, and goes the way that the steps tell. A message
 // passes through everything in milliseconds; its dot takes a moment for each step, so that one sees
 // it. When there are more than one can follow, only some do: the others are at once where they are.
 
-/* exported Dots */
+import {countDown, dress, makeDot} from "./dot.js";
+import {LEAVING} from "./entries.js";
+import {Picture} from "./picture.js";
+import {make, setText} from "./words.js";
 
 const MOST_WALKING = 30;
 const FEW_WALKING = 12;
@@ -15,7 +17,7 @@ const MOST_DRAWN = 60; // in one place, on the largest screen
 const COUNT_DOWN_MS = 200;
 const ALL = 1e12; // more than any entry's number
 
-class Dots {
+export class Dots {
   // onStep(step, isRemark): one that go() was told of can be seen now. A remark is about a message
   // that stays where it is. time: tells which moment the picture shows.
   constructor(layer, places, time, onStep) {

@@ -1,10 +1,7 @@
-"use strict";
 // What the page is told: steps and scenes (tools/trace/entries.py). An entry that is not as it
 // should be becomes one that can be shown, or null.
 
-/* exported STATE_WORDS, LEAVING, NOBODY_IS_HERE, readEntry */
-
-const STATE_WORDS = {
+export const STATE_WORDS = {
   published: "publicado",
   queued: "listo",
   held: "sin ack",
@@ -15,13 +12,13 @@ const STATE_WORDS = {
   lost: "perdido",
   gone: "borrado",
 };
-const LEAVING = new Set(["done", "failed", "lost", "gone"]);
-const NOBODY_IS_HERE = {
+export const LEAVING = new Set(["done", "failed", "lost", "gone"]);
+export const NOBODY_IS_HERE = {
   n: 0, at: 0, broker: "up", exchange: "user_events", queues: [], programs: [], busy: false,
   rates: {}, notice: "",
 };
 
-function readEntry(raw) {
+export function readEntry(raw) {
   const step = raw?.step;
   const scene = raw?.scene;
   if (step && text(step.copy) && text(step.place) && Object.hasOwn(STATE_WORDS, step.state)) {
@@ -52,7 +49,7 @@ function readScene(raw) {
   };
 }
 
-function readQueue(raw) {
+export function readQueue(raw) {
   const retries = Array.isArray(raw.retries) ? raw.retries : [];
   return {
     name: text(raw.name), ready: number(raw.ready), unacked: number(raw.unacked),

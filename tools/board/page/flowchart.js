@@ -1,12 +1,12 @@
-"use strict";
 // The flowchart of a lesson's step that explains or asks, and in which nothing runs
 // (tools/lessons/flowchart.py). It takes the place of the diagram.
 
-/* exported Flowchart */
+import {sign} from "./dot.js";
+import {make} from "./words.js";
 
 const OUTCOME_SIGNS = {good: "done", bad: "dead"};
 
-class Flowchart {
+export class Flowchart {
   constructor(element) {
     this._element = element;
     this._drawn = "";

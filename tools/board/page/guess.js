@@ -1,9 +1,8 @@
-"use strict";
 // The choices of a lesson's question. What was chosen belongs to this tab, and outlives a reload.
 
-/* exported Guess */
+import {make, setText} from "./words.js";
 
-class Guess {
+export class Guess {
   constructor(choices, verdict) {
     this._choices = choices;
     this._verdict = verdict;

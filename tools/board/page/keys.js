@@ -1,8 +1,8 @@
-"use strict";
 // Each button has a key, which «Teclas» shows. A letter only chooses its button, and Enter presses it:
 // a name that is typed beside its field must break nothing.
 
-/* exported keyCap, listenToKeys, restKeys */
+import {hasKeys} from "./switches.js";
+import {byId, make} from "./words.js";
 
 const KEY_WORDS = {" ": "espacio"};
 const TYPING_MS = 1500; // a key that follows a letter so soon is part of a word
@@ -10,18 +10,18 @@ const ALONE_MS = 600; // P needs no Enter if no key follows it for so long
 const ONLY_TYPED = "Para escribir un nombre, pulsa antes en su casilla.";
 const typing = {until: 0, undo: null, say: null};
 
-function restKeys() {
+export function restKeys() {
   typing.until = performance.now() + TYPING_MS;
 }
 
-function keyCap(key) {
+export function keyCap(key) {
   const cap = make("kbd", "", KEY_WORDS[key] ?? key.toUpperCase());
   cap.setAttribute("aria-hidden", "true");
   return cap;
 }
 
 // say(sentence): what a key has done.
-function listenToKeys(say) {
+export function listenToKeys(say) {
   typing.say = say;
   for (const element of document.querySelectorAll(":is(header, #time, #lesson) [data-key]")) {
     element.append(keyCap(element.dataset.key));

@@ -1,8 +1,10 @@
-"use strict";
 // The panel of a lesson. The board knows the step and says when a task is done; the panel says so
 // only once the picture has shown it.
 
-/* exported LessonPanel */
+import {commandBox} from "./command.js";
+import {Guess} from "./guess.js";
+import {welcome} from "./welcome.js";
+import {byId, make, setText} from "./words.js";
 
 const PLAYING_MS = 250; // between two looks at it
 const RESTING_MS = 1000;
@@ -10,7 +12,7 @@ const DRAGGED_MS = 400; // the slider has come to rest
 const ARRIVAL_MS = 450; // for a dot to travel, as in dots.css
 const MOST_PARTS = 30; // of the progress bar; in a longer lesson, each stands for several steps
 
-class LessonPanel {
+export class LessonPanel {
   // run(order, name) does what a button says. hasShown(n): whether the picture has reached entry n of
   // the log. onStatus(status, playing) is called with each answer of the board.
   constructor(run, buttons, {hasShown, onStatus}) {

@@ -1,9 +1,12 @@
-"use strict";
 // The life of the message that was chosen: its steps with their times, and why it is where it is.
 
-/* exported Life */
+import {lookOf, sign, tagOf} from "./dot.js";
+import {STATE_WORDS} from "./entries.js";
+import {keyCap} from "./keys.js";
+import {newsLine} from "./news.js";
+import {clock, duration, make} from "./words.js";
 
-class Life {
+export class Life {
   // onMoment(n): the step with this number was chosen.
   constructor(element, log, {onClose, onMoment}) {
     this._element = element;

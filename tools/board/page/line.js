@@ -1,13 +1,12 @@
-"use strict";
 // The line above the diagram: the most important of what there is to say now.
 
-/* exported Line */
+import {make, setText} from "./words.js";
 
 const ANSWER_MS = 12_000; // unless there is something new before
 const QUICK_S = 2; // a longer wait shows its seconds
 const KINDS = ["alone", "error", "answer", "notice"]; // the first one wins
 
-class Line {
+export class Line {
   constructor(element) {
     this._element = element;
     this._said = {};

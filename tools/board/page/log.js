@@ -1,12 +1,12 @@
-"use strict";
 // All that the page was told, in order. Of what was before its first entry only the picture is left.
 
-/* exported Log, MOST_ENTRIES */
+import {readEntry, readQueue} from "./entries.js";
+import {DEAD_LETTERS, Picture} from "./picture.js";
 
 const MOST_ENTRIES = 30_000;
 const FORGOTTEN_AT_ONCE = 3_000;
 
-class Log {
+export class Log {
   // usual: the names of queues that are shown also while they do not exist.
   constructor(usual) {
     this._usual = usual;

@@ -1,13 +1,10 @@
-"use strict";
 // Marks on the timeline, where something happened that one may look for.
-
-/* exported Marks */
 
 const DRAW_MS = 500; // at most that often
 const THUMB = 0.5; // rem: half of the slider's handle, which never passes its ends
 const MARKED = {failed: "--waiting", lost: "--dead", dead: "--dead"};
 
-class Marks {
+export class Marks {
   constructor(canvas, log) {
     this._canvas = canvas;
     this._log = log;

@@ -1,7 +1,7 @@
-"use strict";
 // The sentence for the whole class: what has just happened, and why. What is unusual stays longer.
 
-/* exported News, BEGINNING, newsLine */
+import {lookOf, sign} from "./dot.js";
+import {make, sentence} from "./words.js";
 
 const WEIGHTS = {published: 1, queued: 1, held: 1, done: 2, waiting: 4, gone: 3, failed: 3, dead: 5,
   lost: 5};
@@ -13,9 +13,9 @@ const WEIGHT_REMARK = 0.5; // about a message that stays where it is
 const MS_PER_WEIGHT = 1200;
 const LEAST_MS = 700; // for a sentence, unless a weightier one comes
 const FOLLOW_MS = 1500; // until the same message may go on
-const BEGINNING = "Arranca un consumidor, publica un evento y sigue su punto.";
+export const BEGINNING = "Arranca un consumidor, publica un evento y sigue su punto.";
 
-class News {
+export class News {
   // beginning: what is said before the first message.
   constructor(element, beginning) {
     this._element = element;
@@ -101,7 +101,7 @@ function weightOf(step) {
   return step.state === "queued" && step.attempt > 1 ? WEIGHT_RETRIED : WEIGHTS[step.state];
 }
 
-function newsLine(step) {
+export function newsLine(step) {
   const line = make("p", "news-line");
   const who = make("span", "who");
   who.append(make("bdi", "name", step.name || "evento"), " ", make("bdi", "id", step.short));

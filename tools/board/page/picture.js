@@ -1,11 +1,10 @@
-"use strict";
 // Everything at one moment of the log: the last scene, and the last step of each copy.
 
-/* exported Picture, DEAD_LETTERS, consumerOf */
+import {LEAVING, NOBODY_IS_HERE} from "./entries.js";
 
-const DEAD_LETTERS = "dead_letter_queue";
+export const DEAD_LETTERS = "dead_letter_queue";
 
-class Picture {
+export class Picture {
   constructor(before = null) {
     this.scene = before?.scene ?? NOBODY_IS_HERE;
     this.copies = new Map(before?.copies); // copy -> its last step, until it leaves
@@ -67,6 +66,6 @@ function countsOf({queues}) {
 }
 
 // email_queue is the queue of the consumer email.
-function consumerOf(queue) {
+export function consumerOf(queue) {
   return queue.replace(/_queue$/, "");
 }

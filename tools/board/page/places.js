@@ -1,14 +1,14 @@
-"use strict";
 // Where dots can be: each place is a box of the diagram, with room for some dots and a count.
 
-/* exported Places */
+import {dotWidth} from "./dot.js";
+import {byId, plural, setText} from "./words.js";
 
 const GAP = 0.25; // rem, between two dots
 const DOT_HEIGHT = 1.75; // as in dots.css
 const DIGIT_WIDTH = 0.7; // of a count
 const NAMED_OF_MANY = 2; // the first dots of a crowd keep their names
 
-class Places {
+export class Places {
   constructor(diagram) {
     this._diagram = diagram;
     this._start = null; // where messages come from

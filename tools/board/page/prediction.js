@@ -1,9 +1,13 @@
-"use strict";
 // What will happen? The class says it first; then the log tells.
 
-/* exported Prediction */
+import {askInFront} from "./dialog.js";
+import {sign} from "./dot.js";
+import {keyCap} from "./keys.js";
+import {consumerOf} from "./picture.js";
+import {QUESTIONS} from "./questions.js";
+import {make, sentence} from "./words.js";
 
-class Prediction {
+export class Prediction {
   constructor(element, log) {
     this._element = element;
     this._log = log;

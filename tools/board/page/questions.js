@@ -1,4 +1,3 @@
-"use strict";
 // What the page asks before something breaks. The broker's own log tells which answer was right: the
 // first step of the messages in question that an answer `shows`.
 //
@@ -6,14 +5,12 @@
 // prediction.js). later_s: the answer is where the message is then, not its first step. What stands
 // in braces is filled in.
 
-/* exported QUESTIONS */
-
 const LOST = {text: "Se pierde.", shows: [{state: "lost"}, {state: "gone"}]};
 const BACK = {text: "Vuelve a {queue}, y se entrega otra vez.",
   shows: [{state: "queued", again: true}]};
 const DEAD = {text: "Acaba en dead_letter_queue.", shows: [{state: "dead"}]};
 
-const QUESTIONS = [
+export const QUESTIONS = [
   {
     before: {do: "kill"}, about: "held",
     text: "{who} va a morir de golpe, con {held} sin ack. ¿Qué pasará entonces?",

@@ -1,7 +1,8 @@
-"use strict";
 // A row of the diagram: a queue, the retry queues below it, and its consumers with their work.
 
-/* exported Row, scriptName, namesOf, aliasOf */
+import {STARTED_HERE} from "./acts.js";
+import {consumerOf, DEAD_LETTERS} from "./picture.js";
+import {duration, make, plural, setText} from "./words.js";
 
 const NOTABLE_LENGTH = 3; // a queue that was this long says so afterwards
 const QUEUE_TYPES = new Map([["classic", "cola clásica"], ["quorum", "cola quorum"]]);
@@ -14,7 +15,7 @@ const QUEUE_NOTES = [ // what has happened in a queue: its name in a tally, and 
   ["gone", "borrado", "borrados"],
 ];
 
-class Row {
+export class Row {
   constructor(diagram, name) {
     this._name = name;
     this.isDead = name === DEAD_LETTERS;
@@ -194,7 +195,7 @@ function slots(place) {
 }
 
 // A long name may be broken after an underscore.
-function scriptName(name) {
+export function scriptName(name) {
   const shown = make("bdi", "script");
   name.split("_").forEach((part, index) => {
     if (index) {
@@ -205,13 +206,13 @@ function scriptName(name) {
   return shown;
 }
 
-function namesOf(queue) {
+export function namesOf(queue) {
   return [queue.name, queue.bound, queue.missing, queue.kind,
     ...queue.retries.map((retry) => retry.name)];
 }
 
 // The name that lessons use for a queue, as in tools/lessons/conditions.py.
-function aliasOf(queue) {
+export function aliasOf(queue) {
   if (queue === DEAD_LETTERS) {
     return "fallidos";
   }

@@ -1,8 +1,7 @@
-"use strict";
 // What is as the person left it: light or dark, whether the page asks before something breaks, whether
 // the buttons show their keys, and whether the keys act.
 
-/* exported asksBefore, hasKeys */
+import {byId} from "./words.js";
 
 const prefersDark = matchMedia("(prefers-color-scheme: dark)");
 const chosenNow = new Map(); // for a browser that remembers nothing, as some do for a file
@@ -28,11 +27,11 @@ function toggle(name, otherwise) {
   showSwitches();
 }
 
-function asksBefore() {
+export function asksBefore() {
   return isOn("asks", true);
 }
 
-function hasKeys() {
+export function hasKeys() {
   return isOn("keys", true);
 }
 

@@ -1,11 +1,11 @@
-"use strict";
 // Which moment of the log is shown: the last one, as it arrives, or one that was chosen.
 
-/* exported Time */
+import {Marks} from "./marks.js";
+import {byId, clock, setText} from "./words.js";
 
 const LONGEST_PAUSE_MS = 2000; // of a log that is played again
 
-class Time {
+export class Time {
   // show(n, how) draws the picture after entry n. how: "jump", or one step "forward" or "back".
   constructor(log, show, isSaved) {
     this._log = log;

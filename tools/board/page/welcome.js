@@ -1,14 +1,14 @@
-"use strict";
 // The first thing on the page: the lesson or the free board, and below them all lessons. After a
 // lesson, it says what was learned and what comes next.
 
-/* exported welcome */
+import {commandBox} from "./command.js";
+import {byId, make, setText} from "./words.js";
 
 const MOST_WARNINGS = 3; // beside one lesson
 
 // run(order, name) does what a button says. withList: it is open from the start. ended: the name of
 // the lesson that has just ended.
-async function welcome(run, {withList = false, ended = ""} = {}) {
+export async function welcome(run, {withList = false, ended = ""} = {}) {
   const {lessons} = await (await fetch("lesson?list")).json();
   const dialog = byId("welcome");
   const choose = (order, name) => () => {

@@ -1,13 +1,10 @@
-"use strict";
 // Elements, times and sentences. What comes from an event is only ever text.
 
-/* exported byId, make, setText, clock, duration, sentence, plural */
-
-function byId(id) {
+export function byId(id) {
   return document.getElementById(id);
 }
 
-function make(tag, className = "", text = "") {
+export function make(tag, className = "", text = "") {
   const element = document.createElement(tag);
   element.className = className;
   element.textContent = text;
@@ -15,7 +12,7 @@ function make(tag, className = "", text = "") {
 }
 
 // Only if it changed: a screen reader reads what is written again.
-function setText(element, text) {
+export function setText(element, text) {
   if (element.textContent !== text) {
     element.textContent = text;
   }
@@ -23,11 +20,11 @@ function setText(element, text) {
 
 const CLOCK = new Intl.DateTimeFormat("es", {timeStyle: "medium", hour12: false});
 
-function clock(at) {
+export function clock(at) {
   return at ? CLOCK.format(at * 1000) : "";
 }
 
-function duration(seconds) {
+export function duration(seconds) {
   if (seconds < 0.1) {
     return `${Math.round(seconds * 1000)} ms`;
   }
@@ -36,12 +33,12 @@ function duration(seconds) {
     minimumFractionDigits: digits, maximumFractionDigits: digits})} s`;
 }
 
-function plural(count, one, many) {
+export function plural(count, one, many) {
   return `${count.toLocaleString("es")} ${count === 1 ? one : many}`;
 }
 
 // A sentence with a user's name in it, which may be written from right to left.
-function sentence(text, name) {
+export function sentence(text, name) {
   const paragraph = make("span", "sentence");
   const parts = name ? text.split(name) : [text];
   parts.forEach((part, index) => {

@@ -1,13 +1,12 @@
-"use strict";
 // What has been done since the step of a lesson began, or since the page was opened: it stays when
 // the dots are gone. The counts come from the log. The board adds what its own scripts printed.
 
-/* exported Work */
+import {DEAD_LETTERS} from "./picture.js";
 
 const MOST_REMEMBERED = 5000; // messages, to tell a duplicate
 const MOST_PAUSES = 3; // between the latest deliveries of one message
 
-class Work {
+export class Work {
   constructor() {
     this.since = 0; // the number of the last entry that does not count
     this.points = null;
