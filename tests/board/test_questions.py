@@ -190,7 +190,7 @@ def holding_the_click(room):
 def answering_a_second_question(room):
     room.open_question()
     room.run(
-        "window.other = null; askInFront('¿Otra?', document.createElement('p'), ['Sí']).then((n) => window.other = n)"
+        "window.other = null; showModal('¿Otra?', document.createElement('p'), ['Sí']).then((n) => window.other = n)"
     )
     room.click_yes()
     room.wait("window.other === 0")
@@ -320,11 +320,11 @@ def test_every_question_of_the_page_is_in_the_table():
     assert sorted(
         (name, call)
         for name, text in scripts.items()
-        for call in re.findall(r"(?<!function )\b(askInFront|showModal|confirm|prompt)\(", text)
+        for call in re.findall(r"(?<!function )\b(showModal|confirm|prompt)\(", text)
     ) == [
-        ("board.js", "askInFront"),  # what the board asks
+        ("board.js", "showModal"),  # what the board asks
         ("dialog.js", "showModal"),
-        ("prediction.js", "askInFront"),
+        ("prediction.js", "showModal"),
         ("welcome.js", "showModal"),  # a menu, whose buttons are asked about like all others
     ]
 

@@ -28,7 +28,7 @@ classroom.py              lists the students of a class, and shows one student's
 export.py                 saves the page and a log as one HTML file
 page/                     the HTML, CSS and JavaScript; .ci/eslint/ has their linter
 
-To add a button, put its label, key and request in page/acts.js, and its handler in actions.Actions.
+To add a button, put its label, key and request in page/actions.js, and its handler in actions.Actions.
 The two forms that publish are in page/index.html and page/buttons.js. List the key in
 docs/tablero.md. A new question needs a row in tests/board/test_questions.py.
 

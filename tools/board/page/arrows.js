@@ -1,6 +1,6 @@
 // The lines between the boxes: where messages go.
 
-import {byId} from "./words.js";
+import {byId} from "./dom.js";
 
 const HEAD = 0.35; // rem
 

@@ -1,15 +1,15 @@
 // Starts the page and connects its parts. A saved page has its log in it, and no board to talk to.
 // The exports are for the tests and for benchmarks/board_latency.py.
 
-import {STARTED_HERE} from "./acts.js";
+import {KIT_CONSUMERS} from "./actions.js";
 import {drawArrows} from "./arrows.js";
 import {Buttons} from "./buttons.js";
-import {listenToChoice} from "./choosing.js";
 import {ClassView} from "./class.js";
 import {Code} from "./code.js";
 import {listenToLog, send} from "./connection.js";
 import {Diagram} from "./diagram.js";
-import {askInFront} from "./dialog.js";
+import {showModal} from "./dialog.js";
+import {byId, make} from "./dom.js";
 import {Dots} from "./dots.js";
 import {Flowchart} from "./flowchart.js";
 import {listenToKeys} from "./keys.js";
@@ -21,13 +21,13 @@ import {BEGINNING, News} from "./news.js";
 import {DEAD_LETTERS} from "./picture.js";
 import {Places} from "./places.js";
 import {Prediction} from "./prediction.js";
+import {listenToChoice} from "./selection.js";
 import {asksBefore} from "./switches.js";
 import {Time} from "./time.js";
-import {byId, make} from "./words.js";
 import {Work} from "./work.js";
 
-const HISTORY_S = 3; // what is older when it arrives is shown as it was left
-const ALONE = "Sin conexión con el tablero: lo que se ve ya no cambia. Se conecta otra vez…";
+const MAX_ANIMATED_AGE_S = 3; // what is older when it arrives is shown as it was left
+const DISCONNECTED = "Sin conexión con el tablero: lo que se ve ya no cambia. Se conecta otra vez…";
 const NO_QUESTIONS = "Las preguntas están desactivadas: «Preguntar antes» las activa.";
 
 const BROKER_NEWS = {
@@ -40,12 +40,12 @@ if (saved) {
   document.body.classList.add("saved");
   document.querySelectorAll(".acts").forEach((element) => element.remove());
 }
-export const log = new Log(saved ? [] : [...STARTED_HERE.map((name) => `${name}_queue`), DEAD_LETTERS]);
+export const log = new Log(saved ? [] : [...KIT_CONSUMERS.map((name) => `${name}_queue`), DEAD_LETTERS]);
 const places = new Places(byId("diagram"));
 const work = new Work();
 const diagram = new Diagram(byId("diagram"), places, work);
 const time = new Time(log, showMoment, saved !== null);
-export const dots = new Dots(byId("dots"), places, time, tellStep);
+export const dots = new Dots(byId("dots"), places, time, onStepShown);
 const code = saved ? null : new Code(byId("code"));
 const flowchart = saved ? null : new Flowchart(byId("flowchart"));
 const line = new Line(byId("line"));
@@ -62,7 +62,7 @@ diagram.onMeasured = () => {
 };
 
 // Another vhost: nothing of what was shown is there any more.
-log.onAnew = () => {
+log.onReset = () => {
   choose(null);
   prediction.close();
   work.forgetPrograms();
@@ -82,13 +82,13 @@ export function receive(rawEntries) {
   const steps = added.map(({step}) => step).filter(Boolean);
   const hasScene = steps.length < added.length;
   if (time.isLive && !document.hidden && !saved
-      && added[0].at > Date.now() / 1000 - HISTORY_S) {
+      && added[0].at > Date.now() / 1000 - MAX_ANIMATED_AGE_S) {
     if (hasScene) {
       showScene(log.latest);
     }
     steps.forEach((step) => dots.go(step));
   } else {
-    steps.forEach((step) => prediction.hear(step));
+    steps.forEach((step) => prediction.handleStep(step));
     if (time.isLive && !document.hidden) {
       time.goLive();
     }
@@ -100,8 +100,8 @@ export function receive(rawEntries) {
 }
 
 // What is said of a step comes when its dot shows it.
-function tellStep(step, isRemark) {
-  prediction.hear(step, isRemark);
+function onStepShown(step, isRemark) {
+  prediction.handleStep(step, isRemark);
   if (time.isLive) {
     work.add(step);
     diagram.showWorkSoon();
@@ -158,7 +158,7 @@ function showMoment(n, how) {
 // Count again, up to the moment that is shown.
 function countWork() {
   const entries = log.entries.slice(0, log.countUntil(time.n ?? log.last));
-  work.recount(entries.filter(({step}) => !(time.isLive && dots.isUntold(step))));
+  work.recount(entries.filter(({step}) => !(time.isLive && dots.isPending(step))));
   diagram.showWorkSoon();
 }
 
@@ -209,7 +209,7 @@ export async function run(order, name) {
     prediction.close();
   }
   if (answer?.question
-      && await askInFront(answer.title, make("p", "", answer.question), [answer.yes]) === 0) {
+      && await showModal(answer.title, make("p", "", answer.question), [answer.yes]) === 0) {
     await run({...order, sure: true, asked: answer.asked}, name);
   }
 }
@@ -251,6 +251,6 @@ if (saved) {
   new ClassView(run);
   new LessonPanel(run, buttons, {hasShown, onStatus: showStatus});
   listenToLog(() => log.last, receive, (isConnected) => {
-    line.say("alone", isConnected ? "" : ALONE);
+    line.say("alone", isConnected ? "" : DISCONNECTED);
   });
 }

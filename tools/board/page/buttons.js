@@ -1,19 +1,19 @@
 // The buttons that act on real processes.
 
-import {BROKER_ACTS, CONSUMER_ACTS, CONSUMER_KEYS, DEAD_ACTS, MODES, STARTED_HERE} from "./acts.js";
-import {NOBODY_IS_HERE} from "./entries.js";
+import {BROKER_ACTIONS, CONSUMER_ACTIONS, CONSUMER_KEYS, DEAD_LETTER_ACTIONS, KIT_CONSUMERS, MODES} from "./actions.js";
+import {byId, make, setText} from "./dom.js";
+import {EMPTY_SCENE} from "./entries.js";
 import {keyCap} from "./keys.js";
 import {consumerOf, DEAD_LETTERS} from "./picture.js";
-import {byId, make, setText} from "./words.js";
 
 // A name that the page has suggested gives way to the next one, so that each event has its own.
 const SUGGESTED_NAMES = ["Juan", "Ana", "Luis", "Eva", "Raúl", "Inés", "Omar", "Sara", "Hugo", "Lía",
   "Iván", "Rosa"];
-const MOST_NAMES = 10; // as in validation.py
+const MAX_NAMES = 10; // as in validation.py
 const DOUBLE_CLICK_MS = 500; // both clicks must send the same name
 const DESTRUCTIVE = new Set(["kill", "cut", "discard"]);
 
-class ActButton {
+class ActionButton {
   constructor(parent, object, key, press) {
     this.element = make("button", "act");
     this.element.type = "button";
@@ -47,13 +47,13 @@ export class Buttons {
     this._suggested = 0; // the index of the name that the field offers
     this._rows = new Map(); // queue -> its buttons
     this._chosen = new Map(); // queue -> the id of the program that they are about
-    this._scene = NOBODY_IS_HERE;
-    this._add(byId("broker-acts"), BROKER_ACTS, "broker");
-    this._add(byId("dead-acts"), DEAD_ACTS, "mensajes fallidos");
+    this._scene = EMPTY_SCENE;
+    this._add(byId("broker-acts"), BROKER_ACTIONS, "broker");
+    this._add(byId("dead-acts"), DEAD_LETTER_ACTIONS, "mensajes fallidos");
     for (const [mode, words] of Object.entries(MODES)) {
       byId("fail").mode.append(new Option(words, mode));
     }
-    byId("fail").consumer.append(...STARTED_HERE.map((name) => new Option(name, name)));
+    byId("fail").consumer.append(...KIT_CONSUMERS.map((name) => new Option(name, name)));
     byId("publish").nombre.value = SUGGESTED_NAMES[0];
     onSubmit(byId("publish"), (name) => this._publish(name));
     onSubmit(byId("fail"), (name) => this._fail(name));
@@ -79,7 +79,7 @@ export class Buttons {
 
   _find(order) {
     const near = order.consumer ? this._rows.get(`${order.consumer}_queue`) ?? []
-      : [...BROKER_ACTS, ...DEAD_ACTS].map(({button}) => button);
+      : [...BROKER_ACTIONS, ...DEAD_LETTER_ACTIONS].map(({button}) => button);
     const toggled = {slow: "fast", fast: "slow"}[order.do]; // one button has both orders
     const gives = (verb) => near.find(({order: own}) => own?.do === verb && own.act === order.act);
     const other = toggled && gives(toggled);
@@ -92,7 +92,7 @@ export class Buttons {
       nombre: nombre.value};
     const first = this._suggested;
     const isSuggested = order.nombre === suggestedName(first);
-    if (isSuggested && order.count > 1 && order.count <= MOST_NAMES) {
+    if (isSuggested && order.count > 1 && order.count <= MAX_NAMES) {
       order.nombres = Array.from({length: order.count}, (_, index) => suggestedName(first + index));
     }
     const doubleClick = new Promise((resolve) => setTimeout(resolve, DOUBLE_CLICK_MS));
@@ -129,14 +129,14 @@ export class Buttons {
 
   _add(parent, acts, object) {
     for (const act of acts) {
-      act.button = new ActButton(parent, object, act.key, this._press);
+      act.button = new ActionButton(parent, object, act.key, this._press);
     }
   }
 
   // Without a scene: in rows that are drawn anew.
   show(scene = this._scene) {
     this._scene = scene;
-    for (const act of [...BROKER_ACTS, ...DEAD_ACTS]) {
+    for (const act of [...BROKER_ACTIONS, ...DEAD_LETTER_ACTIONS]) {
       act.button.update(act.now(scene));
     }
     const rows = scene.queues.filter(({name}) => name !== DEAD_LETTERS);
@@ -153,13 +153,13 @@ export class Buttons {
     if (!row || !parent.contains(row[0].element)) {
       const acts = make("div", "acts extra consumer-acts");
       parent.append(acts);
-      row = CONSUMER_ACTS.map((_, index) => new ActButton(
+      row = CONSUMER_ACTIONS.map((_, index) => new ActionButton(
         acts, consumer, keys[index] ?? "", this._press));
       this._rows.set(queue, row);
     }
     const program = this._programOf(queue);
     row.forEach((button, index) => button.update(
-      {object: program?.name, ...CONSUMER_ACTS[index](consumer, program)}));
+      {object: program?.name, ...CONSUMER_ACTIONS[index](consumer, program)}));
     this._markChosen(parent, queue, program);
   }
 

@@ -1,11 +1,12 @@
 // The class: a tile for each student, whose vhost the diagram can show. Without a class there is no
 // button for it, and the broker is asked nothing. A saved page has none of this.
 
+import {byId, make, setText} from "./dom.js";
 import {sign} from "./dot.js";
-import {byId, make, plural, setText} from "./words.js";
+import {plural} from "./format.js";
 
-const LOOK_MS = 2000;
-const MOST_SHOWN = 9999; // of a count that has room
+const POLL_MS = 2000;
+const MAX_SHOWN = 9999; // of a count that has room
 const COUNTS = [ // of a tile: its sign, and the words for one and for many
   ["ready", "queued", "listo", "listos"],
   ["unacked", "held", "sin ack", "sin ack"],
@@ -26,17 +27,17 @@ export class ClassView {
       item.prepend(sign(look));
       byId("class-legend").append(item);
     }
-    this._lookOn();
+    this._keepPolling();
   }
 
-  async _lookOn() {
+  async _keepPolling() {
     if (!document.hidden) {
-      await this._look();
+      await this._poll();
     }
-    setTimeout(() => this._lookOn(), LOOK_MS);
+    setTimeout(() => this._keepPolling(), POLL_MS);
   }
 
-  async _look() {
+  async _poll() {
     try {
       const response = await fetch(byId("class").hidden ? "class" : "class?look");
       this._show(await response.json());
@@ -52,7 +53,7 @@ export class ClassView {
     }
     this._button.setAttribute("aria-pressed", String(isOpen));
     if (isOpen) {
-      this._look();
+      this._poll();
     }
   }
 
@@ -92,7 +93,7 @@ export class ClassView {
   async _watch(user, name) {
     this._open(false);
     await this._run({do: "watch", user}, name);
-    this._look();
+    this._poll();
   }
 }
 
@@ -131,7 +132,7 @@ class Tile {
     this._programs.textContent = student.programs.join(", ") || "sin conexión";
     this._counts.replaceChildren(...COUNTS.filter(([field]) => student[field]).map(
       ([field, look, one, many]) => {
-        const shown = student[field] > MOST_SHOWN ? `${MOST_SHOWN}+` : String(student[field]);
+        const shown = student[field] > MAX_SHOWN ? `${MAX_SHOWN}+` : String(student[field]);
         const count = make("span", "", shown);
         count.setAttribute("role", "img");
         count.setAttribute("aria-label", plural(student[field], one, many));

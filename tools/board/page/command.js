@@ -1,6 +1,6 @@
 // A command to type in a terminal, with a button that copies it.
 
-import {make, setText} from "./words.js";
+import {make, setText} from "./dom.js";
 
 export function commandBox(command) {
   const box = make("div", "command");

@@ -1,9 +1,9 @@
 // The board at the other end: its log arrives as server-sent events, orders go back.
 
-const TRY_AGAIN_MS = 1000;
+const RECONNECT_MS = 1000;
 // A browser opens six connections to a board, for all its pages, and a frozen broker lets an order
 // wait for a minute: the one that thaws it must find a connection.
-const MOST_ANSWERS = 3;
+const MAX_OPEN_REQUESTS = 3;
 const waiting = []; // for their answers, the oldest first
 
 // The browser connects again by itself and tells what it had heard last; but not after an answer
@@ -15,7 +15,7 @@ export function listenToLog(lastNumber, onEntries, onConnected) {
   source.addEventListener("error", () => {
     onConnected(false);
     if (source.readyState === EventSource.CLOSED) {
-      setTimeout(() => listenToLog(lastNumber, onEntries, onConnected), TRY_AGAIN_MS);
+      setTimeout(() => listenToLog(lastNumber, onEntries, onConnected), RECONNECT_MS);
     }
   });
 }
@@ -33,7 +33,7 @@ function entriesIn(data) {
 export async function send(order) {
   const own = new AbortController();
   waiting.push(own);
-  if (waiting.length > MOST_ANSWERS) {
+  if (waiting.length > MAX_OPEN_REQUESTS) {
     waiting.shift().abort();
   }
   try {

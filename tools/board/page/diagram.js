@@ -1,18 +1,18 @@
 // What stands still: the publisher, the broker with its exchange and queues, and the consumers. A
 // part appears when the step of a lesson or a message needs it.
 
-import {STARTED_HERE} from "./acts.js";
-import {NOBODY_IS_HERE, readQueue} from "./entries.js";
+import {KIT_CONSUMERS} from "./actions.js";
+import {byId, make, setText} from "./dom.js";
+import {EMPTY_SCENE, readQueue} from "./entries.js";
 import {consumerOf, DEAD_LETTERS} from "./picture.js";
 import {aliasOf, namesOf, Row, scriptName} from "./row.js";
-import {byId, make, setText} from "./words.js";
 
 const BROKER_WORDS = {
   up: "en marcha",
   down: "✕ parado",
   frozen: "‖ congelado",
 };
-const MOST_PUBLISHERS = 2; // that have room
+const MAX_PUBLISHERS = 2; // that have room
 const FIRST_ROW = 3; // of the grid, below the publisher and the titles
 
 export class Diagram {
@@ -24,7 +24,7 @@ export class Diagram {
     this._drawn = "";
     this._focus = []; // the aliases of the queues that a lesson is about
     this._frame = 0;
-    this.scene = this._told = NOBODY_IS_HERE;
+    this.scene = this._told = EMPTY_SCENE;
     new ResizeObserver(() => this.showWork()).observe(element);
   }
 
@@ -105,7 +105,7 @@ export class Diagram {
       const {longest, last} = this._work.at(`queue:${name}`);
       return ready + unacked + longest > 0 || last !== null;
     }
-    return !this._focus.length || !STARTED_HERE.includes(alias);
+    return !this._focus.length || !KIT_CONSUMERS.includes(alias);
   }
 
   _showBroker(scene) {
@@ -133,13 +133,13 @@ export class Diagram {
 
   _showPublishers(scene) {
     const others = scene.programs.filter((program) => !program.queue);
-    const items = others.slice(0, MOST_PUBLISHERS).map((program) => {
+    const items = others.slice(0, MAX_PUBLISHERS).map((program) => {
       const item = make("li");
       item.append(scriptName(program.name));
       return item;
     });
-    if (others.length > MOST_PUBLISHERS) {
-      items.push(make("li", "", `y ${others.length - MOST_PUBLISHERS} más`));
+    if (others.length > MAX_PUBLISHERS) {
+      items.push(make("li", "", `y ${others.length - MAX_PUBLISHERS} más`));
     }
     byId("publisher-programs").replaceChildren(...items);
   }

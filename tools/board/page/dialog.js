@@ -1,8 +1,8 @@
 // A question in front of everything else. Only choosing an answer answers it: a click on it, or its
 // number. The key or the click that opened the question must not choose, even if it comes twice.
 
-import {keyCap, restKeys} from "./keys.js";
-import {byId, make} from "./words.js";
+import {byId, make} from "./dom.js";
+import {keyCap, suspendKeys} from "./keys.js";
 
 const CANCELLED = -1;
 const DOUBLED_MS = 500; // a key or a click that comes so soon was not meant for what has appeared
@@ -14,7 +14,7 @@ const asking = {
 };
 
 // Returns the number of the choice, from 0 on, or -1 if there was none.
-export function askInFront(title, words, choices) {
+export function showModal(title, words, choices) {
   const dialog = byId("question");
   const isOverAnother = dialog.open;
   const openedAt = performance.now();
@@ -36,7 +36,7 @@ export function askInFront(title, words, choices) {
   dialog.replaceChildren(make("h2", "", title), words, list, cancel);
 
   dialog.onkeydown = (event) => {
-    restKeys(); // behind the dialog, the key means something else, also when it is pressed twice
+    suspendKeys(); // behind the dialog, the key means something else, also when it is pressed twice
     const isSameKey = event.key === asking.lastKey;
     const since = Math.max(openedAt, isSameKey ? asking.lastKeyAt : 0);
     const isTooSoon = (isSameKey || isOverAnother) && performance.now() < since + DOUBLED_MS;

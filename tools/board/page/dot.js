@@ -1,8 +1,8 @@
 // What a dot looks like: a sign for its state, the name and the short id, and a word if there is
 // something to say about it.
 
+import {make, setText} from "./dom.js";
 import {LEAVING, STATE_WORDS} from "./entries.js";
-import {make, setText} from "./words.js";
 
 // A dot has one of four forms, by the room that there is: "full", "brief" (no id), "short" (only the
 // first word of a long name) or "small" (only the sign). The sizes are in rem, as in dots.css.
@@ -71,7 +71,7 @@ export function makeDot(copy) {
   return dot;
 }
 
-export function dress(dot, step, form, place) {
+export function renderDot(dot, step, form, place) {
   dot.className = `dot ${lookOf(step)} ${form}`;
   dot.replaceChildren(sign(lookOf(step)), make("span", "seconds"),
     ...wordsOf(step, form).map(([kind, text]) => make("bdi", kind, text)));

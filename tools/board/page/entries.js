@@ -13,7 +13,7 @@ export const STATE_WORDS = {
   gone: "borrado",
 };
 export const LEAVING = new Set(["done", "failed", "lost", "gone"]);
-export const NOBODY_IS_HERE = {
+export const EMPTY_SCENE = {
   n: 0, at: 0, broker: "up", exchange: "user_events", queues: [], programs: [], busy: false,
   rates: {}, notice: "",
 };

@@ -1,8 +1,8 @@
 // The flowchart of a lesson's step that explains or asks, and in which nothing runs
 // (tools/lessons/flowchart.py). It takes the place of the diagram.
 
+import {make} from "./dom.js";
 import {sign} from "./dot.js";
-import {make} from "./words.js";
 
 const OUTCOME_SIGNS = {good: "done", bad: "dead"};
 

@@ -1,6 +1,6 @@
 // The choices of a lesson's question. What was chosen belongs to this tab, and outlives a reload.
 
-import {make, setText} from "./words.js";
+import {make, setText} from "./dom.js";
 
 export class Guess {
   constructor(choices, verdict) {

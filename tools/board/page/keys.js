@@ -1,8 +1,8 @@
 // Each button has a key, which «Teclas» shows. A letter only chooses its button, and Enter presses it:
 // a name that is typed beside its field must break nothing.
 
+import {byId, make} from "./dom.js";
 import {hasKeys} from "./switches.js";
-import {byId, make} from "./words.js";
 
 const KEY_WORDS = {" ": "espacio"};
 const TYPING_MS = 1500; // a key that follows a letter so soon is part of a word
@@ -10,7 +10,7 @@ const ALONE_MS = 600; // P needs no Enter if no key follows it for so long
 const ONLY_TYPED = "Para escribir un nombre, pulsa antes en su casilla.";
 const typing = {until: 0, undo: null, say: null};
 
-export function restKeys() {
+export function suspendKeys() {
   typing.until = performance.now() + TYPING_MS;
 }
 
@@ -64,7 +64,7 @@ function press(event) {
   const isInWord = performance.now() < typing.until;
   forgetLetter();
   if (isLetter) {
-    restKeys();
+    suspendKeys();
   }
   if (isInWord) {
     event.preventDefault();

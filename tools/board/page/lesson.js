@@ -2,15 +2,15 @@
 // only once the picture has shown it.
 
 import {commandBox} from "./command.js";
+import {byId, make, setText} from "./dom.js";
 import {Guess} from "./guess.js";
 import {welcome} from "./welcome.js";
-import {byId, make, setText} from "./words.js";
 
 const PLAYING_MS = 250; // between two looks at it
 const RESTING_MS = 1000;
 const DRAGGED_MS = 400; // the slider has come to rest
 const ARRIVAL_MS = 450; // for a dot to travel, as in dots.css
-const MOST_PARTS = 30; // of the progress bar; in a longer lesson, each stands for several steps
+const MAX_PARTS = 30; // of the progress bar; in a longer lesson, each stands for several steps
 
 export class LessonPanel {
   // run(order, name) does what a button says. hasShown(n): whether the picture has reached entry n of
@@ -26,7 +26,7 @@ export class LessonPanel {
     this._firstTask = 0; // the step before may have left nothing to do for the earlier ones
     this._ahead = null; // the progress that the picture has yet to show
     this._pending = 0; // requests without an answer
-    this._looks = this._lastLook = 0;
+    this._polls = this._lastPoll = 0;
     this._filledFor = ""; // the fields are filled in once: a person may change them
     this._slider = byId("rate").querySelector("input");
     byId("lessons-button").onclick = () => welcome(this._run, {withList: true});
@@ -40,14 +40,14 @@ export class LessonPanel {
       byId("notes-button").setAttribute("aria-pressed", String(!byId("notes").hidden));
     };
     this._slider.oninput = () => this._dragged();
-    this._lookOn();
+    this._keepPolling();
   }
 
   async _await(answer) {
     this._pending += 1;
     this._showButton();
     await answer;
-    await this._look();
+    await this._poll();
     this._pending -= 1;
     this._showButton();
   }
@@ -83,19 +83,19 @@ export class LessonPanel {
       `${this._slider.valueAsNumber.toLocaleString("es")} por segundo`);
   }
 
-  async _lookOn() {
-    await this._look();
-    setTimeout(() => this._lookOn(), this._playing ? PLAYING_MS : RESTING_MS);
+  async _keepPolling() {
+    await this._poll();
+    setTimeout(() => this._keepPolling(), this._playing ? PLAYING_MS : RESTING_MS);
   }
 
-  async _look() {
-    const look = ++this._looks;
+  async _poll() {
+    const look = ++this._polls;
     // Without an answer, the line above says that the board is gone.
     const status = await fetch("lesson").then((response) => response.json()).catch(() => null);
-    if (!status || look < this._lastLook) {
+    if (!status || look < this._lastPoll) {
       return;
     }
-    this._lastLook = look;
+    this._lastPoll = look;
     this._status = status;
     if (byId("lessons-button").hidden && !status.chosen) {
       welcome(this._run);
@@ -177,7 +177,7 @@ export class LessonPanel {
 
   _showProgress(step, steps) {
     const bar = byId("lesson-progress");
-    const parts = Math.min(steps, MOST_PARTS);
+    const parts = Math.min(steps, MAX_PARTS);
     if (bar.children.length !== parts) {
       bar.replaceChildren(...Array.from({length: parts}, () => make("i")));
     }

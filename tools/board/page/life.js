@@ -1,10 +1,11 @@
 // The life of the message that was chosen: its steps with their times, and why it is where it is.
 
+import {make} from "./dom.js";
 import {lookOf, sign, tagOf} from "./dot.js";
 import {STATE_WORDS} from "./entries.js";
+import {clock, duration} from "./format.js";
 import {keyCap} from "./keys.js";
 import {newsLine} from "./news.js";
-import {clock, duration, make} from "./words.js";
 
 export class Life {
   // onMoment(n): the step with this number was chosen.

@@ -1,6 +1,6 @@
 // The line above the diagram: the most important of what there is to say now.
 
-import {make, setText} from "./words.js";
+import {make, setText} from "./dom.js";
 
 const ANSWER_MS = 12_000; // unless there is something new before
 const QUICK_S = 2; // a longer wait shows its seconds

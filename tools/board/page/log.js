@@ -3,8 +3,8 @@
 import {readEntry, readQueue} from "./entries.js";
 import {DEAD_LETTERS, Picture} from "./picture.js";
 
-const MOST_ENTRIES = 30_000;
-const FORGOTTEN_AT_ONCE = 3_000;
+const MAX_ENTRIES = 30_000;
+const EVICTED_AT_ONCE = 3_000;
 
 export class Log {
   // usual: the names of queues that are shown also while they do not exist.
@@ -29,7 +29,7 @@ export class Log {
     const entries = rawEntries.map(readEntry).filter(Boolean);
     if (entries[0]?.scene && this.entries.length && entries[0].n <= this.last) {
       this._begin(); // the board no longer has what comes next, and tells all that it has
-      this.onAnew?.();
+      this.onReset?.();
     }
     const added = entries.filter(({n}) => !this.entries.length || n > this.last);
     for (const entry of added) {
@@ -42,14 +42,14 @@ export class Log {
         this._origins.set(entry.step.copy, entry.step.origin);
       }
     }
-    if (this.entries.length > MOST_ENTRIES) {
+    if (this.entries.length > MAX_ENTRIES) {
       this._forget();
     }
     return added;
   }
 
   _forget() {
-    for (const entry of this.entries.splice(0, FORGOTTEN_AT_ONCE)) {
+    for (const entry of this.entries.splice(0, EVICTED_AT_ONCE)) {
       this._before.take(entry);
     }
     const known = new Set(this.entries.map(({step}) => step?.copy));

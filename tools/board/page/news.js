@@ -1,7 +1,7 @@
 // The sentence for the whole class: what has just happened, and why. What is unusual stays longer.
 
+import {make, sentence} from "./dom.js";
 import {lookOf, sign} from "./dot.js";
-import {make, sentence} from "./words.js";
 
 const WEIGHTS = {published: 1, queued: 1, held: 1, done: 2, waiting: 4, gone: 3, failed: 3, dead: 5,
   lost: 5};
@@ -11,7 +11,7 @@ const WEIGHT_AWAITED = 2.5; // it waits for a consumer that was here and is away
 const SAME_CLICK_S = 2;
 const WEIGHT_REMARK = 0.5; // about a message that stays where it is
 const MS_PER_WEIGHT = 1200;
-const LEAST_MS = 700; // for a sentence, unless a weightier one comes
+const MIN_SHOWN_MS = 700; // for a sentence, unless a weightier one comes
 const FOLLOW_MS = 1500; // until the same message may go on
 export const BEGINNING = "Arranca un consumidor, publica un evento y sigue su punto.";
 
@@ -44,7 +44,7 @@ export class News {
         && this._isAway.get(this._step.place) && step.at < this._step.at + SAME_CLICK_S) {
       return; // what the other queues do with the same events is no news
     }
-    const early = this._since + this._leastMs(step, weight) - performance.now();
+    const early = this._since + this._minShownMs(step, weight) - performance.now();
     if (early <= 0) {
       this.show(step, weight);
     } else if (weight >= (this._next?.weight ?? 0)) {
@@ -54,12 +54,12 @@ export class News {
     }
   }
 
-  _leastMs(step, weight) {
+  _minShownMs(step, weight) {
     if (weight > this._weight) {
       return 0;
     }
     if (weight === this._weight) {
-      return LEAST_MS;
+      return MIN_SHOWN_MS;
     }
     const told = this._step.copy;
     return told === step.copy || told === step.origin ? FOLLOW_MS : this._weight * MS_PER_WEIGHT;

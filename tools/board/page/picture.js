@@ -1,12 +1,12 @@
 // Everything at one moment of the log: the last scene, and the last step of each copy.
 
-import {LEAVING, NOBODY_IS_HERE} from "./entries.js";
+import {EMPTY_SCENE, LEAVING} from "./entries.js";
 
 export const DEAD_LETTERS = "dead_letter_queue";
 
 export class Picture {
   constructor(before = null) {
-    this.scene = before?.scene ?? NOBODY_IS_HERE;
+    this.scene = before?.scene ?? EMPTY_SCENE;
     this.copies = new Map(before?.copies); // copy -> its last step, until it leaves
     this._uncounted = new Map(before?._uncounted); // place -> messages there that are no dot
     this._before = new Map(before?._before); // the same, by the last scene alone

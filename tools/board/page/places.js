@@ -1,7 +1,8 @@
 // Where dots can be: each place is a box of the diagram, with room for some dots and a count.
 
+import {byId, setText} from "./dom.js";
 import {dotWidth} from "./dot.js";
-import {byId, plural, setText} from "./words.js";
+import {plural} from "./format.js";
 
 const GAP = 0.25; // rem, between two dots
 const DOT_HEIGHT = 1.75; // as in dots.css

@@ -1,11 +1,11 @@
 // What will happen? The class says it first; then the log tells.
 
-import {askInFront} from "./dialog.js";
+import {showModal} from "./dialog.js";
+import {make, sentence} from "./dom.js";
 import {sign} from "./dot.js";
 import {keyCap} from "./keys.js";
 import {consumerOf} from "./picture.js";
 import {QUESTIONS} from "./questions.js";
-import {make, sentence} from "./words.js";
 
 export class Prediction {
   constructor(element, log) {
@@ -24,7 +24,7 @@ export class Prediction {
     }
     const fill = (text) => text.replace(/{(\w+)}/g, (_, word) => found.words[word]);
     const answers = found.question.answers.map(({text, shows}) => ({text: fill(text), shows}));
-    const choice = await askInFront("¿Qué pasará?",
+    const choice = await showModal("¿Qué pasará?",
       sentence(fill(found.question.text), found.words.name), answers.map(({text}) => text));
     if (choice < 0) {
       return false;
@@ -50,7 +50,7 @@ export class Prediction {
   }
 
   // isRemark: the message stays where it is.
-  hear(step, isRemark = false) {
+  handleStep(step, isRemark = false) {
     const open = this._open;
     if (!open || step.n <= open.after || !this._isAbout(step, isRemark)) {
       return;

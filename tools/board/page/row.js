@@ -1,12 +1,13 @@
 // A row of the diagram: a queue, the retry queues below it, and its consumers with their work.
 
-import {STARTED_HERE} from "./acts.js";
+import {KIT_CONSUMERS} from "./actions.js";
+import {make, setText} from "./dom.js";
+import {duration, plural} from "./format.js";
 import {consumerOf, DEAD_LETTERS} from "./picture.js";
-import {duration, make, plural, setText} from "./words.js";
 
 const NOTABLE_LENGTH = 3; // a queue that was this long says so afterwards
 const QUEUE_TYPES = new Map([["classic", "cola clásica"], ["quorum", "cola quorum"]]);
-const FEWEST_PAUSES = 2; // between the deliveries of one message, for them to be listed
+const MIN_PAUSES = 2; // between the deliveries of one message, for them to be listed
 const QUEUE_NOTES = [ // what has happened in a queue: its name in a tally, and the words
   ["lost", "perdido", "perdidos"],
   ["survived", "sobrevivió al reinicio", "sobrevivieron al reinicio"],
@@ -134,7 +135,7 @@ export class Row {
 
 // A consumer that rejects a message gets it again, at once or after the broker's own delay.
 function describePauses({pauses}) {
-  return pauses.length < FEWEST_PAUSES ? ""
+  return pauses.length < MIN_PAUSES ? ""
     : `Pausas entre las entregas:\n${pauses.map(duration).join(" · ")}`;
 }
 
@@ -160,7 +161,7 @@ function programBox(program, isOneOfSeveral) {
 function absentBox(queue, isElsewhere) {
   const box = make("div", "nobody");
   box.dataset.tally = `by:${queue}`;
-  const isKnown = STARTED_HERE.includes(consumerOf(queue)) && !isElsewhere;
+  const isKnown = KIT_CONSUMERS.includes(consumerOf(queue)) && !isElsewhere;
   box.append(make("p", "", isKnown ? `${consumerOf(queue)} no está en marcha`
     : "nadie escucha esta cola"), doneBox());
   return box;

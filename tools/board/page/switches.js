@@ -1,7 +1,7 @@
 // What is as the person left it: light or dark, whether the page asks before something breaks, whether
 // the buttons show their keys, and whether the keys act.
 
-import {byId} from "./words.js";
+import {byId} from "./dom.js";
 
 const prefersDark = matchMedia("(prefers-color-scheme: dark)");
 const chosenNow = new Map(); // for a browser that remembers nothing, as some do for a file

@@ -1,7 +1,8 @@
 // Which moment of the log is shown: the last one, as it arrives, or one that was chosen.
 
+import {byId, setText} from "./dom.js";
+import {clock} from "./format.js";
 import {Marks} from "./marks.js";
-import {byId, clock, setText} from "./words.js";
 
 const LONGEST_PAUSE_MS = 2000; // of a log that is played again
 

@@ -2,9 +2,9 @@
 // lesson, it says what was learned and what comes next.
 
 import {commandBox} from "./command.js";
-import {byId, make, setText} from "./words.js";
+import {byId, make, setText} from "./dom.js";
 
-const MOST_WARNINGS = 3; // beside one lesson
+const MAX_WARNINGS = 3; // beside one lesson
 
 // run(order, name) does what a button says. withList: it is open from the start. ended: the name of
 // the lesson that has just ended.
@@ -42,9 +42,9 @@ export async function welcome(run, {withList = false, ended = ""} = {}) {
 }
 
 function warningLines(warnings) {
-  const texts = warnings.slice(0, MOST_WARNINGS).map((warning) => `Aviso: ${warning}.`);
-  if (warnings.length > MOST_WARNINGS) {
-    texts.push(`Avisos que no caben aquí: ${warnings.length - MOST_WARNINGS}.`);
+  const texts = warnings.slice(0, MAX_WARNINGS).map((warning) => `Aviso: ${warning}.`);
+  if (warnings.length > MAX_WARNINGS) {
+    texts.push(`Avisos que no caben aquí: ${warnings.length - MAX_WARNINGS}.`);
   }
   return texts.map((text) => make("p", "warning", text));
 }

@@ -3,8 +3,8 @@
 
 import {DEAD_LETTERS} from "./picture.js";
 
-const MOST_REMEMBERED = 5000; // messages, to tell a duplicate
-const MOST_PAUSES = 3; // between the latest deliveries of one message
+const MAX_REMEMBERED = 5000; // messages, to tell a duplicate
+const MAX_PAUSES = 3; // between the latest deliveries of one message
 
 export class Work {
   constructor() {
@@ -83,7 +83,7 @@ export class Work {
       return; // it has not returned to its queue, so this only tells more about the same delivery
     }
     tally.deliveries = {last: step, returns: tally.again,
-      pauses: isSame ? [...pauses, step.at - last.at].slice(-MOST_PAUSES) : []};
+      pauses: isSame ? [...pauses, step.at - last.at].slice(-MAX_PAUSES) : []};
   }
 
   // The queue that a step is about; "" at the exchange.
@@ -111,7 +111,7 @@ export class Work {
     if (step.state === "done") {
       const key = `${queue} ${step.message}`;
       const isDuplicate = step.message !== "" && this._acked.has(key);
-      if (this._acked.add(key).size > MOST_REMEMBERED) {
+      if (this._acked.add(key).size > MAX_REMEMBERED) {
         this._acked.delete(this._acked.values().next().value);
       }
       return isDuplicate ? "duplicates" : "done";

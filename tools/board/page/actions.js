@@ -3,11 +3,11 @@
 
 import {DEAD_LETTERS} from "./picture.js";
 
-export const STARTED_HERE = ["email", "loyalty", "analytics"]; // consumers
+export const KIT_CONSUMERS = ["email", "loyalty", "analytics"]; // consumers
 export const CONSUMER_KEYS = ["qwert", "asdfg", "zxcvb"]; // a row of keys for each row of the diagram
 
 const BROKER_IS_DOWN = "El broker está parado. Arráncalo antes.";
-export const BROKER_ACTS = [
+export const BROKER_ACTIONS = [
   {key: "j", now: ({broker}) => ({
     verb: "Reiniciar", order: {do: "broker", act: "restart"},
     whyNot: broker === "down" ? BROKER_IS_DOWN : ""})},
@@ -20,7 +20,7 @@ export const BROKER_ACTS = [
     : {verb: "Matar", order: {do: "broker", act: "kill"}})},
 ];
 
-export const DEAD_ACTS = [
+export const DEAD_LETTER_ACTIONS = [
   {key: "n", now: (scene) => ({
     verb: "Reenviar", order: {do: "replay"}, whyNot: whyNoDeadLetters(scene)})},
   {key: "m", now: (scene) => ({
@@ -33,10 +33,10 @@ function whyNoDeadLetters({queues}) {
 }
 
 // `program` is the one of the queue's consumers that is chosen, if there is any.
-export const CONSUMER_ACTS = [
+export const CONSUMER_ACTIONS = [
   (consumer) => ({
     verb: "Arrancar", object: consumer, order: {do: "start", consumer},
-    whyNot: STARTED_HERE.includes(consumer) ? ""
+    whyNot: KIT_CONSUMERS.includes(consumer) ? ""
       : `El tablero no sabe arrancar ${consumer}: hazlo en una terminal.`}),
   (consumer, program) => ({
     verb: "Parar", order: {do: "stop", program: program?.id},

@@ -1,0 +1,20 @@
+// Format times, durations and counts in Spanish.
+
+const CLOCK = new Intl.DateTimeFormat("es", {timeStyle: "medium", hour12: false});
+
+export function clock(at) {
+  return at ? CLOCK.format(at * 1000) : "";
+}
+
+export function duration(seconds) {
+  if (seconds < 0.1) {
+    return `${Math.round(seconds * 1000)} ms`;
+  }
+  const digits = seconds < 10 ? 1 : 0;
+  return `${seconds.toLocaleString("es", {
+    minimumFractionDigits: digits, maximumFractionDigits: digits})} s`;
+}
+
+export function plural(count, one, many) {
+  return `${count.toLocaleString("es")} ${count === 1 ? one : many}`;
+}
