@@ -149,11 +149,17 @@ class ChannelDecoder:
         self._consumers: dict[Any, tuple[str, bool]] = {}  # consumer tag -> (queue, manual_ack)
         self._requests: deque[Any] = deque()  # Not answered yet. The broker answers in order.
         self._uses_confirms = False
+        self._has_prefetch = False
         self._publish_tag = 0  # Counts the messages published since confirm.select.
         self._uncommitted: list[Callable[[], None]] | None = None  # None until tx.select.
         self._unconfirmed = PendingTags()
         self._unacked = PendingTags()
         self._partial: dict[bool, PartialMessage] = {}  # One per direction; the key is from_client.
+
+    @property
+    def is_probing(self) -> bool:
+        """Whether the broker has yet to answer a passive declaration."""
+        return bool(self._requests and getattr(self._requests[0], "passive", False))
 
     # ------------------------------------------------------------ method frames
 
@@ -184,6 +190,8 @@ class ChannelDecoder:
                 self._settle(0, multiple=True, verb="nack", requeue=True)
             case Confirm.Select():
                 self._uses_confirms = True
+            case Basic.Qos():
+                self._has_prefetch = method.prefetch_count > 0
             case (
                 Basic.Get()
                 | Basic.Consume()
@@ -254,7 +262,8 @@ class ChannelDecoder:
             case Basic.Consume():
                 queue = self._queue_of(request)
                 self._consumers[reply.consumer_tag] = queue, not request.no_ack
-                self._emit(Consuming, text(reply.consumer_tag), queue)
+                tag = text(reply.consumer_tag)
+                self._emit(Consuming, tag, queue, not request.no_ack, self._has_prefetch)
             case Basic.Cancel():
                 self._emit(Cancelled, text(request.consumer_tag))
             case Basic.Get():
@@ -263,12 +272,20 @@ class ChannelDecoder:
                 self._emitter.emit(
                     TopologyChanged, self._connection, self._vhost, purged=self._queue_of(request)
                 )
-            case _:
-                declared = ""
-                if isinstance(request, Queue.Declare):
-                    declared = self._last_queue = text(reply.queue)
-                if not getattr(request, "passive", False):
-                    self._emitter.emit(TopologyChanged, self._connection, self._vhost, declared)
+            case Queue.Declare():
+                self._last_queue = text(reply.queue)
+                if not request.passive:
+                    self._emitter.emit(
+                        TopologyChanged,
+                        self._connection,
+                        self._vhost,
+                        declared=self._last_queue,
+                        durable=request.durable,
+                        exclusive=request.exclusive,
+                        auto_delete=request.auto_delete,
+                    )
+            case _ if not getattr(request, "passive", False):
+                self._emitter.emit(TopologyChanged, self._connection, self._vhost)
 
     def _queue_of(self, request: Any) -> str:
         return text(request.queue) or self._last_queue
@@ -323,6 +340,7 @@ class ChannelDecoder:
                     persistent,
                     pending.delivery_tag,
                     method.mandatory,
+                    self._uncommitted is not None,
                 )
             case Basic.Return():
                 self._emit(Returned, message, text(method.reply_text))

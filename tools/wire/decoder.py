@@ -18,6 +18,7 @@ from tools.wire.events import (
     Closed,
     Counted,
     Opened,
+    Refused,
     Unreadable,
     WireEvent,
 )
@@ -33,6 +34,8 @@ from tools.wire.relay_process import (
     UNREADABLE,
     captured_size,
 )
+
+FIRST_ERROR_CODE = 400  # Lower reply codes are not the client's fault, such as 320 at a shutdown.
 
 
 class CaptureDecoder:
@@ -87,7 +90,7 @@ class ConnectionDecoder:
     def __init__(self, emitter: Emitter, connection: int) -> None:
         self._emitter = emitter
         self._connection = connection
-        self._name = self._user = self._vhost = ""
+        self._name = self._library = self._user = self._vhost = ""
         self._pid = 0
         self._needs_closed_event = False  # Opened or Unreadable was emitted, and Closed was not.
         self._is_finished = False  # Further frames are ignored.
@@ -146,6 +149,8 @@ class ConnectionDecoder:
         elif channel and isinstance(method, Channel.Close):
             # Do not wait for close-ok, for the same reason as with connection.close.
             del self._channels[number]
+            if not from_client and not channel.is_probing:
+                self._emit_if_refused(method)
             self._emitter.emit(ChannelClosed, self._connection, number)
         elif channel and from_client:
             channel.handle_client_method(method)
@@ -160,20 +165,27 @@ class ConnectionDecoder:
                 self._vhost = text(method.virtual_host)
             case Connection.OpenOk():
                 self._needs_closed_event = True
-                self._emitter.emit(
-                    Opened, self._connection, self._name, self._vhost, self._user, self._pid
-                )
+                identity = self._name, self._vhost, self._user, self._pid, self._library
+                self._emitter.emit(Opened, self._connection, *identity)
             case Connection.Blocked() | Connection.Unblocked():
                 is_blocked = isinstance(method, Connection.Blocked)
                 self._emitter.emit(Blocked, self._connection, is_blocked)
             case Connection.Close():
+                if not from_client:
+                    self._emit_if_refused(method)
                 # Do not wait for close-ok: the broker requeues the deliveries before it replies.
                 self.close("closed" if from_client else "cut")
+
+    def _emit_if_refused(self, close: Any) -> None:
+        if close.reply_code >= FIRST_ERROR_CODE:
+            reply = close.reply_code, text(close.reply_text)
+            self._emitter.emit(Refused, self._connection, self._name, self._library, *reply)
 
     def _identify_client(self, start_ok: Any) -> None:
         """Store the client's name, process id and user name."""
         properties = start_ok.client_properties or {}
-        self._name = text(properties.get("connection_name") or properties.get("product"))
+        self._library = text(properties.get("product"))
+        self._name = text(properties.get("connection_name")) or self._library
         self._pid = properties["pid"] if isinstance(properties.get("pid"), int) else 0
         response = start_ok.response
         login = response if isinstance(response, bytes) else response.encode()

@@ -41,6 +41,19 @@ class Opened(WireEvent):
     vhost: str
     user: str
     pid: int = 0  # 0 if the client does not send its process id.
+    library: str = field(default="", compare=False)  # The product name of the client library.
+
+
+@dataclass(frozen=True)
+class Refused(WireEvent):
+    """The broker closed a channel or the connection with an error. A login may be refused too.
+
+    The reply to a passive declaration is not a refusal, because that only asks a question."""
+
+    name: str  # As in Opened. A connection that is refused at its login has no such event.
+    library: str
+    code: int
+    text: str
 
 
 @dataclass(frozen=True)
@@ -64,6 +77,8 @@ class Consuming(WireEvent):
     channel: int
     consumer_tag: str
     queue: str
+    manual_ack: bool = field(default=True, compare=False)
+    has_prefetch: bool = field(default=True, compare=False)  # basic.qos has set a limit.
 
 
 @dataclass(frozen=True)
@@ -83,6 +98,7 @@ class Published(WireEvent):
     persistent: bool
     delivery_tag: int = 0  # The tag that its confirm will have, or 0 without publisher confirms.
     mandatory: bool = field(default=False, compare=False)
+    in_transaction: bool = field(default=False, compare=False)
 
 
 @dataclass(frozen=True)
@@ -132,6 +148,10 @@ class TopologyChanged(WireEvent):
     vhost: str
     declared: str = field(default="", compare=False)  # The queue's name, after queue.declare.
     purged: str = field(default="", compare=False)  # The queue's name, after queue.purge.
+    # The flags of the declared queue.
+    durable: bool = field(default=True, compare=False)
+    exclusive: bool = field(default=False, compare=False)
+    auto_delete: bool = field(default=False, compare=False)
 
 
 @dataclass(frozen=True)
