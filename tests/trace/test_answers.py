@@ -118,7 +118,7 @@ def test_a_full_queue_refuses_the_newest(board, channel, limit, confirms):
         send(channel, "second")
     [refused] = board.wait_for(state=LOST)
     assert "rechaza el más nuevo" in refused.why and ("nack" in refused.why) == confirms
-    assert (refused.message, states(board, "first")) == ("second", [QUEUED])
+    assert (refused.message, states(board, "first")) == ("second", [PUBLISHED, QUEUED])
     assert not confirms or states(board, "second") == [PUBLISHED, LOST]
 
 
@@ -143,7 +143,7 @@ def test_what_is_rolled_back_did_not_happen(board, channel):
     send(channel, "later")
     channel.tx_commit()
     board.wait_for(message="later")
-    assert (states(board, "undone"), states(board, "kept")) == ([], [QUEUED, HELD])
+    assert (states(board, "undone"), states(board, "kept")) == ([], [PUBLISHED, QUEUED, HELD])
     channel.basic_ack(tag)
     channel.tx_commit()
     board.wait_for(message="kept", state=DONE)
@@ -160,7 +160,7 @@ def test_a_direct_reply_is_delivered(board, channel):
 
 def test_a_mandatory_message_is_returned_also_without_confirms(board, channel):
     send(channel, "back", "nowhere", mandatory=True)
-    assert "el broker lo devuelve a Python" in board.wait_for(state=LOST)[0].why
+    assert "el broker lo devuelve a publicador 1" in board.wait_for(state=LOST)[0].why
 
 
 def test_headers_and_an_alternate_exchange_by_policy_lead_to_their_queues(board, channel):

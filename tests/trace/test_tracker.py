@@ -142,7 +142,7 @@ def test_two_messages_with_the_same_text_are_two(wire):
     for _ in range(2):
         wire.publish(program, message)
         wire.settle(program, wire.deliver(program, queue, message))
-    assert [step.why for step in wire.steps[:3]] == [step.why for step in wire.steps[3:]]
+    assert [step.why for step in wire.steps[:4]] == [step.why for step in wire.steps[4:]]
     assert wire.steps[-1].why.startswith("hola.py da el ack: trabajo hecho")
 
 
@@ -337,7 +337,7 @@ def test_a_consumer_without_acks_finishes_a_message_at_delivery(wire):
     node = wire.consume("amqplib", "email_queue")
     wire.deliver(node, "email_queue", event_message(), manual_ack=False)
     assert wire.steps[-1].state == DONE
-    assert wire.steps[-1].why.startswith("Node (email_queue) lo recibe sin usar acks")
+    assert wire.steps[-1].why.startswith("consumidor 1 lo recibe sin usar acks")
 
 
 # ---------------------------------------------------------------- why a message comes back
@@ -643,9 +643,9 @@ def test_a_program_that_connects_again_is_still_the_same(wire):
 @pytest.mark.parametrize(
     "name, shown",
     [
-        ("amqplib", "Node (tasks)"),
-        ("RabbitMQ", "Java o .NET (tasks)"),
-        ("", "Un programa (tasks)"),
+        ("amqplib", "consumidor 1"),
+        ("RabbitMQ", "consumidor 1"),
+        ("", "consumidor 1"),
         ("mi_consumidor.py", "mi_consumidor.py"),
         ("x\u202ey\n", "x\ufffdy\ufffd"),
     ],

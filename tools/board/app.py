@@ -32,9 +32,11 @@ from tools.brokers.base import NoBroker
 from tools.brokers.health import answers
 from tools.brokers.node import local_node
 from tools.system.wait import wait_until
-from tools.trace.clients import Process, Processes, RetainedEvents
+from tools.trace.clients import Processes
 from tools.trace.entries import Entry, Snapshot
 from tools.trace.live import LiveTracker
+from tools.trace.process import Process
+from tools.trace.retained import RetainedEvents
 from tools.wire.events import Opened, Published, WireEvent
 from tools.wire.relay import Relay
 

@@ -10,11 +10,17 @@ tracker.py      Tracker, the entry point: passes each event to one of the next f
   deliveries.py   deliveries and acknowledgements
   inference.py    what the broker does by itself, inferred from its message counts
 state.py        the current state, which those modules change; emits the log entries
+process.py      one client process: its name, its queues and its exchanges
 copies.py       the copies, indexed by message, queue and delivery
 topology.py     exchanges, queues and bindings; predicts how a message is routed
+links.py        the exchanges and bindings that the page draws
+queue_names.py  readable names for the queues that the broker has named
+risks.py        the ways of losing events that a program's traffic shows
 messages.py     reads the event and the failure headers of a message
 entries.py      the log entries: Step and Snapshot
 sentences.py    the Spanish text of the entries
+refusals.py     the Spanish text for a request that the broker has refused
+retained.py     the events that a tracker needs if it starts after its clients
 live.py         runs a Tracker against a live broker
   polling.py      polls the broker for its topology and its message counts
   listing.py      reads the topology from the management API

@@ -1,93 +1,36 @@
-"""Track the clients that are connected to the broker.
-
-Processes groups connections by process, for display. RetainedEvents keeps the events that a new
-tracker needs in order to learn about the clients that connected before it started.
-"""
+"""Group the connections to the broker by process, and decide which processes the page displays."""
 
 from collections import Counter
-from collections.abc import Collection
-from dataclasses import dataclass, field
+from collections.abc import Callable, Collection, Iterator
+from itertools import count
 
-from common.exchange import DEAD_LETTER_QUEUE
-from tools.trace import sentences
-from tools.trace.entries import Program
+from tools.trace import risks, sentences
+from tools.trace.entries import Program, Risk
 from tools.trace.messages import MAX_NAME, displayable
+from tools.trace.process import CONSUMER, PUBLISHER, Process, remember
+from tools.trace.topology import REPLY_TO
 from tools.wire.events import (
-    BrokerBack,
-    BrokerGone,
     Cancelled,
     ChannelClosed,
     Closed,
     Consuming,
-    Counted,
-    Delivered,
     Opened,
-    Settled,
+    Published,
+    Refused,
     Unreadable,
-    WireEvent,
 )
 
 # Disconnected processes are remembered too, because they may reconnect. Above these limits, the
 # oldest disconnected processes and closed connections are forgotten.
 MAX_PROCESSES = 200
 MAX_CONNECTIONS = 1000
-MAX_RETAINED_EVENTS = 5000  # Above it, deliveries are not retained. Each holds up to 16 KiB.
 # A process stays on the page this long after it has disconnected. It may have run for only a tenth
 # of a second, and the class should see who it was and which message it held when it died.
 LINGER_S = 3.0
+# Programs that are not the kit's stay longer, unless another one takes their place.
+FOREIGN_CONSUMER_LINGER_S = 20.0
+FOREIGN_PUBLISHER_LINGER_S = 600.0  # The risks of any such program stay this long too.
 SHUTDOWN_S = 2.0  # A broker closes its connections at most this long before it is seen to be down.
-
-SCRIPT_NAMES = {
-    "email_consumer_simple.py": "email",
-    "loyalty_consumer_simple.py": "loyalty",
-    "analytics_consumer.py": "analytics",
-}
-# Labels for clients that do not name their connection, by the product name of their library.
-LANGUAGES = {
-    "Pika Python Client Library": "Python",
-    "py-amqp": "Python",
-    "aiormq": "Python",
-    "amqplib": "Node",
-    "RabbitMQ": "Java o .NET",
-    "AMQPLib": "PHP",
-    "Bunny": "Ruby",
-    "AMQP 0.9.1 Client": "Go",
-    "https://github.com/streadway/amqp": "Go",
-    "lapin": "Rust",
-}
-UNNAMED = "Un programa"
-GENERIC_LABELS = {*LANGUAGES.values(), UNNAMED}
-
-
-@dataclass(eq=False)
-class Process:
-    """A client process, with all of its connections."""
-
-    id: str
-    label: str  # The name of its script, or the language of its client library.
-    pid: int = 0
-    number: int = 1  # Distinguishes connected processes that have the same label.
-    user: str = ""  # Distinguishes students whose computers happen to use the same pid.
-    connections: set[int] = field(default_factory=set)  # Only the open ones.
-    queue: str = ""  # The queue that it consumed from most recently.
-    publishes: bool = False  # To a named exchange. Republishing a failed event does not count.
-    disconnected_at: float = 0.0  # When its last connection ended, or 0 while it has one.
-    disconnect_cause: str = ""  # A key of sentences.DISCONNECT_CAUSES.
-
-    @property
-    def name(self) -> str:
-        """The name to display."""
-        name = SCRIPT_NAMES.get(self.label, self.label)
-        if self.queue and self.label in GENERIC_LABELS:
-            name = f"{name} ({self.queue})"
-        return name if self.number == 1 else f"{name} {self.number}"
-
-    @property
-    def role(self) -> str:
-        """The value for Program.role."""
-        if self.queue:
-            return "viewer" if self.queue == DEAD_LETTER_QUEUE else "consumer"
-        return "publisher" if self.publishes else "other"
 
 
 class Processes:
@@ -107,12 +50,12 @@ class Processes:
 
     def of(self, connection: int) -> Process:
         """Return the process that owns a connection, or an unnamed one if it is unknown."""
-        return self._by_connection.get(connection) or Process(f"p{connection}", UNNAMED)
+        return self._by_connection.get(connection) or Process(f"p{connection}")
 
     def get(self, process_id: str) -> Process | None:
         """Return the process with this Program.id. It is safe to call this from any thread."""
         for process in list(self._processes):
-            if process.id == process_id:
+            if process.id == process_id.partition("/")[0]:
                 return process
         return None
 
@@ -123,37 +66,85 @@ class Processes:
         """Return the number of consumers of each queue that the wire events have shown."""
         return Counter(self._consumers.values())
 
-    def consumer_name(self, queue: str) -> str:
-        """Return the name of a process that consumes from the queue, or "" if there is none."""
+    def consumer_name(self, queue: str, at: float) -> str:
+        """Return the name of a process that consumed from the queue at that time, or "".
+
+        The time may be past, because a publish can be deferred."""
         for (connection, _, _), consumed in self._consumers.items():
             if consumed == queue:
                 return self.of(connection).name
-        return ""
+        gone = (each for each in self._processes if each.disconnected_at > at)
+        return next((process.name for process in gone if queue in process.queues), "")
+
+    # ------------------------------------------------------------ for a snapshot
 
     def programs(
         self, at: float, ours: Collection[int], slow: Collection[int]
     ) -> tuple[Program, ...]:
-        """Return the programs for a snapshot. `ours` and `slow` hold process ids."""
+        """Return the programs to display. `ours` and `slow` hold process ids."""
         return tuple(
             Program(
-                id=process.id,
+                id=process.program_id(queue),
                 name=process.name,
                 role=process.role,
-                queue=process.queue,
+                queue=queue,
                 ours=process.pid in ours,
                 slow=process.pid in slow,
                 gone=self._disconnect_label(process, ours),
+                foreign=process.is_foreign,
+                language=process.language,
+                exchanges=tuple(process.exchanges) if index == 0 else (),
             )
             for process in self._processes
             if self._is_displayed(process, at, ours)
+            for index, queue in enumerate(process.queues or [""])
         )
+
+    def risks(self, at: float, rename_queue: Callable[[str], str]) -> Iterator[Risk]:
+        """Yield what the current programs have shown. A program's next run replaces its risks."""
+        for process in self._processes:
+            if process.risks and self._is_current(process, at, FOREIGN_PUBLISHER_LINGER_S):
+                for rule, queue in process.risks.items():
+                    name = displayable(rename_queue(queue), MAX_NAME)
+                    text = f"{rule.describe(process.name, name)}."
+                    yield Risk(process.id, text, rule.lesson, risks.LESSON_NAMES[rule.lesson])
+
+    def addressed_queues(self, at: float) -> set[str]:
+        """Return the routing keys with which the current publishers use the default exchange."""
+        return {
+            queue
+            for process in self._processes
+            if process.addressed and self._is_current(process, at, FOREIGN_PUBLISHER_LINGER_S)
+            for queue in process.addressed
+        }
 
     def _is_displayed(self, process: Process, at: float, ours: Collection[int]) -> bool:
         if process.connections:
             return True
         if process.role == "other":
             return False
-        return at < process.disconnected_at + LINGER_S or self._may_reconnect(process, ours)
+        if at < process.disconnected_at + LINGER_S or self._may_reconnect(process, ours):
+            return True
+        if not process.is_foreign:
+            return False
+        if not process.queue:
+            return self._is_current(process, at, FOREIGN_PUBLISHER_LINGER_S)
+        return self._is_current(process, at, FOREIGN_CONSUMER_LINGER_S) and not any(
+            other.queue == process.queue for other in self._successors(process)
+        )
+
+    def _is_current(self, process: Process, at: float, linger_s: float) -> bool:
+        """Return whether the process runs, or has just run and no later one has its name."""
+        return bool(process.connections) or (
+            at < process.disconnected_at + linger_s
+            and not any(other.name == process.name for other in self._successors(process))
+        )
+
+    def _successors(self, process: Process) -> Iterator[Process]:
+        """Yield the later processes, except those that have only just connected."""
+        for other in self._processes[self._processes.index(process) + 1 :]:
+            if other.role != "other" or not other.connections:
+                yield other
 
     def _may_reconnect(self, process: Process, ours: Collection[int]) -> bool:
         """Return whether the board still runs the process, or the process waits for the broker."""
@@ -168,33 +159,48 @@ class Processes:
 
     # ------------------------------------------------------------ connections
 
-    def opened(self, event: Opened) -> None:
+    def opened(self, event: Opened, is_ours: bool = False) -> None:
         """Add a connection to its process. A process that reconnects keeps its identity."""
-        label = displayable(LANGUAGES.get(event.name, event.name) or UNNAMED, MAX_NAME)
-        process = self._find(event.pid, label, event.user)
+        new = Process.of_client(event.connection, event.name, event.library)
+        new.pid, new.user = event.pid, event.user
+        new.is_foreign &= not is_ours
+        process = self._find(new)
         if not process:
-            number = self._lowest_free_number(label)
-            process = Process(f"p{event.connection}", label, event.pid, number, event.user)
+            process = new
+            process.number = self._lowest_free_number(process)
             self._processes.append(process)
-        process.connections.add(event.connection)
+        self._attach(event.connection, process)
+
+    def refused(self, event: Refused) -> Process:
+        """Return the process that the broker has refused. It is a new one if its login failed."""
+        known = self._by_connection.get(event.connection)
+        return known or Process.of_client(event.connection, event.name, event.library)
+
+    def _attach(self, connection: int, process: Process) -> None:
+        process.connections.add(connection)
         process.disconnected_at = 0.0
         self.version += 1
-        self._by_connection[event.connection] = process
+        self._by_connection[connection] = process
 
-    def _find(self, pid: int, label: str, user: str) -> Process | None:
+    def _find(self, new: Process) -> Process | None:
         """Return the known process, if any. A client that sends no pid is always a new process."""
-        if pid:
+        if new.pid:
             for process in self._processes:
-                if (process.pid, process.label, process.user) == (pid, label, user):
+                is_same_label = process.label == new.label or not (process.is_named or new.is_named)
+                if is_same_label and (process.pid, process.user) == (new.pid, new.user):
                     return process
         return None
 
-    def _lowest_free_number(self, label: str) -> int:
-        taken = {process.number for process in self.connected() if process.label == label}
-        number = 1
-        while number in taken:
-            number += 1
-        return number
+    def _lowest_free_number(self, process: Process) -> int:
+        """An unnamed publisher keeps its number between its connections."""
+        taken = {
+            other.number
+            for other in self._processes
+            if other is not process
+            and other.label == process.label
+            and (other.connections or (other.label == PUBLISHER and not other.is_named))
+        }
+        return next(number for number in count(1) if number not in taken)
 
     def unreadable(self, event: Unreadable) -> None:
         self.unreadable_connections.add(event.connection)
@@ -237,23 +243,60 @@ class Processes:
 
     # ------------------------------------------------------------ roles
 
-    def mark_publisher(self, connection: int) -> None:
-        process = self.of(connection)
-        if not process.publishes:
-            process.publishes = True
-            self.version += 1
+    def mark_publisher(self, event: Published) -> None:
+        """Record where a message was published to."""
+        process, message = self.of(event.connection), event.message
+        if process.role == "other" and process.is_foreign:
+            process = self._identify_publisher(process, event)
+        is_new = remember(process.exchanges, message.exchange)
+        if not message.exchange:
+            is_new |= remember(process.addressed, message.routing_key)
+        self.version += is_new
+
+    def _identify_publisher(self, new: Process, event: Published) -> Process:
+        """Return the publisher that has connected anew for this message, or else `new`."""
+        for known in self._processes:
+            if known is not new and _is_same_publisher(known, new, event):
+                break
+        else:
+            self._name_by_role(new, PUBLISHER)
+            return new
+        # Its author may have corrected it. Only an unroutable message is not seen every time.
+        is_still_unroutable = risks.UNROUTABLE in known.risks and not event.mandatory
+        known.risks = new.risks
+        known.note_risks([risks.UNROUTABLE] if is_still_unroutable else [])
+        known.connects_anew, known.pid = True, new.pid
+        for connection in new.connections:
+            self._attach(connection, known)
+        if new in self._processes:
+            self._processes.remove(new)
+        return known
 
     def mark_consumer(self, process: Process, queue: str) -> None:
         """Record the queue of a delivery. With basic.get, no Consuming event has done that."""
-        if not process.queue:
-            process.queue = queue
-            self.version += 1
+        if process.role == "other":
+            self._name_by_role(process, CONSUMER)
+        if process.is_foreign or not process.queue:
+            self.version += remember(process.queues, queue)
 
     def consuming(self, event: Consuming) -> None:
-        self.of(event.connection).queue = event.queue
-        self.version += 1
+        process = self.of(event.connection)
+        if process.role == "other":
+            self._name_by_role(process, CONSUMER)
         self._consumers[event.connection, event.channel, event.consumer_tag] = event.queue
         self.cancelled_channels.discard((event.connection, event.channel))
+        consumed = [
+            queue for key, queue in self._consumers.items() if key[0] in process.connections
+        ]
+        process.queues = list(dict.fromkeys(consumed)) if process.is_foreign else [event.queue]
+        self.version += 1
+        if event.queue != REPLY_TO:  # The broker allows no acks there.
+            process.note_risks(risks.of_consumer(event.manual_ack, event.has_prefetch))
+
+    def _name_by_role(self, process: Process, label: str) -> None:
+        if not process.is_named:
+            process.label = label
+            process.number = self._lowest_free_number(process)
 
     def cancelled(self, event: Cancelled) -> None:
         self._consumers.pop((event.connection, event.channel, event.consumer_tag), None)
@@ -276,56 +319,18 @@ class Processes:
                 process.disconnected_at = at
 
 
-class RetainedEvents:
-    """Current state of all vhosts, replayed to a tracker that starts later.
+def _is_same_publisher(known: Process, new: Process, event: Published) -> bool:
+    """Guess whether a connection that publishes for the first time belongs to a known publisher.
 
-    It keeps the events of open connections, active consumers and unacknowledged deliveries, and the
-    event of a broker that is down."""
-
-    def __init__(self) -> None:
-        self._broker_gone: BrokerGone | None = None
-        # (connection, channel, consumer tag or delivery tag) -> event, oldest first. An event about
-        # the whole connection has channel 0, and the name of its class instead of a tag.
-        self._events: dict[tuple[int, int, str | int], WireEvent] = {}
-
-    def handle(self, event: WireEvent) -> None:
-        retained = self._events
-        match event:
-            case Delivered():
-                if event.manual_ack and len(retained) < MAX_RETAINED_EVENTS:
-                    retained[event.connection, event.channel, event.delivery_tag] = event
-            case Settled():
-                for delivery_tag in event.delivery_tags:
-                    retained.pop((event.connection, event.channel, delivery_tag), None)
-            case Opened() | Unreadable():
-                retained[event.connection, 0, type(event).__name__] = event
-            case Consuming():
-                retained[event.connection, event.channel, event.consumer_tag] = event
-            case Cancelled():
-                retained.pop((event.connection, event.channel, event.consumer_tag), None)
-            case ChannelClosed():
-                self._forget(event.connection, event.channel)
-            case Closed():
-                self._forget(event.connection)
-            case Counted():
-                # The acks of the retained deliveries may be among those that were only counted.
-                self._events = {
-                    key: kept for key, kept in retained.items() if not isinstance(kept, Delivered)
-                }
-            case BrokerGone():
-                self._broker_gone = event
-            case BrokerBack():
-                self._broker_gone = None
-
-    def events(self) -> list[WireEvent]:
-        """Return the events in the order in which a tracker must handle them."""
-        events = list(self._events.values())
-        if self._broker_gone:
-            events.append(self._broker_gone)
-        return events
-
-    def _forget(self, connection: int, channel: int | None = None) -> None:
-        """Forget the events of one channel, or by default of the whole connection."""
-        for key in list(self._events):
-            if key[0] == connection and channel in (None, key[1]):
-                del self._events[key]
+    It does if it has the same name or, without a name, the same library and destination. A
+    publisher that has kept its first connection open is always another one."""
+    if known.role != "publisher" or (known.connections and not known.connects_anew):
+        return False
+    if (known.is_named, known.language, known.user) != (new.is_named, new.language, new.user):
+        return False
+    if new.is_named:
+        return known.label == new.label
+    message = event.message
+    if message.exchange:
+        return message.exchange in known.exchanges
+    return message.routing_key in known.addressed

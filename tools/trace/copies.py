@@ -5,9 +5,10 @@ from collections.abc import Hashable
 from dataclasses import dataclass
 from itertools import count
 
-from tools.trace.clients import Process
-from tools.trace.entries import Step
-from tools.trace.messages import Subject
+from tools.trace.entries import Link, Step
+from tools.trace.messages import MAX_NAME, Subject, displayable, preview
+from tools.trace.process import Process
+from tools.wire.events import Message
 
 # Messages beyond these limits appear only in their queue's count. Such a message gets a copy when
 # it is delivered, if there is capacity by then.
@@ -29,6 +30,10 @@ class Copy:
     subject: Subject
     routing_key: str
     persistent: bool
+    exchange: str = ""  # Step.exchange
+    key: str = ""  # Step.key
+    text: str = ""  # Step.text
+    publisher: str = ""  # Step.publisher
     expires_s: float = 0.0  # Message.expires_s
     size: int = 0  # Message.size
     confirmed: bool = False  # The broker confirmed it to the publisher.
@@ -43,6 +48,7 @@ class Copy:
     due: float = 0.0  # Step.due
     exceeded_limit: str = ""  # The length limit that its queue seemed to exceed when it arrived.
     arrival_sentence: str = ""  # The sentence for the step in which it enters its first queue.
+    via: tuple[Link, ...] = ()  # The links to that queue, until the copy has entered it.
 
     delivery: DeliveryKey | None = None  # Set while a consumer holds it.
     holder: Process | None = None  # The consumer that holds it, or held it last.
@@ -50,6 +56,7 @@ class Copy:
     release_cause: str = ""  # A key of sentences.RELEASE_CAUSES while it is released, or else "".
     last_release_cause: str = ""  # The cause of the last release, kept after the requeue.
     failures: int = 0  # Deliveries that the broker counts against the queue's delivery limit.
+    requeues: int = 0  # How often a consumer has rejected it with requeue.
     # The state and the sentence for its ack, if that ack will not mean that the work is done.
     ack_outcome: tuple[str, str] | None = None
 
@@ -57,7 +64,7 @@ class Copy:
     def holder_name(self) -> str:
         return self.holder.name if self.holder else ""
 
-    def to_step(self, n: int, why: str, at: float, reason: str) -> Step:
+    def to_step(self, n: int, why: str, at: float, reason: str, via: tuple[Link, ...]) -> Step:
         """Return the log entry number `n`, with the copy's current state."""
         return Step(
             n=n,
@@ -75,6 +82,11 @@ class Copy:
             replays=self.replays,
             origin=self.origin,
             reason=reason,
+            exchange=self.exchange,
+            key=self.key,
+            text=self.text,
+            publisher=self.publisher,
+            via=via,
         )
 
 
@@ -115,8 +127,14 @@ class Copies:
         """Return whether one more copy can be tracked in this queue."""
         return not self.is_full and len(self._by_queue.get(queue, ())) < MAX_COPIES_PER_QUEUE
 
-    def create(self, subject: Subject, routing_key: str, persistent: bool) -> Copy:
-        copy = Copy(f"c{next(self._numbers)}", subject, routing_key, persistent)
+    def create(
+        self, subject: Subject, message: Message, persistent: bool, seen_at: Process
+    ) -> Copy:
+        """Track a new copy. `seen_at` is the process that has published or received it."""
+        copy = Copy(f"c{next(self._numbers)}", subject, message.routing_key, persistent)
+        copy.exchange, copy.key = message.exchange, displayable(message.routing_key, MAX_NAME)
+        if seen_at.is_foreign and not subject.name:
+            copy.text = preview(message)
         self._all[copy] = None
         self._by_message.setdefault(subject.id, []).append(copy)
         return copy

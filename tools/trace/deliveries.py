@@ -1,11 +1,11 @@
 """Track deliveries, and the acknowledgements and rejections that settle them."""
 
 from common.retry import attempt_of, replays_of
-from tools.trace import sentences
-from tools.trace.clients import Process
+from tools.trace import risks, sentences
 from tools.trace.copies import Copy, RecentKeys
-from tools.trace.entries import DONE, GONE
+from tools.trace.entries import AUTO_ACKED, DONE, GONE
 from tools.trace.inference import Inference
+from tools.trace.process import Process
 from tools.trace.state import State
 from tools.trace.topology import REPLY_TO
 from tools.wire.events import Delivered, Settled
@@ -23,7 +23,7 @@ class Deliveries:
         state, queue, headers = self._state, event.queue, event.message.headers
         process = state.processes.of(event.connection)
         state.processes.mark_consumer(process, queue)
-        copy = self._take_copy(event)
+        copy = self._take_copy(event, process)
         if not copy:
             return
         copy.attempt = attempt_of(headers)
@@ -38,9 +38,11 @@ class Deliveries:
         elif queue == REPLY_TO:
             state.finish(copy, DONE, sentences.replied(process.name), event.at)
         else:
-            state.finish(copy, DONE, sentences.auto_acked(process.name), event.at)
+            process.note_risks([risks.AUTO_ACK])  # basic.get has no Consuming event.
+            copy.location = f"program:{process.program_id(queue)}"
+            state.finish(copy, DONE, sentences.auto_acked(process.name), event.at, AUTO_ACKED)
 
-    def _take_copy(self, event: Delivered) -> Copy | None:
+    def _take_copy(self, event: Delivered, process: Process) -> Copy | None:
         """Return the copy that was delivered, or None if no more copies can be tracked."""
         state, queue, message = self._state, event.queue, event.message
         # A stream keeps the messages that it delivers, so each delivery is a new copy.
@@ -56,7 +58,7 @@ class Deliveries:
             state.ready[queue] -= 1
         if state.copies.is_full:
             return None
-        copy = state.copies.create(state.subjects.of(message), message.routing_key, persistent=True)
+        copy = state.copies.create(state.subjects.of(message), message, True, process)
         copy.queue = queue
         return copy
 
@@ -108,7 +110,18 @@ class Deliveries:
             elif (event.connection, event.channel) in state.processes.cancelled_channels:
                 self._inference.release([copy], "cancelled", event.at)
             else:
+                self._note_requeue(copy, process)
                 self._inference.release([copy], event.verb, event.at)
+
+    def _note_requeue(self, copy: Copy, process: Process) -> None:
+        topology = self._state.topology
+        copy.requeues += 1
+        # A program that only looks at dead letters requeues them too.
+        is_harmless = topology.is_dead_letter_queue(copy.queue) or topology.delays_requeues(
+            copy.queue
+        )
+        if copy.requeues > risks.MAX_REQUEUES and not is_harmless:
+            process.note_risks([risks.REQUEUE_LOOP], copy.queue)
 
     def _ack_outcome(self, copy: Copy, process: Process) -> tuple[str, str]:
         """Return the final state and the sentence for an acknowledged copy."""
@@ -124,7 +137,10 @@ class Deliveries:
 
     def _reject(self, copy: Copy, process: Process, at: float) -> None:
         """Dead-letter or drop a copy that was rejected without requeue."""
-        target = self._state.topology.dead_letter_target(copy.queue, copy.routing_key)
+        topology = self._state.topology
+        if copy.queue in topology.queues and topology.dead_letter_exchange(copy.queue) is None:
+            process.note_risks([risks.NO_DEAD_LETTERS], copy.queue)
+        target = topology.dead_letter_target(copy.queue, copy.routing_key)
         why = sentences.rejected(process.name, copy.queue, target)
         if target:
             self._state.enqueue(copy, target, why, at)

@@ -8,7 +8,9 @@ them.
 """
 
 from dataclasses import asdict, dataclass, field
-from typing import Any
+from typing import Any, NamedTuple
+
+from common.exchange import EXCHANGE
 
 # Values of Step.state. The state selects the colour, sign and label of the dot.
 PUBLISHED = "published"  # Sent by the publisher, and not in a queue yet.
@@ -25,6 +27,23 @@ LEAVING = {DONE, FAILED, LOST, GONE}  # Final states: the dot leaves the page.
 # Values of Step.reason. Code tests these, and never the Spanish text of `why` or `word`.
 SURVIVED = "survived"  # The copy is still in its queue after a restart of the broker.
 EFFECT = "effect"  # The consumer did the work for the message. Only the judge can see that.
+UNROUTABLE = "unroutable"  # The exchange had no queue for the message.
+AUTO_ACKED = "auto-acked"  # The broker deleted the copy when it delivered it.
+
+# Values of Link.kind. An ordinary binding has none.
+ALTERNATE = "alternate"  # From an exchange to its alternate exchange.
+DEAD_LETTERS = "dead-letters"  # From a queue to its dead-letter exchange.
+
+
+class Link(NamedTuple):
+    """An arrow inside the broker. Its ends are "exchange:NAME" or "queue:NAME".
+
+    In JSON it is a list of its four fields."""
+
+    source: str
+    target: str
+    key: str = ""  # What a message must match; "" if the link takes every message.
+    kind: str = ""
 
 
 @dataclass(frozen=True)
@@ -46,12 +65,19 @@ class Step:
     replays: int = 0
     origin: str = ""  # Id of the failed copy or dead letter that this copy was made from.
     word: str = ""  # A Spanish label that the page shows instead of the label of the state.
-    reason: str = ""  # SURVIVED or EFFECT; empty if the state says enough.
+    reason: str = ""  # Empty if the state says enough.
+    exchange: str = EXCHANGE  # The exchange that it was published to; "" is the default exchange.
+    key: str = ""  # Its routing key.
+    text: str = ""  # The beginning of the body, if another program's message is not an event.
+    publisher: str = ""  # Program.id, if the publish was seen.
+    via: tuple[Link, ...] = ()  # The links that have just brought the copy to its queue.
 
 
 @dataclass(frozen=True)
 class Program:
-    """A client process. It stays visible for a moment after it has disconnected."""
+    """A client process. It stays visible for a while after it has disconnected.
+
+    A process that consumes from several queues is one Program for each of them."""
 
     id: str
     name: str
@@ -60,6 +86,25 @@ class Program:
     ours: bool = False  # The board started it, and can therefore kill it.
     slow: bool = False  # The board slows it down.
     gone: str = ""  # A Spanish label for how it lost its last connection; "" while it has one.
+    foreign: bool = False  # It is not one of the kit's programs.
+    language: str = ""  # That of its client library, if it is known.
+    exchanges: tuple[str, ...] = ()  # Those that it has published to.
+
+
+@dataclass(frozen=True)
+class Risk:
+    """A way of losing events that a program has shown (see risks.py)."""
+
+    program: str  # Program.id
+    text: str  # A Spanish sentence. Code stands between backticks.
+    lesson: str  # The file of the lesson that shows it.
+    lesson_name: str
+
+
+@dataclass(frozen=True)
+class Exchange:
+    name: str  # "" is the default exchange.
+    kind: str  # "fanout", "direct", "topic", "headers", or the type of a plugin.
 
 
 @dataclass(frozen=True)
@@ -73,6 +118,8 @@ class Queue:
     retries: tuple["Queue", ...] = ()  # Its retry queues, shortest delay first.
     bound: bool = True  # It is bound to the kit's exchange.
     kind: str = ""  # "classic", "quorum" or "stream"
+    label: str = ""  # The name to display, if the broker has generated the real one.
+    missing: bool = False  # It has been deleted, but its last consumer is still displayed.
 
 
 @dataclass(frozen=True)
@@ -92,6 +139,10 @@ class Snapshot:
     # Messages per second, under the keys "published", "delivered" and "settled".
     rates: dict[str, float] = field(default_factory=dict)
     notice: str = ""  # A Spanish sentence for the whole class, or "".
+    exchanges: tuple[Exchange, ...] = ()  # If empty, the page draws `exchange` and Queue.bound.
+    links: tuple[Link, ...] = ()
+    risks: tuple[Risk, ...] = ()
+    refusal: str = ""  # A Spanish sentence about the program that the broker has just refused.
 
 
 Entry = Step | Snapshot

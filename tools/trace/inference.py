@@ -56,7 +56,7 @@ class Inference:
         self._requeue_released(counts, at)
         if compare:
             for queue in self._copies.queues():
-                is_count_exact = not (self._delays_requeues(queue) or topology.is_stream(queue))
+                is_count_exact = not (topology.delays_requeues(queue) or topology.is_stream(queue))
                 if queue in counts.ready and is_count_exact:
                     self._compare(queue, counts, at)
         self._state.ready = Counter(counts.ready)
@@ -142,14 +142,6 @@ class Inference:
         for copy in candidates[:missing]:
             self._depart(copy, at)
 
-    def _delays_requeues(self, queue: str) -> bool:
-        """Return whether the queue uses the delayed retry of RabbitMQ 4.3.
-
-        A requeued message is then not ready for a while, and no count includes it (docs/facts.md,
-        broker 19)."""
-        found = self._state.topology.queues.get(queue)
-        return bool(found and found.arguments.get("x-delayed-retry-type", "disabled") != "disabled")
-
     # ------------------------------------------------------------ released copies
 
     def release(self, copies: list[Copy], cause: str, at: float) -> None:
@@ -194,7 +186,7 @@ class Inference:
             expected = len(self._copies.ready_in(queue)) + remaining[queue]
             waited_s = counts.asked_at - copy.since
             is_counted = counts.ready[queue] >= expected
-            if is_counted or waited_s > GRACE_S or self._delays_requeues(queue):
+            if is_counted or waited_s > GRACE_S or self._state.topology.delays_requeues(queue):
                 self.requeue(copy, at)
             elif self._is_at_delivery_limit(copy) and waited_s > DELIVERY_LIMIT_GRACE_S:
                 copy.failures += 1

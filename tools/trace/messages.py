@@ -17,6 +17,7 @@ from tools.wire.relay_process import MAX_BODY_BYTES
 MAX_NAME = 200
 MAX_ERROR = 160
 MAX_ID = 200
+MAX_PREVIEW = 40
 
 MAX_CACHED_SUBJECTS = 1000
 MAX_CACHED_BODY_BYTES = 2000  # The body is part of the cache key.
@@ -88,6 +89,13 @@ def subject_of(message: Message) -> Subject:
         name=displayable(name, MAX_NAME),
         problem=problem,
     )
+
+
+def preview(message: Message) -> str:
+    """Return the beginning of the body, or a general word if that is not text."""
+    beginning = message.body[: 4 * MAX_PREVIEW].decode(errors="replace")
+    text = displayable(beginning, MAX_PREVIEW)
+    return text if text and "\ufffd" not in text else "mensaje"
 
 
 def failure_in(message: Message) -> Failure | None:

@@ -15,12 +15,13 @@ from collections.abc import Iterator
 from common.exchange import EXCHANGE
 from common.retry import attempt_of, replays_of
 from ecomarket import CONSUMERS
-from tools.trace import sentences
+from tools.trace import risks, sentences
 from tools.trace.copies import Copy, RecentKeys
-from tools.trace.entries import FAILED, GONE, LEAVING, LOST, PUBLISHED
+from tools.trace.entries import FAILED, GONE, LEAVING, LOST, PUBLISHED, UNROUTABLE, Link
+from tools.trace.links import link_of
 from tools.trace.messages import failure_in, is_replay
 from tools.trace.state import State
-from tools.trace.topology import REPLY_TO, BrokerQueue, UnknownRoute
+from tools.trace.topology import REPLY_TO, Binding, BrokerQueue, UnknownRoute
 from tools.wire.events import Blocked, Confirmed, Published, Returned
 
 MAX_UNCONFIRMED = 2000  # Per channel. Above it, the oldest message is forgotten.
@@ -58,6 +59,14 @@ class Publishing:
 
     # ------------------------------------------------------------ routing
 
+    def note_publisher(self, event: Published) -> None:
+        """Record what a publish shows about its program. This does not need the topology."""
+        processes = self._state.processes
+        if self._shows_exchange(event):
+            processes.mark_publisher(event)
+        is_confirmed = bool(event.delivery_tag) or event.in_transaction
+        processes.of(event.connection).note_risks(risks.of_publish(is_confirmed, event.persistent))
+
     def published(
         self, event: Published, first: Copy | None = None, delivered_from: tuple[str, ...] = ()
     ) -> None:
@@ -74,21 +83,25 @@ class Publishing:
                 self._awaiting_outcome.append(copy)
             return
         try:
-            queues = self._state.topology.route(exchange, routing_key, message.headers)
+            paths = self._state.topology.paths(exchange, routing_key, message.headers)
         except UnknownRoute as error:
             if copy := first or self.create_at_exchange(event):
                 why = sentences.unknown_route(exchange, error.exchange_type)
                 self._state.finish(copy, GONE, why, event.at)
             return
-        if queues or delivered_from:
-            self._copy_to_queues(event, queues or delivered_from, first)
+        if not paths:
+            paths = {
+                queue: [] if exchange else [Binding("", queue, queue)] for queue in delivered_from
+            }
+        if paths:
+            self._copy_to_queues(event, paths, first)
         elif copy := first or self.create_at_exchange(event):
             self._handle_unroutable(event, copy)
 
     def _copy_to_queues(
-        self, event: Published, queues: tuple[str, ...], first: Copy | None
+        self, event: Published, paths: dict[str, list[Binding]], first: Copy | None
     ) -> None:
-        exchange = event.message.exchange
+        shows_exchange = self._shows_exchange(event)
         original = self._mark_original(event)
         subject = self._state.subjects.of(event.message)
         # A body that is not an event may have no id, so two equal bodies are not duplicates.
@@ -96,20 +109,33 @@ class Publishing:
             not original and not subject.problem and self._event_ids.check_and_add(subject.id)
         )
         copies = []
-        for queue in queues:
+        for queue, path in paths.items():
             copy, first = first, None  # Only the first queue gets the existing copy.
             if not copy and self._state.copies.has_capacity(queue):
-                copy = self.create_at_exchange(event) if exchange else self._create_copy(event)
+                copy = (
+                    self.create_at_exchange(event) if shows_exchange else self._create_copy(event)
+                )
             if copy:
                 copy.origin = original.id if original else ""
-                copy.arrival_sentence = self._arrival_sentence(event, queue, is_duplicate)
+                copy.via = tuple(link_of(binding, self._state.topology) for binding in path)
+                copy.arrival_sentence = self._arrival_sentence(event, queue, copy.via, is_duplicate)
                 self._route_copy(copy, queue, event)
                 copies.append(copy)
             else:
                 self._state.ready[queue] += 1
-        if exchange or any(copy.state == PUBLISHED for copy in copies):
+        if shows_exchange or any(copy.state == PUBLISHED for copy in copies):
             self._await_confirm(event, copies)
         self._recent.append((event, copies))
+
+    def _shows_exchange(self, event: Published) -> bool:
+        """Return whether the page shows the message at its exchange.
+
+        It does not for retries, dead letters and the kit's other uses of the default exchange."""
+        message = event.message
+        if message.exchange:
+            return True
+        is_foreign = self._state.processes.of(event.connection).is_foreign
+        return is_foreign and not (failure_in(message) or is_replay(message))
 
     def _route_copy(self, copy: Copy, queue: str, event: Published) -> None:
         """Put the copy in its queue, or keep it at the exchange if the outcome is still open."""
@@ -184,8 +210,6 @@ class Publishing:
 
     def create_at_exchange(self, event: Published) -> Copy | None:
         """Create a copy at the exchange. Return None if no more copies can be tracked."""
-        if event.message.exchange:
-            self._state.processes.mark_publisher(event.connection)
         copy = self._create_copy(event)
         if copy:
             self._show_at_exchange(copy, event)
@@ -196,7 +220,9 @@ class Publishing:
             return None
         message = event.message
         subject = self._state.subjects.of(message)
-        copy = self._state.copies.create(subject, message.routing_key, event.persistent)
+        process = self._state.processes.of(event.connection)
+        copy = self._state.copies.create(subject, message, event.persistent, process)
+        copy.publisher = process.id
         copy.attempt = attempt_of(message.headers)
         copy.replays = replays_of(message.headers)
         copy.expires_s = message.expires_s
@@ -205,16 +231,17 @@ class Publishing:
         return copy
 
     def _show_at_exchange(self, copy: Copy, event: Published) -> None:
-        why = sentences.published(
-            self._publisher_name(event),
-            event.message.exchange,
-            copy.routing_key,
-            _level_of(event),
-            self._format_problem(event),
-        )
+        process, exchange = self._state.processes.of(event.connection), event.message.exchange
+        if process.is_foreign or exchange not in ("", EXCHANGE):
+            why = sentences.published_with_key(process.name, exchange, copy.key)
+        else:
+            problem = self._format_problem(event)
+            why = sentences.published(process.name, exchange, copy.key, _level_of(event), problem)
         self._state.publish(copy, why, event.at)
 
-    def _arrival_sentence(self, event: Published, queue: str, is_duplicate: bool) -> str:
+    def _arrival_sentence(
+        self, event: Published, queue: str, via: tuple[Link, ...], is_duplicate: bool
+    ) -> str:
         """Return the sentence that says why the message enters this queue."""
         message, topology = event.message, self._state.topology
         if failure := failure_in(message):
@@ -225,10 +252,15 @@ class Publishing:
             return sentences.replayed(self._publisher_name(event), queue)
         if is_duplicate:
             return sentences.queued_twice(self._publisher_name(event), queue)
-        if not message.exchange:
+        if not self._shows_exchange(event):
             problem = self._format_problem(event)
             return sentences.queued_by_name(self._publisher_name(event), queue, problem)
-        return sentences.queued(message.exchange, queue, self._state.processes.consumer_name(queue))
+        consumer = self._state.processes.consumer_name(queue, event.at)
+        if not via:
+            return sentences.queued(message.exchange, queue, consumer)
+        exchange = via[-1].source.removeprefix("exchange:")
+        match = sentences.matched(topology.exchange_type(exchange), message.routing_key, via[-1])
+        return match + sentences.queued(exchange, queue, consumer)
 
     def _publisher_name(self, event: Published | Returned | Confirmed) -> str:
         return self._state.processes.of(event.connection).name
@@ -248,13 +280,17 @@ class Publishing:
         exchange = event.message.exchange
         if not self._state.topology.has_exchange(exchange):
             self._state.finish(copy, LOST, sentences.no_exchange(exchange), event.at)
-        elif event.delivery_tag:
+            return
+        if not event.mandatory:
+            self._state.processes.of(event.connection).note_risks([risks.UNROUTABLE])
+        if event.delivery_tag:
             # The broker's reply shows whether the publisher learns about the loss.
             self._await_confirm(event, [copy])
         elif event.mandatory:
             self._awaiting_outcome.append(copy)
         else:
-            self._state.finish(copy, LOST, sentences.no_queue(exchange), event.at)
+            why = sentences.no_queue(exchange, copy.key)
+            self._state.finish(copy, LOST, why, event.at, UNROUTABLE)
 
     def returned(self, event: Returned) -> None:
         """Mark the copies of the returned message as lost."""
@@ -264,7 +300,7 @@ class Publishing:
                 why = sentences.returned_to_publisher(self._publisher_name(event))
                 for copy in copies:
                     if copy.state not in LEAVING:
-                        self._state.finish(copy, LOST, why, event.at)
+                        self._state.finish(copy, LOST, why, event.at, UNROUTABLE)
                 return
 
     def _returnable(self, event: Returned) -> Iterator[list[Copy]]:
@@ -334,7 +370,7 @@ class Publishing:
             copy.exceeded_limit = ""
             self._enqueue_from_exchange(copy, event.at)
         if copy.state == PUBLISHED:  # It was unroutable and not mandatory.
-            state.finish(copy, LOST, sentences.no_queue_but_confirmed(), event.at)
+            state.finish(copy, LOST, sentences.no_queue_but_confirmed(), event.at, UNROUTABLE)
         elif event.confirmed:
             copy.confirmed = True
             holder = copy.holder_name if copy.delivery else ""
@@ -365,7 +401,9 @@ class Publishing:
         if copy.state == PUBLISHED and copy.queue:
             self._state.finish(copy, GONE, sentences.no_answer(), at)
         elif copy.state == PUBLISHED:
-            self._state.finish(copy, LOST, sentences.no_queue(""), at)
+            self._state.finish(
+                copy, LOST, sentences.no_queue(copy.exchange, copy.key), at, UNROUTABLE
+            )
         elif copy.state not in LEAVING:
             self._state.emit_step(copy, sentences.never_confirmed(publisher), at)
 

@@ -5,6 +5,7 @@ error messages must already be safe to display when they are passed in. A `targe
 the message is dead-lettered to, or "" if the broker drops the message.
 """
 
+from tools.trace.entries import Link
 from tools.trace.messages import MAX_NAME, Failure, displayable
 
 
@@ -16,6 +17,7 @@ def seconds(duration_s: float) -> str:
 # ---------------------------------------------------------------- publishing
 
 
+DEFAULT_EXCHANGE = "el exchange predeterminado"
 LEVELS = {  # The levels of events_publisher_levels.py.
     1: "sin pedir que se guarde en disco (nivel 1)",
     2: "y pide que se guarde en disco (nivel 2)",
@@ -31,7 +33,27 @@ def published(program: str, exchange: str, routing_key: str, level: int, problem
     return f"{program} lo publica en {exchange}, {LEVELS[level]}."
 
 
+def published_with_key(program: str, exchange: str, routing_key: str) -> str:
+    key = f" con la clave «{routing_key}»" if routing_key else ""
+    return f"{program} lo publica en {exchange or DEFAULT_EXCHANGE}{key}."
+
+
+def matched(exchange_type: str, routing_key: str, link: Link) -> str:
+    """Return the clause that precedes queued(), or "" if the link takes every message."""
+    key = displayable(routing_key, MAX_NAME)
+    if link.source == "exchange:":
+        return "La clave es el nombre de la cola: "
+    if exchange_type == "headers":
+        return f"Sus cabeceras coinciden con el enlace «{link.key}»: "
+    return (
+        ""
+        if exchange_type == "fanout"
+        else f"La clave «{key}» coincide con el enlace «{link.key}»: "
+    )
+
+
 def queued(exchange: str, queue: str, consumer: str) -> str:
+    exchange = exchange or DEFAULT_EXCHANGE
     if consumer:
         return f"{exchange} pone una copia en {queue}, para {consumer}."
     return f"{exchange} pone una copia en {queue}. Nadie escucha esa cola: espera ahí."
@@ -50,10 +72,11 @@ def queued_twice(program: str, queue: str) -> str:
     )
 
 
-def no_queue(exchange: str) -> str:
+def no_queue(exchange: str, routing_key: str) -> str:
     if not exchange:
         return "Ninguna cola lo recibe: no hay ninguna con ese nombre, y el broker lo borra."
-    return f"Ninguna cola lo recibe: {exchange} no tiene enlaces para él, y el broker lo borra."
+    what = f"la clave «{routing_key}»" if routing_key else "él"
+    return f"Ninguna cola lo recibe: {exchange} no tiene enlaces para {what}, y el broker lo borra."
 
 
 def no_queue_but_confirmed() -> str:

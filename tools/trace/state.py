@@ -10,14 +10,29 @@ from dataclasses import replace
 from itertools import count
 
 from common.exchange import DEAD_LETTER_QUEUE, EXCHANGE, retry_delay_s
-from tools.trace import sentences
-from tools.trace.clients import Process, Processes
+from ecomarket import CONSUMERS
+from tools.trace import links, sentences
+from tools.trace.clients import Processes
 from tools.trace.copies import Copies, Copy, DeliveryKey
-from tools.trace.entries import DEAD, HELD, PUBLISHED, QUEUED, WAITING, Entry, Queue, Snapshot
+from tools.trace.entries import (
+    DEAD,
+    HELD,
+    PUBLISHED,
+    QUEUED,
+    WAITING,
+    Entry,
+    Link,
+    Program,
+    Queue,
+    Snapshot,
+)
 from tools.trace.messages import SubjectCache
-from tools.trace.topology import Topology, sort_key
+from tools.trace.process import Process
+from tools.trace.queue_names import QueueNames
+from tools.trace.topology import REPLY_TO, Topology, sort_key
 
 REDECLARE_INTERVAL_S = 12  # A consumer declares the retry queues that it uses at least this often.
+REFUSAL_S = 60  # How long the page says that the broker has refused a program.
 
 
 class State:
@@ -32,6 +47,7 @@ class State:
         self.rates: dict[str, float] = {}  # Snapshot.rates; empty unless the traffic is too heavy.
         self.ours = set[int]()  # Ids of the processes that the board started.
         self.slow = set[int]()  # Ids of the processes that the board slows down.
+        self.refusal, self.refused_at = "", -math.inf  # The latest one.
         # By queue:
         self.ready = Counter[str]()  # The broker's last count, adjusted by the events since then.
         self.consumers: dict[str, int] = {}  # The broker's last count.
@@ -41,6 +57,7 @@ class State:
 
         self._on_entry = on_entry
         self._entry_numbers = count(1)
+        self._queue_names = QueueNames()
         # The last two snapshots, without their number and time.
         self._last_snapshot: Snapshot | None = None
         self._previous_snapshot: Snapshot | None = None
@@ -48,10 +65,13 @@ class State:
 
     # ------------------------------------------------------------ steps
 
-    def emit_step(self, copy: Copy, why: str, at: float, reason: str = "") -> None:
+    def emit_step(
+        self, copy: Copy, why: str, at: float, reason: str = "", via: tuple[Link, ...] = ()
+    ) -> None:
         if self._snapshot_version != self._version():
             self.emit_snapshot(at)  # The page must know the queue or program that the step names.
-        self._on_entry(copy.to_step(next(self._entry_numbers), why, at, reason))
+        why = self._queue_names.replace_in(why)
+        self._on_entry(copy.to_step(next(self._entry_numbers), why, at, reason, via))
 
     def publish(self, copy: Copy, why: str, at: float) -> None:
         """Put the copy at the exchange."""
@@ -67,7 +87,9 @@ class State:
     ) -> None:
         """Put the copy in a queue. With `redelivered`, its next delivery is not its first."""
         self._decrement_ready(copy)
+        via, copy.via = copy.via, ()
         if copy.queue not in ("", queue):
+            via = links.dead_letter_path(self.topology, copy.queue, copy.routing_key, queue)
             copy.expires_s = 0.0  # Dead-lettering removes the expiration property.
         self.copies.enqueue(copy, queue)
         self.ready[queue] += 1
@@ -86,7 +108,7 @@ class State:
         else:
             copy.state = QUEUED
         copy.redelivered = redelivered and copy.state == QUEUED
-        self.emit_step(copy, why, at)
+        self.emit_step(copy, why, at, via=via)
 
     def deliver(
         self, copy: Copy, process: Process, delivery: DeliveryKey, why: str, at: float
@@ -95,19 +117,19 @@ class State:
         self._decrement_ready(copy)
         self.copies.deliver(copy, delivery)
         copy.state = HELD
-        copy.location = f"program:{process.id}"
+        copy.location = f"program:{process.program_id(copy.queue)}"
         copy.since = at
         copy.due = 0.0
         copy.holder = process
         self.emit_step(copy, why, at)
 
-    def finish(self, copy: Copy, final_state: str, why: str, at: float) -> None:
+    def finish(self, copy: Copy, final_state: str, why: str, at: float, reason: str = "") -> None:
         """Emit the copy's last step and stop tracking it. `final_state` is one of LEAVING."""
         self._decrement_ready(copy)
         self.copies.remove(copy)
         copy.state = final_state
         copy.due = 0.0
-        self.emit_step(copy, why, at)
+        self.emit_step(copy, why, at, reason)
 
     def _decrement_ready(self, copy: Copy) -> None:
         if copy.state in (QUEUED, WAITING, DEAD):
@@ -121,16 +143,24 @@ class State:
         A snapshot that counts untracked messages is emitted twice, because the page displays such
         messages only when two consecutive snapshots agree on them."""
         self._snapshot_version = self._version()
+        programs = self.processes.programs(at, self.ours, self.slow)
+        queues = self._queues(programs)
+        drawn_links = links.links_of(self.topology, queues, self._addressed_queues(queues, at))
+        rename = self._queue_names.replace_in
         snapshot = Snapshot(
             n=0,
             at=0,
             broker=self.broker,
             exchange=EXCHANGE,
-            queues=self._queues(),
-            programs=self.processes.programs(at, self.ours, self.slow),
+            queues=queues,
+            programs=programs,
             busy=bool(self.rates),
             rates=self.rates,
             notice=self._notice(),
+            exchanges=links.exchanges_of(self.topology, drawn_links, programs),
+            links=drawn_links,
+            risks=tuple(self.processes.risks(at, rename)),
+            refusal=self.refusal if at < self.refused_at + REFUSAL_S else "",
         )
         if snapshot != self._last_snapshot or (
             snapshot != self._previous_snapshot and self._has_untracked_messages(snapshot)
@@ -151,7 +181,7 @@ class State:
             for queue in (main, *main.retries)
         )
 
-    def _queues(self) -> tuple[Queue, ...]:
+    def _queues(self, programs: tuple[Program, ...]) -> tuple[Queue, ...]:
         """Return the queues for a snapshot, each with its retry queues."""
         topology = self.topology
         visible_consumers = self.processes.consumer_counts()
@@ -168,20 +198,46 @@ class State:
             queue = Queue(name, max(0, self.ready[name]), unacked, kind=found.kind)
             if not topology.is_retry_queue(name):
                 main_queues.append(queue)
+            elif topology.has_bindings(name):  # It needs a row of its own, for its bindings.
+                main_queues.append(replace(queue, delay_s=found.ttl_s))
             elif queue.ready or not self._is_obsolete(name):
                 target = topology.dead_letter_target(name)
                 retries.setdefault(target, []).append(replace(queue, delay_s=found.ttl_s))
+        main_queues += [Queue(name, missing=True) for name in self._deleted_queues(programs)]
+        self._queue_names.release_all_but({queue.name for queue in main_queues})
+        main_queues = [self._with_label(queue) for queue in main_queues]
         main_queues.sort(
             key=lambda queue: (
                 queue.name == DEAD_LETTER_QUEUE,
                 queue.name not in bound,
-                sort_key(queue.name),
+                sort_key(queue.label or queue.name),
             )
         )
         return tuple(
             replace(queue, bound=queue.name in bound, retries=tuple(retries.get(queue.name, ())))
             for queue in main_queues
         )
+
+    def _deleted_queues(self, programs: tuple[Program, ...]) -> set[str]:
+        """Return the queues that have gone with a program that is still displayed.
+
+        Such a program may have run for less time than the dots of its messages need."""
+        queues = {program.queue for program in programs if program.foreign and program.gone}
+        return queues - {"", REPLY_TO, *self.topology.queues, *self.topology.omitted}
+
+    def _with_label(self, queue: Queue) -> Queue:
+        label = self._queue_names.replace_in(queue.name)
+        return queue if label == queue.name else replace(queue, label=label)
+
+    def _addressed_queues(self, queues: tuple[Queue, ...], at: float) -> set[str]:
+        """Return the queues that other programs reach through the default exchange."""
+        unbound = {
+            queue.name
+            for queue in queues
+            if not (queue.missing or queue.retries or self.topology.has_bindings(queue.name))
+            and not (queue.label or self.topology.is_dead_letter_queue(queue.name))
+        }
+        return (unbound - set(CONSUMERS.values())) | self.processes.addressed_queues(at)
 
     def _is_obsolete(self, retry_queue: str) -> bool:
         """Return whether a retry queue is left over from an earlier value of RETRY_DELAYS.

@@ -67,6 +67,7 @@ class Binding:
     target: str
     to_exchange: bool = False
     arguments: Mapping[str, Any] = field(default_factory=dict)
+    is_alternate: bool = False  # It stands for the exchange's alternate exchange.
 
 
 class UnknownRoute(Exception):
@@ -101,21 +102,33 @@ class Topology:
         self.problem = problem
         self.omitted = set[str]()  # Queues that exist but do not fit on the page.
         self.alarm = False  # A memory or disk alarm is in effect.
-        self._exchanges = dict(exchanges or {})
-        self._alternates = dict(alternates or {})
+        self.exchanges = dict(exchanges or {})
+        self.bindings = list(bindings)
+        self.alternate_bindings = [
+            Binding(exchange, "", alternate, to_exchange=True, is_alternate=True)
+            for exchange, alternate in (alternates or {}).items()
+        ]
         self._bindings: dict[str, list[Binding]] = {}  # By source exchange.
-        for binding in bindings:
+        for binding in self.bindings:
             self._bindings.setdefault(binding.source, []).append(binding)
+        self._bound_queues = {each.target for each in self.bindings if not each.to_exchange}
         # Cached routes are not used if they can depend on the headers.
         self._routes_by_headers = any(
-            self._exchanges.get(source) == "headers" for source in self._bindings
+            self.exchanges.get(source) == "headers" for source in self._bindings
         )
-        self._route_cache: dict[tuple[str, str], tuple[str, ...]] = {}
+        self._route_cache: dict[tuple[str, str], dict[str, list[Binding]]] = {}
 
     # ------------------------------------------------------------ routing
 
     def has_exchange(self, exchange: str) -> bool:
-        return not exchange or exchange in self._exchanges
+        return not exchange or exchange in self.exchanges
+
+    def exchange_type(self, exchange: str) -> str:
+        return self.exchanges.get(exchange, "direct")
+
+    def has_bindings(self, queue: str) -> bool:
+        """Return whether the queue is bound to any exchange other than the default one."""
+        return queue in self._bound_queues
 
     def bound(self, exchange: str) -> set[str]:
         """Return the queues that are bound directly to an exchange."""
@@ -129,12 +142,20 @@ class Topology:
         self, exchange: str, routing_key: str, headers: Mapping | None = None
     ) -> tuple[str, ...]:
         """Return the queues that get a copy of a message. Raises UnknownRoute."""
+        return tuple(self.paths(exchange, routing_key, headers))
+
+    def paths(
+        self, exchange: str, routing_key: str, headers: Mapping | None = None
+    ) -> dict[str, list[Binding]]:
+        """Return the bindings that bring a message to each of its queues. Raises UnknownRoute."""
         key = exchange, routing_key
         if key not in self._route_cache or self._routes_by_headers:
             if len(self._route_cache) >= MAX_CACHED_ROUTES:
                 self._route_cache.clear()
-            queues = set(self._find_queues(exchange, routing_key, headers, visited=set()))
-            self._route_cache[key] = tuple(sorted(queues, key=sort_key))
+            paths: dict[str, list[Binding]] = {}
+            for path in self._find_paths(exchange, routing_key, headers, visited=set()):
+                paths.setdefault(path[-1].target, []).extend(path)
+            self._route_cache[key] = {queue: paths[queue] for queue in sorted(paths, key=sort_key)}
         return self._route_cache[key]
 
     def has_route(self, exchange: str, routing_key: str) -> bool:
@@ -146,27 +167,28 @@ class Topology:
         except UnknownRoute:
             return True
 
-    def _find_queues(
+    def _find_paths(
         self, exchange: str, routing_key: str, headers: Mapping | None, visited: set[str]
-    ) -> Iterator[str]:
+    ) -> Iterator[list[Binding]]:
         """Follow the matching bindings. `visited` guards against cycles between exchanges."""
         if not exchange:  # Every queue is bound to the default exchange by its own name.
             if routing_key in self.queues or routing_key in self.omitted:
-                yield routing_key
+                yield [Binding("", routing_key, routing_key)]
             return
         for binding in self._matching_bindings(exchange, routing_key, headers):
             if not binding.to_exchange:
-                yield binding.target
+                yield [binding]
             elif binding.target not in visited:
-                yield from self._find_queues(
+                onward = self._find_paths(
                     binding.target, routing_key, headers, visited | {exchange}
                 )
+                yield from ([binding, *rest] for rest in onward)
 
     def _matching_bindings(
         self, exchange: str, routing_key: str, headers: Mapping | None
     ) -> list[Binding]:
         """Return the bindings that match. If none does, return one to the alternate exchange."""
-        exchange_type = self._exchanges.get(exchange, "direct")
+        exchange_type = self.exchange_type(exchange)
         bindings = self._bindings.get(exchange, [])
         if exchange_type == "fanout":
             matching = bindings
@@ -178,28 +200,38 @@ class Topology:
             matching = [each for each in bindings if _headers_match(each.arguments, headers)]
         else:
             raise UnknownRoute(exchange_type)
-        if matching or exchange not in self._alternates:
+        if matching:
             return matching
-        if self._alternates[exchange] == UNKNOWN_EXCHANGE:
+        alternates = [each for each in self.alternate_bindings if each.source == exchange]
+        if alternates and alternates[0].target == UNKNOWN_EXCHANGE:
             raise UnknownRoute
-        return [Binding(exchange, "", self._alternates[exchange], to_exchange=True)]
+        return alternates
 
     # ------------------------------------------------------------ queues
 
-    def dead_letter_target(self, queue: str, routing_key: str = "") -> str:
-        """Return the queue that gets the expired and rejected messages of `queue`, or "".
-
-        `routing_key` is that of the message. It applies unless x-dead-letter-routing-key is set."""
+    def dead_letter_exchange(self, queue: str) -> str | None:
+        """Return the queue's dead-letter exchange, or None if it has none or is unknown."""
         arguments = self.queues[queue].arguments if queue in self.queues else {}
         exchange = arguments.get("x-dead-letter-exchange")
-        if not isinstance(exchange, str):
-            return ""
+        return exchange if isinstance(exchange, str) else None
+
+    def dead_letter_paths(self, queue: str, routing_key: str = "") -> dict[str, list[Binding]]:
+        """Return the paths of the expired and rejected messages of `queue`, as paths() does.
+
+        `routing_key` is that of the message. It applies unless x-dead-letter-routing-key is set."""
+        exchange = self.dead_letter_exchange(queue)
+        if exchange is None:
+            return {}
+        arguments = self.queues[queue].arguments
         routing_key = str(arguments.get("x-dead-letter-routing-key", routing_key))
         try:
-            targets = self.route(exchange, routing_key)
+            return self.paths(exchange, routing_key)
         except UnknownRoute:
-            return ""
-        return targets[0] if targets else ""
+            return {}
+
+    def dead_letter_target(self, queue: str, routing_key: str = "") -> str:
+        """Return the first queue of dead_letter_paths(), or "" if there is none."""
+        return next(iter(self.dead_letter_paths(queue, routing_key)), "")
 
     def overflow_target(self, queue: str, routing_key: str) -> str:
         """Return the queue that gets the messages that `queue` rejects when it is full, or ""."""
@@ -219,6 +251,14 @@ class Topology:
     def is_retry_queue(self, queue: str) -> bool:
         """Return whether the queue has a TTL and dead-letters its messages to another queue."""
         return bool(self.ttl_s(queue) and self.dead_letter_target(queue))
+
+    def delays_requeues(self, queue: str) -> bool:
+        """Return whether the queue uses the delayed retry of RabbitMQ 4.3.
+
+        A requeued message is then not ready for a while, and no count includes it (docs/facts.md,
+        broker 19)."""
+        found = self.queues.get(queue)
+        return bool(found and found.arguments.get("x-delayed-retry-type", "disabled") != "disabled")
 
     def is_stream(self, queue: str) -> bool:
         return queue in self.queues and self.queues[queue].kind == "stream"

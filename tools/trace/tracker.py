@@ -5,7 +5,7 @@ from collections.abc import Callable
 from typing import Any
 
 from common.exchange import retry_delay_s
-from tools.trace import sentences
+from tools.trace import refusals, risks, sentences
 from tools.trace.copies import Copy
 from tools.trace.deliveries import Deliveries
 from tools.trace.entries import LOST, Entry
@@ -48,6 +48,8 @@ class Tracker:
         processes = self.state.processes
         self._immediate_handlers: dict[type, Callable[[Any], object]] = {
             events.Opened: self._opened,
+            events.Refused: self._refused,
+            events.Published: self._publishing.note_publisher,
             events.Closed: processes.closed,
             events.Unreadable: processes.unreadable,
             events.ChannelClosed: processes.channel_closed,
@@ -168,9 +170,16 @@ class Tracker:
 
     def _opened(self, event: events.Opened) -> None:
         if event.vhost == self._vhost:
-            self.state.processes.opened(event)
+            self.state.processes.opened(event, is_ours=event.pid in self.state.ours)
         else:
             self._ignored_connections.add(event.connection)
+
+    def _refused(self, event: events.Refused) -> None:
+        """The kit's own programs are left out, because they explain a refusal themselves."""
+        process = self.state.processes.refused(event)
+        if process.is_foreign:
+            self.state.refusal = refusals.describe(process.name, event.code, event.text)
+            self.state.refused_at = event.at
 
     def _closed(self, event: events.Closed | events.ChannelClosed) -> None:
         """Release the unacknowledged deliveries, and stop waiting for publisher confirms."""
@@ -184,6 +193,9 @@ class Tracker:
 
     def _topology_changed(self, event: events.TopologyChanged) -> None:
         self._topology_changed_at = max(self._topology_changed_at, event.at)
+        if event.declared:
+            broken = risks.of_queue(event.durable, event.exclusive, event.auto_delete)
+            self.state.processes.of(event.connection).note_risks(broken, event.declared)
         if event.purged:
             self.inference.purged_at[event.purged] = event.at
         if retry_delay_s(event.declared):

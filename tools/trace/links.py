@@ -1,0 +1,80 @@
+"""Work out which exchanges the page draws, and the links between them and the queues."""
+
+from collections.abc import Collection, Iterator
+
+from common.exchange import DEAD_LETTER_QUEUE
+from tools.trace.entries import ALTERNATE, DEAD_LETTERS, Exchange, Link, Program, Queue
+from tools.trace.messages import MAX_NAME, displayable
+from tools.trace.topology import UNKNOWN_EXCHANGE, Binding, Topology
+
+# The page displays no more.
+MAX_EXCHANGES = 30
+MAX_LINKS = 300
+
+
+def link_of(binding: Binding, topology: Topology) -> Link:
+    """Return a binding as the page draws it. Its key is the text that a message must match."""
+    exchange_type = topology.exchange_type(binding.source)
+    key = binding.routing_key
+    if exchange_type == "fanout":
+        key = ""
+    elif exchange_type == "headers":
+        key = ", ".join(f"{name}={value}" for name, value in sorted(binding.arguments.items()))
+    target = f"{'exchange' if binding.to_exchange else 'queue'}:{binding.target}"
+    kind = ALTERNATE if binding.is_alternate else ""
+    return Link(f"exchange:{binding.source}", target, displayable(key, MAX_NAME), kind)
+
+
+def links_of(
+    topology: Topology, queues: Collection[Queue], addressed: Collection[str]
+) -> tuple[Link, ...]:
+    """Return the links between the exchanges and these queues.
+
+    Every queue is bound to the default exchange. That binding is drawn only for the `addressed`
+    queues, to which messages are sent by name."""
+    dead_lettering = list(_dead_letter_links(topology, queues))
+    addressed = {*addressed} | {
+        topology.dead_letter_target(link.source.removeprefix("queue:"))
+        for link in dead_lettering
+        if link.target == "exchange:"
+    }
+    names = {each.name for queue in queues for each in (queue, *queue.retries)}
+    bindings = [
+        *(Binding("", name, name) for name in sorted(names & addressed)),
+        *(each for each in topology.bindings if each.to_exchange or each.target in names),
+        *(each for each in topology.alternate_bindings if each.target != UNKNOWN_EXCHANGE),
+    ]
+    links = dict.fromkeys(link_of(binding, topology) for binding in bindings)
+    return (*dead_lettering, *links)[:MAX_LINKS]
+
+
+def _dead_letter_links(topology: Topology, queues: Collection[Queue]) -> Iterator[Link]:
+    """The page has its own line to the kit's dead letter queue, so that gets no link."""
+    for queue in queues:
+        exchange = topology.dead_letter_exchange(queue.name)
+        is_kits = not exchange and topology.dead_letter_target(queue.name) == DEAD_LETTER_QUEUE
+        if exchange is not None and not is_kits:
+            yield Link(f"queue:{queue.name}", f"exchange:{exchange}", "", DEAD_LETTERS)
+
+
+def exchanges_of(
+    topology: Topology, links: Collection[Link], programs: Collection[Program]
+) -> tuple[Exchange, ...]:
+    """Return the exchanges that somebody has declared, and the broker's own that are in use."""
+    places = {place for link in links for place in (link.source, link.target)}
+    places |= {f"exchange:{name}" for program in programs for name in program.exchanges}
+    used = [name for name in ("", *topology.exchanges) if f"exchange:{name}" in places]
+    declared = [name for name in topology.exchanges if name and not name.startswith("amq.")]
+    names = list(dict.fromkeys([*used, *declared]))[:MAX_EXCHANGES]
+    return tuple(Exchange(name, topology.exchange_type(name)) for name in sorted(names))
+
+
+def dead_letter_path(
+    topology: Topology, queue: str, routing_key: str, target: str
+) -> tuple[Link, ...]:
+    """Return the links by which the broker has moved a message from `queue` to `target`."""
+    path = topology.dead_letter_paths(queue, routing_key).get(target)
+    if not path:
+        return ()
+    first = Link(f"queue:{queue}", f"exchange:{path[0].source}", "", DEAD_LETTERS)
+    return (first, *(link_of(binding, topology) for binding in path))

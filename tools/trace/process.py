@@ -1,0 +1,111 @@
+"""A client process: its name, its queues and exchanges, and the risks that it has shown."""
+
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+
+from common.exchange import DEAD_LETTER_QUEUE
+from tools.trace.messages import MAX_NAME, displayable
+from tools.trace.risks import Rule
+
+MAX_REMEMBERED = 20  # Queues, exchanges and risks of one process. The oldest are forgotten.
+
+SCRIPT_NAMES = {
+    "email_consumer_simple.py": "email",
+    "loyalty_consumer_simple.py": "loyalty",
+    "analytics_consumer.py": "analytics",
+}
+# The connection names of the kit's own programs
+KIT_NAMES = {
+    *SCRIPT_NAMES,
+    "events_publisher_levels.py",
+    "simulate_fail_publisher.py",
+    "setup_queues.py",
+    "dead_letter_consumer.py",
+    "users_service.py",
+    "broker_retries.py",
+    "kit.py",
+    "kit.py board",
+    "El tablero",
+}
+# By the product name of a client library
+LANGUAGES = {
+    "Pika Python Client Library": "Python",
+    "py-amqp": "Python",
+    "aiormq": "Python",
+    "amqplib": "Node",
+    "RabbitMQ": "Java o .NET",
+    "AMQPLib": "PHP",
+    "Bunny": "Ruby",
+    "AMQP 0.9.1 Client": "Go",
+    "https://github.com/streadway/amqp": "Go",
+    "lapin": "Rust",
+}
+# What a process without a connection name is called, by the first thing that it does
+UNKNOWN_ROLE, CONSUMER, PUBLISHER = "programa", "consumidor", "publicador"
+
+
+@dataclass(eq=False)
+class Process:
+    """A client process, with all of its connections."""
+
+    id: str
+    label: str = UNKNOWN_ROLE  # Its connection name, or else the word for its role.
+    pid: int = 0
+    user: str = ""  # Distinguishes students whose computers happen to use the same pid.
+    language: str = ""
+    is_named: bool = False  # It has a connection name.
+    is_foreign: bool = True  # It is not one of the kit's programs.
+    number: int = 1  # Distinguishes processes that have the same label.
+    connections: set[int] = field(default_factory=set)  # Only the open ones.
+    connects_anew: bool = False  # It has published on one connection after another.
+    disconnected_at: float = 0.0  # When its last connection ended, or 0 while it has one.
+    disconnect_cause: str = ""  # A key of sentences.DISCONNECT_CAUSES.
+    queues: list[str] = field(default_factory=list)  # Those that it consumes from.
+    # Those that it has published to. Republishing a failed event does not count.
+    exchanges: list[str] = field(default_factory=list)
+    addressed: list[str] = field(default_factory=list)  # Its keys for the default exchange.
+    risks: dict[Rule, str] = field(default_factory=dict)  # With the latest queue that showed each.
+
+    @classmethod
+    def of_client(cls, connection: int, name: str, library: str) -> "Process":
+        """Return a new process, given these fields of an Opened event."""
+        process = cls(f"p{connection}", language=LANGUAGES.get(library or name, ""))
+        if name not in ("", library, *LANGUAGES):
+            process.label, process.is_named = displayable(name, MAX_NAME), True
+            process.is_foreign = name not in KIT_NAMES
+        return process
+
+    @property
+    def name(self) -> str:
+        """The name to display."""
+        name = SCRIPT_NAMES.get(self.label, self.label)
+        return name if self.is_named and self.number == 1 else f"{name} {self.number}"
+
+    @property
+    def queue(self) -> str:
+        """The queue that it began to consume from most recently, or ""."""
+        return self.queues[-1] if self.queues else ""
+
+    @property
+    def role(self) -> str:
+        """The value for Program.role."""
+        if self.queue:
+            return "viewer" if self.queue == DEAD_LETTER_QUEUE else "consumer"
+        return "publisher" if self.exchanges else "other"
+
+    def program_id(self, queue: str) -> str:
+        """Return the id of the Program that stands for this process beside one of its queues."""
+        return f"{self.id}/{queue}" if queue in self.queues[1:] else self.id
+
+    def note_risks(self, rules: Iterable[Rule], queue: str = "") -> None:
+        if self.is_foreign:
+            self.risks.update(dict.fromkeys(rules, queue))
+
+
+def remember(names: list[str], name: str) -> bool:
+    """Add a name to one of the lists of a Process, and return whether it is new there."""
+    if name in names:
+        return False
+    names.append(name)
+    del names[:-MAX_REMEMBERED]
+    return True
