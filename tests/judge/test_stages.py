@@ -20,13 +20,14 @@ from tests.support.waiting import wait_until
 from tools.judge import reference, stages
 from tools.judge.declarations import Declarations
 from tools.judge.effects import EffectsFile
-from tools.judge.hints import REASONS, warning
+from tools.judge.hints import REASONS, shared_warning, warning
 from tools.judge.history import Delivery, Event
 from tools.judge.load import MAX_PAUSE_S
 from tools.judge.recorder import Recorder
 from tools.judge.stage_grading import StageJudge
 from tools.judge.stage_rules import first_violation
 from tools.system.ports import free_port
+from tools.trace import risks
 
 pytestmark = pytest.mark.slow
 
@@ -139,8 +140,8 @@ VARIANTS = {
         (8,),
         None,
         [
-            warning("transient"),
-            warning("unconfirmed"),
+            shared_warning(risks.TRANSIENT),
+            shared_warning(risks.UNCONFIRMED),
             warning("expires", queue="dead"),
             warning("no reconnect"),
         ],
@@ -225,7 +226,7 @@ def test_a_retry_queue_that_is_not_durable_is_a_warning_where_the_broker_allows_
     except AMQPError:  # docs/facts.md, broker 17
         assert found == ("7 refused", [])
     else:
-        assert found[0] is None and warning("not durable", queue="wait0") in found[1]
+        assert found[0] is None and shared_warning(risks.NOT_DURABLE, "wait0") in found[1]
 
 
 @pytest.mark.any_broker

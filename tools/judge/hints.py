@@ -4,6 +4,7 @@ from typing import NamedTuple
 
 from tools.judge import reference
 from tools.judge.results import Violation
+from tools.trace import risks
 
 # The functions that hints name: in pika, and in amqplib
 FUNCTIONS = {
@@ -20,6 +21,7 @@ FUNCTIONS = {
     "read": ("EFFECTS.read_text()", "fs.readFileSync()"),
     "append": ('open(…, "a")', "fs.appendFileSync()"),
 }
+PROGRAM = "el programa"
 SHOW_REFERENCE = "Con las etapas hasta la {stage}, el cuerpo de start() queda así:"
 
 
@@ -46,6 +48,10 @@ def violation(why: str, event: str = "", **details: object) -> Violation:
 
 def warning(why: str, **details: object) -> str:
     return WARNINGS[why].format(**details)
+
+
+def shared_warning(rule: risks.Rule, queue: str = "") -> str:
+    return rule.describe(PROGRAM, queue).replace("`", "")
 
 
 NEW_FILE = "Un archivo nuevo trae un programa que arranca: dale otro nombre."
@@ -121,7 +127,7 @@ REASONS = {
         "Añade cada línea al final del archivo, con {append}, y no lo vacíes al arrancar.",
     ),
     "auto ack": Reason(
-        "el programa consume sin acks, y el broker borra cada evento al entregarlo",
+        risks.AUTO_ACK.problem.format(program=PROGRAM),
         "Quita auto_ack (en amqplib, noAck): cuándo está hecho un evento lo dices tú, con {ack}.",
     ),
     "no ack": Reason(
@@ -223,13 +229,8 @@ REASONS = {
     ),
 }
 
+# The warnings that the board gives too are in tools/trace/risks.py.
 WARNINGS = {
-    "transient": "las copias no son persistentes, y se pierden si el broker se reinicia: publícalas"
-    " con delivery_mode 2",
-    "unconfirmed": "el ack no espera a que el broker confirme la copia, y el mensaje se pierde si"
-    " el broker muere entonces: usa publisher confirms",
-    "not durable": "la cola {queue} no es durable, y sus mensajes se pierden si el broker se"
-    " reinicia: declárala durable",
     "expires": "los mensajes de {queue} caducan, y el broker los borra sin que nadie los vea: quita"
     " la caducidad",
     "no id": "un JSON sin id se dio por hecho: trátalo como un mensaje fallido",

@@ -11,9 +11,10 @@ from itertools import pairwise
 from ecomarket import CONSUMERS
 from tools.judge.declarations import SERVER_NAMED
 from tools.judge.effects import NO_EVENT
-from tools.judge.hints import violation, warning
+from tools.judge.hints import shared_warning, violation, warning
 from tools.judge.history import Copy, Delivery, History
 from tools.judge.results import Violation
+from tools.trace import risks
 
 MIN_DELAY_S = 0.5  # a retry that comes sooner counts as immediate
 MAX_HOLD_S = 2  # how long a program may keep a failed event while others wait
@@ -311,13 +312,13 @@ def warnings(history: History) -> Iterator[str]:
     queues = history.declared.queues.copy()
     keeps_everything = all(queue.kind == "quorum" for queue in queues.values())
     for event, copy in _rescue_copies(history):
-        if not copy.persistent and not keeps_everything:
-            yield warning("transient")
-        if _is_unconfirmed(history, event, copy):
-            yield warning("unconfirmed")
+        is_confirmed = not _is_unconfirmed(history, event, copy)
+        for rule in risks.of_publish(is_confirmed, copy.persistent or keeps_everything):
+            yield shared_warning(rule)
         for name in copy.queues:
-            if name in queues and not queues[name].durable and not queues[name].exclusive:
-                yield warning("not durable", queue=name)
+            if queue := queues.get(name):
+                for rule in risks.of_queue(queue.durable, queue.exclusive, queue.auto_delete):
+                    yield shared_warning(rule, name)
     for _, name in _expiring_dead_letters(history):
         yield warning("expires", queue=name)
     for name in sorted(history.declared.subscribed):
