@@ -35,8 +35,8 @@ HOSTILE = ["<b>Ana</b>", "\"Ana\" & 'Eva'</script>", "\u200fשלום\u200e", "�
 # As soon as there is a dot with each of these words in its name, all dots stand still.
 HOLD = """argument.every((each) => document.querySelector(`.dot[aria-label*="${each}"]`))
     && Boolean(dots._moveAll = () => {})"""
-COPIES_IN_STATE = """log.entries
-    .filter(({step}) => step?.name === "Rita" && step.state === argument).map(({step}) => step.copy)"""
+COPIES_IN_STATE = """log.entries.map(({step}) => step)
+    .filter((step) => step?.name === "Rita" && step.state === argument).map(({copy}) => copy)"""
 
 
 @pytest.fixture(scope="module")

@@ -189,9 +189,7 @@ def holding_the_click(room):
 
 def answering_a_second_question(room):
     room.open_question()
-    room.run(
-        "window.other = null; showModal('¿Otra?', document.createElement('p'), ['Sí']).then((n) => window.other = n)"
-    )
+    room.run("window.other = null; showModal('¿Otra?', '', ['Sí']).then((n) => window.other = n)")
     room.click_yes()
     room.wait("window.other === 0")
 

@@ -62,7 +62,8 @@ UNREADABLE = """smallest => {
     return found;
 }"""
 # Every visible text that is cut off by the window or by a box around it, or that covers another.
-# A dot that is on its way to a queue or a consumer may pass over anything.
+# A dot that is on its way to a queue or a consumer may pass over anything, and the list of
+# risks scrolls.
 MISPLACED = """() => {
     const found = [];
     const pieces = [];
@@ -72,7 +73,7 @@ MISPLACED = """() => {
         const node = texts.currentNode;
         const dot = node.parentElement.closest(".dot, .counter");
         const isOnItsWay = dot?.matches(".published") || dot?.getAnimations().length;
-        if (!node.data.trim() || isOnItsWay || node.parentElement.closest("option")
+        if (!node.data.trim() || isOnItsWay || node.parentElement.closest("option, #risk-list")
             || !node.parentElement.checkVisibility({visibilityProperty: true})) {
             continue;
         }
@@ -101,6 +102,9 @@ MISPLACED = """() => {
     }));
     return found;
 }"""
+NEXT_FRAMES = (
+    "() => new Promise((done) => requestAnimationFrame(() => requestAnimationFrame(done)))"
+)
 HOSTILE = [
     "<b>Ana</b>",
     "<img src=x onerror=alert(1)>",
@@ -163,6 +167,24 @@ def projector(browser) -> Iterator:
     yield page
     context.close()
     assert errors == []
+
+
+def check_layout(page, name: str, screen: dict) -> None:
+    """Check that every text can be read on this screen. KIT_PICTURES=FOLDER saves a screenshot."""
+    page.set_viewport_size(screen)
+    page.emulate_media(color_scheme="dark" if screen is SCREENS[1] else "light")
+    page.evaluate(NEXT_FRAMES)
+    try:
+        wait_until(
+            lambda: not page.evaluate(MISPLACED),
+            f"every text to have its own place on {screen}",
+            lambda: str(page.evaluate(MISPLACED)),
+        )
+    finally:
+        if folder := os.environ.get("KIT_PICTURES"):
+            number = len(os.listdir(folder))
+            page.screenshot(path=f"{folder}/{name}-{number:03}-{screen['width']}.png")
+    assert page.evaluate(UNREADABLE, SMALLEST_PX) == []
 
 
 def on_board(page, expression: str, argument=None):

@@ -1,64 +1,133 @@
-// The lines between the boxes: where messages go.
+// Draw the arrows between the boxes, after the browser has placed these.
 
 import {byId} from "./dom.js";
 
-const HEAD = 0.35; // rem
+// In rem
+const HEAD = 0.35; // half the width of an arrowhead
+const LANE = 0.3; // between the vertical lines of different exchanges
+const LANES = 3;
+const INSET = 0.6; // an arrow keeps this far from the corner of a box
 
-export function drawArrows(diagram, places) {
-  const boxOf = (selector, parent = diagram) => {
-    const element = parent.querySelector(selector);
-    return element && places.boxOf(element);
-  };
-  const publisher = boxOf("#publishers");
-  const exchange = boxOf("#exchange");
-  const centre = exchange.x + exchange.width / 2;
-  const arrows = [];
-  const starts = [];
-  const consumers = boxOf("#consumers-title");
-  const gutter = consumers.x - places.rem / 2;
-  let failsY = 0; // where the way to the dead letters begins
+export function drawArrows(diagram, places, links, work) {
+  const pen = new Pen(diagram, places);
+  drawPublishers(pen, diagram);
+  drawBindings(pen, diagram);
+  drawConsumers(pen, diagram);
+  for (const link of links.filter(({target}) => target.startsWith("exchange:"))) {
+    const draw = link.kind === "dead-letters" ? drawDeadLettering : drawExchangeBinding;
+    draw(pen, link, `${link.kind ? "fails" : "flow"}${work.isLit(link) ? " lit" : ""}`);
+  }
+  // A highlighted arrow is drawn last, as it may share its way with others.
+  byId("arrows").replaceChildren(...pen.paths.toSorted(
+    (one, other) => one.classList.contains("lit") - other.classList.contains("lit")));
+}
+
+function drawPublishers(pen, diagram) {
+  if (diagram.classList.contains("simple")) {
+    const [from, to] = [byId("publishers"), diagram.querySelector(".exchange")].map(pen.boxOf);
+    pen.arrow("flow", [to.centre, from.bottom], [to.centre, to.y]);
+    return;
+  }
+  for (const publisher of diagram.querySelectorAll(".publisher")) {
+    const from = pen.boxOf(publisher);
+    for (const to of JSON.parse(publisher.dataset.targets).map(pen.boxAt)) {
+      pen.sideways("flow", [from.right, from.middle], from.right + INSET * pen.rem,
+        [to.x, pen.within(to, from.middle)]);
+    }
+  }
+}
+
+function drawBindings(pen, diagram) {
+  const exchanges = [...diagram.querySelectorAll(".exchange")].map(({dataset}) => dataset.node);
+  for (const binding of diagram.querySelectorAll(".bindings:not([hidden]) .binding")) {
+    const {source} = binding.dataset;
+    const from = pen.boxAt(source);
+    const to = pen.boxOf(binding.parentElement.nextElementSibling.querySelector(".waiting-line"));
+    const y = binding.matches(":only-child:empty") ? to.middle : pen.boxOf(binding).middle;
+    const lane = from.right + (1 + exchanges.indexOf(source) % LANES) * LANE * pen.rem;
+    const startY = from.y <= y && y <= from.bottom ? y : pen.within(from, y);
+    pen.sideways(binding.matches(".lit") ? "flow lit" : "flow", [from.right, startY], lane,
+      [pen.boxOf(binding).right, y]);
+  }
+}
+
+// From each queue to its consumers, and back to its retry queues and to the dead letter queue.
+function drawConsumers(pen, diagram) {
+  const {x} = pen.boxOf(byId("consumers-title"));
+  let failsY = 0; // where the line to the dead letter queue begins
   for (const queue of diagram.querySelectorAll(".queue:not(.missing, [hidden])")) {
-    const line = boxOf(".waiting-line", queue);
-    const lanes = boxOf(".retries:not([hidden])", queue);
-    const y = line.y + line.height / 2;
+    const line = pen.boxOf(queue.querySelector(".waiting-line"));
+    const retries = queue.querySelector(".retries:not([hidden])");
     if (queue.classList.contains("dead-letters")) {
       if (failsY) {
-        starts.push(path("line fails", `M${consumers.x} ${failsY} H${gutter}`));
-        arrows.push(["fails", gutter, failsY, line.x + line.width, y]);
+        pen.sideways("fails", [x, failsY], x - pen.rem / 2, [line.right, line.middle]);
       }
       continue;
     }
-    arrows.push(["flow", line.x + line.width, y, consumers.x, y]);
-    if (lanes) {
-      const lanesY = lanes.y + lanes.height / 2;
-      failsY ||= lanesY;
-      arrows.push(["fails", consumers.x, lanesY, lanes.x + lanes.width, lanesY]);
+    pen.arrow("flow", [line.right, line.middle], [x, line.middle]);
+    if (retries) {
+      const {middle, right} = pen.boxOf(retries);
+      failsY ||= middle;
+      pen.arrow("fails", [x, middle], [right, middle]);
     } else if (!failsY && queue.classList.contains("has-failures")) {
       failsY = line.y + line.height * 0.8;
     }
-    if (queue.dataset.bound === "true") {
-      arrows.push(["flow", exchange.x + exchange.width, y, line.x, y]);
-    }
   }
-  const head = HEAD * places.rem;
-  byId("arrows").replaceChildren(...starts,
-    path("line flow", `M${centre} ${publisher.y + publisher.height} V${exchange.y - head}`),
-    path("head flow", `M${centre} ${exchange.y} l${-head} ${-head * 1.6} h${head * 2}z`),
-    ...arrows.flatMap(([kind, ...points]) => arrow(kind, places.rem, ...points)));
 }
 
-// Down or up first, then to the side.
-function arrow(kind, rem, x1, y1, x2, y2) {
-  const head = HEAD * rem * Math.sign(x2 - x1);
-  return [
-    path(`line ${kind}`, `M${x1} ${y1} V${y2} H${x2 - head}`),
-    path(`head ${kind}`, `M${x2} ${y2} l${-head * 1.6} ${-HEAD * rem} v${HEAD * rem * 2}z`),
-  ];
+// It runs along the left side of the exchanges, where publishers enter too.
+function drawExchangeBinding(pen, {source, target}, kind) {
+  const [from, to] = [source, target].map(pen.boxAt);
+  const label = pen.nodeAt(target).querySelector(`[data-source="${CSS.escape(source)}"]`);
+  pen.sideways(kind, [from.x, pen.within(from, to.middle)], from.x - 0.9 * pen.rem,
+    [to.x, pen.boxOf(label).middle]);
 }
 
-function path(kind, d) {
-  const element = document.createElementNS("http://www.w3.org/2000/svg", "path");
-  element.setAttribute("class", kind);
-  element.setAttribute("d", d);
-  return element;
+function drawDeadLettering(pen, {source, target}, kind) {
+  const [from, to] = [source, target].map(pen.boxAt);
+  const margin = INSET * pen.rem / 2;
+  pen.sideways(kind, [from.x, from.bottom - margin], from.x - 0.8 * pen.rem,
+    [to.right, to.y + margin]);
+}
+
+// Collects SVG paths. A point is [x, y] in the diagram.
+class Pen {
+  constructor(diagram, places) {
+    this.paths = [];
+    this.rem = places.rem;
+    this.nodeAt = (place) => diagram.querySelector(`[data-node="${CSS.escape(place)}"]`);
+    this.boxAt = (place) => this.boxOf(this.nodeAt(place));
+    this.boxOf = (element) => {
+      const {x, y, width, height} = places.boxOf(element);
+      return {x, y, height, right: x + width, bottom: y + height, centre: x + width / 2,
+        middle: y + height / 2};
+    };
+  }
+
+  // Return the height on the side of a box that is nearest to y.
+  within(box, y) {
+    return Math.min(Math.max(y, box.y + INSET * this.rem), box.bottom - INSET * this.rem);
+  }
+
+  // Leave and arrive horizontally, and change height at x = lane.
+  sideways(kind, start, lane, end) {
+    this.arrow(kind, start, [lane, start[1]], [lane, end[1]], end);
+  }
+
+  arrow(kind, ...points) {
+    const [[fromX, fromY], [x, y]] = points.slice(-2);
+    const [dx, dy] = [x - fromX, y - fromY].map(
+      (distance) => Math.sign(Math.round(distance)) * HEAD * this.rem);
+    const [baseX, baseY] = [x - 1.6 * dx, y - 1.6 * dy];
+    this._add(`line ${kind}`, `M${[...points.slice(0, -1), [x - dx, y - dy]].join(" L")}`);
+    this._add(`head ${kind}`,
+      `M${x},${y} L${baseX - dy},${baseY - dx} L${baseX + dy},${baseY + dx}z`);
+  }
+
+  _add(kind, outline) {
+    const path = document.createElementNS("http://www.w3.org/2000/svg", "path");
+    path.setAttribute("class", kind);
+    path.setAttribute("d", outline);
+    this.paths.push(path);
+  }
 }

@@ -2,7 +2,6 @@
 // The exports are for the tests and for benchmarks/board_latency.py.
 
 import {KIT_CONSUMERS} from "./actions.js";
-import {drawArrows} from "./arrows.js";
 import {Buttons} from "./buttons.js";
 import {ClassView} from "./class.js";
 import {Code} from "./code.js";
@@ -19,14 +18,16 @@ import {Line} from "./line.js";
 import {Log} from "./log.js";
 import {BEGINNING, News} from "./news.js";
 import {DEAD_LETTERS} from "./picture.js";
+import {showOutbox} from "./outbox.js";
 import {Places} from "./places.js";
 import {Prediction} from "./prediction.js";
 import {listenToChoice} from "./selection.js";
 import {asksBefore} from "./switches.js";
+import {Risks} from "./risks.js";
 import {Time} from "./time.js";
 import {Work} from "./work.js";
 
-const MAX_ANIMATED_AGE_S = 3; // what is older when it arrives is shown as it was left
+const MAX_ANIMATED_AGE_S = 3; // older entries skip the animation
 const DISCONNECTED = "Sin conexión con el tablero: lo que se ve ya no cambia. Se conecta otra vez…";
 const NO_QUESTIONS = "Las preguntas están desactivadas: «Preguntar antes» las activa.";
 
@@ -43,7 +44,7 @@ if (saved) {
 export const log = new Log(saved ? [] : [...KIT_CONSUMERS.map((name) => `${name}_queue`), DEAD_LETTERS]);
 const places = new Places(byId("diagram"));
 const work = new Work();
-const diagram = new Diagram(byId("diagram"), places, work);
+const diagram = new Diagram(byId("diagram"), places, work, () => dots.placesMoved());
 const time = new Time(log, showMoment, saved !== null);
 export const dots = new Dots(byId("dots"), places, time, onStepShown);
 const code = saved ? null : new Code(byId("code"));
@@ -54,14 +55,11 @@ const prediction = new Prediction(byId("prediction"), log);
 const life = new Life(byId("life"), log, {
   onClose: () => choose(null), onMoment: (n) => time.goTo(n, "jump")});
 const buttons = saved ? null : new Buttons(run, (whyNot) => line.answer(whyNot, true));
-let chosen = null; // a step of the message whose life is shown
+const risks = new Risks(byId("risks"), saved ? null : (lesson) => panel.open(lesson, 0));
+let panel = null;
+let chosen = null; // a step of the message whose history is shown
 
-diagram.onMeasured = () => {
-  drawArrows(byId("diagram"), places);
-  dots.placesMoved();
-};
-
-// Another vhost: nothing of what was shown is there any more.
+// The board shows another vhost now.
 log.onReset = () => {
   choose(null);
   prediction.close();
@@ -95,25 +93,28 @@ export function receive(rawEntries) {
   }
   if (hasScene) {
     buttons?.show(log.latest.scene);
+    diagram.updateSoon(); // new buttons move the rows
   }
   time.showSoon();
 }
 
-// What is said of a step comes when its dot shows it.
+// The counts and the sentence of a step wait until its dot has arrived.
 function onStepShown(step, isRemark) {
   prediction.handleStep(step, isRemark);
   if (time.isLive) {
     work.add(step);
-    diagram.showWorkSoon();
+    diagram.updateSoon();
     if (!isRemark && diagram.isShown(work.queueOf(step))) {
       code?.follow(step, work.queueOf(step));
     }
-    news.add(step, isRemark);
+    if (!diagram.isFolded(work.queueOf(step))) {
+      news.add(step, isRemark);
+    }
     followChosen(step);
   }
 }
 
-// Its life goes on in the copy that waits for a retry.
+// The history of a failed message continues in its retry copy.
 function followChosen(step) {
   if (chosen && step.origin === chosen.copy) {
     chosen = step;
@@ -125,9 +126,11 @@ function followChosen(step) {
 }
 
 function showScene(picture) {
+  risks.show(picture.scene);
   diagram.show(picture.scene);
   dots.showScene(picture);
   line.say("notice", picture.scene.notice);
+  line.say("refusal", picture.scene.refusal);
   news.showState(picture.scene.busy ? ratesIn(picture.scene)
     : BROKER_NEWS[picture.scene.broker] ?? "");
 }
@@ -142,7 +145,8 @@ function ratesIn({rates}) {
 // how: "jump", or one step "forward" or "back".
 function showMoment(n, how) {
   const picture = log.pictureAt(n);
-  const {step} = log.entries.slice(0, log.countUntil(n)).findLast((entry) => entry.step) ?? {};
+  const steps = log.entries.slice(0, log.countUntil(n)).map(({step}) => step).filter(Boolean);
+  const step = steps.at(-1);
   showScene(picture);
   buttons?.show();
   if (how === "forward" && step?.n === n) {
@@ -151,7 +155,7 @@ function showMoment(n, how) {
     dots.show(picture, how !== "back");
   }
   countWork();
-  news.show(step);
+  news.show(steps.findLast((each) => !diagram.isFolded(work.queueOf(each))));
   showLife();
 }
 
@@ -159,20 +163,27 @@ function showMoment(n, how) {
 function countWork() {
   const entries = log.entries.slice(0, log.countUntil(time.n ?? log.last));
   work.recount(entries.filter(({step}) => !(time.isLive && dots.isPending(step))));
-  diagram.showWorkSoon();
+  diagram.update();
 }
 
 // What the board says about its lesson and its scripts. playing: the step that the panel shows.
-function showStatus({since = 0, work: printed}, playing) {
+function showStatus({since = 0, work: printed, outbox}, playing) {
   if (since !== work.since) {
     work.since = since;
     countWork();
   }
   work.notePrinted(printed, time.isLive && !dots.isBehind(log.last), time.isLive);
   diagram.focusOn(playing?.queues);
-  diagram.showWork(); // at once: a key may be about to choose a button of a hidden row
+  showOutbox(outbox);
+  diagram.update();
   code.show(playing);
   flowchart.show(playing?.flowchart);
+}
+
+function showMore(showsMore) {
+  document.body.classList.toggle("shows-more", showsMore);
+  byId("more").setAttribute("aria-pressed", String(showsMore));
+  diagram.update(); // at once, because a key may be about to choose a button of a hidden row
 }
 
 // Whether the picture shows all that had happened by the entry with this number.
@@ -231,7 +242,8 @@ function openSaved({title, message, entries}) {
   time.goTo(log.last, "jump");
   const day = new Date(log.latest.scene.at * 1000).toLocaleDateString("es", {dateStyle: "long"});
   line.say("title", title || `Lo que pasó el ${day}`);
-  line.say("notice", ""); // of the last moment: first comes what this is
+  line.say("notice", ""); // at first, the title takes precedence
+  line.say("refusal", "");
   choose(log.entries.findLast(({step}) => step && step.message === message)?.step);
 }
 
@@ -249,7 +261,9 @@ if (saved) {
   byId("asks").addEventListener("click", sayIfSilent);
   sayIfSilent();
   new ClassView(run);
-  new LessonPanel(run, buttons, {hasShown, onStatus: showStatus});
+  byId("more").onclick = () => showMore(!document.body.classList.contains("shows-more"));
+  panel = new LessonPanel(run, buttons,
+    {hasShown, onStatus: showStatus, onEnterOrLeave: () => showMore(false)});
   listenToLog(() => log.last, receive, (isConnected) => {
     line.say("alone", isConnected ? "" : DISCONNECTED);
   });

@@ -1,58 +1,74 @@
-// What stands still: the publisher, the broker with its exchange and queues, and the consumers. A
-// part appears when the step of a lesson or a message needs it.
+// The boxes of the diagram: publishers, exchanges, queues and consumers. layout.js chooses them.
 
-import {KIT_CONSUMERS} from "./actions.js";
+import {drawArrows} from "./arrows.js";
 import {byId, make, setText} from "./dom.js";
 import {EMPTY_SCENE, readQueue} from "./entries.js";
-import {consumerOf, DEAD_LETTERS} from "./picture.js";
-import {aliasOf, namesOf, Row, scriptName} from "./row.js";
+import {ExchangeBox} from "./exchange.js";
+import {plural} from "./format.js";
+import {aliasOf, layOut, placesOf} from "./layout.js";
+import {DEAD_LETTERS, consumerOf} from "./picture.js";
+import {Row, scriptName} from "./row.js";
 
 const BROKER_WORDS = {
   up: "en marcha",
   down: "✕ parado",
   frozen: "‖ congelado",
 };
-const MAX_PUBLISHERS = 2; // that have room
+const MAX_LISTED_PROGRAMS = 2; // beside the box «Publicador»
 const FIRST_ROW = 3; // of the grid, below the publisher and the titles
+const DENSITIES = ["roomy", "dense", "densest"]; // see topology.css
+const MIN_ONE_LINE_WIDTH = 13.5; // rem, of a consumer in the densest form
+const MANY_ROWS = 6; // from this many on, the list of risks leaves more room to the diagram
+const MAX_ROOMY_ROWS = 3; // the kit's own diagram, with so few rows, is never made denser
 
 export class Diagram {
-  constructor(element, places, work) {
+  // onMoved() is called when any box has moved, appeared or gone.
+  constructor(element, places, work, onMoved) {
     this._element = element;
     this._places = places;
     this._work = work;
-    this._rows = new Map(); // queue -> its row
-    this._drawn = "";
+    this._onMoved = onMoved;
+    this._rows = new Map(); // queue name -> Row
+    this._exchanges = new Map(); // place -> ExchangeBox
     this._focus = []; // the aliases of the queues that a lesson is about
+    this._unfolds = false; // the user has asked for the kit's unused queues
+    this._hidden = []; // those queues, while they are folded away
+    this._drawnBoxes = this._drawnArrows = this._fitted = "";
     this._frame = 0;
-    this.scene = this._told = EMPTY_SCENE;
-    new ResizeObserver(() => this.showWork()).observe(element);
+    this._scene = this._received = EMPTY_SCENE;
+    byId("kit-queues").addEventListener("click", () => {
+      this._unfolds = !this._unfolds;
+      this.update();
+    });
+    new ResizeObserver(() => this.updateSoon()).observe(element);
   }
 
-  show(told) {
-    const scene = {...told, queues: this._withFocus(told.queues)};
-    this._told = told;
-    this.scene = scene;
-    this._showBroker(scene);
-    const standing = JSON.stringify([scene.queues.map(namesOf), scene.programs, scene.exchange]);
-    if (standing === this._drawn) {
-      this.showWorkSoon();
+  show(received) {
+    this._received = received;
+    this._scene = {...received, queues: this._withFocus(received.queues)};
+    const {queues, programs, broker, busy} = this._scene;
+    document.body.dataset.broker = broker;
+    document.body.classList.toggle("busy", busy);
+    setText(byId("broker-state"), BROKER_WORDS[broker] ?? broker);
+    const boxes = JSON.stringify([queues.map(Row.identityOf), programs, this._focus]);
+    if (boxes === this._drawnBoxes) {
+      this.updateSoon();
       return;
     }
-    this._drawn = standing;
-    this._showRows(scene);
-    this._showPublishers(scene);
-    setText(byId("exchange").querySelector("h3"), scene.exchange);
-    this.showWork(true);
+    this._drawnBoxes = boxes;
+    this._showRows();
+    this._listPrograms();
+    this.update(true);
   }
 
   focusOn(aliases = []) {
     if (aliases.join() !== this._focus.join()) {
       this._focus = aliases;
-      this.show(this._told);
+      this.show(this._received);
     }
   }
 
-  // A queue that a step is about has its row also before its program declares it, and afterwards.
+  // A queue that a lesson is about has a row even while it does not exist.
   _withFocus(queues) {
     const absent = this._focus
       .filter((alias) => alias !== "efímera" && !queues.some(({name}) => aliasOf(name) === alias))
@@ -60,86 +76,163 @@ export class Diagram {
     return queues.length ? [...queues.slice(0, -1), ...absent, queues.at(-1)] : queues;
   }
 
-  // "": the exchange.
+  // The queue "" stands for an exchange.
   isShown(queue) {
     return !this._rows.get(queue)?.queue.hidden;
   }
 
-  // Once for all changes of a frame.
-  showWorkSoon() {
+  isFolded(queue) {
+    return this._hidden.includes(queue);
+  }
+
+  // Update once for all changes of a frame.
+  updateSoon() {
     this._frame ||= requestAnimationFrame(() => {
       this._frame = 0;
-      this.showWork();
+      this.update();
     });
   }
 
-  // hasNewBoxes: the dots must be drawn again, also if nothing has moved.
-  showWork(hasNewBoxes = false) {
-    const showsAll = document.body.classList.contains("shows-more");
+  // hasNewBoxes: the dots must be drawn again, even if nothing has moved.
+  update(hasNewBoxes = false) {
+    const {classList} = document.body;
+    const layout = layOut(this._scene, this._work, {focus: this._focus, unfolds: this._unfolds,
+      showsAll: classList.contains("shows-more") && classList.contains("in-lesson")});
+    this._hidden = this._unfolds ? [] : layout.folded;
+    this._showFolding(layout);
+    const rows = this._placeBoxes(layout);
+    this._fit(layout, rows);
+    const hasMoved = this._places.measure() || hasNewBoxes;
+    const arrows = JSON.stringify(layout.links.map((link) => [link.id, this._work.isLit(link)]));
+    if (hasMoved || arrows !== this._drawnArrows) {
+      this._drawnArrows = arrows;
+      drawArrows(this._element, this._places, layout.links, this._work);
+    }
+    if (hasMoved) {
+      this._onMoved();
+    }
+  }
+
+  _showFolding({folded, groups}) {
+    const button = byId("kit-queues");
+    button.hidden = !folded.length;
+    button.setAttribute("aria-pressed", String(this._unfolds));
+    setText(button.firstChild, `${plural(folded.length, "cola", "colas")} del kit sin uso`);
+    document.body.classList.toggle("has-foreign", this._work.hasForeignPrograms);
+    document.body.classList.toggle("hides-kit",
+      this._hidden.length > 0 && !groups.some(({place}) => place === this._scene.exchange));
+  }
+
+  // Give each box its rows of the grid. Return the number of rows.
+  _placeBoxes({groups, rest, links, isSimple}) {
     const heights = [];
-    for (const queue of this.scene.queues) {
+    const unplaced = new Set(this._rows.values());
+    const placeQueue = (queue) => {
       const row = this._rows.get(queue.name);
-      const isShown = showsAll || this._isNeeded(queue);
-      row.place(isShown && FIRST_ROW + heights.length);
-      row.showWork(this._work, queue);
-      if (isShown) {
-        heights.push(row.isDead ? "min-content" : "minmax(min-content, var(--row))");
+      const places = placesOf(queue);
+      unplaced.delete(row);
+      row.place(FIRST_ROW + heights.length);
+      row.showWork(this._work, queue, this._scene);
+      row.showLinks(links.filter(({source, target}) => places.includes(source)
+        || places.includes(target)), this._scene, this._work);
+      heights.push(row.isDead ? "min-content" : "minmax(min-content, var(--row))");
+    };
+    this._keepExchanges(groups.map(({place}) => place));
+    for (const group of groups) {
+      const box = this._exchanges.get(group.place);
+      box.place(FIRST_ROW + heights.length, Math.max(1, group.queues.length));
+      box.show(group, links, this._scene, this._work, this._hiddenQueuesOf(group.place));
+      group.queues.forEach(placeQueue);
+      if (!group.queues.length) {
+        heights.push("min-content");
       }
     }
-    const hasOnlyDead = heights.every((height) => height === "min-content");
-    const hasDead = heights.at(-1) === "min-content";
-    this._element.style.setProperty("--rows", heights.join(" ") || "min-content");
-    this._element.classList.toggle("has-dead", hasDead && !hasOnlyDead);
-    if (this._places.measure() || hasNewBoxes) {
-      this.onMeasured?.();
+    rest.forEach(placeQueue);
+    unplaced.forEach((row) => row.place(null));
+    this._element.style.setProperty("--rows", heights.join(" "));
+    document.body.classList.toggle("many-rows", heights.length >= MANY_ROWS);
+    this._element.classList.toggle("simple", isSimple);
+    this._element.classList.toggle("has-keys", links.some(({key}) => key));
+    return heights.length;
+  }
+
+  _hiddenQueuesOf(exchange) {
+    return this._scene.links.filter(({source, target}) => source === exchange
+      && this._hidden.includes(target.replace("queue:", ""))).length;
+  }
+
+  _keepExchanges(places) {
+    for (const [place, box] of this._exchanges) {
+      if (!places.includes(place)) {
+        box.remove();
+        this._exchanges.delete(place);
+      }
+    }
+    for (const place of places.filter((each) => !this._exchanges.has(each))) {
+      this._exchanges.set(place, new ExchangeBox(this._element, place));
     }
   }
 
-  _isNeeded({name, ready, unacked}) {
-    const alias = aliasOf(name);
-    const isConsumed = this.scene.programs.some(({queue}) => queue === name);
-    if (this._focus.includes(alias) || isConsumed) {
-      return true;
+  // Choose the roomiest form of the boxes in which they fit. If none does, the diagram scrolls.
+  _fit({isSimple, rest, links}, rows) {
+    const {dataset} = this._element;
+    const space = [rows, isSimple, innerWidth, innerHeight, document.body.className,
+      byId("risks").offsetHeight, byId("story").offsetHeight].join();
+    if (space !== this._fitted) {
+      this._fitted = space;
+      dataset.density = DENSITIES[0];
     }
-    if (name === DEAD_LETTERS) {
-      const {longest, last} = this._work.at(`queue:${name}`);
-      return ready + unacked + longest > 0 || last !== null;
+    const hasDead = rest.some(({name}) => name === DEAD_LETTERS);
+    if (isSimple && rows - hasDead <= MAX_ROOMY_ROWS && !links.some(({key}) => key)) {
+      return;
     }
-    return !this._focus.length || !KIT_CONSUMERS.includes(alias);
+    const isWide = byId("consumers-title").offsetWidth >= MIN_ONE_LINE_WIDTH * this._places.rem;
+    for (const density of DENSITIES.slice(DENSITIES.indexOf(dataset.density) + 1, isWide ? 3 : 2)) {
+      if (this._overflows()) {
+        dataset.density = density;
+      }
+    }
   }
 
-  _showBroker(scene) {
-    document.body.dataset.broker = scene.broker;
-    document.body.classList.toggle("busy", scene.busy);
-    setText(byId("broker-state"), BROKER_WORDS[scene.broker] ?? scene.broker);
+  // The dots and arrows have not moved yet, so scrollHeight would be wrong. In a narrow window, the
+  // diagram pushes the rest of the page down instead of scrolling.
+  _overflows() {
+    const bottomOf = (id) => byId(id).getBoundingClientRect().bottom;
+    return bottomOf("broker") + this._element.scrollTop > bottomOf("diagram") + 1
+      || Math.max(bottomOf("story"), bottomOf("time")) + scrollY > innerHeight + 1;
   }
 
-  _showRows(scene) {
+  _showRows() {
+    const {queues, programs} = this._scene;
     for (const [name, row] of this._rows) {
-      if (!scene.queues.some((queue) => queue.name === name)) {
+      if (!queues.some((queue) => queue.name === name)) {
         row.remove();
         this._rows.delete(name);
       }
     }
-    for (const queue of scene.queues) {
+    for (const queue of queues) {
       if (!this._rows.has(queue.name)) {
         this._rows.set(queue.name, new Row(this._element, queue.name));
       }
-      const programs = scene.programs.filter((program) => program.queue === queue.name);
-      const isElsewhere = scene.programs.some(({name}) => name === consumerOf(queue.name));
-      this._rows.get(queue.name).show(queue, programs, isElsewhere && !programs.length);
+      const own = programs.filter((program) => program.queue === queue.name);
+      const isElsewhere = programs.some(({name}) => name === consumerOf(queue.name));
+      // The lessons have their own word for a temporary queue.
+      const label = this._focus.includes(aliasOf(queue.name)) && queue.label ? "cola efímera"
+        : queue.label;
+      this._rows.get(queue.name).show({...queue, label}, own, isElsewhere && !own.length);
     }
   }
 
-  _showPublishers(scene) {
-    const others = scene.programs.filter((program) => !program.queue);
-    const items = others.slice(0, MAX_PUBLISHERS).map((program) => {
+  // The connected programs that have no box of their own.
+  _listPrograms() {
+    const others = this._scene.programs.filter(({queue}) => !queue);
+    const items = others.slice(0, MAX_LISTED_PROGRAMS).map((program) => {
       const item = make("li");
       item.append(scriptName(program.name));
       return item;
     });
-    if (others.length > MAX_PUBLISHERS) {
-      items.push(make("li", "", `y ${others.length - MAX_PUBLISHERS} más`));
+    if (others.length > MAX_LISTED_PROGRAMS) {
+      items.push(make("li", "", `y ${others.length - MAX_LISTED_PROGRAMS} más`));
     }
     byId("publisher-programs").replaceChildren(...items);
   }

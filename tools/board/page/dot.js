@@ -1,14 +1,15 @@
-// What a dot looks like: a sign for its state, the name and the short id, and a word if there is
-// something to say about it.
+// Render a dot: a sign for its state, its label and short id, and a tag such as «reentregado».
 
 import {make, setText} from "./dom.js";
 import {LEAVING, STATE_WORDS} from "./entries.js";
+import {DEFAULT_EXCHANGE} from "./layout.js";
 
 // A dot has one of four forms, by the room that there is: "full", "brief" (no id), "short" (only the
 // first word of a long name) or "small" (only the sign). The sizes are in rem, as in dots.css.
 const SMALL_WIDTH = 1.75;
 const WORD_GAP = 0.4;
 const WIDEST_NAME = 10;
+const WIDEST_KEY = 14;
 const SHORT_NAME = 8; // characters
 const ruler = document.createElement("canvas").getContext("2d");
 
@@ -40,14 +41,25 @@ export function tagOf(step) {
   return step.replays ? "reenviado" : "";
 }
 
-// What stands beside the sign, as [class, text].
+// A message is called by its user. Without one, it is called by the key that routes it, or by its text.
+export function labelOf({name, key, text, exchange}, otherwise = "evento") {
+  return name || (exchange !== DEFAULT_EXCHANGE && key) || text || otherwise;
+}
+
+export function stateWord({state, reason}) {
+  return {unroutable: "sin cola", "auto-acked": "entregado"}[reason] ?? STATE_WORDS[state];
+}
+
+// Return the texts beside the sign, each as [class, text].
 function wordsOf(step, form) {
-  const name = step.name || "evento";
+  const name = labelOf(step);
   if (form === "small" || form === "short") {
-    return [["name", form === "short" && name.length > SHORT_NAME ? name.split(" ")[0] : name]];
+    const isLong = form === "short" && step.name.length > SHORT_NAME;
+    return [["name", isLong ? name.split(" ")[0] : name]];
   }
-  const tag = LEAVING.has(step.state) ? STATE_WORDS[step.state] : tagOf(step);
-  return [["name", name], ["id", form === "full" ? step.short : ""], ["tag", tag]]
+  const tag = LEAVING.has(step.state) ? stateWord(step) : tagOf(step);
+  const key = step.name && step.exchange !== DEFAULT_EXCHANGE && step.key;
+  return [["name", name], ["id", form === "full" ? key || step.short : ""], ["tag", tag]]
     .filter(([, text]) => text);
 }
 
@@ -59,8 +71,9 @@ export function dotWidth(step, form, font) {
   if (ruler.font !== font.css) {
     ruler.font = font.css;
   }
+  const widest = step.name ? WIDEST_NAME : WIDEST_KEY;
   return wordsOf(step, form).reduce((width, [, text]) => width + WORD_GAP
-    + Math.min(WIDEST_NAME, ruler.measureText(text).width / font.rem), SMALL_WIDTH + WORD_GAP);
+    + Math.min(widest, ruler.measureText(text).width / font.rem), SMALL_WIDTH + WORD_GAP);
 }
 
 export function makeDot(copy) {
@@ -75,11 +88,11 @@ export function renderDot(dot, step, form, place) {
   dot.className = `dot ${lookOf(step)} ${form}`;
   dot.replaceChildren(sign(lookOf(step)), make("span", "seconds"),
     ...wordsOf(step, form).map(([kind, text]) => make("bdi", kind, text)));
-  dot.setAttribute("aria-label", [step.name || "evento", step.short,
-    `${STATE_WORDS[step.state]} en ${place}`, tagOf(step)].filter(Boolean).join(", "));
+  dot.setAttribute("aria-label", [labelOf(step), step.short,
+    `${stateWord(step)} en ${place}`, tagOf(step)].filter(Boolean).join(", "));
 }
 
-// The ring empties, and has the seconds in it that are left.
+// Show the remaining seconds inside a ring that empties.
 export function countDown(dot, left, delay) {
   setText(dot.querySelector(".seconds"), String(Math.ceil(left)));
   dot.style.setProperty("--left", (delay ? Math.min(1, left / delay) : 0).toFixed(3));

@@ -135,7 +135,7 @@ export class Dots {
       if (index >= animated) {
         this._jump(dot);
       } else if (time >= dot.pausedUntil && !this._waitsForOrigin(dot, time)
-          && !this._waitsForRetry(dot)) {
+          && !this._waitsForRequest(dot) && !this._waitsForRetry(dot)) {
         this._move(dot, time, stepMs);
       }
     });
@@ -186,6 +186,12 @@ export class Dots {
     const origin = dot.origin;
     return !dot.step && origin && this._dots.has(origin.copy)
       && (origin.steps.length > 0 || time < origin.pausedUntil);
+  }
+
+  // A reply appears only when the request has reached the program that publishes it.
+  _waitsForRequest({step, steps: [first]}) {
+    return !step && first?.state === "published" && [...this._pending].some(
+      ({n, place}) => n < first.n && place === `program:${first.publisher}`);
   }
 
   // A dot reaches its retry queue late. It stays there for as long as its message did, so that the
@@ -286,7 +292,9 @@ export class Dots {
     const look = `${dot.step.n} ${form}`;
     dot.element.style.width = `${width.toFixed(1)}px`;
     if (dot.shown !== look) {
-      const place = this._picture.program(dot.step.place)?.name ?? dot.step.place.split(":").at(-1);
+      const name = dot.step.place.replace(/^\w+:/, "") || "el exchange predeterminado";
+      const place = this._picture.program(dot.step.place)?.name
+        ?? this._picture.scene.labels.get(name) ?? name;
       renderDot(dot.element, dot.step, form, place);
       dot.shown = look;
     }
@@ -315,12 +323,11 @@ export class Dots {
   }
 
   _countDown() {
-    for (const {retries} of this._picture.scene.queues) {
-      for (const {name, delay_s: delay} of retries) {
-        for (const dot of this._byPlace.get(`queue:${name}`) ?? []) {
-          if (dot.element) {
-            countDown(dot.element, this._secondsLeft(dot), delay);
-          }
+    const queues = this._picture.scene.queues.flatMap((queue) => [queue, ...queue.retries]);
+    for (const {name, delay_s: delay} of queues.filter(({delay_s: delay}) => delay)) {
+      for (const dot of this._byPlace.get(`queue:${name}`) ?? []) {
+        if (dot.element) {
+          countDown(dot.element, this._secondsLeft(dot), delay);
         }
       }
     }

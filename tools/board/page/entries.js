@@ -1,5 +1,5 @@
-// What the page is told: steps and scenes (tools/trace/entries.py). An entry that is not as it
-// should be becomes one that can be shown, or null.
+// Read the steps and scenes that the board sends (tools/trace/entries.py). A missing or invalid
+// field gets a default, and an entry that cannot be drawn becomes null.
 
 export const STATE_WORDS = {
   published: "publicado",
@@ -13,10 +13,8 @@ export const STATE_WORDS = {
   gone: "borrado",
 };
 export const LEAVING = new Set(["done", "failed", "lost", "gone"]);
-export const EMPTY_SCENE = {
-  n: 0, at: 0, broker: "up", exchange: "user_events", queues: [], programs: [], busy: false,
-  rates: {}, notice: "",
-};
+const KIT_EXCHANGE = "user_events";
+export const EMPTY_SCENE = readScene({queues: [], programs: []});
 
 export function readEntry(raw) {
   const step = raw?.step;
@@ -31,30 +29,55 @@ export function readEntry(raw) {
 }
 
 function readStep(raw) {
+  const exchange = `exchange:${typeof raw.exchange === "string" ? raw.exchange : KIT_EXCHANGE}`;
   return {
     n: number(raw.n), at: number(raw.at), copy: text(raw.copy), message: text(raw.message),
-    short: text(raw.short), name: text(raw.name), state: raw.state, place: text(raw.place),
+    short: text(raw.short), name: text(raw.name), state: raw.state,
+    place: raw.place === "exchange" ? exchange : text(raw.place),
     why: text(raw.why), again: raw.again === true, due: number(raw.due),
     attempt: number(raw.attempt) || 1, replays: number(raw.replays), origin: text(raw.origin),
-    word: text(raw.word), reason: text(raw.reason),
+    word: text(raw.word), reason: text(raw.reason), exchange, key: text(raw.key),
+    text: text(raw.text), publisher: text(raw.publisher), via: readLinks(raw.via),
   };
 }
 
+// The page refers to an exchange by its place, "exchange:NAME".
 function readScene(raw) {
+  const exchange = `exchange:${text(raw.exchange) || KIT_EXCHANGE}`;
+  const queues = raw.queues.filter(hasName).map(readQueue);
+  const exchanges = list(raw.exchanges).filter(Boolean)
+    .map(({name, kind}) => ({place: `exchange:${text(name)}`, kind: text(kind)}));
+  const links = exchanges.length ? raw.links
+    : queues.filter(({bound}) => bound).map(({name}) => [exchange, `queue:${name}`]);
   return {
-    n: number(raw.n), at: number(raw.at), broker: text(raw.broker) || "up",
-    exchange: text(raw.exchange), queues: raw.queues.filter(hasName).map(readQueue),
+    n: number(raw.n), at: number(raw.at), broker: text(raw.broker) || "up", exchange, queues,
     programs: raw.programs.filter((program) => text(program?.id)).map(readProgram),
     busy: raw.busy === true, rates: raw.rates ?? {}, notice: text(raw.notice),
+    exchanges: exchanges.length ? exchanges : [{place: exchange, kind: "fanout"}],
+    links: readLinks(links),
+    labels: new Map(queues.filter(({label}) => label).map(({name, label}) => [name, label])),
+    risks: list(raw.risks).filter(Boolean).map(readRisk), refusal: text(raw.refusal),
   };
+}
+
+function readLinks(raw) {
+  return list(raw).filter(Array.isArray).map((fields) => {
+    const [source, target, key, kind] = [0, 1, 2, 3].map((index) => text(fields[index]));
+    return {id: JSON.stringify([source, target, key, kind]), source, target, key, kind};
+  });
+}
+
+function readRisk(raw) {
+  return {program: text(raw.program), text: text(raw.text), lesson: text(raw.lesson),
+    lessonName: text(raw.lesson_name)};
 }
 
 export function readQueue(raw) {
-  const retries = Array.isArray(raw.retries) ? raw.retries : [];
   return {
     name: text(raw.name), ready: number(raw.ready), unacked: number(raw.unacked),
     delay_s: number(raw.delay_s), bound: raw.bound !== false, kind: text(raw.kind),
-    missing: raw.missing === true, retries: retries.filter(hasName).map(readQueue),
+    missing: raw.missing === true, retries: list(raw.retries).filter(hasName).map(readQueue),
+    label: text(raw.label),
   };
 }
 
@@ -62,11 +85,17 @@ function readProgram(raw) {
   return {
     id: text(raw.id), name: text(raw.name), role: text(raw.role), queue: text(raw.queue),
     ours: raw.ours === true, slow: raw.slow === true, gone: text(raw.gone),
+    foreign: raw.foreign === true, language: text(raw.language),
+    exchanges: list(raw.exchanges).map((name) => `exchange:${text(name)}`),
   };
 }
 
 function hasName(queue) {
   return text(queue?.name) !== "";
+}
+
+function list(value) {
+  return Array.isArray(value) ? value : [];
 }
 
 function text(value) {

@@ -87,8 +87,11 @@ function chooseByLetter(button) {
     }, ALONE_MS);
     typing.undo = () => clearTimeout(timer);
   } else {
-    if (!button.offsetParent) { // a lesson has put it away
-      byId("more").click();
+    for (const id of ["more", "kit-queues"]) { // either may have hidden it
+      if (!button.offsetParent && byId(id).offsetParent
+          && byId(id).matches("[aria-pressed=false]")) {
+        byId(id).click();
+      }
     }
     button.focus();
     typing.undo = () => button.blur();

@@ -14,12 +14,15 @@ const MAX_PARTS = 30; // of the progress bar; in a longer lesson, each stands fo
 
 export class LessonPanel {
   // run(order, name) does what a button says. hasShown(n): whether the picture has reached entry n of
-  // the log. onStatus(status, playing) is called with each answer of the board.
-  constructor(run, buttons, {hasShown, onStatus}) {
+  // the log. onStatus(status, playing) is called with each answer of the board, and onEnterOrLeave()
+  // when the page changes between a lesson and the free board.
+  constructor(run, buttons, {hasShown, onStatus, onEnterOrLeave}) {
     this._run = (order, name) => this._await(run(order, name));
     this._buttons = buttons;
     this._hasShown = hasShown;
     this._onStatus = onStatus;
+    this._onEnterOrLeave = onEnterOrLeave;
+    this._isOpening = false; // a lesson has been chosen, and the board has not answered yet
     this._guess = new Guess(byId("lesson-choices"), byId("lesson-verdict"));
     this._playing = null; // the step as it is shown
     this._since = 0;
@@ -29,12 +32,11 @@ export class LessonPanel {
     this._polls = this._lastPoll = 0;
     this._filledFor = ""; // the fields are filled in once: a person may change them
     this._slider = byId("rate").querySelector("input");
-    byId("lessons-button").onclick = () => welcome(this._run, {withList: true});
+    byId("lessons-button").onclick = () => this._welcome({withList: true});
     byId("previous").onclick = () => this._enter(Math.max(0, this._playing.step - 1));
     byId("next").onclick = () => this._enter(this._playing.step + 1);
     byId("repeat").onclick = () => this._enter(this._playing.step);
     byId("leave").onclick = () => this._run({do: "leave"}, "Salir");
-    byId("more").onclick = () => this._showMore(!document.body.classList.contains("shows-more"));
     byId("notes-button").onclick = () => {
       byId("notes").hidden = !byId("notes").hidden;
       byId("notes-button").setAttribute("aria-pressed", String(!byId("notes").hidden));
@@ -61,14 +63,27 @@ export class LessonPanel {
       focused.focus();
     } else {
       await this._run({do: "leave"}, "Salir");
-      await welcome(this._run, {ended: lesson});
+      await this._welcome({ended: lesson});
     }
   }
 
-  _showMore(showsMore) {
-    document.body.classList.toggle("shows-more", showsMore);
-    byId("more").setAttribute("aria-pressed", String(showsMore));
-    this._onStatus(this._status, this._playing);
+  _welcome(options) {
+    return welcome(this._run, (...lesson) => this.open(...lesson), options);
+  }
+
+  // Start a lesson at this step. Without its title, the board's next answer supplies it.
+  async open(lesson, step, title = "") {
+    this._isOpening = true;
+    setText(byId("preparing").firstElementChild, title);
+    this._showPreparing(true);
+    await this._run({do: "lesson", lesson, step}, "Preparando la lección");
+    this._isOpening = false;
+    this._showPreparing(false);
+  }
+
+  _showPreparing(isPreparing) {
+    byId("preparing").hidden = !isPreparing;
+    document.body.classList.toggle("preparing", isPreparing);
   }
 
   _dragged() {
@@ -96,16 +111,22 @@ export class LessonPanel {
       return;
     }
     this._lastPoll = look;
-    this._status = status;
     if (byId("lessons-button").hidden && !status.chosen) {
-      welcome(this._run);
+      this._welcome();
     }
     const isPlaying = Boolean(status.playing);
     byId("lessons-button").hidden = false;
-    byId("lesson").hidden = byId("leave").hidden = byId("more").hidden = !isPlaying;
+    byId("lesson").hidden = byId("leave").hidden = !isPlaying;
     byId("lesson").inert = !isPlaying || status.changing;
     byId("asks").hidden = isPlaying;
-    document.body.classList.toggle("in-lesson", isPlaying);
+    if (status.preparing) {
+      setText(byId("preparing").firstElementChild, status.preparing);
+    }
+    this._showPreparing(this._isOpening || Boolean(status.preparing && !isPlaying));
+    if (isPlaying !== document.body.classList.contains("in-lesson")) {
+      document.body.classList.toggle("in-lesson", isPlaying);
+      this._onEnterOrLeave();
+    }
     if (!this._isAheadOfPicture(status)) {
       if (status.since !== this._since || status.playing?.step !== this._playing?.step) {
         this._firstTask = status.playing?.task;
@@ -117,10 +138,8 @@ export class LessonPanel {
     document.body.classList.toggle("shows-queue-types", Boolean(this._playing?.shows_queue_types));
     if (isPlaying) {
       this._show(this._playing, status.management);
-      this._onStatus(status, this._playing);
-    } else {
-      this._showMore(false);
     }
+    this._onStatus(status, this._playing);
   }
 
   // Whether a task is done, or has gone wrong, while its last dot is still on its way.

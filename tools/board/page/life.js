@@ -1,8 +1,7 @@
 // The life of the message that was chosen: its steps with their times, and why it is where it is.
 
 import {make} from "./dom.js";
-import {lookOf, sign, tagOf} from "./dot.js";
-import {STATE_WORDS} from "./entries.js";
+import {lookOf, sign, stateWord, tagOf} from "./dot.js";
 import {clock, duration} from "./format.js";
 import {keyCap} from "./keys.js";
 import {newsLine} from "./news.js";
@@ -62,5 +61,5 @@ function whatOf(step, before) {
   if (before?.place === step.place && before.state === step.state) {
     return "sigue";
   }
-  return [STATE_WORDS[step.state], tagOf(step)].filter(Boolean).join(", ");
+  return [stateWord(step), tagOf(step)].filter(Boolean).join(", ");
 }

@@ -4,7 +4,7 @@ import {make, setText} from "./dom.js";
 
 const ANSWER_MS = 12_000; // unless there is something new before
 const QUICK_S = 2; // a longer wait shows its seconds
-const KINDS = ["alone", "error", "answer", "notice"]; // the first one wins
+const KINDS = ["alone", "error", "answer", "refusal", "notice"]; // the first one wins
 
 export class Line {
   constructor(element) {
@@ -49,7 +49,7 @@ export class Line {
 
   // Until it is said otherwise.
   say(kind, text) {
-    if (kind === "notice" && text && text !== this._said.notice) {
+    if (["refusal", "notice"].includes(kind) && text && text !== this._said[kind]) {
       this._said.answer = "";
     }
     this._said[kind] = text;

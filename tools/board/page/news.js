@@ -1,7 +1,7 @@
 // The sentence for the whole class: what has just happened, and why. What is unusual stays longer.
 
 import {make, sentence} from "./dom.js";
-import {lookOf, sign} from "./dot.js";
+import {labelOf, lookOf, sign} from "./dot.js";
 
 const WEIGHTS = {published: 1, queued: 1, held: 1, done: 2, waiting: 4, gone: 3, failed: 3, dead: 5,
   lost: 5};
@@ -104,7 +104,7 @@ function weightOf(step) {
 export function newsLine(step) {
   const line = make("p", "news-line");
   const who = make("span", "who");
-  who.append(make("bdi", "name", step.name || "evento"), " ", make("bdi", "id", step.short));
+  who.append(make("bdi", "name", labelOf(step)), " ", make("bdi", "id", step.short));
   line.append(sign(lookOf(step)), who, sentence(step.why, step.name));
   return line;
 }

@@ -1,8 +1,9 @@
-// Where dots can be: each place is a box of the diagram, with room for some dots and a count.
+// The places of the dots. A place is a box of the diagram, with room for some dots and a count.
 
 import {byId, setText} from "./dom.js";
 import {dotWidth} from "./dot.js";
 import {plural} from "./format.js";
+import {KIT_PUBLISHER} from "./layout.js";
 
 const GAP = 0.25; // rem, between two dots
 const DOT_HEIGHT = 1.75; // as in dots.css
@@ -12,15 +13,15 @@ const NAMED_OF_MANY = 2; // the first dots of a crowd keep their names
 export class Places {
   constructor(diagram) {
     this._diagram = diagram;
-    this._start = null; // where messages come from
     this._boxes = new Map(); // place -> {x, y, width, height} in the diagram
     this._elements = new Map(); // place -> its element
+    this._measured = "";
   }
 
-  // Read the boxes again, after anything in the diagram may have moved. Returns whether one has.
+  // Measure the boxes again, and return whether any of them has moved.
   measure() {
     const style = getComputedStyle(document.documentElement);
-    const before = JSON.stringify([...this._boxes]);
+    const before = this._measured;
     this.rem = parseFloat(style.fontSize);
     this._font = {css: `bold ${this.rem}px ${style.fontFamily}`, rem: this.rem};
     this._boxes.clear();
@@ -31,8 +32,9 @@ export class Places {
         this._boxes.set(element.dataset.place, this.boxOf(element));
       }
     }
-    this._start = this.boxOf(byId("publishers"));
-    return JSON.stringify([...this._boxes]) !== before;
+    const others = [...this._diagram.querySelectorAll(".publisher, .exchange, .binding")];
+    this._measured = JSON.stringify([[...this._boxes], others.map((each) => this.boxOf(each))]);
+    return this._measured !== before;
   }
 
   boxOf(element) {
@@ -53,7 +55,7 @@ export class Places {
     return this._boxes.keys();
   }
 
-  // "3 listos"; the element of the place says in which words. Returns whether it has room for them.
+  // Show a count such as "3 listos", and return whether the place has an element for it.
   showCount(place, count) {
     const element = this._elements.get(place);
     element.parentElement.classList.toggle("occupied", count > 0);
@@ -66,16 +68,19 @@ export class Places {
     return Boolean(box);
   }
 
-  // A message comes from its publisher.
-  start(step) {
-    return step.state === "published" ? this._start : null;
+  // Return where a new dot appears: at its publisher, or null if it was not seen there.
+  start({state, publisher}) {
+    const own = (id) => this._diagram.querySelector(`[data-publisher="${CSS.escape(id)}"]`);
+    const box = [own(publisher), own(KIT_PUBLISHER), byId("publishers")]
+      .find((each) => each?.offsetParent);
+    return state === "published" && box ? this.boxOf(box) : null;
   }
 
-  // Where the dots of these steps go and in which form, and where the count of the others does.
-  // A queue is read like a queue: its first message is the one nearest to the consumer.
+  // Return the position and form of each dot, and the position of the count of the rest. The first
+  // message of a queue is the one nearest to the consumer.
   arrange(place, steps, others) {
     const box = this._boxes.get(place);
-    if (place === "exchange") { // a message and its copies are still one
+    if (place.startsWith("exchange:")) { // the copies of a message lie on top of each other
       const spots = steps.map((step) => {
         const width = Math.min(box.width, dotWidth(step, "short", this._font) * this.rem);
         return {x: box.x + (box.width - width) / 2, y: box.y, width, form: "short"};
@@ -94,7 +99,7 @@ export class Places {
     return {spots: spots.map(onPage), counter: counted ? onPage(counter) : null, counted};
   }
 
-  // All dots with as many words as there is room for; else as many small ones as there is.
+  // Use the largest form in which all dots fit. If none does, draw as many small dots as fit.
   _largestForms(box, steps, others, counterWidth) {
     const firstNamed = (named) => (index) => (index < named ? "short" : "small");
     const choices = [() => "full", () => "brief", () => "short", firstNamed(NAMED_OF_MANY)];

@@ -152,5 +152,5 @@ const SUBJECTS = {
     } : null;
   },
 
-  "at the exchange": () => ({next: (place) => place === "exchange", words: {}}),
+  "at the exchange": () => ({next: (place) => place.startsWith("exchange:"), words: {}}),
 };

@@ -1,8 +1,9 @@
-// A row of the diagram: a queue, the retry queues below it, and its consumers with their work.
+// A row of the diagram: a queue with its bindings and its retry queues, and its consumers.
 
 import {KIT_CONSUMERS} from "./actions.js";
 import {make, setText} from "./dom.js";
 import {duration, plural} from "./format.js";
+import {bindingElements} from "./links.js";
 import {consumerOf, DEAD_LETTERS} from "./picture.js";
 
 const NOTABLE_LENGTH = 3; // a queue that was this long says so afterwards
@@ -21,21 +22,28 @@ export class Row {
     this._name = name;
     this.isDead = name === DEAD_LETTERS;
     this.queue = make("section", `queue${this.isDead ? " dead-letters" : ""}`);
+    this.queue.dataset.node = `queue:${name}`;
     this.queue.setAttribute("aria-label", name);
+    this._bindings = make("div", "bindings");
     this.consumers = make("section", "consumers");
     this.consumers.dataset.queue = name;
     this.consumers.setAttribute("aria-label", `Consumidores de ${name}`);
     this._programs = make("div", "programs");
     this.consumers.append(this._programs);
-    diagram.append(this.queue, this.consumers);
-    this._drawnQueue = this._drawnPrograms = "";
+    diagram.append(this._bindings, this.queue, this.consumers);
+    this._drawnQueue = this._drawnPrograms = this._drawnLinks = "";
+  }
+
+  // Return what the boxes of a queue are built from. Its counts are not part of that.
+  static identityOf({name, label, missing, kind, delay_s: delay, retries}) {
+    return [name, label, missing, kind, delay, ...retries.map((retry) => retry.name)];
   }
 
   // isElsewhere: the queue's usual consumer runs, but reads another queue.
   show(queue, programs, isElsewhere) {
-    this.queue.dataset.bound = queue.bound;
+    this.consumers.classList.toggle("foreign", !KIT_CONSUMERS.includes(consumerOf(this._name)));
     this.queue.classList.toggle("missing", queue.missing);
-    const names = JSON.stringify(namesOf(queue));
+    const names = JSON.stringify(Row.identityOf(queue));
     if (names !== this._drawnQueue) {
       this._drawnQueue = names;
       this.queue.replaceChildren(this._main(queue), ...this._retries(queue));
@@ -51,15 +59,29 @@ export class Row {
     }
   }
 
-  // Without a gridRow, it is hidden.
+  // The row is hidden if gridRow is null.
   place(gridRow) {
-    for (const part of [this.queue, this.consumers]) {
+    for (const part of [this._bindings, this.queue, this.consumers]) {
       part.hidden = !gridRow;
       part.style.gridRow = gridRow || "";
     }
   }
 
-  showWork(work, queue) {
+  // links: those that lead to this queue or away from it.
+  showLinks(links, scene, work) {
+    const incoming = links.filter(({target}) => target.startsWith("queue:"));
+    const drawn = JSON.stringify([incoming.map((link) => [link.id, work.isLit(link)]),
+      incoming.map(({key}) => scene.labels.get(key))]);
+    if (drawn !== this._drawnLinks) {
+      this._drawnLinks = drawn;
+      this._bindings.replaceChildren(...bindingElements(incoming, scene, work));
+    }
+    const exchange = links.find(({kind}) => kind === "dead-letters")?.target.replace("exchange:", "");
+    setText(this.queue.querySelector(".dead-lettering"), exchange === undefined ? ""
+      : `lo rechazado o caducado va ${exchange ? `a ${exchange}` : "al exchange predeterminado"}`);
+  }
+
+  showWork(work, queue, {risks}) {
     const tally = work.at(`queue:${this._name}`);
     setText(this.queue.querySelector(".note"), this._note(queue, tally, work));
     setText(this.queue.querySelector(".pauses"), describePauses(tally.deliveries));
@@ -80,11 +102,13 @@ export class Row {
     this._programs.querySelectorAll("[data-tally]").forEach((box, index) => {
       const points = this._name === "loyalty_queue" && index === 0 ? work.points : null;
       showDone(box, work, this._name, points);
+      box.querySelector("h3")?.classList.toggle("has-risks",
+        risks.some(({program}) => program === box.dataset.program.split("/")[0]));
     });
   }
 
   _note(queue, tally, work) {
-    if (queue.missing && !tally.last) {
+    if (queue.missing && !tally.last && !this._programs.querySelector(".gone")) {
       return "todavía no existe: la crea su consumidor al arrancar";
     }
     const taken = work.at(`by:${this._name}`).gone;
@@ -104,11 +128,10 @@ export class Row {
     Object.assign(main.dataset, this.isDead
       ? {one: "mensaje fallido", many: "mensajes fallidos"} : {one: "listo", many: "listos"});
     main.dataset.none = queue.missing ? "" : "vacía";
-    const title = make("h3", "", aliasOf(queue.name) === "efímera" ? "cola efímera" : queue.name);
-    title.title = queue.name;
-    main.append(title, make("span", "count"), slots(`queue:${queue.name}`),
-      make("strong", "queue-type", QUEUE_TYPES.get(queue.kind)), make("small", "note"),
-      make("strong", "pauses"));
+    const delay = queue.delay_s ? `espera ${duration(queue.delay_s).replace(",0", "")}` : "";
+    main.append(queueTitle(queue), make("span", "count"), slots(`queue:${queue.name}`),
+      make("strong", "queue-type", QUEUE_TYPES.get(queue.kind)), make("small", "delay", delay),
+      make("small", "dead-lettering"), make("small", "note"), make("strong", "pauses"));
     return main;
   }
 
@@ -128,9 +151,22 @@ export class Row {
   }
 
   remove() {
+    this._bindings.remove();
     this.queue.remove();
     this.consumers.remove();
   }
+}
+
+// A click on a readable name shows the one that the broker has generated, and another one hides it.
+function queueTitle({name, label}) {
+  const title = make("h3", "", label ? "" : name);
+  title.title = name;
+  if (label) {
+    const button = make("button", "label", label);
+    button.onclick = () => setText(button, button.textContent === label ? name : label);
+    title.append(button);
+  }
+  return title;
 }
 
 // A consumer that rejects a message gets it again, at once or after the broker's own delay.
@@ -139,12 +175,13 @@ function describePauses({pauses}) {
     : `Pausas entre las entregas:\n${pauses.map(duration).join(" · ")}`;
 }
 
-// One of several can be chosen: the buttons are about it.
+// If a queue has several consumers, a click chooses the one that the buttons act on.
 function programBox(program, isOneOfSeveral) {
   const box = make("div", program.gone ? "program gone" : "program");
   Object.assign(box.dataset, {
     program: program.id, tally: `program:${program.id}`, one: "sin ack", many: "sin ack"});
   const head = make("h3");
+  head.title = program.language;
   head.append(scriptName(program.name));
   if (isOneOfSeveral) { // the button takes the name's place while the consumer's buttons are shown
     head.prepend(make("button", "extra"));
@@ -157,7 +194,7 @@ function programBox(program, isOneOfSeveral) {
   return box;
 }
 
-// It keeps the work of the consumers that have left.
+// This box also shows the totals of the consumers that have left.
 function absentBox(queue, isElsewhere) {
   const box = make("div", "nobody");
   box.dataset.tally = `by:${queue}`;
@@ -174,10 +211,11 @@ function doneBox() {
 }
 
 function showDone(box, work, queue, points) {
-  const {done, duplicates, failed} = work.at(box.dataset.tally);
+  const {done, received, duplicates, failed} = work.at(box.dataset.tally);
   const processed = `${work.isPartial ? "al menos " : ""}${plural(done, "procesado", "procesados")}`;
   const totals = [
-    [done ? "done" : "", (done || box.matches(".program")) && processed],
+    [done ? "done" : "", (done || (box.matches(".program") && !received)) && processed],
+    ["done", received && plural(received, "recibido", "recibidos")], // without acks
     ["", duplicates && plural(duplicates, "duplicado", "duplicados")],
     ["failed", failed && plural(failed, "fallo", "fallos")],
     ["points", done && points !== null && plural(points, "punto", "puntos")],
@@ -189,7 +227,7 @@ function showDone(box, work, queue, points) {
   setText(box.querySelector(".last-line"), work.lastLine(box.dataset.tally, queue));
 }
 
-function slots(place) {
+export function slots(place) {
   const element = make("div", "slots");
   element.dataset.place = place;
   return element;
@@ -205,17 +243,4 @@ export function scriptName(name) {
     shown.append(part);
   });
   return shown;
-}
-
-export function namesOf(queue) {
-  return [queue.name, queue.bound, queue.missing, queue.kind,
-    ...queue.retries.map((retry) => retry.name)];
-}
-
-// The name that lessons use for a queue, as in tools/lessons/conditions.py.
-export function aliasOf(queue) {
-  if (queue === DEAD_LETTERS) {
-    return "fallidos";
-  }
-  return queue.startsWith("amq.gen") ? "efímera" : queue.split("_queue")[0];
 }

@@ -1,6 +1,8 @@
-// What has been done since the step of a lesson began, or since the page was opened: it stays when
-// the dots are gone. The counts come from the log. The board adds what its own scripts printed.
+// Count what has happened since the lesson's step began, or since the page was opened. The counts
+// outlast the dots. They come from the log; the board adds what its own scripts have printed.
 
+import {labelOf} from "./dot.js";
+import {KIT_PUBLISHER} from "./layout.js";
 import {DEAD_LETTERS} from "./picture.js";
 
 const MAX_REMEMBERED = 5000; // messages, to tell a duplicate
@@ -12,6 +14,7 @@ export class Work {
     this.points = null;
     this._printed = {lines: {}, points: null};
     this._queues = new Map(); // the place of a program or of a retry queue -> its queue
+    this._foreign = new Set(); // the ids of the programs that are not the kit's
     this.recount([]);
   }
 
@@ -21,6 +24,11 @@ export class Work {
     this.points = null;
     this.replayed = 0; // to any queue
     this.isPartial = false; // too much has passed to count it all
+    this.hasForeignPrograms = false; // one of them has been connected
+    this.usedQueues = new Set(); // those with a consumer since the newest such program appeared
+    this.kitTargets = new Set(); // the exchanges that the kit has published to
+    this._foreign.clear();
+    this._routes = new Map(); // exchange -> {step, links} of the latest message that entered it
     entries.forEach(({step, scene}) => (step ? this.add(step) : this.noteScene(scene)));
   }
 
@@ -30,6 +38,7 @@ export class Work {
 
   noteScene({n, queues, programs, busy}) {
     programs.forEach(({id, queue}) => this._queues.set(`program:${id}`, queue));
+    this._notePrograms(programs, n > this.since);
     for (const queue of queues) {
       queue.retries.forEach(({name}) => this._queues.set(`queue:${name}`, queue.name));
       for (const {name, ready} of n > this.since ? [queue, ...queue.retries] : []) {
@@ -38,6 +47,17 @@ export class Work {
       }
     }
     this.isPartial ||= busy && n > this.since;
+  }
+
+  _notePrograms(programs, counts) {
+    for (const {id, gone} of programs.filter(({foreign, role}) => foreign && role !== "other")) {
+      if (!this._foreign.has(id)) {
+        this.usedQueues.clear();
+      }
+      this._foreign.add(id);
+      this.hasForeignPrograms ||= counts && !gone;
+    }
+    programs.forEach(({queue}) => this.usedQueues.add(queue));
   }
 
   // The points wait for the dots, unless these have all arrived.
@@ -52,6 +72,7 @@ export class Work {
     if (step.n <= this.since) {
       return;
     }
+    this._noteRoute(step);
     const queue = this.queueOf(step);
     if (step.state === "held") {
       this._noteDelivery(step, this._tally(`queue:${queue}`));
@@ -73,6 +94,38 @@ export class Work {
     if (kind === "done" && queue === "loyalty_queue") {
       this.points = this._printed.points;
     }
+  }
+
+  // All copies of a message are published, and enter their queues, at the same time.
+  _noteRoute(step) {
+    const entrance = step.state === "published" ? step.place : step.via[0]?.source;
+    if (!entrance) {
+      return;
+    }
+    if (step.at > (this._routes.get(entrance)?.step.at ?? -Infinity)) {
+      this._routes.set(entrance, {step, links: new Set()});
+    }
+    const route = this._routes.get(entrance);
+    if (step.at === route.step.at) {
+      step.via.forEach(({id}) => route.links.add(id));
+    }
+    const isForeign = this._foreign.has(step.publisher);
+    if (step === route.step && step.state === "published") {
+      this._tally(`publisher:${isForeign ? step.publisher : KIT_PUBLISHER}`).published += 1;
+      if (!isForeign) {
+        this.kitTargets.add(entrance);
+      }
+    }
+  }
+
+  // Return the first step of the latest message in an exchange, if there was one.
+  lastPublish(exchange) {
+    return this._routes.get(exchange)?.step;
+  }
+
+  // Return whether the latest message of any exchange has passed through this link.
+  isLit({id}) {
+    return [...this._routes.values()].some(({links}) => links.has(id));
   }
 
   // Measure the pauses for as long as one copy is delivered to one process again and again.
@@ -99,7 +152,10 @@ export class Work {
   // What a consumer did last: the line that it printed, or else what the broker saw.
   lastLine(place, queue) {
     const {step, kind} = this.at(place).last ?? {};
-    const name = step?.name || "un evento";
+    const name = step?.name || (step && labelOf(step, "") && `«${labelOf(step)}»`) || "un evento";
+    if (kind === "received") {
+      return `recibió ${name}`;
+    }
     if (kind === "done" || kind === "duplicates") {
       return this._printed.lines[queue]?.[step.short]
         ?? `dio ${kind === "done" ? "el" : "otro"} ack de ${name}`;
@@ -108,9 +164,13 @@ export class Work {
   }
 
   _kindOf(step, queue) {
+    if (step.reason === "auto-acked" || step.reason === "unroutable") {
+      return step.reason === "unroutable" ? "unroutable" : "received";
+    }
     if (step.state === "done") {
       const key = `${queue} ${step.message}`;
-      const isDuplicate = step.message !== "" && this._acked.has(key);
+      // A message that is no event may have no id, so two equal ones are not duplicates.
+      const isDuplicate = step.message !== "" && !step.text && this._acked.has(key);
       if (this._acked.add(key).size > MAX_REMEMBERED) {
         this._acked.delete(this._acked.values().next().value);
       }
@@ -140,5 +200,6 @@ export class Work {
 
 function emptyTally() {
   return {done: 0, duplicates: 0, failed: 0, waiting: 0, dead: 0, lost: 0, gone: 0, again: 0,
-    replayed: 0, survived: 0, longest: 0, last: null, deliveries: {last: null, returns: 0, pauses: []}};
+    replayed: 0, survived: 0, published: 0, received: 0, unroutable: 0, longest: 0, last: null,
+    deliveries: {last: null, returns: 0, pauses: []}};
 }

@@ -1,0 +1,234 @@
+"""The board draws programs that know nothing of the kit, on a real broker and in a real Chromium.
+
+KIT_PICTURES=FOLDER saves a screenshot of each on three screens. --record writes
+docs/img/tablero-propio.png.
+"""
+
+import re
+import sys
+
+import pika
+import pytest
+
+from terminal.urls import BrokerUrl
+from tests.support.board_process import Board
+from tests.support.browser import PROJECTOR, SCREENS, box, check_layout, dot, expect
+from tests.support.other_languages import node  # noqa: F401  (a fixture)
+from tests.support.paths import ROOT
+from tests.support.running import Running
+from tests.support.waiting import wait_until
+
+pytestmark = [
+    pytest.mark.any_broker,
+    pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated"),
+]
+
+TUTORIALS = ROOT / "tests" / "support" / "tutorials"
+
+
+class Student:
+    """A board in front of a vhost, its page, and the programs that connect through it."""
+
+    def __init__(self, kit, page):
+        self.kit, self.page = kit, page
+        self.board = Board(kit.with_api(), folder=kit.state / "no node")
+        port = re.search(r"RABBITMQ_URL=\S+:(\d+)/", self.board.process.text())[1]
+        self.url = BrokerUrl(kit.url).with_address("127.0.0.1", int(port))
+        self.program, self.environment = [sys.executable, str(TUTORIALS / "tutorial.py")], {}
+        self.board.page.do(do="leave")  # «Tablero libre»
+        page.goto(self.board.url)
+        expect(box(page, "email_queue")).to_be_visible()
+
+    def _launch(self, *words):
+        environment = self.kit.environment(RABBITMQ_URL=self.url, **self.environment)
+        self.kit.started.append(Running([*self.program, *words], environment, self.kit.state))
+        return self.kit.started[-1]
+
+    def start(self, *words, keys=0):
+        """Start a consumer, and wait until the page shows it and `keys` binding keys in all."""
+        count = self.page.locator(".program:not(.gone)").count()
+        self._launch(*words).wait_for("waiting")
+        expect(self.page.locator(".program:not(.gone)")).to_have_count(count + 1)
+        if keys:
+            expect(self.page.locator(".key")).to_have_count(keys)
+
+    def run(self, *words):
+        program = self._launch(*words)
+        assert program.end() == 0, program.text()
+
+    def connect(self, name=""):
+        parameters = pika.URLParameters(self.url)
+        parameters.client_properties = {"connection_name": name} if name else None
+        return pika.BlockingConnection(parameters)
+
+    def sees_matched(self, *keys):
+        """Wait until the dots have arrived, and these binding keys are the highlighted ones."""
+        expect(self.page.locator(".key.lit")).to_have_text(keys)
+        expect(self.page.locator(".dot:is(.published, .held, .done, .lost)")).to_have_count(0)
+
+    def look(self, name):
+        for screen in reversed(SCREENS):
+            check_layout(self.page, name, screen)
+        assert "amq.gen" not in self.page.inner_text("body")
+
+
+@pytest.fixture
+def student(kit, page):
+    return Student(kit, page)
+
+
+def consumers(page, text):
+    return page.locator(".program").filter(has_text=text)
+
+
+def test_tutorial_1_goes_through_the_default_exchange_and_the_kit_folds_away(student, page):
+    student.start("receive", keys=1)
+    for _ in range(2):
+        student.run("send", "Hello World!")
+    expect(consumers(page, "consumidor 1")).to_contain_text("2 recibidos")
+    expect(page.locator(".publisher")).to_have_text(["publicador 12 mensajes"])
+    expect(box(page, "Exchange predeterminado")).to_contain_text("última clave: hello")
+    student.sees_matched("hello")
+    expect(box(page, "email_queue")).to_be_hidden()
+    student.look("tutorial-1")
+    page.get_by_role("button", name="3 colas del kit sin uso").click()
+    page.get_by_role("button", name="Más controles").click()
+    expect(page.get_by_role("button", name="Arrancar email")).to_be_visible()
+    expect(page.get_by_role("button", name="Cortar consumidor 1")).to_be_visible()
+
+
+def test_in_tutorial_2_two_workers_share_a_queue_and_equal_texts_are_no_duplicates(student, page):
+    student.start("worker")
+    student.start("worker")
+    for _ in range(4):
+        student.run("new_task", "Una tarea")
+    expect(page.locator(".program .totals")).to_have_text(["2 procesados"] * 2)
+    student.sees_matched("task_queue")
+    expect(page.locator("#risk-list li")).to_have_text([re.compile("confirm_delivery")])
+    student.look("tutorial-2")
+
+
+def test_in_tutorial_3_each_temporary_queue_gets_a_copy(student, page):
+    student.start("subscribe", "logs", "fanout")
+    student.start("subscribe", "logs", "fanout")
+    expect(page.locator(".binding").filter(visible=True)).to_have_count(2)
+    student.run("emit", "logs", "fanout", "", "info: Hola")
+    expect(consumers(page, "recibió «info: Hola»")).to_have_count(2)
+    expect(page.locator(".binding.lit")).to_have_count(2)
+    expect(box(page, "Exchange logs")).to_contain_text("exchange fanout")
+    student.sees_matched()
+    student.look("tutorial-3")
+    page.get_by_role("button", name="cola temporal 2").click()
+    expect(page.get_by_role("button", name=re.compile("^amq.gen-"))).to_be_visible()
+
+
+def test_in_tutorial_4_a_key_lights_its_bindings_and_one_without_any_is_counted(student, page):
+    student.start("subscribe", "direct_logs", "direct", "error", keys=1)
+    student.start("subscribe", "direct_logs", "direct", "error", "info", "warning", keys=4)
+    student.run("emit", "direct_logs", "direct", "debug", "Nadie lo quiere")
+    expect(box(page, "Exchange direct_logs")).to_contain_text("1 sin cola")
+    student.run("emit", "direct_logs", "direct", "error", "Se rompió")
+    student.sees_matched("error", "error")
+    student.run("emit", "direct_logs", "direct", "info", "Todo bien")
+    student.sees_matched("info")
+    expect(page.locator(".program .totals")).to_have_text(["1 recibido", "2 recibidos"])
+    expect(box(page, "Exchange direct_logs")).to_contain_text("1 sin cola")
+    expect(page.locator("#risks")).to_contain_text("mandatory=True")
+    student.look("tutorial-4")
+
+
+def test_tutorial_5_in_node_shows_which_patterns_match(student, page, node, request):  # noqa: F811
+    student.program = ["node", str(TUTORIALS / "topics.js")]
+    student.environment = {"NODE_PATH": str(node / "node_modules")}
+    student.start("subscribe", "*.orange.*", keys=1)
+    student.start("subscribe", "*.*.rabbit", "lazy.#", keys=3)
+    student.run("emit", "lazy.orange.fox", "Un zorro")
+    student.sees_matched("*.orange.*", "lazy.#")
+    expect(consumers(page, "recibió «lazy.orange.fox»")).to_have_count(2)
+    student.look("tutorial-5")
+    if request.config.getoption("--record"):
+        page.locator("#line").evaluate("line => line.textContent = 'RabbitMQ en vivo'")
+        page.screenshot(path=ROOT / "docs" / "img" / "tablero-propio.png")
+
+
+def test_in_tutorial_6_the_reply_is_seen_although_its_client_has_already_gone(student, page):
+    student.start("rpc_server", keys=1)
+    student.run("rpc_client", "12")
+    expect(consumers(page, "consumidor 2")).to_contain_text("recibió «144»")
+    expect(page.locator(".publisher")).to_contain_text(["también consume"] * 2)
+    expect(consumers(page, "consumidor 1")).to_contain_text("1 procesado")
+    expect(page.locator(".key.lit")).to_have_text(["cola temporal 1"])
+    assert "Nadie escucha" not in student.board.step(text="144", state="queued")["why"]
+    check_layout(page, "tutorial-6", PROJECTOR)
+
+
+def test_three_exchanges_eight_queues_and_eight_programs_fit_on_a_projector(student, page):
+    with student.connect("tienda") as shop:
+        channel = shop.channel()
+        for name, kind in ("avisos", "topic"), ("pagos", "direct"), ("rechazos", "fanout"):
+            channel.exchange_declare(name, kind)
+        channel.exchange_bind("pagos", "avisos", "pago.#")
+        bindings = {
+            "altas": [("avisos", "usuario.creado")],
+            "auditoría": [("avisos", "usuario.#"), ("pagos", "pago.fallido")],
+            "bajas": [("avisos", "usuario.borrado")],
+            "correos": [("avisos", "*.creado")],
+            "envíos": [("pagos", "pago.hecho")],
+            "facturas": [("pagos", "pago.hecho")],
+            "fraude": [("pagos", "pago.fallido")],
+            "revisar": [("rechazos", "")],
+        }
+        for queue, keys in bindings.items():
+            arguments = {"x-dead-letter-exchange": "rechazos"} if queue == "facturas" else None
+            channel.queue_declare(queue, durable=True, arguments=arguments)
+            for exchange, key in keys:
+                channel.queue_bind(queue, exchange, key)
+        programs = {queue: student.connect().channel() for queue in list(bindings)[:-1]}
+        for queue, program in programs.items():
+            program.basic_consume(queue, lambda own, method, *_: own.basic_reject(1, False))
+        expect(page.locator(".key")).to_have_count(9)
+        channel.basic_publish("avisos", "pago.hecho", "Pedido 7")
+        expect(dot(page, "sin ack")).to_have_count(2)
+        programs["facturas"].connection.process_data_events(1)
+        expect(dot(page, "listo en revisar")).to_be_visible()
+        lit = page.locator(".key.lit").all_inner_texts()
+        assert sorted(lit) == ["pago.#", "pago.hecho", "pago.hecho"]
+        expect(page.locator("#arrows .line.fails.lit")).to_have_count(1)
+        expect(box(page, "Exchange pagos")).to_contain_text("desde avisos")
+        check_layout(page, "eight", PROJECTOR)
+        assert page.eval_on_selector("#diagram", "own => own.scrollHeight <= own.clientHeight + 1")
+        for program in programs.values():
+            program.connection.close()
+
+
+def test_the_list_of_risks_leads_to_a_lesson_and_is_part_of_the_saved_page(student, page, tmp_path):
+    student.run("send", "Hello World!")
+    expect(page.locator("#risk-list li")).to_have_count(2)
+    file = tmp_path / "tablero.html"
+    file.write_bytes(student.board.page.ask("GET", "saved.html")[1])
+    page.get_by_role("button", name="Verlo en el experimento 4").click()
+    expect(page.locator("#preparing")).to_contain_text("4. El broker se va mientras publicas")
+    expect(page.get_by_role("button", name="Guardar")).to_be_hidden()
+    expect(page.locator("#lesson-number")).to_contain_text("Paso 1")
+    expect(page.locator("#preparing")).to_be_hidden()
+    expect(box(page, "hello")).to_be_hidden()  # a lesson keeps its own picture
+    assert student.kit.depth("hello") == 1
+    page.goto(file.as_uri())
+    expect(page.locator("#risks")).to_contain_text("delivery_mode=2")
+    expect(page.get_by_text("Verlo en el experimento 3")).to_be_visible()
+    expect(dot(page, "Hello World!")).to_be_visible()
+
+
+def test_a_refusal_is_explained_and_500_queues_leave_the_page_usable(student, page):
+    with student.connect("mío.py") as connection:
+        with pytest.raises(pika.exceptions.ChannelClosedByBroker):
+            connection.channel().exchange_declare("user_events", "topic", durable=True)
+        expect(page.locator("#line")).to_contain_text("«user_events» ya existe con type = fanout")
+        channel = connection.channel()
+        for number in range(500):
+            channel.queue_declare(f"cola.{number:03}", exclusive=True)
+        channel.basic_publish("", "cola.040", "Hola")
+        wait_until(lambda: page.locator(".queue").count() >= 50, "the rows")
+        page.get_by_role("button", name="Pausa").click()
+        expect(page.get_by_role("button", name="Seguir")).to_be_visible()
+        assert page.eval_on_selector("#diagram", "own => own.scrollHeight > own.clientHeight")

@@ -1,0 +1,139 @@
+// Decide which queues, exchanges and publishers the diagram draws, and in which order.
+
+import {KIT_CONSUMERS} from "./actions.js";
+import {DEAD_LETTERS} from "./picture.js";
+
+export const DEFAULT_EXCHANGE = "exchange:";
+// In a diagram with several publishers, all of the kit's own share one box.
+export const KIT_PUBLISHER = "kit";
+
+// view: {focus, showsAll, unfolds}. `focus` has the aliases of the queues that a lesson is about.
+//
+// The result has:
+//   groups    each exchange, with its publishers and the queues that stand beside it
+//   rest      the queues that stand beside no exchange; the dead letter queue is the last
+//   links     the links between all of these
+//   folded    the names of the kit's queues that nobody uses
+//   isSimple  there is one exchange, and only the kit publishes
+export function layOut(scene, work, view) {
+  const inLesson = view.focus.length > 0 && !view.showsAll;
+  const folded = view.focus.length ? [] : unusedKitQueues(scene, work);
+  const hidden = view.unfolds ? [] : folded;
+  const queues = scene.queues.filter(
+    (queue) => view.showsAll || (!hidden.includes(queue.name) && isNeeded(queue, scene, work, view)));
+  const links = scene.links.filter(
+    ({source, target}) => !inLesson || ![source, target].includes(DEFAULT_EXCHANGE));
+  const places = exchangesToDraw(scene, work, queues, links, inLesson, hidden.length > 0);
+  const drawn = new Set([...places, ...queues.flatMap(placesOf)]);
+  const drawnLinks = links.filter(({source, target}) => drawn.has(source) && drawn.has(target));
+  const publishers = publishersOf(scene, work, places, inLesson, hidden.length > 0);
+  const groups = inFlowOrder(places, drawnLinks, scene, queues).map((place) => ({
+    place,
+    kind: scene.exchanges.find((each) => each.place === place)?.kind ?? "fanout",
+    publishers: publishers.filter(({targets}) => targets[0] === place),
+    queues: queues.filter((queue) => exchangeBeside(queue, drawnLinks, places, scene) === place),
+  }));
+  return {
+    groups,
+    rest: queues.filter((queue) => !groups.some((group) => group.queues.includes(queue))),
+    links: drawnLinks,
+    folded,
+    isSimple: groups.length === 1 && publishers.every(({id}) => id === KIT_PUBLISHER),
+  };
+}
+
+// The places of a queue and of the retry queues that are drawn inside it.
+export function placesOf(queue) {
+  return [queue, ...queue.retries].map(({name}) => `queue:${name}`);
+}
+
+// The name that lessons use for a queue, as in tools/lessons/conditions.py.
+export function aliasOf(queue) {
+  if (queue === DEAD_LETTERS) {
+    return "fallidos";
+  }
+  return queue.startsWith("amq.gen") ? "efímera" : queue.split("_queue")[0];
+}
+
+export function isKitQueue(name) {
+  return KIT_CONSUMERS.some((consumer) => name === `${consumer}_queue`);
+}
+
+// They stay if they are all that a published message can reach.
+function unusedKitQueues(scene, work) {
+  const unused = scene.queues.map(({name}) => name)
+    .filter((name) => work.hasForeignPrograms && isKitQueue(name) && !work.usedQueues.has(name));
+  const hasOthers = scene.queues.some(({name, bound}) => bound && !unused.includes(name));
+  return hasOthers || !work.lastPublish(scene.exchange) ? unused : [];
+}
+
+function isNeeded({name, ready, unacked, bound}, scene, work, {focus}) {
+  const isConsumed = scene.programs.some(({queue}) => queue === name);
+  if (focus.includes(aliasOf(name))) {
+    return true;
+  }
+  if (name === DEAD_LETTERS) {
+    const {longest, last} = work.at(`queue:${name}`);
+    return isConsumed || ready + unacked + longest > 0 || last !== null;
+  }
+  if (!focus.length) {
+    return true;
+  }
+  // A lesson about the kit's exchange also shows who else gets its events.
+  const isAboutKit = focus.some((alias) => [...KIT_CONSUMERS, "efímera"].includes(alias));
+  return isKitQueue(name) ? isConsumed : bound && isAboutKit;
+}
+
+function exchangesToDraw(scene, work, queues, links, inLesson, isFolded) {
+  const queuePlaces = queues.flatMap(placesOf);
+  const linked = links.flatMap(({source, target}) => (queuePlaces.includes(target) ? [source]
+    : queuePlaces.includes(source) ? [target] : []));
+  const others = inLesson ? [] : scene.exchanges.map(({place}) => place)
+    .filter((place) => place !== scene.exchange || !isFolded || work.lastPublish(place)
+      || links.some(({source, target}) => [source, target].includes(place)
+        && !target.startsWith("queue:")));
+  const lostByName = !inLesson && work.at(DEFAULT_EXCHANGE).unroutable ? [DEFAULT_EXCHANGE] : [];
+  const places = [...new Set([...linked, ...others, ...lostByName])];
+  return places.length ? places : [scene.exchange];
+}
+
+// Each exchange comes before those that get its messages. The kit's is the first.
+function inFlowOrder(places, links, scene, queues) {
+  const feederOf = (source) => (source.startsWith("exchange:") ? source : exchangeBeside(
+    queues.find((queue) => placesOf(queue).includes(source)), links, places, scene));
+  const feeds = links.filter(({target}) => target.startsWith("exchange:"))
+    .map(({source, target}) => ({from: feederOf(source), to: target}));
+  const ordered = new Set();
+  const visit = (place) => {
+    if (!ordered.has(place)) {
+      ordered.add(place);
+      feeds.filter(({from}) => from === place).forEach(({to}) => visit(to));
+    }
+  };
+  const sorted = places.toSorted((one, other) => (other === scene.exchange) - (one === scene.exchange)
+    || one.localeCompare(other, "es"));
+  sorted.filter((place) => !feeds.some(({to}) => to === place)).forEach(visit);
+  sorted.forEach(visit); // those in a cycle
+  return [...ordered];
+}
+
+// A queue stands beside the first exchange that it is bound to, but rather not the default one.
+function exchangeBeside(queue, links, places, scene) {
+  if (queue.name === DEAD_LETTERS) {
+    return null;
+  }
+  const sources = links.filter(({target}) => target === `queue:${queue.name}`)
+    .map(({source}) => source);
+  const fallback = places.length === 1 ? places[0] : isKitQueue(queue.name) && scene.exchange;
+  return sources.find((source) => source !== DEFAULT_EXCHANGE) ?? sources[0] ?? fallback;
+}
+
+// Each has the places of the drawn exchanges that it publishes to, in `targets`.
+function publishersOf(scene, work, places, inLesson, isFolded) {
+  const kit = {id: KIT_PUBLISHER, name: "Publicador", gone: "",
+    exchanges: [...new Set([...isFolded ? [] : [scene.exchange], ...work.kitTargets])]};
+  const foreign = inLesson ? [] : scene.programs.filter((program) => program.foreign);
+  return [kit, ...foreign]
+    .map((each) => ({...each, targets: each.exchanges.filter((place) => places.includes(place))}))
+    .filter(({targets}) => targets.length);
+}
