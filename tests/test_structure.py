@@ -47,7 +47,7 @@ def test_common_has_the_helpers_that_people_take_and_nothing_else():
 @pytest.mark.parametrize(
     "names, columns",
     [
-        ([*SCRIPTS, *python_files("docs")], 80),
+        ([*SCRIPTS, *python_files("docs", "lecciones")], 80),
         (
             [
                 name

@@ -52,6 +52,9 @@ def test_the_example_of_the_page_is_read_as_editors_save_it(tmp_path, encoding):
         ("[a]\nhaz = matar", "«matar»"),
         ("[a]\nhaz = publicar -> email: baila", "«email: baila»"),
         ("[a]\ncon = correo", "«correo»"),
+        ("[a]\nhaz = suscribir email", "línea 2.*falta un nombre"),
+        ("[a]\nhaz = enviar fanout=x", "línea 2.*falta una clave"),
+        ("[a]\nsuscriptores =\n  uno\n  dos topic=", "línea 4.*falta una clave"),
         ('[a]\nhaz = publicar nombre="Ana', "nombre="),
         ("[lección]", "UTF-8"),
         ("[a]\ncon = " + "email, " * 51, "línea 2.*50 consumidores"),
@@ -410,3 +413,17 @@ def test_progress_outlives_the_board_and_a_damaged_file(tmp_path):
     (tmp_path / "lecciones.json").write_text("[1")
     Progress(tmp_path).mark_completed(lesson, 1)
     assert Progress(tmp_path).completed(lesson) == [False, True, False]
+
+
+def test_a_task_that_needs_the_broker_down_waits_for_that_and_for_the_outbox(tmp_path):
+    lesson = lesson_of(tmp_path, "[a]\nhaz = registrar -> broker parado, bandeja 1")
+    player = StepPlayer(lesson, 0, Snapshot(0, 0, "up", "", (), ()))
+    player.note_outbox(1)
+    player.advance()
+    assert player.status()["button"] == "Matar el broker"
+    player.note_outbox(0)
+    player.handle(Snapshot(1, 0, "down", "", (), ()))
+    assert (player.status()["button"], player.status()["detour"]) == ("Registrar a Ana", "")
+    player.note_outbox(1)
+    player.advance()
+    assert player.is_done

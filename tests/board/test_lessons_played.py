@@ -4,7 +4,6 @@ KIT_PICTURES=FOLDER saves a screenshot of each task, and of each step's end on t
 --record writes docs/img/leccion.png.
 """
 
-import os
 import re
 import shlex
 
@@ -12,11 +11,9 @@ import pytest
 
 from tests.support.board_process import Board
 from tests.support.browser import (
-    MISPLACED,
     PROJECTOR,
     SCREENS,
-    SMALLEST_PX,
-    UNREADABLE,
+    check_layout,
     dot,
     expect,
     on_board,
@@ -48,9 +45,6 @@ CONTROLS = """() => [...(document.querySelector("dialog[open]") ?? document)
     .querySelectorAll("button, a, input, select")]
     .filter((each) => each.checkVisibility({visibilityProperty: true}) && each.tabIndex >= 0)
     .map((each) => each.className)"""
-NEXT_FRAMES = (
-    "() => new Promise((done) => requestAnimationFrame(() => requestAnimationFrame(done)))"
-)
 LAST_BUTTONS = ("Continuar", "Terminar la lección")
 # What the diagram must say at the end of a step, by the numbers of the lesson and of the step
 PICTURES = {
@@ -58,6 +52,16 @@ PICTURES = {
     "03-01": ("cola quorum", "10 sobrevivieron"),
     "10-00": (r"Pausas entre las entregas:\s[^·]+ · [^·]+ · \d",),
     "10-01": (r"Pausas entre las entregas:\s[\d,]+ s · [\d,]+ s · [\d,]+ s",),
+    "13-01": (r"cupones_queue\s+vacía", r"cupones\s+0 procesados"),
+    "13-02": (r"cupones\s+1 procesado",),
+    "14-03": ("última clave: pago.tarjeta.fallido", "1 sin cola"),
+    "15-01": ("1 usuario guardado", "Bandeja de salida vacía", "1 procesado"),
+}
+# The binding keys that must be highlighted at the end of a step
+MATCHED_KEYS = {
+    "14-00": ["pago.hecho"],
+    "14-01": ["usuario.creado", "usuario.#"],
+    "14-02": ["usuario.#"],
 }
 
 
@@ -109,21 +113,8 @@ class Reader:
     def look(self, name, screen=PROJECTOR):
         """Check that the page is calm and that all of it can be read."""
         page = self.page
-        page.set_viewport_size(screen)
-        page.emulate_media(color_scheme="dark" if screen is SCREENS[1] else "light")
-        page.evaluate(NEXT_FRAMES)
+        check_layout(page, name, screen)
         expect(page.locator("#lesson-detour")).to_be_empty()
-        try:
-            wait_until(
-                lambda: not page.evaluate(MISPLACED),
-                f"every text to have its own place on {screen}",
-                lambda: str(page.evaluate(MISPLACED)),
-            )
-        finally:
-            if folder := os.environ.get("KIT_PICTURES"):
-                number = len(os.listdir(folder))
-                page.screenshot(path=f"{folder}/{name}-{number:03}-{screen['width']}.png")
-        assert page.evaluate(UNREADABLE, SMALLEST_PX) == []
         assert len(page.evaluate(CONTROLS)) <= MAX_CONTROLS
         assert sum("primary" in classes for classes in page.evaluate(CONTROLS)) <= 1
 
@@ -248,6 +239,8 @@ def test_a_lesson_is_played_to_its_end_and_can_be_read_on_every_screen(
             if name in CAPTIONS:
                 expect(reader.page.locator("#code .captioned")).to_contain_text(CAPTIONS[name])
             reader.sees(step, *PICTURES.get(name, ()))
+            if step.tasks:
+                expect(reader.page.locator(".key.lit")).to_have_text(MATCHED_KEYS.get(name, []))
             reader.look_on_all_screens(f"{name}-end")
             assert reader.press(panel["button"]) is None  # all that it deletes is its own
     expect(reader.page.get_by_role("dialog")).to_contain_text("Lo que has aprendido")
@@ -256,6 +249,7 @@ def test_a_lesson_is_played_to_its_end_and_can_be_read_on_every_screen(
     expect(reader.page.get_by_role("dialog")).to_contain_text(
         "kit.py build" if is_last else "Seguir con «"
     )
+    assert not (reader.kit.state / "users.db").exists()  # that file is the student's
     assert lesson.name in (reader.kit.state / "lecciones.json").read_text()
     if not is_last:
         assert reader.press(re.compile("^Seguir con")) is None  # nor does the next one ask

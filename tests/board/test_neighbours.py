@@ -40,7 +40,13 @@ def test_lessons_leave_a_neighbour_bound_and_send_it_nothing_unasked(shared):
     board = board_of(shared)
     board.page.agree(do="prepare")
     assert ask(board, do="lesson", lesson="03-reinicio.ini") == ""
-    for request in PUBLISH, {"do": "fail", "mode": "transient"}, {"do": "rate", "rate": 1}:
+    register = {"do": "register", "nombre": "Ana"}
+    for request in (
+        PUBLISH,
+        register,
+        {"do": "fail", "mode": "transient"},
+        {"do": "rate", "rate": 1},
+    ):
         assert NEIGHBOUR in ask(board, **request)
     assert board.process.interrupt() == 0  # it replaces the lesson's classic queues
     assert shared.depth(NEIGHBOUR) == 1
@@ -59,6 +65,20 @@ def test_the_board_asks_once_for_each_neighbour(shared):
         channel.queue_bind("envios", EXCHANGE)
     assert "envios" in ask(board, **PUBLISH)
     assert shared.depth("envios") == 0
+
+
+@pytest.mark.any_broker
+def test_a_lessons_subscriber_takes_nothing_from_a_students_queue_of_its_name(kit):
+    with kit.channel() as channel:
+        channel.queue_declare("cupones_queue", durable=True)
+    kit.publish(b"mine", queue="cupones_queue")
+    page = board_of(kit.with_api()).page
+    status, sentence = page.do(do="subscribe", subscriber="cupones")
+    assert status == 409 and "cupones_queue" in sentence, sentence
+    assert kit.depth("cupones_queue") == 1
+    for wrong in {"subscriber": "--url=x"}, {"subscriber": "a", "type": "fanout", "key": "k"}:
+        assert page.do(do="subscribe", **wrong)[0] == 400
+    assert page.do(do="send", type="topic", key="nadie.escucha")[0] == 409  # it has no exchange
 
 
 @pytest.mark.any_broker

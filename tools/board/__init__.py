@@ -18,6 +18,7 @@ validation.py             checks the fields of a request
 actions.py                executes a request
 scripts.py                runs the kit's scripts as child processes
 lessons.py                sets up the broker and the scripts for a lesson step (tools/lessons/)
+examples.py               runs the subscribers and the web service of the lessons
 queues.py                 reads the kit's queues, and replaces them for a lesson
 losses.py                 says what that would delete, and which of it the board did not make
 discard.py                asks about the dead letters, and deletes those that it has named
@@ -28,9 +29,9 @@ classroom.py              lists the students of a class, and shows one student's
 export.py                 saves the page and a log as one HTML file
 page/                     the HTML, CSS and JavaScript; .ci/eslint/ has their linter
 
-To add a button, put its label, key and request in page/actions.js, and its handler in actions.Actions.
-The two forms that publish are in page/index.html and page/buttons.js. List the key in
-docs/tablero.md. A new question needs a row in tests/board/test_questions.py.
+To add a button, put its label, key and request in page/actions.js, and its handler in
+actions.Actions. The two forms that publish are in page/index.html and page/buttons.js. List the key
+in docs/tablero.md. A new question needs a row in tests/board/test_questions.py.
 
 To add an explanation of what happens to a message, write a function in tools/trace/sentences.py.
 Call it where the copy changes state: in publishing.py, in deliveries.py (which includes acks), or

@@ -33,7 +33,7 @@ from tools.board.validation import (
 )
 from tools.lessons.actions import RATES
 from tools.system.launcher import NUMBERED_USERS, PAUSES_S
-from tools.trace.clients import Process
+from tools.trace.process import Process
 
 DOUBLE_CLICK_S = 0.5  # the default of Windows
 START_TIMEOUT_S = 20  # for the first line of a consumer
@@ -144,7 +144,7 @@ class Actions:
                 f"--level={level}",
                 f"--count={count // len(names)}",
                 f"--nombre={nombre}",
-                f"--email={_email_for(nombre)}",
+                f"--email={email_for(nombre)}",
             )
         return f"{_events(count)} con el nivel {level}: {_describe(outcomes, count)}."
 
@@ -318,7 +318,7 @@ def consumer_command(request: Mapping[str, Any]) -> tuple[str, ...]:
     return CONSUMER_SCRIPTS[request["consumer"]], *integer_flag(request, "prefetch")
 
 
-def _email_for(nombre: str) -> str:
+def email_for(nombre: str) -> str:
     """Derive a valid e-mail address from any name."""
     letters = unicodedata.normalize("NFKD", nombre).encode("ascii", "ignore").decode().lower()
     return f"{re.sub('[^a-z0-9]', '', letters)[:40] or 'usuario'}@eco.com"

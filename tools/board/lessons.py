@@ -18,10 +18,11 @@ from terminal.greeting import require_quorum_queues
 from tools.board import queues
 from tools.board.actions import CONSUMER_SCRIPTS, consumer_command
 from tools.board.consent import Consent
+from tools.board.examples import Examples, Outbox, subscriber_command
 from tools.board.log import Log
 from tools.board.losses import Inventory, Losses
 from tools.board.queues import RETRY_DELAYS_S
-from tools.board.scripts import Scripts
+from tools.board.scripts import ScriptRun, Scripts
 from tools.board.validation import ConfirmationRequired, InvalidRequest, Request, RequestHandler
 from tools.board.work import Work, WorkStatus
 from tools.lessons import parser
@@ -57,6 +58,8 @@ class LessonsStatus(TypedDict, total=False):
 
     chosen: bool  # the user has chosen between a lesson and the free board
     changing: bool  # a step is being set up
+    preparing: str  # the title of its lesson
+    outbox: Outbox  # only during a step that registers users
     management: str  # the URL of the management UI
     position: int  # the number of the log's latest entry
     since: int  # the number of its latest entry when the step began
@@ -74,7 +77,9 @@ class Lessons:
     def __init__(
         self, log: Log, scripts: Scripts, work: Work, ensure_broker: Callable[[], Settings]
     ) -> None:
+        self._examples = Examples(scripts)
         self.handlers: dict[str, RequestHandler] = {
+            **self._examples.handlers,
             "lesson": self._enter_step,
             "go on": self._confirm,
             "leave": self._leave,
@@ -91,6 +96,7 @@ class Lessons:
         self._configured_queue_type = settings.queue_type
         self._player: StepPlayer | None = None
         self._has_chosen = False
+        self._preparing = ""
         self._management_url = ""
         self._player_lock, self._setup_lock = threading.Lock(), threading.Lock()
 
@@ -133,9 +139,14 @@ class Lessons:
         result: LessonsStatus = {
             "chosen": self._has_chosen,
             "changing": self._setup_lock.locked(),
+            "preparing": self._preparing,
             "management": self._management_url,
             "work": self._work.status(),
         }
+        if (player := self._player) and player.has_outbox:
+            result["outbox"] = self._examples.outbox()  # an HTTP request, so it holds no lock
+            with self._player_lock:
+                player.note_outbox(len(result["outbox"]["waiting"]))
         with self._player_lock:
             if player := self._player:
                 player.advance()
@@ -170,6 +181,7 @@ class Lessons:
         lesson, number = _requested_step(request)
         step = lesson.steps[number]
         with self._exclusive_setup():
+            self._preparing = lesson.title
             keeps_messages = self._follows_completed_step(lesson, number) and not step.starts_empty
             if step.tasks:
                 settings = self._ensure_broker()
@@ -223,6 +235,7 @@ class Lessons:
         try:
             yield
         finally:
+            self._preparing = ""
             self._setup_lock.release()
 
     @property
@@ -323,31 +336,44 @@ class Lessons:
         return f" Detén tú, con Ctrl-C en su terminal: {', '.join(names)}." if names else ""
 
     def _start_consumers(self, step: LessonStep) -> None:
-        """Run the step's consumers, and stop the board's other scripts.
+        """Stop the board's scripts that the step does not need, and start those that it lacks.
 
         A consumer that runs in a terminal is used instead if the step sets no options for it."""
-        unneeded, needed = self._scripts.running(), []
         in_terminals = [
             {"do": "start", "consumer": queue_alias(program.queue)}
             for program in self._snapshot.programs
             if not (program.ours or program.gone)
         ]
-        for action in step.consumers:
-            command = consumer_command(action)
-            if run := next((each for each in unneeded if each.command == command), None):
-                unneeded.remove(run)
-            elif dict(action) not in in_terminals:
-                run = self._scripts.start(*command)
+        unneeded = self._scripts.running()
+
+        def keep(command: tuple[str, ...]) -> ScriptRun | None:
+            run = next((each for each in unneeded if each.command == command), None)
             if run:
-                self._scripts.set_pace(run, action.get("pace", "fast"))
-                needed.append(run)
-        self._scripts.stop(unneeded)
-        for run in needed:
-            run.wait_for_output(SETUP_TIMEOUT_S)
+                unneeded.remove(run)
+            return run
+
+        consumers = [(action, keep(consumer_command(action))) for action in step.consumers]
+        subscribers = [(each, keep(each)) for each in map(subscriber_command, step.subscribers)]
+        self._scripts.stop(unneeded)  # first, because a subscriber's queue is exclusive
+        needed = [run or self._scripts.start(*command) for command, run in subscribers]
+        for action, run in consumers:
+            if run or dict(action) not in in_terminals:
+                needed.append(run or self._scripts.start(*consumer_command(action)))
+                self._scripts.set_pace(needed[-1], action.get("pace", "fast"))
+        self._wait_for_consumers(needed)
+
+    def _wait_for_consumers(self, runs: list[ScriptRun]) -> None:
+        """Raises KitError if one of them exits. After a timeout, the hints say what is missing."""
+
+        def is_settled() -> bool:
+            is_consuming = _connected_own_consumers(self._snapshot) == len(runs)
+            has_spoken = all(run.last_line for run in runs)
+            return (is_consuming and has_spoken) or any(run.has_exited for run in runs)
+
+        wait_until(is_settled, SETUP_TIMEOUT_S)
+        for run in runs:
             if run.has_exited:
                 raise KitError(run.last_line)
-        # A timeout is not an error: the lesson's hints then say what is missing.
-        wait_until(lambda: _connected_own_consumers(self._snapshot) == len(needed), SETUP_TIMEOUT_S)
 
 
 def _is_example_event(entry: Step, step: LessonStep) -> bool:

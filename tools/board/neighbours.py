@@ -12,7 +12,7 @@ from tools.board.consent import Consent
 from tools.board.log import Log
 from tools.board.queues import has_kit_name
 from tools.board.validation import Request
-from tools.trace.clients import SCRIPT_NAMES
+from tools.trace.entries import Snapshot
 from tools.trace.messages import MAX_NAME, displayable
 
 MAX_NAMED = 8  # queues in the question
@@ -32,10 +32,14 @@ class Neighbours:
 
         `is_own_broker` says that the kit started the broker."""
         do = request.get("do")
-        if not (do in ("publish", "fail") or (do == "rate" and request.get("rate"))):
+        if not (do in ("publish", "fail", "register") or (do == "rate" and request.get("rate"))):
+            return
+        snapshot = self._log.snapshot
+        # Without a broker nothing is published, but a registered user's event leaves later.
+        if not snapshot or (snapshot.broker == "down" and do != "register"):
             return
         self._accepted.update(self._consent.take(request))
-        bound = self._bound(settings)
+        bound = _bound(snapshot, settings)
         if is_own_broker:
             bound.discard(UNKNOWN)
         if strangers := bound - self._accepted:
@@ -47,22 +51,20 @@ class Neighbours:
                 yes="Sí, publicar",
             )
 
-    def _bound(self, settings: Settings) -> set[str]:
-        """Return what receives the exchange's events and is not the kit's."""
-        snapshot = self._log.snapshot
-        if not snapshot or snapshot.broker == "down":
-            return set()  # nothing can be published
-        bound = {queue.name for queue in snapshot.queues if queue.bound}
-        if snapshot.broker == "up":  # the snapshot lags, and lacks the bindings to other exchanges
-            listed = _destinations(settings)
-            bound = bound | listed if UNKNOWN in listed else listed
-        ephemeral = {
-            program.queue
-            for program in snapshot.programs
-            if program.queue.startswith("amq.gen")
-            and program.name.split()[0] in SCRIPT_NAMES.values()
-        }
-        return {name for name in bound - ephemeral if not has_kit_name(name)}
+
+def _bound(snapshot: Snapshot, settings: Settings) -> set[str]:
+    """Return what receives the exchange's events and is not the kit's."""
+    bound = {queue.name for queue in snapshot.queues if queue.bound}
+    if snapshot.broker == "up":  # the snapshot lags, and lacks the bindings to other exchanges
+        listed = _destinations(settings)
+        bound = bound | listed if UNKNOWN in listed else listed
+    # These are the exclusive queues of `--ephemeral` and of a lesson's subscribers.
+    temporary = {
+        program.queue
+        for program in snapshot.programs
+        if not program.foreign and (program.ours or program.queue.startswith("amq.gen"))
+    }
+    return {name for name in bound - temporary if not has_kit_name(name)}
 
 
 def _destinations(settings: Settings) -> set[str]:

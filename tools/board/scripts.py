@@ -27,7 +27,8 @@ class ScriptRun:
     script: Script
     command: tuple[str, ...]  # the script's name and its arguments
     outcomes: Counter[str] = field(default_factory=Counter)  # of its --json lines
-    last_line: str = ""  # of its other lines, without the timestamp
+    first_line: str = ""  # of its other lines
+    last_line: str = ""  # the same, without the timestamp
     is_exit_expected: bool = False
     has_exited: bool = False  # set once all its output is read and Scripts has removed it
 
@@ -54,6 +55,7 @@ class ScriptRun:
         if outcome := _parse_outcome(line):
             self.outcomes[outcome] += 1
         elif line.strip():
+            self.first_line = self.first_line or line
             self.last_line = TIMESTAMP.sub("", line.strip())
 
 
@@ -74,8 +76,8 @@ class Scripts:
         self._on_unexpected_exit = on_unexpected_exit
         self._runs: dict[int, ScriptRun] = {}
 
-    def start(self, name: str, *arguments: str) -> ScriptRun:
-        script = Script(name, arguments, self.environment)
+    def start(self, name: str, *arguments: str, **environment: str) -> ScriptRun:
+        script = Script(name, arguments, self.environment | environment)
         run = self._runs[script.script_pid] = ScriptRun(script, (name, *arguments))
         self.pids.add(script.script_pid)
 

@@ -15,7 +15,7 @@ from tools.board.validation import MAX_EVENTS
 
 EVENT_LINE = re.compile(r"\d\d:\d\d:\d\d (.+) · id (\S+) · intento \d+")  # console.print_deliveries
 QUEUES = {script: CONSUMERS[consumer] for consumer, script in CONSUMER_SCRIPTS.items()}
-PUBLISHERS = ("events_publisher_levels", "simulate_fail_publisher")
+PUBLISHERS = ("events_publisher_levels", "simulate_fail_publisher", "users_service")
 MAX_LINES = 30  # of each queue
 MAX_LINE_LENGTH = 300
 MAX_PUBLISHED = 2 * MAX_EVENTS  # The board asks before it deletes events beyond these.

@@ -30,6 +30,9 @@ class Action(TypedDict, total=False):
     mode: str
     times: int
     rate: float
+    subscriber: str  # its name
+    type: str  # of the exchange for `key`
+    key: str
 
 
 VERBS = {
@@ -45,6 +48,9 @@ VERBS = {
     "descartar": "discard",
     "reiniciar": "broker",
     "ritmo": "rate",
+    "suscribir": "subscribe",
+    "enviar": "send",
+    "registrar": "register",
 }
 BUTTON_LABELS = {do: verb.capitalize() for verb, do in VERBS.items()} | {"fail": "Simular fallo"}
 CONSUMER_ACTIONS = {"start", "stop", "kill", "slow", "fast", "cut"}
@@ -52,6 +58,7 @@ DEFAULTS: dict[str, Action] = {
     "publish": {"count": 1, "level": 3},
     "broker": {"act": "restart"},
     "rate": {"rate": 0},
+    "register": {"nombre": "Ana"},
     "fail": {"count": 1, "mode": "transient", "consumer": "all"},
 }
 INTEGER_OPTIONS = {"cuántos": "count", "nivel": "level", "veces": "times", "prefetch": "prefetch"}
@@ -59,6 +66,10 @@ INTEGER_OPTIONS = {"cuántos": "count", "nivel": "level", "veces": "times", "pre
 MAXIMA = {"count": 100_000, "level": 3, "times": 1000, "prefetch": 10_000}
 RATE = re.compile(r"\d{1,9}([.,]\d*)?|[.,]\d+")
 RATES = [half / 2 for half in range(21)]  # the values of the slider, in events per second
+EXCHANGE_TYPES = ("direct", "topic")
+KEY = re.compile(r"[\w.*#-]{1,100}")
+SUBSCRIBER_NAME = re.compile(r"[^\W_]{1,30}")
+BROKER_ACTS = {"matar broker": "kill", "arrancar broker": "start"}
 MAX_LENGTH = 1000  # of an action, in characters
 # With any other of these keys, the action could never match the request of its button.
 RESTRICTED_KEYS = {
@@ -70,6 +81,7 @@ RESTRICTED_KEYS = {
 }
 BROKER_LABELS = {
     "restart": "Reiniciar el broker",
+    "kill": "Matar el broker",
     "start": "Arrancar el broker",
     "thaw": "Descongelar el broker",
 }
@@ -100,6 +112,8 @@ def parse(text: str, warn: Warn) -> Action:
         raise not_understood(text)
     if fold(text) in ("ctrl-c", "ctrl+c"):
         return {"do": "interrupt"}
+    if act := BROKER_ACTS.get(" ".join(fold(text).split())):
+        return {"do": "broker", "act": act}
     try:
         verb, *words = shlex.split(text)
     except ValueError:  # the text is empty, or has an unclosed quote
@@ -107,6 +121,8 @@ def parse(text: str, warn: Warn) -> Action:
     do = VERBS.get(fold(verb))
     if not do:
         raise not_understood(verb)
+    if do in ("subscribe", "send"):
+        return _parse_routing(do, words, text)
     action: dict[str, object] = {"do": do, **DEFAULTS.get(do, {})}
     for word in words:
         key, value = _parse_option(do, word, warn)
@@ -124,6 +140,24 @@ def parse(text: str, warn: Warn) -> Action:
         warn("«veces» solo se puede usar con «flaky», y no se tiene en cuenta")
         del action["times"]
     return cast(Action, action)
+
+
+def _parse_routing(do: str, words: list[str], text: str) -> Action:
+    """Parse `suscribir NAME`, `suscribir NAME TYPE=KEY` or `enviar TYPE=KEY`. Raises Mistake."""
+    action: Action = {"do": do}
+    if do == "subscribe":
+        if not words or not SUBSCRIBER_NAME.fullmatch(words[0]) or find(words[0], CONSUMERS):
+            raise Mistake(
+                f"en {quoted(text)} falta un nombre que no sea el de un consumidor del kit"
+            )
+        action["subscriber"], *words = words
+        if not words:
+            return action
+    name, _, key = " ".join(words).partition("=")
+    if fold(name) not in EXCHANGE_TYPES or not KEY.fullmatch(key):
+        raise Mistake(f"en {quoted(text)} falta una clave, como direct=pago o topic=pago.*")
+    action["type"], action["key"] = fold(name), key
+    return action
 
 
 def _parse_option(do: str, word: str, warn: Warn) -> tuple[str, object]:
@@ -168,6 +202,12 @@ def label(action: Action) -> str:
         return f"Publicar {rate} por segundo" if action["rate"] else "Dejar de publicar"
     if do == "broker":
         return BROKER_LABELS[action["act"]]
+    if do == "subscribe":
+        return f"Arrancar {action['subscriber']}"
+    if do == "send":
+        return f"Publicar con la clave {action['key']}"
+    if do == "register":
+        return f"Registrar a {action['nombre']}"
     if do in CONSUMER_ACTIONS:
         return f"{BUTTON_LABELS[do]} {action['consumer']}"
     return f"{BUTTON_LABELS[do]} los mensajes fallidos" if do in BUTTON_LABELS else ""
@@ -182,6 +222,8 @@ def instruction(action: Action) -> str:
         return "Detén con Ctrl-C el consumidor de la terminal."
     if do == "rate":
         return f"Lleva el ritmo a {action['rate']:g}".replace(".", ",") + "."
+    if do in ("broker", "subscribe", "send", "register"):
+        return f"Pulsa «{label(action)}»."
     return f"Pulsa {_button_name(do, action.get('consumer'))}."
 
 

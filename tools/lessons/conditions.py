@@ -1,11 +1,13 @@
 """The conditions that complete a task, and the observer that checks them against the trace.
 
-A lesson file has four kinds of condition:
+A lesson file has these kinds of condition:
 
     email listos 3+             a current count
     email: recibe vuelve ack    the path of a message at one consumer, in this order
     3 eventos                   how many messages must have taken all the paths; one by default
     broker reiniciado           the broker has stopped and started again
+    broker parado               the broker is down
+    bandeja 1                   how many events wait in the outbox of users_service.py
 """
 
 import re
@@ -38,10 +40,13 @@ FAILURE_KEYWORDS = {STATE_KEYWORDS[entries.WAITING], DEAD}
 
 PATH = re.compile(rf"([^\s:]\S*?) ?: ?((?:(?:{'|'.join(KEYWORDS)})(?: |$))+)", re.IGNORECASE)
 COUNT = re.compile(
-    r"(?:(\S+) (listos|sin-ack|consumidores)|publicadores) (\d{1,9}\+?|suben|bajan)", re.IGNORECASE
+    r"(?:(\S+) (listos|sin-ack|consumidores)|publicadores|bandeja) (\d{1,9}\+?|suben|bajan)",
+    re.IGNORECASE,
 )
 EVENTS = re.compile(r"(\d{1,9}) eventos?", re.IGNORECASE)
 DEAD_LETTERS, EPHEMERAL = "fallidos", "efímera"
+EXCHANGE = "exchange"  # stands for a queue in the path of a message that reaches none
+OUTBOX = "bandeja"
 KIT_ALIASES = (*CONSUMERS, DEAD_LETTERS, EPHEMERAL)
 MIN_TREND = 3  # how much a count must change to be rising or falling
 MAX_MESSAGES = 500  # the observer keeps the paths of this many messages
@@ -56,12 +61,13 @@ class Conditions:
     paths: dict[str, list[str]] = field(default_factory=dict)  # keywords, by queue alias
     events: int = 1
     restarted: bool = False
+    stopped: bool = False
 
     @property
     def queues(self) -> set[str]:
         """The aliases of the queues that the conditions name."""
-        counted = {name.split()[0] for name in self.counts if name != "publicadores"}
-        return counted | self.paths.keys()
+        counted = {name.split()[0] for name in self.counts if " " in name}
+        return counted | (self.paths.keys() - {EXCHANGE})
 
 
 class QueueNames:
@@ -72,9 +78,12 @@ class QueueNames:
 
     def __init__(self, listed: Iterable[str] = ()) -> None:
         self._known: dict[str, str] = {}  # aliases by their folded spelling
-        for alias in (*KIT_ALIASES, *map(queue_alias, listed)):
-            self._known.setdefault(fold(alias), alias)
+        for alias in (*KIT_ALIASES, EXCHANGE, *map(queue_alias, listed)):
+            self.add(alias)
         self._accepts_any = False
+
+    def add(self, alias: str) -> None:
+        self._known.setdefault(fold(alias), alias)
 
     def note_command(self, command: str) -> None:
         if command and not any(script in command for script in (*SCRIPTS, "kit.py")):
@@ -100,7 +109,7 @@ def parse(text: str, queues: QueueNames, warn: Warn) -> Conditions:
         if match := PATH.fullmatch(condition):
             conditions.paths[queues.alias(match[1], warn)] = match[2].lower().split()
         elif match := COUNT.fullmatch(condition):
-            name = "publicadores"
+            name = condition.split()[0].lower()
             if match[1]:
                 name = f"{queues.alias(match[1], warn)} {match[2].lower()}"
             conditions.counts[name] = match[3].lower()
@@ -113,6 +122,8 @@ def parse(text: str, queues: QueueNames, warn: Warn) -> Conditions:
                 )
         elif condition.lower() == "broker reiniciado":
             conditions.restarted = True
+        elif condition.lower() == "broker parado":
+            conditions.stopped = True
         else:
             raise not_understood(condition)
     return conditions
@@ -141,6 +152,7 @@ class Observer:
         # Message id -> queue alias -> keywords. The newest message is the last.
         self._paths: dict[str, dict[str, list[str]]] = {}
         self._copies: dict[str, tuple[str, str]] = {}  # copy id -> queue alias and last state
+        self._outbox = 0
         self.begin_task()
         self.handle(snapshot)
 
@@ -156,9 +168,14 @@ class Observer:
         else:
             self._handle_snapshot(entry)
 
+    def note_outbox(self, waiting: int) -> None:
+        """The trace does not show this count, because the broker knows nothing of it."""
+        self._outbox = self._counts[OUTBOX] = waiting
+
     def satisfies(self, conditions: Conditions) -> bool:
         """Return whether all the conditions are true now."""
-        if self.snapshot.broker != "up" or (conditions.restarted and not self.was_down):
+        expected = "down" if conditions.stopped else "up"
+        if self.snapshot.broker != expected or (conditions.restarted and not self.was_down):
             return False
         matching_messages = sum(
             all(
@@ -191,6 +208,7 @@ class Observer:
 
     def _handle_snapshot(self, snapshot: Snapshot) -> None:
         self.snapshot, self._counts = snapshot, _counts(snapshot)
+        self._counts[OUTBOX] = self._outbox
         self.was_down |= snapshot.broker == "down"
         for name, count in self._counts.items():
             minimum, maximum = self._ranges.get(name, (count, count))
@@ -202,7 +220,7 @@ class Observer:
         if step.state not in entries.LEAVING:
             self._copies[step.copy] = alias, step.state
         if keyword := _keyword(step, previous_state):
-            path = self._paths.setdefault(step.message, {}).setdefault(alias, [])
+            path = self._paths.setdefault(step.message, {}).setdefault(alias or EXCHANGE, [])
             path[:] = [*path[-MAX_PATH_LENGTH:], keyword]
             if step.state != entries.GONE:  # a replay removes its dead letter at any moment
                 self._latest_steps[alias] = step

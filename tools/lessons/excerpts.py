@@ -28,7 +28,15 @@ SCRIPTS = (
     "setup_queues.py",
     "simulate_fail_publisher.py",
 )
-OTHER_SOURCES = ("common/*.py", "ecomarket/*.py", "retos/reto[0-9]_*.py", "docs/broker_retries.py")
+OTHER_SOURCES = (
+    "users_service.py",
+    "common/*.py",
+    "ecomarket/*.py",
+    "retos/reto[0-9]_*.py",
+    "docs/broker_retries.py",
+    "lecciones/subscriber.py",
+    "lecciones/key_publisher.py",
+)
 MAX_LINES = 12
 COMMENT = re.compile(r"(^\s*|\s\s)# .*")  # they are in English, and the page adds its own
 # What happens to a message when a statement with this text runs. page/code.js has their captions.

@@ -43,6 +43,7 @@ ILLUSTRATED_KEYS = {  # the text that each of these keys of the header illustrat
 }
 STEP_KEYS = {
     "con",
+    "suscriptores",
     "colas",
     "empieza",
     "contexto",
@@ -57,6 +58,7 @@ STEP_KEYS = {
 KEYS_BY_SPELLING = {fold(key): key for key in HEADER_KEYS | STEP_KEYS}
 MAX_BYTES = 1_000_000
 MAX_CONSUMERS = 50  # that a step starts; each is a process
+MAX_SUBSCRIBERS = 8
 MAX_EXCERPTS = 4
 MAX_CACHED_LESSONS = 64
 MIN_CHOICES, MAX_CHOICES = 2, 4
@@ -99,11 +101,13 @@ class LessonStep:
     code: list[excerpts.Excerpt] = field(default_factory=list)
     starts_empty: bool = False  # it does not keep the messages that the previous step left
     flowchart: list[Row] = field(default_factory=list)  # only in a step without tasks
+    subscribers: list[actions.Action] = field(default_factory=list)  # started with `consumers`
 
     @cached_property
     def queues(self) -> list[str]:
         """The aliases of the queues that the step is about."""
         named = {action.get("consumer", "all") for action in self.consumers}
+        named.update(action["subscriber"] for action in self.subscribers)
         for task in self.tasks:
             named.add(task.action.get("consumer", "all"))
             named.update(task.until.queues if task.until else ())
@@ -198,9 +202,10 @@ def _parse_sections(file: Path, found: dict[str, Section]) -> Lesson:
     texts = {key: value.text for key, value in header.items()}
     queues = conditions.QueueNames(texts.get("otras colas", "").replace(",", " ").split())
     parse_tasks = cache(partial(_parse_tasks, queues=queues))  # all steps may inherit one value
+    parse_subscribers = cache(partial(_parse_subscribers, queues=queues))
     sources = excerpts.sources()
     steps = [
-        _parse_step(title, defaults | keys, parse_tasks, sources)
+        _parse_step(title, defaults | keys, parse_subscribers, parse_tasks, sources)
         for title, keys in of_steps.items()
     ]
     if not steps:
@@ -261,6 +266,7 @@ def _closing_steps(header: Section, sources: Container[str]) -> list[LessonStep]
 def _parse_step(
     title: str,
     section: Section,
+    parse_subscribers: Callable[[Value], list[actions.Action]],
     parse_tasks: Callable[[Value], list[Task]],
     sources: Container[str],
 ) -> LessonStep:
@@ -276,6 +282,7 @@ def _parse_step(
         notes=values["notas"].text,
         queue_type=_one_of(values["colas"], "quorum", "classic") or "quorum",
         consumers=_parse_consumers(values["con"]),
+        subscribers=parse_subscribers(values["suscriptores"]),
         tasks=parse_tasks(values["haz"]),
         context=values["contexto"].text,
         choices=_parse_choices(values["opciones"]),
@@ -313,6 +320,18 @@ def _parse_consumers(value: Value) -> list[actions.Action]:
     return consumers
 
 
+def _parse_subscribers(value: Value, queues: conditions.QueueNames) -> list[actions.Action]:
+    """Parse the key `suscriptores`, which has one subscriber on each line."""
+
+    def parse(text: str) -> actions.Action:
+        action = actions.parse(f"suscribir {text}", value.lines[0].warn)
+        queues.add(action["subscriber"])
+        return action
+
+    too_many = f"un paso empieza con {MAX_SUBSCRIBERS} suscriptores como mucho"
+    return _parse_lines(value, parse, MAX_SUBSCRIBERS, too_many)
+
+
 def _parse_tasks(value: Value, queues: conditions.QueueNames) -> list[Task]:
     """Parse the key `haz`. Lines that begin with > explain the task that follows them."""
     tasks = []
@@ -327,6 +346,8 @@ def _parse_tasks(value: Value, queues: conditions.QueueNames) -> list[Task]:
             action_text, until_text = _split_task(line)
             action = actions.parse(action_text, line.warn)
             queues.note_command(action.get("command", ""))
+            if "subscriber" in action:
+                queues.add(action["subscriber"])
             until = conditions.parse(until_text, queues, line.warn) if until_text else None
             tasks.append(Task(action, until, " ".join(filter(None, explanation))))
             explanation = []

@@ -28,6 +28,10 @@ BROKER_HINTS: dict[str, tuple[str, Action]] = {  # each with the action that res
         {"do": "broker", "act": "thaw"},
     ),
 }
+STOP_HINT: tuple[str, Action] = (
+    "El broker está en marcha, y esta tarea lo necesita parado.",
+    {"do": "broker", "act": "kill"},
+)
 TASK_TIMEOUT_S = 20  # this long after the right button was pressed, the page highlights it again
 RESTART_TIMEOUT_S = 90  # the same, while the broker is down for a restart
 MAX_REPLAYS = 3  # the default of dead_letter_consumer.py --max-replays
@@ -90,6 +94,7 @@ class StepPlayer:
         self._pressed_at: float | None = None  # when the task's button was last pressed
         self._is_restarting = False  # the task asks for a restart, and its button was pressed
         self._has_rate = any(task.action["do"] == "rate" for task in self.step.tasks)
+        self.has_outbox = any(task.action["do"] == "register" for task in self.step.tasks)
         self._last_rate_action: Action | None = None  # of the completed tasks
         # The consumers that no task so far may have started or stopped
         self._untouched_consumers = list(CONSUMERS)
@@ -112,12 +117,19 @@ class StepPlayer:
     def is_done(self) -> bool:
         return not self.task and not self._is_answer_hidden
 
+    @property
+    def _needs_broker_down(self) -> bool:
+        return bool(self.task and self.task.until and self.task.until.stopped)
+
     def handle(self, entry: Entry) -> None:
         """Process an entry of the trace."""
         if self.task:
             self._observer.handle(entry)
             if isinstance(entry, Snapshot):  # check now, because a count may match only briefly
                 self.advance()
+
+    def note_outbox(self, waiting: int) -> None:
+        self._observer.note_outbox(waiting)
 
     def advance(self) -> None:
         """Complete tasks for as long as their conditions are true."""
@@ -141,7 +153,8 @@ class StepPlayer:
             return request
         if request["do"] == "broker":
             self._is_restarting = request.get("act") == self.task.action.get("act") == "restart"
-        if request.get("act") in ("start", "thaw"):
+        remedies = ("kill",) if self._needs_broker_down else ("start", "thaw")
+        if request.get("act") in remedies and request["act"] != self.task.action.get("act"):
             self._button_hint, self._pressed_at = "", None
             return request
         missing = self._missing_consumer()
@@ -246,7 +259,12 @@ class StepPlayer:
         The hint is "" if nothing is known to be wrong."""
         if self._is_restarting:  # a restart takes the broker and its clients away briefly
             return self._button_hint, None
-        if hint := BROKER_HINTS.get(self._observer.snapshot.broker):
+        broker = self._observer.snapshot.broker
+        if self._needs_broker_down and broker != "down" and action["do"] != "broker":
+            return STOP_HINT
+        if self._needs_broker_down or action.get("act") == "start":
+            return self._button_hint, None
+        if hint := BROKER_HINTS.get(broker):
             return hint
         if action["do"] == "broker":
             return self._button_hint, None

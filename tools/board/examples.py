@@ -1,0 +1,128 @@
+"""Run the programs that only lessons use: subscribers, a publisher with a key, and the web service.
+
+None of them leaves anything behind. The subscribers' queues and exchanges end with them, and the
+service has a temporary database instead of the user's own.
+"""
+
+import json
+import re
+import threading
+from collections.abc import Mapping
+from contextlib import closing, suppress
+from http.client import HTTPConnection, HTTPException
+from tempfile import TemporaryDirectory
+from typing import Any, TypedDict
+
+from terminal.config import KitError
+from tools.board.actions import START_GRACE_S, START_TIMEOUT_S, email_for
+from tools.board.scripts import ScriptRun, Scripts
+from tools.board.validation import InvalidRequest, Request, RequestHandler, choice, user_names
+from tools.lessons.actions import EXCHANGE_TYPES, KEY, SUBSCRIBER_NAME
+from tools.system.wait import wait_until
+
+HTTP_TIMEOUT_S = 5
+LISTENING = re.compile(r"http://127\.0\.0\.1:(\d+)")  # signups.print_start
+
+
+class Outbox(TypedDict):
+    """The state of the service's database, as the page receives it."""
+
+    users: int
+    waiting: list[str]  # the name in each event that the broker has not confirmed yet
+
+
+class Examples:
+    def __init__(self, scripts: Scripts) -> None:
+        self.handlers: dict[str, RequestHandler] = {
+            "subscribe": self._subscribe,
+            "send": self._send,
+            "register": self._register,
+        }
+        self._scripts = scripts
+        self._service: ScriptRun | None = None
+        self._service_lock = threading.Lock()
+        self._folder: TemporaryDirectory[str] | None = None  # deleted when it is replaced
+        self._port = 0
+        self._registered: list[str] = []  # the names, oldest first
+
+    # ------------------------------------------------------------ subscribers and keys
+
+    def _subscribe(self, request: Request) -> str:
+        run = self._scripts.start(*subscriber_command(request))
+        run.wait_for_output(START_TIMEOUT_S)
+        if run.wait(START_GRACE_S) is not None:
+            raise KitError(run.last_line)
+        return f"{request['subscriber']} está en marcha."
+
+    def _send(self, request: Request) -> str:
+        run = self._scripts.start("lecciones/key_publisher", *_routing_flags(request))
+        if run.wait():
+            raise KitError(run.last_line)
+        return run.last_line
+
+    # ------------------------------------------------------------ users_service.py
+
+    def outbox(self) -> Outbox:
+        """Ask the service what it has stored. Until it runs, that is nothing."""
+        if self._is_serving:
+            with suppress(KitError):
+                counts = self._request("GET", "/health")
+                waiting = self._registered[counts["users"] - counts["waiting"] : counts["users"]]
+                return {"users": counts["users"], "waiting": waiting}
+        return {"users": 0, "waiting": []}
+
+    def _register(self, request: Request) -> str:
+        [nombre] = user_names(request)
+        with self._service_lock:
+            if not self._is_serving:
+                self._start_service()
+            self._registered.append(nombre)
+            self._request("POST", "/users", {"nombre": nombre, "email": email_for(nombre)})
+        return f"El servicio ha guardado a {nombre}."
+
+    @property
+    def _is_serving(self) -> bool:
+        return bool(self._port and self._service and not self._service.has_exited)
+
+    def _start_service(self) -> None:
+        self._port, self._registered = 0, []
+        if self._folder:
+            self._folder.cleanup()
+        self._folder = TemporaryDirectory(prefix="kit-lesson-", ignore_cleanup_errors=True)
+        run = self._service = self._scripts.start(
+            "users_service", "--port=0", STATE_DIR=self._folder.name
+        )
+        wait_until(lambda: run.first_line or run.has_exited, START_TIMEOUT_S)
+        if not (listening := LISTENING.search(run.first_line)):
+            run.stop()
+            raise KitError(f"users_service.py no arrancó: {run.last_line}")
+        self._port = int(listening[1])
+
+    def _request(self, method: str, path: str, body: object = None) -> dict[str, int]:
+        """Return the service's answer. Raises KitError."""
+        try:
+            with closing(HTTPConnection("127.0.0.1", self._port, timeout=HTTP_TIMEOUT_S)) as http:
+                content = None if body is None else json.dumps(body)
+                http.request(method, path, content, {"Content-Type": "application/json"})
+                response = http.getresponse()
+                answer = json.load(response)
+        except (OSError, HTTPException, ValueError):
+            raise KitError("users_service.py no contesta: pulsa «Repetir».") from None
+        if response.status >= 400:
+            raise KitError(f"users_service.py contesta {response.status}: pulsa «Repetir».")
+        return dict(answer)
+
+
+def subscriber_command(request: Mapping[str, Any]) -> tuple[str, ...]:
+    """Return the script and its arguments. Raises InvalidRequest."""
+    name = request.get("subscriber")
+    if not isinstance(name, str) or not SUBSCRIBER_NAME.fullmatch(name):
+        raise InvalidRequest("El nombre de un suscriptor tiene de 1 a 30 letras o cifras.")
+    return "lecciones/subscriber", name, *(_routing_flags(request) if "key" in request else ())
+
+
+def _routing_flags(request: Mapping[str, Any]) -> tuple[str, str]:
+    exchange_type, key = choice(dict(request), "type", EXCHANGE_TYPES), request.get("key")
+    if not isinstance(key, str) or not KEY.fullmatch(key):
+        raise InvalidRequest("Una clave tiene hasta 100 letras, cifras, puntos, * y #.")
+    return f"--type={exchange_type}", f"--key={key}"
