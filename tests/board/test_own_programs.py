@@ -201,6 +201,19 @@ def test_three_exchanges_eight_queues_and_eight_programs_fit_on_a_projector(stud
             program.connection.close()
 
 
+def test_messages_that_arrive_together_are_each_counted_and_the_last_one_lights(student, page):
+    student.start("subscribe", "logs", "direct", "a", "b", keys=2)
+    with student.connect() as connection:
+        channel = connection.channel()
+        channel.tx_select()  # the board learns of all three at the commit
+        for key in "aab":
+            channel.basic_publish("logs", key, "Igual")
+        channel.tx_commit()
+    expect(consumers(page, "consumidor 1")).to_contain_text("3 recibidos")
+    expect(page.locator(".publisher")).to_contain_text("3 mensajes")
+    student.sees_matched("b")
+
+
 def test_the_list_of_risks_leads_to_a_lesson_and_is_part_of_the_saved_page(student, page, tmp_path):
     student.run("send", "Hello World!")
     expect(page.locator("#risk-list li")).to_have_count(2)
@@ -223,7 +236,7 @@ def test_a_refusal_is_explained_and_500_queues_leave_the_page_usable(student, pa
     with student.connect("mío.py") as connection:
         with pytest.raises(pika.exceptions.ChannelClosedByBroker):
             connection.channel().exchange_declare("user_events", "topic", durable=True)
-        expect(page.locator("#line")).to_contain_text("«user_events» ya existe con type = fanout")
+        expect(page.locator("#line")).to_contain_text("«user_events» ya existe con type = «fanout»")
         channel = connection.channel()
         for number in range(500):
             channel.queue_declare(f"cola.{number:03}", exclusive=True)

@@ -223,7 +223,7 @@ def ack_twice(channel):
         (lambda channel: channel.queue_bind("q", "nada"), "404: el exchange «nada» no existe"),
         (
             lambda channel: channel.exchange_declare("x", "fanout"),
-            "406: «x» ya existe con durable = true",
+            "406: «x» ya existe con durable = «true»",
         ),
         (
             lambda channel: channel.queue_declare("q", durable=True, arguments={"x-expires": 9000}),

@@ -34,6 +34,7 @@ class Copy:
     key: str = ""  # Step.key
     text: str = ""  # Step.text
     publisher: str = ""  # Step.publisher
+    first_copy: str = ""  # Step.first_copy
     expires_s: float = 0.0  # Message.expires_s
     size: int = 0  # Message.size
     confirmed: bool = False  # The broker confirmed it to the publisher.
@@ -86,6 +87,7 @@ class Copy:
             key=self.key,
             text=self.text,
             publisher=self.publisher,
+            first_copy=self.first_copy,
             via=via,
         )
 

@@ -70,6 +70,7 @@ class Step:
     key: str = ""  # Its routing key.
     text: str = ""  # The beginning of the body, if another program's message is not an event.
     publisher: str = ""  # Program.id, if the publish was seen.
+    first_copy: str = ""  # Id of the first copy of the same publish, or "" if this is that one.
     via: tuple[Link, ...] = ()  # The links that have just brought the copy to its queue.
 
 

@@ -108,13 +108,13 @@ class Publishing:
         is_duplicate = (
             not original and not subject.problem and self._event_ids.check_and_add(subject.id)
         )
-        copies = []
+        copies: list[Copy] = []
         for queue, path in paths.items():
             copy, first = first, None  # Only the first queue gets the existing copy.
             if not copy and self._state.copies.has_capacity(queue):
-                copy = (
-                    self.create_at_exchange(event) if shows_exchange else self._create_copy(event)
-                )
+                copy = self._create_copy(event, copies[0].id if copies else "")
+                if copy and shows_exchange:
+                    self._show_at_exchange(copy, event)
             if copy:
                 copy.origin = original.id if original else ""
                 copy.via = tuple(link_of(binding, self._state.topology) for binding in path)
@@ -215,14 +215,14 @@ class Publishing:
             self._show_at_exchange(copy, event)
         return copy
 
-    def _create_copy(self, event: Published) -> Copy | None:
+    def _create_copy(self, event: Published, first_copy: str = "") -> Copy | None:
         if self._state.copies.is_full:
             return None
         message = event.message
         subject = self._state.subjects.of(message)
         process = self._state.processes.of(event.connection)
         copy = self._state.copies.create(subject, message, event.persistent, process)
-        copy.publisher = process.id
+        copy.publisher, copy.first_copy = process.id, first_copy
         copy.attempt = attempt_of(message.headers)
         copy.replays = replays_of(message.headers)
         copy.expires_s = message.expires_s

@@ -22,7 +22,7 @@ EXPLANATIONS = {
         "«{1}» ya existe sin {0}. Quita ese argumento, o usa otro nombre"
     ),
     r"inequivalent arg '(.*?)' for (?:queue|exchange) '(.*?)' in vhost.* current is [^']*'(.*?)'": (
-        "«{1}» ya existe con {0} = {2}. Pon ese mismo valor en tu declaración, o usa otro nombre"
+        "«{1}» ya existe con {0} = «{2}». Usa otro nombre, o declara ese mismo valor"
     ),
     r"exclusive access to locked queue '(.*?)'": "la cola «{0}» es exclusiva de otra conexión."
     " Cierra el otro programa, o usa otro nombre",

@@ -28,7 +28,7 @@ export class Work {
     this.usedQueues = new Set(); // those with a consumer since the newest such program appeared
     this.kitTargets = new Set(); // the exchanges that the kit has published to
     this._foreign.clear();
-    this._routes = new Map(); // exchange -> {step, links} of the latest message that entered it
+    this._routes = new Map(); // place -> {step, links} of the latest route that began there
     entries.forEach(({step, scene}) => (step ? this.add(step) : this.noteScene(scene)));
   }
 
@@ -96,25 +96,27 @@ export class Work {
     }
   }
 
-  // All copies of a message are published, and enter their queues, at the same time.
+  // A route begins when a message is published, or when a queue dead-letters one.
   _noteRoute(step) {
-    const entrance = step.state === "published" ? step.place : step.via[0]?.source;
-    if (!entrance) {
-      return;
-    }
-    if (step.at > (this._routes.get(entrance)?.step.at ?? -Infinity)) {
+    const isPublished = step.state === "published";
+    const entrance = isPublished ? step.place : step.via[0]?.source;
+    const isSameMessage = () => this._routes.get(entrance)?.step.firstCopy === step.firstCopy;
+    if (isPublished && step.copy === step.firstCopy && !isSameMessage()) {
+      this._routes.set(entrance, {step, links: new Set()});
+      this._countPublish(step);
+    } else if (entrance?.startsWith("queue:")) {
       this._routes.set(entrance, {step, links: new Set()});
     }
-    const route = this._routes.get(entrance);
-    if (step.at === route.step.at) {
-      step.via.forEach(({id}) => route.links.add(id));
+    if (isSameMessage()) {
+      step.via.forEach(({id}) => this._routes.get(entrance).links.add(id));
     }
-    const isForeign = this._foreign.has(step.publisher);
-    if (step === route.step && step.state === "published") {
-      this._tally(`publisher:${isForeign ? step.publisher : KIT_PUBLISHER}`).published += 1;
-      if (!isForeign) {
-        this.kitTargets.add(entrance);
-      }
+  }
+
+  _countPublish({publisher, place}) {
+    const isForeign = this._foreign.has(publisher);
+    this._tally(`publisher:${isForeign ? publisher : KIT_PUBLISHER}`).published += 1;
+    if (!isForeign) {
+      this.kitTargets.add(place);
     }
   }
 
