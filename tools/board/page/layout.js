@@ -130,9 +130,11 @@ function exchangeBeside(queue, links, places, scene) {
 
 // Each has the places of the drawn exchanges that it publishes to, in `targets`.
 function publishersOf(scene, work, places, inLesson, isFolded) {
-  const kit = {id: KIT_PUBLISHER, name: "Publicador", gone: "",
-    exchanges: [...new Set([...isFolded ? [] : [scene.exchange], ...work.kitTargets])]};
   const foreign = inLesson ? [] : scene.programs.filter((program) => program.foreign);
+  // Before it has published, the kit's box stands only where there would be no publisher.
+  const isWanted = !isFolded && !foreign.some(({exchanges}) => exchanges.includes(scene.exchange));
+  const kit = {id: KIT_PUBLISHER, name: "Publicador",
+    exchanges: [...new Set([...isWanted ? [scene.exchange] : [], ...work.kitTargets])]};
   return [kit, ...foreign]
     .map((each) => ({...each, targets: each.exchanges.filter((place) => places.includes(place))}))
     .filter(({targets}) => targets.length);

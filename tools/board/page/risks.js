@@ -12,7 +12,8 @@ export class Risks {
 
   show({risks, programs}) {
     const hasForeign = programs.some(({foreign, role}) => foreign && role !== "other");
-    this._element.hidden = !risks.length && !hasForeign;
+    // A saved page omits an empty list, because the judge's pages show losses of other kinds.
+    this._element.hidden = !risks.length && !(hasForeign && this._openLesson);
     if (JSON.stringify(risks) === this._drawn) {
       return;
     }
