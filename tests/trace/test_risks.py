@@ -16,8 +16,8 @@ from tests.support.written_wire import WrittenWire
 from tools.judge import reference
 from tools.judge.skeleton import SKELETONS
 from tools.lessons import parser
-from tools.trace import clients, process, refusals, risks
-from tools.trace.entries import DONE, WAITING
+from tools.trace import clients, links, process, refusals, risks
+from tools.trace.entries import DONE, WAITING, Exchange, Queue
 from tools.trace.topology import Binding, BrokerQueue, Topology
 from tools.wire.events import Consuming, Message
 
@@ -179,6 +179,18 @@ def test_a_publisher_that_connects_for_each_message_is_one_program(wire):
         publish_and_leave(wire, exchange)
     assert names(wire, later_s=60) == ["publicador 1", "publicador 2"]
     assert names(wire, later_s=clients.FOREIGN_PUBLISHER_LINGER_S) == []
+
+
+def test_a_message_is_not_called_unroutable_while_the_bindings_are_unknown(wire):
+    wire.set_topology(Topology([], {"uno": "fanout"}, problem="no responde"))
+    publish_and_leave(wire, level=3)
+    assert list(wire.processes.risks(wire.at, str)) == []
+
+
+def test_a_dead_letter_exchange_that_nobody_has_declared_has_no_type():
+    topology = Topology([BrokerQueue("q", {"x-dead-letter-exchange": "olvidado"})])
+    found = links.links_of(topology, [Queue("q")], ())
+    assert links.exchanges_of(topology, found, ()) == (Exchange("olvidado", ""),)
 
 
 def test_two_publishers_that_stay_connected_are_two_programs(wire):

@@ -291,7 +291,7 @@ class Processes:
         process.queues = list(dict.fromkeys(consumed)) if process.is_foreign else [event.queue]
         self.version += 1
         if event.queue != REPLY_TO:  # The broker allows no acks there.
-            process.note_risks(risks.of_consumer(event.manual_ack, event.has_prefetch))
+            process.note_risks(risks.of_consumer(event.manual_ack, event.has_prefetch), event.queue)
 
     def _name_by_role(self, process: Process, label: str) -> None:
         if not process.is_named:

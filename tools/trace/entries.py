@@ -105,7 +105,9 @@ class Risk:
 @dataclass(frozen=True)
 class Exchange:
     name: str  # "" is the default exchange.
-    kind: str  # "fanout", "direct", "topic", "headers", or the type of a plugin.
+    # "fanout", "direct", "topic", "headers", or the type of a plugin. It is "" for a dead-letter
+    # exchange or an alternate exchange that does not exist.
+    kind: str
 
 
 @dataclass(frozen=True)

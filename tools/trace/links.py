@@ -61,12 +61,16 @@ def exchanges_of(
     topology: Topology, links: Collection[Link], programs: Collection[Program]
 ) -> tuple[Exchange, ...]:
     """Return the exchanges that somebody has declared, and the broker's own that are in use."""
-    places = {place for link in links for place in (link.source, link.target)}
-    places |= {f"exchange:{name}" for program in programs for name in program.exchanges}
-    used = [name for name in ("", *topology.exchanges) if f"exchange:{name}" in places]
-    declared = [name for name in topology.exchanges if name and not name.startswith("amq.")]
-    names = list(dict.fromkeys([*used, *declared]))[:MAX_EXCHANGES]
-    return tuple(Exchange(name, topology.exchange_type(name)) for name in sorted(names))
+    ends = {end for link in links for end in (link.source, link.target)}
+    linked = {end.removeprefix("exchange:") for end in ends if end.startswith("exchange:")}
+    published = {name for program in programs for name in program.exchanges}
+    declared = {name for name in topology.exchanges if name and not name.startswith("amq.")}
+    used = linked | set(filter(topology.has_exchange, published))
+    names = [*sorted(used), *sorted(declared - used)][:MAX_EXCHANGES]
+    return tuple(
+        Exchange(name, topology.exchange_type(name) if topology.has_exchange(name) else "")
+        for name in sorted(names)
+    )
 
 
 def dead_letter_path(

@@ -8,6 +8,7 @@ from tools.trace.messages import MAX_NAME, displayable
 from tools.trace.risks import Rule
 
 MAX_REMEMBERED = 20  # Queues, exchanges and risks of one process. The oldest are forgotten.
+LOCK_SUFFIX = ".turn"  # common/dead_letters.py uses such a queue as a lock. It holds no messages.
 
 SCRIPT_NAMES = {
     "email_consumer_simple.py": "email",
@@ -98,7 +99,7 @@ class Process:
         return f"{self.id}/{queue}" if queue in self.queues[1:] else self.id
 
     def note_risks(self, rules: Iterable[Rule], queue: str = "") -> None:
-        if self.is_foreign:
+        if self.is_foreign and not queue.endswith(LOCK_SUFFIX):
             self.risks.update(dict.fromkeys(rules, queue))
 
 

@@ -281,7 +281,9 @@ class Publishing:
         if not self._state.topology.has_exchange(exchange):
             self._state.finish(copy, LOST, sentences.no_exchange(exchange), event.at)
             return
-        if not event.mandatory:
+        # The broker drops such a message silently, so only a reliable listing shows that it did.
+        is_certain = self._state.is_topology_current and not self._state.topology.problem
+        if is_certain and not event.mandatory:
             self._state.processes.of(event.connection).note_risks([risks.UNROUTABLE])
         if event.delivery_tag:
             # The broker's reply shows whether the publisher learns about the loss.

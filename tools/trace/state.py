@@ -27,6 +27,7 @@ from tools.trace.entries import (
     Snapshot,
 )
 from tools.trace.messages import SubjectCache
+from tools.trace.polling import LISTING_DELAY_S
 from tools.trace.process import Process
 from tools.trace.queue_names import QueueNames
 from tools.trace.topology import REPLY_TO, Topology, sort_key
@@ -40,6 +41,7 @@ class State:
 
     def __init__(self, on_entry: Callable[[Entry], None]) -> None:
         self.topology = Topology()
+        self.topology_changed_at = 0.0  # When a client last declared or deleted something.
         self.processes = Processes()
         self.copies = Copies()
         self.subjects = SubjectCache()
@@ -62,6 +64,10 @@ class State:
         self._last_snapshot: Snapshot | None = None
         self._previous_snapshot: Snapshot | None = None
         self._snapshot_version: tuple[int, float] | None = None  # None forces a new snapshot.
+
+    @property
+    def is_topology_current(self) -> bool:
+        return self.topology.asked_at > self.topology_changed_at + LISTING_DELAY_S
 
     # ------------------------------------------------------------ steps
 

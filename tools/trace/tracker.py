@@ -10,7 +10,7 @@ from tools.trace.copies import Copy
 from tools.trace.deliveries import Deliveries
 from tools.trace.entries import LOST, Entry
 from tools.trace.inference import Inference
-from tools.trace.polling import LISTING_DELAY_S, Counts
+from tools.trace.polling import Counts
 from tools.trace.publishing import Publishing
 from tools.trace.state import State
 from tools.trace.topology import Topology
@@ -39,7 +39,6 @@ class Tracker:
         self._deliveries = Deliveries(self.state, self.inference)
         self._vhost = vhost
         self._ignored_connections = set[int]()  # Connections to other vhosts.
-        self._topology_changed_at = 0.0
         self._last_event_handled_at = 0.0
         self._last_event_lag_s = 0.0
         # Each deferred publish is stored with the copy that is displayed at the exchange.
@@ -96,7 +95,7 @@ class Tracker:
     def handle_topology(self, topology: Topology, at: float) -> None:
         """Handle a new listing of the broker's queues and bindings."""
         self.inference.handle_topology(topology, at)
-        if self._is_topology_current() and self.state.broker == "up":
+        if self.state.is_topology_current and self.state.broker == "up":
             self._handle_deferred()
 
     def handle_counts(self, counts: Counts, at: float) -> None:
@@ -132,12 +131,9 @@ class Tracker:
         if self.state.broker == "frozen":
             return False
         message = event.message
-        return self._is_topology_current() or self.state.topology.has_route(
+        return self.state.is_topology_current or self.state.topology.has_route(
             message.exchange, message.routing_key
         )
-
-    def _is_topology_current(self) -> bool:
-        return self.state.topology.asked_at > self._topology_changed_at + LISTING_DELAY_S
 
     def _handle_deferred(self) -> None:
         while self._deferred:
@@ -192,7 +188,7 @@ class Tracker:
         self._publishing.closed(event.at, event.connection, channel)
 
     def _topology_changed(self, event: events.TopologyChanged) -> None:
-        self._topology_changed_at = max(self._topology_changed_at, event.at)
+        self.state.topology_changed_at = max(self.state.topology_changed_at, event.at)
         if event.declared:
             broken = risks.of_queue(event.durable, event.exclusive, event.auto_delete)
             self.state.processes.of(event.connection).note_risks(broken, event.declared)
@@ -218,7 +214,7 @@ class Tracker:
             self.state.processes.broker_started(event.at)
             self.inference.broker_started(event.at)
         self.state.broker = "up"
-        self._topology_changed_at = event.at
+        self.state.topology_changed_at = event.at
 
     # ------------------------------------------------------------ heavy traffic
 

@@ -93,7 +93,8 @@ function exchangesToDraw(scene, work, queues, links, inLesson, isFolded) {
       || links.some(({source, target}) => [source, target].includes(place)
         && !target.startsWith("queue:")));
   const lostByName = !inLesson && work.at(DEFAULT_EXCHANGE).unroutable ? [DEFAULT_EXCHANGE] : [];
-  const places = [...new Set([...linked, ...others, ...lostByName])];
+  const listed = linked.filter((place) => scene.exchanges.some((each) => each.place === place));
+  const places = [...new Set([...listed, ...others, ...lostByName])];
   return places.length ? places : [scene.exchange];
 }
 
