@@ -1,5 +1,6 @@
 """A private node that cannot start or does not answer, and the choice of its ports."""
 
+import re
 import socket
 import subprocess
 import sys
@@ -99,6 +100,21 @@ def test_a_node_may_open_more_files_than_the_terminal_of_a_mac(soft, hard, expec
     """
     subprocess.run([sys.executable, "-c", program], cwd=ROOT, check=True, timeout=60)
     assert int((tmp_path / "node" / "console.log").read_text()) == expected
+
+
+@pytest.mark.slow
+@pytest.mark.any_broker
+@pytest.mark.not_on_windows("it needs rabbitmqctl")
+def test_the_module_loader_finds_the_applications_and_keeps_the_code_path(shared_node):
+    """If it fails, a node only starts later, which no other test would notice."""
+    found = shared_node.ctl(
+        "eval",
+        f"Path = code:get_path(), Result = ({node._erlang_function(node.MODULE_LOADER)})(),"
+        " Path = code:get_path(), Result.",
+    )
+    if found.strip() == "not_needed":
+        pytest.skip("only Erlang 24 and 25 need module_loader.erl")
+    assert {"rabbit", "rabbitmq_management", "ra", "cowboy"} <= set(re.findall(r"\w+", found))
 
 
 def test_a_node_that_cannot_start_quotes_the_first_error_of_its_log(server, tmp_path):

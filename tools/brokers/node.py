@@ -56,6 +56,7 @@ PORT_KEEPER = Path(__file__).with_name("port_keeper.erl")
 CLASS_LISTENER = Path(__file__).with_name("class_listener.erl")
 QUEUE_TICKER = Path(__file__).with_name("queue_ticker.erl")
 DEAD_LETTER_WORKERS = Path(__file__).with_name("dead_letter_workers.erl")
+MODULE_LOADER = Path(__file__).with_name("module_loader.erl")
 
 
 class NodeError(KitError):
@@ -320,8 +321,9 @@ class Node:
         processes.raise_open_file_limit(MAX_OPEN_FILES)  # the node inherits it
         environment = self._environment()
         if not WINDOWS:
-            # Unlike those of _erlang_flags(), this flag runs before RabbitMQ opens its ports.
-            environment["ERL_AFLAGS"] = _spawn_flag(DEAD_LETTER_WORKERS, "")
+            # Unlike those of _erlang_flags(), these flags run before RabbitMQ boots.
+            load_modules = f"-eval ({_erlang_function(MODULE_LOADER)})()"
+            environment["ERL_AFLAGS"] = f"{load_modules} {_spawn_flag(DEAD_LETTER_WORKERS, '')}"
         with open(self.folder / "console.log", "wb") as console:
             process = subprocess.Popen(
                 [str(server)],
