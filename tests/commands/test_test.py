@@ -143,6 +143,22 @@ def test_a_run_for_another_broker_leaves_out_what_it_cannot_change():
     assert result.returncode == pytest.ExitCode.NO_TESTS_COLLECTED, result.stdout
 
 
+@pytest.mark.parametrize(
+    "name, needed_bytes, expected",
+    [("memory", 0, "memory"), ("memory", 2**70, "disk"), ("missing", 0, "disk")],
+    ids=["room", "no room", "no such folder"],
+)
+def test_the_shared_node_is_in_memory_only_if_there_is_room(
+    name, needed_bytes, expected, tmp_path, monkeypatch
+):
+    for folder in ("memory", "disk"):
+        (tmp_path / folder).mkdir()
+    monkeypatch.setattr(command, "IN_MEMORY", tmp_path / name)
+    monkeypatch.setattr(command, "MIN_FREE_BYTES", needed_bytes)
+    monkeypatch.setattr(command.tempfile, "tempdir", str(tmp_path / "disk"))
+    assert command.folder_for_shared_node().parent == tmp_path / expected
+
+
 @pytest.fixture
 def planned(monkeypatch, capsys, tmp_path):
     """Return a function that says what the command would do on a machine that has nothing."""
@@ -154,7 +170,7 @@ def planned(monkeypatch, capsys, tmp_path):
     )
     monkeypatch.setattr(command.discovery, "require_server", lambda yes: None)
     monkeypatch.setattr(command, "COMPILED", ())
-    monkeypatch.setattr(command.tempfile, "tempdir", str(tmp_path))
+    monkeypatch.setattr(command, "folder_for_shared_node", lambda: tmp_path)
     node = SimpleNamespace(folder=tmp_path, url="")
     monkeypatch.setattr(command, "new_node", lambda path: nullcontext(node))
     monkeypatch.setattr(command, "require_quorum_queues", lambda url, purpose: None)

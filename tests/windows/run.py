@@ -25,15 +25,15 @@ NOT_COPIED = ".git", ".venv", ".state", ".env", "*_cache", "__pycache__", "node_
 
 def on_linux(*arguments: str) -> int:
     from tools.brokers.node import new_node
-    from tools.commands.test import SHARED_NODE
+    from tools.commands.test import SHARED_NODE, folder_for_shared_node
 
     with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as folder:
         copy = shutil.copytree(
             ROOT, Path(folder, "mi código"), ignore=shutil.ignore_patterns(*NOT_COPIED)
         )
-        settings = os.environ | {SHARED_NODE: f"Z:{folder}/node", "PYTHONUTF8": "1"}
-        settings.pop("PYTHONDONTWRITEBYTECODE", None)  # each start would compile the library
-        with new_node(Path(folder, "node")):
+        with new_node(folder_for_shared_node()) as node:
+            settings = os.environ | {SHARED_NODE: f"Z:{node.folder}", "PYTHONUTF8": "1"}
+            settings.pop("PYTHONDONTWRITEBYTECODE", None)  # each start would compile the library
             return subprocess.call(
                 [WINDOWS_PYTHON, "tests/windows/run.py", *arguments], cwd=copy, env=settings
             )

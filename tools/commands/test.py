@@ -5,6 +5,7 @@ The markers that select the tests are set in tests/support/selection.py.
 
 import compileall
 import os
+import shutil
 import subprocess
 import sys
 import tempfile
@@ -21,6 +22,8 @@ from tools.system import dev_tools
 # Two workers keep a core busy. More would only slow each other down, until their waits time out.
 WORKERS = min(6, 2 * (os.cpu_count() or 1))
 SHARED_NODE = "KIT_TEST_NODE"  # environment variable: the folder of the node that workers share
+IN_MEMORY = Path("/dev/shm")  # Linux has it
+MIN_FREE_BYTES = 2 * 1024**3  # a container, or a machine with little memory, has less there
 COMPILED = ("common", "ecomarket", "terminal", "tools")
 LEFT_OUT = """No se han ejecutado estas pruebas:
   - las lentas, y las que necesitan Chromium, Firefox, PostgreSQL, Docker o un servidor de correo;
@@ -40,12 +43,19 @@ def run(arguments: Namespace) -> int:
         return run_pytest(options)
     # Starting a node costs as much as fifty tests, so the workers share one that no test kills.
     console.print_line(discovery.STARTING)
-    with new_node(Path(tempfile.mkdtemp(prefix="kit-test-"))) as node:
+    with new_node(folder_for_shared_node()) as node:
         require_quorum_queues(node.url, "ejecutar las pruebas")
         code = run_pytest([*parallel_options(), *options], {SHARED_NODE: str(node.folder)})
     if is_quick(arguments) and code != cli.EXIT_INTERRUPTED:
         console.print_line(LEFT_OUT.format(faults="" if arguments.faults else FAULTS))
     return code
+
+
+def folder_for_shared_node() -> Path:
+    """Create a folder, in memory if there is room: the tests create and delete thousands of quorum
+    queues, and each of them waits for the disk several times."""
+    has_room = os.access(IN_MEMORY, os.W_OK) and shutil.disk_usage(IN_MEMORY).free > MIN_FREE_BYTES
+    return Path(tempfile.mkdtemp(prefix="kit-test-", dir=IN_MEMORY if has_room else None))
 
 
 def is_quick(arguments: Namespace) -> bool:
