@@ -12,36 +12,17 @@ from common.connection import refusal
 from terminal.greeting import read_greeting
 from terminal.management import ManagementClient
 from terminal.problems import describe
+from tests.support.accounts import clear_limit, own_user, set_limit
 from tests.support.refusals import DEAD, EMAIL, PUBLISHER, SETUP, USER, assert_refused
 
-NO_MORE = '{"max-connections": 0}'
+CONNECTIONS = "max-connections"
 
 
 @pytest.fixture
-def operated(kit, shared_node):
+def operated(kit):
     """Return a Kit whose vhost has a user of its own, of the same name; and that name."""
-    name = kit.url.rpartition("/")[2]
-    shared_node.ctl("add_user", name, "x")
-    shared_node.ctl("set_permissions", "-p", name, name, ".*", ".*", ".*")
-    yield kit.using(url=kit.url.replace("guest:guest", f"{name}:x")), name
-    kit.close()
-    shared_node.ctl("delete_user", name)
-
-
-def limits(name: str) -> dict:
-    """Return, for each kind of limit, how to set it, how to clear it, and whose it is."""
-    return {
-        "vhost": (
-            ("set_vhost_limits", "-p", name),
-            ("clear_vhost_limits", "-p", name),
-            f"el vhost {name}",
-        ),
-        "user": (
-            ("set_user_limits", name),
-            ("clear_user_limits", name, "all"),
-            f"el usuario {name}",
-        ),
-    }
+    with own_user(kit, "x") as own:
+        yield own, kit.vhost
 
 
 @pytest.mark.slow
@@ -50,18 +31,18 @@ def test_a_consumer_waits_while_a_connection_limit_is_reached_and_names_it(
     operated, shared_node, kind
 ):
     kit, name = operated
-    set_limit, clear_limit, whose = limits(name)[kind]
-    shared_node.ctl(*set_limit, NO_MORE)
+    whose = {"vhost": f"el vhost {name}", "user": f"el usuario {name}"}[kind]
+    set_limit(kit, kind, CONNECTIONS, 0)
     consumer = kit.start(EMAIL)
     [line] = consumer.wait_for("Sin conexión con el broker")
     assert f"{whose} ya tiene las conexiones que admite (0). Cierra otros programas" in line
-    shared_node.ctl(*clear_limit)
+    clear_limit(kit, kind, CONNECTIONS)
     consumer.wait_for("escucha")
     # As after a cut of the network, while the broker still counts the dead connection.
-    shared_node.ctl(*set_limit, NO_MORE)
+    set_limit(kit, kind, CONNECTIONS, 0)
     shared_node.ctl("close_all_connections", "-p", name, "una prueba")
     consumer.wait_for(f"{whose} ya tiene las conexiones que admite (0). Se reintenta.")
-    shared_node.ctl(*clear_limit)
+    clear_limit(kit, kind, CONNECTIONS)
     consumer.wait_for("Conectado de nuevo")
     kit.publish_event()
     consumer.wait_for("correo enviado")
@@ -69,14 +50,14 @@ def test_a_consumer_waits_while_a_connection_limit_is_reached_and_names_it(
 
 
 @pytest.mark.slow
-def test_a_consumer_says_why_it_cannot_connect_for_its_copies(operated, shared_node):
+def test_a_consumer_says_why_it_cannot_connect_for_its_copies(operated):
     kit, name = operated
     kit.declare()
     kit.publish(b"no event", queue="email_queue")
-    shared_node.ctl("set_vhost_limits", "-p", name, '{"max-connections": 1}')
+    set_limit(kit, "vhost", CONNECTIONS, 1)
     consumer = kit.start_consumer("email")
     consumer.wait_for(f"el vhost {name} ya tiene las conexiones que admite (1). Cierra otros")
-    shared_node.ctl("clear_vhost_limits", "-p", name)
+    clear_limit(kit, "vhost", CONNECTIONS)
     consumer.wait_for("Conectado de nuevo")
     consumer.wait_for("falló → dead_letter_queue")
 
@@ -90,11 +71,9 @@ def test_a_consumer_says_why_it_cannot_connect_for_its_copies(operated, shared_n
         (EMAIL, ("--idle-timeout", "1")),
     ],
 )
-def test_a_script_that_does_not_wait_names_the_limit_and_exits_with_69(
-    operated, shared_node, script, flags
-):
-    kit, name = operated
-    shared_node.ctl("set_vhost_limits", "-p", name, NO_MORE)
+def test_a_script_that_does_not_wait_names_the_limit_and_exits_with_69(operated, script, flags):
+    kit, _ = operated
+    set_limit(kit, "vhost", CONNECTIONS, 0)
     assert_refused(
         kit.call(script, *flags),
         69,
@@ -142,9 +121,9 @@ def test_a_vhost_that_is_down_is_named_and_waited_for(own_kit):
     consumer.wait_for("escucha")
 
 
-def test_a_limit_of_queues_is_named(operated, shared_node):
+def test_a_limit_of_queues_is_named(operated):
     kit, name = operated
-    shared_node.ctl("set_vhost_limits", "-p", name, '{"max-queues": 3}')
+    set_limit(kit, "vhost", "max-queues", 3)
     assert_refused(kit.call(SETUP), 69, f"el vhost {name} ya tiene las colas que admite (3)")
 
 

@@ -14,6 +14,7 @@ from common.errors import BrokerUnavailable
 from common.exchange import DEAD_LETTER_QUEUE, retry_queue
 from ecomarket import CONSUMERS
 from terminal.problems import sentence
+from tests.support.accounts import own_user, set_password
 from tests.support.kit import Kit
 from tests.support.waiting import STOP_S, wait_until
 from tools.brokers.vhosts import isolated_url
@@ -198,15 +199,12 @@ def test_a_url_at_which_nothing_answers_is_passed_over(kit, monkeypatch):
 
 @pytest.mark.slow
 def test_a_password_changed_during_an_outage_exits_with_78(kit, shared_node):
-    vhost = kit.url.rpartition("/")[2]
-    shared_node.ctl("add_user", vhost, "first")
-    shared_node.ctl("set_permissions", "-p", vhost, vhost, ".*", ".*", ".*")
-    consumer = kit.using(url=kit.url.replace("guest:guest", f"{vhost}:first")).start(
-        "email_consumer_simple.py")
-    consumer.wait_for("escucha email_queue")
-    shared_node.ctl("change_password", vhost, "second")
-    shared_node.ctl("close_all_connections", "-p", vhost, "a test")
-    assert consumer.end() == 78
+    with own_user(kit, "first") as own:
+        consumer = own.start("email_consumer_simple.py")
+        consumer.wait_for("escucha email_queue")
+        set_password(kit, "second")
+        shared_node.ctl("close_all_connections", "-p", kit.vhost, "a test")
+        assert consumer.end() == 78
     assert [line for line in consumer.err
             if "no acepta el usuario o la contraseña" in line] == consumer.err
 

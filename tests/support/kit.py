@@ -85,6 +85,10 @@ class Kit:
             }
         )
 
+    @property
+    def vhost(self) -> str:
+        return self.url.rpartition("/")[2]
+
     def using(self, **changes) -> "Kit":
         """Return a copy with other settings."""
         return replace(self, **changes)
