@@ -8,6 +8,7 @@ With KIT_THROUGH_RELAY=1, all that the tests publish and consume also passes thr
 the board, which must not change what they find.
 """
 
+import gc
 import os
 import random
 import signal
@@ -53,6 +54,24 @@ def pytest_configure():
         signal.signal(signal.SIGHUP, signal.SIG_DFL)
     # No test may touch the container or the volume of the developer's own `docker compose up`.
     os.environ["COMPOSE_PROJECT_NAME"] = f"kit-test-{os.getpid()}"
+
+
+def pytest_ignore_collect(collection_path, config):
+    """Under Wine, each worker would take many seconds to import files of which no test runs."""
+    is_test_file = collection_path.match("test_*.py")
+    if config.getoption("--windows") and is_test_file and collection_path not in choice.FILES:
+        return True
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_collection():
+    """Keep the garbage collector from going through the thousands of tests again and again."""
+    gc.disable()
+    try:
+        return (yield)
+    finally:
+        gc.freeze()
+        gc.enable()
 
 
 @pytest.hookimpl(wrapper=True)

@@ -35,21 +35,25 @@ SAMPLE = (
     "terminal/test_bad_input.py",
     "terminal/test_machines.py",
 )
+# Of these files, one test runs.
 ALSO = {
-    "test_the_three_tests_of_the_workshop_work_on_windows",
-    "test_a_second_ctrl_c_ends_a_wait_for_a_mail_server",
-    "test_a_package_that_the_folder_lacks_is_named",
+    "commands/test_environment.py": "test_a_package_that_the_folder_lacks_is_named",
+    "docs/test_lab.py": "test_the_three_tests_of_the_workshop_work_on_windows",
+    "ecomarket/test_smtp.py": "test_a_second_ctrl_c_ends_a_wait_for_a_mail_server",
 }
+FILES = {ROOT / "tests" / name for name in (*WHOLE, *SAMPLE, *ALSO)}
 
 
 def chosen(items: list) -> list:
     whole, sample = ({ROOT / "tests" / name for name in names} for names in (WHOLE, SAMPLE))
-    if missing := [path for path in whole | sample if not path.exists()]:
+    if missing := [path for path in FILES if not path.exists()]:
         raise pytest.UsageError(f"tests/windows/choice.py names a missing file: {missing[0]}")
     return [
         item
         for item in items
-        if item.path in whole or item.name in ALSO or (item.path in sample and is_in_sample(item))
+        if item.path in whole
+        or item.name in ALSO.values()
+        or (item.path in sample and is_in_sample(item))
     ]
 
 
