@@ -21,12 +21,14 @@ LONG_FILES = {
     "board/test_lessons_played.py": 800,
     "board/test_losses.py": 150,
     "board/test_questions.py": 250,
+    "commands/test_bench.py": 150,
+    "commands/test_environment.py": 150,
+    "commands/test_package.py": 200,
     "docs/test_lab.py": 200,
     "faults/test_broker_faults.py": 300,
     "faults/test_cluster_faults.py": 400,
     "judge/test_hints.py": 200,
     "released/test_released.py": 300,
-    "scripts/test_operators.py": 200,
     "smoke/test_nodes.py": 150,
 }
 NOT_QUICK = {"slow", "faults"}
