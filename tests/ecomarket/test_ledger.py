@@ -8,6 +8,7 @@ import uuid
 
 import pytest
 
+from common import sqlite_ledger
 from common.retry import PermanentError
 from ecomarket import crash_loop, database, events
 from ecomarket.crash_loop import MAX_STARTS, CrashLoop
@@ -308,7 +309,8 @@ def test_a_new_file_that_another_program_has_locked_is_waited_for_until_a_stop(t
 
 
 def test_a_file_that_stays_locked_may_be_on_a_network_disk(tmp_path, monkeypatch, capsys):
-    monkeypatch.setattr(database, "LOCK_POLL_S", 0.001)
+    for module in (database, sqlite_ledger):
+        monkeypatch.setattr(module, "LOCK_POLL_S", 0.001)
     other = sqlite3.connect(tmp_path / "loyalty.db", isolation_level=None)
     other.execute("BEGIN EXCLUSIVE")
     with pytest.raises(Stopped):
