@@ -4,6 +4,7 @@ import ast
 import re
 import subprocess
 import sys
+from functools import cache
 from importlib.util import resolve_name
 
 import pytest
@@ -105,13 +106,19 @@ def layer_of(module: str) -> int:
     return DEPTHS[max(filter(MODULES[module].startswith, DEPTHS), key=len)]
 
 
+@cache
+def import_statements(module: str) -> list[ast.Import | ast.ImportFrom]:
+    nodes = ast.walk(ast.parse(text_of(MODULES[module])))
+    return [node for node in nodes if isinstance(node, (ast.Import, ast.ImportFrom))]
+
+
 def imports_of(module: str) -> set[str]:
     """Return the modules of the kit that it imports anywhere, also within a function."""
     found = set()
-    for node in ast.walk(ast.parse(text_of(MODULES[module]))):
+    for node in import_statements(module):
         if isinstance(node, ast.Import):
             found |= {alias.name for alias in node.names}
-        elif isinstance(node, ast.ImportFrom):
+        else:
             assert node.level == 0 or module.startswith("common"), f"{module}: a relative import"
             source = resolve_name("." * node.level + (node.module or ""), "common")
             for alias in node.names:
@@ -199,14 +206,9 @@ def test_what_runs_before_the_packages_are_installed_imports_none_of_them(flags)
 
 @pytest.mark.parametrize("module", [name for name in MODULES if name != "ecomarket.released"])
 def test_the_kit_itself_uses_no_module_by_the_name_that_it_had_before(module):
-    imports = [
-        node
-        for node in ast.walk(ast.parse(text_of(MODULES[module])))
-        if isinstance(node, (ast.Import, ast.ImportFrom))
-    ]
     names = {
         f"{prefix}{alias.name}"
-        for node in imports
+        for node in import_statements(module)
         for alias in node.names
         for prefix in ("", f"{getattr(node, 'module', '')}.")
     }
