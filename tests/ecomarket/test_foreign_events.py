@@ -245,6 +245,7 @@ def test_a_header_of_binary_mode_that_is_missing_is_named():
         events.decode(text(USER), pika.BasicProperties(headers=headers))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "encoding, compress", [("gzip", gzip.compress), ("deflate", zlib.compress)]
 )
@@ -277,6 +278,7 @@ def fail(kit, body: bytes, **properties) -> dict:
     return json.loads(kit.call_ok("email_consumer_simple.py", "--json", "--limit", "1").stdout)
 
 
+@pytest.mark.slow
 @pytest.mark.any_broker
 @pytest.mark.parametrize(
     "body, properties",
@@ -365,6 +367,7 @@ def as_earlier_versions(fields: dict) -> None:
     del fields["body_json"], fields["body_checksum"]
 
 
+@pytest.mark.slow
 @pytest.mark.any_broker
 @pytest.mark.parametrize(
     "change", [in_object, in_text, in_both, in_object_alone, as_earlier_versions]
@@ -386,6 +389,7 @@ def test_the_data_of_binary_mode_is_mended_too(kit, tmp_path):
     assert events.decode(body, properties).email == "ana@eco.com"
 
 
+@pytest.mark.slow
 @pytest.mark.any_broker
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16", "utf-16-le", "utf-16-be"])
 def test_a_mended_export_is_read_as_windows_saves_it(kit, tmp_path, encoding):

@@ -291,6 +291,7 @@ def test_only_replies_about_the_message_itself_are_permanent_errors(
     assert SECRET not in str(raised.value)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "replies",
     [
@@ -318,6 +319,7 @@ def test_a_server_that_refuses_every_message_stops_the_consumer_and_all_events_s
     assert kit.depth("dead_letter_queue") == 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "replies",
     [

@@ -108,6 +108,7 @@ PROGRAMS = {  # a program, and what it printed with its release
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("program, expected", PROGRAMS.values(), ids=PROGRAMS)
 def test_a_program_prints_what_it_did_with_its_release(program, expected):
     assert printed("-c", program) == expected

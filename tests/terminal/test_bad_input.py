@@ -9,13 +9,13 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, suppress
 from pathlib import Path
-from urllib.parse import quote
 
 import pika
 import pytest
 
 from terminal import config, problems
 from tests.support import smoke
+from tests.support.accounts import own_user, set_permissions
 from tests.support.kit import Kit
 from tests.support.paths import ROOT, copy_packages
 from tests.support.refusals import (
@@ -226,6 +226,7 @@ def test_an_invalid_setting_of_the_environment_exits_with_78(offline_kit, name, 
     assert not offline_kit.state.exists()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("script", SCRIPTS)
 def test_every_script_rejects_an_invalid_setting_given_as_a_flag(offline_kit, script):
     flags = one_shot(1)[script]
@@ -347,6 +348,7 @@ def port_answering():
         yield start
 
 
+@pytest.mark.slow
 def test_another_program_or_a_dying_broker_on_the_port_exits_with_69(tmp_path, port_answering):
     """A broker that dies during the handshake must not look like a wrong password or vhost."""
     answers = (
@@ -393,29 +395,23 @@ def test_guest_refused_by_a_broker_on_another_machine_is_told_to_be_another_user
     )
 
 
-@pytest.mark.not_on_windows("it needs rabbitmqctl")
-def test_a_refused_password_with_a_percent_sign_may_not_be_encoded(kit, shared_node):
-    vhost = kit.url.rpartition("/")[2]
-    shared_node.ctl("add_user", vhost, "5%41b")  # %41 is an A
-    shared_node.ctl("set_permissions", "-p", vhost, vhost, ".*", ".*", ".*")
-    as_it_is = kit.using(url=kit.url.replace("guest:guest", f"{vhost}:5%41b"))
-    assert_refused(as_it_is.call(SETUP), 78, "un % de la contraseña se escribe %25")
-    kit.using(url=kit.url.replace("guest:guest", f"{vhost}:5%2541b")).call_ok(SETUP)
-    shared_node.ctl("delete_user", vhost)
+def test_a_refused_password_with_a_percent_sign_may_not_be_encoded(kit):
+    with own_user(kit, "5%41b"):  # %41 is an A
+        as_it_is = kit.using(url=kit.url.replace("guest:guest", f"{kit.vhost}:5%41b"))
+        assert_refused(as_it_is.call(SETUP), 78, "un % de la contraseña se escribe %25")
+        kit.using(url=kit.url.replace("guest:guest", f"{kit.vhost}:5%2541b")).call_ok(SETUP)
 
 
-def test_an_encoded_password_works_and_missing_permissions_exit_with_78(kit, shared_node):
-    password, vhost = "a/b?c#d@e:f,g%h ñ", kit.url.rpartition("/")[2]
-    shared_node.ctl("add_user", vhost, password)
-    shared_node.ctl("set_permissions", "-p", vhost, vhost, ".*", ".*", ".*")
-    user_kit = kit.using(url=kit.url.replace("guest:guest", f"{vhost}:{quote(password, safe='')}"))
-    user_kit.call_ok(PUBLISHER, "--level", "3", *USER)
-    assert kit.depth("email_queue") == 1
-    shared_node.ctl("set_permissions", "-p", vhost, vhost, "", "", "")
-    for script, flags in ((SETUP, ()), (PUBLISHER, ("--level", "3", *USER)), (EMAIL, ())):
-        assert_refused(user_kit.call(script, *flags), 78, "no tiene permiso")
-    plain = kit.using(url=kit.url.replace("guest:guest", f"{vhost}:{password}"))
-    assert_refused(plain.call(SETUP), 78, "RABBITMQ_URL")
+def test_an_encoded_password_works_and_missing_permissions_exit_with_78(kit):
+    password = "a/b?c#d@e:f,g%h ñ"
+    with own_user(kit, password) as user_kit:
+        user_kit.call_ok(PUBLISHER, "--level", "3", *USER)
+        assert kit.depth("email_queue") == 1
+        set_permissions(kit, {"configure": "", "write": "", "read": ""})
+        for script, flags in ((SETUP, ()), (PUBLISHER, ("--level", "3", *USER)), (EMAIL, ())):
+            assert_refused(user_kit.call(script, *flags), 78, "no tiene permiso")
+        plain = kit.using(url=kit.url.replace("guest:guest", f"{kit.vhost}:{password}"))
+        assert_refused(plain.call(SETUP), 78, "RABBITMQ_URL")
 
 
 # ---------------------------------------------------------------- the state on disk
@@ -554,6 +550,7 @@ def test_ctrl_c_in_a_replay_exits_with_130_and_loses_no_dead_letter(kit):
     assert 3 <= kit.depth("email_queue") < 20
 
 
+@pytest.mark.slow
 @pytest.mark.any_broker
 @pytest.mark.parametrize(
     "script, flags",
@@ -620,6 +617,7 @@ def behind_head(kit, script: str, *flags: str) -> int:
     return process.wait(60)
 
 
+@pytest.mark.slow
 @pytest.mark.any_broker
 @pytest.mark.parametrize("level", "123")
 def test_a_publisher_finishes_its_work_behind_a_closed_pipe(kit, level):
@@ -632,6 +630,7 @@ def test_a_publisher_finishes_its_work_behind_a_closed_pipe(kit, level):
         wait_until(lambda: kit.depth("email_queue") > 1, "events after the first line")
 
 
+@pytest.mark.slow
 @pytest.mark.any_broker
 @pytest.mark.parametrize(
     "script, flags, queue",
@@ -650,6 +649,7 @@ def test_a_script_with_an_end_empties_its_queue_behind_a_closed_pipe(kit, script
     assert kit.messages(queue) == []
 
 
+@pytest.mark.slow
 @pytest.mark.any_broker
 @pytest.mark.parametrize("script, flags", [(SETUP, ("--check",)), ("kit.py", ("smoke",))])
 def test_a_failed_check_keeps_its_exit_code_behind_a_closed_pipe(kit, script, flags):
@@ -665,6 +665,7 @@ def test_a_failed_check_keeps_its_exit_code_behind_a_closed_pipe(kit, script, fl
     assert process.returncode == 1
 
 
+@pytest.mark.slow
 @pytest.mark.any_broker
 @pytest.mark.parametrize("script, flags", [(SETUP, ("--watch",)), (DEAD, ())])
 def test_a_view_ends_at_a_closed_pipe(kit, script, flags):
@@ -712,6 +713,7 @@ def test_a_consumer_exits_when_its_pipe_is_closed(kit):
 FULL = Path("/dev/full")
 
 
+@pytest.mark.slow
 @pytest.mark.any_broker
 @pytest.mark.skipif(not FULL.exists(), reason="no /dev/full on this machine")
 @pytest.mark.parametrize(
@@ -748,6 +750,7 @@ def test_a_question_on_a_full_disk_deletes_nothing(kit):
     kit.wait_for_depth("dead_letter_queue", 1)
 
 
+@pytest.mark.slow
 @pytest.mark.any_broker
 def test_a_consumer_whose_output_is_full_ends_when_its_connection_is_lost(kit, mount):
     """The I/O thread prints that; it must not be stuck, or the consumer waits for ever."""

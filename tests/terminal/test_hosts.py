@@ -39,6 +39,7 @@ def in_a_notebook(kit, *argv: str) -> Running:
     return start(kit, sys.executable, "-c", NOTEBOOK.format(argv=list(argv)))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "argv, words",
     [((DEAD,), "Juan"), ((SETUP, "--watch"), "dead_letter_queue 1"), ((EMAIL,), "escucha")],
@@ -70,6 +71,7 @@ def test_pythons_prompt_comes_back_after_an_interrupt():
     assert "the prompt is back" in session.stdout
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "argv, words, code",
     [

@@ -34,6 +34,7 @@ def run(tmp_path):
 # ---------------------------------------------------------------- modules
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "name, script",
     [
