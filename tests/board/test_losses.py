@@ -98,6 +98,7 @@ def test_a_bare_yes_covers_only_what_every_open_question_has_named(beside):
 
 @pytest.mark.any_broker
 @pytest.mark.parametrize("place, queue", [("in_front", QUEUE), ("beside", DEAD_LETTER_QUEUE)])
+@pytest.mark.usefixtures("server")
 def test_a_yes_does_not_cover_as_many_other_messages(request, place, queue):
     kit, board = request.getfixturevalue(place)
     put(kit, queue, 2)
