@@ -219,9 +219,13 @@ def test_the_list_of_risks_leads_to_a_lesson_and_is_part_of_the_saved_page(stude
     expect(page.locator("#risk-list li")).to_have_count(2)
     file = tmp_path / "tablero.html"
     file.write_bytes(student.board.page.ask("GET", "saved.html")[1])
+    requests = []
+    page.route("**/do", lambda route: requests.append(route), times=1)  # the board has to wait
     page.get_by_role("button", name="Verlo en el experimento 4").click()
     expect(page.locator("#preparing")).to_contain_text("4. El broker se va mientras publicas")
     expect(page.get_by_role("button", name="Guardar")).to_be_hidden()
+    wait_until(lambda: page.title() and requests, "the request")  # a call lets Playwright notice it
+    requests[0].continue_()
     expect(page.locator("#lesson-number")).to_contain_text("Paso 1")
     expect(page.locator("#preparing")).to_be_hidden()
     expect(box(page, "hello")).to_be_hidden()  # a lesson keeps its own picture

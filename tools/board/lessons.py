@@ -58,7 +58,7 @@ class LessonsStatus(TypedDict, total=False):
 
     chosen: bool  # the user has chosen between a lesson and the free board
     changing: bool  # a step is being set up
-    preparing: str  # the title of its lesson
+    preparing: str  # the title of its lesson, while its consumers start
     outbox: Outbox  # only during a step that registers users
     management: str  # the URL of the management UI
     position: int  # the number of the log's latest entry
@@ -181,13 +181,13 @@ class Lessons:
         lesson, number = _requested_step(request)
         step = lesson.steps[number]
         with self._exclusive_setup():
-            self._preparing = lesson.title
             keeps_messages = self._follows_completed_step(lesson, number) and not step.starts_empty
             if step.tasks:
                 settings = self._ensure_broker()
                 self._management_url = settings.management_url
                 if not keeps_messages:
                     self._reset_queues(settings, step.queue_type, request)
+                self._preparing = lesson.title  # not earlier, as the user may have said no
                 self._start_consumers(step)
                 self._restart_counts()
             with self._player_lock:

@@ -68,14 +68,17 @@ export class LessonPanel {
   }
 
   _welcome(options) {
-    return welcome(this._run, (...lesson) => this.open(...lesson), options);
+    return welcome(this._run, (lesson, step) => this.open(lesson, step), options);
   }
 
-  // Start a lesson at this step. Without its title, the board's next answer supplies it.
-  async open(lesson, step, title = "") {
+  // Start a lesson at this step, and show its title until the board has prepared it.
+  async open(lesson, step) {
     this._isOpening = true;
-    setText(byId("preparing").firstElementChild, title);
+    setText(byId("preparing").firstElementChild, "");
     this._showPreparing(true);
+    const {lessons = []} = await fetch("lesson?list").then((list) => list.json()).catch(() => ({}));
+    setText(byId("preparing").firstElementChild,
+      lessons.find(({name}) => name === lesson)?.title ?? "");
     await this._run({do: "lesson", lesson, step}, "Preparando la lección");
     this._isOpening = false;
     this._showPreparing(false);

@@ -6,7 +6,7 @@ import {byId, make, setText} from "./dom.js";
 
 const MAX_WARNINGS = 3; // beside one lesson
 
-// run(order, name) does what a button says, and open(name, step, title) starts a lesson. With
+// run(order, name) does what a button says, and open(name, step) starts a lesson. With
 // `withList`, the list of lessons is open. `ended` is the name of the lesson that has just ended.
 export async function welcome(run, open, {withList = false, ended = ""} = {}) {
   const {lessons} = await (await fetch("lesson?list")).json();
@@ -15,9 +15,9 @@ export async function welcome(run, open, {withList = false, ended = ""} = {}) {
     dialog.close();
     run(order, name);
   };
-  const enter = (...lesson) => () => {
+  const enter = (lesson, step) => () => {
     dialog.close();
-    open(...lesson);
+    open(lesson, step);
   };
   const playable = lessons.filter(({name}) => name);
   const index = playable.findIndex(({name}) => name === ended);
@@ -25,7 +25,7 @@ export async function welcome(run, open, {withList = false, ended = ""} = {}) {
   showEnding(playable[index]);
   setText(byId("begin"), index < 0 ? "Empezar la lección" : `Seguir con «${next?.title}»`);
   byId("begin").hidden = !next;
-  byId("begin").onclick = enter(next?.name, 0, next?.title);
+  byId("begin").onclick = enter(next?.name, 0);
   byId("free").onclick = choose({do: "leave"}, "Tablero libre");
   byId("prepare").onclick = choose({do: "prepare"}, "Preparando la clase");
   byId("lessons").replaceChildren(...lessons.map(({name, title, done, problem, warnings = []}) => {
@@ -35,7 +35,7 @@ export async function welcome(run, open, {withList = false, ended = ""} = {}) {
       const button = make("button", "", title);
       button.append(make("strong", "", done.every(Boolean) ? "✓ hecho"
         : step ? `paso ${step + 1} de ${done.length}` : ""));
-      button.onclick = enter(name, step, title);
+      button.onclick = enter(name, step);
       item.append(button, ...warningLines(warnings));
     }
     return item;
