@@ -20,6 +20,7 @@ WEIGHTS = {"broker": 1, "slow": 8, "faults": 30}  # about the seconds of a test
 LONG_FILES = {
     "board/test_lessons_played.py": 800,
     "board/test_losses.py": 150,
+    "board/test_own_programs.py": 150,
     "board/test_questions.py": 250,
     "commands/test_bench.py": 150,
     "commands/test_environment.py": 150,
