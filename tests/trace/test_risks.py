@@ -96,9 +96,9 @@ def test_each_mistake_gets_one_entry_that_says_what_to_write(board, mistake):
     with connect(board, client_properties={"connection_name": "mío.py"}) as connection:
         careful_program(board, connection.channel(), mistake)
     wait_for_end(board, "mío.py")
-    assert [mistake in text and text.startswith("mío.py ") for text in listed(board)] == (
-        [True] if mistake else []
-    )
+    wait_until(lambda: listed(board) or not mistake, "the entry")
+    assert len(listed(board)) == bool(mistake)
+    assert all(mistake in text and text.startswith("mío.py ") for text in listed(board))
 
 
 def test_a_queue_that_is_not_durable_breaks_one_rule():
@@ -181,10 +181,14 @@ def test_a_publisher_that_connects_for_each_message_is_one_program(wire):
     assert names(wire, later_s=clients.FOREIGN_PUBLISHER_LINGER_S) == []
 
 
-def test_a_message_is_not_called_unroutable_while_the_bindings_are_unknown(wire):
+def test_a_message_is_called_unroutable_only_once_the_bindings_are_known(wire):
     wire.set_topology(Topology([], {"uno": "fanout"}, problem="no responde"))
     publish_and_leave(wire, level=3)
     assert list(wire.processes.risks(wire.at, str)) == []
+    wire.set_topology(Topology([], {"uno": "fanout"}))
+    wire.tracker.tick(wire.at)
+    [risk] = wire.processes.risks(wire.at, str)
+    assert "mandatory=True" in risk.text
 
 
 def test_a_dead_letter_exchange_that_nobody_has_declared_has_no_type():

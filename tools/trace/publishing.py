@@ -11,6 +11,7 @@ the exchange when only the broker knows the outcome:
 
 from collections import deque
 from collections.abc import Iterator
+from contextlib import suppress
 
 from common.exchange import EXCHANGE
 from common.retry import attempt_of, replays_of
@@ -42,11 +43,13 @@ class Publishing:
         # Copies at the exchange for which no confirm will come, oldest first.
         self._awaiting_outcome = deque[Copy]()
         self._recent = deque[tuple[Published, list[Copy]]](maxlen=MAX_RECENT_PUBLISHES)
+        self._seemed_unroutable = deque[Published](maxlen=MAX_RECENT_PUBLISHES)
         self._blocked_connections = set[int]()
         self._blocked_copies: dict[Copy, Published] = {}  # The broker has not read them yet.
 
     def tick(self, at: float) -> None:
         """Give up on outcomes that are overdue, and enqueue copies that are no longer blocked."""
+        self._report_unroutable()
         awaiting = self._awaiting_outcome
         while awaiting and awaiting[0].since < at - OUTCOME_TIMEOUT_S:
             copy = awaiting.popleft()
@@ -281,10 +284,9 @@ class Publishing:
         if not self._state.topology.has_exchange(exchange):
             self._state.finish(copy, LOST, sentences.no_exchange(exchange), event.at)
             return
-        # The broker drops such a message silently, so only a reliable listing shows that it did.
-        is_certain = self._state.is_topology_current and not self._state.topology.problem
-        if is_certain and not event.mandatory:
-            self._state.processes.of(event.connection).note_risks([risks.UNROUTABLE])
+        if not event.mandatory:
+            self._seemed_unroutable.append(event)
+            self._report_unroutable()
         if event.delivery_tag:
             # The broker's reply shows whether the publisher learns about the loss.
             self._await_confirm(event, [copy])
@@ -293,6 +295,16 @@ class Publishing:
         else:
             why = sentences.no_queue(exchange, copy.key)
             self._state.finish(copy, LOST, why, event.at, UNROUTABLE)
+
+    def _report_unroutable(self) -> None:
+        """The broker drops a message without a word, so only a current listing can confirm that."""
+        state = self._state
+        while self._seemed_unroutable and state.is_topology_current and not state.topology.problem:
+            event = self._seemed_unroutable.popleft()
+            message = event.message
+            with suppress(UnknownRoute):
+                if not state.topology.route(message.exchange, message.routing_key, message.headers):
+                    state.processes.of(event.connection).note_risks([risks.UNROUTABLE])
 
     def returned(self, event: Returned) -> None:
         """Mark the copies of the returned message as lost."""
