@@ -1,4 +1,4 @@
-// Starts the page and connects its parts. A saved page has its log in it, and no board to talk to.
+// Start the page and connect its parts. A saved page contains its log, and has no server.
 // The exports are for the tests and for benchmarks/board_latency.py.
 
 import {KIT_CONSUMERS} from "./actions.js";
@@ -41,7 +41,8 @@ if (saved) {
   document.body.classList.add("saved");
   document.querySelectorAll(".acts").forEach((element) => element.remove());
 }
-export const log = new Log(saved ? [] : [...KIT_CONSUMERS.map((name) => `${name}_queue`), DEAD_LETTERS]);
+const kitQueues = [...KIT_CONSUMERS.map((name) => `${name}_queue`), DEAD_LETTERS];
+export const log = new Log(saved ? [] : kitQueues);
 const places = new Places(byId("diagram"));
 const work = new Work();
 const diagram = new Diagram(byId("diagram"), places, work, () => dots.placesMoved());
@@ -166,7 +167,7 @@ function countWork() {
   diagram.update();
 }
 
-// What the board says about its lesson and its scripts. playing: the step that the panel shows.
+// Show the board's reply to GET /lesson. `playing` is the step that the panel shows, if any.
 function showStatus({since = 0, work: printed, outbox}, playing) {
   if (since !== work.since) {
     work.since = since;
@@ -186,7 +187,7 @@ function showMore(showsMore) {
   diagram.update(); // at once, because a key may be about to choose a button of a hidden row
 }
 
-// Whether the picture shows all that had happened by the entry with this number.
+// Return whether the dots have caught up with entry n.
 function hasShown(n) {
   return (time.n ?? log.last) >= n && !dots.isBehind(n);
 }
@@ -211,7 +212,7 @@ export async function run(order, name) {
   line.begin(name);
   const answer = await send(order);
   if (answer?.ok && !byId("lesson").hidden) {
-    // The picture tells what went well, but not how many events the broker has confirmed.
+    // The diagram shows the result, except for the number of confirmed events.
     line.keep(order.rate === 0 ? answer.sentence : "");
   } else if (answer) {
     line.answer(answer.sentence, !answer.ok);
@@ -226,10 +227,10 @@ export async function run(order, name) {
 }
 
 async function isWanted(order) {
-  if (order.sure) { // it has been asked about
+  if (order.sure) { // the user has already confirmed it
     return true;
   }
-  if (order.do === "lesson") { // the code takes their place
+  if (order.do === "lesson") { // the lesson's code replaces both panels
     prediction.close();
     choose(null);
   }

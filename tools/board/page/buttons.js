@@ -1,12 +1,14 @@
 // The buttons that act on real processes.
 
-import {BROKER_ACTIONS, CONSUMER_ACTIONS, CONSUMER_KEYS, DEAD_LETTER_ACTIONS, KIT_CONSUMERS, MODES} from "./actions.js";
+import {
+  BROKER_ACTIONS, CONSUMER_ACTIONS, CONSUMER_KEYS, DEAD_LETTER_ACTIONS, KIT_CONSUMERS, MODES,
+} from "./actions.js";
 import {byId, make, setText} from "./dom.js";
 import {EMPTY_SCENE} from "./entries.js";
 import {keyCap} from "./keys.js";
 import {consumerOf, DEAD_LETTERS} from "./picture.js";
 
-// A name that the page has suggested gives way to the next one, so that each event has its own.
+// After each event, the page suggests the next of these names.
 const SUGGESTED_NAMES = ["Juan", "Ana", "Luis", "Eva", "Raúl", "Inés", "Omar", "Sara", "Hugo", "Lía",
   "Iván", "Rosa"];
 const MAX_NAMES = 10; // as in validation.py

@@ -1,11 +1,11 @@
-// A question in front of everything else. Only choosing an answer answers it: a click on it, or its
-// number. The key or the click that opened the question must not choose, even if it comes twice.
+// A modal question. It is answered only by a click on an answer or by its number. The key or click
+// that opened it must not answer it, even if it is repeated.
 
 import {byId, make} from "./dom.js";
 import {keyCap, suspendKeys} from "./keys.js";
 
 const CANCELLED = -1;
-const DOUBLED_MS = 500; // a key or a click that comes so soon was not meant for what has appeared
+const DOUBLED_MS = 500; // a key or click within this time counts as an accidental repeat
 const asking = {
   finish: null, // ends the open question with this choice
   lastKey: "",

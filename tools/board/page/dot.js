@@ -23,7 +23,7 @@ export function sign(look) {
   return svg;
 }
 
-// The name of its sign and colour.
+// Return the name of the step's sign and colour.
 export function lookOf(step) {
   return step.state === "queued" && step.again ? "again" : step.state;
 }
@@ -63,7 +63,7 @@ function wordsOf(step, form) {
     .filter(([, text]) => text);
 }
 
-// In rem. font: that of the page, in bold and at 1 rem, as {css, rem}.
+// Return the width in rem. `font` is the page's bold font at 1 rem, as {css, rem}.
 export function dotWidth(step, form, font) {
   if (form === "small") {
     return SMALL_WIDTH;

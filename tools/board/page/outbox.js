@@ -1,7 +1,7 @@
 // The outbox of users_service.py, in the lesson that runs it. The broker knows nothing of it.
 
-import {sign} from "./dot.js";
 import {byId, make} from "./dom.js";
+import {sign} from "./dot.js";
 import {plural} from "./format.js";
 
 const MAX_NAMES = 3;
@@ -20,6 +20,6 @@ export function showOutbox(outbox) {
     events.append(sign("published"), make("bdi", "name", name));
   }
   events.append(waiting.length > MAX_NAMES ? `+${waiting.length - MAX_NAMES}` : "");
-  byId("outbox").replaceChildren(
-    make("p", "", `users_service.py: ${plural(users, "usuario guardado", "usuarios guardados")}`), events);
+  const stored = plural(users, "usuario guardado", "usuarios guardados");
+  byId("outbox").replaceChildren(make("p", "", `users_service.py: ${stored}`), events);
 }

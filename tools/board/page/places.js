@@ -114,8 +114,7 @@ export class Places {
       : this._fill(box, steps, firstNamed(0), others || steps.length > 2 ? counterWidth : 0);
   }
 
-  // Lines of dots, as many as the box has room for; at the end of the last line, `reserved` rem
-  // are left free.
+  // Fill the box with lines of dots, and leave `reserved` rem free at the end of the last line.
   _fill(box, steps, formOf, reserved) {
     const height = (DOT_HEIGHT + GAP) * this.rem;
     const lines = Math.max(1, Math.floor((box.height + GAP * this.rem + 1) / height));

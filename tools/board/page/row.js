@@ -6,10 +6,10 @@ import {duration, plural} from "./format.js";
 import {bindingElements} from "./links.js";
 import {consumerOf, DEAD_LETTERS} from "./picture.js";
 
-const NOTABLE_LENGTH = 3; // a queue that was this long says so afterwards
+const NOTABLE_LENGTH = 3; // a queue that reached this length shows its maximum afterwards
 const QUEUE_TYPES = new Map([["classic", "cola clásica"], ["quorum", "cola quorum"]]);
-const MIN_PAUSES = 2; // between the deliveries of one message, for them to be listed
-const QUEUE_NOTES = [ // what has happened in a queue: its name in a tally, and the words
+const MIN_PAUSES = 2; // the pauses between redeliveries are listed from this many on
+const QUEUE_NOTES = [ // each has a field of the tally, and its singular and plural label
   ["lost", "perdido", "perdidos"],
   ["survived", "sobrevivió al reinicio", "sobrevivieron al reinicio"],
   ["again", "devolución por falta de ack", "devoluciones por falta de ack"],

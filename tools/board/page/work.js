@@ -5,7 +5,7 @@ import {labelOf} from "./dot.js";
 import {KIT_PUBLISHER} from "./layout.js";
 import {DEAD_LETTERS} from "./picture.js";
 
-const MAX_REMEMBERED = 5000; // messages, to tell a duplicate
+const MAX_REMEMBERED = 5000; // acked messages, to detect duplicates
 const MAX_PAUSES = 3; // between the latest deliveries of one message
 
 export class Work {
@@ -60,7 +60,7 @@ export class Work {
     programs.forEach(({queue}) => this.usedQueues.add(queue));
   }
 
-  // The points wait for the dots, unless these have all arrived.
+  // The points are updated only when the dots have caught up.
   notePrinted(printed, hasCaughtUp, isLive) {
     this._printed = printed;
     if (hasCaughtUp || !isLive) {
@@ -88,7 +88,7 @@ export class Work {
     }
     if (kind === "replayed") {
       this.replayed += 1;
-      // The picture stops saying why it was a dead letter: it has its retries again.
+      // Stop showing why it was a dead letter.
       this._tally(`queue:${DEAD_LETTERS}`).last = {step, kind};
     }
     if (kind === "done" && queue === "loyalty_queue") {
@@ -135,13 +135,13 @@ export class Work {
     const {last, returns, pauses} = tally.deliveries;
     const isSame = last?.copy === step.copy && last.place === step.place;
     if (isSame && returns === tally.again) {
-      return; // it has not returned to its queue, so this only tells more about the same delivery
+      return; // it has not returned to its queue, so this step is a remark on the same delivery
     }
     tally.deliveries = {last: step, returns: tally.again,
       pauses: isSame ? [...pauses, step.at - last.at].slice(-MAX_PAUSES) : []};
   }
 
-  // The queue that a step is about; "" at the exchange.
+  // Return the queue that a step is about; "" at the exchange.
   queueOf({place}) {
     return this._queues.get(place) ?? (place.startsWith("queue:") ? place.replace("queue:", "") : "");
   }
@@ -151,7 +151,7 @@ export class Work {
     return this._tallies.get(place) ?? emptyTally();
   }
 
-  // What a consumer did last: the line that it printed, or else what the broker saw.
+  // Return the consumer's latest line of output, or else its latest reply to the broker.
   lastLine(place, queue) {
     const {step, kind} = this.at(place).last ?? {};
     const name = step?.name || (step && labelOf(step, "") && `«${labelOf(step)}»`) || "un evento";
@@ -183,7 +183,7 @@ export class Work {
     }
     const before = this.at(step.place).last?.step;
     if (before?.copy === step.copy && before.state === step.state && step.state !== "queued") {
-      return ""; // it only tells more about the same
+      return ""; // a remark on the previous step
     }
     if (step.state === "queued") {
       const isReplayed = step.replays > 0 && step.attempt === 1 && before?.copy !== step.copy;
