@@ -9,6 +9,7 @@ and only in Chromium. With KIT_WAYS=all, every question gets every way in both b
 
 import os
 import re
+import shutil
 from collections.abc import Callable
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -48,8 +49,14 @@ Object.assign(window, {sent: [], pending: 0, async fetch(address, options) {
     window.pending -= 1;
     return {ok: response.ok, json: () => answer};
 }});
-Promise.all(["dialog.js", "board.js"].map((name) => import(new URL(name, location.href).href)))
-    .then((modules) => Object.assign(window, ...modules));
+document.body.append(
+    Object.assign(document.createElement("script"), {type: "module", src: "exposed.js"}));
+"""
+# The tests add this module to the page. In Firefox, their import() would start the page again.
+EXPOSED = """
+import {run} from "./board.js";
+import {showModal} from "./dialog.js";
+Object.assign(window, {run, showModal});
 """
 IS_ASKING = "byId('question').open"
 YES = "document.querySelector('#question .choices button')"
@@ -332,8 +339,11 @@ def board(server, tmp_path_factory):
     folder = tmp_path_factory.mktemp("questions")
     with new_node(folder / "node") as node:
         kit = Kit(node.url, folder / "state", node=node)
+        page = shutil.copytree(BOARD / "page", folder / "page")
+        (page / "exposed.js").write_text(EXPOSED, encoding="utf-8")
         # Nothing is moving when these tests ask, so the board need not wait for its trace.
-        yield kit, Board(kit, more="from tools.board import losses; losses.SETTLE_S = 0")
+        more = "from tools.board import losses, server; losses.SETTLE_S = 0"
+        yield kit, Board(kit, more=f"{more}; server.PAGE = Path({str(page)!r})")
         kit.close()
 
 

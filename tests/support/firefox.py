@@ -62,7 +62,7 @@ class FirefoxPage:
         self.command("Navigate", url=url)
 
     def evaluate(self, expression: str):
-        """The expression sees the page's functions, but not its top-level constants."""
+        """The expression sees the properties of `window`. It does not share the page's modules."""
         return self.command("ExecuteScript", script=f"return ({expression})", args=[])["value"]
 
     def in_new_tab(self) -> "FirefoxPage":
