@@ -134,10 +134,12 @@ def test_a_queue_that_was_bound_to_the_exchange_of_a_killed_demo_stays_bound(ten
 
 def test_only_the_vhost_of_a_killed_demo_that_nobody_uses_is_deleted(own_kit):
     api, namesake = own_kit.node.management, "kit-demo-0000cafe"
+    earlier = {each["name"] for each in api.request("GET", "vhosts")}  # other tests share the node
     api.create_vhost(namesake)
 
     def vhosts() -> set[str]:
-        return {each["name"] for each in api.request("GET", "vhosts") if "demo" in each["name"]}
+        names = {each["name"] for each in api.request("GET", "vhosts")}
+        return {name for name in names - earlier if "demo" in name}
 
     with beside_a_team(own_kit) as team:
         with demo_that_is_killed(team) as adopted:
