@@ -42,6 +42,8 @@ def main() -> None:
     parser.add_argument("--type", choices=("direct", "topic"))
     parser.add_argument("--key", default="", help="la clave de su enlace")
     options = parser.parse_args()
+    if bool(options.type) != bool(options.key):
+        parser.error("--type y --key van juntos")
     queue = f"{options.nombre}_queue"
     sys.argv[0] = options.nombre  # connect() names the connection after it
     with connect(options.settings) as connection:
