@@ -44,6 +44,7 @@ class Examples:
         self._folder: TemporaryDirectory[str] | None = None  # deleted when it is replaced
         self._port = 0
         self._registered: list[str] = []  # the names, oldest first
+        self._outbox: Outbox = {"users": 0, "waiting": []}
 
     # ------------------------------------------------------------ subscribers and keys
 
@@ -63,13 +64,15 @@ class Examples:
     # ------------------------------------------------------------ users_service.py
 
     def outbox(self) -> Outbox:
-        """Ask the service what it has stored. Until it runs, that is nothing."""
-        if self._is_serving:
+        """Ask the service what it has stored. If it does not answer, its last answer stands."""
+        if not self._service or self._service.is_exit_expected:  # each step has a new one
+            self._outbox = {"users": 0, "waiting": []}
+        elif self._is_serving:
             with suppress(KitError):
                 counts = self._request("GET", "/health")
                 waiting = self._registered[counts["users"] - counts["waiting"] : counts["users"]]
-                return {"users": counts["users"], "waiting": waiting}
-        return {"users": 0, "waiting": []}
+                self._outbox = {"users": counts["users"], "waiting": waiting}
+        return self._outbox
 
     def _register(self, request: Request) -> str:
         [nombre] = user_names(request)
@@ -92,8 +95,12 @@ class Examples:
         run = self._service = self._scripts.start(
             "users_service", "--port=0", STATE_DIR=self._folder.name
         )
-        wait_until(lambda: run.first_line or run.has_exited, START_TIMEOUT_S)
-        if not (listening := LISTENING.search(run.first_line)):
+
+        def find_address() -> re.Match[str] | None:
+            return LISTENING.search("\n".join(run.first_lines))  # warnings may come before it
+
+        wait_until(lambda: find_address() or run.has_exited, START_TIMEOUT_S)
+        if not (listening := find_address()):
             run.stop()
             raise KitError(f"users_service.py no arrancó: {run.last_line}")
         self._port = int(listening[1])
