@@ -110,6 +110,7 @@ def test_a_doubtful_line_gets_a_warning_and_the_lesson_opens(tmp_path, text, wor
         "conn = pika.Connection(p)",
         "cola = email_queue",
         "nota = 10",
+        "suscriptores = 3",
         "[5 minutos]",
         "[a]",
         "con = pika.Connection(p)",  # these begin with a key, but are not valid as one

@@ -13,6 +13,8 @@ from functools import cached_property
 from tools.lessons.spelling import Mistake, fold, not_understood, quoted
 
 SECTION = re.compile(r"\[(.+)\]")
+# In files that are older than these keys, an indented line that begins with one of them is text.
+NEVER_INDENTED = {"suscriptores"}
 DEFAULT_SECTION = "DEFAULT"  # as in configparser, it may be repeated, and steps inherit its keys
 
 
@@ -75,7 +77,8 @@ def split(
         name, equals, rest = line.text.partition("=")
         key = keys.get(fold(name)) if equals else None
         is_title = not equals and SECTION.fullmatch(line.text)
-        ends_value = (indented_keys and key) or (indented_titles and is_title)
+        is_key = indented_keys and key and key not in NEVER_INDENTED
+        ends_value = is_key or (indented_titles and is_title)
         with reading(line):
             if value and (not line.text or indent > key_indent) and not ends_value:
                 value.lines.append(line)
