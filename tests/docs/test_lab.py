@@ -24,9 +24,9 @@ from tests.support.paths import ROOT, WINDOWS, copy_packages
 from tests.support.smoke import definitions
 
 README = (ROOT / "README.md", ROOT / "README.en.md")
-LAB = (ROOT / "docs" / "laboratorio.md", ROOT / "docs" / "en" / "laboratorio.md")
-NEW_CONSUMER = (ROOT / "docs" / "nuevo-consumidor.md", ROOT / "docs" / "en" / "nuevo-consumidor.md")
-WORKSHOP = (ROOT / "docs" / "taller.md", ROOT / "docs" / "en" / "taller.md")
+LAB = (ROOT / "docs" / "laboratorio.md", ROOT / "docs" / "en" / "lab.md")
+NEW_CONSUMER = (ROOT / "docs" / "nuevo-consumidor.md", ROOT / "docs" / "en" / "new-consumer.md")
+WORKSHOP = (ROOT / "docs" / "taller.md", ROOT / "docs" / "en" / "workshop.md")
 PLAYED = [README, LAB, NEW_CONSUMER, WORKSHOP]
 NATIVE = "10"  # the experiment that needs RabbitMQ 4.3
 

@@ -14,7 +14,7 @@ import simulate_fail_publisher
 from terminal import cli, config, url_parts
 from common import exchange
 from tests.support.kit import Kit
-from tests.support.pages import blocks, pattern, read
+from tests.support.pages import blocks, english_twin, pattern, read
 from tests.support.paths import ROOT
 from tools import pictures
 from tools.commands.arguments import COMMANDS
@@ -24,14 +24,13 @@ PAGES = {
     for path in sorted([*ROOT.glob("*.md"), *(ROOT / "docs").rglob("*.md")])
 }
 TWINS = [
-    (name, twin)
+    (name, twin.relative_to(ROOT).as_posix())
     for name in PAGES
-    for twin in (name.replace(".md", ".en.md"), name.replace("docs/", "docs/en/"))
-    if twin != name and twin in PAGES
+    if (twin := english_twin(ROOT / name))
 ]
-REFERENCE = {name: PAGES[name] for name in ("docs/referencia.md", "docs/en/referencia.md")}
-GUARANTEES = {"docs/niveles.md": "Qué se garantiza", "docs/en/niveles.md": "What is guaranteed"}
-TOPOLOGY = {name: PAGES[name] for name in ("docs/topologia.md", "docs/en/topologia.md")}
+REFERENCE = {name: PAGES[name] for name in ("docs/referencia.md", "docs/en/reference.md")}
+GUARANTEES = {"docs/niveles.md": "Qué se garantiza", "docs/en/levels.md": "What is guaranteed"}
+TOPOLOGY = {name: PAGES[name] for name in ("docs/topologia.md", "docs/en/topology.md")}
 ONLY_ENGLISH = "In English only"
 SCRIPTS = sorted(path.name for path in ROOT.glob("*.py"))
 FLAG = re.compile(r"(?<![\w-])--[a-z][a-z-]*")

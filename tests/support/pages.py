@@ -8,6 +8,12 @@ def read(path: Path) -> str:
     return path.read_text(encoding="utf-8")
 
 
+def english_twin(page: Path) -> Path | None:
+    """Return the English page that a Spanish page links to."""
+    link = re.search(r"\[In English\]\((.+?)\)|In English: \[.+?\]\((.+?)\)", read(page))
+    return link and (page.parent / (link[1] or link[2])).resolve()
+
+
 def blocks(text: str) -> list[tuple[str, str]]:
     """Return (language, body) of every fenced block, in order."""
     return re.findall(r"^```(\w+)\n(.*?)^```$", text, re.MULTILINE | re.DOTALL)
