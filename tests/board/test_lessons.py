@@ -28,9 +28,10 @@ def player_of(name, *consumers):
     return StepPlayer(parser.read(parser.FOLDER / name), 0, Snapshot(0, 0, "up", "", (), programs))
 
 
-def test_the_laboratory_has_the_words_of_the_lessons():
+@pytest.mark.parametrize("file", page.PAGES, ids=lambda file: file.name)
+def test_each_page_of_the_laboratory_has_the_words_of_its_lesson(file):
     """python -m tools.lessons.page writes them there."""
-    text = page.PAGE.read_text(encoding="utf-8")
+    text = file.read_text(encoding="utf-8")
     assert page.update(text.replace("**Predice.** ", "**Predice.** Otra cosa. ")) == text
 
 

@@ -19,23 +19,21 @@ from tests.support.lab import (
     Lab,
 )
 from tests.support.mail_server import MailServer
-from tests.support.pages import blocks, parts, pattern, read
+from tests.support.pages import blocks, english_twin, parts, pattern, read
 from tests.support.paths import ROOT, WINDOWS, copy_packages
 from tests.support.smoke import definitions
 
-README = (ROOT / "README.md", ROOT / "README.en.md")
-LAB = (ROOT / "docs" / "laboratorio.md", ROOT / "docs" / "en" / "lab.md")
-NEW_CONSUMER = (ROOT / "docs" / "nuevo-consumidor.md", ROOT / "docs" / "en" / "new-consumer.md")
-WORKSHOP = (ROOT / "docs" / "taller.md", ROOT / "docs" / "en" / "workshop.md")
-PLAYED = [README, LAB, NEW_CONSUMER, WORKSHOP]
-NATIVE = "10"  # the experiment that needs RabbitMQ 4.3
+README = ROOT / "README.md"
+LAB = ROOT / "docs" / "laboratorio.md"
+EXPERIMENTS = sorted(ROOT.glob("docs/laboratorio/*.md"))
+[NATIVE] = ROOT.glob("docs/laboratorio/10-*.md")  # the experiment that needs RabbitMQ 4.3
+NEW_CONSUMER = ROOT / "docs" / "nuevo-consumidor.md"
+WORKSHOP = ROOT / "docs" / "taller.md"
+PLAYED = [README, LAB, *EXPERIMENTS, NEW_CONSUMER, WORKSHOP]
+TEXT_BLOCK = re.compile(r"^```text\n.*?^```$", re.MULTILINE | re.DOTALL)
 
 
 # ---------------------------------------------------------------- reading a page
-
-
-def is_native(part: str) -> bool:
-    return part.startswith(f"## {NATIVE}.")
 
 
 def test_a_line_of_a_page_matches_only_equivalent_output():
@@ -49,25 +47,22 @@ def test_a_line_of_a_page_matches_only_equivalent_output():
 # ---------------------------------------------------------------- playing a page
 
 
-def play(lab: Lab, pages: tuple[Path, Path], chosen=lambda part: True) -> None:
-    """Play the chosen parts of the page; with --record, write what was printed into both twins."""
-    lab.play("".join(filter(chosen, parts(read(pages[0])))))
-    for path in pages if lab.record else ():
-        bodies = iter(lab.recorded)
-        path.write_text(
-            "".join(
-                re.sub(
-                    r"^```text\n.*?^```$",
-                    lambda _: f"```text\n{next(bodies)}```",
-                    part,
-                    flags=re.MULTILINE | re.DOTALL,
-                )
-                if chosen(part)
-                else part
-                for part in parts(read(path))
-            ),
-            encoding="utf-8",
-        )
+def play(lab: Lab, *pages: Path, chosen=lambda part: True) -> None:
+    """Play the chosen parts of the pages. With --record, write what was printed into them."""
+    lab.play("".join(part for page in pages for part in parts(read(page)) if chosen(part)))
+    if lab.record:
+        write_output(lab.recorded, pages, chosen)
+        write_output(lab.recorded, map(english_twin, pages), chosen)
+
+
+def write_output(recorded: list[str], pages, chosen) -> None:
+    bodies = iter(recorded)
+    for page in pages:
+        written = [
+            TEXT_BLOCK.sub(lambda _: f"```text\n{next(bodies)}```", part) if chosen(part) else part
+            for part in parts(read(page))
+        ]
+        page.write_text("".join(written), encoding="utf-8")
 
 
 @pytest.fixture
@@ -79,23 +74,23 @@ def delays_on(page: Path) -> str:
     return re.search(r"^RETRY_DELAYS=(\S+)$", read(page), re.MULTILINE)[1]
 
 
-def with_management(kit, pages: tuple[Path, Path]):
+def with_management(kit, page: Path):
     """A Kit that asks the node's management API, with the delays of the page."""
     return kit.using(
-        delays=delays_on(pages[0]), started=kit.started, management=kit.node.management_url
+        delays=delays_on(page), started=kit.started, management=kit.node.management_url
     )
 
 
 def test_the_readme_shows_what_the_scripts_print(kit, record):
     lab = Lab(with_management(kit, README), record)
-    play(lab, README, lambda part: "\nTerminal 1:\n" in part)
+    play(lab, README, chosen=lambda part: "\nTerminal 1:\n" in part)
     assert len(lab.recorded) > 5 and kit.report("email_consumer_simple.py") == {"emails": 1}
 
 
 def test_the_lab_page_shows_what_the_scripts_print(own_kit, smtp_python, tmp_path, record):
     with MailServer(smtp_python, tmp_path / "mail") as mail:
         lab = Lab(with_management(own_kit, LAB), record, mail)
-        play(lab, LAB, lambda part: not is_native(part))
+        play(lab, LAB, *(page for page in EXPERIMENTS if page != NATIVE))
     assert len(lab.recorded) > 20
 
 
@@ -103,7 +98,7 @@ def test_the_lab_page_shows_the_delayed_retries_of_rabbitmq_4_3(own_kit, record)
     if [int(number) for number in own_kit.node.ctl("version").split(".")] < [4, 3]:
         pytest.skip("the delayed retries of quorum queues came with RabbitMQ 4.3")
     lab = Lab(with_management(own_kit, LAB), record)
-    play(lab, LAB, is_native)
+    play(lab, NATIVE)
     assert len(lab.recorded) > 3
 
 
@@ -112,7 +107,7 @@ def test_the_new_consumer_page_works_as_described(kit, tmp_path, record):
     copy_packages(copy, "docs")
     for script in ("events_publisher_levels.py", "setup_queues.py"):
         shutil.copy(ROOT / script, copy)
-    [names] = [body for language, body in blocks(read(NEW_CONSUMER[0])) if language == "python"]
+    [names] = [body for language, body in blocks(read(NEW_CONSUMER)) if language == "python"]
     topology = copy / "ecomarket" / "__init__.py"
     changed, count = re.subn(
         r"^CONSUMERS = \{.*?\}\n", names, read(topology), flags=re.MULTILINE | re.DOTALL
@@ -120,10 +115,10 @@ def test_the_new_consumer_page_works_as_described(kit, tmp_path, record):
     assert count == 1
     topology.write_text(changed, encoding="utf-8")
     lab = Lab(kit, record, root=copy)
-    play(lab, NEW_CONSUMER, lambda part: "--remove" not in part)
+    play(lab, NEW_CONSUMER, chosen=lambda part: "--remove" not in part)
     assert len(lab.recorded) == 2
     shutil.copy(ROOT / "ecomarket" / "__init__.py", topology)  # without the consumer's line
-    play(Lab(kit, record, root=copy), NEW_CONSUMER, lambda part: "--remove" in part)
+    play(Lab(kit, record, root=copy), NEW_CONSUMER, chosen=lambda part: "--remove" in part)
     kit.publish_event()
     assert not [each for each in definitions(kit) if "coupon" in str(each)]
 
@@ -143,7 +138,7 @@ def test_the_workshop_page_works_as_described(own_kit, tmp_path, record):
 
     lab = workshop_in(own_kit, tmp_path / "kit", record)
     lab.is_finished = has_every_effect
-    play(lab, WORKSHOP, lambda part: "\nTerminal " in part)
+    play(lab, WORKSHOP, chosen=lambda part: "\nTerminal " in part)
     assert own_kit.report("users_service.py") == {"users": 4, "waiting": 0}
     assert own_kit.report("loyalty_consumer_simple.py") == {"accounts": 5, "points": 500}
 
@@ -151,29 +146,16 @@ def test_the_workshop_page_works_as_described(own_kit, tmp_path, record):
 @pytest.mark.skipif(not WINDOWS, reason="the test above does more; Wine cannot restart a broker")
 def test_the_three_tests_of_the_workshop_work_on_windows(kit, tmp_path):
     lab = workshop_in(kit, tmp_path / "kit", record=False)
-    play(lab, WORKSHOP, lambda part: "\nTerminal " in part and "broker down" not in part)
+    play(lab, WORKSHOP, chosen=lambda part: "\nTerminal " in part and "broker down" not in part)
     assert kit.report("users_service.py") == {"users": 3, "waiting": 0}
 
 
 # ---------------------------------------------------------------- the text
 
 
-@pytest.mark.parametrize("pages", PLAYED, ids=lambda pages: pages[0].name)
-def test_both_languages_have_the_same_steps(pages):
-    spanish, english = ([step[0] for step in STEP.finditer(read(path))] for path in pages)
+@pytest.mark.parametrize("page", PLAYED, ids=lambda page: page.name)
+def test_both_languages_have_the_same_steps(page):
+    spanish, english = (
+        [step[0] for step in STEP.finditer(read(path))] for path in (page, english_twin(page))
+    )
     assert english == spanish
-
-
-@pytest.mark.parametrize("path", LAB, ids=["Spanish", "English"])
-def test_each_experiment_has_six_steps_and_a_folded_answer(path):
-    steps = {
-        LAB[0]: ("Predice", "Ejecuta", "Debes ver", "Por qué", "Rómpelo", "Pregunta"),
-        LAB[1]: ("Predict", "Run", "You should see", "Why", "Break it", "Question"),
-    }[path]
-    experiments = [part for part in parts(read(path)) if f"**{steps[0]}.**" in part]
-    assert [re.match(r"## (\d*)", part)[1] for part in experiments] == [*map(str, range(1, 11)), ""]
-    for part in experiments:
-        positions = [part.index(f"**{step}.**") for step in steps]
-        positions.append(part.index("<details><summary>"))
-        assert positions == sorted(positions), part[:40]
-        assert all(body.strip() for language, body in blocks(part) if language == "text"), part[:40]

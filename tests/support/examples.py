@@ -18,7 +18,8 @@ from tools.system.dev_tools import find_postgres
 from tools.system.packages import has_apt
 from tools.system.ports import free_port
 
-BLOCKS = blocks(read(ROOT / "docs" / "en-tu-proyecto.md"))
+PAGES = [ROOT / "docs" / "en-tu-proyecto.md", *sorted(ROOT.glob("docs/recetas/*.md"))]
+BLOCKS = [block for page in PAGES for block in blocks(read(page))]
 OUTBOX_BLOCKS = blocks(read(ROOT / "docs" / "outbox.md"))
 EXAMPLES = {
     body.split()[1]: body for language, body in BLOCKS + OUTBOX_BLOCKS if language == "python"

@@ -8,5 +8,5 @@ actions.py       what a task asks the user to do: press a button, or type a comm
 conditions.py    what must happen on the broker for a task to be complete
 player.py        runs one step: tracks the current task, and gives hints after a mistake
 progress.py      stores which steps are complete
-page.py          copies the text of each experiment into docs/laboratorio.md
+page.py          copies the text of each experiment into docs/laboratorio/
 """

@@ -1,11 +1,9 @@
-"""Copy the text of each experiment into docs/laboratorio.md: python -m tools.lessons.page"""
-
-import re
+"""Copy the text of each experiment into docs/laboratorio/: python -m tools.lessons.page"""
 
 from terminal.config import ROOT
 from tools.lessons import parser
 
-PAGE = ROOT / "docs" / "laboratorio.md"
+PAGES = sorted(ROOT.glob("docs/laboratorio/*.md"))
 # The markup that precedes each paragraph on the page, by its key in the lesson file
 MARKERS = {
     "predice": "**Predice.** ",
@@ -16,21 +14,16 @@ MARKERS = {
 
 
 def update(page: str) -> str:
-    """Return the page with the text of each lesson in the section that has the lesson's title."""
-    texts = {f"## {lesson.title}": lesson.texts for lesson in map(parser.read, parser.files())}
-    sections = re.split(r"^(?=## )", page, flags=re.MULTILINE)
-    return "".join(
-        _update_section(part, texts.get(part.partition("\n")[0], {})) for part in sections
-    )
-
-
-def _update_section(section: str, texts: dict[str, str]) -> str:
+    """Return the page with the text of the lesson that has the page's title."""
+    lessons = {f"# {lesson.title}": lesson.texts for lesson in map(parser.read, parser.files())}
+    texts = lessons[page.partition("\n")[0]]
     for key, marker in MARKERS.items():
-        before, found, rest = section.partition(marker)
+        before, found, rest = page.partition(marker)
         if found and key in texts:
-            section = before + marker + texts[key] + rest[rest.index("\n\n") :]
-    return section
+            page = before + marker + texts[key] + rest[rest.index("\n\n") :]
+    return page
 
 
 if __name__ == "__main__":
-    PAGE.write_bytes(update(PAGE.read_text(encoding="utf-8")).encode())
+    for file in PAGES:
+        file.write_bytes(update(file.read_text(encoding="utf-8")).encode())
