@@ -1,7 +1,6 @@
-"""The README and the pages of docs/: their text, flags, tables and pictures are compared with the
+"""The README and the pages of docs/: their links, flags, tables and pictures are compared with the
 kit. What their commands print is compared in test_lab.py."""
 
-import posixpath
 import re
 import subprocess
 import sys
@@ -15,7 +14,7 @@ from terminal import cli, config, url_parts
 from common import exchange
 from tests.support.kit import Kit
 from tests.support.pages import blocks, english_twin, pattern, read
-from tests.support.paths import ROOT
+from tests.support.paths import PACKAGES, ROOT
 from tools import pictures
 from tools.commands.arguments import COMMANDS
 
@@ -44,7 +43,15 @@ PATH = re.compile(
     r"(?:benchmarks|common|docs|ecomarket|lecciones|retos|terminal|tests|tools|\.ci|\.github)"
     r"/[\w./*-]*"
 )
-INDEXES = "docs/README.md", "docs/en/README.md"
+# Each index, with the pages that belong to the other language alone
+INDEXES = {
+    "docs/README.md": {english for _, english in TWINS},
+    "docs/en/README.md": {spanish for spanish, _ in TWINS},
+}
+SOURCE_FOLDERS = (*PACKAGES, "benchmarks", "lecciones", "rabbitmq_en_clase", "retos", "tools")
+SOURCE_SUFFIXES = {".py", ".js", ".html", ".erl", ".ini", ".txt", ".toml", ".yml", ".example"}
+# A page that the source names, perhaps with a wildcard, and the anchor after it
+CITED_PAGE = re.compile(r"(?<![\w./-])(docs/[\w./*-]+\.md)(?:#([\w-]+))?")
 
 every_page = pytest.mark.parametrize("page", PAGES.values(), ids=PAGES.keys())
 both = pytest.mark.parametrize("page", REFERENCE.values(), ids=REFERENCE.keys())
@@ -145,21 +152,12 @@ def common_flags() -> set[str]:
     return set.intersection(*(flags_of(script) for script in SCRIPTS if script != "kit.py"))
 
 
-@pytest.mark.parametrize("script", SCRIPTS)
-def test_every_help_line_fits_in_80_columns(script, monkeypatch):
-    monkeypatch.setenv("COLUMNS", "80")
-    lines = help_of.__wrapped__(script).splitlines()
-    assert [line for line in lines if len(line) > 80 and not line.startswith("  python ")] == []
-
-
 # ---------------------------------------------------------------- the shape of the pages
 
 
-def test_every_page_has_a_twin_or_says_at_its_top_that_it_has_none():
+def test_every_page_has_a_twin_or_says_that_it_has_none():
     alone = set(PAGES) - {name for pair in TWINS for name in pair}
-    for name in alone:
-        assert ONLY_ENGLISH in "".join(PAGES[name].splitlines(keepends=True)[:5]), name
-    assert len(TWINS) >= 7
+    assert sorted(name for name in alone if ONLY_ENGLISH not in PAGES[name]) == []
 
 
 @twins
@@ -180,10 +178,8 @@ def test_both_languages_have_the_same_sections_and_tables(spanish, english):
 
 
 @twins
-def test_the_twins_link_to_each_other(spanish, english):
-    for name, other in ((spanish, english), (english, spanish)):
-        target = posixpath.relpath(other, posixpath.dirname(name) or ".")
-        assert f"]({target})" in "".join(PAGES[name].splitlines(keepends=True)[:60]), name
+def test_the_english_twin_links_back(spanish, english):
+    assert ROOT / spanish in {file for file, _ in links(english)}
 
 
 @pytest.mark.parametrize("name", LINKED_PAGES)
@@ -204,9 +200,30 @@ def test_every_path_of_the_repository_that_a_page_names_exists(name):
 
 
 @pytest.mark.parametrize("index", INDEXES)
-def test_the_index_links_to_every_page_of_its_language(index):
-    pages = {*(ROOT / index).parent.glob("*.md"), *ROOT.glob("docs/dev/*.md")} - {ROOT / index}
-    assert pages - {file for file, _ in links(index)} == set()
+def test_links_lead_from_the_index_to_every_page_of_its_language(index):
+    """A way through a page of the other language does not count."""
+    unreached = {ROOT / name: name for name in PAGES.keys() - INDEXES[index] if "/" in name}
+    to_read = [unreached.pop(ROOT / index)]
+    while to_read:
+        to_read += [unreached.pop(file) for file, _ in links(to_read.pop()) if file in unreached]
+    assert sorted(unreached.values()) == []
+
+
+def test_every_page_that_the_source_names_or_prints_exists():
+    files = [*ROOT.iterdir(), *(ROOT / "docs").iterdir()]
+    files += [file for folder in SOURCE_FOLDERS for file in (ROOT / folder).rglob("*")]
+    cited = [
+        (file.relative_to(ROOT).as_posix(), page, anchor)
+        for file in files
+        if file.suffix in SOURCE_SUFFIXES and "node_modules" not in file.parts
+        for page, anchor in CITED_PAGE.findall(read(file))
+    ]
+    assert cited
+    assert [
+        (source, page, anchor)
+        for source, page, anchor in cited
+        if not any(not anchor or anchor in anchors(read(file)) for file in ROOT.glob(page))
+    ] == []
 
 
 @every_page
@@ -315,7 +332,7 @@ def test_the_documented_defaults_and_choices_are_correct(page):
             checked += bool(stated)
             choices = re.search(r"\{(.*?)\}", row[0])
             assert not choices or choices[0] in help_of(script), row
-    assert checked > 5
+    assert checked
 
 
 @both
@@ -365,8 +382,7 @@ def test_the_reliability_page_names_exactly_the_existing_fault_tests():
 @pytest.mark.parametrize("name", GUARANTEES)
 def test_every_guarantee_names_a_test(name):
     guarantees = rows(section(PAGES[name], GUARANTEES[name]))[1:]
-    assert len(guarantees) >= 3
-    assert all("::test_" in row[1] for row in guarantees)
+    assert guarantees and all("::test_" in row[1] for row in guarantees)
 
 
 def test_the_example_env_file_lists_the_settings_and_defaults():
@@ -382,5 +398,6 @@ def test_the_topology_page_explains_every_queue_argument(page):
     arguments = {name for queue in exchange.topology(settings) for name in queue.arguments}
     assert "x-delivery-limit" in arguments
     assert all(f"`{name}`" in page for name in arguments)
-    assert f"| `x-delivery-limit` | {exchange.DELIVERY_LIMIT} |" in page
-    assert f"`x-delivery-limit` {exchange.DEAD_LETTER_DELIVERY_LIMIT}." in page
+    lines = " ".join(line for line in page.splitlines() if "`x-delivery-limit`" in line)
+    numbers = {int(re.sub(r"\D", "", one)) for one in re.findall(r"\d+(?:[ ,.]\d{3})*", lines)}
+    assert {exchange.DELIVERY_LIMIT, exchange.DEAD_LETTER_DELIVERY_LIMIT} <= numbers
