@@ -1,4 +1,4 @@
-"""Guarantees of the README, whatever a handler does (tests/support/scripted_consumer.py)."""
+"""Guarantees of docs/niveles.md, whatever a handler does (tests/support/scripted_consumer.py)."""
 
 import json
 import sqlite3

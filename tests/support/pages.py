@@ -20,8 +20,8 @@ def blocks(text: str) -> list[tuple[str, str]]:
 
 
 def parts(page: str) -> list[str]:
-    """Return the page in parts, each from a heading of level 2 to the next."""
-    return re.split(r"^(?=## )", page, flags=re.MULTILINE)
+    """Return the page in parts, each from a heading of level 2 or 3 to the next."""
+    return re.split(r"^(?=###? )", page, flags=re.MULTILINE)
 
 
 def pattern(line: str) -> str:

@@ -5,7 +5,7 @@ import time
 import pytest
 
 WAIT_S = 60
-STOP_S = 12  # the README promises about three seconds; a stop that waits for the broker takes 15
+STOP_S = 12  # a stop takes about three seconds; one that waits for the broker takes 15
 
 
 def wait_until(condition, what: str, more=lambda: "", timeout: float = WAIT_S) -> None:
