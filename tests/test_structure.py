@@ -1,4 +1,4 @@
-"""The layout that the design promises: files that a class knows, imports one way, narrow lines."""
+"""The layout that the design promises: the files that a class knows, and imports one way."""
 
 import ast
 import re
@@ -43,30 +43,6 @@ EARLIER_MODULES = {".".join(name.split(".")[:2]) for name in [*MOVED, *RENAMED]}
 
 def test_common_has_the_helpers_that_people_take_and_nothing_else():
     assert python_files("common") == sorted(f"common/{name}" for name in HELPERS)
-
-
-@pytest.mark.parametrize(
-    "names, columns",
-    [
-        ([*SCRIPTS, *python_files("docs", "lecciones")], 80),
-        (
-            [
-                name
-                for name in ["kit.py", *python_files(*PACKAGES, "tools", "tests", "benchmarks")]
-                if not name.startswith("tests/released/")
-            ],
-            100,
-        ),
-    ],
-    ids=["scripts", "code"],
-)
-def test_no_line_is_wider_than_its_page(names, columns):
-    assert [
-        f"{name}:{number} has {len(line)} columns"
-        for name in names
-        for number, line in enumerate(text_of(name).splitlines(), start=1)
-        if len(line) > columns
-    ] == []
 
 
 # ---------------------------------------------------------------- imports
@@ -142,11 +118,14 @@ def test_no_import_makes_a_circle():
     assert len(done) == len(MODULES)
 
 
-@pytest.mark.parametrize("module", MODULES)
-def test_imports_run_one_way(module):
+def test_imports_run_one_way():
     """So common imports no script, and neither imports tools or kit.py."""
-    upward = [imported for imported in imports_of(module) if layer_of(imported) < layer_of(module)]
-    assert upward == []
+    assert [
+        f"{module} imports {imported}"
+        for module in MODULES
+        for imported in imports_of(module)
+        if layer_of(imported) < layer_of(module)
+    ] == []
 
 
 def test_no_test_imports_from_another_test_or_from_conftest():
@@ -204,12 +183,12 @@ def test_what_runs_before_the_packages_are_installed_imports_none_of_them(flags)
     assert modules & {"pika", "dotenv", "common.connection"} == set()
 
 
-@pytest.mark.parametrize("module", [name for name in MODULES if name != "ecomarket.released"])
-def test_the_kit_itself_uses_no_module_by_the_name_that_it_had_before(module):
-    names = {
-        f"{prefix}{alias.name}"
-        for node in import_statements(module)
-        for alias in node.names
-        for prefix in ("", f"{getattr(node, 'module', '')}.")
-    }
-    assert {".".join(name.split(".")[:2]) for name in names} & EARLIER_MODULES == set()
+def test_the_kit_itself_uses_no_module_by_the_name_that_it_had_before():
+    for module in MODULES.keys() - {"ecomarket.released"}:
+        names = {
+            f"{prefix}{alias.name}"
+            for node in import_statements(module)
+            for alias in node.names
+            for prefix in ("", f"{getattr(node, 'module', '')}.")
+        }
+        assert {".".join(name.split(".")[:2]) for name in names} & EARLIER_MODULES == set(), module

@@ -207,15 +207,15 @@ def private_names(path) -> list[str]:
     found = []
     for node in ast.walk(ast.parse(path.read_text(encoding="utf-8"))):
         names = []
-        if isinstance(node, ast.Attribute) and ast.unparse(node.value) not in OWN:
-            names = [node.attr]
+        if isinstance(node, ast.Attribute) and node.attr.startswith("_"):
+            names = [] if ast.unparse(node.value) in OWN else [node.attr]
         elif isinstance(node, ast.ImportFrom):
             names = [
                 part for alias in node.names for part in (alias.name, *str(node.module).split("."))
             ]
         elif isinstance(node, ast.Import):
             names = [part for alias in node.names for part in alias.name.split(".")]
-        elif isinstance(node, ast.Call) and ast.unparse(node.func) in ("getattr", "setattr"):
+        elif isinstance(node, ast.Call) and getattr(node.func, "id", "") in ("getattr", "setattr"):
             names = [
                 argument.value for argument in node.args[1:2] if isinstance(argument, ast.Constant)
             ]
@@ -230,9 +230,8 @@ def private_names(path) -> list[str]:
     return found
 
 
-@pytest.mark.parametrize("path", SOURCES, ids=lambda path: str(path.relative_to(ROOT)))
-def test_only_patches_uses_the_private_names_of_others(path):
-    assert private_names(path) == []
+def test_only_patches_uses_the_private_names_of_others():
+    assert [name for path in SOURCES for name in private_names(path)] == []
 
 
 def test_patches_use_no_more_private_names_than_they_explain():

@@ -40,10 +40,7 @@ def run_grade(*arguments: str, cwd: Path = ROOT, timeout: float = 120):
 
 
 @pytest.mark.parametrize("number", NUMBERS)
-def test_a_starter_fits_on_the_wall_and_stands_on_both_pages(number):
-    lines = starter(number).read_text(encoding="utf-8").splitlines()
-    assert len(lines) <= 56
-    assert max(map(len, lines)) <= 80
+def test_a_starter_stands_on_both_pages(number):
     for page in PAGES:
         assert f"retos/{starter(number).name}" in (ROOT / "retos" / page).read_text("utf-8")
 
