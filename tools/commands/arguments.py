@@ -128,8 +128,8 @@ def grade_flags(parser: Parser) -> None:
         "--csv",
         type=Path,
         metavar="ARCHIVO.csv",
-        help="de una carpeta: una tabla para la hoja de cálculo, una fila por programa;"
-        " solo sustituye una tabla suya que nadie haya cambiado",
+        help="de una carpeta: una tabla para la hoja de cálculo, una fila por programa y"
+        " reto; solo sustituye una tabla suya que nadie haya cambiado",
     )
     parser.add_argument("--json", action="store_true", help="el veredicto, como un JSON por línea")
 
