@@ -9,6 +9,7 @@ import subprocess
 import sys
 import time
 from collections import Counter
+from dataclasses import replace
 from pathlib import Path
 
 import pika
@@ -16,7 +17,7 @@ import pytest
 
 import dead_letter_consumer as script
 from terminal import cli, config, console
-from common import dead_letters, retry
+from common import dead_letters, exchange, retry
 from common.connection import connect
 from common.errors import BrokerUnavailable
 from ecomarket import events, simulation
@@ -35,8 +36,9 @@ ALWAYS_FAILS = simulation.SimulatedFailure(simulation.ALWAYS)
 
 @pytest.fixture
 def kit(kit):
-    """Return a Kit whose topology is declared."""
-    kit.declare()
+    """Return a Kit whose topology is declared, without the nine retry queues."""
+    with kit.channel() as channel:
+        exchange.declare(channel, replace(kit.settings, retry_delays=()))
     return kit
 
 
