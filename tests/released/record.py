@@ -1,6 +1,6 @@
 """Make the files of a released version that the tests of this folder open, by running that version.
 
-  python tests/released/record.py 80d967d PYTHON     PYTHON has the packages of that version
+  python tests/released/record.py b942c0e PYTHON     PYTHON has the packages of that version
 
 tests/released/<version>/ gets:
 
@@ -8,9 +8,10 @@ tests/released/<version>/ gets:
   release.json, names.json  the version in its pyproject.toml, and its public names (names.py)
   kit/                      what kit.py keeps of a broker, a class, a lesson and `build`
   taken/                    a service of `kit.py take`, without its copy of common/
+  lecciones/, lessons.json  its lessons, and what it read in them (lessons.py)
 
-The last two need the commands of 80d967d, and Linux. Every broker is a private one. In what is
-recorded, the kit's folder is /kit and the passwords are replaced.
+The last three need b942c0e or a later version, and Linux. Every broker is a private one. In what
+is recorded, the kit's folder is /kit and the passwords are replaced.
 """
 
 import json
@@ -61,14 +62,14 @@ USERS = (("Juan", "juan@eco.com"), ("Zoë Ñandú", "zoe@eco.com"), ("Ana", "ana
 KEPT = (
     ".env",
     ".state/broker/ports.json",
-    ".state/broker/at-start.erl",
+    ".state/broker/class-host",
     ".state/classroom/class.json",
     ".state/lecciones.json",
     ".state/etapas.json",
 )
 FIRST_STEP = (
-    "from pathlib import Path; from tools.lessons import progress, reading;"
-    " progress.Progress(Path('.state')).note(reading.read(reading.files()[0]), 0)"
+    "from pathlib import Path; from tools.lessons import parser, progress;"
+    " progress.Progress(Path('.state')).mark_completed(parser.read(parser.files()[0]), 0)"
 )
 
 
@@ -79,6 +80,7 @@ def record(version: str, python: str) -> None:
     with tempfile.TemporaryDirectory() as folder:
         kit = unpack(version, Path(folder, "kit").resolve())
         record_names(kit, python, target)
+        record_lessons(kit, python, target)
         record_scripts(kit, python, target)
         record_commands(KitFolder(kit, python), target)
 
@@ -89,6 +91,14 @@ def record_names(kit: Path, python: str, target: Path) -> None:
     (target / "release.json").write_text(json.dumps({"version": version}) + "\n")
     names = subprocess.check_output([python, RELEASED / "names.py"], cwd=kit)
     (target / "names.json").write_bytes(names)
+
+
+def record_lessons(kit: Path, python: str, target: Path) -> None:
+    (target / "lecciones").mkdir()
+    for file in (kit / "lecciones").glob("*.ini"):
+        shutil.copy(file, target / "lecciones")
+    lessons = subprocess.check_output([python, RELEASED / "lessons.py", "lecciones"], cwd=kit)
+    (target / "lessons.json").write_bytes(lessons)
 
 
 def record_commands(kit: KitFolder, target: Path) -> None:
@@ -104,7 +114,6 @@ def record_commands(kit: KitFolder, target: Path) -> None:
     classroom = json.loads((kit.folder / ".state/classroom/class.json").read_bytes())
     replacements = {
         str(kit.folder): KIT_FOLDER,
-        as_erlang(str(kit.folder)): as_erlang(KIT_FOLDER),
         **{one["password"]: PASSWORD for one in (classroom["teacher"], *classroom["students"])},
     }
     for name in KEPT:
@@ -114,11 +123,6 @@ def record_commands(kit: KitFolder, target: Path) -> None:
         file = target / "kit" / name.removeprefix(".")  # git ignores .env and .state
         file.parent.mkdir(parents=True, exist_ok=True)
         file.write_text(text, encoding="utf-8")
-
-
-def as_erlang(text: str) -> str:
-    """Return the character codes by which at-start.erl names a file."""
-    return ",".join(str(ord(letter)) for letter in text)
 
 
 def record_service(kit: KitFolder, url: str, target: Path) -> None:

@@ -31,15 +31,11 @@ def printed(*arguments, folder: Path = ROOT) -> str:
     return succeeded(run(sys.executable, *arguments, folder=folder)).stdout.strip()
 
 
-def names_file(version: str) -> Path:
-    return RELEASED / (f"names-{version}.json" if version == SIXTH else f"{version}/names.json")
-
-
 @pytest.mark.slow
 @pytest.mark.parametrize("version", ACCEPTED)
 def test_each_module_has_its_names_also_with_import_star_and_takes_the_same_calls(version):
     """A name that is missing goes into HAD, in ecomarket/released/__init__.py."""
-    file = names_file(version)
+    file = RELEASED / version / "names.json"
     left_out = *OWN_COMPATIBILITY, *NEVER_OFFERED
     modules = [name for name in json.loads(file.read_bytes()) if name not in left_out]
     with ThreadPoolExecutor(2) as pool:  # a process each: one import may bring another's names

@@ -277,7 +277,7 @@ def second(kit, tmp_path):
     return Classroom(kit, tmp_path / "copies", SECOND)
 
 
-@pytest.fixture(params=[*VERSIONS[1:], SIXTH])
+@pytest.fixture(params=VERSIONS[1:])
 def later(kit, tmp_path, request):
     return Classroom(kit, tmp_path / "copies", request.param)
 

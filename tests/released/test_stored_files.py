@@ -1,4 +1,4 @@
-"""What the commands of kit.py stored in 80d967d is opened by today's commands.
+"""What the commands of kit.py stored in 80d967d and later is opened by today's commands.
 
 The recording has the kit's own files of a broker, and not RabbitMQ's data.
 """
@@ -13,27 +13,54 @@ from pathlib import Path
 import pika
 import pytest
 
+from common import PermanentError
 from tests.support.board_process import Board
+from tests.support.environments import run
+from tests.support.kit import succeeded
 from tests.support.orders import billed, start
-from tests.support.releases import FIFTH, KIT_FOLDER, PASSWORD, RELEASED, KitFolder, unpack_today
+from tests.support.paths import ROOT
+from tests.support.releases import (
+    FIFTH,
+    KIT_FOLDER,
+    PASSWORD,
+    RELEASED,
+    SIXTH,
+    VERSIONS,
+    KitFolder,
+    unpack_today,
+)
 from tests.support.teacher import ROOM
 from tests.support.waiting import wait_until
 from tools.system.ports import accepts, free_port
+from tools.templates.service.ledger import Ledger
 
 pytestmark = pytest.mark.any_broker
-RECORDED = RELEASED / FIFTH
+
+
+def since(version: str) -> tuple[str, ...]:
+    return VERSIONS[VERSIONS.index(version) :]
+
+
+@pytest.fixture(params=since(FIFTH))
+def version(request) -> str:
+    return request.param
 
 
 @pytest.fixture
-def updated(server, tmp_path):
+def recorded(version) -> Path:
+    return RELEASED / version
+
+
+@pytest.fixture
+def updated(server, recorded, tmp_path):
     """Yield today's kit with the recorded files. The broker's ports are replaced by free ones."""
     folder = unpack_today(tmp_path / "kit").resolve()
-    ports = json.loads((RECORDED / "kit/state/broker/ports.json").read_bytes())
+    ports = json.loads((recorded / "kit/state/broker/ports.json").read_bytes())
     free = {str(port): str(free_port()) for port in ports.values() if isinstance(port, int)}
-    for file in filter(Path.is_file, (RECORDED / "kit").rglob("*")):
+    for file in filter(Path.is_file, (recorded / "kit").rglob("*")):
         text = re.sub(r"\d{5}", lambda port: free.get(port[0], port[0]), file.read_text("utf-8"))
         program = json.dumps(str(folder / "mi_consumidor.py"))
-        copy = folder / f".{file.relative_to(RECORDED / 'kit')}"
+        copy = folder / f".{file.relative_to(recorded / 'kit')}"
         copy.parent.mkdir(parents=True, exist_ok=True)
         copy.write_text(text.replace(f'"{KIT_FOLDER}/mi_consumidor.py"', program), "utf-8")
     kit = KitFolder(folder)
@@ -68,20 +95,20 @@ def test_broker_up_opens_a_kept_class_to_its_students_who_keep_their_passwords(u
 def test_build_remembers_the_stages_passed_and_the_hints_shown(updated):
     build = "build", "mi_consumidor.py", "--hint", "--json", "--yes"
     stages = updated.folder / ".state" / "etapas.json"
-    recorded = stages.read_bytes()
+    before = stages.read_bytes()
     result = last_record(updated.run(*build, code=1))
     assert (result["stage"], len(result["hints"])) == (2, 2)  # the first hint was shown before
 
-    stages.write_bytes(recorded)
+    stages.write_bytes(before)
     (updated.folder / "mi_consumidor.py").write_text("raise SystemExit(1)")
     result = last_record(updated.run(*build, code=1))
     assert (result["stage"], result["passed_before"]) == (1, True)
 
 
 @pytest.mark.slow
-def test_the_board_shows_the_step_of_a_lesson_that_was_done(own_kit):
+def test_the_board_shows_the_step_of_a_lesson_that_was_done(own_kit, recorded):
     own_kit.state.mkdir(parents=True, exist_ok=True)
-    shutil.copy(RECORDED / "kit/state/lecciones.json", own_kit.state)
+    shutil.copy(recorded / "kit/state/lecciones.json", own_kit.state)
     board = Board(own_kit)
     first, *others = json.loads(board.page.ask("GET", "lesson?list")[1])["lessons"]
     board.process.interrupt()
@@ -89,11 +116,33 @@ def test_the_board_shows_the_step_of_a_lesson_that_was_done(own_kit):
     assert not any(done for lesson in others for done in lesson["done"])
 
 
+@pytest.mark.parametrize("version", since(SIXTH))
+def test_lessons_have_the_steps_the_choices_and_the_code_that_their_version_found(recorded):
+    expected = json.loads((recorded / "lessons.json").read_bytes())
+    steps = [step for lesson in expected.values() for step in lesson]
+    assert any(step["choices"] and step["code"] for step in steps)
+    today = run(sys.executable, RELEASED / "lessons.py", recorded / "lecciones", folder=ROOT)
+    assert json.loads(succeeded(today).stdout) == expected
+
+
+@pytest.mark.parametrize("version", since(SIXTH))
+def test_a_taken_ledger_keeps_the_queue_and_the_content_of_each_event(recorded, tmp_path):
+    ledger = Ledger(shutil.copy(recorded / "taken" / "pedidos.db", tmp_path))
+    events = [{"id": order, "order_id": order, "total": "10"} for order in "123"]
+    with closing(ledger.db):
+        ledger.attach("pedidos_queue", lambda: False)
+        assert [ledger.once(event, lambda *_: "again") for event in events] == [None] * 3
+        with pytest.raises(PermanentError, match="another event had the id"):
+            ledger.once(events[0] | {"total": "20"}, lambda *_: "again")
+        ledger.attach("another_queue", lambda: False)
+        assert not any(map(ledger.knows, events))
+
+
 @pytest.mark.parametrize("files", ["*.db", "*.*"], ids=["today's scripts", "its own scripts"])
-def test_a_taken_service_on_todays_helpers_bills_no_order_twice(kit, tmp_path, files):
+def test_a_taken_service_on_todays_helpers_bills_no_order_twice(kit, recorded, tmp_path, files):
     service = tmp_path / "pedidos"
     kit.run_ok("kit.py", "take", str(service))
-    for file in (RECORDED / "taken").glob(files):
+    for file in (recorded / "taken").glob(files):
         shutil.copy(file, service)
     for order in "34":
         kit.run_ok(str(service / "publisher.py"), "--id", order)

@@ -8,7 +8,6 @@ import pytest
 from tests.support.pages import read
 from tests.support.releases import (
     RELEASED,
-    SIXTH,
     VERSION,
     VERSIONS,
     assert_runs_only_todays_files,
@@ -31,6 +30,6 @@ def test_the_version_is_above_that_of_every_recorded_release():
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("release", [*VERSIONS, SIXTH])
+@pytest.mark.parametrize("release", VERSIONS)
 def test_a_kit_unpacked_over_a_released_one_reads_none_of_the_old_files(release, tmp_path):
     assert_runs_only_todays_files(unpack_today(unpack(release, tmp_path / "kit")))

@@ -16,14 +16,14 @@ from tests.support.pages import read
 from tests.support.paths import ROOT, copy_packages
 
 RELEASED = ROOT / "tests" / "released"
-VERSIONS = FIRST, SECOND, THIRD, FOURTH, FIFTH = (
+VERSIONS = FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH = (
     "cb83851",
     "ba267de",
     "8c6b579",
     "710ba27",
     "80d967d",
+    "b942c0e",
 )
-SIXTH = "b942c0e"  # only its names are recorded; its scripts come from the repository's history
 VERSION = re.search(r'^version = "(.+)"$', read(ROOT / "pyproject.toml"), re.MULTILINE)[
     1
 ]  # of today
@@ -97,9 +97,7 @@ class Classroom:
     def __init__(self, kit, folder: Path, version: str):
         self.kit, self.folder, self.version = kit, folder, version
         copy_packages(folder)
-        recorded = version in VERSIONS
-        source = RELEASED / version if recorded else unpack(version, folder.with_name(version))
-        for script in source.glob("*.py"):
+        for script in (RELEASED / version).glob("*.py"):
             shutil.copy(script, folder)
 
     def run(self, script: str, *arguments: str, **more):
