@@ -5,9 +5,11 @@ import re
 import shutil
 import sys
 import zipfile
+from importlib import metadata
 from pathlib import Path
 
 import pytest
+from packaging.requirements import Requirement  # pytest needs it too
 
 from terminal import cli
 from tests.support.environments import PYTHON, new_environment, run
@@ -90,6 +92,7 @@ def test_the_wheel_is_one_small_package_with_all_that_a_class_opens(wheel):
         for pattern in (
             "*.py",
             "*.md",
+            "requirements.txt",
             "Dockerfile",
             ".dockerignore",
             "docker-compose*.yml",
@@ -108,6 +111,18 @@ def test_the_wheel_is_one_small_package_with_all_that_a_class_opens(wheel):
     assert [
         name for name in kit if name.startswith(("tests", "benchmarks")) or name.endswith(".pyc")
     ] == []
+
+
+def test_the_wheel_and_its_kit_have_the_pins_of_requirements_txt_but_not_pytest(wheel):
+    def parsed(lines: list[str]) -> set[Requirement]:
+        return set(map(Requirement, lines))
+
+    of_a_clone = parsed(read(ROOT / "requirements.txt").splitlines())
+    assert {one.name for one in of_a_clone} == {"pika", "python-dotenv", "pytest"}
+    [package] = metadata.distributions(path=[str(wheel)])
+    of_the_kit = zipfile.Path(wheel, "rabbitmq_en_clase/kit/requirements.txt").read_text("utf-8")
+    expected = {one for one in of_a_clone if one.name != "pytest"}
+    assert parsed(package.requires) == parsed(of_the_kit.splitlines()) == expected
 
 
 def sdist(builder: Path, source: Path, folder: Path) -> Path:
@@ -142,7 +157,9 @@ def test_every_way_to_hand_over_the_kit_gives_the_same_wheel(
 
 
 @pytest.mark.any_broker
-def test_the_five_minute_demo_runs_from_the_wheel_alone(wheel, kit, tmp_path, monkeypatch):
+def test_the_five_minute_demo_runs_from_the_wheel_alone_without_pytest(
+    wheel, kit, tmp_path, monkeypatch
+):
     installed, desk = tmp_path / "instalado", tmp_path / "año 1"
     succeeded(run(new_environment(installed), "-m", "pip", "install", wheel, folder=tmp_path))
     before = files(installed)
@@ -158,6 +175,11 @@ def test_the_five_minute_demo_runs_from_the_wheel_alone(wheel, kit, tmp_path, mo
     assert "Aquí no hay ningún kit: se crea en la carpeta rabbitmq-en-clase." in played.stdout
     assert files(installed) == before
     [made] = desk.iterdir()
+    doctor = run(installed / COMMAND, "doctor", folder=desk, env=kit.with_api().environment())
+    assert f"los paquetes del kit están en {made / '.venv'}" in succeeded(doctor).stdout
+    assert "pytest" not in played.stdout + played.stderr + doctor.stdout + doctor.stderr
+    for environment in installed, made / ".venv":
+        assert run(environment / PYTHON, "-c", "import pytest", folder=desk).returncode == 1
 
     # And by hand, as its README says, with its own .venv: uvx deletes what it installed.
     shutil.rmtree(installed)
