@@ -1,4 +1,5 @@
-# The stages of .ci/run, and the README's test command on each supported Python and on macOS.
+# The stages of .ci/run, the broker's tests on RabbitMQ 3.10, and the README's test command on each
+# supported Python and on macOS.
 name: ci
 
 on:
@@ -15,7 +16,7 @@ jobs:
       matrix:
         stage: [lint, rest, windows, docker, versions]
     runs-on: ubuntu-latest
-    timeout-minutes: 45
+    timeout-minutes: 60  # on two slow cores, `rest` takes 36 minutes and `versions` 24
     steps:
       - uses: actions/checkout@v6
         with:
@@ -25,7 +26,41 @@ jobs:
           python-version: "3.14"
       - uses: mamba-org/setup-micromamba@v2
         if: matrix.stage != 'lint' && matrix.stage != 'docker'
-      - run: sudo --preserve-env env "PATH=$PATH" .ci/run ${{ matrix.stage }}
+      # The sudo of Ubuntu 26.04 ignores a bare --preserve-env. Without CI, a test that lacks
+      # something is skipped instead of failing.
+      - run: sudo env "PATH=$PATH" CI=true .ci/run ${{ matrix.stage }}
+
+  # The oldest RabbitMQ with the kit's quorum queues. Debian 12 has it; Ubuntu has a newer one.
+  rabbitmq-3-10:
+    runs-on: ubuntu-latest
+    container:
+      image: python:3.11-bookworm
+      # --init reaps the processes that tests kill. The shared node keeps its data in /dev/shm.
+      options: --init --shm-size=3g
+    timeout-minutes: 60
+    env:
+      CI: "true"
+      KIT_REQUIRE_BROWSER: "1"
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          fetch-depth: 0
+      - run: git config --global --add safe.directory "$PWD"  # it belongs to the runner's user
+      - run: python3 kit.py test --yes -- --version  # creates .venv and installs RabbitMQ
+      - name: Fail unless the tests get RabbitMQ 3.10
+        run: |
+          .venv/bin/python - <<'END'
+          import tempfile
+          from pathlib import Path
+          from terminal.greeting import read_greeting
+          from tools.brokers.node import new_node
+
+          with new_node(Path(tempfile.mkdtemp())) as node:
+              name = read_greeting(node.url).name
+          print(name)
+          raise SystemExit(not name.startswith("RabbitMQ 3.10."))
+          END
+      - run: python3 kit.py test --yes --all --only-broker --rerun-failed -- -m "not docker"
 
   quick:
     strategy:
@@ -50,6 +85,8 @@ jobs:
     timeout-minutes: 15
     steps:
       - uses: actions/checkout@v6
+        with:
+          fetch-depth: 0  # test_package.py updates from released versions
       - uses: actions/setup-python@v6
         with:
           python-version: "3.14"
