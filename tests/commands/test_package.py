@@ -1,5 +1,6 @@
 """The kit as a package: the wheel, and the command `rabbitmq-en-clase` with the folder it makes."""
 
+import compileall
 import os
 import re
 import shutil
@@ -17,12 +18,23 @@ from tests.support.kit import succeeded
 from tests.support.lab import Lab
 from tests.support.pages import parts, read
 from tests.support.paths import ROOT
-from tests.support.releases import FIFTH, VERSION, assert_runs_only_todays_files, unpack
+from tests.support.releases import FIFTH, SIXTH, VERSION, assert_runs_only_todays_files, unpack
 
 pytestmark = pytest.mark.extras  # building a wheel needs the package index
 COMMAND = "Scripts/rabbitmq-en-clase.exe" if os.name == "nt" else "bin/rabbitmq-en-clase"
 MAX_BYTES = 1_500_000
 CHANGED = "loyalty_consumer_simple.py"
+NOT_SOURCE = (
+    ".git",
+    ".venv",
+    ".state",
+    ".env",
+    "node_modules",
+    ".*_cache",
+    "__pycache__",
+    "build",
+    "*.egg-info",
+)
 
 
 @pytest.fixture(scope="session")
@@ -41,13 +53,9 @@ def builder(tmp_path_factory) -> Path:
 def source(tmp_path_factory) -> Path:
     """Return a copy of the repository, without its history: a build leaves files beside it."""
     copy = tmp_path_factory.mktemp("código fuente") / "kit"
-    return shutil.copytree(
-        ROOT,
-        copy,
-        ignore=shutil.ignore_patterns(
-            ".git", ".venv", ".state", ".env", "node_modules", ".*_cache", "build", "*.egg-info"
-        ),
-    )
+    shutil.copytree(ROOT, copy, ignore=shutil.ignore_patterns(*NOT_SOURCE))
+    compileall.compile_file(copy / "common" / "retry.py", quiet=2)  # bytecode must not be packed
+    return copy
 
 
 def build(builder: Path, source, folder: Path) -> Path:
@@ -125,11 +133,14 @@ def test_the_wheel_and_its_kit_have_the_pins_of_requirements_txt_but_not_pytest(
     assert parsed(package.requires) == parsed(of_the_kit.splitlines()) == expected
 
 
+def build_without_pip(builder: Path, kind: str, source: Path, folder: Path) -> Path:
+    """Build an "sdist" or a "wheel" in one process; pip needs three."""
+    program = f"from setuptools.build_meta import *; print(build_{kind}({str(folder)!r}))"
+    return folder / succeeded(run(builder, "-c", program, folder=source)).stdout.splitlines()[-1]
+
+
 def sdist(builder: Path, source: Path, folder: Path) -> Path:
-    program = f"import setuptools.build_meta as backend; backend.build_sdist({str(folder)!r})"
-    succeeded(run(builder, "-c", program, folder=source))
-    [archive] = folder.glob("*.tar.gz")
-    return archive
+    return build_without_pip(builder, "sdist", source, folder)
 
 
 def zip_of_the_repository(builder: Path, source: Path, folder: Path) -> str:
@@ -177,7 +188,8 @@ def test_the_five_minute_demo_runs_from_the_wheel_alone_without_pytest(
     [made] = desk.iterdir()
     doctor = run(installed / COMMAND, "doctor", folder=desk, env=kit.with_api().environment())
     assert f"los paquetes del kit están en {made / '.venv'}" in succeeded(doctor).stdout
-    assert "pytest" not in played.stdout + played.stderr + doctor.stdout + doctor.stderr
+    printed = played.stdout + played.stderr + doctor.stdout + doctor.stderr
+    assert not re.search(r"\bpytest\b(?!-)", printed)  # tmp_path is in a folder pytest-NUMBER
     for environment in installed, made / ".venv":
         assert run(environment / PYTHON, "-c", "import pytest", folder=desk).returncode == 1
 
@@ -201,9 +213,8 @@ def test_the_readme_says_how_uv_runs_it(wheel, tmp_path):
 class Installed:
     """The command, run from the files of a wheel, with this Python's packages."""
 
-    def __init__(self, wheel: Path, folder: Path):
-        self.site = folder / "site-packages"
-        zipfile.ZipFile(wheel).extractall(self.site)
+    def __init__(self, site: Path, folder: Path):
+        self.site = site
         self.desk = folder / "mi año"
         self.desk.mkdir()
         self.kit = self.site / "rabbitmq_en_clase" / "kit"
@@ -223,9 +234,25 @@ class Installed:
         return done.stdout + done.stderr
 
 
+@pytest.fixture(scope="session")
+def site(wheel, tmp_path_factory) -> Path:
+    """Return the wheel's files, with the bytecode of the command. No test may change them."""
+    folder = tmp_path_factory.mktemp("site-packages")
+    zipfile.ZipFile(wheel).extractall(folder)
+    program = "import sys; sys.dont_write_bytecode = False; import rabbitmq_en_clase.__main__"
+    succeeded(run(sys.executable, "-c", program, folder=folder))
+    return folder
+
+
 @pytest.fixture
-def command(wheel, tmp_path) -> Installed:
-    return Installed(wheel, tmp_path)
+def command(site, tmp_path) -> Installed:
+    return Installed(site, tmp_path)
+
+
+@pytest.fixture
+def own_command(site, tmp_path) -> Installed:
+    """For a test that changes the installed files."""
+    return Installed(shutil.copytree(site, tmp_path / "site-packages"), tmp_path)
 
 
 def files(folder: Path) -> list[Path]:
@@ -249,7 +276,8 @@ def test_init_copies_the_kit_and_ends_with_the_next_command(command):
     succeeded(run(sys.executable, "kit.py", "--help", folder=made))
 
 
-def test_what_init_writes_can_be_changed_also_if_the_package_is_read_only(command):
+def test_what_init_writes_can_be_changed_also_if_the_package_is_read_only(own_command):
+    command = own_command
     for path in [*command.site.rglob("*"), command.site]:
         path.chmod(0o555 if path.is_dir() else 0o444)
     command("init", "clase")
@@ -302,7 +330,8 @@ def test_init_keeps_a_link_without_a_target_and_a_file_named_like_a_draft(comman
     assert (made / "README.md").is_symlink() and (made / "kit.py.part").read_text() == "mine"
 
 
-def test_an_update_brings_the_new_files_and_keeps_what_a_person_changed(command):
+def test_an_update_brings_the_new_files_and_keeps_what_a_person_changed(own_command):
+    command = own_command
     command("init", "clase")
     made = command.desk / "clase"
     (made / CHANGED).write_bytes("mío".encode())
@@ -353,18 +382,26 @@ def test_no_folder_is_made_for_a_command_that_needs_none(command, arguments, cod
 # ---------------------------------------------------------------- from a released version
 
 
-def test_pip_and_init_update_the_last_release_and_leave_none_of_its_files(builder, wheel, tmp_path):
-    old_wheel = build(builder, unpack(FIFTH, tmp_path / "source"), tmp_path)
-    installed, made = tmp_path / "instalado", tmp_path / "clase"
+def test_pip_and_init_update_the_last_releases_and_leave_none_of_their_files(
+    builder, wheel, command, tmp_path
+):
+    installed = tmp_path / "instalado"
     pip = new_environment(installed), "-m", "pip", "install", "--no-deps", "--no-index", "-U"
-    succeeded(run(*pip, old_wheel, folder=tmp_path))
-    succeeded(run(installed / COMMAND, "init", made, folder=tmp_path))
-    assert (made / "tools" / "broker.py").exists()
-    succeeded(run(sys.executable, "-m", "compileall", "-q", "tools", folder=made))  # it was used
+    made = {release: tmp_path / release / "clase" for release in (FIFTH, SIXTH)}
+    for release, folder in made.items():
+        old_source = unpack(release, folder.with_name("source"))
+        old_wheel = build_without_pip(builder, "wheel", old_source, folder.parent)
+        succeeded(run(*pip, "--no-compile", old_wheel, folder=tmp_path))
+        succeeded(run(installed / COMMAND, "init", folder, folder=tmp_path))
+    assert (made[FIFTH] / "tools" / "broker.py").exists()
+    assert "pytest" in read(made[SIXTH] / "requirements.txt")
+    compileall.compile_dir(made[FIFTH] / "tools", quiet=2)  # it was used
 
-    succeeded(run(*pip, "--find-links", wheel.parent, "rabbitmq-en-clase", folder=tmp_path))
+    newest = "--no-compile", "--find-links", wheel.parent, "rabbitmq-en-clase"
+    succeeded(run(*pip, *newest, folder=tmp_path))
     assert run(installed / COMMAND, "--version", folder=tmp_path).stdout.split()[1] == VERSION
-    succeeded(run(installed / COMMAND, "init", "--update", made, folder=tmp_path))
-    assert content(made) == content(Installed(wheel, tmp_path).kit)
-    assert not (made / "tools" / "grade").exists()
-    assert_runs_only_todays_files(made)
+    for folder in made.values():
+        succeeded(run(installed / COMMAND, "init", "--update", folder, folder=tmp_path))
+        assert content(folder) == content(command.kit)
+    assert not (made[FIFTH] / "tools" / "grade").exists()
+    assert_runs_only_todays_files(made[FIFTH])

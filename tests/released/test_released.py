@@ -12,6 +12,7 @@ import textwrap
 import time
 import tracemalloc
 import uuid
+from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from pathlib import Path
@@ -22,7 +23,7 @@ import pytest
 from ecomarket import maildir
 from ecomarket.ledger import Ledger
 from tests.support.environments import new_environment
-from tests.support.kit import succeeded
+from tests.support.kit import Kit, own_vhost, succeeded
 from tests.support.paths import ROOT
 from tests.support.releases import (
     FIFTH,
@@ -53,6 +54,13 @@ USER = "--nombre", "Juan", "--email", "juan@eco.com"
 EMAILS = (
     "CREATE TABLE IF NOT EXISTS outbox (event_id TEXT PRIMARY KEY, recipient TEXT, message BLOB);"
 )
+AT_ONCE = 3  # versions; their scripts wait for the broker about half of the time
+
+
+@pytest.fixture
+def kit(kit: Kit) -> Kit:
+    """With the one retry of the recordings: declaring a queue costs more than most of a test."""
+    return kit.using(delays="0.2")
 
 
 def records(result) -> list[dict]:
@@ -73,14 +81,20 @@ def version(request):
 
 
 @pytest.fixture
-def old(kit, version):
-    """Return the kit on a copy of the STATE_DIR of that version, and what that version sent."""
+def stored(kit, version):
+    """Return the kit on a copy of the STATE_DIR of that version."""
     shutil.copytree(RELEASED / version / "state", kit.state)
     for script in CONSUMERS:  # as if it had run today: after 90 days an event is forgotten
         with closing(sqlite3.connect(kit.state / f"{script.partition('_')[0]}.db")) as db, db:
             db.execute("UPDATE done SET done_at = ?", [int(time.time())])
-    kit.declare()
-    return kit, json.loads((RELEASED / version / "messages.json").read_text(encoding="utf-8"))
+    return kit
+
+
+@pytest.fixture
+def old(stored, version):
+    """Return that kit with its queues, and what that version sent."""
+    stored.declare()
+    return stored, json.loads((RELEASED / version / "messages.json").read_text(encoding="utf-8"))
 
 
 def publish(kit, messages: list[dict], queue: str | None = None) -> None:
@@ -89,12 +103,11 @@ def publish(kit, messages: list[dict], queue: str | None = None) -> None:
         kit.publish(message["body"].encode(), queue=queue, properties=properties)
 
 
-def test_the_reports_count_what_a_released_version_did(old):
-    kit, _ = old
-    assert kit.report(EMAIL) == {"emails": 4}
-    assert kit.report(LOYALTY) == {"accounts": 4, "points": 400}
-    assert kit.report(ANALYTICS)["by_domain"] == {"eco.com": 4, "mar.org": 1}
-    newest = kit.call_ok(EMAIL, "--report").stdout.splitlines()
+def test_the_reports_count_what_a_released_version_did(stored):
+    assert stored.report(EMAIL) == {"emails": 4}
+    assert stored.report(LOYALTY) == {"accounts": 4, "points": 400}
+    assert stored.report(ANALYTICS)["by_domain"] == {"eco.com": 4, "mar.org": 1}
+    newest = stored.call_ok(EMAIL, "--report").stdout.splitlines()
     assert newest[0] == "correos enviados: 4"
     assert "Prueba" in newest[2]  # the last event
 
@@ -174,7 +187,7 @@ def test_the_queues_that_a_released_version_declared_are_those_of_today(kit, ver
     with kit.channel() as channel:
         for name, arguments in queues.items():
             channel.queue_declare(name, durable=True, arguments=arguments)
-    kit.using(delays="0.2").call_ok(SETUP)
+    kit.call_ok(SETUP)
 
 
 # ---------------------------------------------------------------- e-mails as files
@@ -277,13 +290,34 @@ def second(kit, tmp_path):
     return Classroom(kit, tmp_path / "copies", SECOND)
 
 
-@pytest.fixture(params=VERSIONS[1:])
-def later(kit, tmp_path, request):
-    return Classroom(kit, tmp_path / "copies", request.param)
+@pytest.fixture
+def side_by_side(shared_node, tmp_path):
+    """Return a function that calls a check with the Classroom of each version, each in a vhost."""
+
+    def check_one(check: Callable[[Classroom], None], version: str) -> None:
+        with own_vhost(shared_node, tmp_path / version) as kit:
+            try:
+                check(Classroom(kit, tmp_path / version / "copies", version))
+            except AssertionError as failure:
+                raise AssertionError(f"with the scripts of {version}") from failure
+
+    def check_all(check: Callable[[Classroom], None], versions: Sequence[str]) -> None:
+        with ThreadPoolExecutor(AT_ONCE) as pool:
+            list(pool.map(check_one, [check] * len(versions), versions))
+
+    return check_all
 
 
-def test_publishers_and_consumers_of_later_versions_run_as_they_stand(later):
-    assert "analytics_queue" in later.run_ok(SETUP)
+def test_the_seven_scripts_of_later_versions_run_as_they_stand(side_by_side):
+    def check(later: Classroom) -> None:
+        assert "analytics_queue" in later.run_ok(SETUP)
+        check_publishers_and_consumers(later)
+        check_failures_and_dead_letters(later)
+
+    side_by_side(check, VERSIONS[1:])
+
+
+def check_publishers_and_consumers(later: Classroom) -> None:
     for level in "123":
         later.run_ok(PUBLISHER, "--level", level, *USER)
     later.run_ok(PUBLISHER, "--resume")
@@ -294,11 +328,11 @@ def test_publishers_and_consumers_of_later_versions_run_as_they_stand(later):
     assert "eventos contados: 3" in later.run_ok(ANALYTICS, "--report")
 
 
-def test_failures_and_dead_letters_of_later_versions_run_as_they_stand(later):
+def check_failures_and_dead_letters(later: Classroom) -> None:
     kit = later.kit
-    later.run_ok(SETUP)
     # Since b942c0e, 3 says that the check had no management API to ask.
-    assert later.run(SETUP, "--check").returncode == (3 if later.version == SIXTH else 0)
+    is_early = later.version in VERSIONS[: VERSIONS.index(SIXTH)]
+    assert later.run(SETUP, "--check").returncode == (0 if is_early else 3)
     later.run_ok(SIMULATOR, "--mode", "permanent", "--consumer", "email", "--count", "2")
     later.run_ok(SIMULATOR, "--mode", "flaky", "--consumer", "email")
     assert "procesados 1, a reintentar 1, a dead_letter_queue 2." in later.run_ok(
@@ -316,8 +350,12 @@ def test_failures_and_dead_letters_of_later_versions_run_as_they_stand(later):
     later.run_ok(SETUP, "--reset", "--yes", "--force")
 
 
-def test_a_consumer_written_after_the_page_of_a_released_version_runs(kit, tmp_path, version):
-    classroom = Classroom(kit, tmp_path / "copies", version)
+def test_a_consumer_written_after_the_page_of_a_released_version_runs(side_by_side):
+    side_by_side(check_coupon_consumer, VERSIONS)
+
+
+def check_coupon_consumer(classroom: Classroom) -> None:
+    kit = classroom.kit
     classroom.run_ok("coupon_consumer.py", "--idle-timeout", "0.5")  # declares its queue
     event = kit.publish_event()
     kit.publish_event(event)
@@ -701,7 +739,7 @@ def test_a_subscription_delivers_and_returns_what_the_program_did_not_ack(kit, t
 
 
 @pytest.mark.parametrize(
-    "version, fields", [(FIRST, 6), (SECOND, 7), (THIRD, 8), (FOURTH, 8), (FIFTH, 8)]
+    "version, fields", [(FIRST, 6), (SECOND, 7), (THIRD, 8), (FOURTH, 8), (FIFTH, 8), (SIXTH, 8)]
 )
 def test_a_handler_gets_an_event_with_the_fields_of_its_version(kit, tmp_path, version, fields):
     classroom = Classroom(kit, tmp_path / "copies", version)

@@ -13,7 +13,7 @@ import pytest
 
 from tests.support.environments import run
 from tests.support.pages import read
-from tests.support.paths import ROOT, copy_packages
+from tests.support.paths import PACKAGES, ROOT
 
 RELEASED = ROOT / "tests" / "released"
 VERSIONS = FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH = (
@@ -28,7 +28,9 @@ VERSION = re.search(r'^version = "(.+)"$', read(ROOT / "pyproject.toml"), re.MUL
     1
 ]  # of today
 KIT_FOLDER, PASSWORD = "/kit", "de-prueba"  # in recorded files, instead of the real ones
-NOT_COPIED = ".*", "tests", "build", "*.egg-info", "node_modules", "__pycache__"
+# Bytecode is copied, so that a copy does not compile everything again; but not while it is written.
+UNFINISHED_BYTECODE = "*.pyc.*"
+NOT_COPIED = ".*", "tests", "build", "*.egg-info", "node_modules", UNFINISHED_BYTECODE
 # kit.py with the packages of the Python that runs it, instead of a .venv of its own
 KIT_PY = "import kit; kit.environment.enter = lambda *_, **__: None; kit.cli.run(kit.main)"
 # Prints each file of the kit that its commands import.
@@ -96,7 +98,9 @@ class Classroom:
 
     def __init__(self, kit, folder: Path, version: str):
         self.kit, self.folder, self.version = kit, folder, version
-        copy_packages(folder)
+        ignored = shutil.ignore_patterns(UNFINISHED_BYTECODE)
+        for name in PACKAGES:
+            shutil.copytree(ROOT / name, folder / name, ignore=ignored)
         for script in (RELEASED / version).glob("*.py"):
             shutil.copy(script, folder)
 
