@@ -3,7 +3,7 @@ table `outbox` of email.db. The files stay where they are."""
 
 import os
 from collections.abc import Iterator
-from email.parser import BytesHeaderParser
+from email import message_from_bytes  # unlike email.parser, it loads the parser only when called
 from email.utils import mktime_tz, parseaddr, parsedate_tz
 from pathlib import Path
 from typing import NamedTuple
@@ -74,7 +74,7 @@ def _unknown(maildir: Path, ledger: Ledger) -> Iterator[Email]:
 
 
 def _parsed(event_id: str, message: bytes) -> Email:
-    headers = BytesHeaderParser().parsebytes(message)
+    headers = message_from_bytes(message)
     date = parsedate_tz(str(headers["Date"]))
     recipient = parseaddr(str(headers["To"]))[1]
     return Email(mktime_tz(date) if date else 0, event_id, recipient, message)
