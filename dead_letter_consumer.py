@@ -123,7 +123,7 @@ def chosen(dead_letters, options, keys=None, every=False):
 
 
 def wanted(found, options):
-    by_id = options.id in (None, found.id, found.message_id) or (
+    by_id = not options.id or options.id in (found.id, found.message_id) or (
         len(options.id) >= console.SHORT_ID and found.id.endswith(options.id))
     return (by_id and (not options.consumer or found.is_of(options.consumer))
             and (options.error or "").lower() in

@@ -56,6 +56,8 @@ class DeadLetter(dead_letters.DeadLetter):
         )
         self.error_type = self.error_type or UNKNOWN
         self.error_message = REASONS.get(self.reason, self.error_message)
+        if not self.message_id:  # read now, because a replay may make up a message_id
+            self.id = id_of(body, properties)
 
     def is_of(self, name: str) -> bool:
         """Whether this is the name of its consumer or of its queue."""
@@ -71,6 +73,8 @@ class DeadLetter(dead_letters.DeadLetter):
     @cached_property
     def id(self) -> str:
         """As the consumer printed it."""
+        if self.event.id and not self.event.is_flat:
+            return self.event.id  # of a valid CloudEvent, whose body is thus read only once
         return id_of(self.body, self.properties)
 
     @cached_property

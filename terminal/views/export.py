@@ -27,6 +27,10 @@ from terminal.text_files import is_readable, read_text
 
 CONTEXT_CHARACTERS = 30  # shown before a syntax error
 _DECODER = json.JSONDecoder()
+# json.dumps() with an option makes a new encoder at each call.
+_as_line = json.JSONEncoder(ensure_ascii=False, default=str).encode
+_as_strict_json = json.JSONEncoder(allow_nan=False).encode
+_as_sorted_json = json.JSONEncoder(sort_keys=True).encode
 _NOT_BLANK, _IN_ARRAY = re.compile(r"\S"), re.compile(r"[^\s,\[\]]")  # where an object begins
 
 
@@ -95,7 +99,7 @@ def write(target: Path, letters: Iterable[DeadLetter]) -> int:
         # A lone surrogate is written as \ud800, which JSON reads again
         with draft.open("w", encoding="utf-8", errors="backslashreplace") as file:
             for found in letters:
-                file.write(json.dumps(_fields(found), ensure_ascii=False, default=str) + "\n")
+                file.write(_as_line(_fields(found)) + "\n")
                 number += 1
         if os.path.lexists(target):  # since the script looked
             raise KitError(f"{target} ya existe: elige otro nombre.")
@@ -144,7 +148,7 @@ def _object_of(found: DeadLetter) -> dict | None:
 def _object_in(body: str) -> dict | None:
     with suppress(ValueError, RecursionError):
         found = cloudevents.from_json(body.removeprefix("\ufeff"))
-        json.dumps(found, allow_nan=False)  # 1e999 is read as Infinity, which is no JSON
+        _as_strict_json(found)  # 1e999 is read as Infinity, which is no JSON
         if isinstance(found, dict):
             return found
     return None
@@ -152,7 +156,7 @@ def _object_in(body: str) -> dict | None:
 
 def _checksum(body: object) -> int:
     """The same however the JSON is written."""
-    return zlib.crc32(json.dumps(body, sort_keys=True).encode())
+    return zlib.crc32(_as_sorted_json(body).encode())
 
 
 # ---------------------------------------------------------------- read

@@ -8,6 +8,7 @@ import pika
 import pytest
 
 from ecomarket import events
+from ecomarket.dead_letters import DeadLetter
 
 UUID = "01890a5d-ac96-774b-bcce-b302099a8057"
 ANA = {"nombre": "Ana Peña", "email": "ana@eco.com"}
@@ -177,3 +178,9 @@ def test_the_flat_format_is_the_first_form_and_the_same_event_as_its_cloudevent(
     }
     assert events.decode(events.encode(event)) == event
     assert event.key == event._replace(source=events.SOURCE).key
+
+
+def test_a_dead_letter_without_any_id_does_not_take_the_one_made_up_for_its_replay():
+    found = DeadLetter(pika.BasicProperties(), json.dumps(TYPED).encode())
+    events.prepare_copy(found.body, found.properties)
+    assert found.properties.message_id and found.id == ""
