@@ -50,7 +50,7 @@ async def consume(url, inbox):
         await channel.set_qos(prefetch_count=work.PREFETCH)
         queue = await channel.get_queue(inbox.queue, ensure=False)
         tag = await queue.consume(on_message)  # faster than queue.iterator()
-        while inbox.left:
+        while inbox.left or inbox.pending:  # the last events may arrive while an ack is awaited
             await asyncio.sleep(work.IDLE_S)
             if inbox.pending:
                 await finish_batch()
