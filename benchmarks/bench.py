@@ -17,7 +17,6 @@ import sys
 import tempfile
 import time
 import uuid
-from collections import deque
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from datetime import date
@@ -26,16 +25,18 @@ from typing import Any
 
 from terminal import cli, console
 from benchmarks import race, report
+from benchmarks.letters import SCRIPT as DEAD
+from benchmarks.letters import letters
 from benchmarks.others import Peer, available, draw
 from benchmarks.rig import (
-    POLL_S,
     PUBLISHER,
     SCRIPTS,
     TIMEOUT_S,
     Bench,
-    BenchError,
     consuming,
     effects,
+    peak_kb,
+    peak_mb,
     percentile,
     rated,
     seconds_of,
@@ -43,13 +44,11 @@ from benchmarks.rig import (
     wait_until,
 )
 from benchmarks.signup import signup
-from common.publishing import WINDOW, ConfirmedChannel
-from common.retry import failed_copy
+from common.publishing import ConfirmedChannel
 from ecomarket import CONSUMERS
-from ecomarket.events import Event, encode, new_id, now, properties, user_created
+from ecomarket.events import Event, new_id, user_created
 from ecomarket.ledger import Ledger
 from ecomarket.outbox import Outbox
-from ecomarket.simulation import SimulatedFailure
 from events_publisher_levels import level_3_confirmed
 from terminal.config import ROOT, KitError
 from tools.brokers import discovery
@@ -58,10 +57,9 @@ from tools.brokers.probes import answers_amqp
 
 EVENTS = 30_000  # per round: a script's start-up takes at most a tenth of the time
 QUICK_EVENTS = 600
-LETTERS = 100_000  # dead letters, for EVENTS
 MANY = 10  # times EVENTS, to show that memory does not grow with the count
 LATENCY_RATE = 100  # events per second
-DEAD = "dead_letter_consumer.py"
+STARTS = 7  # of each command, in a round of start_up
 BOARD = """if True:
     import sys
     from pathlib import Path
@@ -170,69 +168,6 @@ def memory(bench: Bench) -> dict:
     }
 
 
-def peak_mb(bench: Bench, *command: object) -> float:
-    """Run a script and read its peak memory from /proc.
-
-    The value that wait4() returns would include this process's own memory at the fork.
-    """
-    process, peak = bench.start(*command), 0
-    while process.poll() is None:
-        peak = max(peak, peak_kb(process.pid))
-        time.sleep(POLL_S)
-    bench.check_exit_code(process.returncode, command[0])
-    return round(peak * 1024 / 1e6, 1)
-
-
-def peak_kb(pid: int) -> int:
-    """Return the peak resident memory of a process, or 0 if it has just exited."""
-    found = re.search(r"VmHWM:\s+(\d+) kB", Path(f"/proc/{pid}/status").read_text(encoding="utf-8"))
-    return int(found[1]) if found else 0
-
-
-def letters(bench: Bench) -> dict:
-    """Many dead letters, while another terminal watches them: counted, exported, replayed."""
-    count = max(LETTERS * bench.events // EVENTS, 100)
-    bench.purge("loyalty_queue", "dead_letter_queue")
-    fill_dead_letters(bench, count)
-    view = bench.start(DEAD, "--json")
-    out = bench.folder / "fallidos.jsonl"
-    found: dict[str, object] = {"dead letters": count}
-    for name, command in (
-        ("summary", ["--summary"]),
-        ("export", ["--export", out]),
-        ("replay", ["--replay", "--max-replays", "9"]),
-    ):
-        started_at = time.monotonic()
-        found[f"{name}, MB at most"] = peak_mb(bench, DEAD, *command)
-        found[f"{name}, messages/s"] = round(count / (time.monotonic() - started_at))
-    bench.expect(count, DEAD)
-    if len(out.read_bytes().splitlines()) != count or view.poll() is not None:
-        raise BenchError("La copia de los mensajes fallidos no está completa: la medida no vale.")
-    view.kill()
-    return found
-
-
-def fill_dead_letters(bench: Bench, count: int) -> None:
-    """Publish dead letters with the headers that a consumer sets after its last attempt."""
-    with ConfirmedChannel(bench.settings, TIMEOUT_S) as channel:
-        channel.confirm_delivery()
-        for _ in range(count):
-            event = user_created("Juan", "juan@eco.com")
-            copy = properties(event, 2)
-            for delay in (*bench.settings.retry_delays, None):
-                queue, copy = failed_copy(
-                    copy,
-                    SimulatedFailure("falla siempre"),
-                    delay,
-                    consumer="loyalty",
-                    source_queue="loyalty_queue",
-                    failed_at=now(),
-                )
-            channel.basic_publish("", queue, encode(event), copy, True)
-            deque(channel.answers(WINDOW), 0)
-        deque(channel.answers(0), 0)
-
-
 def ledger(bench: Bench) -> dict:
     """Time and disk space of the ledger's rows, and how long deleting the old ones takes."""
     count = MANY * bench.events
@@ -308,13 +243,16 @@ def retries(bench: Bench) -> dict:
 
 
 def start_up(bench: Bench) -> dict:
-    """Milliseconds that --help takes, and that Python alone takes."""
+    """Milliseconds that --help takes, and that Python takes alone and with pika."""
     commands = {
         "python -c pass": ("-c", "pass"),
+        report.IMPORT_PIKA: ("-c", "import pika"),
         **{f"{name} --help": (name, "--help") for name in (str(PUBLISHER[0]), SCRIPTS["loyalty"])},
     }
+    for command in commands.values():
+        bench.seconds(*command)  # the first start writes the bytecode
     times: dict[str, list[float]] = {name: [] for name in commands}
-    for _ in range(3 * bench.rounds):
+    for _ in range(STARTS * bench.rounds):
         for name, command in commands.items():
             times[name].append(1000 * bench.seconds(*command))
     return {name: round(statistics.median(each)) for name, each in times.items()}
@@ -367,9 +305,8 @@ def main(parts: list[str], rounds: int, quick: bool, out: Path, yes: bool) -> in
         peers = available(Path(name), yes) if beside_peers else []
         with Bench(node, Path(name), peers, rounds, QUICK_EVENTS if quick else EVENTS) as bench:
             results = measure(bench, parts, out / "performance.json")
-    for page in (DOCS / PAGE, *(ROOT.glob("README*.md") if out.resolve() == DOCS else ())):
-        text = report.fill(page.read_text(encoding="utf-8"), results)
-        (out / page.name if page.name == PAGE else page).write_text(text, encoding="utf-8")
+    page = report.fill((DOCS / PAGE).read_text(encoding="utf-8"), results)
+    (out / PAGE).write_text(page, encoding="utf-8")
     if beside_peers:
         draw(out)
     console.print_line(f"\nResultados en {out}.")
@@ -378,40 +315,39 @@ def main(parts: list[str], rounds: int, quick: bool, out: Path, yes: bool) -> in
 
 def measure(bench: Bench, parts: list[str], figures: Path) -> dict[str, Any]:
     """Measure and print the parts, and write each into `figures` when it is done."""
-    results = earlier_results(figures, bench)
-    results["versions"] |= versions(bench.node, bench.peers)
-    figures.parent.mkdir(parents=True, exist_ok=True)
-    for part in parts:
-        console.print_line(f"\n{part}: {PARTS[part].__doc__}", "bold")
-        bench.purge()
-        results[part] = PARTS[part](bench)
-        console.print_line("\n".join(report.table(results, part)))
-        figures.write_text(json.dumps(results, indent=1) + "\n", encoding="utf-8")
-    return results
-
-
-def earlier_results(figures: Path, bench: Bench) -> dict[str, Any]:
-    """Return the saved results to add to, if they have the same day, machine and size."""
+    earlier = json.loads(figures.read_text(encoding="utf-8")) if figures.exists() else {}
+    found_versions = versions(bench.node, bench.peers)
     run = {
         "when": date.today().isoformat(),
         "machine": machine(),
         "rounds": bench.rounds,
         "events": bench.events,
     }
-    earlier = json.loads(figures.read_text(encoding="utf-8")) if figures.exists() else {}
-    if {name: earlier.get(name) for name in run} != run:
-        earlier = {}
-    return {
+    runs = earlier.get("runs", {})  # by part: the others keep their figures, and say of which run
+    results = {
         **run,
-        "versions": earlier.get("versions", {}),
-        **{part: earlier[part] for part in PARTS if part in earlier},
+        "versions": earlier.get("versions", {}) | found_versions,
+        "runs": runs,
+        **{part: earlier[part] for part in runs},
     }
+    figures.parent.mkdir(parents=True, exist_ok=True)
+    for part in parts:
+        console.print_line(f"\n{part}: {PARTS[part].__doc__}", "bold")
+        bench.purge()
+        results[part] = PARTS[part](bench)
+        runs[part] = report.RUN.format(**run, broker=found_versions["RabbitMQ"])
+        console.print_line("\n".join(report.table(results, part)))
+        figures.write_text(json.dumps(results, indent=1) + "\n", encoding="utf-8")
+    return results
 
 
 def machine() -> str:
+    info = Path("/proc/cpuinfo")
+    text = info.read_text(encoding="utf-8") if info.exists() else ""
+    model = re.search(r"^model name\s*: (.+)", text, re.MULTILINE)
     return (
-        f"{platform.system()} {platform.machine()}, {os.cpu_count()} CPU,"
-        f" Python {platform.python_version()}"
+        f"{platform.system()} {platform.machine()}, {os.cpu_count()} CPU"
+        f"{f' ({model[1]})' if model else ''}, Python {platform.python_version()}"
     )
 
 

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import matplotlib
 from matplotlib import pyplot
-from report import KIT
+from report import FAILED, KIT
 
 TITLES = {"flow": "everything at once", "work": "consuming, the same work",
           "outbox": "publishing, with an outbox", "publish": "publishing, without",
@@ -29,7 +29,8 @@ def main(folder: Path) -> None:
         1 + 0.28 * len(results[part]) for part in shown)), facecolor="white", squeeze=False,
         height_ratios=[1 + 0.28 * len(results[part]) for part in shown])
     for axis, (part, title) in zip(axes.flat, shown.items()):
-        rates = {name: one["events_per_s"] for name, one in results[part].items()}
+        rates = {name: one["events_per_s"] for name, one in results[part].items()
+                 if FAILED not in one}
         names = sorted(rates, key=rates.__getitem__)
         bars = axis.barh(names, [rates[name] for name in names],
                          color=["#d9480f" if name == KIT else "#adb5bd" for name in names])

@@ -22,10 +22,9 @@ from benchmarks.rig import (
     PUBLISHER,
     QUEUE,
     SCRIPTS,
-    TIMEOUT_S,
     Bench,
     BenchError,
-    compared,
+    Race,
     wait_for_consumers,
     wait_until,
 )
@@ -41,6 +40,7 @@ FLOW_SHARE = 6  # the flow, with its three consumers, handles 1/6 of them
 FLOW_PEERS = ("aio-pika", "kombu")
 ROUND_TRIP_MS = 20  # to a broker in another data centre
 AGAIN_S = 60  # an event that is not processed this long after a kill counts as lost
+KILL_EVENTS = {EACH: 300, MULTIPLE: 6000}  # many commits, also in a quick run
 KILL_TRIES = 5  # a consumer may end before it is killed
 
 
@@ -69,27 +69,32 @@ def apart(bench: Bench) -> dict:
 
 def publish_rates(bench: Bench, peers: list[Peer]) -> dict:
     """Publish with the kit and these peers in turn; for each, the rate and the CPU time."""
-    rates: dict[str, list[float]] = defaultdict(list)
     costs: dict[str, list[list[float]]] = defaultdict(list)
-    for _ in range(bench.rounds):
-        for peer in (None, *peers):
-            name = peer.name if peer else report.KIT
-            count = bench.events if not peer or peer.window else bench.events // SLOW_SHARE
-            bench.purge()
-            before = cpu_us(bench.node)
-            if peer:
-                rate = count / bench.peer_seconds(peer, "publish", count, bench.body)
-            else:
-                rate = bench.publish_rate()
-            after = cpu_us(bench.node)
-            rates[name].append(rate)
-            costs[name].append([(end - start) / count for end, start in zip(after, before)])
-            bench.expect(count, name)
-    found = compared(rates)
-    for name, each in costs.items():
-        medians = (round(statistics.median(cost)) for cost in zip(*each))
-        found[name] |= dict(zip(("broker_us", "client_us"), medians))
-    return found
+
+    def rate(name: str, peer: Peer | None) -> float:
+        count = bench.events if not peer or peer.window else bench.events // SLOW_SHARE
+        bench.purge()
+        before = cpu_us(bench.node)
+        if peer:
+            found = count / bench.peer_seconds(peer, "publish", count, bench.body)
+        else:
+            found = bench.publish_rate()
+        after = cpu_us(bench.node)
+        costs[name].append([(end - start) / count for end, start in zip(after, before)])
+        bench.expect(count, name)
+        return found
+
+    def median_costs(name: str) -> dict:
+        medians = (round(statistics.median(cost)) for cost in zip(*costs[name]))
+        return dict(zip(("broker_us", "client_us"), medians))
+
+    race = Race(bench)
+    for _, peer in product(range(bench.rounds), (None, *peers)):
+        name = peer.name if peer else report.KIT
+        race.run(name, rate, name, peer)
+    for name in costs:
+        race.add(name, median_costs, name)
+    return race.results()
 
 
 def cpu_us(node: Node) -> tuple[float, float]:
@@ -124,35 +129,40 @@ def caller_rates(bench: Bench, url: str, count: int) -> dict:
     pythons = {report.KIT: sys.executable} | {
         peer.name: peer.command[0] for peer in bench.peers if peer.name == "aio-pika"
     }
-    rates: dict[str, list[float]] = defaultdict(list)
-    for _ in range(bench.rounds):
-        for name, python in pythons.items():
-            bench.purge()
-            seconds = bench.output(
-                name, python, HERE / "peers" / "callers.py", name, url, QUEUE, count, bench.body
-            )
-            bench.expect(count, name)
-            rates[name].append(count / float(seconds))
-    return compared(rates)
+
+    def rate(name: str) -> float:
+        bench.purge()
+        program = pythons[name], HERE / "peers" / "callers.py"
+        seconds = bench.output(name, *program, name, url, QUEUE, count, bench.body)
+        bench.expect(count, name)
+        return count / float(seconds)
+
+    race = Race(bench)
+    for _, name in product(range(bench.rounds), pythons):
+        race.run(name, rate, name)
+    return race.results()
 
 
 def consume(bench: Bench) -> dict:
     """Events a second from a quorum queue, prefetch 200: the kit does its work, peers only ack."""
-    rates: dict[str, list[float]] = defaultdict(list)
-    for _ in range(bench.rounds):
+
+    def rate(peer: Peer | None = None, acks: str = EACH) -> float:
         bench.fill(bench.events)
-        seconds = bench.seconds(SCRIPTS["loyalty"], "--limit", bench.events)
-        rates[report.KIT].append(bench.events / seconds)
-        bench.expect(0, report.KIT)
-        for peer, acks in product(bench.peers, (EACH, MULTIPLE)):
-            if acks == MULTIPLE and not peer.multiple:
-                continue
-            bench.fill(bench.events)
+        if peer:
             seconds = bench.peer_seconds(peer, "consume", bench.events, acks)
-            name = peer.name if acks == EACH else f"{peer.name}, multiple acks"
-            rates[name].append(bench.events / seconds)
-            bench.expect(0, peer.name)
-    return compared(rates)
+        else:
+            seconds = bench.seconds(SCRIPTS["loyalty"], "--limit", bench.events)
+        bench.expect(0, peer.name if peer else report.KIT)
+        return bench.events / seconds
+
+    race = Race(bench)
+    for _ in range(bench.rounds):
+        race.run(report.KIT, rate)
+        for peer in bench.peers:
+            race.run(peer.name, rate, peer, EACH)
+            if peer.multiple:
+                race.run(f"{peer.name}, multiple acks", rate, peer, MULTIPLE)
+    return race.results()
 
 
 @dataclass(frozen=True)
@@ -190,49 +200,53 @@ def racers(bench: Bench, *names: str) -> list[Racer]:
 
 def outbox(bench: Bench) -> dict:
     """Confirmed events a second, each on disk before it is sent and until its confirm."""
-    rates: dict[str, list[float]] = defaultdict(list)
-    for _ in range(bench.rounds):
-        for racer in racers(bench):
-            peer, count = racer.peer, bench.events
-            bench.purge()
-            with bench.state() as folder:
-                if not peer:
-                    rate = bench.publish_rate()
-                else:
-                    if racer.mode == EACH or not peer.window:
-                        count //= SLOW_SHARE
-                    rate = count / bench.peer_seconds(peer, "publish", count, racer.mode, folder)
-            bench.expect(count, racer.name)
-            rates[racer.name].append(rate)
-    return compared(rates)
+    race = Race(bench)
+    for _, racer in product(range(bench.rounds), racers(bench)):
+        race.run(racer.name, outbox_rate, bench, racer)
+    return race.results()
+
+
+def outbox_rate(bench: Bench, racer: Racer) -> float:
+    peer, count = racer.peer, bench.events
+    bench.purge()
+    with bench.state() as folder:
+        if not peer:
+            rate = bench.publish_rate()
+        else:
+            if racer.mode == EACH or not peer.window:
+                count //= SLOW_SHARE
+            rate = count / bench.peer_seconds(peer, "publish", count, racer.mode, folder)
+    bench.expect(count, racer.name)
+    return rate
 
 
 def work(bench: Bench) -> dict:
     """Events a second with the same effects in SQLite; then once more, killed in mid-run."""
-    rates: dict[str, list[float]] = defaultdict(list)
-    for _ in range(bench.rounds):
-        for racer in racers(bench):
-            count = bench.events // (SLOW_SHARE if racer.mode == EACH else 1)
-            bench.fill(count)
-            with bench.state() as folder:
-                seconds = (
-                    bench.peer_seconds(racer.peer, "consume", count, racer.mode, folder, "loyalty")
-                    if racer.peer
-                    else bench.seconds(*racer.consumer(bench, folder, "loyalty", count))
-                )
-                if accounts(folder) != (count, count):
-                    raise BenchError(f"{racer.name} no hizo su trabajo: la medida no vale.")
-            bench.expect(0, racer.name)
-            rates[racer.name].append(count / seconds)
-    found = compared(rates)
+    race = Race(bench)
+    for _, racer in product(range(bench.rounds), racers(bench)):
+        race.run(racer.name, work_rate, bench, racer)
     for racer in racers(bench):
-        found[racer.name] |= killed(bench, racer)
-    return found
+        race.add(racer.name, killed, bench, racer)
+    return race.results()
+
+
+def work_rate(bench: Bench, racer: Racer) -> float:
+    count = bench.events // (SLOW_SHARE if racer.mode == EACH else 1)
+    bench.fill(count)
+    with bench.state() as folder:
+        seconds = (
+            bench.peer_seconds(racer.peer, "consume", count, racer.mode, folder, "loyalty")
+            if racer.peer
+            else bench.seconds(*racer.consumer(bench, folder, "loyalty", count))
+        )
+        check_accounts(folder, count, racer)
+    bench.expect(0, racer.name)
+    return count / seconds
 
 
 def killed(bench: Bench, racer: Racer) -> dict:
     """Kill the consumer a third of the way, restart it, and count lost and doubled effects."""
-    count = 300 if racer.mode == EACH else 6000  # many commits, also in a quick run
+    count = KILL_EVENTS[racer.mode]
     for _ in range(KILL_TRIES):
         wait_for_consumers(bench)  # wait until none is left, so that unacked events are requeued
         bench.fill(count)
@@ -250,7 +264,7 @@ def killed(bench: Bench, racer: Racer) -> dict:
             with suppress(BenchError):
                 wait_until(lambda: accounts(folder)[0] == count, timeout_s=AGAIN_S)
             second.terminate()
-            second.wait(TIMEOUT_S)
+            wait_until(lambda: second.poll() is not None)
             users, effects = accounts(folder)
             return {"lost": count - users, "doubled": effects - users}
     raise BenchError(f"{racer.name} acabó antes de que se le matara: la medida no vale.")
@@ -268,26 +282,39 @@ def accounts(folder: Path) -> tuple[int, int]:
     return 0, 0  # there is no file yet, or no table
 
 
+def check_accounts(folder: Path, count: int, racer: Racer) -> None:
+    """Raise BenchError unless each of so many events has opened its account, once."""
+    users, effects = accounts(folder)
+    if (users, effects) != (count, count):
+        raise BenchError(
+            f"{racer.name} no hizo su trabajo (eventos: {count}, cuentas: {users}, efectos:"
+            f" {effects}): la medida no vale."
+        )
+
+
 def flow(bench: Bench) -> dict:
     """Publisher and three consumers at once, until the last of the four ends: events a second."""
-    rates: dict[str, list[float]] = defaultdict(list)
-    for _ in range(bench.rounds):
-        for racer in racers(bench, *FLOW_PEERS):
-            count = bench.events // (SLOW_SHARE if racer.mode == EACH else FLOW_SHARE)
-            rates[racer.name].append(flow_rate(bench, racer, count))
-    return compared(rates)
+    race = Race(bench)
+    for _, racer in product(range(bench.rounds), racers(bench, *FLOW_PEERS)):
+        count = bench.events // (SLOW_SHARE if racer.mode == EACH else FLOW_SHARE)
+        race.run(racer.name, flow_rate, bench, racer, count)
+    return race.results()
 
 
 def flow_rate(bench: Bench, racer: Racer, count: int) -> float:
     """Pass this many events through a publisher and three consumers. Return events a second."""
+
+    def check_consumers() -> None:
+        for process in consumers:
+            bench.check_exit_code(process.poll() or 0, racer.name)
+
     bench.purge()
     with bench.state() as folder:
         consumers = [bench.start(*racer.consumer(bench, folder, name, count)) for name in CONSUMERS]
-        wait_for_consumers(bench, *CONSUMERS)
+        wait_for_consumers(bench, *CONSUMERS, check=check_consumers)
         started_at = time.monotonic()
         for process in (bench.start(*racer.publisher(bench, folder, count)), *consumers):
-            bench.check_exit_code(process.wait(TIMEOUT_S), racer.name)
+            bench.wait(process, racer.name)
         rate = count / (time.monotonic() - started_at)
-        if accounts(folder) != (count, count):
-            raise BenchError(f"{racer.name} no hizo su trabajo: la medida no vale.")
+        check_accounts(folder, count, racer)
     return rate

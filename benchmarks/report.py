@@ -1,6 +1,7 @@
 """The results of `kit.py bench` as Markdown tables, for the screen and docs/dev/performance.md."""
 
 import re
+from collections import defaultdict
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
@@ -10,52 +11,74 @@ KIT = "kit"
 NOTHING = "Not measured in this run."
 ONE_BY_ONE, BATCHES = "one by one", "batches"  # how a peer commits, or publishes
 CONNECTION_EACH, OUTBOX = "a connection for each event", "outbox"  # how a service publishes
+BARE_LOOP, IMPORT_PIKA = "a bare pika loop", 'python -c "import pika"'
+LETTER_ACTIONS = {"summary": "counting", "export": "exporting", "replay": "replaying"}
+FAILED = "failed"  # the only field in the row of a peer that failed; it says why
+RUN = "{when}; {machine}; RabbitMQ {broker}; {rounds} rounds of {events} events"
+
+
+class NoFigure(Exception):
+    """A peer that the kit is compared with has failed. The argument is its name."""
 
 
 @dataclass(frozen=True)
 class Target:
-    """A limit that the kit should reach in one part of the benchmark."""
+    """A ratio, of two figures of one run, that the kit should reach in a part of the benchmark."""
 
     what: str
     part: str
-    figure: Callable[[dict], float]  # picks it from the results of the part
+    figure: Callable[[dict], float]  # computes it from the results of the part
     limit: float
     unit: str
     at_most: bool = False
 
     def verdict(self, results: dict) -> str:
-        figure = self.figure(results[self.part])
-        shortfall = figure - self.limit if self.at_most else self.limit - figure
-        if shortfall <= 0:
-            return "met"
-        return f"**missed** by {max(1, round(100 * shortfall / self.limit))} %"
+        try:
+            figure = round(self.figure(results[self.part]), 2)
+        except NoFigure as peer:
+            return f"**unknown**: {peer} failed"
+        is_met = figure <= self.limit if self.at_most else figure >= self.limit
+        return f"{'met' if is_met else '**missed**'}: {figure} ×"
+
+
+def _row(found: dict, name: str) -> dict:
+    if FAILED in found[name]:
+        raise NoFigure(name)
+    return found[name]
 
 
 def _best_peer(kind: str = "") -> Callable[[dict], float]:
-    """Pick the kit's rate divided by that of the fastest peer whose name ends in `kind`."""
+    """Pick the kit's rate divided by that of the fastest peer whose name ends in `kind`. If one of
+    them has failed, there is no figure: it may be the fastest."""
     return lambda found: min(
-        one["kit_is"] for name, one in found.items() if name != KIT and name.endswith(kind)
+        _row(found, name)["kit_is"] for name in found if name != KIT and name.endswith(kind)
     )
 
 
-def _largest(*endings: str) -> Callable[[dict], float]:
-    """Pick the largest of the figures whose names have one of the endings."""
-    return lambda found: max(value for name, value in found.items() if name.endswith(endings))
-
-
-def _start_up_ms(found: dict) -> float:
-    return _largest("--help")(found) - found["python -c pass"]
+def _start_up(found: dict) -> float:
+    return max(ms for name, ms in found.items() if name.endswith("--help")) / found[IMPORT_PIKA]
 
 
 def _signup_speed(found: dict) -> float:
-    return found[OUTBOX]["events_per_s"] / found[CONNECTION_EACH]["events_per_s"]
+    return found[OUTBOX]["events_per_s"] / _row(found, CONNECTION_EACH)["events_per_s"]
 
 
 def _signup_delay(found: dict) -> float:
     return found[OUTBOX]["without_broker_ms"] / found[OUTBOX]["with_broker_ms"]
 
 
-OF_PEER = "× the best peer"
+def _letters_speed(action: str, found: dict) -> float:
+    return _row(found[action], BARE_LOOP)["kit_is"]
+
+
+def _letters_memory(found: dict) -> float:
+    return max(
+        found[action][KIT]["peak_mb"] / _row(found[action], BARE_LOOP)["peak_mb"]
+        for action in LETTER_ACTIONS
+    )
+
+
+OF_PEER, OF_LOOP = "× the best peer", f"× {BARE_LOOP}"
 TARGETS = (
     Target("consuming, a commit for each event", "work", _best_peer(ONE_BY_ONE), 3, OF_PEER),
     Target("consuming, in batches", "work", _best_peer(BATCHES), 0.75, OF_PEER),
@@ -66,11 +89,7 @@ TARGETS = (
     Target(
         "a request without a broker", "signup", _signup_delay, 1.1, "× one with it", at_most=True
     ),
-    Target(
-        "latency of 99 % of the events", "latency", itemgetter("p99_ms"), 25, "ms", at_most=True
-    ),
-    Target("memory of a script", "memory", _largest("_mb"), 80, "MB", at_most=True),
-    Target("start-up, beyond Python's own", "start_up", _start_up_ms, 120, "ms", at_most=True),
+    Target("start-up", "start_up", _start_up, 1.3, "× `import pika`", at_most=True),
     Target(
         "speed with the board",
         "board",
@@ -78,16 +97,11 @@ TARGETS = (
         0.8,
         "× the speed without it",
     ),
-    Target(
-        "counting dead letters", "letters", itemgetter("summary, messages/s"), 15_000, "a second"
+    *(
+        Target(f"{doing} dead letters", "letters", partial(_letters_speed, action), 0.7, OF_LOOP)
+        for action, doing in LETTER_ACTIONS.items()
     ),
-    Target(
-        "exporting dead letters", "letters", itemgetter("export, messages/s"), 15_000, "a second"
-    ),
-    Target(
-        "replaying dead letters", "letters", itemgetter("replay, messages/s"), 5_000, "a second"
-    ),
-    Target("memory for dead letters", "letters", _largest("MB at most"), 80, "MB", at_most=True),
+    Target("memory for dead letters", "letters", _letters_memory, 2, OF_LOOP, at_most=True),
 )
 
 
@@ -101,36 +115,25 @@ def table(results: dict, part: str) -> list[str]:
 
 
 def fill(page: str, results: dict) -> str:
-    """Put what was measured after each <!-- part -->, and the number after each <!-- flow of NAME
-    --> in a sentence: the kit's events a second, and the factor to the best flow with a library. A
-    decimal comma stays one."""
+    """Put what was measured after each <!-- part -->."""
 
     def lines_of(found: re.Match) -> str:
         lines = {"run": run, "goals": goals}.get(found[1], partial(table, part=found[1]))(results)
         return f"<!-- {found[1]} -->\n\n" + "\n".join([*(lines or [NOTHING]), ""])
 
-    def number_of(found: re.Match) -> str:
-        number = str(flow_figure(results["flow"], found[2]))
-        return found[1] + (number.replace(".", ",") if "," in found[3] else number)
-
-    page = re.sub(r"<!-- (\w+) -->\n\n(?:(?:\||Measured |Not measured).*\n)*", lines_of, page)
-    if "flow" not in results:
-        return page
-    return re.sub(r"(<!-- flow of ([\w-]+) -->)(\d+(?:[.,]\d+)?)", number_of, page)
-
-
-def flow_figure(flow: dict, name: str) -> float:
-    if name == KIT:
-        return flow[KIT]["events_per_s"]
-    return min(one["kit_is"] for peer, one in flow.items() if peer.startswith(name))
+    return re.sub(r"<!-- (\w+) -->\n\n(?:(?:\||Not measured).*\n)*", lines_of, page)
 
 
 def run(results: dict) -> list[str]:
-    versions = ", ".join(f"{name} {version}" for name, version in results["versions"].items())
-    return [
-        f"Measured on {results['when']}: {results['machine']}; {results['rounds']} rounds of"
-        f" {results['events']} events; {versions}."
-    ]
+    """Return the table that says when and where each part was measured, and beside what."""
+    parts: dict[str, list[str]] = defaultdict(list)
+    for part, measured in results["runs"].items():
+        parts[measured].append(f"`{part}`")
+    rows = [(", ".join(names), measured) for measured, names in parts.items()]
+    peers = [" ".join(peer) for peer in results["versions"].items() if peer[0] != "RabbitMQ"]
+    if peers:
+        rows.append(("the other libraries", ", ".join(peers)))
+    return ["| parts | measured with |", "| --- | --- |", *map(_line, rows)]
 
 
 def goals(results: dict) -> list[str]:
@@ -169,13 +172,22 @@ TITLES = {
     "client_us": "client, µs",
     "lost": "lost when killed",
     "doubled": "doubled",
+    "peak_mb": "MB at most",
 }
+
+
+def _working(found: dict) -> dict:
+    return {name: one for name, one in found.items() if FAILED not in one}
+
+
+def _failed_rows(found: dict, head: tuple) -> list[tuple]:
+    return [(name, FAILED, *[""] * (len(head) - 2)) for name in found if FAILED in found[name]]
 
 
 def _comparison(found: dict) -> list[tuple]:
     titles = {name: title for name, title in TITLES.items() if name in found[KIT]}
     head = ("", "events/s", "the kit does", *titles.values(), "rounds")
-    fastest_first = sorted(found.items(), key=lambda item: -item[1]["events_per_s"])
+    fastest_first = sorted(_working(found).items(), key=lambda item: -item[1]["events_per_s"])
     return [
         head,
         *(
@@ -188,6 +200,22 @@ def _comparison(found: dict) -> list[tuple]:
             )
             for name, one in fastest_first
         ),
+        *_failed_rows(found, head),
+    ]
+
+
+def _letters(found: dict) -> list[tuple]:
+    rows = []
+    for action, doing in LETTER_ACTIONS.items():
+        head, *body = _comparison(found[action])
+        rows += [(doing, *row) for row in body]
+    return [("", "", "messages/s", *head[2:]), *rows]
+
+
+def _start_ups(found: dict) -> list[tuple]:
+    return [
+        ("", "ms", "of `import pika`"),
+        *((f"`{name}`", ms, f"{ms / found[IMPORT_PIKA]:.2f} ×") for name, ms in found.items()),
     ]
 
 
@@ -214,8 +242,9 @@ def _lateness(found: dict) -> list[tuple]:
 
 
 def _signups(found: dict) -> list[tuple]:
+    head = ("", "requests/s", "latency", "without a broker", "users without their event", "rounds")
     return [
-        ("", "requests/s", "latency", "without a broker", "users without their event", "rounds"),
+        head,
         *(
             (
                 way,
@@ -225,8 +254,9 @@ def _signups(found: dict) -> list[tuple]:
                 f"{one['without_event']} of {one['users']}",
                 _rounds(one),
             )
-            for way, one in found.items()
+            for way, one in _working(found).items()
         ),
+        *_failed_rows(found, head),
     ]
 
 
@@ -249,4 +279,6 @@ LAYOUTS = {
     "scale": _scaling,
     "retries": _lateness,
     "signup": _signups,
+    "letters": _letters,
+    "start_up": _start_ups,
 }

@@ -7,15 +7,16 @@ import statistics
 import subprocess
 import sys
 import tempfile
+import threading
 import time
-from collections import deque
-from collections.abc import Callable, Iterator
+from collections import defaultdict, deque
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from datetime import datetime
 from pathlib import Path
 from typing import Any, TypeVar
 
-from terminal import cli, config
+from terminal import cli, config, console
 from benchmarks import report
 from benchmarks.others import Peer
 from common.connection import connect
@@ -67,6 +68,7 @@ class Bench:
             "QUEUE_TYPE": "quorum",
             "RETRY_DELAYS": "5,10,20",
         }
+        self.environment.pop("PYTHONDONTWRITEBYTECODE", None)  # or each start compiles the kit
         self.settings = config.load(
             {name: self.environment[name] for name in config.DEFAULTS if name in self.environment}
         )
@@ -81,14 +83,23 @@ class Bench:
 
     @contextmanager
     def state(self) -> Iterator[Path]:
-        """Give the programs that start inside this block their own STATE_DIR."""
+        """Give the programs that start inside this block their own STATE_DIR, and end them."""
         previous = self.environment["STATE_DIR"]
-        with tempfile.TemporaryDirectory(dir=self.folder) as name:
+        with tempfile.TemporaryDirectory(dir=self.folder) as name, self.ending_programs():
             self.environment["STATE_DIR"] = name
             try:
                 yield Path(name)
             finally:
                 self.environment["STATE_DIR"] = previous
+
+    @contextmanager
+    def ending_programs(self) -> Iterator[None]:
+        """Kill the programs that start inside this block and still run at its end."""
+        first = len(self.started)
+        try:
+            yield
+        finally:
+            kill(self.started[first:])
 
     def start(self, *command: object, out: Path = Path(os.devnull)) -> subprocess.Popen:
         """Start a script, or a program given by its absolute path. Its stderr goes to the log."""
@@ -112,20 +123,29 @@ class Bench:
         return self
 
     def __exit__(self, *_: object) -> None:
-        for process in self.started:  # a part that failed leaves its processes running
-            process.kill()
-            process.wait()
+        kill(self.started)  # a part that failed leaves its processes running
+
+    def wait(self, process: subprocess.Popen, who: object) -> None:
+        """Wait for a program, and raise BenchError unless it ends well within TIMEOUT_S.
+
+        Popen.wait() with a timeout would notice the end up to 50 ms late."""
+        timer = threading.Timer(TIMEOUT_S, process.kill)
+        timer.start()
+        try:
+            self.check_exit_code(process.wait(), who)
+        finally:
+            timer.cancel()
 
     def seconds(self, *command: object) -> float:
         """Run a script of the kit; return how long its process took."""
         started_at = time.monotonic()
-        self.check_exit_code(self.start(*command).wait(TIMEOUT_S), command[0])
+        self.wait(self.start(*command), command[0])
         return time.monotonic() - started_at
 
     def output(self, who: object, *command: object) -> str:
         """Run a program; return what it printed."""
         out = self.folder / "out.txt"
-        self.check_exit_code(self.start(*command, out=out).wait(TIMEOUT_S), who)
+        self.wait(self.start(*command, out=out), who)
         return out.read_text(encoding="utf-8")
 
     def publish_rate(self) -> float:
@@ -163,15 +183,88 @@ class Bench:
                 deque(channel.answers(WINDOW), 0)
             deque(channel.answers(0), 0)
 
-    def expect(self, queued: int, who: str) -> None:
+    def look(self, queue: str) -> Any:
+        """Return the queue's message_count and consumer_count, as attributes."""
+        return self.on_channel(lambda channel: channel.queue_declare(queue, passive=True).method)
+
+    def expect(self, queued: int, who: str, queue: str = QUEUE) -> None:
         """Raise BenchError unless exactly this many events are in the queue."""
-        found = self.on_channel(
-            lambda channel: channel.queue_declare(QUEUE, passive=True).method.message_count
-        )
+        found = self.look(queue).message_count
         if found != queued:
             raise BenchError(
-                f"Con {who} quedan {found} eventos en {QUEUE}, y no {queued}: la medida no vale."
+                f"Con {who} quedan {found} eventos en {queue}, y no {queued}: la medida no vale."
             )
+
+
+class Race:
+    """The rates of the kit and of its peers in one table.
+
+    A peer that fails loses its row and does not run again. A failure of the kit ends the run."""
+
+    def __init__(self, bench: Bench, kit: str = report.KIT) -> None:
+        self._bench, self._kit = bench, kit
+        self._rates: dict[str, list[float]] = defaultdict(list)
+        self._figures: dict[str, dict] = defaultdict(dict)
+        self._failures: dict[str, str] = {}
+
+    def run(self, name: str, measure: Callable[..., float], *arguments: object) -> None:
+        """Add a round: measure(*arguments) returns its rate."""
+        self._attempt(name, lambda: self._rates[name].append(measure(*arguments)))
+
+    def add(self, name: str, measure: Callable[..., dict], *arguments: object) -> None:
+        """Add to a row the other figures that measure(*arguments) returns."""
+        self._attempt(name, lambda: self._figures[name].update(measure(*arguments)))
+
+    def _attempt(self, name: str, work: Callable[[], None]) -> None:
+        if name in self._failures:
+            return
+        try:
+            with self._bench.ending_programs():
+                work()
+        except BenchError as error:
+            if name == self._kit:
+                raise
+            self._failures[name] = str(error)
+            console.print_line(f"{name} se queda sin cifra. {error}", "warn")
+            wait_for_consumers(self._bench)  # what it held returns before the next purge
+
+    def results(self) -> dict:
+        """Return a row for each program. `kit_is` is the kit's rate divided by the program's."""
+        kit, rows = statistics.median(self._rates[self._kit]), {}
+        for name, rates in self._rates.items():
+            if name not in self._failures:
+                ratio = round(kit / statistics.median(rates), 2)
+                rows[name] = rated(rates) | {"kit_is": ratio} | self._figures[name]
+        return rows | {name: {report.FAILED: why} for name, why in self._failures.items()}
+
+
+def kill(processes: Iterable[subprocess.Popen]) -> None:
+    for process in processes:
+        process.kill()
+        process.wait()
+
+
+def peak_mb(bench: Bench, *command: object) -> float:
+    """Run a program and read its peak memory from /proc.
+
+    The value that wait4() returns would include this process's own memory at the fork.
+    """
+    process, peak = bench.start(*command), 0
+
+    def has_ended() -> bool:
+        nonlocal peak
+        peak = max(peak, peak_kb(process.pid))
+        return process.poll() is not None
+
+    wait_until(has_ended)
+    bench.check_exit_code(process.returncode, command[0])
+    return round(peak * 1024 / 1e6, 1)
+
+
+def peak_kb(pid: int) -> int:
+    """Return the peak resident memory of a process, or 0 if it has just exited."""
+    found = re.search(r"VmHWM:\s+(\d+) kB", Path(f"/proc/{pid}/status").read_text(encoding="utf-8"))
+    return int(found[1]) if found else 0
 
 
 @contextmanager
@@ -190,10 +283,13 @@ def consuming(bench: Bench, *names: str) -> Iterator[list[Path]]:
             process.wait(TIMEOUT_S)
 
 
-def wait_for_consumers(bench: Bench, *names: str) -> None:
-    """Wait until these consumers, and no others, are on their queues."""
+def wait_for_consumers(
+    bench: Bench, *names: str, check: Callable[[], object] = lambda: None
+) -> None:
+    """Wait until these consumers, and no others, are on their queues, or until check() raises."""
 
     def are_there(channel) -> bool:
+        check()
         return all(
             channel.queue_declare(queue, passive=True).method.consumer_count == names.count(name)
             for name, queue in CONSUMERS.items()
@@ -235,13 +331,4 @@ def rated(rates: list[float]) -> dict:
     return {
         "events_per_s": round(statistics.median(rates)),
         "rounds": [round(rate) for rate in rates],
-    }
-
-
-def compared(rates: dict[str, list[float]]) -> dict:
-    """Summarise each program's rates. `kit_is` is the kit's rate divided by the program's."""
-    kit = statistics.median(rates[report.KIT])
-    return {
-        name: {**rated(each), "kit_is": round(kit / statistics.median(each), 2)}
-        for name, each in rates.items()
     }

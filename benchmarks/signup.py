@@ -11,12 +11,13 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass
 from functools import partial
+from itertools import product
 from typing import Any
 from urllib.request import ProxyHandler, build_opener
 
 from terminal import cli
 from benchmarks import report
-from benchmarks.rig import QUEUE, TIMEOUT_S, Bench, BenchError, rated, took, wait_until
+from benchmarks.rig import QUEUE, TIMEOUT_S, Bench, BenchError, Race, took, wait_until
 from ecomarket.events import decode
 from tools.system.ports import accepts, free_port
 
@@ -58,12 +59,17 @@ class Service:
 def signup(bench: Bench) -> dict:
     """POST /users in three ways: requests a second, latency, and users left without an event."""
     count = max(bench.events // EVENTS_PER_REQUEST, 2 * CLIENTS)
-    rates: dict[str, list[float]] = {way: [] for way in WAYS}
-    for _ in range(bench.rounds):
-        for way, each in rates.items():
-            with bench.state(), running(bench, way) as service:
-                each.append(count / took(partial(register, service, count)))
-    return {way: rated(rates[way]) | under_faults(bench, way, count) for way in WAYS}
+
+    def rate(way: str) -> float:
+        with bench.state(), running(bench, way) as service:
+            return count / took(partial(register, service, count))
+
+    race = Race(bench, kit=report.OUTBOX)
+    for _, way in product(range(bench.rounds), WAYS):
+        race.run(way, rate, way)
+    for way in WAYS:
+        race.add(way, under_faults, bench, way, count)
+    return race.results()
 
 
 @contextmanager

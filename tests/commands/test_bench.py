@@ -1,12 +1,17 @@
 """`kit.py bench` measures what it reports. Few events are enough; no speed is asserted."""
 
+import asyncio
+import copy
 import json
+import runpy
 import sys
 from dataclasses import replace
+from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
 
-from benchmarks import bench, race, report
+from benchmarks import bench, letters, race, report
 from benchmarks.others import HERE, Peer
 from benchmarks.rig import Bench, BenchError
 from tests.support.paths import ROOT
@@ -15,13 +20,7 @@ pytestmark = pytest.mark.any_broker
 
 EVENTS = 60
 PIKA = Peer("pika (blocking)", "", [sys.executable, str(HERE / "peers" / "with_pika.py")], False)
-PAGES = {  # the marks that each must have
-    "docs/dev/performance.md": [f"<!-- {part} -->\n\n" for part in ("run", "goals", *bench.PARTS)],
-    **{
-        page: [f"<!-- flow of {name} -->" for name in (report.KIT, "aio-pika")]
-        for page in ("README.md", "README.en.md")
-    },
-}
+PAGE = (ROOT / "docs" / "dev" / "performance.md").read_text(encoding="utf-8")
 RESULTS = json.loads((ROOT / "docs" / "dev" / "performance.json").read_text(encoding="utf-8"))
 
 
@@ -32,11 +31,10 @@ def measured(shared_node, tmp_path):
         yield own
 
 
-def test_publishing_and_consuming_are_measured_beside_a_peer(measured):
-    for part in (race.publish, race.consume):
-        found = part(measured)
-        assert found[report.KIT]["events_per_s"] > 0 and found[PIKA.name]["kit_is"] > 0
-    assert PIKA.name + ", multiple acks" in found
+def test_consuming_is_measured_beside_a_peer(measured):
+    found = race.consume(measured)
+    assert set(found) == {report.KIT, PIKA.name, f"{PIKA.name}, multiple acks"}
+    assert all(one["events_per_s"] > 0 and one["kit_is"] > 0 for one in found.values())
     measured.expect(0, "all of them")
 
 
@@ -46,24 +44,70 @@ def test_threads_are_measured_nearby_and_at_a_distance(measured):
     measured.expect(EVENTS // 4, report.KIT)
 
 
-def test_a_peer_that_publishes_less_than_it_reports_is_an_error(measured):
-    measured.peers = [replace(PIKA, name="liar", command=[sys.executable, "-c", "print(0.1)"])]
-    with pytest.raises(BenchError, match="Con liar quedan 0 eventos en loyalty_queue, y no 1"):
-        race.publish(measured)
+def peer_that(name: str, program: str) -> Peer:
+    return replace(PIKA, name=name, command=[sys.executable, "-c", program, "peer.py"])
 
 
-def test_a_failing_peer_is_named_with_its_last_line(measured):
-    measured.peers = [
-        replace(PIKA, name="broken", command=[sys.executable, "-c", "raise SystemExit('no route')"])
-    ]
-    with pytest.raises(BenchError, match="broken salió con código 1: .*no route"):
-        race.publish(measured)
+def test_a_peer_that_fails_or_publishes_less_than_it_reports_loses_only_its_row(measured):
+    liar, broken = peer_that("liar", "print(0.1)"), peer_that("broken", "exit('no route')")
+    measured.peers = [liar, broken, PIKA]
+    found = race.publish(measured)
+    assert "Con liar quedan 0 eventos en loyalty_queue, y no 1" in found["liar"][report.FAILED]
+    assert found["broken"][report.FAILED].startswith("broken salió con código 1: ")
+    assert found["broken"][report.FAILED].endswith("no route")
+    assert found[report.KIT]["events_per_s"] > 0 and found[PIKA.name]["kit_is"] > 0
+    assert "| broken | failed |  |  |  |  |" in report.table({"publish": found}, "publish")
 
 
-def test_a_peer_does_the_work_of_the_kit_and_a_kill_loses_and_doubles_nothing(measured):
+def test_a_failure_of_the_kit_ends_the_run(measured):
+    measured.environment["QUEUE_TYPE"] = "neither"
+    with pytest.raises(BenchError, match="kit salió con código 78"):
+        race.flow(measured)
+
+
+def test_a_target_is_not_met_if_a_peer_that_may_be_the_best_has_failed():
+    results = copy.deepcopy(RESULTS)
+    results["work"]["kombu, one by one"] = {report.FAILED: "why"}
+    results["signup"][report.CONNECTION_EACH] = {report.FAILED: "why"}
+    results["letters"]["export"][report.BARE_LOOP] = {report.FAILED: "why"}
+    verdicts = {target.what: target.verdict(results) for target in report.TARGETS}
+    assert {what for what in verdicts if verdicts[what].startswith("**unknown**")} == {
+        "consuming, a commit for each event",
+        "registering users",
+        "exporting dead letters",
+        "memory for dead letters",
+    }
+    assert report.fill(PAGE, results).count("| failed |") == 3
+
+
+def test_the_aio_pika_peer_commits_the_event_that_arrives_while_it_waits_for_an_ack(monkeypatch):
+    """The library is a stand-in, which delivers the second event during the first ack."""
+    library, message = AsyncMock(), AsyncMock()
+    connection = library.connect.return_value.__aenter__.return_value
+    queue = connection.channel.return_value.get_queue.return_value
+    monkeypatch.setitem(sys.modules, "aio_pika", library)
+    monkeypatch.setattr(sys, "path", sys.path[:])  # work.py adds to it
+    work = SimpleNamespace(**runpy.run_path(str(HERE / "peers" / "work.py")))
+    monkeypatch.setitem(sys.modules, "work", work)
+    inbox = work.Acks(count=2, batch=100)
+
+    async def deliver(*_, **__):
+        if inbox.left:
+            await queue.consume.call_args.args[0](message)
+
+    queue.consume.side_effect = message.ack.side_effect = deliver
+    asyncio.run(runpy.run_path(str(HERE / "peers" / "with_aio_pika.py"))["consume"]("", inbox))
+    assert (inbox.left, inbox.pending) == (0, 0)
+
+
+def test_a_peer_does_the_work_of_the_kit_and_a_kill_loses_and_doubles_nothing(
+    measured, monkeypatch
+):
+    monkeypatch.setitem(race.KILL_EVENTS, race.MULTIPLE, 3000)
     names = {report.KIT, *(f"{PIKA.name}, {how}" for how in (report.ONE_BY_ONE, report.BATCHES))}
-    measured.events = 60 * EVENTS
-    assert set(race.outbox(measured)) == names
+    measured.events = 4 * EVENTS  # more than a batch
+    found = race.outbox(measured)
+    assert {name for name in found if found[name].get("events_per_s")} == names
     found = race.work(measured)
     assert {name: (one["lost"], one["doubled"]) for name, one in found.items()} == dict.fromkeys(
         names, (0, 0)
@@ -104,7 +148,10 @@ work.main(None, consume)
 
 
 @pytest.mark.slow
-def test_of_three_ways_to_register_users_only_the_outbox_leaves_none_without_the_event(measured):
+def test_of_three_ways_to_register_users_only_the_outbox_leaves_none_without_the_event(
+    measured, monkeypatch
+):
+    monkeypatch.setattr("benchmarks.signup.LATENCY_REQUESTS", 2)
     found = bench.signup(measured)
     outbox = found.pop(report.OUTBOX)
     assert (outbox["status_without_broker"], outbox["without_event"]) == (201, 0)
@@ -112,26 +159,36 @@ def test_of_three_ways_to_register_users_only_the_outbox_leaves_none_without_the
     assert all(way["without_event"] and way["events_per_s"] for way in found.values())
 
 
-def test_dead_letters_are_counted_exported_and_replayed(measured):
-    assert bench.letters(measured)["dead letters"] == 200
-    assert (
-        measured.on_channel(
-            lambda channel: (
-                channel.queue_declare("dead_letter_queue", passive=True).method.message_count
-            )
-        )
-        == 0
-    )
+def test_dead_letters_are_counted_exported_and_replayed_by_the_kit_and_by_bare_pika(measured):
+    found = letters.letters(measured)
+    assert found["dead letters"] == EVENTS
+    for action in report.LETTER_ACTIONS:
+        assert found[f"{action}, messages/s"] > 0 and found[f"{action}, MB at most"] > 0
+        assert found[action][report.BARE_LOOP]["kit_is"] > 0
+    measured.expect(0, "both", "dead_letter_queue")
 
 
-def test_flow_processes_memory_and_ledger_are_measured(measured):
-    assert race.flow(measured)[report.KIT]["events_per_s"] > 0
+def test_the_bare_loop_exports_the_same_lines_as_the_kit(measured, tmp_path):
+    letters.fill_dead_letters(measured, 3)
+    files = tmp_path / "kit.jsonl", tmp_path / "bare.jsonl"
+    measured.seconds(letters.SCRIPT, "--export", files[0])
+    measured.seconds(*letters.BARE_LOOPS, measured.node.url, 3, "export", files[1])
+    of_kit, of_loop = (sorted(file.read_bytes().splitlines()) for file in files)
+    assert of_kit == of_loop and len(of_kit) == 3
+
+
+def test_flow_processes_memory_and_ledger_are_measured(measured, monkeypatch):
+    measured.peers = [peer_that("kombu", "exit(3)")]  # it ends before it consumes
+    found = race.flow(measured)
+    assert found.pop(report.KIT)["events_per_s"] > 0
+    assert ["código 3" in one[report.FAILED] for one in found.values()] == [True, True]
     assert 0 < bench.latency(measured)["p50_ms"] < 60_000
     assert set(bench.scale(measured)) == {"1", "2", "4"}
     memory = bench.memory(measured)
     assert memory["events"] == bench.MANY * EVENTS and 5 < memory["consumer_mb"] < 500
     assert bench.ledger(measured)["rows"] == bench.MANY * EVENTS
-    assert bench.start_up(measured)["python -c pass"] > 0
+    monkeypatch.setattr(bench, "STARTS", 1)
+    assert bench.start_up(measured)[report.IMPORT_PIKA] > 0
 
 
 def test_what_the_board_costs_is_measured(mortal_node, tmp_path):
@@ -150,23 +207,23 @@ def test_no_retry_arrives_before_its_delay_is_over(measured):
     assert found["waiting"] == 20 and min(least_ms) >= -2, least_ms  # two rounded times
 
 
+def test_a_run_of_one_part_keeps_the_figures_of_the_others(measured, tmp_path):
+    figures = tmp_path / "performance.json"
+    figures.write_text(json.dumps(RESULTS), encoding="utf-8")
+    results = bench.measure(measured, ["ledger"], figures)
+    assert [part for part in bench.PARTS if results[part] != RESULTS[part]] == ["ledger"]
+    assert [part for part in bench.PARTS if results["runs"][part] != RESULTS["runs"][part]] == [
+        "ledger"
+    ]
+
+
 def test_a_page_of_a_run_of_one_part_says_that_the_others_were_not_measured():
-    page = (ROOT / "docs" / "dev" / "performance.md").read_text(encoding="utf-8")
     others = set(bench.PARTS) - {"ledger"}
-    alone = report.fill(page, {name: RESULTS[name] for name in set(RESULTS) - others})
+    alone = report.fill(PAGE, {name: RESULTS[name] for name in set(RESULTS) - others})
     assert alone.count(report.NOTHING) == len(others) + 1  # no goal is about the ledger
-    assert report.fill(alone, RESULTS) == page
+    assert report.fill(alone, RESULTS) == PAGE
 
 
-@pytest.mark.parametrize("name", PAGES)
-def test_the_pages_show_the_recorded_figures(name):
-    page = (ROOT / name).read_text(encoding="utf-8")
-    assert [mark for mark in PAGES[name] if mark not in page] == []
-    assert set(bench.PARTS) <= set(RESULTS) and report.fill(page, RESULTS) == page
-
-
-def test_a_figure_in_a_sentence_keeps_the_decimal_separator_of_its_language():
-    mark, ratio = "<!-- flow of aio-pika -->", report.flow_figure(RESULTS["flow"], "aio-pika")
-    filled = report.fill(f"{mark}9,9 veces. {mark}9.9 times, {mark}9, {mark}9.", RESULTS)
-    spanish = str(ratio).replace(".", ",")
-    assert filled == f"{mark}{spanish} veces. {mark}{ratio} times, {mark}{ratio}, {mark}{ratio}."
+def test_the_page_shows_the_recorded_figures():
+    assert [part for part in ("run", "goals", *bench.PARTS) if f"<!-- {part} -->" not in PAGE] == []
+    assert set(bench.PARTS) == set(RESULTS["runs"]) and report.fill(PAGE, RESULTS) == PAGE
