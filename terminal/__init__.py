@@ -1,13 +1,9 @@
 """What a person types and sees: flags, settings, colours, sentences in Spanish, views."""
 
-import gc
 import sys
 
 from terminal import namesakes
 
-# The imports of a script make tens of thousands of objects that stay. By default, Python would stop
-# to look for garbage among them after every 700.
-gc.set_threshold(50_000)
 namesakes.watch()
 try:
     __import__("_ssl")
