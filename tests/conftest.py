@@ -84,6 +84,7 @@ def pytest_collection_modifyitems(config, items):
         wanted = choice.chosen(wanted)
     if WINDOWS:
         choice.skip_what_cannot_run(wanted)
+        choice.repeat_after_a_silent_start(wanted)
     config.hook.pytest_deselected(items=list(set(items) - set(wanted)))
     items[:] = wanted
     yield  # pytest applies -m and -k

@@ -13,6 +13,7 @@ from tests.support.waiting import WAIT_S, wait_until
 from tools.system import processes
 
 KEYBOARD = ROOT / "tests" / "windows" / "keyboard.py"
+SILENT = "The process has printed nothing"
 
 
 class Running:
@@ -55,7 +56,10 @@ class Running:
         def found() -> list[str]:
             return [line for line in [*self.out, *self.err] if words in line]
 
-        wait_until(lambda: len(found()) >= count, f"{count} × {words!r}", self.text, timeout)
+        def printed() -> str:
+            return self.text() or f"{SILENT}. Its exit code is {self.process.poll()}."
+
+        wait_until(lambda: len(found()) >= count, f"{count} × {words!r}", printed, timeout)
         return found()
 
     def ctrl_c(self) -> None:

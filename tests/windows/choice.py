@@ -3,6 +3,7 @@
 import pytest
 
 from tests.support.paths import ROOT
+from tests.support.running import SILENT
 from tools.brokers.node import find_server
 
 # With --windows, all tests of these files run.
@@ -69,3 +70,11 @@ def skip_what_cannot_run(items: list) -> None:
             item.add_marker(pytest.mark.not_on_windows("it starts a node, and none is installed"))
         if marker := item.get_closest_marker("not_on_windows"):
             item.add_marker(pytest.mark.skip(f"not on Windows: {marker.args[0]}"))
+
+
+def repeat_after_a_silent_start(items: list) -> None:
+    """Under Wine, a script has stayed silent from its start, once in thousands of starts and for an
+    unknown reason. With pytest-rerunfailures, only that failure repeats a test, and only once."""
+    for item in items:
+        if not item.get_closest_marker("flaky"):
+            item.add_marker(pytest.mark.flaky(reason="a start under Wine", only_rerun=SILENT))

@@ -16,8 +16,10 @@ def press(pipe: int) -> None:
 
 
 if __name__ == "__main__":
-    threading.Thread(target=press, args=[os.dup(0)], daemon=True).start()
+    keys = os.dup(0)
+    # Windows may block any other use of a pipe while a thread reads it, so stdin is replaced first.
     os.dup2(os.open(os.devnull, os.O_RDONLY), 0)
+    threading.Thread(target=press, args=[keys], daemon=True).start()
     del sys.argv[0]
     sys.path[0] = os.path.dirname(os.path.abspath(sys.argv[0]))
     runpy.run_path(sys.argv[0], run_name="__main__")
