@@ -25,7 +25,7 @@ from tools.system.shell import failure_of, output_of
 
 VENV = ROOT / ".venv"
 REQUIREMENTS = ROOT / "requirements.txt"
-PACKAGES = ROOT / "paquetes"  # for installing without Internet (docs/guia-docente.md)
+PACKAGES = ROOT / "paquetes"  # for installing without Internet (docs/broker-de-clase.md)
 OLDEST_PYTHON = 3, 10
 THIS_PYTHON = f"{sys.version_info.major}.{sys.version_info.minor}"
 # What `python -m venv` writes: at the top of an environment, and in its folder of scripts

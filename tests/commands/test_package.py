@@ -10,7 +10,6 @@ from importlib import metadata
 from pathlib import Path
 
 import pytest
-from packaging.requirements import Requirement  # pytest needs it too
 
 from terminal import cli
 from tests.support.environments import PYTHON, new_environment, run
@@ -122,14 +121,16 @@ def test_the_wheel_is_one_small_package_with_all_that_a_class_opens(wheel):
 
 
 def test_the_wheel_and_its_kit_have_the_pins_of_requirements_txt_but_not_pytest(wheel):
-    def parsed(lines: list[str]) -> set[Requirement]:
-        return set(map(Requirement, lines))
+    def parsed(lines: list[str]) -> dict[str, set[str]]:
+        """Return the conditions of each package; the wheel has them in another order."""
+        pins = (re.fullmatch(r"([\w-]+)(.*)", line).groups() for line in lines)
+        return {name: set(conditions.split(",")) for name, conditions in pins}
 
     of_a_clone = parsed(read(ROOT / "requirements.txt").splitlines())
-    assert {one.name for one in of_a_clone} == {"pika", "python-dotenv", "pytest"}
+    assert set(of_a_clone) == {"pika", "python-dotenv", "pytest"}
     [package] = metadata.distributions(path=[str(wheel)])
     of_the_kit = zipfile.Path(wheel, "rabbitmq_en_clase/kit/requirements.txt").read_text("utf-8")
-    expected = {one for one in of_a_clone if one.name != "pytest"}
+    expected = {name: pins for name, pins in of_a_clone.items() if name != "pytest"}
     assert parsed(package.requires) == parsed(of_the_kit.splitlines()) == expected
 
 
@@ -196,15 +197,15 @@ def test_the_five_minute_demo_runs_from_the_wheel_alone_without_pytest(
     # And by hand, as its README says, with its own .venv: uvx deletes what it installed.
     shutil.rmtree(installed)
     monkeypatch.setattr(sys, "executable", str(made / ".venv" / PYTHON))
-    [demo] = [part for part in parts(read(made / "README.md")) if part.startswith("## Demo de ci")]
+    demo = next(part for part in parts(read(made / "README.md")) if "\nTerminal 1:\n" in part)
     Lab(kit, record=False, root=made).play(demo)
     assert kit.report("email_consumer_simple.py") == {"emails": 1}
 
 
-def test_the_readme_says_how_uv_runs_it(wheel, tmp_path):
+def test_the_page_says_how_uv_runs_it(wheel, tmp_path):
     if shutil.which("uvx") is None:
         pytest.skip("no uv on this machine")
-    [line] = [line for line in read(ROOT / "README.md").splitlines() if line.startswith("uvx ")]
+    line = re.search(r"^uvx .*", read(ROOT / "docs" / "instalar.md"), re.MULTILINE)[0]
     words = line.removesuffix("demo --yes").split()
     command = [str(wheel) if word == "URL" else word for word in words]
     assert run(*command, "--version", folder=tmp_path).stdout.startswith("rabbitmq-en-clase ")
