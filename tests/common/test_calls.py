@@ -84,6 +84,7 @@ MISTAKES = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("code, work", MISTAKES.values(), ids=MISTAKES)
 def test_a_call_that_could_lose_the_event_raises_and_the_event_stays(
     kit, settings, ledger, code, work
@@ -248,6 +249,7 @@ def test_a_dead_letter_of_an_earlier_look_removes_no_other(kit, settings):
     kit.wait_for_depth(DEAD, 2)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("source", [DEAD, f"{DEAD}.turn", "amq.rabbitmq.reply-to.x", "q" * 300])
 def test_a_dead_letter_is_not_replayed_to_where_it_would_vanish(kit, settings, source):
     publish_orders(settings, [1])

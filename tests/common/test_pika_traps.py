@@ -58,6 +58,7 @@ def held_at(kit, moment: str, script: str, *flags: str):
     proxy.close()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "moment, command",
     [
@@ -108,6 +109,7 @@ def test_ctrl_c_ends_a_publish_that_the_broker_takes_no_more(kit):
         assert len(running.out) < 1_000_000
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "moment, command", [("publish", (LOYALTY,)), ("close", DEAD_LETTERS)], ids=name_of
 )

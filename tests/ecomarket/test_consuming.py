@@ -83,6 +83,7 @@ def in_memory() -> list[weakref.ref]:
     ]
 
 
+@pytest.mark.slow
 def test_events_prefetched_on_a_lost_connection_leave_the_memory(kit, shared_node):
     with consuming(kit) as (consumer, loop, begun):
         wait_for_all()
@@ -115,6 +116,7 @@ def test_events_that_waited_too_long_return_in_order_and_leave_the_memory(kit, m
     kit.wait_for_depth(QUEUE, 0)
 
 
+@pytest.mark.slow
 def test_an_ack_for_a_lost_connection_is_not_sent_on_the_next_one(kit, shared_node, capsys):
     with after_a_loss(kit, shared_node) as (consumer, loop, begun):
         consumer.basic_ack(begun, consumer.once(begun, done))
@@ -125,6 +127,7 @@ def test_an_ack_for_a_lost_connection_is_not_sent_on_the_next_one(kit, shared_no
     kit.wait_for_depth(QUEUE, EVENTS)
 
 
+@pytest.mark.slow
 @pytest.mark.any_broker
 def test_an_ack_that_could_not_be_sent_is_not_shown_as_a_step(kit, shared_node, capsys):
     with after_a_loss(kit, shared_node) as (consumer, loop, begun):
@@ -152,6 +155,7 @@ def test_a_loop_that_forgets_the_verb_of_an_event_is_told_so(kit):
     kit.wait_for_depth(QUEUE, EVENTS)
 
 
+@pytest.mark.slow
 def test_an_event_whose_connection_is_lost_while_the_batch_before_it_ends_is_not_begun(
     kit, shared_node, monkeypatch
 ):
@@ -234,6 +238,7 @@ def test_nothing_is_locked_while_a_service_is_called(kit, monkeypatch):
     assert locked == [False]
 
 
+@pytest.mark.slow
 @pytest.mark.any_broker
 def test_no_service_is_called_for_an_event_that_comes_again(kit, shared_node):
     with after_a_loss(kit, shared_node) as (consumer, _, begun):
@@ -273,6 +278,7 @@ def test_a_stop_acks_nothing_whose_copy_has_no_confirm(kit, monkeypatch):
     kit.wait_for_depth(QUEUE, EVENTS)
 
 
+@pytest.mark.slow
 def test_the_end_of_a_redelivered_event_deletes_the_count_of_its_starts(kit, shared_node):
     with after_a_loss(kit, shared_node) as (consumer, loop, begun):
         consumer.basic_ack(begun, consumer.once(begun, done))

@@ -219,6 +219,7 @@ def test_what_sends_the_rest_needs_the_flags_with_which_it_was_written(offline_k
     assert "--resume y los mismos ajustes (--state-dir).\n" in result.stderr
 
 
+@pytest.mark.slow
 def test_after_ctrl_c_the_account_adds_up_and_names_what_the_outbox_has(kit, outbox):
     """Answers under way, and a full queue that nacks: no answer is counted twice or forgotten."""
     kit.run_ok("setup_queues.py")

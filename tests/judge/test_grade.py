@@ -163,6 +163,7 @@ def test_a_program_cannot_print_the_verdict(server, tmp_path):
     assert lines[-1].startswith("Veredicto del reto 1: DESCONOCIDO: ")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "arguments, words",
     [

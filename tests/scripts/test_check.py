@@ -115,6 +115,7 @@ def put_policies(kit, queue: str, *definitions: dict, kind: str = "policies") ->
         kit.node.management.request("PUT", path, body | {"apply-to": "queues"})
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("queue", ["email_queue", "dead_letter_queue"])
 @pytest.mark.parametrize("overflow", ["drop-head", "reject-publish-dlx", "reject-publish"])
 def test_a_length_limit_passes_only_if_the_queue_keeps_what_it_confirms(kit, queue, overflow):

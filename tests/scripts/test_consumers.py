@@ -343,6 +343,7 @@ def test_an_event_of_an_unknown_type_is_acked_and_skipped(kit):
     assert kit.report(LOYALTY) == {"accounts": 0, "points": 0}
 
 
+@pytest.mark.slow
 def test_several_processes_share_a_queue_without_duplicate_effects(kit):
     workers = [kit.start(LOYALTY, "--json", "--prefetch", "10") for _ in range(3)]
     wait_until(lambda: kit.consumers("loyalty_queue") == 3, "three consumers")
@@ -390,6 +391,7 @@ def test_a_killed_consumer_loses_nothing_and_repeats_no_effect(kit):
 # ---------------------------------------------------------------- stopping
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("signal_number", [
     signal.SIGINT,
     pytest.param(signal.SIGTERM, marks=pytest.mark.not_on_windows("SIGTERM kills there"))])
@@ -466,6 +468,7 @@ def test_a_consumer_without_a_broker_shuts_down_cleanly(kit):
 # ---------------------------------------------------------------- ephemeral
 
 
+@pytest.mark.slow
 def test_an_ephemeral_consumer_misses_events_published_while_it_is_stopped(kit):
     publish(kit, 1)
     first = kit.start(LOYALTY, "--ephemeral", "--json")
@@ -516,6 +519,7 @@ def test_a_failure_in_an_ephemeral_consumer_is_a_dead_letter_at_once(kit):
 # ---------------------------------------------------------------- crash loop
 
 
+@pytest.mark.slow
 def test_an_event_that_crashes_its_consumer_repeatedly_becomes_a_dead_letter(kit):
     before = publish(kit, 3)
     kit.call_ok("simulate_fail_publisher.py", "--mode", "crash", "--consumer", "loyalty")

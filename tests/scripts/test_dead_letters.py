@@ -169,6 +169,7 @@ def test_json_output_has_one_object_per_dead_letter(kit):
     assert (binary["consumer"], binary["body_base64"]) == ("analytics", "//4=")
 
 
+@pytest.mark.slow
 def test_two_views_at_once_each_show_every_dead_letter_once(kit):
     made = [dead_letter(kit) for _ in range(40)]
     views = [kit.start(SCRIPT, "--json") for _ in range(2)]
@@ -312,6 +313,7 @@ def test_ctrl_c_in_the_midst_of_a_look_ends_it_with_130_and_removes_nothing(kit,
     kit.wait_for_depth(DLQ, 3)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "target, code",
     [
@@ -525,6 +527,7 @@ def test_ctrl_c_while_a_message_arrives_ends_a_replay_and_sends_nothing_twice(ki
     kit.wait_for_depth(DLQ, 20 - kit.depth("email_queue"))
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(not Path("/dev/full").exists(), reason="no /dev/full on this machine")
 def test_a_replay_whose_output_is_gone_removes_all_that_it_sent(kit):
     for _ in range(20):
@@ -547,6 +550,7 @@ def test_a_replay_includes_what_another_consumer_held_at_its_start(kit):
     assert (kit.depth(DLQ), kit.depth("email_queue")) == (0, 10)
 
 
+@pytest.mark.slow
 @pytest.mark.not_on_windows("it needs rabbitmqctl")
 def test_a_look_does_not_end_while_the_queue_is_too_busy_to_be_counted(kit):
     dead_letter(kit)
@@ -642,6 +646,7 @@ def test_a_discard_asks_and_no_answer_means_no(kit):
     assert kit.depth(DLQ) == 0
 
 
+@pytest.mark.slow
 def test_a_discard_with_a_limit_deletes_those_of_the_question_in_whatever_order_they_return(kit):
     made = {dead_letter(kit) for _ in range(60)}
     result = kit.call_ok(SCRIPT, "--discard", "--limit", "5", typed="s\n")
@@ -762,6 +767,7 @@ def test_a_look_that_the_broker_breaks_off_gives_its_turn_back(kit):
     assert "NOT_FOUND" in str(kept.value)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("since, count", [("90m", 1), ("3h", 2), ("7d", 3)])
 def test_since_chooses_by_the_time_of_the_failure(kit, since, count):
     for hours in (1, 2, 30):
@@ -866,6 +872,7 @@ def test_that_a_body_was_edited_stays_known_when_it_fails_again(kit):
     assert "corregido 24/11 10:00:00" in shown
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "change, why",
     [
@@ -921,6 +928,7 @@ def test_what_was_replayed_often_is_left_alone_unless_forced(kit):
     assert (kit.depth(DLQ), kit.depth("email_queue")) == (0, 2)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "arguments",
     [
@@ -952,6 +960,7 @@ def returned_too_often(channel) -> None:
             return
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "how, reason", [(rejected, "rejected"), (returned_too_often, "delivery_limit")]
 )

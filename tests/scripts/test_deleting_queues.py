@@ -34,6 +34,7 @@ def answer(monkeypatch, *answers) -> list[str]:
     return asked
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("flags, queue", COMMANDS)
 @pytest.mark.parametrize("second_answer", [False, True])
 def test_what_arrives_after_the_question_is_asked_about(

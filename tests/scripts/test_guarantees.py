@@ -116,6 +116,7 @@ def test_after_an_or_rollback_nothing_is_committed_nothing_is_acked_and_the_scri
 # ---------------------------------------------------------------- slow handlers
 
 
+@pytest.mark.slow
 def test_two_processes_with_a_slow_handler_take_turns_and_the_waiting_one_hears_ctrl_c(kit):
     pair = [kit.start(CONSUMER, "--prefetch", "1") for _ in range(2)]
     wait_until(lambda: kit.consumers(QUEUE) == 2, "both to consume")
@@ -155,6 +156,7 @@ def test_a_slow_handler_keeps_its_connection(kit):
     assert effects(kit) == ["sleep-6"] and kit.depth(QUEUE) == 0
 
 
+@pytest.mark.slow
 def test_no_event_is_begun_whose_channel_closed_while_a_handler_held_it_up(kit, shared_node):
     """The broker has given these events back: another process may be doing them."""
     publish(kit, "wait", *(f"normal {number}" for number in range(9)))

@@ -75,6 +75,7 @@ def consume(kit, name: str, count: int, *flags: str):
     return result
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", CONSUMERS)
 def test_each_malformed_body_becomes_a_dead_letter_unchanged(kit, sender, name):
     bodies = [*MALFORMED.values(), *UNUSUAL.values()]

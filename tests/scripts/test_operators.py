@@ -127,6 +127,7 @@ def test_a_limit_of_queues_is_named(operated):
     assert_refused(kit.call(SETUP), 69, f"el vhost {name} ya tiene las colas que admite (3)")
 
 
+@pytest.mark.slow
 def test_a_connection_closed_by_hand_is_said_to_be_with_the_reason_that_was_given(
     operated, shared_node
 ):
@@ -253,6 +254,7 @@ def test_a_proxy_that_refuses_a_get_with_a_body_is_passed():
 # ---------------------------------------------------------------- the same consumer twice
 
 
+@pytest.mark.slow
 def test_both_processes_of_a_consumer_say_that_they_share_the_events(kit):
     first = kit.start_consumer("email")
     second = kit.start_consumer("email")
@@ -317,6 +319,7 @@ def test_an_exclusive_consumer_of_another_program_is_no_lack_of_permission(kit):
     kit.call_ok(EMAIL, "--limit", "1")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "script, flags", [(EMAIL, ()), (SETUP, ()), (PUBLISHER, ("--level", "3", *USER))]
 )

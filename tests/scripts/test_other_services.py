@@ -243,6 +243,7 @@ def test_a_replay_without_write_permission_ends_at_once_and_keeps_the_dead_lette
     assert (bodies(kit, DLQ), bodies(kit, QUEUE)) == ([ORDER] * 3, [])
 
 
+@pytest.mark.slow
 def test_a_dead_letter_of_70_mb_does_not_hide_those_behind_it(kit):
     overview = kit.node.management.request("GET", "overview")
     if not overview["rabbitmq_version"].startswith("3."):
@@ -278,6 +279,7 @@ def test_a_mistyped_queue_is_refused_and_not_created(kit):
     assert_missing(kit, OWN)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("queue_type", ["quorum", "classic"])
 def test_a_queue_that_is_no_dead_letter_queue_is_refused_and_keeps_its_messages(kit, queue_type):
     kit = kit.using(queue_type=queue_type)
@@ -304,6 +306,7 @@ def test_the_button_of_the_board_replays_a_dead_letter_of_another_service(kit):
     assert bodies(kit, QUEUE) == [ORDER]
 
 
+@pytest.mark.slow
 @pytest.mark.any_broker
 @pytest.mark.parametrize("queue", [DLQ, OWN])
 def test_the_board_tells_whose_dead_letter_it_is_and_follows_its_replay(kit, queue):

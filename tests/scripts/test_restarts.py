@@ -222,6 +222,7 @@ def test_a_consumer_reports_its_deleted_queue_and_continues(kit):
     stop(consumer)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("level, code, words", [
     (1, 3, "'): corrige lo que dice y repite la orden. De lo enviado puede haberse perdido algo"),
     (3, 0, "Sin conexión con el broker: el broker cerró el canal: NOT_FOUND - no exchange")])
@@ -251,6 +252,7 @@ def test_ctrl_c_with_pending_retry_copies_loses_nothing(kit):
     assert len({*left, *retried}) == 500
 
 
+@pytest.mark.slow
 def test_an_ephemeral_consumer_declares_a_new_queue_after_a_reconnect(kit, shared_node):
     consumer = kit.start("email_consumer_simple.py", "--ephemeral")
     vhost = kit.url.rpartition("/")[2]

@@ -130,6 +130,7 @@ def test_malformed_is_an_unchanged_dead_letter_of_each_consumer(kit):
     assert {body for _, body in dead_letters} == {b'{"nombre": "Juan", esto no es JSON'}
 
 
+@pytest.mark.slow
 def test_the_broker_dead_letters_each_copy_once_however_often_its_event_is_retried(kit):
     """Newer brokers drop a message after four such hops (docs/facts.md, broker 32)."""
     kit = kit.using(delays="0.1,0.1,0.2,0.2,0.3,0.3")
@@ -220,6 +221,7 @@ def test_a_retry_copy_is_persistent_and_has_no_expiration(kit):
 # ---------------------------------------------------------------- deleted queues
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("deleted", ["loyalty_queue.retry.100ms", "dead_letter_queue"])
 def test_a_deleted_target_queue_is_declared_again_and_nothing_is_lost(kit, deleted):
     running = kit.start_consumer("loyalty", "--json")
@@ -251,6 +253,7 @@ def differences(kit) -> str:
                      if "ya existe con" in line or "falta la cola loyalty" in line)
 
 
+@pytest.mark.slow
 def test_the_broker_does_not_fall_back_to_at_most_once(kit, shared_node):
     """The broker reports a fallback only in its log (docs/facts.md, broker 1)."""
     vhost = kit.url.rpartition("/")[2]

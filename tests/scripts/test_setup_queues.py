@@ -82,6 +82,7 @@ AT_LEAST_ONCE = {"x-dead-letter-strategy": "at-least-once", "x-overflow": "rejec
 CLASSIC = {"x-queue-type": "classic"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("queue_type, wanted", [
     ("quorum", {"email_queue": QUORUM | TO_DEAD_LETTERS | AT_LEAST_ONCE | {"x-delivery-limit": 100},
                 "email_queue.retry.300ms": QUORUM | TO_MAIN_QUEUE | AT_LEAST_ONCE,
@@ -193,6 +194,7 @@ def test_retry_queues_of_other_delays_are_shown_checked_and_reset(kit, shared_no
         channel.queue_declare("loyalty_queue.retry.600s", passive=True)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("arguments", [
     ["--show", "text"], ["--show", "json"], ["--show", "mermaid"], ["--dry-run"],
     ["--show", "text", "--json"], ["--dry-run", "--json"]])
@@ -324,6 +326,7 @@ def test_reset_refuses_to_delete_messages_without_force(kit):
     kit.with_api().call_ok(SETUP, "--check")
 
 
+@pytest.mark.slow
 @pytest.mark.not_on_windows("it needs rabbitmqctl")
 def test_reset_does_not_take_the_silence_of_a_busy_queue_for_an_empty_one(kit):
     kit.declare()
@@ -420,6 +423,7 @@ def test_reset_keeps_the_binding_and_the_events_of_a_teams_queue(kit):
     assert kit.depth("email_queue") == 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("has_api", [True, False])
 def test_reset_replaces_an_exchange_of_another_type_only_if_nobody_is_bound(kit, has_api):
     kit = kit.using(management=kit.node.management_url) if has_api else kit

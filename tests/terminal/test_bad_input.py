@@ -376,6 +376,7 @@ def test_another_program_or_a_dying_broker_on_the_port_exits_with_69(tmp_path, p
             assert_refused(result, 69)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "script, flags", [*one_shot(30).items(), (PUBLISHER, ("--level", "3", *USER)), (DEAD, ())]
 )
@@ -459,6 +460,7 @@ def assert_kept(kit, name: str, result) -> None:
     assert kit.depth("dead_letter_queue") == 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ON_DISK)
 def test_an_unusable_state_dir_exits_with_78_and_the_event_stays(kit, name):
     kit.declare()
@@ -485,6 +487,7 @@ def test_a_read_only_disk_exits_with_78_and_the_event_stays(kit, mount):
     assert_kept(kit, "loyalty", kit.call(ON_DISK["loyalty"], "--limit", "1"))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["email", "loyalty"])
 def test_a_full_disk_exits_with_78_and_the_event_is_done_once_there_is_space(kit, mount, name):
     kit = kit.using(state=mount("size=512k"))
@@ -514,6 +517,7 @@ def test_a_full_disk_exits_with_78_and_the_event_is_done_once_there_is_space(kit
 # ---------------------------------------------------------------- Ctrl-C and closed pipes
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "script, flags, words",
     [
@@ -536,6 +540,7 @@ def test_ctrl_c_in_a_one_shot_script_exits_with_130(kit, script, flags, words):
     assert "Traceback" not in running.text()
 
 
+@pytest.mark.slow
 def test_ctrl_c_in_a_replay_exits_with_130_and_loses_no_dead_letter(kit):
     kit.declare()
     for _ in range(20):
@@ -789,6 +794,7 @@ def piped(kit, script: str, *flags: str) -> subprocess.Popen:
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("script", SCRIPTS)
 def test_missing_packages_print_how_to_activate_the_environment(offline_kit, script):
     arguments = []

@@ -142,6 +142,7 @@ def test_versions_before_the_fixes_are_named_and_later_ones_are_not():
     assert [one for one in versions if known_faults(one)] == ["3.10.8", "4.3.7", "4.4.0"]
 
 
+@pytest.mark.slow
 @pytest.mark.not_on_windows("it needs rabbitmqctl")
 def test_the_doctor_names_a_broker_with_known_faults(kit):
     version = kit.node.ctl("version").strip()
