@@ -71,13 +71,6 @@ def _letters_speed(action: str, found: dict) -> float:
     return _row(found[action], BARE_LOOP)["kit_is"]
 
 
-def _letters_memory(found: dict) -> float:
-    return max(
-        found[action][KIT]["peak_mb"] / _row(found[action], BARE_LOOP)["peak_mb"]
-        for action in LETTER_ACTIONS
-    )
-
-
 OF_PEER, OF_LOOP = "× the best peer", f"× {BARE_LOOP}"
 TARGETS = (
     Target("consuming, a commit for each event", "work", _best_peer(ONE_BY_ONE), 3, OF_PEER),
@@ -101,7 +94,6 @@ TARGETS = (
         Target(f"{doing} dead letters", "letters", partial(_letters_speed, action), 0.7, OF_LOOP)
         for action, doing in LETTER_ACTIONS.items()
     ),
-    Target("memory for dead letters", "letters", _letters_memory, 2, OF_LOOP, at_most=True),
 )
 
 

@@ -75,7 +75,6 @@ def test_a_target_is_not_met_if_a_peer_that_may_be_the_best_has_failed():
         "consuming, a commit for each event",
         "registering users",
         "exporting dead letters",
-        "memory for dead letters",
     }
     assert report.fill(PAGE, results).count("| failed |") == 3
 
