@@ -16,7 +16,7 @@ jobs:
       matrix:
         stage: [lint, rest, windows, docker, versions]
     runs-on: ubuntu-latest
-    timeout-minutes: 60  # on two slow cores, `rest` takes 36 minutes and `versions` 24
+    timeout-minutes: 60
     steps:
       - uses: actions/checkout@v6
         with:
