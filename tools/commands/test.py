@@ -21,6 +21,7 @@ from tools.system import dev_tools
 
 # Two workers keep a core busy. More would only slow each other down, until their waits time out.
 WORKERS = min(6, 2 * (os.cpu_count() or 1))
+QUICK_WORKERS = min(6, 3 * (os.cpu_count() or 1))  # a quick test runs fewer programs at a time
 SHARED_NODE = "KIT_TEST_NODE"  # environment variable: the folder of the node that workers share
 IN_MEMORY = Path("/dev/shm")  # Linux has it
 MIN_FREE_BYTES = 2 * 1024**3  # a container, or a machine with little memory, has less there
@@ -45,7 +46,8 @@ def run(arguments: Namespace) -> int:
     console.print_line(discovery.STARTING)
     with new_node(folder_for_shared_node()) as node:
         require_quorum_queues(node.url, "ejecutar las pruebas")
-        code = run_pytest([*parallel_options(), *options], {SHARED_NODE: str(node.folder)})
+        workers = QUICK_WORKERS if is_quick(arguments) and not arguments.faults else WORKERS
+        code = run_pytest([*parallel_options(workers), *options], {SHARED_NODE: str(node.folder)})
     if is_quick(arguments) and code != cli.EXIT_INTERRUPTED:
         console.print_line(LEFT_OUT.format(faults="" if arguments.faults else FAULTS))
     return code
@@ -101,12 +103,12 @@ def rerun_options() -> list[str]:
     return ["-p", "rerunfailures", "-raR"]
 
 
-def parallel_options() -> list[str]:
+def parallel_options(workers: int = WORKERS) -> list[str]:
     """Give each worker one whole file after another, in the order of collection."""
     if dev_tools.missing_packages(dev_tools.XDIST):
         console.print_line("Falta pytest-xdist: las pruebas van una tras otra, y tardan más.")
         return []
-    return [f"-n{WORKERS}", "--dist=loadfile", "--no-loadscope-reorder", "--max-worker-restart=0"]
+    return [f"-n{workers}", "--dist=loadfile", "--no-loadscope-reorder", "--max-worker-restart=0"]
 
 
 def run_pytest(options: list[str], variables: dict[str, str] | None = None) -> int:
