@@ -41,7 +41,6 @@ def pytest_in(folder, *options: str) -> subprocess.CompletedProcess:
 @pytest.fixture
 def run(tmp_path, monkeypatch):
     """Return a function that runs test files, and returns the exit code and the totals."""
-    monkeypatch.setattr(command, "WORKERS", 2)
     if missing := dev_tools.missing_packages(dev_tools.XDIST | dev_tools.RERUNS):
         (pytest.fail if os.environ.get("CI") else pytest.skip)(f"no {missing[0]}")
 
@@ -53,7 +52,7 @@ def run(tmp_path, monkeypatch):
         result = pytest_in(
             tmp_path,
             *("-c", str(ROOT / "pyproject.toml"), "--rootdir=.", "-p", "tests.conftest", "."),
-            *command.parallel_options(),
+            *command.parallel_options(workers=2),
             *command.pytest_options(kit_py.parse(["test", *flags])),
         )
         totals = re.search(r"=+ (.+) in [\d.]+s.* =+\n\Z", result.stdout)
