@@ -19,7 +19,7 @@ from tools.lessons import parser
 from tools.trace import clients, links, process, refusals, risks
 from tools.trace.entries import DONE, WAITING, Exchange, Queue
 from tools.trace.topology import Binding, BrokerQueue, Topology
-from tools.wire.events import Consuming, Message
+from tools.wire.events import Consuming, Message, TopologyChanged
 
 pytestmark = pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")
 
@@ -189,6 +189,17 @@ def test_a_message_is_called_unroutable_only_once_the_bindings_are_known(wire):
     wire.tracker.tick(wire.at)
     [risk] = wire.processes.risks(wire.at, str)
     assert "mandatory=True" in risk.text
+
+
+def test_a_message_is_unroutable_although_an_equal_one_with_another_key_was_delivered(wire):
+    """Without a message_id, two messages with the same body have the same id."""
+    connection = wire.consume("amqplib", "q")
+    wire.handle(TopologyChanged, connection, "/")
+    for key in "nowhere", "q":
+        wire.publish(connection, Message("m", "", key), level=3)
+    wire.deliver(connection, "q", Message("m", "", "q"))
+    wire.set_topology(Topology([BrokerQueue("q")]))
+    assert any("mandatory=True" in risk.text for risk in wire.processes.risks(wire.at, str))
 
 
 def test_a_dead_letter_exchange_that_nobody_has_declared_has_no_type():

@@ -2,6 +2,7 @@
 
 from collections import deque
 from collections.abc import Callable
+from operator import attrgetter
 from typing import Any
 
 from common.exchange import retry_delay_s
@@ -139,16 +140,19 @@ class Tracker:
         while self._deferred:
             event, copy = self._deferred.popleft()
             if isinstance(event, Published):
-                self._publishing.published(event, copy, self._delivered_from(event.message.id))
+                self._publishing.published(event, copy, self._delivered_from(event.message))
             else:
                 self._deferrable_handlers[type(event)](event)
 
-    def _delivered_from(self, message_id: str) -> tuple[str, ...]:
-        """Return the queues of a message's deferred deliveries, in order and without duplicates."""
+    def _delivered_from(self, message: events.Message) -> tuple[str, ...]:
+        """Return the queues of a message's deferred deliveries, in order and without duplicates.
+
+        The id alone is not enough, because equal bodies without a message_id share one."""
+        identity = attrgetter("id", "exchange", "routing_key")
         queues = [
             event.queue
             for event, _ in self._deferred
-            if isinstance(event, events.Delivered) and event.message.id == message_id
+            if isinstance(event, events.Delivered) and identity(event.message) == identity(message)
         ]
         return tuple(dict.fromkeys(queues))
 
