@@ -137,6 +137,7 @@ def test_only_a_yes_changes_anything(question, request, shared_node):
     assert scene.state() != before
 
 
+@pytest.mark.slow
 def test_every_function_that_asks_is_in_the_table_and_asks_once():
     files = [
         *ROOT.glob("*.py"),

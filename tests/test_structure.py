@@ -103,6 +103,7 @@ def imports_of(module: str) -> set[str]:
     return found & set(MODULES)
 
 
+@pytest.mark.slow
 def test_no_import_makes_a_circle():
     done: set[str] = set()
 
@@ -134,6 +135,7 @@ def test_no_test_imports_from_another_test_or_from_conftest():
     assert [name for name in python_files("tests") if wrong.search(text_of(name))] == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", [name for name in [*SHARED, *SCRIPTS] if "/released/" not in name])
 def test_imports_stand_at_the_top(name):
     """But for python-dotenv: kit.py reads the settings before it is installed. And for what only

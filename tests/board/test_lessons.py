@@ -240,6 +240,7 @@ LONG_LESSONS = {  # "N" stands for the number of each repetition
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", LONG_LESSONS)
 def test_the_work_for_a_long_lesson_grows_no_faster_than_the_lesson(tmp_path, kind):
     def read_and_play(size):

@@ -40,6 +40,7 @@ def test_a_node_whose_port_is_taken_names_the_port(server, tmp_path, port, use):
         assert own.pid is None
 
 
+@pytest.mark.slow
 def test_processes_at_the_same_time_choose_different_ports():
     program = """if True:
         import sys
@@ -78,6 +79,7 @@ def test_a_new_node_chooses_again_if_a_port_is_taken_meanwhile(server, tmp_path,
     assert not (tmp_path / "node").exists()
 
 
+@pytest.mark.slow
 @pytest.mark.not_on_windows("it has no such limit")
 @pytest.mark.parametrize(
     "soft, hard, expected", [(256, 11_000, 10_240), (256, 1000, 1000), (10_500, 11_000, 10_500)]

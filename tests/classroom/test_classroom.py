@@ -133,6 +133,7 @@ def test_what_is_no_list_is_told_in_one_sentence(content, words, tmp_path):
     assert words in str(told.value) and "\n" not in str(told.value)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("form", [*LISTS])
 def test_a_list_far_past_the_limit_is_refused_without_parsing_its_rest(form, tmp_path, monkeypatch):
     """Each form gets 20,000 copies of the row of Íñigo, with other names."""

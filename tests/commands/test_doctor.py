@@ -107,6 +107,7 @@ def test_a_missing_broker_is_reported_with_a_way_to_start_one(offline_kit):
     assert "kit.py broker up" in line or "Docker" in line
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "url", ["http://localhost:15672/#/", f"amqp://guest:{SECRET}@127.0.0.1:15672/%2F"]
 )

@@ -141,6 +141,7 @@ def test_ctrl_c_ends_a_wait_for_the_lock_and_the_event_stays_in_its_queue(kit, f
     kit.wait_for_depth("billing_queue", 1)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("script", ["consumer.py", "publisher.py"])
 @pytest.mark.parametrize("url", ["", '"amqp://ana:s3cret@127.0.0.1:9"'])
 def test_an_empty_or_quoted_url_is_one_sentence(offline, folder, script, url):

@@ -230,6 +230,7 @@ def private_names(path) -> list[str]:
     return found
 
 
+@pytest.mark.slow
 def test_only_patches_uses_the_private_names_of_others():
     assert [name for path in SOURCES for name in private_names(path)] == []
 

@@ -225,6 +225,7 @@ def test_money_comes_back_exact_and_a_table_without_digests_keeps_its_events(
 # ---------------------------------------------------------------- the work
 
 
+@pytest.mark.slow
 def test_a_handler_is_tested_without_a_broker(folder):
     result = subprocess.run(
         [sys.executable, "-m", "pytest", "test_bill.py"], cwd=folder, capture_output=True, text=True

@@ -257,6 +257,7 @@ def test_the_pictures_show_what_the_scripts_print(kit, tmp_path, request):
 # ---------------------------------------------------------------- flags, settings, tables
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("page", TOPOLOGY.values(), ids=TOPOLOGY.keys())
 def test_the_diagram_is_the_one_that_setup_queues_prints(page):
     printed = subprocess.run(

@@ -59,6 +59,7 @@ def test_written_events_stay_in_order_until_they_are_confirmed(outbox, other_out
     assert outbox.count() == 1199
 
 
+@pytest.mark.slow
 def test_events_can_be_deleted_and_rewritten_while_they_are_read(outbox, other_outbox):
     written = new_events(1200)
     outbox.write(pairs(written))

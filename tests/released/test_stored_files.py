@@ -116,6 +116,7 @@ def test_the_board_shows_the_step_of_a_lesson_that_was_done(own_kit, recorded):
     assert not any(done for lesson in others for done in lesson["done"])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("version", since(SIXTH))
 def test_lessons_have_the_steps_the_choices_and_the_code_that_their_version_found(recorded):
     expected = json.loads((recorded / "lessons.json").read_bytes())

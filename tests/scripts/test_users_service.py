@@ -313,6 +313,7 @@ def test_a_host_that_is_not_this_computer_is_one_sentence(offline, host, code):
     assert_refused(offline.call(SERVICE, "--port", "0", "--host", host), code, "--host")
 
 
+@pytest.mark.slow
 @pytest.mark.not_on_windows("it has no SIGTERM")
 def test_sigterm_ends_the_service_with_0_and_it_can_listen_on_its_port_again(offline):
     service = start_service(offline)

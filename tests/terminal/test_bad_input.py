@@ -589,6 +589,7 @@ def test_a_closed_pipe_causes_no_traceback(kit, script, flags):
     assert (process.wait(30), printed) == (0, [])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("closed, code", [(1, 0), (2, 69)])
 def test_a_script_without_stdout_or_stderr_ends_as_with_them(offline_kit, closed, code):
     command = "setup_queues.py --show mermaid" if closed == 1 else "setup_queues.py"

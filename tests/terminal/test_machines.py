@@ -51,6 +51,7 @@ def test_a_students_file_that_hides_a_module_is_named(run, tmp_path, name, scrip
     assert_refused(run(script, "--help"), 78, str(tmp_path / f"{name}.py"), "cámbiale el nombre")
 
 
+@pytest.mark.slow
 def test_a_file_with_the_name_of_a_module_that_the_kit_does_not_need_is_the_students(run, tmp_path):
     (tmp_path / "turtle.py").write_text("print('mine')")
     (tmp_path / "program.py").write_text("import email_consumer_simple, turtle")
@@ -82,6 +83,7 @@ def test_an_env_that_is_a_folder_is_said_to_be_one(run, tmp_path):
     assert_refused(run(SETUP), 78, ".env es una carpeta")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("encoding, end", [("utf-16", b""), ("utf-8", b"\x1a"), ("utf-8", b"")])
 def test_docker_compose_gets_the_password_that_the_scripts_read(
     tmp_path, monkeypatch, encoding, end

@@ -545,6 +545,7 @@ def test_a_message_that_waited_before_the_board_is_known_once_it_is_delivered(wi
     assert wire.tracker.state.ready["email_queue"] == 2
 
 
+@pytest.mark.slow
 def test_a_hundred_thousand_waiting_messages_are_a_number(wire):
     publisher, message = wire.connect("publisher"), event_message()
     for _ in range(5000):
@@ -683,6 +684,7 @@ def test_a_consumer_without_a_broker_is_not_dead(wire):
     assert disconnect_labels(wire, 4) == {}
 
 
+@pytest.mark.slow
 def test_programs_that_come_and_go_are_forgotten(wire):
     for pid in range(1, 3 * clients.MAX_CONNECTIONS):
         wire.close(wire.connect("publisher", pid=pid % 500))

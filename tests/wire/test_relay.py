@@ -114,6 +114,7 @@ def read_all(end: socket.socket, pause_s: float = 0) -> bytes:
     return bytes(received)
 
 
+@pytest.mark.slow
 def test_both_directions_arrive_unchanged_and_each_end_by_itself(cable):
     up, down = (random.Random(seed).randbytes(20 * MEGABYTE) for seed in (1, 2))
     program, broker = cable.connect()
@@ -264,6 +265,7 @@ def test_more_connections_than_fit_wait_for_a_free_slot_and_a_sentence_says_so(c
     assert cable.server.accept()[0].recv(4) == b"late"
 
 
+@pytest.mark.slow
 def test_the_backlog_of_a_slow_board_is_bounded_and_delays_no_traffic(cable):
     first, _ = cable.connect()
     cable.reading.clear()
@@ -302,6 +304,7 @@ time.sleep(600)
 """
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["SIGKILL", "SIGINT"])
 def test_when_the_board_is_killed_its_relay_serves_what_is_open_and_ends(name):
     """Ctrl-C goes to all processes of a terminal."""
