@@ -44,7 +44,9 @@ def test_ctrl_c_while_docker_starts_the_broker_stops_it_again(tmp_path, monkeypa
     monkeypatch.setattr(compose, "docker_compose", interrupted)
     with pytest.raises(KeyboardInterrupt):
         compose.up()
-    assert (tmp_path / "calls").read_text().splitlines()[-1] == "compose down"
+    last_call = (tmp_path / "calls").read_text().splitlines()[-1]
+    # If the kit has a .env, the command has a flag between the two words.
+    assert last_call.startswith("compose ") and last_call.endswith(" down")
 
 
 @pytest.mark.parametrize("host, files", [("127.0.0.1", 2), ("192.0.2.1", 0)])
