@@ -30,12 +30,14 @@ def _look_until_done(view: Any) -> None:
                 if failures:
                     console.print_line(f"{console.clock()} Conectado de nuevo con el broker.", "ok")
                 failures, connected, look_at = 0, True, 0.0
-                while not view.done():
+                while True:  # it looks at least once, however long it took to connect
                     if time.monotonic() > look_at:
                         pause_s = view.look(connection)
                         look_at = time.monotonic() + pause_s
                     with suppress(ChannelClosedByBroker):  # pika 1.5 raises a look's once more
                         connection.sleep(POLL_S)
+                    if view.done():
+                        break
         except BrokerUnavailable as error:
             if failures == 0:
                 console.print_line(

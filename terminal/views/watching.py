@@ -33,11 +33,11 @@ class Watcher:
 
     def done(self) -> bool:
         idle_s = time.monotonic() - self._new_at
-        return (
-            self.stop_wanted
-            or self.shown == self._options.limit
-            or idle_s > (self._options.idle_timeout or math.inf)
-        )
+        return self._must_stop() or idle_s > (self._options.idle_timeout or math.inf)
+
+    def _must_stop(self) -> bool:
+        """Whether to end even in the middle of a look, which the idle timeout never cuts short."""
+        return self.stop_wanted or self.shown == self._options.limit
 
     def look(self, connection) -> float:
         ready, _ = depth(connection, self.settings.dead_letter_queue) or (0, 0)
@@ -59,7 +59,7 @@ class Watcher:
         were_back, self.all_are_back = self.all_are_back, False  # if the connection is lost
         with looking.counted(connection, self.settings, wait=False) as dead_letters:
             for found in dead_letters:
-                if self.done():
+                if self._must_stop():
                     break
                 seen[found.digest] += 1
                 if seen[found.digest] > self._digests[found.digest] and self._wanted(found):

@@ -208,6 +208,16 @@ def test_a_live_view_returns_no_message_again_while_nothing_changes(kit, monkeyp
         )
 
 
+def test_what_waits_is_shown_also_if_connecting_outlasts_the_idle_timeout(kit, monkeypatch):
+    def connect_slowly(settings):
+        time.sleep(0.2)
+        return connect(settings)
+
+    monkeypatch.setattr(live, "connect", connect_slowly)
+    made = [dead_letter(kit) for _ in range(2)]
+    assert ids(kit.call_ok(SCRIPT, "--json", "--idle-timeout", "0.1")) == made
+
+
 def test_two_equal_dead_letters_are_both_shown(kit):
     event = events.user_created("Ana", "ana@eco.com")
     headers = {"x-error-type": "X", "x-source-queue": "email_queue"}
