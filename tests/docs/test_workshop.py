@@ -6,6 +6,7 @@ import re
 import shlex
 import shutil
 import subprocess
+import uuid
 
 import pytest
 
@@ -68,7 +69,8 @@ class Compose:
         )
         (folder / ".env").write_text("RABBITMQ_USER=ana\nRABBITMQ_PASSWORD='s3 cr@t/0'\n")
         own = {name: value for name, value in os.environ.items() if "RABBITMQ_" not in name}
-        self.environment = own | {"COMPOSE_PROJECT_NAME": f"kit-test-{self.port}"}
+        self.project = f"kit-test-{uuid.uuid4().hex[:8]}"  # no earlier run has left it a volume
+        self.environment = own | {"COMPOSE_PROJECT_NAME": self.project}
 
     def start(self, command: str) -> Running:
         self.started.append(Running(shlex.split(command), self.environment, self.folder))
@@ -96,8 +98,14 @@ class Compose:
     def close(self) -> None:
         for running in self.started:
             running.kill()
-        self.run("docker compose --profile services down --volumes --remove-orphans")
-        images = " ".join(f"kit-test-{self.port}-{service}" for service in SCRIPTS)
+
+        def remove_volumes() -> bool:
+            """A container of `run --rm` holds its volume for a moment after `down` removes it."""
+            self.run("docker compose --profile services down --volumes --remove-orphans")
+            return self.project not in self.run("docker volume ls --quiet")
+
+        wait_until(remove_volumes, "the volumes to be removed")
+        images = " ".join(f"{self.project}-{service}" for service in SCRIPTS)
         self.start(f"docker image rm --force {images}").end()
 
 
