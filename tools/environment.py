@@ -152,7 +152,7 @@ def _make(venv: Path, yes: bool) -> None:
     console.print_line(f"Preparando el entorno de Python ({venv.relative_to(ROOT)})…")
     if importlib.util.find_spec("ensurepip") is None:  # Debian's python3 without python3-venv
         _install_venv_module(THIS_PYTHON, yes)
-    venv.mkdir(exist_ok=True)
+    venv.mkdir(parents=True, exist_ok=True)
     if _is_own(venv) or not any(venv.iterdir()):
         _write_stamp(venv, "")
     # Only on Windows do all versions of Python keep their packages in the same folder.

@@ -59,6 +59,15 @@ def test_a_folder_with_the_packages_is_enough(prepared):
     assert said_by(environment.ensure(venv, prepared / "requirements.txt", yes=False)) == "hola\n"
 
 
+def test_an_environment_is_made_also_in_a_folder_that_does_not_exist_yet(tmp_path, monkeypatch):
+    """That of the benchmarks is in .state, which a fresh clone lacks."""
+    without_internet(monkeypatch, tmp_path)
+    requirements = tmp_path / "requirements.txt"
+    requirements.write_text("")
+    python = environment.ensure(tmp_path / ".state" / "bench-venv", requirements, yes=False)
+    assert subprocess.run([python, "--version"]).returncode == 0
+
+
 def test_a_copied_environment_is_made_to_fit_its_folder_and_its_computer(folder):
     venv, requirements = folder / ".venv", folder / "requirements.txt"
     assert said_by(environment.ensure(venv, requirements, yes=False)) == "hola\n"
