@@ -34,6 +34,7 @@ def test_what_docker_compose_says_is_shown_line_by_line(failing_docker, capsys):
 def test_ctrl_c_while_docker_starts_the_broker_stops_it_again(tmp_path, monkeypatch):
     fake_docker(f'echo "$*" >> {tmp_path / "calls"}', tmp_path, monkeypatch)
     monkeypatch.setattr(compose, "AMQP_PORT", free_port())
+    monkeypatch.setattr(config, "ROOT", tmp_path)  # a .env in the kit would add a flag
     run = compose.docker_compose
 
     def interrupted(words, *more):
@@ -44,9 +45,7 @@ def test_ctrl_c_while_docker_starts_the_broker_stops_it_again(tmp_path, monkeypa
     monkeypatch.setattr(compose, "docker_compose", interrupted)
     with pytest.raises(KeyboardInterrupt):
         compose.up()
-    last_call = (tmp_path / "calls").read_text().splitlines()[-1]
-    # If the kit has a .env, the command has a flag between the two words.
-    assert last_call.startswith("compose ") and last_call.endswith(" down")
+    assert (tmp_path / "calls").read_text().splitlines()[-1] == "compose down"
 
 
 @pytest.mark.parametrize("host, files", [("127.0.0.1", 2), ("192.0.2.1", 0)])
