@@ -30,7 +30,7 @@ def _look_until_done(view: Any) -> None:
                 if failures:
                     console.print_line(f"{console.clock()} Conectado de nuevo con el broker.", "ok")
                 failures, connected, look_at = 0, True, 0.0
-                while True:  # it looks at least once, however long it took to connect
+                while True:  # look at least once, even if connecting outlasted the idle timeout
                     if time.monotonic() > look_at:
                         pause_s = view.look(connection)
                         look_at = time.monotonic() + pause_s

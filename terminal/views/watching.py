@@ -36,7 +36,7 @@ class Watcher:
         return self._must_stop() or idle_s > (self._options.idle_timeout or math.inf)
 
     def _must_stop(self) -> bool:
-        """Whether to end even in the middle of a look, which the idle timeout never cuts short."""
+        """Return whether to stop at once. The idle timeout, in contrast, lets a look finish."""
         return self.stop_wanted or self.shown == self._options.limit
 
     def look(self, connection) -> float:

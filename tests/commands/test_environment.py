@@ -60,7 +60,7 @@ def test_a_folder_with_the_packages_is_enough(prepared):
 
 
 def test_an_environment_is_made_also_in_a_folder_that_does_not_exist_yet(tmp_path, monkeypatch):
-    """That of the benchmarks is in .state, which a fresh clone lacks."""
+    """The benchmarks keep their environment in .state, which a fresh clone lacks."""
     without_internet(monkeypatch, tmp_path)
     requirements = tmp_path / "requirements.txt"
     requirements.write_text("")
