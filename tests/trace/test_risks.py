@@ -24,6 +24,8 @@ from tools.wire.events import Consuming, Message, TopologyChanged
 pytestmark = pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")
 
 PERSISTENT = pika.BasicProperties(delivery_mode=2)
+# Without a routing key of its own, a dead letter would return to the queue that it came from.
+TO_REJECTED = {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "rejected"}
 RULES = [value for value in vars(risks).values() if isinstance(value, risks.Rule)]
 
 
@@ -58,7 +60,8 @@ def wait_for_end(board, name):
 
 def careful_program(board, channel, mistake=""):
     """Publish a message and reject it, with no mistake but the named one."""
-    arguments = {} if mistake == "x-dead-letter-exchange" else {"x-dead-letter-exchange": ""}
+    channel.queue_declare("rejected", durable=True)
+    arguments = {} if mistake == "x-dead-letter-exchange" else TO_REJECTED
     flags = {"exclusive": mistake == "exclusive", "auto_delete": mistake == "auto_delete"}
     channel.queue_declare("q", durable=True, arguments=arguments, **flags)
     wait_until(lambda: "q" in board.tracker.state.topology.queues, "the queue")
@@ -98,7 +101,8 @@ def test_each_mistake_gets_one_entry_that_says_what_to_write(board, mistake):
     wait_for_end(board, "mío.py")
     wait_until(lambda: listed(board) or not mistake, "the entry")
     assert len(listed(board)) == bool(mistake)
-    assert all(mistake in text and text.startswith("mío.py ") for text in listed(board))
+    for text in listed(board):
+        assert mistake in text and text.startswith("mío.py "), board.text()
 
 
 def test_a_queue_that_is_not_durable_breaks_one_rule():
