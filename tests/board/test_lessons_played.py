@@ -190,7 +190,9 @@ def reader(page, classroom):
 
 
 def lesson_parameter(name):
-    marks = () if name.startswith(ON_EVERY_VERSION) else pytest.mark.any_broker
+    marks = [] if name.startswith(ON_EVERY_VERSION) else [pytest.mark.any_broker]
+    if any("4.3" in step.context for step in LESSONS[name].steps):
+        marks.append(pytest.mark.newest_broker)
     return pytest.param(LESSONS[name], id=name, marks=marks)
 
 

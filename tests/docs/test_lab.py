@@ -94,6 +94,7 @@ def test_the_lab_page_shows_what_the_scripts_print(own_kit, smtp_python, tmp_pat
     assert len(lab.recorded) > 20
 
 
+@pytest.mark.newest_broker
 def test_the_lab_page_shows_the_delayed_retries_of_rabbitmq_4_3(own_kit, record):
     if [int(number) for number in own_kit.node.ctl("version").split(".")] < [4, 3]:
         pytest.skip("the delayed retries of quorum queues came with RabbitMQ 4.3")

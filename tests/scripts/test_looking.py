@@ -9,7 +9,7 @@ from tests.support.smoke import beside_a_team, vhost_of
 from tests.support.users import NO_API, put_policy
 from tests.support.waiting import wait_until
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.newest_broker]
 LIVE = ("--idle-timeout", "1")
 LOOKS = [
     LIVE,
