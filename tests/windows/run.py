@@ -20,6 +20,7 @@ sys.path[0] = str(ROOT)
 from tools import environment  # noqa: E402
 
 WINDOWS_PYTHON = ROOT / ".ci" / "windows-python"
+WORKERS = min(6, 2 * (os.cpu_count() or 1))  # fewer than on Linux: Wine needs more CPU
 NOT_COPIED = ".git", ".venv", ".state", ".env", "*_cache", "__pycache__", "node_modules"
 
 
@@ -45,7 +46,7 @@ def on_windows(*arguments: str) -> int:
     from tools.system import dev_tools
 
     dev_tools.install([], dev_tools.missing_packages(dev_tools.XDIST | dev_tools.RERUNS))
-    options = arguments or ["--windows", *parallel_options(), *rerun_options()]
+    options = arguments or ["--windows", *parallel_options(WORKERS), *rerun_options()]
     return subprocess.call([sys.executable, "-m", "pytest", *options])
 
 

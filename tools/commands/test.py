@@ -19,8 +19,8 @@ from tools.brokers import discovery
 from tools.brokers.node import new_node
 from tools.system import dev_tools
 
-# Two workers keep a core busy. More would only slow each other down, until their waits time out.
-WORKERS = min(6, 2 * (os.cpu_count() or 1))
+# Tests wait much of the time, so a core needs over two workers. With three, their waits time out.
+WORKERS = min(6, 2 * (os.cpu_count() or 1) + 1)
 QUICK_WORKERS = min(6, 3 * (os.cpu_count() or 1))  # a quick test runs fewer programs at a time
 SHARED_NODE = "KIT_TEST_NODE"  # environment variable: the folder of the node that workers share
 IN_MEMORY = Path("/dev/shm")  # Linux has it
@@ -103,7 +103,7 @@ def rerun_options() -> list[str]:
     return ["-p", "rerunfailures", "-raR"]
 
 
-def parallel_options(workers: int = WORKERS) -> list[str]:
+def parallel_options(workers: int) -> list[str]:
     """Give each worker one whole file after another, in the order of collection."""
     if dev_tools.missing_packages(dev_tools.XDIST):
         console.print_line("Falta pytest-xdist: las pruebas van una tras otra, y tardan más.")
