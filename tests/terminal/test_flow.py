@@ -98,7 +98,8 @@ def test_a_bar_has_one_block_per_message_until_it_has_to_scale():
 
 
 def test_a_low_terminal_hides_the_retries_and_keeps_the_dead_letters(monkeypatch, capsys):
-    monkeypatch.setattr("shutil.get_terminal_size", lambda: os.terminal_size((80, 10)))
+    monkeypatch.setenv("COLUMNS", "80")
+    monkeypatch.setenv("LINES", "10")
     view = flow.Flow(load())
     view._redraws = True
     view._show(found({"email_queue": 3, "dead_letter_queue": 9}))
