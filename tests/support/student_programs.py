@@ -82,6 +82,11 @@ WAIT = """    while not answers and channel.is_open:
         time.sleep(0.001)
     return answers and answers.pop().method.NAME == "Basic.Ack"
 """
+# This publisher closes its connection, or it could exit before pika's thread has sent any event.
+DOES_NOT_WAIT = (
+    (WAIT, "    return channel.is_open\n"),
+    ('"confirmed"}))\n', '"confirmed"}))\nconnection.close()\n'),
+)
 
 # name: (challenge, the rule it breaks, changes of the solution)
 WRONG: dict[str, tuple[int, str, Changes]] = {
@@ -205,7 +210,7 @@ WRONG: dict[str, tuple[int, str, Changes]] = {
         "ended",
         (("    time.sleep(0.5)", "    break"),),
     ),
-    "counts what is sent as confirmed": (6, "confirmed", ((WAIT, "    return channel.is_open\n"),)),
+    "counts what is sent as confirmed": (6, "confirmed", DOES_NOT_WAIT),
     "says of what came back that it does not know": (
         6,
         "unroutable",
@@ -243,7 +248,7 @@ WRONG: dict[str, tuple[int, str, Changes]] = {
 
 NEVER_ASKS = changed(
     solution(6),
-    ((ASK, ""), (WAIT, "    return channel.is_open\n"), ('else "confirmed"', 'else "unconfirmed"')),
+    ((ASK, ""), *DOES_NOT_WAIT, ('else "confirmed"', 'else "unconfirmed"')),
 )
 
 # These are slow and resemble other cases, so they run only with KIT_SEEDS.
