@@ -20,7 +20,7 @@ sys.path[0] = str(ROOT)
 from tools import environment  # noqa: E402
 
 WINDOWS_PYTHON = ROOT / ".ci" / "windows-python"
-WORKERS = min(6, 2 * (os.cpu_count() or 1))  # fewer than on Linux: Wine needs more CPU
+WORKERS = min(6, 2 * (os.cpu_count() or 1))  # under Wine, two workers keep a core busy
 NOT_COPIED = ".git", ".venv", ".state", ".env", "*_cache", "__pycache__", "node_modules"
 
 

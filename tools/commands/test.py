@@ -19,7 +19,8 @@ from tools.brokers import discovery
 from tools.brokers.node import new_node
 from tools.system import dev_tools
 
-# Tests wait much of the time, so a core needs over two workers. With three, their waits time out.
+# Tests wait much of the time, so two workers for each core leave the CPU partly idle. Three for
+# each core slow each other down until their waits time out.
 WORKERS = min(6, 2 * (os.cpu_count() or 1) + 1)
 QUICK_WORKERS = min(6, 3 * (os.cpu_count() or 1))  # a quick test runs fewer programs at a time
 SHARED_NODE = "KIT_TEST_NODE"  # environment variable: the folder of the node that workers share
