@@ -62,10 +62,13 @@ def test_connections_cut_in_mid_frame_lose_nothing(scene, proxy):
     publisher, consumers = under_load(scene, proxy, ENDLESS, rate=100)
     start_failures(scene, consumers)
     offsets = random.Random(13)
-    for cut in range(1, 31):
+    for cut in range(1, 301):
         proxy.cut_after = round(10 ** offsets.uniform(1, 5))  # within a handshake, among events
         publisher.wait_for(LOST, count=cut)
         publisher.wait_for(RECONNECTED, count=cut)
+        # A consumer misses the cuts that happen while it waits to reconnect.
+        if cut >= 30 and all(consumer.text().count(LOST) >= 10 for consumer in consumers):
+            break
     wait_for_all(consumers, LOST, count=10)
     scene.balance()
 
