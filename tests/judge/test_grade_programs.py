@@ -128,6 +128,20 @@ def test_a_publisher_that_counts_a_multiple_ack_once_is_caught(mortal_node, tmp_
 
 
 @pytest.mark.any_broker
+@pytest.mark.parametrize(
+    "count, reason", [(0, "no publicó nada"), (5, "solo publicó 5 de los 120 eventos")]
+)
+def test_a_publisher_that_ignores_count_is_told_how_much_it_published(
+    count, reason, mortal_node, tmp_path
+):
+    mortal_node.start()
+    fixed_count = [('os.environ.get("COUNT", 5)', str(count))]
+    text = changed(starter(6).read_text(encoding="utf-8"), fixed_count)
+    result = judged(mortal_node, text, 6, tmp_path)
+    assert result.verdict == "unknown" and reason in result.reason, result
+
+
+@pytest.mark.any_broker
 def test_a_judge_whose_broker_does_not_answer_says_so(mortal_node, tmp_path):
     mortal_node.start()
     mortal_node.kill()

@@ -27,7 +27,7 @@ LOOP_ENTRIES = 4000  # a journal of this length means that the program is loopin
 
 
 class NoActivity(Exception):
-    """The program consumed or published nothing, so there is nothing to judge."""
+    """The program consumed nothing, or published too little to be judged."""
 
 
 @dataclass(frozen=True)

@@ -19,7 +19,7 @@ from tools.judge.challenges import (
     inspect_publisher,
 )
 from tools.judge.effects import Accounts, LimitExceeded
-from tools.judge.harness import Harness, ProgramEnded
+from tools.judge.harness import COUNT, Harness, ProgramEnded
 from tools.judge.results import Cause, ChallengeResult, Evidence, Verdict, Violation, cannot_run
 from tools.judge.rules import HINTS, RULES, check_rules, is_undecided
 from tools.judge.sandbox import QUEUE, DisposableBroker, PrivateVhost, SharedVhost
@@ -144,6 +144,12 @@ def _why_no_activity(harness: Harness, number: int, in_student_vhost: bool) -> t
             "el programa no habla AMQP 0-9-1: para calificarlo, instala RabbitMQ en este equipo"
         )
         return "needs own broker", reason
+    if number == 6 and harness.proxy.published:
+        reason = (
+            f"el programa solo publicó {harness.proxy.published} de los {COUNT} eventos: debe"
+            " publicar tantos como indica la variable de entorno COUNT"
+        )
+        return "no activity", reason
     if number == 6:
         return "no activity", "el programa no publicó nada"
     return "no activity", "el programa no consumió ningún evento"
