@@ -142,6 +142,19 @@ def test_a_run_for_another_broker_leaves_out_what_it_cannot_change():
     assert result.returncode == pytest.ExitCode.NO_TESTS_COLLECTED, result.stdout
 
 
+def test_a_test_for_the_newest_broker_is_repeated_although_its_file_is_for_any_broker(tmp_path):
+    text = (
+        "pytestmark = [pytest.mark.broker, pytest.mark.any_broker]\n"
+        "def test_any(): pass\n"
+        "@pytest.mark.newest_broker\n"
+        "def test_newest(): pass\n"
+    )
+    (tmp_path / "test_one.py").write_text(HEADER + text, encoding="utf-8")
+    options = "-c", str(ROOT / "pyproject.toml"), "-p", "tests.conftest", "--collect-only"
+    result = pytest_in(tmp_path, *options, "--only-broker", ".")
+    assert "test_newest" in result.stdout and "test_any" not in result.stdout, result.stdout
+
+
 @pytest.mark.parametrize(
     "name, needed_bytes, expected",
     [("memory", 0, "memory"), ("memory", 2**70, "disk"), ("missing", 0, "disk")],

@@ -71,7 +71,7 @@ def is_wanted(item, config) -> bool:
     if "faults" in markers and not config.getoption("--faults"):
         return False
     if config.getoption("--only-broker"):
-        return "broker" in markers and "any_broker" not in markers
+        return "newest_broker" in markers or ("broker" in markers and "any_broker" not in markers)
     return True
 
 
