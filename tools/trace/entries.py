@@ -21,7 +21,7 @@ FAILED = "failed"  # This attempt failed. A new copy is in a retry queue or a de
 WAITING = "waiting"  # In a retry queue until Step.due.
 DEAD = "dead"  # In a dead letter queue.
 LOST = "lost"  # Not routed to any queue, or lost by the broker.
-GONE = "gone"  # Purged, discarded, or deleted with its queue.
+GONE = "gone"  # Purged, discarded, deleted with its queue, or no longer followed.
 LEAVING = {DONE, FAILED, LOST, GONE}  # Final states: the dot leaves the page.
 
 # Values of Step.reason. Code tests these, and never the Spanish text of `why` or `word`.
@@ -29,6 +29,7 @@ SURVIVED = "survived"  # The copy is still in its queue after a restart of the b
 EFFECT = "effect"  # The consumer did the work for the message. Only the judge can see that.
 UNROUTABLE = "unroutable"  # The exchange had no queue for the message.
 AUTO_ACKED = "auto-acked"  # The broker deleted the copy when it delivered it.
+UNKNOWN = "unknown"  # The copy is GONE from the page because its whereabouts are unknown.
 
 # Values of Link.kind. An ordinary binding has none.
 ALTERNATE = "alternate"  # From an exchange to its alternate exchange.
@@ -94,12 +95,15 @@ class Program:
 
 @dataclass(frozen=True)
 class Risk:
-    """A way of losing events that a program has shown (see risks.py)."""
+    """One way of losing events (see risks.py), with all the programs that have shown it."""
 
-    program: str  # Program.id
-    text: str  # A Spanish sentence. Code stands between backticks.
+    program: str  # Program.id of the first program that the text names.
+    text: str  # Spanish sentences. Code stands between backticks.
     lesson: str  # The file of the lesson that shows it.
     lesson_name: str
+    programs: tuple[str, ...] = ()  # Program.id of each of them.
+    lost: bool = False  # A message has really been lost in this way.
+    ended: bool = False  # All of these programs have ended.
 
 
 @dataclass(frozen=True)
@@ -123,6 +127,8 @@ class Queue:
     kind: str = ""  # "classic", "quorum" or "stream"
     label: str = ""  # The name to display, if the broker has generated the real one.
     missing: bool = False  # It has been deleted, but its last consumer is still displayed.
+    kit: bool = False  # It has both the name and the arguments of one of the kit's queues.
+    dead_letters: bool = False  # It is a dead letter queue, of the kit or of another program.
 
 
 @dataclass(frozen=True)
@@ -144,8 +150,9 @@ class Snapshot:
     notice: str = ""  # A Spanish sentence for the whole class, or "".
     exchanges: tuple[Exchange, ...] = ()  # If empty, the page draws `exchange` and Queue.bound.
     links: tuple[Link, ...] = ()
-    risks: tuple[Risk, ...] = ()
+    risks: tuple[Risk, ...] = ()  # Real losses first, then those of running programs.
     refusal: str = ""  # A Spanish sentence about the program that the broker has just refused.
+    name_taken: bool = False  # The cause of `refusal` is that one of the kit's queues has the name.
 
 
 Entry = Step | Snapshot
