@@ -274,7 +274,11 @@ def use_a_broker_for_the_board(computer, kit, monkeypatch):
         came_across(kit, monkeypatch),
         f"kit.py board --no-browser --port {free_port()}",
     )
-    return Scene(asked, command, lambda: queues(kit), needs_an_answer=False)
+
+    def state():  # a board notes the port at which it stood before the broker
+        return queues(kit), external.LAST_BOARD.exists()
+
+    return Scene(asked, command, state, needs_an_answer=False)
 
 
 @pytest.fixture

@@ -3,13 +3,16 @@
 import re
 import sys
 import time
+from contextlib import suppress
 from pathlib import Path
 
+from common.errors import BrokerUnavailable
 from tests.support.board_client import TIMEOUT_S, Page
 from tests.support.kit import Kit
 from tests.support.paths import ROOT
 from tests.support.running import Running
 from tests.support.waiting import wait_until
+from tools.board import queues
 
 BOARD = """if True:
     import sys
@@ -31,9 +34,22 @@ class Board:
     """`kit.py board` as a process, with a client that follows its stream.
 
     The board treats the node in `folder` as that of `kit.py broker up`. `more` is a line of Python
-    to run first; in it, `broker` is tools.brokers.discovery."""
+    to run first; in it, `broker` is tools.brokers.discovery.
 
-    def __init__(self, kit: Kit, *arguments: str, folder: Path | None = None, more: str = ""):
+    The board itself declares nothing, so the kit's queues are declared before it starts, unless
+    one of them exists or the broker is to stay `empty`."""
+
+    def __init__(
+        self,
+        kit: Kit,
+        *arguments: str,
+        folder: Path | None = None,
+        more: str = "",
+        empty: bool = False,
+    ):
+        with suppress(BrokerUnavailable):  # the board may have to start the broker
+            if not (empty or queues.has_any(kit.settings)):
+                kit.declare()
         self.process = Running(
             [
                 sys.executable,

@@ -11,7 +11,7 @@
 app.py                    connects the parts; tools/commands/board.py runs it
 interception.py           puts the relay between the programs and the broker
 earlier_connections.py    handles the programs that connected before the board started
-startup.py                starts a broker and declares the queues if there are none
+startup.py                starts a broker if there is none
 log.py                    stores the trace for the pages that are open
 server.py                 serves the page, the log and the buttons' requests
 validation.py             checks the fields of a request
@@ -19,7 +19,7 @@ actions.py                executes a request
 scripts.py                runs the kit's scripts as child processes
 lessons.py                sets up the broker and the scripts for a lesson step (tools/lessons/)
 examples.py               runs the subscribers and the web service of the lessons
-queues.py                 reads the kit's queues, and replaces them for a lesson
+queues.py                 declares the kit's queues for a button, reads them, and replaces them
 losses.py                 says what that would delete, and which of it the board did not make
 discard.py                asks about the dead letters, and deletes those that it has named
 consent.py                remembers what each question has named, which is all that a yes covers

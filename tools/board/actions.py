@@ -73,6 +73,7 @@ class Actions:
     is_consuming(pid) returns whether that process consumes from a queue.
     cut_connection(number) drops a connection that passes through the relay.
     control_broker(operation) performs one of the operations in BROKER_REPLIES.
+    provide_queues() declares the kit's queues if the broker has none of them.
     extra_handlers adds handlers for other values of "do"."""
 
     def __init__(
@@ -84,11 +85,13 @@ class Actions:
         is_consuming: Callable[[int], bool],
         cut_connection: Callable[[int], None],
         control_broker: Callable[[str], None],
+        provide_queues: Callable[[], None] = lambda: None,
         extra_handlers: Mapping[str, RequestHandler] = MappingProxyType({}),
     ) -> None:
         self._log, self._scripts = log, scripts
         self._find_program, self._is_consuming = find_program, is_consuming
         self._cut_connection, self._control_broker = cut_connection, control_broker
+        self._provide_queues = provide_queues
         self._handlers: dict[str, RequestHandler] = {
             "publish": self._publish,
             "fail": self._publish_failure,
@@ -137,6 +140,9 @@ class Actions:
     def _publish(self, request: Request) -> str:
         level, count = choice(request, "level", (1, 2, 3)), event_count(request)
         names, outcomes = user_names(request), Counter[str]()
+        # The script declares the kit's queues at level 3. The other levels need just a receiver.
+        if level == 3 or not self._has_other_receiver():
+            self._provide_queues()
         for nombre in names:
             # The form --flag=value also accepts a name that begins with a dash.
             outcomes += self._run_to_completion(
@@ -148,6 +154,11 @@ class Actions:
             )
         return f"{_events(count)} con el nivel {level}: {_describe(outcomes, count)}."
 
+    def _has_other_receiver(self) -> bool:
+        """Return whether the exchange routes to a queue besides those of the kit's consumers."""
+        shown = self._log.snapshot.queues if self._log.snapshot else ()
+        return any(queue.bound and queue.name not in CONSUMERS.values() for queue in shown)
+
     def _publish_failure(self, request: Request) -> str:
         mode, count = choice(request, "mode", MODES), event_count(request)
         consumer = choice(request, "consumer", (*CONSUMERS, "all"), default="all")
@@ -155,6 +166,7 @@ class Actions:
             mode_flags = [f"--seconds={SLOW_FAILURE_S}"]
         else:
             mode_flags = integer_flag(request, "times")
+        self._provide_queues()
         outcomes = self._run_to_completion(
             "simulate_fail_publisher",
             f"--mode={mode}",
@@ -189,6 +201,7 @@ class Actions:
                 self._rate_publisher = None
             if not rate:
                 return f"Ya no se publica. Eventos que confirmó el broker: {confirmed}."
+            self._provide_queues()
             self._rate_publisher = self._scripts.start(
                 *command, "--json", f"--rate={rate}", f"--count={MAX_EVENTS}"
             )
@@ -232,7 +245,9 @@ class Actions:
     def _start(self, request: Request) -> str:
         name = choice(request, "consumer", CONSUMER_SCRIPTS)
         pace = choice(request, "pace", PAUSES_S, default="fast")
-        run = self._scripts.start(*consumer_command(request))
+        command = consumer_command(request)
+        self._provide_queues()  # all of them, so that the page has the other consumers' buttons
+        run = self._scripts.start(*command)
         self._scripts.set_pace(run, pace)
         run.wait_for_output(START_TIMEOUT_S)
         run.wait(START_GRACE_S)  # its first event may crash it

@@ -13,8 +13,10 @@ from typing import TypeVar
 
 from terminal import config, console
 from common.exchange import EXCHANGE
+from terminal.class_vhost import in_class
 from terminal.problems import sentence
 from terminal.windows import as_typed_here
+from tools.board import queues
 from tools.board.actions import CONSUMER_SCRIPTS, Actions
 from tools.board.classroom import Students
 from tools.board.consent import Consent
@@ -24,7 +26,7 @@ from tools.board.lessons import Lessons
 from tools.board.log import Log
 from tools.board.neighbours import Neighbours
 from tools.board.scripts import ScriptRun, Scripts
-from tools.board.startup import create_queues, start_broker
+from tools.board.startup import start_broker
 from tools.board.validation import Request
 from tools.board.work import PUBLISHERS, Work
 from tools.brokers import lifecycle
@@ -43,6 +45,7 @@ from tools.wire.relay import Relay
 POLL_S = 0.1
 EXIT_NOTICE_S = 15  # how long the page shows why a consumer exited
 ATTACH_TIMEOUT_S = 10  # for the board to attach to a broker that it has started
+LISTING_TIMEOUT_S = 3  # for the tracker to learn of the queues that the board has declared
 NO_BROKER = as_typed_here(
     "No hay ningún broker. Arráncalo en la página o con python kit.py broker up."
 )
@@ -90,6 +93,7 @@ class Board:
             is_consuming=self._is_consuming,
             cut_connection=self._relay.cut,
             control_broker=self._control_broker,
+            provide_queues=self._provide_queues,
             extra_handlers=self.students.actions | self.lessons.handlers,
         )
 
@@ -121,10 +125,35 @@ class Board:
             raise config.KitError("El broker está parado. Arráncalo antes.")
         if request.get("sure") is True:  # for the lesson, a no is not a press of the button
             self.lessons.on_request(request)
-        # The scripts' settings lead through the relay, so that the page shows what happens.
+        return discard(request, self._script_settings(self.interception), self._discard_consent)
+
+    def _provide_queues(self) -> None:
+        """Declare the kit's queues for a button, unless the broker has one of them already."""
+        if not self.interception or self.students.watched or not self._is_broker_up:
+            return
+        settings = self._script_settings(self.interception)
+        try:
+            if in_class(settings) or queues.has_any(_broker_settings(self.interception)):
+                return
+            queues.declare(settings)
+        except config.KitError as error:  # the button's script may work all the same
+            console.print_error(sentence(error))
+            return
+        console.print_line("El broker no tenía las colas del kit: se han creado.")
+        wait_until(lambda: self._bound_queues() >= set(settings.queues), LISTING_TIMEOUT_S)
+
+    def _script_settings(self, interception: Interception) -> config.Settings:
+        """Return settings that lead through the relay, so that the page shows what happens."""
         settings = config.load({**self._scripts.environment})
-        settings = replace(settings, management_url=self.interception.management_url)
-        return discard(request, settings, self._discard_consent)
+        return replace(settings, management_url=interception.management_url)
+
+    @property
+    def _is_broker_up(self) -> bool:
+        return not self.log.snapshot or self.log.snapshot.broker == "up"
+
+    def _bound_queues(self) -> set[str]:
+        shown = self.log.snapshot.queues if self.log.snapshot else ()
+        return {queue.name for queue in shown if queue.bound}
 
     def refresh(self) -> None:
         """Update the notice or, without a broker, check whether one has appeared.
@@ -159,7 +188,6 @@ class Board:
         self._track(settings, interception.programs_url)
         interception.attach(self._relay, self._handle_event)
         console.print_line(f"Broker: {interception.description}.")
-        create_queues(settings)
         self.interception = interception
         self.refresh()
 

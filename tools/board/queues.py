@@ -1,4 +1,4 @@
-"""Find the kit's queues, read which messages they hold, and replace them with empty ones.
+"""Declare and find the kit's queues, read which messages they hold, and replace them.
 
 The exchange is never deleted, because other people's queues would lose their bindings with it.
 """
@@ -38,6 +38,18 @@ def main_queue(queue: str) -> str:
 
 def has_kit_name(queue: str) -> bool:
     return main_queue(queue) in (*CONSUMERS.values(), exchange.DEAD_LETTER_QUEUE)
+
+
+def has_any(settings: Settings) -> bool:
+    """Return whether one of the consumers' queues exists. Raises KitError."""
+    with connect(settings) as connection:
+        return any(status.depth(connection, queue) for queue in CONSUMERS.values())
+
+
+def declare(settings: Settings) -> None:
+    """Declare the exchange and all the queues of the settings. Raises KitError."""
+    with connect(settings) as connection:
+        exchange.declare(connection.channel(), settings)
 
 
 def existing(connection: Any, settings: Settings) -> list[status.Found]:
