@@ -8,6 +8,8 @@ from abc import ABC, abstractmethod
 from terminal import cli
 from terminal.config import KitError, masked
 
+DEFAULT_LOGIN = "guest", "guest"
+
 
 class NoBroker(KitError):
     """No broker answers, or none can be started."""
@@ -29,6 +31,14 @@ class Broker(ABC):
         self.url = url
         self.management_url = management_url
         self.description = description  # in Spanish, for the screen
+
+    @property
+    @abstractmethod
+    def login_to_show(self) -> tuple[str, str] | None:
+        """A user and password that this broker accepts, and that a projector may show.
+
+        None for somebody else's broker, for that of a class, and if a person has chosen the login.
+        It changes when a class opens or closes, and costs no more than reading two small files."""
 
     @abstractmethod
     def holds_public_port(self) -> bool:

@@ -44,6 +44,10 @@ class ExternalBroker(Broker):
         last = last_board()
         return free_port(last.port if last else None)  # `.env` may still name the last one
 
+    @property
+    def login_to_show(self) -> None:
+        return None
+
     def holds_public_port(self) -> bool:
         return False
 

@@ -7,7 +7,7 @@ from terminal.config import KitError
 from terminal.management import PORT_OFFSET
 from terminal.urls import AMQP_PORTS, BrokerUrl
 from tools.brokers import node as nodes
-from tools.brokers.base import Broker, NoBroker, class_closed_warning
+from tools.brokers.base import DEFAULT_LOGIN, Broker, NoBroker, class_closed_warning
 from tools.brokers.node import Node, OldData, local_node
 from tools.brokers.probes import answers_amqp
 from tools.system.ports import free_port
@@ -24,6 +24,13 @@ class LocalBroker(Broker):
         self.node = node
         self.public_port = node.port
         self.inner_address = "127.0.0.1", node.inner_port
+
+    @property
+    def login_to_show(self) -> tuple[str, str] | None:
+        url = BrokerUrl(self.url)
+        if self.node.class_host or (url.user, url.password) != DEFAULT_LOGIN:
+            return None
+        return DEFAULT_LOGIN
 
     def holds_public_port(self) -> bool:
         return (
