@@ -5,7 +5,7 @@ from collections.abc import Collection, Iterator
 from common.exchange import DEAD_LETTER_QUEUE
 from tools.trace.entries import ALTERNATE, DEAD_LETTERS, Exchange, Link, Program, Queue
 from tools.trace.messages import MAX_NAME, displayable
-from tools.trace.topology import UNKNOWN_EXCHANGE, Binding, Topology
+from tools.trace.topology import UNKNOWN_EXCHANGE, Binding, Topology, UnknownRoute
 
 # The page displays no more.
 MAX_EXCHANGES = 30
@@ -77,7 +77,10 @@ def dead_letter_path(
     topology: Topology, queue: str, routing_key: str, target: str
 ) -> tuple[Link, ...]:
     """Return the links by which the broker has moved a message from `queue` to `target`."""
-    path = topology.dead_letter_paths(queue, routing_key).get(target)
+    try:
+        path = topology.dead_letter_paths(queue, routing_key).get(target)
+    except UnknownRoute:
+        return ()
     if not path:
         return ()
     first = Link(f"queue:{queue}", f"exchange:{path[0].source}", "", DEAD_LETTERS)

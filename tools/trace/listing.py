@@ -106,6 +106,8 @@ def _parse_queue(queue: dict[str, Any], policies: list[dict] | None) -> BrokerQu
         ready=queue.get("messages_ready") or 0,
         unacked=queue.get("messages_unacknowledged") or 0,
         auto_delete=queue.get("auto_delete") is True,
+        durable=queue.get("durable") is not False,
+        declared_arguments=queue["arguments"],
     )
 
 

@@ -1,83 +1,22 @@
-"""The broker's exchanges, queues and bindings, and how they route a message."""
+"""The broker's exchanges, queues and bindings at one moment, and where they take a message."""
 
-from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass, field
-from typing import Any
+from collections.abc import Iterable, Mapping
+from contextlib import suppress
+from functools import cached_property
 
-from common.exchange import DEAD_LETTER_DELIVERY_LIMIT, DEAD_LETTER_QUEUE, EXCHANGE
+from common.exchange import DEAD_LETTER_QUEUE, EXCHANGE
 from common.exchange import topology as topology_of_the_kit
 from ecomarket import CONSUMERS
 from terminal.config import Settings
+from tools.trace.broker_queue import BrokerQueue as BrokerQueue
+from tools.trace.roles import Roles
+from tools.trace.routing import UNKNOWN_EXCHANGE as UNKNOWN_EXCHANGE
+from tools.trace.routing import Binding as Binding
+from tools.trace.routing import Envelope, Paths, Router
+from tools.trace.routing import UnknownRoute as UnknownRoute
 
 # The pseudo-queue of direct reply-to. The broker delivers such a reply without using a queue.
 REPLY_TO = "amq.rabbitmq.reply-to"
-# Used as the alternate exchange when a policy may name one, but the user may not read policies.
-UNKNOWN_EXCHANGE = "\0"
-MAX_CACHED_ROUTES = 1000  # A publisher may use any number of routing keys.
-
-
-@dataclass(frozen=True)
-class BrokerQueue:
-    """A queue, as the management API lists it."""
-
-    name: str
-    arguments: Mapping[str, Any] = field(default_factory=dict)  # Includes those from a policy.
-    kind: str = "quorum"  # "quorum", "classic" or "stream"
-    exclusive: bool = False  # No other connection may declare it, not even passively.
-    ready: int = 0
-    unacked: int = 0
-    auto_delete: bool = False
-
-    @property
-    def ttl_s(self) -> float:
-        """The message TTL, or 0 if messages do not expire."""
-        ttl_ms = self.arguments.get("x-message-ttl")
-        return ttl_ms / 1000 if isinstance(ttl_ms, int) else 0.0
-
-    @property
-    def rejects_when_full(self) -> bool:
-        """Whether the full queue rejects new messages, instead of dropping the oldest ones."""
-        return str(self.arguments.get("x-overflow")).startswith("reject-publish")
-
-    @property
-    def delivery_limit(self) -> int | None:
-        """The number of failed deliveries that the broker allows, or None if there is no limit."""
-        limit = self.arguments.get("x-delivery-limit")
-        if self.kind == "quorum" and isinstance(limit, int) and limit >= 0:
-            return limit
-        return None
-
-    def exceeded_limit(self, count: int, size: float) -> str:
-        """Return the length limit that `count` messages of this size exceed, or "".
-
-        The result is text such as "x-max-length: 10"."""
-        for name, amount in ("x-max-length", count), ("x-max-length-bytes", count * size):
-            limit = self.arguments.get(name)
-            if isinstance(limit, int) and amount > limit and self.kind != "stream":
-                return f"{name}: {limit}"
-        return ""
-
-
-@dataclass(frozen=True)
-class Binding:
-    """A binding from an exchange to a queue, or with `to_exchange` to another exchange."""
-
-    source: str
-    routing_key: str
-    target: str
-    to_exchange: bool = False
-    arguments: Mapping[str, Any] = field(default_factory=dict)
-    is_alternate: bool = False  # It stands for the exchange's alternate exchange.
-
-
-class UnknownRoute(Exception):
-    """The route cannot be predicted.
-
-    `exchange_type` is the unsupported type, or "" if the cause is a policy that cannot be read."""
-
-    def __init__(self, exchange_type: str = "") -> None:
-        super().__init__(exchange_type)
-        self.exchange_type = exchange_type
 
 
 class Topology:
@@ -108,15 +47,10 @@ class Topology:
             Binding(exchange, "", alternate, to_exchange=True, is_alternate=True)
             for exchange, alternate in (alternates or {}).items()
         ]
-        self._bindings: dict[str, list[Binding]] = {}  # By source exchange.
-        for binding in self.bindings:
-            self._bindings.setdefault(binding.source, []).append(binding)
         self._bound_queues = {each.target for each in self.bindings if not each.to_exchange}
-        # Cached routes are not used if they can depend on the headers.
-        self._routes_by_headers = any(
-            self.exchanges.get(source) == "headers" for source in self._bindings
+        self._router = Router(
+            self.exchange_type, [*self.bindings, *self.alternate_bindings], self._has_queue
         )
-        self._route_cache: dict[tuple[str, str], dict[str, list[Binding]]] = {}
 
     # ------------------------------------------------------------ routing
 
@@ -134,8 +68,8 @@ class Topology:
         """Return the queues that are bound directly to an exchange."""
         return {
             binding.target
-            for binding in self._bindings.get(exchange, ())
-            if not binding.to_exchange
+            for binding in self.bindings
+            if binding.source == exchange and not binding.to_exchange
         }
 
     def route(
@@ -144,19 +78,12 @@ class Topology:
         """Return the queues that get a copy of a message. Raises UnknownRoute."""
         return tuple(self.paths(exchange, routing_key, headers))
 
-    def paths(
-        self, exchange: str, routing_key: str, headers: Mapping | None = None
-    ) -> dict[str, list[Binding]]:
-        """Return the bindings that bring a message to each of its queues. Raises UnknownRoute."""
-        key = exchange, routing_key
-        if key not in self._route_cache or self._routes_by_headers:
-            if len(self._route_cache) >= MAX_CACHED_ROUTES:
-                self._route_cache.clear()
-            paths: dict[str, list[Binding]] = {}
-            for path in self._find_paths(exchange, routing_key, headers, visited=set()):
-                paths.setdefault(path[-1].target, []).extend(path)
-            self._route_cache[key] = {queue: paths[queue] for queue in sorted(paths, key=sort_key)}
-        return self._route_cache[key]
+    def paths(self, exchange: str, routing_key: str, headers: Mapping | None = None) -> Paths:
+        """Return the bindings that bring a message to each of its queues.
+
+        `headers` is None if they are not known. An empty result means that certainly no queue gets
+        the message. Raises UnknownRoute if the result cannot be known."""
+        return self._paths(exchange, Envelope.of(routing_key, headers))
 
     def has_route(self, exchange: str, routing_key: str) -> bool:
         """Return False only if this topology routes the message to no queue."""
@@ -167,47 +94,14 @@ class Topology:
         except UnknownRoute:
             return True
 
-    def _find_paths(
-        self, exchange: str, routing_key: str, headers: Mapping | None, visited: set[str]
-    ) -> Iterator[list[Binding]]:
-        """Follow the matching bindings. `visited` guards against cycles between exchanges."""
-        if not exchange:  # Every queue is bound to the default exchange by its own name.
-            if routing_key in self.queues or routing_key in self.omitted:
-                yield [Binding("", routing_key, routing_key)]
-            return
-        for binding in self._matching_bindings(exchange, routing_key, headers):
-            if not binding.to_exchange:
-                yield [binding]
-            elif binding.target not in visited:
-                onward = self._find_paths(
-                    binding.target, routing_key, headers, visited | {exchange}
-                )
-                yield from ([binding, *rest] for rest in onward)
+    def _paths(self, exchange: str, envelope: Envelope) -> Paths:
+        paths = self._router.paths(exchange, envelope)
+        return {queue: paths[queue] for queue in sorted(paths, key=sort_key)}
 
-    def _matching_bindings(
-        self, exchange: str, routing_key: str, headers: Mapping | None
-    ) -> list[Binding]:
-        """Return the bindings that match. If none does, return one to the alternate exchange."""
-        exchange_type = self.exchange_type(exchange)
-        bindings = self._bindings.get(exchange, [])
-        if exchange_type == "fanout":
-            matching = bindings
-        elif exchange_type == "direct":
-            matching = [each for each in bindings if each.routing_key == routing_key]
-        elif exchange_type == "topic":
-            matching = [each for each in bindings if _topic_matches(each.routing_key, routing_key)]
-        elif exchange_type == "headers" and headers is not None:
-            matching = [each for each in bindings if _headers_match(each.arguments, headers)]
-        else:
-            raise UnknownRoute(exchange_type)
-        if matching:
-            return matching
-        alternates = [each for each in self.alternate_bindings if each.source == exchange]
-        if alternates and alternates[0].target == UNKNOWN_EXCHANGE:
-            raise UnknownRoute
-        return alternates
+    def _has_queue(self, queue: str) -> bool:
+        return queue in self.queues or queue in self.omitted
 
-    # ------------------------------------------------------------ queues
+    # ------------------------------------------------------------ dead-lettering
 
     def dead_letter_exchange(self, queue: str) -> str | None:
         """Return the queue's dead-letter exchange, or None if it has none or is unknown."""
@@ -215,42 +109,99 @@ class Topology:
         exchange = arguments.get("x-dead-letter-exchange")
         return exchange if isinstance(exchange, str) else None
 
-    def dead_letter_paths(self, queue: str, routing_key: str = "") -> dict[str, list[Binding]]:
-        """Return the paths of the expired and rejected messages of `queue`, as paths() does.
+    def dead_letter_paths(
+        self,
+        queue: str,
+        routing_key: str = "",
+        headers: Mapping | None = None,
+        *,
+        rejected: bool = False,
+    ) -> Paths:
+        """Return the paths of a message that is rejected, expires or overflows, as paths() does.
 
-        `routing_key` is that of the message. It applies unless x-dead-letter-routing-key is set."""
+        `routing_key` and `headers` are those with which it was published or delivered. `rejected`
+        says that a consumer has rejected it, in which case the broker looks for no cycle."""
+        if queue not in self.queues:
+            raise UnknownRoute("unlisted")
+        found = self.queues[queue]
         exchange = self.dead_letter_exchange(queue)
+        own_key = found.arguments.get("x-dead-letter-routing-key")
+        if found.has_unknown_policy and (exchange is None or own_key is None):
+            raise UnknownRoute("policy")
         if exchange is None:
+            if self.problem:
+                raise UnknownRoute("unlisted")
             return {}
-        arguments = self.queues[queue].arguments
-        routing_key = str(arguments.get("x-dead-letter-routing-key", routing_key))
-        try:
-            return self.paths(exchange, routing_key)
-        except UnknownRoute:
-            return {}
+        envelope = Envelope.of(routing_key, headers)
+        if own_key is not None:
+            envelope = Envelope((str(own_key),), headers)
+        return self._paths(exchange, envelope)
 
-    def dead_letter_target(self, queue: str, routing_key: str = "") -> str:
-        """Return the first queue of dead_letter_paths(), or "" if there is none."""
-        return next(iter(self.dead_letter_paths(queue, routing_key)), "")
+    def dead_letter_target(
+        self,
+        queue: str,
+        routing_key: str = "",
+        headers: Mapping | None = None,
+        *,
+        rejected: bool = False,
+    ) -> str:
+        """Return the first queue of dead_letter_paths(), or "" for none or unknown."""
+        with suppress(UnknownRoute):
+            paths = self.dead_letter_paths(queue, routing_key, headers, rejected=rejected)
+            return next(iter(paths), "")
+        return ""
 
-    def overflow_target(self, queue: str, routing_key: str) -> str:
+    def overflow_target(self, queue: str, routing_key: str, headers: Mapping | None = None) -> str:
         """Return the queue that gets the messages that `queue` rejects when it is full, or ""."""
         found = self.queues.get(queue)
         if found and found.arguments.get("x-overflow") == "reject-publish-dlx":
-            return self.dead_letter_target(queue, routing_key)
+            return self.dead_letter_target(queue, routing_key, headers)
         return ""
 
-    def is_dead_letter_queue(self, queue: str) -> bool:
-        """Return whether this is the dead letter queue of the kit or of another service.
+    def _usual_targets(self, queue: str) -> list[str]:
+        """Return the queues that the dead letters of `queue` reach, judging by its bindings.
 
-        That of another service is recognised by the delivery limit that common/ gives it."""
-        return queue == DEAD_LETTER_QUEUE or (
-            queue in self.queues and self.queues[queue].delivery_limit == DEAD_LETTER_DELIVERY_LIMIT
-        )
+        A message keeps the key with which it came: that of a binding, or else the queue's name."""
+        keys = {
+            binding.routing_key
+            for binding in self.bindings
+            if binding.target == queue and not binding.to_exchange
+        }
+        targets = set[str]()
+        for key in keys or {queue}:
+            with suppress(UnknownRoute):
+                targets.update(self.dead_letter_paths(queue, key, {}, rejected=True))
+        return sorted(targets, key=sort_key)
+
+    # ------------------------------------------------------------ queues
+
+    @cached_property
+    def _roles(self) -> Roles:
+        return Roles(self.queues, {queue: self._usual_targets(queue) for queue in self.queues})
+
+    def is_kit_queue(self, queue: str) -> bool:
+        """Return whether the queue has one of the kit's names and the kit's arguments for it."""
+        return queue in self._roles.kit_queues
+
+    def is_dead_letter_queue(self, queue: str) -> bool:
+        """Return whether this is the dead letter queue of the kit or of a service on common/."""
+        return queue in self._roles.dead_letter_queues
+
+    def receives_dead_letters(self, queue: str) -> bool:
+        """Return whether this is a dead letter queue of any program."""
+        return queue in self._roles.dead_letter_receivers
 
     def is_retry_queue(self, queue: str) -> bool:
-        """Return whether the queue has a TTL and dead-letters its messages to another queue."""
-        return bool(self.ttl_s(queue) and self.dead_letter_target(queue))
+        """Return whether messages wait here for the TTL, and then go to a work queue."""
+        return queue in self._roles.retry_queues
+
+    def work_queue_of(self, retry_queue: str) -> str:
+        """Return the queue to which a retry queue's messages return, or "" for any other queue."""
+        if not self.is_retry_queue(retry_queue):
+            return ""
+        targets = [each for each in self._usual_targets(retry_queue) if each != retry_queue]
+        named = [target for target in targets if retry_queue.startswith(target)]
+        return max(named, key=len, default=targets[0])
 
     def delays_requeues(self, queue: str) -> bool:
         """Return whether the queue uses the delayed retry of RabbitMQ 4.3.
@@ -266,38 +217,6 @@ class Topology:
     def ttl_s(self, queue: str) -> float:
         """Return the queue's message TTL, or 0 if it has none or is unknown."""
         return self.queues[queue].ttl_s if queue in self.queues else 0.0
-
-
-def _headers_match(arguments: Mapping[str, Any], headers: Mapping) -> bool:
-    """Return whether a message matches the arguments of a binding to a headers exchange.
-
-    x-match is "all" or "any". Names that begin with "x-" count only with the suffix "-with-x"."""
-    mode = str(arguments.get("x-match", "all"))
-    matches = [
-        name in headers and value in (None, "undefined", headers[name])
-        for name, value in arguments.items()
-        if name != "x-match" and (mode.endswith("-with-x") or not name.startswith("x-"))
-    ]
-    return any(matches) if mode.startswith("any") else all(matches)
-
-
-def _topic_matches(pattern: str, routing_key: str) -> bool:
-    """Return whether a routing key matches. "*" matches one word, and "#" any number of words."""
-    words = routing_key.split(".") if routing_key else []
-    parts = pattern.split(".") if pattern else []
-    positions = {0}  # Each number of words that the parts so far can match.
-    for part in parts:
-        if not positions:
-            return False
-        if part == "#":
-            positions = set(range(min(positions), len(words) + 1))
-        else:
-            positions = {
-                position + 1
-                for position in positions
-                if position < len(words) and part in ("*", words[position])
-            }
-    return len(words) in positions
 
 
 def sort_key(queue: str) -> tuple[bool, int, str]:

@@ -1,0 +1,57 @@
+"""One queue of the broker, and what its arguments say about it."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import Any
+
+_SAME_ARGUMENTS: Mapping[str, Any] = {}  # Recognised by its identity.
+
+
+@dataclass(frozen=True)
+class BrokerQueue:
+    """A queue, as the management API lists it."""
+
+    name: str
+    arguments: Mapping[str, Any] = field(default_factory=dict)  # Includes those from a policy.
+    kind: str = "quorum"  # "quorum", "classic" or "stream"
+    exclusive: bool = False  # No other connection may declare it, not even passively.
+    ready: int = 0
+    unacked: int = 0
+    auto_delete: bool = False
+    durable: bool = True
+    # Without those from a policy. By default, the same as `arguments`.
+    declared_arguments: Mapping[str, Any] = field(default_factory=lambda: _SAME_ARGUMENTS)
+    has_unknown_policy: bool = False  # A policy applies, but the user may not read it.
+
+    def __post_init__(self) -> None:
+        if self.declared_arguments is _SAME_ARGUMENTS:
+            object.__setattr__(self, "declared_arguments", self.arguments)
+
+    @property
+    def ttl_s(self) -> float:
+        """The message TTL, or 0 if messages do not expire."""
+        ttl_ms = self.arguments.get("x-message-ttl")
+        return ttl_ms / 1000 if isinstance(ttl_ms, int) else 0.0
+
+    @property
+    def rejects_when_full(self) -> bool:
+        """Whether the full queue rejects new messages, instead of dropping the oldest ones."""
+        return str(self.arguments.get("x-overflow")).startswith("reject-publish")
+
+    @property
+    def delivery_limit(self) -> int | None:
+        """The number of failed deliveries that the broker allows, or None if there is no limit."""
+        limit = self.arguments.get("x-delivery-limit")
+        if self.kind == "quorum" and isinstance(limit, int) and limit >= 0:
+            return limit
+        return None
+
+    def exceeded_limit(self, count: int, size: float) -> str:
+        """Return the length limit that `count` messages of this size exceed, or "".
+
+        The result is text such as "x-max-length: 10"."""
+        for name, amount in ("x-max-length", count), ("x-max-length-bytes", count * size):
+            limit = self.arguments.get(name)
+            if isinstance(limit, int) and amount > limit and self.kind != "stream":
+                return f"{name}: {limit}"
+        return ""

@@ -1,0 +1,134 @@
+"""Tell what each queue is for: whether it is the kit's, a retry queue or a dead letter queue.
+
+Anybody may use any name, so a queue is the kit's only if its arguments are the kit's too.
+"""
+
+import re
+from collections.abc import Collection, Mapping
+from typing import Any
+
+from common import exchange
+from common.exchange import DEAD_LETTER_DELIVERY_LIMIT, DEAD_LETTER_QUEUE, retry_delay_s
+from common.settings import Settings
+from ecomarket import CONSUMERS
+from tools.trace.broker_queue import BrokerQueue
+
+QUORUM = Settings(queue_type="quorum")
+CLASSIC = Settings(queue_type="classic")
+# Names decide only between a retry queue and a work queue whose arguments and bindings are alike.
+DEAD_LETTER_NAME = re.compile(r"dead|dlq|muert|fail|fall|error|parking|expir|caduc", re.IGNORECASE)
+
+
+class Roles:
+    """The names of the queues in each role.
+
+    `targets` maps each queue to those that its dead letters may reach."""
+
+    def __init__(
+        self, queues: Mapping[str, BrokerQueue], targets: Mapping[str, Collection[str]]
+    ) -> None:
+        self._queues = queues
+        self._targets = targets
+        self.dead_letter_queues = dead_letter_queues(queues)
+        self.kit_queues = kit_queues(queues)
+        self.retry_queues = set(filter(self._is_retry_queue, queues))
+        self.dead_letter_receivers = self.dead_letter_queues | {
+            target
+            for queue in queues.keys() - self.retry_queues
+            for target in targets[queue]
+            if target != queue and target not in self.retry_queues
+        }
+
+    def _is_retry_queue(self, name: str) -> bool:
+        return bool(self._queues[name].ttl_s) and any(
+            self._is_work_queue_for(name, target) for target in self._targets[name]
+        )
+
+    def _is_work_queue_for(self, name: str, target: str) -> bool:
+        """Return whether what expires in the queue `name` goes to `target` for another attempt."""
+        if target == name or target in self.dead_letter_queues or name in self.dead_letter_queues:
+            return False
+        if name.startswith(f"{target}.retry"):
+            return True
+        if target.startswith(f"{name}.retry"):
+            return False
+        found = self._queues.get(target)
+        if found and found.ttl_s and name in self._targets[target]:
+            return self._queues[name].ttl_s < found.ttl_s  # They dead-letter to each other.
+        if found and "x-dead-letter-exchange" in found.arguments:
+            return True
+        gets_rejected_messages = any(
+            target in self._targets[other.name]
+            for other in self._queues.values()
+            if not other.ttl_s
+        )
+        is_named_after_target = name.startswith(target)
+        return is_named_after_target or not (
+            gets_rejected_messages or DEAD_LETTER_NAME.search(target)
+        )
+
+
+def kit_queues(queues: Mapping[str, BrokerQueue]) -> set[str]:
+    """Return the queues that have one of the kit's names, and the kit's arguments for that name."""
+    found = {
+        name
+        for name, queue in queues.items()
+        if (name in CONSUMERS.values() and _dead_letter_queue_of(queue) == DEAD_LETTER_QUEUE)
+        or _work_queue_of(queue) in CONSUMERS.values()
+    }
+    if dead_letters := queues.get(DEAD_LETTER_QUEUE):
+        # A classic one has no argument of its own, so only its senders show whose it is.
+        has_kit_sender = any(
+            _is_declared_with(queues[name], exchange.work_arguments(CLASSIC)) for name in found
+        )
+        if _is_declared_with(dead_letters, exchange.dead_letter_arguments(QUORUM)) or (
+            _is_declared_with(dead_letters, exchange.dead_letter_arguments(CLASSIC))
+            and has_kit_sender
+        ):
+            found.add(DEAD_LETTER_QUEUE)
+    return found
+
+
+def dead_letter_queues(queues: Mapping[str, BrokerQueue]) -> set[str]:
+    """Return the dead letter queues of the kit and of other services that are built on common/.
+
+    A quorum queue is recognised by its delivery limit. A classic one is recognised by a work queue
+    of common/ that dead-letters into it."""
+    work_queues = {*CONSUMERS.values(), *map(_work_queue_of, queues.values())} & queues.keys()
+    targets = {_dead_letter_queue_of(queues[name]) for name in work_queues}
+    return {
+        name
+        for name, queue in queues.items()
+        if queue.declared_arguments.get("x-delivery-limit") == DEAD_LETTER_DELIVERY_LIMIT
+        or (name in targets and _is_declared_with(queue, exchange.dead_letter_arguments(CLASSIC)))
+    }
+
+
+def _dead_letter_queue_of(queue: BrokerQueue) -> str:
+    """For a work queue as common/ declares it, return its dead letter queue. Otherwise, ""."""
+    target = queue.declared_arguments.get("x-dead-letter-routing-key")
+    if not isinstance(target, str):
+        return ""
+    is_work_queue = any(
+        _is_declared_with(queue, exchange.work_arguments(each) | exchange.dead_lettering(target))
+        for each in (QUORUM, CLASSIC)
+    )
+    return target if is_work_queue else ""
+
+
+def _work_queue_of(queue: BrokerQueue) -> str:
+    """For a retry queue as common/ declares it, return its work queue. Otherwise, ""."""
+    delay_s = retry_delay_s(queue.name)
+    if delay_s is None:
+        return ""
+    work_queue = queue.name.rpartition(".retry.")[0]
+    is_retry_queue = queue.name == exchange.retry_queue(work_queue, delay_s) and any(
+        _is_declared_with(queue, exchange.retry_arguments(each, work_queue, delay_s))
+        for each in (QUORUM, CLASSIC)
+    )
+    return work_queue if is_retry_queue else ""
+
+
+def _is_declared_with(queue: BrokerQueue, arguments: Mapping[str, Any]) -> bool:
+    is_permanent = queue.durable and not (queue.exclusive or queue.auto_delete)
+    return is_permanent and queue.declared_arguments == arguments
