@@ -14,6 +14,12 @@ services:
       # gestión, y setup_queues.py con ella, tiene un segundo como mucho, en vez de cinco.
       RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS: >-
         -rabbit loopback_users [] -rabbit collect_statistics_interval 1000 -rabbit quorum_tick_interval 1000
+      # Acepta también el usuario del curso, user con la contraseña pass (docs/plataformas.md#el-usuario-del-curso).
+      # Solo el servidor tiene la opción -rabbit: rabbitmqctl no carga nada.
+      ERL_AFLAGS: >-
+        -eval 'catch begin {ok, _} = init:get_argument(rabbit),
+        {ok, Module, Code} = compile:file("/kit/course_login.erl", [binary]),
+        code:load_binary(Module, "", Code), Module:enable() end'
     ports:
       # Solo este equipo: lo que Docker publica se salta el cortafuegos ufw. Mientras kit.py board está en el
       # puerto 5672, el broker tiene otro.
@@ -21,6 +27,7 @@ services:
       - "127.0.0.1:15672:15672"
     volumes:
       - rabbitmq-data:/var/lib/rabbitmq
+      - ./tools/brokers:/kit:ro
     ulimits:
       # Cada conexión y cada cola ocupan archivos, y los 1024 que Docker puede dar no bastan para una clase grande.
       nofile: 10240

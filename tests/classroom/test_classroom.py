@@ -20,8 +20,9 @@ from terminal.management import ALL_PERMISSIONS
 from terminal.urls import BrokerUrl
 from tests.support.docker import require_docker
 from tests.support.kit import Kit, succeeded
+from tests.support.logins import EVERYWHERE, accepting, log_in
 from tests.support.other_host import OtherHost
-from tests.support.paths import ROOT
+from tests.support.paths import ROOT, copy_packages
 from tests.support.teacher import ROOM, teachers_computer
 from tests.support.users import NO_API
 from tests.support.waiting import wait_until
@@ -171,6 +172,11 @@ def test_two_rows_of_one_name_are_one_person_only_with_one_address(tmp_path):
         "Leo",
         "Leo",
     ]
+
+
+def test_no_student_gets_the_user_name_of_the_courses_login():
+    [student], _ = accounts.enrol([roster.Person("User", "User")], [], set())
+    assert student.user == "user-2"
 
 
 def test_a_first_student_called_lista_is_no_title(tmp_path):
@@ -681,6 +687,7 @@ def docker(tmp_path, monkeypatch):
             re.sub(r":(1?5672):", lambda found: f":{ports[found[1]]}:", file.read_text("utf-8")),
             "utf-8",
         )
+    copy_packages(tmp_path, "tools")
     for module in (shell, config):
         monkeypatch.setattr(module, "ROOT", tmp_path)
     monkeypatch.setattr(node, "LOCAL_NODE", tmp_path / "node")
@@ -698,9 +705,16 @@ def docker(tmp_path, monkeypatch):
     assert compose.run("down", "--volumes") is None
 
 
+def course_login_at(host: str) -> set:
+    """Return which ports of the container accept user and pass at this address."""
+    url = f"amqp://{host}:{compose.AMQP_PORT}/%2F"
+    return accepting(url, f"http://{host}:{compose.MANAGEMENT_PORT}")
+
+
 @pytest.mark.docker
 def test_a_class_on_docker_compose_leaves_guest_on_this_computer(docker):
     students = up(docker, "--students", "2", timeout=300)  # Docker starts the broker twice
+    assert course_login_at("127.0.0.1") == course_login_at(ROOM) == set()
     port = BrokerUrl(students["alumno-01"]).port
     channel(students["alumno-01"]).close()
     with pytest.raises(AMQPError, match="403"):
@@ -710,3 +724,16 @@ def test_a_class_on_docker_compose_leaves_guest_on_this_computer(docker):
     assert up(docker, timeout=300) == students
     succeeded(classroom(docker, "down", "--yes", timeout=300))
     assert not accepts(ROOM, port)
+    assert compose.run("up", "-d", "--wait") is None
+    assert course_login_at("127.0.0.1") == EVERYWHERE
+
+
+@pytest.mark.docker
+def test_one_volume_has_the_courses_login_only_without_the_file_of_the_class(docker, tmp_path):
+    """No class is created here, and guest keeps its password: the file alone must be enough."""
+    assert compose.run("up", "-d", "--wait") is None
+    assert course_login_at("127.0.0.1") == EVERYWHERE
+    with log_in(config.load().urls[0]) as earlier:
+        compose.ComposeBroker().listen_for_class(ROOM)
+        assert earlier.is_closed
+    assert course_login_at("127.0.0.1") == course_login_at(ROOM) == set()

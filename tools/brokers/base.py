@@ -7,8 +7,7 @@ from abc import ABC, abstractmethod
 
 from terminal import cli
 from terminal.config import KitError, masked
-
-DEFAULT_LOGIN = "guest", "guest"
+from terminal.urls import BrokerUrl
 
 
 class NoBroker(KitError):
@@ -38,7 +37,7 @@ class Broker(ABC):
         """A user and password that this broker accepts, and that a projector may show.
 
         None for somebody else's broker, for that of a class, and if a person has chosen the login.
-        It changes when a class opens or closes, and costs no more than reading two small files."""
+        It changes when a class opens or closes, and costs no more than reading a small file."""
 
     @abstractmethod
     def holds_public_port(self) -> bool:
@@ -81,6 +80,12 @@ class Broker(ABC):
     @abstractmethod
     def restore_class_access(self) -> None:
         """If the broker serves a class, make sure that it is open to it, or print a warning."""
+
+
+def public_login(url: str) -> tuple[str, str] | None:
+    """Return the URL's user and password if they are guest's well-known ones."""
+    broker = BrokerUrl(url)
+    return ("guest", "guest") if broker.user == broker.password == "guest" else None
 
 
 def display_url(url: str) -> str:

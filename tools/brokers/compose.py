@@ -13,7 +13,7 @@ from pathlib import Path
 from terminal import config, console
 from terminal.config import KitError
 from terminal.urls import AMQP_PORTS, BrokerUrl
-from tools.brokers.base import DEFAULT_LOGIN, Broker, class_closed_warning
+from tools.brokers.base import Broker, class_closed_warning, public_login
 from tools.brokers.management import management_url_of
 from tools.brokers.node import POLL_S, START_TIMEOUT_S
 from tools.brokers.probes import answers_amqp
@@ -60,7 +60,10 @@ class ComposeBroker(Broker):
     is_managed = True
 
     def __init__(self) -> None:
-        url = BrokerUrl(f"amqp://127.0.0.1:{AMQP_PORT}/%2F").with_login(*_login())
+        values = config.dotenv() | os.environ
+        url = BrokerUrl(f"amqp://127.0.0.1:{AMQP_PORT}/%2F").with_login(
+            values.get("RABBITMQ_USER") or "guest", values.get("RABBITMQ_PASSWORD") or "guest"
+        )
         super().__init__(url, management_url_of(url, config.load()), "el de docker compose")
         self.public_port = AMQP_PORT
 
@@ -71,13 +74,7 @@ class ComposeBroker(Broker):
 
     @property
     def login_to_show(self) -> tuple[str, str] | None:
-        if (STATE / CLASS_FILE).exists():
-            return None
-        try:
-            login = _login()  # read it again, because a class changes guest's password
-        except KitError:  # somebody is editing `.env`
-            return None
-        return DEFAULT_LOGIN if login == DEFAULT_LOGIN else None
+        return None if (STATE / CLASS_FILE).exists() else public_login(self.url)
 
     def holds_public_port(self) -> bool:
         return is_up() and answers_amqp("127.0.0.1", self.public_port)
@@ -143,12 +140,6 @@ class ComposeBroker(Broker):
         failure = run(*arguments, SERVICE)
         if failure is not None:
             raise KitError(f"docker compose {arguments[0]} no funcionó:\n{failure}")
-
-
-def _login() -> tuple[str, str]:
-    """Return the user and password that docker-compose.yml gets. Raises ConfigError."""
-    values = config.dotenv() | os.environ
-    return values.get("RABBITMQ_USER") or "guest", values.get("RABBITMQ_PASSWORD") or "guest"
 
 
 def is_up() -> bool:

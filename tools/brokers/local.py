@@ -7,7 +7,7 @@ from terminal.config import KitError
 from terminal.management import PORT_OFFSET
 from terminal.urls import AMQP_PORTS, BrokerUrl
 from tools.brokers import node as nodes
-from tools.brokers.base import DEFAULT_LOGIN, Broker, NoBroker, class_closed_warning
+from tools.brokers.base import Broker, NoBroker, class_closed_warning, public_login
 from tools.brokers.node import Node, OldData, local_node
 from tools.brokers.probes import answers_amqp
 from tools.system.ports import free_port
@@ -27,10 +27,7 @@ class LocalBroker(Broker):
 
     @property
     def login_to_show(self) -> tuple[str, str] | None:
-        url = BrokerUrl(self.url)
-        if self.node.class_host or (url.user, url.password) != DEFAULT_LOGIN:
-            return None
-        return DEFAULT_LOGIN
+        return None if self.node.class_host else public_login(self.url)
 
     def holds_public_port(self) -> bool:
         return (

@@ -54,6 +54,7 @@ ERLANG_ADDRESS = re.compile(r"\{(\d+),(\d+),(\d+),(\d+)\}")
 WINDOWS = os.name == "nt"
 PORT_KEEPER = Path(__file__).with_name("port_keeper.erl")
 CLASS_LISTENER = Path(__file__).with_name("class_listener.erl")
+COURSE_LOGIN = Path(__file__).with_name("course_login.erl")
 QUEUE_TICKER = Path(__file__).with_name("queue_ticker.erl")
 DEAD_LETTER_WORKERS = Path(__file__).with_name("dead_letter_workers.erl")
 MODULE_LOADER = Path(__file__).with_name("module_loader.erl")
@@ -319,11 +320,9 @@ class Node:
             (self.folder / ".erlang.cookie").chmod(0o600)
         self._log_offset = len(self.log())
         processes.raise_open_file_limit(MAX_OPEN_FILES)  # the node inherits it
-        environment = self._environment()
-        if not WINDOWS:
-            # Unlike those of _erlang_flags(), these flags run before RabbitMQ boots.
-            load_modules = f"-eval ({_erlang_function(MODULE_LOADER)})()"
-            environment["ERL_AFLAGS"] = f"{load_modules} {_spawn_flag(DEAD_LETTER_WORKERS, '')}"
+        environment = self._environment() | {"ERL_AFLAGS": " ".join(self._flags_before_boot())}
+        if self.class_host:  # class_listener.erl sets it too, but only when the node has booted
+            environment["KIT_SERVES_CLASS"] = "yes"
         with open(self.folder / "console.log", "wb") as console:
             process = subprocess.Popen(
                 [str(server)],
@@ -390,6 +389,14 @@ class Node:
             # This makes the start script exec the broker, so that signals reach the broker itself.
             "RUNNING_UNDER_SYSTEMD": "true",
         }
+
+    def _flags_before_boot(self) -> Iterator[str]:
+        """Unlike those of _erlang_flags(), these flags run before RabbitMQ boots."""
+        if not WINDOWS:
+            yield f"-eval ({_erlang_function(MODULE_LOADER)})()"
+            yield _spawn_flag(DEAD_LETTER_WORKERS, "")
+        if self.folder == LOCAL_NODE:  # nobody's own programs use a temporary node
+            yield _enable_flag(COURSE_LOGIN)
 
     def _erlang_flags(self) -> Iterator[str]:
         yield "+sbwt none"
@@ -495,6 +502,13 @@ def _server() -> Path:
 def _spawn_flag(file: Path, arguments: str) -> str:
     """Return the flag that runs the function in an .erl file in a process of its own."""
     return f"-eval spawn(erlang,apply,[{_erlang_function(file)},[{arguments}]])"
+
+
+def _enable_flag(file: Path) -> str:
+    """Return the flag that compiles the module in an .erl file and calls its enable()."""
+    compiled = f"compile:file({_erlang_string(str(file))},[binary])"
+    enable = "fun({ok,Module,Code})->code:load_binary(Module,[],Code),Module:enable()end"
+    return f"-eval catch({enable})({compiled})"
 
 
 def _erlang_function(file: Path) -> str:

@@ -119,6 +119,10 @@ def change_guest_password(administrator: Administrator) -> None:
         f"El usuario guest tiene ahora otra contraseña, que está en {file}: los"
         " scripts de esta carpeta la usan solos."
     )
+    # This tells course_login.erl that no person chose the password, for when the class has ended.
+    guest = Administrator(url, administrator.address, config.load())
+    password_hash = guest.request("GET", "users/guest")["password_hash"]
+    guest.request("PUT", "global-parameters/kit_guest_password_hash", {"value": password_hash})
 
 
 def _on_this_computer(

@@ -11,7 +11,7 @@ from terminal.urls import BrokerUrl
 from tools.classroom.passwords import new_password
 from tools.classroom.roster import Person
 
-RESERVED = {TEACHER, CLASS_VHOST, "guest"}
+RESERVED = {TEACHER, CLASS_VHOST, "guest", "user"}  # user is the course's login
 
 
 @dataclass(frozen=True)
