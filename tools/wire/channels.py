@@ -30,6 +30,7 @@ from tools.wire.events import (
     Cancelled,
     Confirmed,
     Consuming,
+    Declaration,
     Delivered,
     Message,
     Published,
@@ -161,6 +162,20 @@ class ChannelDecoder:
         """Whether the broker has yet to answer a passive declaration."""
         return bool(self._requests and getattr(self._requests[0], "passive", False))
 
+    @property
+    def pending_declaration(self) -> Declaration | None:
+        """The request that the broker has to answer next, if that is a queue.declare."""
+        request = self._requests[0] if self._requests else None
+        if not isinstance(request, Queue.Declare):
+            return None
+        return Declaration(
+            queue=text(request.queue),
+            durable=request.durable,
+            exclusive=request.exclusive,
+            auto_delete=request.auto_delete,
+            arguments=request.arguments or {},
+        )
+
     # ------------------------------------------------------------ method frames
 
     def handle_client_method(self, method: Any) -> None:
@@ -269,23 +284,25 @@ class ChannelDecoder:
             case Basic.Get():
                 pass  # The queue was empty.
             case Queue.Purge():
-                self._emitter.emit(
-                    TopologyChanged, self._connection, self._vhost, purged=self._queue_of(request)
-                )
+                self._emit_change(purged=self._queue_of(request))
+            case Queue.Delete():
+                self._emit_change(deleted=self._queue_of(request))
+            case Queue.Unbind() | Exchange.Unbind() | Exchange.Delete():
+                self._emit_change(unbound=True)
             case Queue.Declare():
                 self._last_queue = text(reply.queue)
                 if not request.passive:
-                    self._emitter.emit(
-                        TopologyChanged,
-                        self._connection,
-                        self._vhost,
+                    self._emit_change(
                         declared=self._last_queue,
                         durable=request.durable,
                         exclusive=request.exclusive,
                         auto_delete=request.auto_delete,
                     )
             case _ if not getattr(request, "passive", False):
-                self._emitter.emit(TopologyChanged, self._connection, self._vhost)
+                self._emit_change()
+
+    def _emit_change(self, **details: Any) -> None:
+        self._emitter.emit(TopologyChanged, self._connection, self._vhost, **details)
 
     def _queue_of(self, request: Any) -> str:
         return text(request.queue) or self._last_queue

@@ -17,6 +17,7 @@ from tools.wire.events import (
     CloseCause,
     Closed,
     Counted,
+    Declaration,
     Opened,
     Refused,
     Unreadable,
@@ -150,7 +151,7 @@ class ConnectionDecoder:
             # Do not wait for close-ok, for the same reason as with connection.close.
             del self._channels[number]
             if not from_client and not channel.is_probing:
-                self._emit_if_refused(method)
+                self._emit_if_refused(method, channel.pending_declaration)
             self._emitter.emit(ChannelClosed, self._connection, number)
         elif channel and from_client:
             channel.handle_client_method(method)
@@ -176,9 +177,9 @@ class ConnectionDecoder:
                 # Do not wait for close-ok: the broker requeues the deliveries before it replies.
                 self.close("closed" if from_client else "cut")
 
-    def _emit_if_refused(self, close: Any) -> None:
+    def _emit_if_refused(self, close: Any, declaration: Declaration | None = None) -> None:
         if close.reply_code >= FIRST_ERROR_CODE:
-            reply = close.reply_code, text(close.reply_text)
+            reply = close.reply_code, text(close.reply_text), declaration
             self._emitter.emit(Refused, self._connection, self._name, self._library, *reply)
 
     def _identify_client(self, start_ok: Any) -> None:

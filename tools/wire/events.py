@@ -23,6 +23,17 @@ class Message:
 
 
 @dataclass(frozen=True)
+class Declaration:
+    """What a client asked for with queue.declare."""
+
+    queue: str
+    durable: bool = True
+    exclusive: bool = False
+    auto_delete: bool = False
+    arguments: dict[str, Any] = field(default_factory=dict)
+
+
+@dataclass(frozen=True)
 class WireEvent:
     """Base class of all events.
 
@@ -54,6 +65,7 @@ class Refused(WireEvent):
     library: str
     code: int
     text: str
+    declaration: Declaration | None = None  # Set if the refused request was a queue.declare.
 
 
 @dataclass(frozen=True)
@@ -148,6 +160,8 @@ class TopologyChanged(WireEvent):
     vhost: str
     declared: str = field(default="", compare=False)  # The queue's name, after queue.declare.
     purged: str = field(default="", compare=False)  # The queue's name, after queue.purge.
+    deleted: str = field(default="", compare=False)  # The queue's name, after queue.delete.
+    unbound: bool = field(default=False, compare=False)  # A binding or an exchange was removed.
     # The flags of the declared queue.
     durable: bool = field(default=True, compare=False)
     exclusive: bool = field(default=False, compare=False)
