@@ -4,7 +4,7 @@ from terminal import config
 from common.exchange import DEAD_LETTER_QUEUE, EXCHANGE
 from ecomarket import CONSUMERS, events
 from tests.support.kit import failed_headers
-from tools.trace.entries import Step
+from tools.trace.entries import Snapshot, Step
 from tools.trace.polling import LISTING_DELAY_S, Counts
 from tools.trace.topology import Topology, assumed_topology
 from tools.trace.tracker import Tracker
@@ -58,12 +58,19 @@ class WrittenWire:
     def _on_entry(self, entry) -> None:
         if isinstance(entry, Step):
             self.steps.append(entry)
+        else:
+            self._snapshot = entry
 
     def handle(self, event_type: type[WireEvent], connection: int, *args, **kwargs) -> None:
         self.at += EVENT_INTERVAL_S
         self.tracker.handle(event_type(self.at, connection, *args, **kwargs))
 
     # ------------------------------------------------------------ the steps so far
+
+    def snapshot(self, later_s: float = 0) -> Snapshot:
+        """Return what the page would show now, or this much later."""
+        self.tracker.state.emit_snapshot(self.at + later_s)
+        return self._snapshot
 
     def history(self, copy: str) -> list[str]:
         """Return the states that a copy went through."""

@@ -1,6 +1,7 @@
 """The board says where a program can lose events, and why the broker has refused it."""
 
 import json
+import re
 import sys
 from contextlib import suppress
 
@@ -8,7 +9,7 @@ import pika
 import pytest
 from pika.exceptions import AMQPError
 
-from common.exchange import EXCHANGE
+from common.exchange import EXCHANGE, work_arguments
 from tests.support.running import Running
 from tests.support.waiting import wait_until
 from tests.support.watched_broker import watched
@@ -16,10 +17,18 @@ from tests.support.written_wire import WrittenWire
 from tools.judge import reference
 from tools.judge.skeleton import SKELETONS
 from tools.lessons import parser
-from tools.trace import clients, links, process, refusals, risks
-from tools.trace.entries import DONE, WAITING, Exchange, Queue
+from tools.trace import clients, links, process, refusals, risk_list, risks
+from tools.trace.entries import DONE, LOST, UNKNOWN, WAITING, Exchange, Queue
 from tools.trace.topology import Binding, BrokerQueue, Topology
-from tools.wire.events import Consuming, Message, TopologyChanged
+from tools.wire.events import (
+    BrokerBack,
+    BrokerGone,
+    Consuming,
+    Message,
+    Published,
+    Refused,
+    TopologyChanged,
+)
 
 pytestmark = pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")
 
@@ -165,11 +174,12 @@ def test_every_rule_names_a_lesson_that_exists():
 @pytest.fixture
 def wire():
     bindings = [Binding(name, "", "q") for name in ("uno", "dos")]
-    return WrittenWire(Topology([BrokerQueue("q")], {"uno": "fanout", "dos": "fanout"}, bindings))
+    queues = [BrokerQueue("q", kind="classic"), BrokerQueue("quorum")]
+    return WrittenWire(Topology(queues, {"uno": "fanout", "dos": "fanout"}, bindings))
 
 
-def publish_and_leave(wire, exchange="uno", level=1):
-    connection = wire.connect("amqplib")
+def publish_and_leave(wire, exchange="uno", level=1, name="amqplib"):
+    connection = wire.connect(name)
     wire.publish(connection, Message("m", exchange, ""), level=level)
     wire.close(connection, "closed")
 
@@ -188,10 +198,11 @@ def test_a_publisher_that_connects_for_each_message_is_one_program(wire):
 def test_a_message_is_called_unroutable_only_once_the_bindings_are_known(wire):
     wire.set_topology(Topology([], {"uno": "fanout"}, problem="no responde"))
     publish_and_leave(wire, level=3)
-    assert list(wire.processes.risks(wire.at, str)) == []
+    assert wire.snapshot().risks == ()
+    assert wire.steps[-1].reason == UNKNOWN
     wire.set_topology(Topology([], {"uno": "fanout"}))
-    wire.tracker.tick(wire.at)
-    [risk] = wire.processes.risks(wire.at, str)
+    publish_and_leave(wire, level=3)
+    [risk] = wire.snapshot().risks
     assert "mandatory=True" in risk.text
 
 
@@ -203,7 +214,7 @@ def test_a_message_is_unroutable_although_an_equal_one_with_another_key_was_deli
         wire.publish(connection, Message("m", "", key), level=3)
     wire.deliver(connection, "q", Message("m", "", "q"))
     wire.set_topology(Topology([BrokerQueue("q")]))
-    assert any("mandatory=True" in risk.text for risk in wire.processes.risks(wire.at, str))
+    assert any("mandatory=True" in risk.text for risk in wire.snapshot().risks)
 
 
 def test_a_dead_letter_exchange_that_nobody_has_declared_has_no_type():
@@ -219,10 +230,89 @@ def test_two_publishers_that_stay_connected_are_two_programs(wire):
 
 
 def test_the_entries_of_a_program_go_when_it_is_corrected(wire):
+    publish_and_leave(wire, level=1, name="mío.py")
+    assert len(wire.snapshot().risks) == 2
+    publish_and_leave(wire, level=3, name="mío.py")
+    assert wire.snapshot().risks == ()
+
+
+def test_a_careful_publisher_does_not_remove_the_entries_of_a_careless_one(wire):
+    for level in 1, 3, 3:
+        publish_and_leave(wire, level=level)
+    assert names(wire) == ["publicador 1", "publicador 2"]
+    assert [risk.programs for risk in wire.snapshot().risks] == [("p1",), ("p1",)]
+
+
+def test_a_consumer_of_another_queue_does_not_remove_the_entry_of_one_that_had_its_name(wire):
+    careless = wire.connect("amqplib")
+    wire.handle(Consuming, careless, 1, "tag", "q", manual_ack=False)
+    wire.close(careless)
+    wire.consume("amqplib", "quorum")
+    [risk] = wire.snapshot().risks
+    assert risk.text.startswith("el anterior consumidor 1 consume sin acks")
+    wire.consume("amqplib", "q")  # This one may be the same program, corrected.
+    assert wire.snapshot().risks == ()
+
+
+@pytest.mark.parametrize("queue, entries", [("q", 1), ("quorum", 0)])
+def test_a_message_that_is_not_persistent_is_a_risk_only_in_a_classic_queue(wire, queue, entries):
+    wire.handle(Published, wire.connect("amqplib"), 1, Message("m", "", queue), False, 1)
+    assert [risk.lesson for risk in wire.snapshot().risks] == [risks.TRANSIENT.lesson] * entries
+
+
+def test_each_kind_has_one_entry_with_losses_first_and_ended_programs_last(wire):
+    publish_and_leave(wire, level=2, name="terminado.py")
+    wire.at += risk_list.FOLD_AFTER_S
+    for name in "a.py", "b.py", "c.py":
+        wire.handle(Consuming, wire.connect(name), 1, "tag", "q", has_prefetch=False)
+    loser = wire.consume("pierde.py", "q")
+    wire.settle(loser, wire.deliver(loser, "q", Message("m", "uno", "")), verb="reject")
+    wire.close(loser)
+    lost, running, ended = wire.snapshot().risks
+    assert (lost.lost, lost.programs) == (True, ("p5",))
+    assert (running.lost, running.ended, running.programs) == (False, False, ("p2", "p3", "p4"))
+    assert running.text.endswith("Ocurre lo mismo con b.py y c.py.")
+    assert (ended.lost, ended.ended, ended.programs) == (False, True, ("p1",))
+    wire.consume("pierde.py", "q")  # Its queue still has no dead-letter exchange.
+    assert wire.snapshot().risks[0].lost
+    assert [risk.program for risk in wire.snapshot(risk_list.FORGET_AFTER_S).risks] == ["p2"]
+
+
+def test_a_weakness_comes_first_once_it_has_lost_a_message(wire):
     publish_and_leave(wire, level=1)
-    assert len(list(wire.processes.risks(wire.at, str))) == 2
-    publish_and_leave(wire, level=3)
-    assert list(wire.processes.risks(wire.at, str)) == []
+    assert [risk.lost for risk in wire.snapshot().risks] == [False, False]
+    wire.handle(BrokerGone, 0)
+    wire.handle(BrokerBack, 0)
+    for _ in range(2):
+        wire.count(after_s=1.1, q=0)
+    assert wire.steps[-1].state == LOST
+    first, second = wire.snapshot().risks
+    assert (first.lesson, first.lost, second.lost) == (risks.TRANSIENT.lesson, True, False)
+
+
+@pytest.mark.parametrize("name, entries", [("pedidos.turn", 1), ("dead_letter_queue.turn", 0)])
+def test_only_the_lock_of_a_dead_letter_queue_may_be_exclusive_without_an_entry(name, entries):
+    wire = WrittenWire()
+    wire.handle(TopologyChanged, wire.connect("mío.py"), "/", declared=name, exclusive=True)
+    assert len(wire.snapshot().risks) == entries
+
+
+@pytest.mark.parametrize("exists", [False, True], ids=["missing", "without bindings"])
+def test_a_rejection_into_a_dead_letter_exchange_that_leads_nowhere_is_a_loss(board, exists):
+    with connect(board) as connection:
+        channel = connection.channel()
+        channel.confirm_delivery()
+        if exists:
+            channel.exchange_declare("fallidos", "fanout")
+        channel.queue_declare("q", durable=True, arguments={"x-dead-letter-exchange": "fallidos"})
+        channel.basic_publish("", "q", "Hola", PERSISTENT)
+        channel.basic_reject(channel.basic_get("q")[0].delivery_tag, requeue=False)
+    [step] = board.wait_for(state=LOST)
+    assert ("no existe" in step.why) != exists
+    wait_until(lambda: listed(board), "the entry")
+    [risk] = board.snapshot().risks
+    assert risk.lost and risks.UNROUTABLE_DEAD_LETTERS.remedy in risk.text
+    assert board.kit.depth("q") == 0
 
 
 def test_a_consumer_of_two_queues_stands_beside_each_with_its_own_deliveries(wire):
@@ -291,6 +381,38 @@ def test_a_refused_login_is_explained_without_its_password(board, changes, words
     assert "luna-7" not in repr(board.entries)
 
 
+def test_a_refused_login_is_answered_with_the_one_that_the_kits_broker_accepts(board):
+    board.tracker.state.login = "user", "pass"
+    with pytest.raises(AMQPError):
+        connect(board, credentials=pika.PlainCredentials("admin", "luna-7"))
+    words = "el usuario «user» y la contraseña «pass»"
+    wait_until(lambda: words in board.snapshot().refusal, words, lambda: board.snapshot().refusal)
+
+
+@pytest.mark.newest_broker
+@pytest.mark.parametrize("is_kit_queue", [True, False], ids=["of the kit", "of the student"])
+def test_one_refusal_names_all_differences_and_offers_to_free_only_the_kits_names(
+    board, is_kit_queue
+):
+    arguments = work_arguments(board.kit.settings)
+    if not is_kit_queue:
+        arguments["x-delivery-limit"] = 5
+    with connect(board) as connection:
+        connection.channel().queue_declare("email_queue", durable=True, arguments=arguments)
+        with pytest.raises(AMQPError):
+            connection.channel().queue_declare(
+                "email_queue", durable=True, arguments={"x-expires": 9000, "x-inventado": 1}
+            )
+        wait_until(lambda: "sin x-expires" in board.snapshot().refusal, "the differences")
+        snapshot = board.snapshot()
+        assert set(re.findall(r"x-[\w-]+", snapshot.refusal)) == {*arguments, "x-expires"}
+        assert snapshot.name_taken == ("--free" in snapshot.refusal) == is_kit_queue
+        connection.channel().queue_delete("email_queue")
+    wait_until(lambda: not board.snapshot().refusal, "the end of the refusal")
+    assert not board.snapshot().name_taken
+
+
 def test_an_unknown_refusal_is_quoted_as_text():
-    sentence = refusals.describe("mío.py", 540, "NOT_IMPLEMENTED - {0}\u202e")
+    event = Refused(0, 1, "mío.py", "", 540, "NOT_IMPLEMENTED - {0}\u202e")
+    sentence = refusals.Refusal("mío.py", event).explain(Topology(), None).text
     assert "«NOT_IMPLEMENTED - {0}\ufffd»" in sentence

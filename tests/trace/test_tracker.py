@@ -29,6 +29,7 @@ from tools.trace.entries import (
     PUBLISHED,
     QUEUED,
     SURVIVED,
+    UNKNOWN,
     WAITING,
 )
 from tools.trace.inference import TTL_MARGIN_S
@@ -194,7 +195,7 @@ def test_a_queue_that_lived_for_a_moment_had_its_message(wire):
 def test_an_exchange_routes_as_the_broker_does(kit, kind, bound_by, key, takes):
     """The broker routes the same message to the same queue."""
     topology = Topology([BrokerQueue("q")], {"x": kind}, [Binding("x", bound_by, "q")])
-    assert bool(topology.route("x", key)) == takes
+    assert bool(topology.route("x", key, {})) == takes
     with kit.channel() as channel:
         channel.exchange_declare("x", kind, auto_delete=True)
         channel.queue_declare("q", exclusive=True)
@@ -223,7 +224,7 @@ def test_what_no_queue_takes_goes_to_the_alternate_exchange():
         [Binding("x", "a", "q"), Binding("y", "", "rest")],
         {"x": "y"},
     )
-    assert (topology.route("x", "a"), topology.route("x", "b")) == (("q",), ("rest",))
+    assert (topology.route("x", "a", {}), topology.route("x", "b", {})) == (("q",), ("rest",))
 
 
 def test_a_route_that_the_board_cannot_predict_is_not_guessed(wire):
@@ -231,7 +232,8 @@ def test_a_route_that_the_board_cannot_predict_is_not_guessed(wire):
     with pytest.raises(UnknownRoute):
         wire.tracker.state.topology.route("x", "")
     wire.publish(wire.connect("publisher"), replace(event_message(), exchange="x"))
-    assert wire.steps[-1].why.startswith("x es un exchange de tipo x-random: el tablero no sabe")
+    assert wire.steps[-1].why.startswith("x es un exchange de tipo x-random: no se sabe")
+    assert (wire.steps[-1].state, wire.steps[-1].reason) == (GONE, UNKNOWN)
 
 
 # ---------------------------------------------------------------- acks and rejections
@@ -526,6 +528,7 @@ def test_a_message_may_say_how_long_it_waits(board):
 def test_a_deleted_queue_takes_its_messages_along(wire):
     queues = wire.tracker.state.topology.queues
     wire.publish(wire.connect("publisher"), event_message())
+    wire.handle(events.TopologyChanged, wire.connect("borrar.py"), "/", deleted="email_queue")
     wire.set_topology(
         Topology(
             [queue for name, queue in queues.items() if name != "email_queue"], {EXCHANGE: "fanout"}
@@ -821,7 +824,8 @@ def test_a_purge_and_a_deleted_queue_are_noticed(board, kit):
     board.kit.declare()
     wait_until(lambda: sum(queue.bound for queue in board.snapshot().queues) == 3, "the queues")
     board.kit.publish_event()
-    board.wait_for(3, state=QUEUED)
+    queued_at = board.wait_for(3, state=QUEUED)[-1].at
+    wait_until(lambda: board.tracker.state.topology.asked_at > queued_at, "a later listing")
     with kit.channel() as channel:  # Bypass the relay, as the management UI does.
         channel.queue_purge("email_queue")
         channel.queue_delete("analytics_queue")

@@ -7,15 +7,23 @@ shown what happened to a copy, the step says that this is unknown.
 tracker.py      Tracker, the entry point: passes each event to one of the next four modules
   clients.py      connections, and the processes that own them
   publishing.py   publishes, returns and publisher confirms
+    republishing.py recognises a retry, a dead letter or a replay, and finds its original
   deliveries.py   deliveries and acknowledgements
   inference.py    what the broker does by itself, inferred from its message counts
 state.py        the current state, which those modules change; emits the log entries
 process.py      one client process: its name, its queues and its exchanges
 copies.py       the copies, indexed by message, queue and delivery
-topology.py     exchanges, queues and bindings; predicts how a message is routed
+departures.py   where a copy goes when it leaves its queue without an ack
+removals.py     when queues and bindings were removed
+topology.py     the exchanges, queues and bindings at one moment
+  broker_queue.py one queue and its arguments
+  routing.py      follows a message through the exchanges to its queues
+  matching.py     compares one binding with one message
+  roles.py        which queues are the kit's, retry queues or dead letter queues
 links.py        the exchanges and bindings that the page draws
 queue_names.py  readable names for the queues that the broker has named
 risks.py        the ways of losing events that a program's traffic shows
+risk_list.py    groups and orders them for the page
 messages.py     reads the event and the failure headers of a message
 entries.py      the log entries: Step and Snapshot
 sentences.py    the Spanish text of the entries

@@ -1,12 +1,11 @@
 """Group the connections to the broker by process, and decide which processes the page displays."""
 
 from collections import Counter
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Collection, Iterator
 from itertools import count
 
 from tools.trace import risks, sentences
-from tools.trace.entries import Program, Risk
-from tools.trace.messages import MAX_NAME, displayable
+from tools.trace.entries import Program
 from tools.trace.process import CONSUMER, PUBLISHER, Process, remember
 from tools.trace.topology import REPLY_TO
 from tools.wire.events import (
@@ -29,7 +28,7 @@ MAX_CONNECTIONS = 1000
 LINGER_S = 3.0
 # Programs that are not the kit's stay longer, unless another one takes their place.
 FOREIGN_CONSUMER_LINGER_S = 20.0
-FOREIGN_PUBLISHER_LINGER_S = 600.0  # The risks of any such program stay this long too.
+FOREIGN_PUBLISHER_LINGER_S = 600.0
 SHUTDOWN_S = 2.0  # A broker closes its connections at most this long before it is seen to be down.
 
 
@@ -59,6 +58,10 @@ class Processes:
                 return process
         return None
 
+    def all(self) -> list[Process]:
+        """Return the processes, oldest first. That includes those that have disconnected."""
+        return list(self._processes)
+
     def connected(self) -> list[Process]:
         return [process for process in self._processes if process.connections]
 
@@ -66,15 +69,13 @@ class Processes:
         """Return the number of consumers of each queue that the wire events have shown."""
         return Counter(self._consumers.values())
 
-    def consumer_name(self, queue: str, at: float) -> str:
-        """Return the name of a process that consumed from the queue at that time, or "".
+    def has_consumer(self, queue: str, at: float) -> bool:
+        """Return whether a process consumed from the queue at that time.
 
         The time may be past, because a publish can be deferred."""
-        for (connection, _, _), consumed in self._consumers.items():
-            if consumed == queue:
-                return self.of(connection).name
-        gone = (each for each in self._processes if each.disconnected_at > at)
-        return next((process.name for process in gone if queue in process.queues), "")
+        return queue in self._consumers.values() or any(
+            process.disconnected_at > at and queue in process.queues for process in self._processes
+        )
 
     # ------------------------------------------------------------ for a snapshot
 
@@ -99,15 +100,6 @@ class Processes:
             if self._is_displayed(process, at, ours)
             for index, queue in enumerate(process.queues or [""])
         )
-
-    def risks(self, at: float, rename_queue: Callable[[str], str]) -> Iterator[Risk]:
-        """Yield what the current programs have shown. A program's next run replaces its risks."""
-        for process in self._processes:
-            if process.risks and self._is_current(process, at, FOREIGN_PUBLISHER_LINGER_S):
-                for rule, queue in process.risks.items():
-                    name = displayable(rename_queue(queue), MAX_NAME)
-                    text = f"{rule.describe(process.name, name)}."
-                    yield Risk(process.id, text, rule.lesson, risks.LESSON_NAMES[rule.lesson])
 
     def addressed_queues(self, at: float) -> set[str]:
         """Return the routing keys with which the current publishers use the default exchange."""
@@ -135,15 +127,15 @@ class Processes:
 
     def _is_current(self, process: Process, at: float, linger_s: float) -> bool:
         """Return whether the process runs, or has just run and no later one has its name."""
-        return bool(process.connections) or (
-            at < process.disconnected_at + linger_s
-            and not any(other.name == process.name for other in self._successors(process))
-        )
+        if process.connections:
+            return True
+        is_replaced = any(other.name == process.name for other in self._successors(process))
+        return not (is_replaced or process.has_been_gone_for(linger_s, at))
 
     def _successors(self, process: Process) -> Iterator[Process]:
         """Yield the later processes, except those that have only just connected."""
         for other in self._processes[self._processes.index(process) + 1 :]:
-            if other.role != "other" or not other.connections:
+            if other.has_shown_role:
                 yield other
 
     def _may_reconnect(self, process: Process, ours: Collection[int]) -> bool:
@@ -223,9 +215,35 @@ class Processes:
         process.connections.discard(connection)
         if not process.connections:
             process.disconnected_at = event.at
-            process.disconnect_cause = "broker" if self._broker_stopped_at else event.cause
+            process.disconnect_cause = "broker" if self._broker_stopped_at else self.cause_of(event)
             self.version += 1
         self._forget_oldest()
+
+    def cause_of(self, event: Closed) -> str:
+        """Return why a connection has ended, as a key of sentences.DISCONNECT_CAUSES.
+
+        The kit's programs close their connections unless they die. Many other programs end without
+        closing theirs, which looks the same on the wire."""
+        if event.cause == "killed" and self.of(event.connection).is_foreign:
+            return "dropped"
+        return event.cause
+
+    def merge(self, process: Process, into: Process) -> None:
+        """Give the connections of a process to the one that it has turned out to be."""
+        if process is into:
+            return
+        for connection, owner in self._by_connection.items():
+            if owner is process:
+                self._by_connection[connection] = into
+        into.connections |= process.connections
+        if into.connections:
+            into.disconnected_at = 0.0
+        else:
+            into.disconnected_at = max(into.disconnected_at, process.disconnected_at)
+        into.risks |= process.risks
+        if process in self._processes:
+            self._processes.remove(process)
+        self.version += 1
 
     def _forget_oldest(self) -> None:
         disconnected = [process for process in self._processes if process.disconnected_at]
@@ -255,21 +273,23 @@ class Processes:
 
     def _identify_publisher(self, new: Process, event: Published) -> Process:
         """Return the publisher that has connected anew for this message, or else `new`."""
+        new.precautions = _precautions_of(event)
         for known in self._processes:
             if known is not new and _is_same_publisher(known, new, event):
                 break
         else:
             self._name_by_role(new, PUBLISHER)
             return new
-        # Its author may have corrected it. Only an unroutable message is not seen every time.
-        is_still_unroutable = risks.UNROUTABLE in known.risks and not event.mandatory
-        known.risks = new.risks
-        known.note_risks([risks.UNROUTABLE] if is_still_unroutable else [])
-        known.connects_anew, known.pid = True, new.pid
-        for connection in new.connections:
-            self._attach(connection, known)
-        if new in self._processes:
-            self._processes.remove(new)
+        # Its author may have corrected it. These two rules do not show with every message.
+        is_still_broken = {
+            risks.UNROUTABLE: not event.mandatory,
+            risks.TRANSIENT: not event.persistent,
+        }
+        known.risks = {rule: "" for rule in known.risks if is_still_broken.get(rule)}
+        known.losses &= known.risks.keys()
+        known.connects_anew = True
+        known.pid = new.pid
+        self.merge(new, into=known)
         return known
 
     def mark_consumer(self, process: Process, queue: str) -> None:
@@ -298,6 +318,15 @@ class Processes:
             process.label = label
             process.number = self._lowest_free_number(process)
 
+    def note_loss(self, rule: risks.Rule, queue: str, publisher: str) -> None:
+        """Record that a rule has lost a message of this publisher and queue.
+
+        A rule about a queue counts for the processes that have broken it with that queue."""
+        for process in self._processes:
+            is_cause = process.id == publisher and process.risks.get(rule) == ""
+            if is_cause or process.risks.get(rule) == queue:
+                process.losses.add(rule)
+
     def cancelled(self, event: Cancelled) -> None:
         self._consumers.pop((event.connection, event.channel, event.consumer_tag), None)
         self.cancelled_channels.add((event.connection, event.channel))
@@ -319,17 +348,23 @@ class Processes:
                 process.disconnected_at = at
 
 
+def _precautions_of(event: Published) -> tuple[bool, ...]:
+    return event.persistent, event.mandatory, event.is_confirmed
+
+
 def _is_same_publisher(known: Process, new: Process, event: Published) -> bool:
     """Guess whether a connection that publishes for the first time belongs to a known publisher.
 
-    It does if it has the same name or, without a name, the same library and destination. A
-    publisher that has kept its first connection open is always another one."""
+    It does if it has the same name or, without a name, the same library, destination and
+    precautions. A publisher that has kept its first connection open is always another one."""
     if known.role != "publisher" or (known.connections and not known.connects_anew):
         return False
     if (known.is_named, known.language, known.user) != (new.is_named, new.language, new.user):
         return False
     if new.is_named:
         return known.label == new.label
+    if known.precautions != new.precautions:
+        return False
     message = event.message
     if message.exchange:
         return message.exchange in known.exchanges

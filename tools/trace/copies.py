@@ -1,8 +1,8 @@
 """The copies of messages that the tracker follows."""
 
-from collections import Counter
-from collections.abc import Hashable
-from dataclasses import dataclass
+from collections import Counter, deque
+from collections.abc import Hashable, Mapping
+from dataclasses import dataclass, replace
 from itertools import count
 
 from tools.trace.entries import Link, Step
@@ -15,6 +15,7 @@ from tools.wire.events import Message
 MAX_COPIES = 3000
 MAX_COPIES_PER_QUEUE = 300
 MAX_RECENT_KEYS = 5000
+MAX_LAST_ACKED = 50
 
 DeliveryKey = tuple[int, int, int]  # connection, channel, delivery tag
 
@@ -27,9 +28,14 @@ class Copy:
     It stays with that consumer until the broker shows that it is back in its queue."""
 
     id: str
-    subject: Subject
-    routing_key: str
+    subject: Subject  # A retry has that of its original, even if it lacks the original's id.
     persistent: bool
+    # These two identify it in a delivery or a retry.
+    message_id: str
+    body_hash: int
+    # These two decide where it is dead-lettered to. The headers are None while they are unknown.
+    routing_key: str
+    headers: Mapping | None
     exchange: str = ""  # Step.exchange
     key: str = ""  # Step.key
     text: str = ""  # Step.text
@@ -37,10 +43,12 @@ class Copy:
     first_copy: str = ""  # Step.first_copy
     expires_s: float = 0.0  # Message.expires_s
     size: int = 0  # Message.size
+    mandatory: bool = False  # The broker returns it if no queue receives it.
     confirmed: bool = False  # The broker confirmed it to the publisher.
     attempt: int = 1
     replays: int = 0
     origin: str = ""  # Id of the failed copy or dead letter that it was made from.
+    has_failed: bool = False  # It was dead-lettered, or published again after a failure.
 
     state: str = ""  # Step.state
     location: str = ""  # Step.place
@@ -98,6 +106,12 @@ class RecentKeys:
     def __init__(self) -> None:
         self._keys: dict[Hashable, None] = {}  # An ordered set.
 
+    def __contains__(self, key: Hashable) -> bool:
+        return key in self._keys
+
+    def discard(self, key: Hashable) -> None:
+        self._keys.pop(key, None)
+
     def check_and_add(self, key: Hashable) -> bool:
         """Remember the key, and return whether it was known already."""
         if key in self._keys:
@@ -120,6 +134,8 @@ class Copies:
         self._by_queue: dict[str, dict[Copy, None]] = {}  # Ready copies, oldest first.
         self._by_delivery: dict[DeliveryKey, Copy] = {}
         self.unacked = Counter[str]()  # By queue.
+        self.processed = RecentKeys()  # (queue, event id) of each ack that meant "done".
+        self.last_acked = deque[Copy](maxlen=MAX_LAST_ACKED)  # They are no longer tracked.
 
     @property
     def is_full(self) -> bool:
@@ -133,12 +149,32 @@ class Copies:
         self, subject: Subject, message: Message, persistent: bool, seen_at: Process
     ) -> Copy:
         """Track a new copy. `seen_at` is the process that has published or received it."""
-        copy = Copy(f"c{next(self._numbers)}", subject, message.routing_key, persistent)
-        copy.exchange, copy.key = message.exchange, displayable(message.routing_key, MAX_NAME)
+        copy = Copy(
+            id=self._next_id(),
+            subject=subject,
+            persistent=persistent,
+            message_id=subject.id,
+            body_hash=hash(message.body),
+            routing_key=message.routing_key,
+            headers=message.headers,
+            exchange=message.exchange,
+            key=displayable(message.routing_key, MAX_NAME),
+        )
         if seen_at.is_foreign and not subject.name:
             copy.text = preview(message)
+        return self._track(copy)
+
+    def duplicate(self, copy: Copy) -> Copy:
+        """Track one more copy of a message that the broker dead-letters to several queues."""
+        other = replace(copy, id=self._next_id(), origin=copy.id, state="", delivery=None)
+        return self._track(other)
+
+    def _next_id(self) -> str:
+        return f"c{next(self._numbers)}"
+
+    def _track(self, copy: Copy) -> Copy:
         self._all[copy] = None
-        self._by_message.setdefault(subject.id, []).append(copy)
+        self._by_message.setdefault(copy.message_id, []).append(copy)
         return copy
 
     def enqueue(self, copy: Copy, queue: str) -> None:
@@ -155,11 +191,11 @@ class Copies:
     def remove(self, copy: Copy) -> None:
         self.detach(copy)
         self._all.pop(copy, None)
-        siblings = self._by_message.get(copy.subject.id, [])
+        siblings = self._by_message.get(copy.message_id, [])
         if copy in siblings:
             siblings.remove(copy)
         if not siblings:
-            self._by_message.pop(copy.subject.id, None)
+            self._by_message.pop(copy.message_id, None)
 
     def detach(self, copy: Copy) -> None:
         """Take the copy out of its queue or away from its consumer, but keep tracking it."""
@@ -184,6 +220,10 @@ class Copies:
     def queues(self) -> list[str]:
         """Return the queues in which some copy is ready."""
         return list(self._by_queue)
+
+    def delivered(self) -> list[Copy]:
+        """Return the unacknowledged copies, oldest first."""
+        return list(self._by_delivery.values())
 
     def released(self) -> list[Copy]:
         return [copy for copy in self._by_delivery.values() if copy.release_cause]

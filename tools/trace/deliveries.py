@@ -1,14 +1,14 @@
 """Track deliveries, and the acknowledgements and rejections that settle them."""
 
 from common.retry import attempt_of, replays_of
-from tools.trace import risks, sentences
-from tools.trace.copies import Copy, RecentKeys
-from tools.trace.entries import AUTO_ACKED, DONE, GONE
+from tools.trace import departures, risks, sentences
+from tools.trace.copies import Copy
+from tools.trace.entries import AUTO_ACKED, DEAD, DONE, DUPLICATE, GONE
 from tools.trace.inference import Inference
 from tools.trace.process import Process
 from tools.trace.state import State
 from tools.trace.topology import REPLY_TO
-from tools.wire.events import Delivered, Settled
+from tools.wire.events import Delivered, Message, Settled
 
 
 class Deliveries:
@@ -17,7 +17,6 @@ class Deliveries:
     def __init__(self, state: State, inference: Inference) -> None:
         self._state = state
         self._inference = inference
-        self._acked = RecentKeys()  # (queue, event id)
 
     def delivered(self, event: Delivered) -> None:
         state, queue, headers = self._state, event.queue, event.message.headers
@@ -26,8 +25,11 @@ class Deliveries:
         copy = self._take_copy(event, process)
         if not copy:
             return
-        copy.attempt = attempt_of(headers)
+        copy.attempt = max(copy.attempt, attempt_of(headers))  # Only the kit sets that header.
         copy.replays = replays_of(headers)
+        if copy.headers is None:  # The broker has dead-lettered it, and may have changed both.
+            copy.routing_key = event.message.routing_key
+            copy.headers = headers
         # A redelivered dead letter was only viewed before, so it is not marked as redelivered.
         copy.redelivered = event.redelivered and not state.topology.is_dead_letter_queue(queue)
         failures = headers.get("x-delivery-count")  # Only quorum queues set this header.
@@ -40,7 +42,8 @@ class Deliveries:
         else:
             process.note_risks([risks.AUTO_ACK])  # basic.get has no Consuming event.
             copy.location = f"program:{process.program_id(queue)}"
-            state.finish(copy, DONE, sentences.auto_acked(process.name), event.at, AUTO_ACKED)
+            copy.holder = process
+            self._finish_done(copy, sentences.auto_acked(process.name), event.at, AUTO_ACKED)
 
     def _take_copy(self, event: Delivered, process: Process) -> Copy | None:
         """Return the copy that was delivered, or None if no more copies can be tracked."""
@@ -70,8 +73,12 @@ class Deliveries:
         def is_candidate(copy: Copy) -> bool:
             if copy.delivery and not copy.release_cause:
                 return False  # Another consumer holds it.
-            target = state.topology.dead_letter_target(copy.queue, copy.routing_key)
-            return event.queue in (copy.queue, target)
+            if copy.queue == event.queue:
+                return True
+            targets = departures.dead_letter_targets(state.topology, copy)
+            if targets is None:
+                return _was_dead_lettered_from(copy.queue, event.message)
+            return event.queue in targets
 
         def similarity(copy: Copy) -> tuple[bool, bool, bool]:
             return (
@@ -93,7 +100,10 @@ class Deliveries:
                 copy.holder_name,
                 is_same_process=copy.holder is process,
             )
-        return sentences.held(process.name, copy.queue, copy.attempt)
+        is_retry = copy.attempt > 1 and copy.state != DEAD
+        if is_retry:
+            return sentences.tried_again(process.name, copy.attempt)
+        return sentences.held(process.name, copy.queue)
 
     def settled(self, event: Settled) -> None:
         state = self._state
@@ -103,10 +113,10 @@ class Deliveries:
             if not copy:
                 continue
             if event.verb == "ack":
-                final_state, why = self._ack_outcome(copy, process)
-                state.finish(copy, final_state, why, event.at)
-            elif not event.requeue:
-                self._reject(copy, process, event.at)
+                self._ack(copy, process, event.at)
+            elif event.is_rejection:
+                is_certain = state.is_topology_certain_at(event.at)
+                state.depart(copy, departures.rejection(state.topology, copy, is_certain), event.at)
             elif (event.connection, event.channel) in state.processes.cancelled_channels:
                 self._inference.release([copy], "cancelled", event.at)
             else:
@@ -123,26 +133,38 @@ class Deliveries:
         if copy.requeues > risks.MAX_REQUEUES and not is_harmless:
             process.note_risks([risks.REQUEUE_LOOP], copy.queue)
 
-    def _ack_outcome(self, copy: Copy, process: Process) -> tuple[str, str]:
-        """Return the final state and the sentence for an acknowledged copy."""
+    def _ack(self, copy: Copy, process: Process, at: float) -> None:
+        state = self._state
         if copy.ack_outcome:
-            return copy.ack_outcome
-        if self._state.topology.is_stream(copy.queue):
-            return DONE, sentences.done_in_stream(process.name, copy.queue)
-        if self._state.topology.is_dead_letter_queue(copy.queue):
-            return GONE, sentences.discarded(process.name)
-        if not copy.subject.problem and self._acked.check_and_add((copy.queue, copy.subject.id)):
-            return DONE, sentences.done_twice(process.name)
-        return DONE, sentences.done(process.name, copy.queue)
-
-    def _reject(self, copy: Copy, process: Process, at: float) -> None:
-        """Dead-letter or drop a copy that was rejected without requeue."""
-        topology = self._state.topology
-        if copy.queue in topology.queues and topology.dead_letter_exchange(copy.queue) is None:
-            process.note_risks([risks.NO_DEAD_LETTERS], copy.queue)
-        target = topology.dead_letter_target(copy.queue, copy.routing_key)
-        why = sentences.rejected(process.name, copy.queue, target)
-        if target:
-            self._state.enqueue(copy, target, why, at)
+            state.finish(copy, *copy.ack_outcome, at)
+        elif state.topology.is_stream(copy.queue):
+            state.finish(copy, DONE, sentences.done_in_stream(process.name, copy.queue), at)
+        elif state.topology.is_dead_letter_queue(copy.queue):
+            state.finish(copy, GONE, sentences.discarded(process.name), at)
+        elif self._is_duplicate(copy):
+            state.finish(copy, DONE, sentences.done_twice(process.name), at, DUPLICATE)
         else:
-            self._state.finish(copy, GONE, why, at)
+            self._finish_done(copy, sentences.done(process.name, copy.queue), at)
+
+    def _is_duplicate(self, copy: Copy) -> bool:
+        """Note that the copy is processed, and return whether its event was processed before.
+
+        A body that is not an event may have no id. A dead letter queue gets an event once for each
+        consumer that has failed with it."""
+        if copy.subject.problem or self._state.topology.receives_dead_letters(copy.queue):
+            return False
+        return self._state.copies.processed.check_and_add((copy.queue, copy.subject.id))
+
+    def _finish_done(self, copy: Copy, why: str, at: float, reason: str = "") -> None:
+        """Remember the copy for a moment, because its consumer may still publish a retry."""
+        self._state.finish(copy, DONE, why, at, reason)
+        copy.since = at
+        self._state.copies.last_acked.append(copy)
+
+
+def _was_dead_lettered_from(queue: str, message: Message) -> bool:
+    """The first entry of the header x-death names the queue that dead-lettered a message last."""
+    match message.headers.get("x-death"):
+        case [{"queue": last_queue}, *_]:
+            return bool(last_queue == queue)
+    return False

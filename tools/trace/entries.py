@@ -1,7 +1,7 @@
 """The entries of the log that the board's page displays: steps and snapshots.
 
 To show a moment of the log, the page draws the last snapshot before it, and one dot for the last
-step of each copy. The page decides nothing itself, and all Spanish text comes with the entries.
+step of each copy. The sentences that explain a step come with the entries.
 
 The field names of these classes are JSON keys that the page and saved pages read. Do not rename
 them.
@@ -29,6 +29,8 @@ SURVIVED = "survived"  # The copy is still in its queue after a restart of the b
 EFFECT = "effect"  # The consumer did the work for the message. Only the judge can see that.
 UNROUTABLE = "unroutable"  # The exchange had no queue for the message.
 AUTO_ACKED = "auto-acked"  # The broker deleted the copy when it delivered it.
+REJECTED = "rejected"  # Its consumer rejected it without requeue.
+DUPLICATE = "duplicate"  # The same event has been acknowledged in this queue before.
 UNKNOWN = "unknown"  # The copy is GONE from the page because its whereabouts are unknown.
 
 # Values of Link.kind. An ordinary binding has none.

@@ -6,9 +6,11 @@ is until there is evidence: its next delivery, or the count of its queue.
 """
 
 from collections import Counter
+from dataclasses import replace
 
-from tools.trace import sentences
+from tools.trace import departures, risks, sentences
 from tools.trace.copies import Copy
+from tools.trace.departures import Departure
 from tools.trace.entries import GONE, LOST, SURVIVED
 from tools.trace.polling import Counts
 from tools.trace.state import State
@@ -53,6 +55,8 @@ class Inference:
         Pass compare=False while deliveries are only counted or arrive late."""
         topology = self._state.topology
         self._state.consumers = counts.consumers
+        seen_consumers = self._state.processes.consumer_counts()
+        self._state.unseen_consumers = Counter(counts.consumers) - seen_consumers
         self._requeue_released(counts, at)
         if compare:
             for queue in self._copies.queues():
@@ -92,7 +96,7 @@ class Inference:
         for queue in self._copies.queues():
             for copy in self._copies.ready_in(queue):
                 if consumers[queue] or (copy.due and copy.due < at):
-                    self._state.finish(copy, GONE, sentences.uncertain(), at)
+                    self._state.depart(copy, departures.unknown(sentences.uncertain()), at)
 
     # ------------------------------------------------------------ comparing counts
 
@@ -203,68 +207,74 @@ class Inference:
 
     def dead_lettered_to(self, copy: Copy, queue: str, at: float) -> None:
         """Put the copy in the queue that it has just been delivered from."""
-        expected_queue, _, why = self._explain_departure(copy, at)
-        if expected_queue != queue:
-            why = sentences.dead_lettered(queue)
-        self._state.enqueue(copy, queue, why, at)
+        departure = self._explain_departure(copy, at)
+        if queue not in (departure.targets or ()):
+            departure = Departure(sentences.dead_lettered(queue), (queue,))
+        others = (target for target in departure.targets or () if target != queue)
+        self._state.depart(copy, replace(departure, targets=(queue, *others)), at)
 
     def _depart(self, copy: Copy, at: float) -> None:
         """Take a copy out of its queue: the broker no longer counts it, and no client has it."""
-        target, final_state, why = self._explain_departure(copy, at)
-        if target:
-            self._state.enqueue(copy, target, why, at)
-        else:
-            self._state.finish(copy, final_state, why, at)
+        self._state.depart(copy, self._explain_departure(copy, at), at)
 
-    def _explain_departure(self, copy: Copy, at: float) -> tuple[str, str, str]:
-        """Use the arguments of its queue to explain why a copy has left it.
-
-        Return the queue that it must be in now or "", its final state in case there is no such
-        queue, and the sentence for the step."""
+    def _explain_departure(self, copy: Copy, at: float) -> Departure:
+        """Use the arguments of its queue to explain why a copy has left it."""
         queue, topology = copy.queue, self._state.topology
         found = topology.queues.get(queue)
-        target = topology.dead_letter_target(queue, copy.routing_key)
         if not found:
-            return "", GONE, self._explain_missing_queue(queue)
+            return self._explain_missing_queue(copy)
         if self.purged_at.get(queue, 0) >= copy.since:
-            return "", GONE, sentences.purged(queue)
+            return Departure(sentences.purged(queue))
+        targets = departures.dead_letter_targets(topology, copy)
         if found.ttl_s and copy.since + found.ttl_s < at + TTL_MARGIN_S:
-            if topology.is_retry_queue(queue):
-                return target, GONE, sentences.waited(found.ttl_s, target, copy.attempt)
-            return target, GONE, sentences.queue_ttl_expired(queue, found.ttl_s, target)
+            if targets and topology.is_retry_queue(queue):
+                return Departure(sentences.waited(found.ttl_s, targets, copy.attempt), targets)
+            return Departure(sentences.queue_ttl_expired(queue, found.ttl_s, targets), targets)
         if copy.expires_s and copy.since + copy.expires_s < at + TTL_MARGIN_S:
-            return target, GONE, sentences.message_ttl_expired(queue, copy.expires_s, target)
+            return Departure(sentences.message_ttl_expired(queue, copy.expires_s, targets), targets)
         if found.delivery_limit is not None and copy.failures > found.delivery_limit:
             cause = copy.release_cause or copy.last_release_cause
-            why = sentences.over_limit(copy.holder_name, cause, queue, found.delivery_limit, target)
-            return target, GONE, why
+            why = sentences.over_limit(
+                copy.holder_name, cause, queue, found.delivery_limit, targets
+            )
+            return Departure(why, targets)
         if queue in self._recovering and copy.since < self._restarted_at:
-            return "", LOST, sentences.lost_by_restart(queue, copy.persistent, copy.confirmed)
+            why = sentences.lost_by_restart(queue, copy.persistent, copy.confirmed)
+            loss = risks.UNCONFIRMED if copy.persistent else risks.TRANSIENT
+            return Departure(why, state=LOST, loss=loss)
         if found.rejects_when_full and copy.exceeded_limit:
-            target = topology.overflow_target(queue, copy.routing_key)
-            return target, LOST, sentences.queue_full(queue, copy.exceeded_limit)
+            return departures.overflow(topology, copy)
         limit = max((other.exceeded_limit for other in self._copies.ready_in(queue)), default="")
         if limit and not found.rejects_when_full:
-            return target, GONE, sentences.pushed_out(queue, limit, target)
-        if self._state.consumers.get(queue, 0) > self._state.processes.consumer_counts()[queue]:
-            return "", GONE, sentences.taken_unseen(queue)
-        return "", GONE, sentences.missing(queue)
+            return Departure(sentences.pushed_out(queue, limit, targets), targets)
+        if self._state.unseen_consumers[queue]:
+            return Departure(sentences.taken_unseen(queue))
+        return departures.unknown(sentences.missing(queue))
 
-    def _explain_missing_queue(self, queue: str) -> str:
-        previous = self._previous_topology.queues.get(queue)
+    def _explain_missing_queue(self, copy: Copy) -> Departure:
+        queue = copy.queue
         if queue in self._state.topology.omitted:
-            return sentences.in_omitted_queue(queue)
+            return Departure(sentences.in_omitted_queue(queue))
+        existed_until = self._state.removals.deleted_at.get(queue, self._previous_topology.asked_at)
+        has_entered = copy.holder or copy.since < existed_until
+        if not has_entered:
+            return departures.unknown(sentences.may_have_missed_queue(queue))
+        previous = self._previous_topology.queues.get(queue)
         if previous and (previous.exclusive or previous.auto_delete):
-            return sentences.gone_with_owner(queue, previous.exclusive)
+            loss = risks.EXCLUSIVE if previous.exclusive else risks.AUTO_DELETE
+            return Departure(sentences.gone_with_owner(queue, previous.exclusive), loss=loss)
+        if previous and not previous.durable and queue in self._recovering:
+            return Departure(sentences.was_not_durable(queue), loss=risks.NOT_DURABLE)
         if not previous or queue in self._recovering or "x-expires" in previous.arguments:
-            return sentences.queue_is_gone(queue)
-        return sentences.deleted(queue)
+            return Departure(sentences.queue_is_gone(queue))
+        return Departure(sentences.deleted(queue))
 
     # ------------------------------------------------------------ broker restarts
 
     def broker_stopped(self, at: float) -> None:
         """Requeue all unacknowledged copies. The counts after the restart show which survived."""
         self._state.consumers = {}
+        self._state.unseen_consumers.clear()
         for copy in self._copies.all():
             if copy.delivery:
                 copy.release_cause = "broker"  # Replaces the cause that the Closed event suggested.

@@ -3,6 +3,7 @@
 from collections.abc import Collection, Iterator
 
 from common.exchange import DEAD_LETTER_QUEUE
+from tools.trace.copies import Copy
 from tools.trace.entries import ALTERNATE, DEAD_LETTERS, Exchange, Link, Program, Queue
 from tools.trace.messages import MAX_NAME, displayable
 from tools.trace.topology import UNKNOWN_EXCHANGE, Binding, Topology, UnknownRoute
@@ -31,57 +32,72 @@ def links_of(
     """Return the links between the exchanges and these queues.
 
     Every queue is bound to the default exchange. That binding is drawn only for the `addressed`
-    queues, to which messages are sent by name."""
+    queues, to which messages are sent by name. The retry queues that are drawn with their work
+    queue have no other link."""
     dead_lettering = list(_dead_letter_links(topology, queues))
     addressed = {*addressed} | {
         topology.dead_letter_target(link.source.removeprefix("queue:"))
         for link in dead_lettering
         if link.target == "exchange:"
     }
-    names = {each.name for queue in queues for each in (queue, *queue.retries)}
+    rows = {queue.name for queue in queues}
+    names = rows | _retry_queues_in(queues)
     bindings = [
         *(Binding("", name, name) for name in sorted(names & addressed)),
-        *(each for each in topology.bindings if each.to_exchange or each.target in names),
+        *(each for each in topology.bindings if each.to_exchange or each.target in rows),
         *(each for each in topology.alternate_bindings if each.target != UNKNOWN_EXCHANGE),
     ]
     links = dict.fromkeys(link_of(binding, topology) for binding in bindings)
     return (*dead_lettering, *links)[:MAX_LINKS]
 
 
+def _retry_queues_in(queues: Collection[Queue]) -> set[str]:
+    return {retry.name for queue in queues for retry in queue.retries}
+
+
 def _dead_letter_links(topology: Topology, queues: Collection[Queue]) -> Iterator[Link]:
     """The page has its own line to the kit's dead letter queue, so that gets no link."""
     for queue in queues:
         exchange = topology.dead_letter_exchange(queue.name)
-        is_kits = not exchange and topology.dead_letter_target(queue.name) == DEAD_LETTER_QUEUE
-        if exchange is not None and not is_kits:
+        target = topology.dead_letter_target(queue.name)
+        goes_to_kit = not exchange and target == DEAD_LETTER_QUEUE and topology.is_kit_queue(target)
+        if exchange is not None and not goes_to_kit:
             yield Link(f"queue:{queue.name}", f"exchange:{exchange}", "", DEAD_LETTERS)
 
 
 def exchanges_of(
-    topology: Topology, links: Collection[Link], programs: Collection[Program]
+    topology: Topology,
+    links: Collection[Link],
+    programs: Collection[Program],
+    queues: Collection[Queue] = (),
 ) -> tuple[Exchange, ...]:
-    """Return the exchanges that somebody has declared, and the broker's own that are in use."""
+    """Return the exchanges that somebody has declared, and the broker's own that are in use.
+
+    An exchange that only brings retries to the retry queues in `queues` is left out."""
     ends = {end for link in links for end in (link.source, link.target)}
     linked = {end.removeprefix("exchange:") for end in ends if end.startswith("exchange:")}
     published = {name for program in programs for name in program.exchanges}
     declared = {name for name in topology.exchanges if name and not name.startswith("amq.")}
     used = linked | set(filter(topology.has_exchange, published))
-    names = [*sorted(used), *sorted(declared - used)][:MAX_EXCHANGES]
+    retry_queues = _retry_queues_in(queues)
+    for_retries = {each.source for each in topology.bindings if each.target in retry_queues}
+    names = [*sorted(used), *sorted(declared - used - for_retries)][:MAX_EXCHANGES]
     return tuple(
         Exchange(name, topology.exchange_type(name) if topology.has_exchange(name) else "")
         for name in sorted(names)
     )
 
 
-def dead_letter_path(
-    topology: Topology, queue: str, routing_key: str, target: str
-) -> tuple[Link, ...]:
-    """Return the links by which the broker has moved a message from `queue` to `target`."""
+def dead_letter_path(topology: Topology, copy: Copy, target: str) -> tuple[Link, ...]:
+    """Return the links by which the broker moves a copy from its queue to `target`."""
     try:
-        path = topology.dead_letter_paths(queue, routing_key).get(target)
+        paths = topology.dead_letter_paths(
+            copy.queue, copy.routing_key, copy.headers, rejected=True
+        )
     except UnknownRoute:
         return ()
+    path = paths.get(target)
     if not path:
         return ()
-    first = Link(f"queue:{queue}", f"exchange:{path[0].source}", "", DEAD_LETTERS)
+    first = Link(f"queue:{copy.queue}", f"exchange:{path[0].source}", "", DEAD_LETTERS)
     return (first, *(link_of(binding, topology) for binding in path))

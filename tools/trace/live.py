@@ -40,11 +40,13 @@ class LiveTracker:
     def handle(self, event: WireEvent) -> None:
         """Handle a wire event in the calling thread, so that the caller can measure its cost."""
         with self._lock:
+            last_removal_at = self.state.removals.last_at
             self.tracker.handle(event, time.time())
+            has_removed = self.state.removals.last_at != last_removal_at
             is_requeue = isinstance(event, Settled) and event.requeue
-            if isinstance(event, (TopologyChanged, BrokerBack)):
+            if has_removed or isinstance(event, (TopologyChanged, BrokerBack)):
                 self._poller.refresh_topology()
-            elif is_requeue or isinstance(event, (Closed, ChannelClosed)):
+            if is_requeue or isinstance(event, (Closed, ChannelClosed)):
                 self._poller.set_fast(self.tracker.inference.expects_change(event.at))
 
     def close(self) -> None:
@@ -70,6 +72,8 @@ class LiveTracker:
         with self._locked() as at:
             if isinstance(result, Topology):
                 self.tracker.handle_topology(result, at)
+                if not self.state.is_topology_listed_at(at):  # It changed while it was read.
+                    self._poller.refresh_topology()
             else:
                 self.tracker.handle_counts(result, at)
 

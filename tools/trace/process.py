@@ -3,12 +3,10 @@
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 
-from common.exchange import DEAD_LETTER_QUEUE
 from tools.trace.messages import MAX_NAME, displayable
 from tools.trace.risks import Rule
 
-MAX_REMEMBERED = 20  # Queues, exchanges and risks of one process. The oldest are forgotten.
-LOCK_SUFFIX = ".turn"  # common/dead_letters.py uses such a queue as a lock. It holds no messages.
+MAX_REMEMBERED = 20  # Queues and exchanges of one process. The oldest are forgotten.
 
 SCRIPT_NAMES = {
     "email_consumer_simple.py": "email",
@@ -66,6 +64,9 @@ class Process:
     exchanges: list[str] = field(default_factory=list)
     addressed: list[str] = field(default_factory=list)  # Its keys for the default exchange.
     risks: dict[Rule, str] = field(default_factory=dict)  # With the latest queue that showed each.
+    losses: set[Rule] = field(default_factory=set)  # Those of `risks` that have lost a message.
+    # Whether its first message was persistent, was mandatory, and asked for a confirm.
+    precautions: tuple[bool, ...] = ()
 
     @classmethod
     def of_client(cls, connection: int, name: str, library: str) -> "Process":
@@ -89,18 +90,39 @@ class Process:
 
     @property
     def role(self) -> str:
-        """The value for Program.role."""
+        """One of "consumer", "publisher" and "other"."""
         if self.queue:
-            return "viewer" if self.queue == DEAD_LETTER_QUEUE else "consumer"
+            return "consumer"
         return "publisher" if self.exchanges else "other"
+
+    @property
+    def has_shown_role(self) -> bool:
+        """False for a process that has only just connected."""
+        return self.role != "other" or not self.connections
+
+    def has_been_gone_for(self, duration_s: float, at: float) -> bool:
+        return not self.connections and at >= self.disconnected_at + duration_s
+
+    def is_next_run_of(self, earlier: "Process") -> bool:
+        """Return whether it has the same name or, without a name, consumes from the same queues."""
+        if (self.is_named, self.label, self.user) != (
+            earlier.is_named,
+            earlier.label,
+            earlier.user,
+        ):
+            return False
+        return self.is_named or (bool(self.queues) and self.queues == earlier.queues)
 
     def program_id(self, queue: str) -> str:
         """Return the id of the Program that stands for this process beside one of its queues."""
         return f"{self.id}/{queue}" if queue in self.queues[1:] else self.id
 
     def note_risks(self, rules: Iterable[Rule], queue: str = "") -> None:
-        if self.is_foreign and not queue.endswith(LOCK_SUFFIX):
-            self.risks.update(dict.fromkeys(rules, queue))
+        if self.is_foreign:
+            for rule in rules:
+                self.risks[rule] = queue
+                if rule.is_loss:
+                    self.losses.add(rule)
 
 
 def remember(names: list[str], name: str) -> bool:

@@ -10,17 +10,18 @@ the exchange when only the broker knows the outcome:
 """
 
 from collections import deque
-from collections.abc import Iterator
-from contextlib import suppress
+from collections.abc import Iterable, Iterator
 
 from common.exchange import EXCHANGE
 from common.retry import attempt_of, replays_of
 from ecomarket import CONSUMERS
-from tools.trace import risks, sentences
+from tools.trace import departures, risks, sentences
 from tools.trace.copies import Copy, RecentKeys
-from tools.trace.entries import FAILED, GONE, LEAVING, LOST, PUBLISHED, UNROUTABLE, Link
+from tools.trace.entries import GONE, LEAVING, LOST, PUBLISHED, UNROUTABLE
 from tools.trace.links import link_of
 from tools.trace.messages import failure_in, is_replay
+from tools.trace.republishing import Republishing
+from tools.trace.routing import Paths
 from tools.trace.state import State
 from tools.trace.topology import REPLY_TO, Binding, BrokerQueue, UnknownRoute
 from tools.wire.events import Blocked, Confirmed, Published, Returned
@@ -34,8 +35,9 @@ MAX_BLOCK_DELAY_S = 1  # connection.blocked arrives within this time of the publ
 class Publishing:
     """Handles the Published, Returned, Confirmed and Blocked events."""
 
-    def __init__(self, state: State) -> None:
+    def __init__(self, state: State, republishing: Republishing) -> None:
         self._state = state
+        self._republishing = republishing
         self._event_ids = RecentKeys()
         self._largest_size = 0  # Of all bodies so far.
         # (connection, channel) -> delivery tag -> the copies of that message
@@ -43,18 +45,16 @@ class Publishing:
         # Copies at the exchange for which no confirm will come, oldest first.
         self._awaiting_outcome = deque[Copy]()
         self._recent = deque[tuple[Published, list[Copy]]](maxlen=MAX_RECENT_PUBLISHES)
-        self._seemed_unroutable = deque[Published](maxlen=MAX_RECENT_PUBLISHES)
         self._blocked_connections = set[int]()
         self._blocked_copies: dict[Copy, Published] = {}  # The broker has not read them yet.
 
     def tick(self, at: float) -> None:
         """Give up on outcomes that are overdue, and enqueue copies that are no longer blocked."""
-        self._report_unroutable()
         awaiting = self._awaiting_outcome
         while awaiting and awaiting[0].since < at - OUTCOME_TIMEOUT_S:
             copy = awaiting.popleft()
             if copy.state == PUBLISHED:
-                self._state.finish(copy, GONE, sentences.no_answer(), at)
+                self._lose_track(copy, sentences.no_answer(), at)
         if not self._state.topology.alarm:
             for copy, event in list(self._blocked_copies.items()):
                 if event.connection not in self._blocked_connections:
@@ -62,50 +62,76 @@ class Publishing:
 
     # ------------------------------------------------------------ routing
 
-    def note_publisher(self, event: Published) -> None:
-        """Record what a publish shows about its program. This does not need the topology."""
-        processes = self._state.processes
-        if self._shows_exchange(event):
-            processes.mark_publisher(event)
-        is_confirmed = bool(event.delivery_tag) or event.in_transaction
-        processes.of(event.connection).note_risks(risks.of_publish(is_confirmed, event.persistent))
+    def show_deferred(self, event: Published) -> Copy | None:
+        """Show a message at its exchange until it can be routed, and return that copy.
+
+        A message that may be a retry is not shown, because only its route tells who sent it."""
+        if self._republishing.may_be_retry(event):
+            return None
+        self._note_publisher(event)
+        return self._create_at_exchange(event)
 
     def published(
         self, event: Published, first: Copy | None = None, delivered_from: tuple[str, ...] = ()
     ) -> None:
         """Give a copy to each queue that the message is routed to.
 
-        For an event that was deferred, `first` is the copy that is already at the exchange, and
-        `delivered_from` lists the queues that have delivered the message since. They are used when
-        the topology has no route, because they may have been deleted before they were listed."""
-        message = event.message
-        exchange, routing_key = message.exchange, message.routing_key
-        if not exchange and routing_key.startswith(REPLY_TO):
-            if copy := first or self.create_at_exchange(event):
+        For an event that was deferred, `first` is the result of show_deferred(), and
+        `delivered_from` lists the queues that have delivered the message since."""
+        doubt = None
+        try:
+            paths = self._paths(event, delivered_from)
+        except UnknownRoute as error:
+            paths = {}
+            doubt = error
+        failed = None if first else self._republishing.mark_foreign_original(event, paths)
+        if not first and not failed:
+            self._note_publisher(event)
+        self._note_risks(event, paths)
+        if failed:
+            self._copy_failure(event, paths, failed)
+        elif paths:
+            self._copy_to_queues(event, paths, first)
+        elif copy := first or self._create_at_exchange(event):
+            if _is_direct_reply(event):
                 copy.queue = REPLY_TO
                 self._awaiting_outcome.append(copy)
-            return
-        try:
-            paths = self._state.topology.paths(exchange, routing_key, message.headers)
-        except UnknownRoute as error:
-            if copy := first or self.create_at_exchange(event):
-                why = sentences.unknown_route(exchange, error.exchange_type)
-                self._state.finish(copy, GONE, why, event.at)
-            return
-        if not paths:
-            paths = {
-                queue: [] if exchange else [Binding("", queue, queue)] for queue in delivered_from
-            }
-        if paths:
-            self._copy_to_queues(event, paths, first)
-        elif copy := first or self.create_at_exchange(event):
-            self._handle_unroutable(event, copy)
+            elif doubt:
+                self._lose_track(copy, sentences.unknown_route(doubt), event.at)
+            else:
+                self._handle_unroutable(event, copy)
 
-    def _copy_to_queues(
-        self, event: Published, paths: dict[str, list[Binding]], first: Copy | None
-    ) -> None:
+    def _paths(self, event: Published, delivered_from: tuple[str, ...]) -> Paths:
+        """Return the path to each queue, or none if no queue gets it. Raises UnknownRoute.
+
+        A queue that has delivered the message counts too, because it may have been deleted before
+        it was listed."""
+        state, message = self._state, event.message
+        if _is_direct_reply(event):
+            return {}
+        if paths := state.topology.paths(message.exchange, message.routing_key, message.headers):
+            return paths
+        if not delivered_from and not state.is_topology_certain_at(event.at):
+            raise UnknownRoute("unlisted")
+        return {
+            queue: [] if message.exchange else [Binding("", queue, queue)]
+            for queue in delivered_from
+        }
+
+    def _note_publisher(self, event: Published) -> None:
+        if self._shows_exchange(event):
+            self._state.processes.mark_publisher(event)
+
+    def _note_risks(self, event: Published, queues: Iterable[str]) -> None:
+        """Only a classic queue loses a message that is not persistent (docs/facts.md, broker 9)."""
+        listed = self._state.topology.queues
+        has_classic = any(queue in listed and listed[queue].kind == "classic" for queue in queues)
+        broken = risks.of_publish(event.is_confirmed, event.persistent or not has_classic)
+        self._state.processes.of(event.connection).note_risks(broken)
+
+    def _copy_to_queues(self, event: Published, paths: Paths, first: Copy | None) -> None:
         shows_exchange = self._shows_exchange(event)
-        original = self._mark_original(event)
+        original = self._republishing.mark_kit_original(event)
         subject = self._state.subjects.of(event.message)
         # A body that is not an event may have no id, so two equal bodies are not duplicates.
         is_duplicate = (
@@ -121,12 +147,43 @@ class Publishing:
             if copy:
                 copy.origin = original.id if original else ""
                 copy.via = tuple(link_of(binding, self._state.topology) for binding in path)
-                copy.arrival_sentence = self._arrival_sentence(event, queue, copy.via, is_duplicate)
+                copy.arrival_sentence = self._arrival_sentence(event, queue, path, is_duplicate)
                 self._route_copy(copy, queue, event)
                 copies.append(copy)
             else:
                 self._state.ready[queue] += 1
-        if shows_exchange or any(copy.state == PUBLISHED for copy in copies):
+        self._follow_answers(event, copies, shows_exchange)
+
+    def _copy_failure(self, event: Published, queues: Iterable[str], failed: Copy) -> None:
+        """Show another program's retry or dead letter as the kit's: from consumer to queue."""
+        state, copies = self._state, []
+        for queue in queues:
+            copy = self._create_copy(event) if state.copies.has_capacity(queue) else None
+            if not copy:
+                state.ready[queue] += 1
+                continue
+            copy.subject = failed.subject
+            copy.exchange = failed.exchange
+            copy.key = failed.key
+            copy.origin = failed.id
+            copy.has_failed = True
+            copy.attempt = failed.attempt + 1
+            if state.topology.is_retry_queue(queue):
+                outlook = sentences.waits_for_retry(state.topology.ttl_s(queue), failed.queue)
+            elif queue == failed.queue:
+                outlook = sentences.retried_at_once(queue)
+            else:
+                outlook = sentences.given_up(queue)
+                copy.attempt = failed.attempt
+            failure = sentences.republished(failed.holder_name, failed.attempt)
+            copy.arrival_sentence = f"{failure} {outlook}"
+            self._route_copy(copy, queue, event)
+            copies.append(copy)
+        self._follow_answers(event, copies, shows_confirm=False)
+
+    def _follow_answers(self, event: Published, copies: list[Copy], shows_confirm: bool) -> None:
+        """Keep the copies at hand for the message's confirm, return or alarm."""
+        if shows_confirm or any(copy.state == PUBLISHED for copy in copies):
             self._await_confirm(event, copies)
         self._recent.append((event, copies))
 
@@ -175,43 +232,9 @@ class Publishing:
         if copy.state == PUBLISHED:
             self._state.enqueue(copy, copy.queue, copy.arrival_sentence, at)
 
-    def _mark_original(self, event: Published) -> Copy | None:
-        """For a retry, a dead letter or a replay, return the copy that it was made from.
-
-        A consumer republishes a failed event and then acks the original. A replay does the same
-        with a dead letter. That ack does not mean that the work is done, so its real outcome is
-        stored on the original. Return None for any other message."""
-        state, message, target = self._state, event.message, event.message.routing_key
-        failure = failure_in(message)
-        if failure:
-            outcome = FAILED, sentences.failed(failure, state.topology.ttl_s(target))
-        elif is_replay(message):
-            outcome = GONE, sentences.replayed_from(self._publisher_name(event), target)
-        else:
-            return None
-
-        def is_source(queue: str) -> bool:
-            return queue == failure.queue if failure else state.topology.is_dead_letter_queue(queue)
-
-        candidates = [
-            copy
-            for copy in state.copies.of_message(state.subjects.of(message).id)
-            if copy.delivery and is_source(copy.queue)
-        ]
-        # Prefer a copy that has no outcome yet, and then one that this process holds.
-        process = state.processes.of(event.connection)
-        original = min(
-            candidates,
-            key=lambda copy: (copy.ack_outcome is not None, copy.holder is not process),
-            default=None,
-        )
-        if original:
-            original.ack_outcome = outcome
-        return original
-
     # ------------------------------------------------------------ new copies and their sentences
 
-    def create_at_exchange(self, event: Published) -> Copy | None:
+    def _create_at_exchange(self, event: Published) -> Copy | None:
         """Create a copy at the exchange. Return None if no more copies can be tracked."""
         copy = self._create_copy(event)
         if copy:
@@ -228,6 +251,7 @@ class Publishing:
         copy.publisher, copy.first_copy = process.id, first_copy
         copy.attempt = attempt_of(message.headers)
         copy.replays = replays_of(message.headers)
+        copy.mandatory = event.mandatory
         copy.expires_s = message.expires_s
         copy.size = message.size
         self._largest_size = max(self._largest_size, copy.size)
@@ -243,7 +267,7 @@ class Publishing:
         self._state.publish(copy, why, event.at)
 
     def _arrival_sentence(
-        self, event: Published, queue: str, via: tuple[Link, ...], is_duplicate: bool
+        self, event: Published, queue: str, path: list[Binding], is_duplicate: bool
     ) -> str:
         """Return the sentence that says why the message enters this queue."""
         message, topology = event.message, self._state.topology
@@ -258,12 +282,16 @@ class Publishing:
         if not self._shows_exchange(event):
             problem = self._format_problem(event)
             return sentences.queued_by_name(self._publisher_name(event), queue, problem)
-        consumer = self._state.processes.consumer_name(queue, event.at)
-        if not via:
-            return sentences.queued(message.exchange, queue, consumer)
-        exchange = via[-1].source.removeprefix("exchange:")
-        match = sentences.matched(topology.exchange_type(exchange), message.routing_key, via[-1])
-        return match + sentences.queued(exchange, queue, consumer)
+        has_consumer = self._state.has_consumer(queue, event.at)
+        if not path:
+            return sentences.queued(message.exchange, queue, has_consumer)
+        last = path[-1]
+        key = last.matched_key or message.routing_key
+        match = sentences.matched(topology.exchange_type(last.source), key, link_of(last, topology))
+        return match + sentences.queued(last.source, queue, has_consumer)
+
+    def _lose_track(self, copy: Copy, why: str, at: float) -> None:
+        self._state.depart(copy, departures.unknown(why), at)
 
     def _publisher_name(self, event: Published | Returned | Confirmed) -> str:
         return self._state.processes.of(event.connection).name
@@ -285,8 +313,7 @@ class Publishing:
             self._state.finish(copy, LOST, sentences.no_exchange(exchange), event.at)
             return
         if not event.mandatory:
-            self._seemed_unroutable.append(event)
-            self._report_unroutable()
+            self._state.processes.of(event.connection).note_risks([risks.UNROUTABLE])
         if event.delivery_tag:
             # The broker's reply shows whether the publisher learns about the loss.
             self._await_confirm(event, [copy])
@@ -296,21 +323,11 @@ class Publishing:
             why = sentences.no_queue(exchange, copy.key)
             self._state.finish(copy, LOST, why, event.at, UNROUTABLE)
 
-    def _report_unroutable(self) -> None:
-        """The broker drops a message without a word, so only a current listing can confirm that."""
-        state = self._state
-        while self._seemed_unroutable and state.is_topology_current and not state.topology.problem:
-            event = self._seemed_unroutable.popleft()
-            message = event.message
-            with suppress(UnknownRoute):
-                if not state.topology.route(message.exchange, message.routing_key, message.headers):
-                    state.processes.of(event.connection).note_risks([risks.UNROUTABLE])
-
     def returned(self, event: Returned) -> None:
         """Mark the copies of the returned message as lost."""
         subject = self._state.subjects.of(event.message)
         for copies in self._returnable(event):
-            if copies and copies[0].subject.id == subject.id and copies[0].state not in LEAVING:
+            if copies and copies[0].message_id == subject.id and copies[0].state not in LEAVING:
                 why = sentences.returned_to_publisher(self._publisher_name(event))
                 for copy in copies:
                     if copy.state not in LEAVING:
@@ -378,12 +395,14 @@ class Publishing:
     def _confirm_copy(self, copy: Copy, event: Confirmed) -> None:
         state, publisher = self._state, self._publisher_name(event)
         if copy.state == PUBLISHED and copy.exceeded_limit and not event.confirmed:
-            self._reject_overflow(copy, publisher, event.at)
+            state.depart(copy, departures.overflow(state.topology, copy, publisher), event.at)
             return
         if copy.state == PUBLISHED and copy.queue:
             copy.exceeded_limit = ""
             self._enqueue_from_exchange(copy, event.at)
-        if copy.state == PUBLISHED:  # It was unroutable and not mandatory.
+        if copy.state == PUBLISHED and copy.mandatory:  # It was not returned, so some queue has it.
+            self._lose_track(copy, sentences.unknown_route(UnknownRoute("unlisted")), event.at)
+        elif copy.state == PUBLISHED:
             state.finish(copy, LOST, sentences.no_queue_but_confirmed(), event.at, UNROUTABLE)
         elif event.confirmed:
             copy.confirmed = True
@@ -391,14 +410,6 @@ class Publishing:
             state.emit_step(copy, sentences.confirmed(publisher, copy.queue, holder), event.at)
         else:
             state.emit_step(copy, sentences.refused(publisher), event.at)
-
-    def _reject_overflow(self, copy: Copy, publisher: str, at: float) -> None:
-        """Dead-letter or drop a copy that a full queue has rejected."""
-        why = sentences.queue_full(copy.queue, copy.exceeded_limit, publisher)
-        if target := self._state.topology.overflow_target(copy.queue, copy.routing_key):
-            self._state.enqueue(copy, target, why, at)
-        else:
-            self._state.finish(copy, LOST, why, at)
 
     def closed(self, at: float, connection: int, channel: int | None = None) -> None:
         """Stop waiting for the confirms of one channel, or by default of the whole connection."""
@@ -413,13 +424,17 @@ class Publishing:
 
     def _abandon_confirm(self, copy: Copy, publisher: str, at: float) -> None:
         if copy.state == PUBLISHED and copy.queue:
-            self._state.finish(copy, GONE, sentences.no_answer(), at)
+            self._lose_track(copy, sentences.no_answer(), at)
         elif copy.state == PUBLISHED:
             self._state.finish(
                 copy, LOST, sentences.no_queue(copy.exchange, copy.key), at, UNROUTABLE
             )
         elif copy.state not in LEAVING:
             self._state.emit_step(copy, sentences.never_confirmed(publisher), at)
+
+
+def _is_direct_reply(event: Published) -> bool:
+    return not event.message.exchange and event.message.routing_key.startswith(REPLY_TO)
 
 
 def _level_of(event: Published) -> int:

@@ -1,14 +1,44 @@
 """Explain in Spanish why the broker refused a program, and what to do about it."""
 
 import re
+from collections.abc import Mapping
+from typing import Any, NamedTuple
 
+from terminal.windows import as_typed_here
 from tools.trace.messages import displayable
+from tools.trace.sentences import listed
+from tools.trace.topology import BrokerQueue, Topology
+from tools.wire.events import Declaration, Refused
 
 MAX_TEXT = 200  # Characters of the broker's own text.
+REFUSED_LOGIN = r"^ACCESS_REFUSED - Login was refused"
+DIFFERENT_QUEUE = r"inequivalent arg '(.*?)' for queue "
+# The broker compares these when a queue is declared again, and ignores arguments that it does not
+# know (docs/facts.md, broker 18).
+COMPARED = (
+    "durable",
+    "auto_delete",
+    "x-queue-type",
+    "x-dead-letter-exchange",
+    "x-dead-letter-routing-key",
+    "x-dead-letter-strategy",
+    "x-delivery-limit",
+    "x-expires",
+    "x-max-age",
+    "x-max-length",
+    "x-max-length-bytes",
+    "x-max-priority",
+    "x-message-ttl",
+    "x-overflow",
+    "x-queue-leader-locator",
+    "x-queue-mode",
+    "x-quorum-initial-group-size",
+    "x-single-active-consumer",
+)
 
 # Each pattern matches a part of RabbitMQ's reply text, and its groups fill the explanation.
 EXPLANATIONS = {
-    r"^ACCESS_REFUSED - Login was refused": "el usuario o la contraseña no valen. Usa los de"
+    REFUSED_LOGIN: "el usuario o la contraseña no valen. Usa los de"
     " RABBITMQ_URL, en el archivo .env.example o en tu .env",
     r"vhost (.*) not found": "el vhost {0} no existe. En la URL, el vhost predeterminado se escribe"
     " %2F",
@@ -35,12 +65,86 @@ EXPLANATIONS = {
 }
 
 
-def describe(program: str, code: int, reply_text: str) -> str:
-    """Return the sentence for a channel or connection that the broker closed with an error."""
+class Explanation(NamedTuple):
+    text: str = ""  # Snapshot.refusal
+    name_taken: bool = False  # Snapshot.name_taken
+
+
+class Refusal(NamedTuple):
+    """A channel or a connection that the broker has closed with an error."""
+
+    program: str
+    event: Refused
+
+    def explain(self, topology: Topology, login: tuple[str, str] | None) -> Explanation:
+        """Return the sentences for the page. They are empty once the queue in the way is gone.
+
+        `login` is a user and a password that the broker accepts and that anybody may see."""
+        declaration, reply_text = self.event.declaration, self.event.text
+        opening = f"El broker rechazó a {self.program} con el código {self.event.code}:"
+        if login and re.search(REFUSED_LOGIN, reply_text):
+            user, password = login
+            return Explanation(
+                f"{opening} el usuario o la contraseña no valen. Escribe el usuario «{user}» y la"
+                f" contraseña «{password}»."
+            )
+        reported = re.search(DIFFERENT_QUEUE, reply_text)
+        if not (declaration and reported) or topology.problem:
+            return Explanation(f"{opening} {_reason_in(reply_text)}.")
+        queue = topology.queues.get(declaration.queue)
+        if queue and (differences := _differences(queue, declaration, reported[1])):
+            is_kit_queue = topology.is_kit_queue(queue.name)
+            name = displayable(queue.name, MAX_TEXT)
+            text = f"{opening} «{name}» ya existe {differences}. {_remedy(is_kit_queue)}"
+            return Explanation(text, name_taken=is_kit_queue)
+        is_resolved = (
+            topology.asked_at > self.event.at and declaration.queue not in topology.omitted
+        )
+        return Explanation("" if is_resolved else f"{opening} {_reason_in(reply_text)}.")
+
+
+def _reason_in(reply_text: str) -> str:
     for pattern, explanation in EXPLANATIONS.items():
         if match := re.search(pattern, reply_text):
-            reason = explanation.format(*(displayable(part, MAX_TEXT) for part in match.groups()))
-            break
-    else:
-        reason = f"«{displayable(reply_text, MAX_TEXT)}». Corrige esa orden, y arráncalo otra vez"
-    return f"El broker rechazó a {program} con el código {code}: {reason}."
+            return explanation.format(*(displayable(part, MAX_TEXT) for part in match.groups()))
+    return f"«{displayable(reply_text, MAX_TEXT)}». Corrige esa orden, y arráncalo otra vez"
+
+
+def _differences(queue: BrokerQueue, declaration: Declaration, reported: str) -> str:
+    """Return all that the queue has otherwise than the declaration asks, or "".
+
+    The broker reports only the first difference that it finds, whose name is `reported`."""
+    existing = _properties(queue, queue.declared_arguments) | {"x-queue-type": queue.kind}
+    wanted = {"x-queue-type": "classic"} | _properties(declaration, declaration.arguments)
+    different = [
+        name
+        for name in dict.fromkeys((*COMPARED, reported))
+        if _as_text(existing.get(name)) != _as_text(wanted.get(name))
+    ]
+    present = [f"{name} = «{_as_text(existing[name])}»" for name in different if name in existing]
+    absent = [displayable(name, MAX_TEXT) for name in different if name not in existing]
+    clauses = []
+    if present:
+        clauses.append(f"con {listed(present)}")
+    if absent:
+        clauses.append(f"sin {' ni '.join(absent)}")
+    return ", y ".join(clauses)
+
+
+def _properties(queue: BrokerQueue | Declaration, arguments: Mapping[str, Any]) -> dict[str, Any]:
+    return {**arguments, "durable": queue.durable, "auto_delete": queue.auto_delete}
+
+
+def _as_text(value: object) -> str:
+    if isinstance(value, bool):
+        return str(value).lower()  # As the broker writes it.
+    return displayable(value, MAX_TEXT)
+
+
+def _remedy(is_kit_queue: bool) -> str:
+    if is_kit_queue:
+        return as_typed_here(
+            "Es una cola del kit: libera su nombre con python setup_queues.py --free, y arranca tu"
+            " programa otra vez."
+        )
+    return "Declara la cola igual, o usa otro nombre."

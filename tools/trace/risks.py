@@ -24,6 +24,7 @@ class Rule(NamedTuple):
     problem: str
     remedy: str
     lesson: str  # The file in lecciones/ that shows it; a key of LESSON_NAMES.
+    is_loss: bool = False  # It is broken only by losing a message.
 
     def describe(self, program: str, queue: str = "") -> str:
         return f"{self.problem}: {self.remedy}".format(program=program, queue=queue)
@@ -43,6 +44,7 @@ UNROUTABLE = Rule(
     "{program} publicó un mensaje que no llegó a ninguna cola, y el broker lo borró sin avisar",
     "usa `mandatory=True`",
     "14-claves.ini",
+    is_loss=True,
 )
 EXCLUSIVE = Rule(
     "{program} declara {queue} como exclusiva, y se pierde lo que llegue mientras no está",
@@ -73,6 +75,14 @@ NO_DEAD_LETTERS = Rule(
     "{program} rechazó un mensaje de {queue}, y el broker lo borró",
     "declara la cola con `x-dead-letter-exchange`",
     "08-reenviar.ini",
+    is_loss=True,
+)
+UNROUTABLE_DEAD_LETTERS = Rule(
+    "{program} rechazó un mensaje de {queue}, y el broker lo borró porque su exchange de mensajes"
+    " fallidos no existía o no llevaba a ninguna cola",
+    "antes de consumir, declara el exchange de `x-dead-letter-exchange` y enlázale una cola",
+    "08-reenviar.ini",
+    is_loss=True,
 )
 REQUEUE_LOOP = Rule(
     "{program} devuelve una y otra vez el mismo mensaje a {queue}",

@@ -1,12 +1,24 @@
 """The Spanish text that the board displays.
 
 Each step has one sentence that says what happened and why. The names of programs and queues and the
-error messages must already be safe to display when they are passed in. A `target` is the queue that
-the message is dead-lettered to, or "" if the broker drops the message.
+error messages must already be safe to display when they are passed in.
 """
+
+from collections.abc import Iterable, Sequence
 
 from tools.trace.entries import Link
 from tools.trace.messages import MAX_NAME, Failure, displayable
+from tools.trace.topology import UnknownRoute
+
+# The queues that a message is dead-lettered to: () if the broker drops it, None if that is unknown.
+Targets = tuple[str, ...] | None
+MAX_LISTED = 6  # Programs in one sentence.
+
+
+def listed(items: Iterable[str]) -> str:
+    """Return a list such as "a, b y c"."""
+    *others, last = items
+    return f"{', '.join(others)} y {last}" if others else last
 
 
 def seconds(duration_s: float) -> str:
@@ -52,10 +64,11 @@ def matched(exchange_type: str, routing_key: str, link: Link) -> str:
     )
 
 
-def queued(exchange: str, queue: str, consumer: str) -> str:
+def queued(exchange: str, queue: str, has_consumer: bool) -> str:
+    """The broker has not chosen a consumer yet, so the sentence names none."""
     exchange = exchange or DEFAULT_EXCHANGE
-    if consumer:
-        return f"{exchange} pone una copia en {queue}, para {consumer}."
+    if has_consumer:
+        return f"{exchange} pone una copia en {queue}."
     return f"{exchange} pone una copia en {queue}. Nadie escucha esa cola: espera ahí."
 
 
@@ -91,16 +104,15 @@ def returned_to_publisher(program: str) -> str:
     return f"Ninguna cola lo recibe: el broker lo devuelve a {program}, que así se entera."
 
 
-def unknown_route(exchange: str, exchange_type: str) -> str:
-    """Describe an UnknownRoute. Without a type, the cause is a policy that cannot be read."""
-    if exchange_type:
-        kind = f"de tipo {exchange_type}"
-    else:
-        kind = "con una política que este usuario no puede leer"
-    return (
-        f"{exchange} es un exchange {kind}: el tablero no sabe a qué colas va. Los"
-        " números de las colas sí lo dicen."
-    )
+def unknown_route(doubt: UnknownRoute) -> str:
+    exchange = doubt.exchange or DEFAULT_EXCHANGE
+    causes = {
+        "plugin": f"{exchange} es un exchange de tipo {doubt.exchange_type}",
+        "headers": f"En {exchange} decide una cabecera cuyo tipo o valor el tablero no conoce",
+        "policy": f"A {exchange} se le aplica una política que este usuario no puede leer",
+    }
+    cause = causes.get(doubt.cause, "El tablero no conoce bien los enlaces de este momento")
+    return f"{cause}: no se sabe a qué colas va. Los números de las colas sí lo dicen."
 
 
 def confirmed(program: str, queue: str, holder: str) -> str:
@@ -148,10 +160,12 @@ def never_read(program: str) -> str:
 # ---------------------------------------------------------------- consuming
 
 
-def held(program: str, queue: str, attempt: int) -> str:
-    if attempt > 1:
-        return f"{program} lo intenta otra vez, intento {attempt}. Todavía sin ack."
+def held(program: str, queue: str) -> str:
     return f"{program} lo tiene, sin ack: hasta el ack, sigue siendo de {queue}."
+
+
+def tried_again(program: str, attempt: int) -> str:
+    return f"{program} lo intenta otra vez, intento {attempt}. Todavía sin ack."
 
 
 def auto_acked(program: str) -> str:
@@ -178,10 +192,21 @@ def done_twice(program: str) -> str:
     return f"{program} da el ack. Era otra copia de un evento al que ya se lo había dado."
 
 
-def rejected(program: str, queue: str, target: str) -> str:
-    if target:
-        return f"{program} lo rechaza sin pedir que vuelva: el broker lo pasa a {target}."
+def rejected(program: str, targets: Targets) -> str:
+    return f"{program} lo rechaza sin pedir que vuelva: el broker {_disposal(targets)}."
+
+
+def rejected_without_exchange(program: str, queue: str) -> str:
     return f"{program} lo rechaza sin pedir que vuelva, y {queue} no lo pasa a otra cola: se borra."
+
+
+def rejected_to_nowhere(program: str, exchange: str, exists: bool) -> str:
+    """`exchange` is the dead-letter exchange of the queue."""
+    problem = "no lo lleva a ninguna cola" if exists else "no existe"
+    return (
+        f"{program} lo rechaza sin pedir que vuelva, pero {exchange or DEFAULT_EXCHANGE}, que debía"
+        f" recibirlo, {problem}: el broker lo borra."
+    )
 
 
 # ---------------------------------------------------------------- requeues and redeliveries
@@ -190,6 +215,7 @@ def rejected(program: str, queue: str, target: str) -> str:
 # {whose} is the same with " de " in front.
 RELEASE_CAUSES = {
     "killed": "{who} murió antes del ack",
+    "dropped": "{who} se desconectó antes del ack",
     "cut": "se cortó la conexión{whose} antes del ack",
     "lost": "{who} perdió la conexión antes del ack",
     "closed": "{who} se desconectó sin dar el ack",
@@ -204,6 +230,7 @@ RELEASE_CAUSES = {
 # Short labels for why a program has no connection.
 DISCONNECT_CAUSES = {
     "killed": "murió",
+    "dropped": "se desconectó",
     "cut": "sin conexión",
     "closed": "se desconectó",
     "broker": "sin conexión",
@@ -218,9 +245,9 @@ def requeued(program: str, cause: str, queue: str) -> str:
     return f"{reason}: el broker lo devuelve a {queue}."
 
 
-def over_limit(program: str, cause: str, queue: str, limit: int, target: str) -> str:
+def over_limit(program: str, cause: str, queue: str, limit: int, targets: Targets) -> str:
     reason = _opening_clause(cause, program)
-    return f"{reason}, y {queue} solo lo permite {_times(limit)}: el broker {_disposal(target)}."
+    return f"{reason}, y {queue} solo lo permite {_times(limit)}: el broker {_disposal(targets)}."
 
 
 def redelivered(program: str, cause: str, previous: str, is_same_process: bool) -> str:
@@ -255,9 +282,11 @@ def _times(count: int) -> str:
     return "una vez" if count == 1 else f"{count} veces"
 
 
-def _disposal(target: str) -> str:
+def _disposal(targets: Targets) -> str:
     """Say what the broker does with a message that it takes out of a queue."""
-    return f"lo pasa a {target}" if target else "lo borra"
+    if targets is None:
+        return "lo saca de la cola, pero no se sabe adónde va"
+    return f"lo pasa a {listed(targets)}" if targets else "lo borra"
 
 
 # ---------------------------------------------------------------- retries and dead letters
@@ -279,9 +308,30 @@ def waiting(failure: Failure, delay_s: float) -> str:
     )
 
 
-def waited(delay_s: float, queue: str, attempt: int) -> str:
+def waited(delay_s: float, queues: Iterable[str], attempt: int) -> str:
     times = f", para el intento {attempt}" if attempt > 1 else ""
-    return f"Ya esperó {seconds(delay_s)}: el broker lo devuelve a {queue}{times}."
+    return f"Ya esperó {seconds(delay_s)}: el broker lo devuelve a {listed(queues)}{times}."
+
+
+def republished(program: str, attempt: int) -> str:
+    """Return the sentence that precedes one of the next three. `attempt` is the failed one."""
+    return f"{program} falló en el intento {attempt}, y lo publica otra vez."
+
+
+def waits_for_retry(delay_s: float, queue: str) -> str:
+    return f"Espera aquí {seconds(delay_s)}, y el broker lo devuelve a {queue}."
+
+
+def retried_at_once(queue: str) -> str:
+    return f"Vuelve al final de {queue}, sin retardo."
+
+
+def given_up(queue: str) -> str:
+    return f"Va a {queue}: es un mensaje fallido."
+
+
+def acked_after_republish(program: str, queues: Iterable[str]) -> str:
+    return f"{program} da el ack del intento que falló: el mensaje sigue en {listed(queues)}."
 
 
 def dead(failure: Failure) -> str:
@@ -343,8 +393,16 @@ def gone_with_owner(queue: str, exclusive: bool) -> str:
     return f"{queue} era auto-delete: se ha ido con su último consumidor, con lo que tenía."
 
 
+def was_not_durable(queue: str) -> str:
+    return f"{queue} no era durable: se ha ido en el reinicio del broker, con lo que tenía."
+
+
 def queue_is_gone(queue: str) -> str:
     return f"La cola {queue} ya no existe, ni lo que tenía. El tablero no sabe por qué."
+
+
+def may_have_missed_queue(queue: str) -> str:
+    return f"La cola {queue} ya no existe, y no se sabe si el mensaje llegó a entrar en ella."
 
 
 def missing(queue: str) -> str:
@@ -359,22 +417,22 @@ def taken_unseen(queue: str) -> str:
     return f"Lo ha tomado de {queue} un programa que no pasa por el tablero."
 
 
-def queue_ttl_expired(queue: str, ttl_s: float, target: str) -> str:
+def queue_ttl_expired(queue: str, ttl_s: float, targets: Targets) -> str:
     return (
         f"Caducó en {queue}, donde nada espera más de {seconds(ttl_s)}: el broker"
-        f" {_disposal(target)}."
+        f" {_disposal(targets)}."
     )
 
 
-def message_ttl_expired(queue: str, ttl_s: float, target: str) -> str:
+def message_ttl_expired(queue: str, ttl_s: float, targets: Targets) -> str:
     return (
         f"Caducó en {queue}: se publicó para esperar {seconds(ttl_s)} como mucho, y el broker"
-        f" {_disposal(target)}."
+        f" {_disposal(targets)}."
     )
 
 
-def pushed_out(queue: str, limit: str, target: str) -> str:
-    return f"{queue} está llena ({limit}): el broker quita el más antiguo y {_disposal(target)}."
+def pushed_out(queue: str, limit: str, targets: Targets) -> str:
+    return f"{queue} está llena ({limit}): el broker quita el más antiguo y {_disposal(targets)}."
 
 
 def dead_lettered(queue: str) -> str:
@@ -386,6 +444,26 @@ def uncertain() -> str:
         "Pasaron demasiados mensajes para seguirlos uno a uno: de este ya no se sabe. Los"
         " números de las colas son exactos."
     )
+
+
+# ---------------------------------------------------------------- the list of risks
+
+
+def earlier_program(name: str) -> str:
+    """Name a program that has ended, and whose name another one has now."""
+    return f"el anterior {name}"
+
+
+def has_lost_a_message() -> str:
+    return "Así ya se ha perdido algún mensaje."
+
+
+def also_happens_to(programs: Sequence[tuple[str, str]]) -> str:
+    """Each program is its name and a queue, or "" if the rule is not about a queue."""
+    names = [f"{name} ({queue})" if queue else name for name, queue in programs[:MAX_LISTED]]
+    if len(programs) > MAX_LISTED:
+        names.append(f"{len(programs) - MAX_LISTED} más")
+    return f"Ocurre lo mismo con {listed(names)}."
 
 
 # ---------------------------------------------------------------- notices for the whole class

@@ -9,16 +9,18 @@ from collections.abc import Callable
 from dataclasses import replace
 from itertools import count
 
-from common.exchange import DEAD_LETTER_QUEUE, EXCHANGE, retry_delay_s
-from ecomarket import CONSUMERS
-from tools.trace import links, sentences
+from common.exchange import DEAD_LETTER_QUEUE, EXCHANGE
+from tools.trace import links, risk_list, sentences
 from tools.trace.clients import Processes
 from tools.trace.copies import Copies, Copy, DeliveryKey
+from tools.trace.departures import Departure
 from tools.trace.entries import (
     DEAD,
+    GONE,
     HELD,
     PUBLISHED,
     QUEUED,
+    UNKNOWN,
     WAITING,
     Entry,
     Link,
@@ -30,6 +32,8 @@ from tools.trace.messages import SubjectCache
 from tools.trace.polling import LISTING_DELAY_S
 from tools.trace.process import Process
 from tools.trace.queue_names import QueueNames
+from tools.trace.refusals import Explanation, Refusal
+from tools.trace.removals import Removals
 from tools.trace.topology import REPLY_TO, Topology, sort_key
 
 REDECLARE_INTERVAL_S = 12  # A consumer declares the retry queues that it uses at least this often.
@@ -42,6 +46,7 @@ class State:
     def __init__(self, on_entry: Callable[[Entry], None]) -> None:
         self.topology = Topology()
         self.topology_changed_at = 0.0  # When a client last declared or deleted something.
+        self.removals = Removals()
         self.processes = Processes()
         self.copies = Copies()
         self.subjects = SubjectCache()
@@ -49,13 +54,16 @@ class State:
         self.rates: dict[str, float] = {}  # Snapshot.rates; empty unless the traffic is too heavy.
         self.ours = set[int]()  # Ids of the processes that the board started.
         self.slow = set[int]()  # Ids of the processes that the board slows down.
-        self.refusal, self.refused_at = "", -math.inf  # The latest one.
+        self.refusal: Refusal | None = None  # The latest one.
+        self.login: tuple[str, str] | None = None  # A user and password that the page may show.
         # By queue:
         self.ready = Counter[str]()  # The broker's last count, adjusted by the events since then.
         self.consumers: dict[str, int] = {}  # The broker's last count.
+        self.unseen_consumers = Counter[str]()  # Those of them that the wire has not shown.
         # By retry queue:
         self.declared_at: dict[str, float] = {}
         self._last_enqueued_at: dict[str, float] = {}
+        self._entered_by_binding = set[str]()  # A message has come that was not a retry.
 
         self._on_entry = on_entry
         self._entry_numbers = count(1)
@@ -65,9 +73,21 @@ class State:
         self._previous_snapshot: Snapshot | None = None
         self._snapshot_version: tuple[int, float] | None = None  # None forces a new snapshot.
 
+    def is_topology_listed_at(self, at: float) -> bool:
+        """Return whether the topology includes all changes that clients made before that time."""
+        changed_at = min(at, max(self.topology_changed_at, self.removals.last_at))
+        return self.topology.asked_at > changed_at + LISTING_DELAY_S
+
+    def is_topology_certain_at(self, at: float) -> bool:
+        """Return whether a route that the topology lacks was missing at that time too."""
+        return self.is_topology_listed_at(at) and self.removals.last_at <= at
+
     @property
-    def is_topology_current(self) -> bool:
-        return self.topology.asked_at > self.topology_changed_at + LISTING_DELAY_S
+    def has_unlisted_removal(self) -> bool:
+        return self.topology.asked_at <= self.removals.last_at + LISTING_DELAY_S
+
+    def has_consumer(self, queue: str, at: float) -> bool:
+        return self.processes.has_consumer(queue, at) or self.unseen_consumers[queue] > 0
 
     # ------------------------------------------------------------ steps
 
@@ -89,32 +109,74 @@ class State:
         self.emit_step(copy, why, at)
 
     def enqueue(
-        self, copy: Copy, queue: str, why: str, at: float, redelivered: bool = False
+        self,
+        copy: Copy,
+        queue: str,
+        why: str,
+        at: float,
+        redelivered: bool = False,
+        reason: str = "",
     ) -> None:
         """Put the copy in a queue. With `redelivered`, its next delivery is not its first."""
         self._decrement_ready(copy)
         via, copy.via = copy.via, ()
-        if copy.queue not in ("", queue):
-            via = links.dead_letter_path(self.topology, copy.queue, copy.routing_key, queue)
-            copy.expires_s = 0.0  # Dead-lettering removes the expiration property.
         self.copies.enqueue(copy, queue)
         self.ready[queue] += 1
         copy.location = f"queue:{queue}"
         copy.since = at
         copy.release_cause = ""
         copy.due = 0.0
-        if self.topology.is_dead_letter_queue(queue):
+        is_dead_letter = copy.has_failed and self.topology.receives_dead_letters(queue)
+        if is_dead_letter or self.topology.is_dead_letter_queue(queue):
             copy.state = DEAD
         elif self.topology.is_retry_queue(queue):
             if self._is_obsolete(queue):
                 self._snapshot_version = None  # The queue was hidden, and must now be displayed.
+            if via and self.topology.has_bindings(queue) and queue not in self._entered_by_binding:
+                self._entered_by_binding.add(queue)
+                self._snapshot_version = None  # It needs a row of its own from now on.
             self._last_enqueued_at[queue] = at
             copy.state = WAITING
             copy.due = at + self.topology.ttl_s(queue)
         else:
             copy.state = QUEUED
         copy.redelivered = redelivered and copy.state == QUEUED
-        self.emit_step(copy, why, at, via=via)
+        self.emit_step(copy, why, at, reason, via)
+
+    def depart(self, copy: Copy, departure: Departure, at: float) -> None:
+        """Move the copy to the queues that it is dead-lettered to, or stop tracking it."""
+        if departure.targets is None:
+            self.finish(copy, GONE, departure.why, at, UNKNOWN)
+        elif not departure.targets:
+            self._note_loss(copy, departure)
+            self.finish(copy, departure.state, departure.why, at, departure.reason)
+        else:
+            first, *others = departure.targets
+            copies = {first: copy}
+            for queue in others:
+                if self.copies.has_capacity(queue):
+                    copies[queue] = self.copies.duplicate(copy)
+            for queue, dead_letter in copies.items():
+                self._dead_letter(dead_letter, queue, departure, at)
+
+    def _dead_letter(self, copy: Copy, queue: str, departure: Departure, at: float) -> None:
+        copy.via = links.dead_letter_path(self.topology, copy, queue)
+        copy.has_failed = True
+        # The broker removes the expiration property and adds headers. It may replace the key.
+        copy.expires_s = 0.0
+        copy.headers = None
+        source = self.topology.queues.get(copy.queue)
+        arguments = source.arguments if source else {}
+        copy.routing_key = str(arguments.get("x-dead-letter-routing-key", copy.routing_key))
+        self.enqueue(copy, queue, departure.why, at, reason=departure.reason)
+
+    def _note_loss(self, copy: Copy, departure: Departure) -> None:
+        if not departure.loss:
+            return
+        if departure.loss.is_loss and copy.holder:  # Its consumer has rejected it.
+            copy.holder.note_risks([departure.loss], copy.queue)
+        else:
+            self.processes.note_loss(departure.loss, copy.queue, copy.publisher)
 
     def deliver(
         self, copy: Copy, process: Process, delivery: DeliveryKey, why: str, at: float
@@ -149,7 +211,8 @@ class State:
         A snapshot that counts untracked messages is emitted twice, because the page displays such
         messages only when two consecutive snapshots agree on them."""
         self._snapshot_version = self._version()
-        programs = self.processes.programs(at, self.ours, self.slow)
+        programs = tuple(map(self._with_role, self.processes.programs(at, self.ours, self.slow)))
+        refusal = self._explain_refusal(at)
         queues = self._queues(programs)
         drawn_links = links.links_of(self.topology, queues, self._addressed_queues(queues, at))
         rename = self._queue_names.replace_in
@@ -163,10 +226,11 @@ class State:
             busy=bool(self.rates),
             rates=self.rates,
             notice=self._notice(),
-            exchanges=links.exchanges_of(self.topology, drawn_links, programs),
+            exchanges=links.exchanges_of(self.topology, drawn_links, programs, queues),
             links=drawn_links,
-            risks=tuple(self.processes.risks(at, rename)),
-            refusal=self.refusal if at < self.refused_at + REFUSAL_S else "",
+            risks=risk_list.risks_of(self.processes.all(), self.topology, at, rename),
+            refusal=refusal.text,
+            name_taken=refusal.name_taken,
         )
         if snapshot != self._last_snapshot or (
             snapshot != self._previous_snapshot and self._has_untracked_messages(snapshot)
@@ -178,6 +242,18 @@ class State:
     def _version(self) -> tuple[int, float]:
         """Return a value that changes whenever the programs or the queues may have changed."""
         return self.processes.version, self.topology.asked_at
+
+    def _with_role(self, program: Program) -> Program:
+        """A consumer of the kit's dead letter queue is a viewer."""
+        is_kit_queue = not program.foreign or self.topology.is_kit_queue(program.queue)
+        if program.queue == DEAD_LETTER_QUEUE and is_kit_queue:
+            return replace(program, role="viewer")
+        return program
+
+    def _explain_refusal(self, at: float) -> Explanation:
+        if self.refusal and at < self.refusal.event.at + REFUSAL_S:
+            return self.refusal.explain(self.topology, self.login)
+        return Explanation()
 
     def _has_untracked_messages(self, snapshot: Snapshot) -> bool:
         return any(
@@ -192,6 +268,7 @@ class State:
         topology = self.topology
         visible_consumers = self.processes.consumer_counts()
         bound = topology.bound(EXCHANGE)
+        with_own_row = self._queues_with_own_row()
         retries: dict[str, list[Queue]] = {}
         main_queues = []
         for found in sorted(topology.queues.values(), key=lambda queue: queue.ttl_s):
@@ -201,20 +278,26 @@ class State:
             if self.rates or self.copies.is_full or has_unseen_consumers:
                 # The management API's count lags, but it includes the untracked deliveries.
                 unacked = max(unacked, found.unacked)
-            queue = Queue(name, max(0, self.ready[name]), unacked, kind=found.kind)
-            if not topology.is_retry_queue(name):
+            queue = Queue(
+                name=name,
+                ready=max(0, self.ready[name]),
+                unacked=unacked,
+                delay_s=found.ttl_s if topology.is_retry_queue(name) else 0.0,
+                kind=found.kind,
+                kit=topology.is_kit_queue(name),
+                dead_letters=topology.receives_dead_letters(name),
+            )
+            if name in with_own_row:
                 main_queues.append(queue)
-            elif topology.has_bindings(name):  # It needs a row of its own, for its bindings.
-                main_queues.append(replace(queue, delay_s=found.ttl_s))
             elif queue.ready or not self._is_obsolete(name):
-                target = topology.dead_letter_target(name)
-                retries.setdefault(target, []).append(replace(queue, delay_s=found.ttl_s))
+                retries.setdefault(topology.work_queue_of(name), []).append(queue)
         main_queues += [Queue(name, missing=True) for name in self._deleted_queues(programs)]
         self._queue_names.release_all_but({queue.name for queue in main_queues})
         main_queues = [self._with_label(queue) for queue in main_queues]
         main_queues.sort(
             key=lambda queue: (
-                queue.name == DEAD_LETTER_QUEUE,
+                queue.kit and queue.dead_letters,
+                queue.dead_letters and queue.name not in bound,
                 queue.name not in bound,
                 sort_key(queue.label or queue.name),
             )
@@ -223,6 +306,20 @@ class State:
             replace(queue, bound=queue.name in bound, retries=tuple(retries.get(queue.name, ())))
             for queue in main_queues
         )
+
+    def _queues_with_own_row(self) -> set[str]:
+        """Return all queues but the retry queues that are drawn with their work queue.
+
+        A retry queue has a row if its bindings bring it anything but retries."""
+        topology = self.topology
+        work_queues = {queue for queue in topology.queues if not topology.is_retry_queue(queue)}
+        rejected_to = filter(topology.has_bindings, map(topology.dead_letter_target, work_queues))
+        needs_bindings = {*self._entered_by_binding, *rejected_to, *topology.bound(EXCHANGE)}
+        return {
+            queue
+            for queue in topology.queues
+            if queue in needs_bindings or topology.work_queue_of(queue) not in work_queues
+        }
 
     def _deleted_queues(self, programs: tuple[Program, ...]) -> set[str]:
         """Return the queues that have gone with a program that is still displayed.
@@ -241,16 +338,16 @@ class State:
             queue.name
             for queue in queues
             if not (queue.missing or queue.retries or self.topology.has_bindings(queue.name))
-            and not (queue.label or self.topology.is_dead_letter_queue(queue.name))
+            and not (queue.label or queue.kit or self.topology.is_dead_letter_queue(queue.name))
         }
-        return (unbound - set(CONSUMERS.values())) | self.processes.addressed_queues(at)
+        return unbound | self.processes.addressed_queues(at)
 
     def _is_obsolete(self, retry_queue: str) -> bool:
         """Return whether a retry queue is left over from an earlier value of RETRY_DELAYS.
 
         That is the case when other retry queues of the same consumer were declared long after this
         one was last declared or used."""
-        if not retry_delay_s(retry_queue):
+        if not self.topology.is_kit_queue(retry_queue):
             return False
         prefix = retry_queue.rpartition(".")[0]
         used_at = max(

@@ -6,15 +6,17 @@ from operator import attrgetter
 from typing import Any
 
 from common.exchange import retry_delay_s
-from tools.trace import refusals, risks, sentences
+from tools.trace import risks, sentences
 from tools.trace.copies import Copy
 from tools.trace.deliveries import Deliveries
 from tools.trace.entries import LOST, Entry
 from tools.trace.inference import Inference
 from tools.trace.polling import Counts
 from tools.trace.publishing import Publishing
+from tools.trace.refusals import Refusal
+from tools.trace.republishing import Republishing
 from tools.trace.state import State
-from tools.trace.topology import Topology
+from tools.trace.topology import REPLY_TO, Topology, UnknownRoute
 from tools.wire import events
 from tools.wire.events import Counted, Published, WireEvent
 
@@ -23,7 +25,7 @@ BUSY_WINDOW_S = 1.0  # The tracker is busy for this long after a Counted event.
 # MAX_LAG_S, the tracker is considered to be behind until no event has arrived for CATCH_UP_S.
 MAX_LAG_S = 0.3
 CATCH_UP_S = 1.0
-TOPOLOGY_TIMEOUT_S = 0.5  # How long a publish waits for newly declared queues to be listed.
+TOPOLOGY_TIMEOUT_S = 2.0  # How long an event waits for a listing with the changes before it.
 
 
 class Tracker:
@@ -31,12 +33,14 @@ class Tracker:
 
     A publish cannot always be routed at once. The client may have just declared its first queues,
     which the management API has not listed yet, or the broker may be frozen. The copy then appears
-    at the exchange, and this event and the later ones are deferred so that they stay in order."""
+    at the exchange, and this event and the later ones are deferred so that they stay in order. A
+    rejection is routed too, so it waits for the listing in the same way."""
 
     def __init__(self, vhost: str, on_entry: Callable[[Entry], None]) -> None:
         self.state = State(on_entry)
         self.inference = Inference(self.state)
-        self._publishing = Publishing(self.state)
+        self._republishing = Republishing(self.state)
+        self._publishing = Publishing(self.state, self._republishing)
         self._deliveries = Deliveries(self.state, self.inference)
         self._vhost = vhost
         self._ignored_connections = set[int]()  # Connections to other vhosts.
@@ -49,12 +53,12 @@ class Tracker:
         self._immediate_handlers: dict[type, Callable[[Any], object]] = {
             events.Opened: self._opened,
             events.Refused: self._refused,
-            events.Published: self._publishing.note_publisher,
-            events.Closed: processes.closed,
+            events.Delivered: self._republishing.note_delivery,
+            events.Closed: self._consumers_ended,
             events.Unreadable: processes.unreadable,
-            events.ChannelClosed: processes.channel_closed,
+            events.ChannelClosed: self._consumers_ended,
             events.Consuming: processes.consuming,
-            events.Cancelled: processes.cancelled,
+            events.Cancelled: self._consumers_ended,
             events.TopologyChanged: self._topology_changed,
             events.Counted: self._traffic_counted,
             events.BrokerGone: self._broker_gone,
@@ -86,25 +90,24 @@ class Tracker:
             self._immediate_handlers[event_type](event)
         if event_type not in self._deferrable_handlers:
             return
-        if isinstance(event, Published) and (self._deferred or not self._can_route(event)):
-            self._deferred.append((event, self._publishing.create_at_exchange(event)))
-        elif self._deferred:
-            self._deferred.append((event, None))
-        else:
+        if not self._deferred and not self._must_wait(event):
             self._deferrable_handlers[event_type](event)
+        elif isinstance(event, Published):
+            self._deferred.append((event, self._publishing.show_deferred(event)))
+        else:
+            self._deferred.append((event, None))
 
     def handle_topology(self, topology: Topology, at: float) -> None:
         """Handle a new listing of the broker's queues and bindings."""
         self.inference.handle_topology(topology, at)
-        if self.state.is_topology_current and self.state.broker == "up":
-            self._handle_deferred()
+        self._handle_deferred(at)
 
     def handle_counts(self, counts: Counts, at: float) -> None:
         """Handle the broker's message counts.
 
         While the tracker is busy or behind, a message that seems to be missing was probably
         delivered, so the counts are not compared with the copies."""
-        is_behind = (
+        is_behind = bool(self._deferred) or (
             self._last_event_lag_s > MAX_LAG_S and at < self._last_event_handled_at + CATCH_UP_S
         )
         self.inference.handle_counts(counts, at, compare=not self.busy and not is_behind)
@@ -112,10 +115,7 @@ class Tracker:
     def tick(self, at: float) -> None:
         """Apply the timeouts that have expired by this time."""
         self._publishing.tick(at)
-        if self._deferred and self.state.broker == "up":
-            oldest, _ = self._deferred[0]
-            if at > oldest.at + TOPOLOGY_TIMEOUT_S:
-                self._handle_deferred()  # Route with the queues that are known so far.
+        self._handle_deferred(at)
         if self.busy:
             while self._recent_counts and self._recent_counts[0].at < at - BUSY_WINDOW_S:
                 self._recent_counts.popleft()
@@ -125,20 +125,37 @@ class Tracker:
 
     # ------------------------------------------------------------ deferred events
 
-    def _can_route(self, event: Published) -> bool:
-        """Return whether the publish can be handled now.
+    def _must_wait(self, event: WireEvent) -> bool:
+        """Return whether the event is a publish or a rejection that cannot be routed yet.
 
-        One known queue is enough. A queue that is not listed yet shows the message in its count."""
-        if self.state.broker == "frozen":
+        One known queue is enough for a publish, unless something has been removed since the last
+        listing. A queue that is not listed yet shows the message in its count."""
+        state = self.state
+        if isinstance(event, Published):
+            if state.broker == "frozen":
+                return True
+            if state.is_topology_listed_at(event.at):
+                return False
+            return state.has_unlisted_removal or not self._has_route(event.message)
+        is_rejection = isinstance(event, events.Settled) and event.is_rejection
+        return is_rejection and not state.is_topology_listed_at(event.at)
+
+    def _has_route(self, message: events.Message) -> bool:
+        if message.routing_key.startswith(REPLY_TO):
+            return True
+        try:
+            topology = self.state.topology
+            return bool(topology.route(message.exchange, message.routing_key, message.headers))
+        except UnknownRoute:
             return False
-        message = event.message
-        return self.state.is_topology_current or self.state.topology.has_route(
-            message.exchange, message.routing_key
-        )
 
-    def _handle_deferred(self) -> None:
-        while self._deferred:
-            event, copy = self._deferred.popleft()
+    def _handle_deferred(self, at: float) -> None:
+        """Handle the events that can be routed now, and those that have waited too long."""
+        while self._deferred and self.state.broker == "up":
+            event, copy = self._deferred[0]
+            if self._must_wait(event) and at <= event.at + TOPOLOGY_TIMEOUT_S:
+                return
+            self._deferred.popleft()
             if isinstance(event, Published):
                 self._publishing.published(event, copy, self._delivered_from(event.message))
             else:
@@ -178,21 +195,36 @@ class Tracker:
         """The kit's own programs are left out, because they explain a refusal themselves."""
         process = self.state.processes.refused(event)
         if process.is_foreign:
-            self.state.refusal = refusals.describe(process.name, event.code, event.text)
-            self.state.refused_at = event.at
+            self.state.refusal = Refusal(process.name, event)
+
+    def _consumers_ended(
+        self, event: events.Closed | events.ChannelClosed | events.Cancelled
+    ) -> None:
+        """Forget the consumers that end with this event, and note the queues that end with them."""
+        processes, removals = self.state.processes, self.state.removals
+        consumed = processes.consumer_counts().keys()
+        if isinstance(event, events.Closed):
+            processes.closed(event)
+            removals.connection_closed(event.connection, event.at)
+        elif isinstance(event, events.ChannelClosed):
+            processes.channel_closed(event)
+        else:
+            processes.cancelled(event)
+        removals.last_consumer_left(consumed - processes.consumer_counts().keys(), event.at)
 
     def _closed(self, event: events.Closed | events.ChannelClosed) -> None:
         """Release the unacknowledged deliveries, and stop waiting for publisher confirms."""
         if isinstance(event, events.ChannelClosed):
             channel, cause = event.channel, "channel"
         else:
-            channel, cause = None, event.cause
+            channel, cause = None, self.state.processes.cause_of(event)
         unacked = self.state.copies.unacked_on(event.connection, channel)
         self.inference.release(unacked, cause, event.at)
         self._publishing.closed(event.at, event.connection, channel)
 
     def _topology_changed(self, event: events.TopologyChanged) -> None:
         self.state.topology_changed_at = max(self.state.topology_changed_at, event.at)
+        self.state.removals.topology_changed(event)
         if event.declared:
             broken = risks.of_queue(event.durable, event.exclusive, event.auto_delete)
             self.state.processes.of(event.connection).note_risks(broken, event.declared)

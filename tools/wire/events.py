@@ -112,6 +112,11 @@ class Published(WireEvent):
     mandatory: bool = field(default=False, compare=False)
     in_transaction: bool = field(default=False, compare=False)
 
+    @property
+    def is_confirmed(self) -> bool:
+        """Whether the client learns that the broker has it, from a confirm or from a commit."""
+        return bool(self.delivery_tag) or self.in_transaction
+
 
 @dataclass(frozen=True)
 class Confirmed(WireEvent):
@@ -151,6 +156,11 @@ class Settled(WireEvent):
     delivery_tags: tuple[int, ...]
     verb: str  # "ack", "nack" or "reject"
     requeue: bool = False
+
+    @property
+    def is_rejection(self) -> bool:
+        """Whether the broker dead-letters or drops the messages."""
+        return self.verb != "ack" and not self.requeue
 
 
 @dataclass(frozen=True)

@@ -1,0 +1,51 @@
+"""Note when queues and bindings are removed, which the wire shows before any listing does."""
+
+import math
+from collections.abc import Iterable
+
+from tools.wire.events import TopologyChanged
+
+MAX_QUEUES = 1000  # In each dictionary. Above it, the oldest queue is forgotten.
+
+
+class Removals:
+    """Follows deletions, and the end of exclusive and auto-delete queues."""
+
+    def __init__(self) -> None:
+        self.last_at = -math.inf  # When a queue, a binding or an exchange was last removed.
+        self.deleted_at: dict[str, float] = {}  # By queue.
+        self._temporary: dict[str, TopologyChanged] = {}  # The declarations of such queues.
+
+    def topology_changed(self, event: TopologyChanged) -> None:
+        if event.unbound:
+            self.last_at = event.at
+        if event.deleted:
+            self._note_deletion(event.deleted, event.at)
+        if event.declared:
+            self.deleted_at.pop(event.declared, None)
+        if event.exclusive or event.auto_delete:
+            self._temporary[event.declared] = event
+            _forget_oldest(self._temporary)
+
+    def connection_closed(self, connection: int, at: float) -> None:
+        """The broker deletes the exclusive queues of a connection."""
+        for queue, declaration in list(self._temporary.items()):
+            if declaration.exclusive and declaration.connection == connection:
+                self._note_deletion(queue, at)
+
+    def last_consumer_left(self, queues: Iterable[str], at: float) -> None:
+        """The broker deletes those of the queues that are auto-delete."""
+        for queue in queues:
+            if queue in self._temporary and self._temporary[queue].auto_delete:
+                self._note_deletion(queue, at)
+
+    def _note_deletion(self, queue: str, at: float) -> None:
+        self.last_at = at
+        self._temporary.pop(queue, None)
+        self.deleted_at[queue] = at
+        _forget_oldest(self.deleted_at)
+
+
+def _forget_oldest(by_queue: dict) -> None:
+    if len(by_queue) > MAX_QUEUES:
+        del by_queue[next(iter(by_queue))]
