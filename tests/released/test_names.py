@@ -12,7 +12,7 @@ from ecomarket.released import GONE, MOVED, RENAMED
 from tests.support.environments import run
 from tests.support.kit import succeeded
 from tests.support.paths import PACKAGES, ROOT, copy_packages
-from tests.support.releases import FIFTH, FOURTH, RELEASED, SIXTH
+from tests.support.releases import FIFTH, FOURTH, RELEASED, SEVENTH, SIXTH
 
 # The modules by which a release served programs of its own earlier versions. No program names them.
 OWN_COMPATIBILITY = ("common.released", "common.released.channels", "ecomarket.released")
@@ -24,6 +24,7 @@ ACCEPTED = {
     ),
     FIFTH: (),
     SIXTH: ("PublishCalls",),  # it was never offered
+    SEVENTH: (),
 }
 
 

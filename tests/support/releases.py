@@ -16,13 +16,14 @@ from tests.support.pages import read
 from tests.support.paths import PACKAGES, ROOT
 
 RELEASED = ROOT / "tests" / "released"
-VERSIONS = FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH = (
+VERSIONS = FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH, SEVENTH = (
     "cb83851",
     "ba267de",
     "8c6b579",
     "710ba27",
     "80d967d",
     "b942c0e",
+    "732e5c7",
 )
 VERSION = re.search(r'^version = "(.+)"$', read(ROOT / "pyproject.toml"), re.MULTILINE)[
     1

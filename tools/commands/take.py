@@ -17,7 +17,7 @@ from terminal import cli, console
 from terminal.config import ROOT, ConfigError, KitError
 
 # That of pyproject.toml, which an installed kit does not have. A test compares the two.
-VERSION = "5.0"
+VERSION = "6.0"
 SERVICE = ROOT / "tools" / "templates" / "service"
 # By name: a kit that was unpacked over an older one has more files in common/.
 HELPERS = (
