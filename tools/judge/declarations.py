@@ -15,8 +15,6 @@ SERVER_NAMED = "amq.gen-"  # how the name of a queue begins if its client did no
 
 @dataclass(frozen=True)
 class DeclaredQueue(BrokerQueue):
-    durable: bool = True
-
     @property
     def dead_letters(self) -> bool:
         """Whether the broker moves its expired and rejected messages to an exchange."""

@@ -13,7 +13,7 @@ class BrokerQueue:
 
     name: str
     arguments: Mapping[str, Any] = field(default_factory=dict)  # Includes those from a policy.
-    kind: str = "quorum"  # "quorum", "classic" or "stream"
+    kind: str = "quorum"  # "quorum", "classic", "stream", or "" if it is not known
     exclusive: bool = False  # No other connection may declare it, not even passively.
     ready: int = 0
     unacked: int = 0
@@ -32,6 +32,18 @@ class BrokerQueue:
         """The message TTL, or 0 if messages do not expire."""
         ttl_ms = self.arguments.get("x-message-ttl")
         return ttl_ms / 1000 if isinstance(ttl_ms, int) else 0.0
+
+    @property
+    def dead_letter_exchange(self) -> str | None:
+        """None if the queue has none; "" is the default exchange."""
+        exchange = self.arguments.get("x-dead-letter-exchange")
+        return exchange if isinstance(exchange, str) else None
+
+    @property
+    def dead_letter_key(self) -> str | None:
+        """The routing key that its dead letters get, or None if they keep their own."""
+        key = self.arguments.get("x-dead-letter-routing-key")
+        return key if isinstance(key, str) else None
 
     @property
     def rejects_when_full(self) -> bool:

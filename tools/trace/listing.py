@@ -1,47 +1,49 @@
-"""Read the topology of a vhost from the management API, and apply its policies."""
+"""Read the topology of a vhost: from the management API, or else by probing for queues."""
 
-import re
-from collections.abc import Collection
-from contextlib import suppress
+from collections.abc import Callable, Collection
 from http import HTTPStatus
 from typing import Any
 from urllib.error import HTTPError
 
 from common.dead_letters import LOCK_QUEUE
+from common.exchange import DEAD_LETTER_QUEUE, retry_queue
+from ecomarket import CONSUMERS
 from terminal.config import Settings
 from terminal.management import ManagementClient, segment
 from terminal.urls import BrokerUrl
-from tools.trace.topology import UNKNOWN_EXCHANGE, Binding, BrokerQueue, Topology, sort_key
+from tools.trace import roles
+from tools.trace.topology import UNKNOWN_EXCHANGE, Binding, BrokerQueue, Topology, assumed_topology
 
-MAX_QUEUES = 60  # The page displays no more. The kit's own queues take precedence.
+MAX_QUEUES = 60  # The page displays no more.
 EFFECTIVE_POLICY = "effective_policy_definition"
 
+Policies = dict[str, dict[str, Any]]  # The definitions, by name.
 
-def topology_of(
-    settings: Settings, asked_at: float, hidden: Collection[str] = (LOCK_QUEUE,)
-) -> Topology:
+
+def topology_of(settings: Settings, asked_at: float, hidden: Collection[str] = ()) -> Topology:
     """Return the topology of the vhost in the first URL. Raises what ManagementClient raises.
 
-    The `hidden` queues are left out, and so is the ".turn" lock queue of any dead letter queue."""
+    The `hidden` queues are left out, and so are the lock queues of common/dead_letters.py."""
     client = ManagementClient.for_settings(settings)
     vhost = segment(BrokerUrl(settings.urls[0]).vhost)
     policies = _list_policies(client, vhost)
-    listed = _list_queues(client, vhost)
-    hidden = {*hidden, *(f"{queue['name']}.turn" for queue in listed)}
-    queues = [_parse_queue(queue, policies) for queue in listed if queue["name"] not in hidden]
-    queues.sort(key=lambda queue: sort_key(queue.name))
-    displayed = queues
-    if len(queues) > MAX_QUEUES:  # Keep the last one, which is dead_letter_queue if that exists.
-        displayed = [*queues[: MAX_QUEUES - 1], queues[-1]]
+    queues = {
+        queue["name"]: _parse_queue(queue, policies)
+        for queue in _list_queues(client, vhost)
+        if queue["name"] not in hidden
+    }
     exchanges = client.request("GET", f"exchanges/{vhost}?disable_stats=true")
+    bindings = [
+        _parse_binding(binding)
+        for binding in client.request("GET", f"bindings/{vhost}")
+        if binding["source"] and binding["destination"] not in hidden
+    ]
+    for name in _lock_queues(queues, bindings):
+        del queues[name]
     topology = Topology(
-        queues=displayed,
+        queues=_displayed(queues),
         exchanges={exchange["name"]: exchange["type"] for exchange in exchanges},
-        bindings=[
-            _parse_binding(binding)
-            for binding in client.request("GET", f"bindings/{vhost}")
-            if binding["source"] and binding["destination"] not in hidden
-        ],
+        bindings=bindings,
         alternates={
             exchange["name"]: alternate
             for exchange in exchanges
@@ -49,9 +51,50 @@ def topology_of(
         },
         asked_at=asked_at,
     )
-    topology.omitted = {queue.name for queue in queues} - topology.queues.keys()
+    topology.omitted = queues.keys() - topology.queues.keys()
     topology.alarm = _has_alarm(client)
     return topology
+
+
+def probed_topology(
+    settings: Settings, asked_at: float, problem: str, exists: Callable[[str], bool]
+) -> Topology:
+    """Return those queues with the kit's names that exist, for when the API does not respond.
+
+    Their arguments cannot be read. A consumer queue is assumed to be the kit's if the kit's retry
+    queues for it exist too. Of any other queue, nothing is known but its name."""
+    found = list(filter(exists, [*CONSUMERS.values(), DEAD_LETTER_QUEUE]))
+    of_the_kit = [
+        queue
+        for queue in CONSUMERS.values()
+        if queue in found
+        and all(exists(retry_queue(queue, delay_s)) for delay_s in settings.retry_delays)
+    ]
+    kit = assumed_topology(settings, asked_at, problem, *of_the_kit) if of_the_kit else Topology()
+    queues = {name: BrokerQueue(name, kind="") for name in found} | kit.queues
+    if DEAD_LETTER_QUEUE not in found:
+        queues.pop(DEAD_LETTER_QUEUE, None)
+    return Topology(
+        queues.values(), kit.exchanges, kit.bindings, asked_at=asked_at, problem=problem
+    )
+
+
+def _lock_queues(queues: dict[str, BrokerQueue], bindings: list[Binding]) -> set[str]:
+    """Return the locks of dead letter queues. A lock is exclusive and unbound, and stays empty."""
+    names = {LOCK_QUEUE, *(f"{name}.turn" for name in roles.dead_letter_queues(queues))}
+    bound = {binding.target for binding in bindings if not binding.to_exchange}
+    return {
+        name
+        for name in (names & queues.keys()) - bound
+        if queues[name].exclusive and not (queues[name].ready or queues[name].unacked)
+    }
+
+
+def _displayed(queues: dict[str, BrokerQueue]) -> list[BrokerQueue]:
+    """Return the queues that fit on the page: first the kit's and those for dead letters."""
+    preferred = roles.kit_queues(queues) | roles.dead_letter_queues(queues)
+    names = sorted(queues, key=lambda name: (name not in preferred, name))
+    return [queues[name] for name in names[:MAX_QUEUES]]
 
 
 def _has_alarm(client: ManagementClient) -> bool:
@@ -63,37 +106,44 @@ def _has_alarm(client: ManagementClient) -> bool:
 
 
 def _list_queues(client: ManagementClient, vhost: str) -> list[dict]:
-    """Return the queues with their effective policies.
+    """Return the queues, with their effective policies as far as those are known.
 
-    Before RabbitMQ 4.2.5, the listing without statistics has no policies. They are then taken from
-    the full listing, which lags by a few seconds."""
-    queues = client.request("GET", f"queues/{vhost}?disable_stats=true&enable_queue_totals=true")
+    The listing without statistics names each queue's policy, but often lacks its definition. That
+    is then taken from the full listing, unless this still lags and names another policy."""
+    queues = client.live_queues(vhost)
     if all(EFFECTIVE_POLICY in queue for queue in queues):
         return queues
-    full = client.request("GET", f"queues/{vhost}?columns=name,delivery_limit,{EFFECTIVE_POLICY}")
-    details = {queue["name"]: queue for queue in full}
-    return [details.get(queue["name"], {}) | queue for queue in queues]
+    columns = f"name,policy,operator_policy,delivery_limit,{EFFECTIVE_POLICY}"
+    full = {
+        each["name"]: each for each in client.request("GET", f"queues/{vhost}?columns={columns}")
+    }
+    for queue in queues:
+        details = full.get(queue["name"], {})
+        if (details.get("policy") or "") == (queue.get("policy") or ""):
+            queue.update(details | queue)
+    return queues
 
 
-def _list_policies(client: ManagementClient, vhost: str) -> list[dict] | None:
-    """Return the policies, highest priority first, or None if the user may not read them."""
+def _list_policies(client: ManagementClient, vhost: str) -> Policies:
+    """Return the policies, or none if the user may not read them."""
     try:
         policies = client.request("GET", f"policies/{vhost}")
     except HTTPError:
-        return None
-    return sorted(policies, key=lambda policy: -policy["priority"])
+        return {}
+    return {policy["name"]: policy["definition"] for policy in policies}
 
 
-def _parse_queue(queue: dict[str, Any], policies: list[dict] | None) -> BrokerQueue:
+def _parse_queue(queue: dict[str, Any], policies: Policies) -> BrokerQueue:
     """Return a queue whose arguments include the settings of its policy.
 
     A policy key is the name of an argument without "x-". If both set a number, the lower one
     applies (docs/facts.md, broker 29). A negative number means that there is no limit."""
-    policy = queue.get(EFFECTIVE_POLICY) or _policy_for(
-        queue["name"], policies or [], "queues", f"{queue['type']}_queues"
-    )
+    named = policies.get(queue.get("policy") or "", {})
+    effective = queue.get(EFFECTIVE_POLICY) or {}
+    if named and not queue.get("operator_policy"):
+        effective = {}  # It adds nothing, and may be from before the policy was edited.
     arguments = dict(queue["arguments"])
-    for key, value in policy.items():
+    for key, value in (*named.items(), *effective.items()):
         own = arguments.setdefault(f"x-{key}", value)
         if isinstance(own, int) and isinstance(value, int) and (0 <= value < own or own < 0):
             arguments[f"x-{key}"] = value
@@ -108,6 +158,7 @@ def _parse_queue(queue: dict[str, Any], policies: list[dict] | None) -> BrokerQu
         auto_delete=queue.get("auto_delete") is True,
         durable=queue.get("durable") is not False,
         declared_arguments=queue["arguments"],
+        has_unknown_policy=bool(queue.get("policy")) and not (named or effective),
     )
 
 
@@ -121,17 +172,9 @@ def _parse_binding(binding: dict[str, Any]) -> Binding:
     )
 
 
-def _alternate_exchange(exchange: dict[str, Any], policies: list[dict] | None) -> str:
+def _alternate_exchange(exchange: dict[str, Any], policies: Policies) -> str:
     """Return the exchange that gets the unroutable messages, UNKNOWN_EXCHANGE, or ""."""
-    policy = _policy_for(exchange["name"], policies or [], "exchanges")
-    default = UNKNOWN_EXCHANGE if policies is None and exchange.get("policy") else ""
-    return (policy | exchange["arguments"]).get("alternate-exchange", default)
-
-
-def _policy_for(name: str, policies: list[dict], *kinds: str) -> dict[str, Any]:
-    """Return the definition of the first policy that matches the name and one of the kinds."""
-    for policy in policies:
-        with suppress(re.error):  # The pattern uses syntax that only Erlang supports.
-            if policy["apply-to"] in ("all", *kinds) and re.search(policy["pattern"], name):
-                return policy["definition"]
-    return {}
+    policy = {}
+    if name := exchange.get("policy"):
+        policy = policies.get(name, {"alternate-exchange": UNKNOWN_EXCHANGE})
+    return (policy | exchange["arguments"]).get("alternate-exchange", "")

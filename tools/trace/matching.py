@@ -1,10 +1,17 @@
 """Decide whether a message matches one binding of a topic or a headers exchange.
 
-An answer of None means that it cannot be known.
+The management API's JSON loses the types of a binding's arguments (docs/facts.md, broker 47), so
+the answer for a headers exchange may be None, which means that it cannot be known.
 """
 
-from collections.abc import Mapping
+from collections.abc import Container, Mapping
+from datetime import datetime
+from decimal import Decimal
 from typing import Any
+
+# How the management API lists an argument without a value, and one that is not text.
+LISTED_VOID = "undefined"
+LISTED_BINARY = "Not UTF-8, base64 is: "
 
 
 def topic_matches(pattern: str, routing_key: str) -> bool:
@@ -26,14 +33,52 @@ def topic_matches(pattern: str, routing_key: str) -> bool:
     return len(words) in positions
 
 
-def headers_match(arguments: Mapping[str, Any], headers: Mapping) -> bool | None:
+def headers_match(
+    arguments: Mapping[str, Any], headers: Mapping | None, uncertain: Container[str] = ()
+) -> bool | None:
     """Return whether a message matches the arguments of a binding to a headers exchange.
 
-    x-match is "all" or "any". Names that begin with "x-" count only with the suffix "-with-x"."""
+    x-match is "all" or "any". Names that begin with "x-" count only with the suffix "-with-x".
+    `headers` is None if none of them is known, and `uncertain` names single ones that are not."""
     mode = str(arguments.get("x-match", "all"))
-    matches = [
-        name in headers and value in (None, "undefined", headers[name])
-        for name, value in arguments.items()
+    matches = {
+        None
+        if headers is None or name in uncertain
+        else name in headers and _value_matches(_comparable(wanted), _comparable(headers[name]))
+        for name, wanted in arguments.items()
         if name != "x-match" and (mode.endswith("-with-x") or not name.startswith("x-"))
-    ]
-    return any(matches) if mode.startswith("any") else all(matches)
+    }
+    needs_all = mode.startswith("all")
+    if needs_all and False in matches:
+        return False
+    if not needs_all and True in matches:
+        return True
+    return None if None in matches else needs_all
+
+
+def _value_matches(wanted: Any, value: Any) -> bool | None:
+    """Compare an argument of a binding with the header of the same name."""
+    if wanted is None:  # An argument without a value asks only that the header is there.
+        return True
+    if wanted == LISTED_VOID:
+        return True if value == LISTED_VOID else None
+    if isinstance(wanted, str) and wanted.startswith(LISTED_BINARY):
+        return None
+    if isinstance(wanted, (list, dict)):  # The broker compares the types of their items too.
+        return None if isinstance(value, (list, dict)) else False
+    if isinstance(wanted, bool) or isinstance(value, bool):
+        return wanted is value
+    if isinstance(value, Decimal):  # A decimal is listed as a float with other digits.
+        return None if isinstance(wanted, (float, Decimal)) else False
+    if isinstance(wanted, float) or isinstance(value, float):  # Only 3.10 says that 1 is 1.0.
+        return None if wanted == value else False
+    return bool(wanted == value)
+
+
+def _comparable(value: Any) -> Any:
+    """The broker does not tell bytes from text, or a timestamp from a number."""
+    if isinstance(value, bytes):
+        return value.decode(errors="surrogateescape")
+    if isinstance(value, datetime):
+        return int(value.timestamp())
+    return value

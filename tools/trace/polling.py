@@ -12,15 +12,17 @@ from contextlib import suppress
 from dataclasses import dataclass
 from urllib.error import HTTPError
 
+import pika
 from pika.exceptions import ChannelClosedByBroker
+from pika.spec import Queue
 
-from common.connection import LOST, parameters
+from common.connection import LOST, Channel, parameters
 from terminal.config import Settings
 from tools.brokers.health import NAME
-from tools.brokers.sync_channel import SyncChannel
+from tools.brokers.sync_channel import DECLARE_TIMEOUT_S
 from tools.trace import sentences
-from tools.trace.listing import topology_of
-from tools.trace.topology import Topology, assumed_topology
+from tools.trace.listing import probed_topology, topology_of
+from tools.trace.topology import Topology
 
 COUNT_INTERVAL_S = 1.0
 FAST_COUNT_INTERVAL_S = 0.1  # While the tracker expects a count to change.
@@ -51,7 +53,9 @@ class Poller(threading.Thread):
         self._is_fast = False
         self._is_closed = False
         self._topology = Topology()
-        self._channel: SyncChannel | None = None
+        self._connection: pika.Connection | None = None
+        self._channel: Channel | None = None
+        self._uncounted = set[str]()  # The queues that the broker last refused to count.
         self._broker_up_since = 0.0  # 0 while the broker does not respond.
         self._last_listed_at = 0.0  # When the management API last responded.
 
@@ -81,9 +85,6 @@ class Poller(threading.Thread):
                     self._read_topology()
                 self._read_counts()
                 self._wake_up.wait(FAST_COUNT_INTERVAL_S if self._is_fast else COUNT_INTERVAL_S)
-            except ChannelClosedByBroker:  # A queue was deleted.
-                self._is_topology_stale = True
-                self._disconnect()
             except LOST:
                 self._broker_up_since = 0.0
                 self._disconnect()
@@ -92,9 +93,9 @@ class Poller(threading.Thread):
 
     def _connect(self) -> None:
         """Open the connection unless it is open. Raises one of LOST."""
-        if self._channel is not None:
+        if self._connection is not None:
             return
-        self._channel = SyncChannel(
+        self._connection = pika.Connection(
             parameters(
                 self._settings.urls[0],
                 self._settings.ca_file,
@@ -108,10 +109,29 @@ class Poller(threading.Thread):
                 self._broker_up_since -= RECOVERY_S
 
     def _disconnect(self) -> None:
-        channel, self._channel = self._channel, None
-        if channel:
+        connection, self._connection = self._connection, None
+        self._channel = None
+        if connection:
             with suppress(*LOST):
-                channel.close()
+                connection.close()
+
+    def _open_channel(self) -> Channel:
+        """Return the channel, or a new one after a refusal has closed it. Raises one of LOST."""
+        assert self._connection is not None
+        if self._channel is None:
+            self._channel = self._connection.channel()
+        return self._channel
+
+    def _declare_passively(self, queue: str) -> Queue.DeclareOk | None:
+        """Return the counts, or None if the queue is missing or not ours to see. Raises LOST."""
+        try:
+            reply = self._open_channel().queue_declare(
+                queue, passive=True, timeout=DECLARE_TIMEOUT_S
+            )
+        except ChannelClosedByBroker:
+            self._channel = None
+            return None
+        return reply.method
 
     def _read_topology(self) -> None:
         """Report the topology, unless the broker may still be recovering. Raises one of LOST."""
@@ -123,17 +143,16 @@ class Poller(threading.Thread):
             topology = topology_of(self._settings, asked_at)
             self._last_listed_at = asked_at
         except Exception as error:  # Any kind of server may be listening on that port.
-            assert self._channel is not None
             # This raises one of LOST if the whole broker is down, and not only its management API.
-            self._channel.exchange_declare("amq.fanout", passive=True)
+            self._open_channel().exchange_declare("amq.fanout", passive=True)
             # The management API stops before the rest of the broker and starts after it.
             recovered_at = max(self._broker_up_since, self._last_listed_at) + RECOVERY_S
-            if self._topology.queues and asked_at < recovered_at:
+            if asked_at < recovered_at:
                 self._is_topology_stale = True
                 return
             status = error.code if isinstance(error, HTTPError) else None
             problem = sentences.management_problem(status)
-            topology = assumed_topology(self._settings, asked_at, problem)
+            topology = probed_topology(self._settings, asked_at, problem, self._exists)
         has_all_known_queues = self._topology.queues.keys() <= topology.queues.keys()
         if has_all_known_queues or asked_at > self._broker_up_since + RECOVERY_S:
             self._topology = topology
@@ -141,15 +160,21 @@ class Poller(threading.Thread):
         else:
             self._is_topology_stale = True
 
+    def _exists(self, queue: str) -> bool:
+        return self._declare_passively(queue) is not None
+
     def _read_counts(self) -> None:
-        """Report the counts. Raises one of LOST, or ChannelClosedByBroker for a deleted queue."""
-        assert self._channel is not None
+        """Report the counts. Raises one of LOST."""
         counts = Counts(asked_at=time.time(), ready={}, consumers={})
         for queue in self._topology.queues.values():
             if queue.exclusive or queue.kind == "stream":
                 counts.ready[queue.name] = queue.ready  # Only the management API can count these.
-                continue
-            reply = self._channel.queue_declare(queue.name, passive=True).method
-            counts.ready[queue.name] = reply.message_count
-            counts.consumers[queue.name] = reply.consumer_count
-        self._on_result(counts)
+            elif reply := self._declare_passively(queue.name):
+                counts.ready[queue.name] = reply.message_count or 0
+                counts.consumers[queue.name] = reply.consumer_count or 0
+        uncounted = self._topology.queues.keys() - counts.ready.keys()
+        if uncounted - self._uncounted:  # Probably a queue has just been deleted.
+            self.refresh_topology()
+        else:
+            self._on_result(counts)
+        self._uncounted = uncounted

@@ -31,18 +31,24 @@ class Roles:
         self._targets = targets
         self.dead_letter_queues = dead_letter_queues(queues)
         self.kit_queues = kit_queues(queues)
-        self.retry_queues = set(filter(self._is_retry_queue, queues))
+        # By retry queue, the queue to which its messages return.
+        self.work_queues = {name: found for name in queues if (found := self._returns_to(name))}
         self.dead_letter_receivers = self.dead_letter_queues | {
             target
-            for queue in queues.keys() - self.retry_queues
+            for queue in queues.keys() - self.work_queues.keys()
             for target in targets[queue]
-            if target != queue and target not in self.retry_queues
+            if target != queue and target not in self.work_queues
         }
 
-    def _is_retry_queue(self, name: str) -> bool:
-        return bool(self._queues[name].ttl_s) and any(
-            self._is_work_queue_for(name, target) for target in self._targets[name]
+    def _returns_to(self, name: str) -> str:
+        """Return the work queue of a retry queue, or "". Of several, prefer its namesake."""
+        if not self._queues[name].ttl_s:
+            return ""
+        targets = sorted(
+            each for each in self._targets[name] if self._is_work_queue_for(name, each)
         )
+        namesakes = [target for target in targets if name.startswith(target)]
+        return max(namesakes, key=len) if namesakes else next(iter(targets), "")
 
     def _is_work_queue_for(self, name: str, target: str) -> bool:
         """Return whether what expires in the queue `name` goes to `target` for another attempt."""
@@ -55,8 +61,8 @@ class Roles:
         found = self._queues.get(target)
         if found and found.ttl_s and name in self._targets[target]:
             return self._queues[name].ttl_s < found.ttl_s  # They dead-letter to each other.
-        if found and "x-dead-letter-exchange" in found.arguments:
-            return True
+        if found and found.dead_letter_exchange is not None:
+            return True  # Dead letters would stay there.
         gets_rejected_messages = any(
             target in self._targets[other.name]
             for other in self._queues.values()

@@ -1,14 +1,18 @@
 """Follow a message from an exchange through the bindings to its queues, as the broker does."""
 
+import operator
 from collections import deque
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field, replace
+from functools import lru_cache
+from itertools import compress
 from typing import Any
 
 from tools.trace.matching import headers_match, topic_matches
 
 # Used as the alternate exchange when a policy may name one, but the user may not read policies.
 UNKNOWN_EXCHANGE = "\0"
+MAX_CACHED_ROUTES = 1000  # A publisher may use any number of routing keys.
 
 
 @dataclass(frozen=True)
@@ -21,9 +25,8 @@ class Binding:
     to_exchange: bool = False
     arguments: Mapping[str, Any] = field(default_factory=dict)
     is_alternate: bool = False  # It stands for the exchange's alternate exchange.
-    matched_key: str = field(
-        default="", compare=False
-    )  # In a path, the message's key that matched.
+    # In a path through a direct or a topic exchange: the message's key that has matched.
+    matched_key: str = field(default="", compare=False)
 
 
 Paths = dict[str, list[Binding]]  # By queue, the bindings that bring a message there.
@@ -37,6 +40,7 @@ class UnknownRoute(Exception):
     "policy"    the user may not read a policy that applies
     "unlisted"  the broker has not listed the queue, or the whole topology is assumed
     "cycle"     the broker may drop a dead letter that returns to a queue in which it has been
+    "kept"      a dead letter has no route, but its queue keeps it and tries again later
 
     `exchange` and `exchange_type` are those of the exchange at which the doubt arises, or ""."""
 
@@ -53,19 +57,29 @@ class Envelope:
 
     keys: tuple[str, ...]  # The routing key, and then those of the headers CC and BCC.
     headers: Mapping | None  # None if they are not known.
+    has_all_keys: bool = True
+    uncertain_headers: frozenset[str] = frozenset()  # The broker may have added or removed them.
 
     @classmethod
     def of(cls, routing_key: str, headers: Mapping | None) -> "Envelope":
+        """Return the envelope of a published message (docs/facts.md, broker 46).
+
+        Raises UnknownRoute if the broker refuses the message because of its CC or BCC."""
+        if headers is None:
+            return cls((routing_key,), None, has_all_keys=False)
         keys = [routing_key]
         for name in "CC", "BCC":
-            listed = (headers or {}).get(name)
-            if isinstance(listed, list):
-                keys += [key for key in listed if isinstance(key, str)]
+            listed = headers.get(name, [])
+            if not isinstance(listed, list):
+                raise UnknownRoute("headers")
+            keys += [key for key in listed if isinstance(key, str)]
+        if "BCC" in headers:
+            headers = {name: value for name, value in headers.items() if name != "BCC"}
         return cls(tuple(keys), headers)
 
 
 class Router:
-    """The exchanges of a vhost. `has_queue` says whether there is a queue of some name."""
+    """Routes through the given bindings. `has_queue` says whether a queue of some name exists."""
 
     def __init__(
         self,
@@ -82,12 +96,14 @@ class Router:
                 self._alternates[binding.source] = binding
             else:
                 self._bindings.setdefault(binding.source, []).append(binding)
+        self._matching_keys = lru_cache(MAX_CACHED_ROUTES)(self._match_keys)
 
     def paths(self, exchange: str, envelope: Envelope) -> Paths:
-        """Return a shortest path to each queue that gets the message. Raises UnknownRoute."""
-        if not exchange:  # Every queue is bound to the default exchange by its own name.
-            queues = filter(self._has_queue, envelope.keys)
-            return {queue: [Binding("", queue, queue, matched_key=queue)] for queue in queues}
+        """Return a shortest path to each queue that gets the message. Raises UnknownRoute.
+
+        Like the broker, it visits each exchange once (docs/facts.md, broker 45)."""
+        if not exchange:
+            return self._default_paths(envelope)
         to_queues: Paths = {}
         to_exchanges: Paths = {exchange: []}
         unvisited = deque([exchange])
@@ -101,25 +117,44 @@ class Router:
                         unvisited.append(binding.target)
         return to_queues
 
+    def _default_paths(self, envelope: Envelope) -> Paths:
+        """Every queue is bound to the default exchange by its own name."""
+        queues = list(filter(self._has_queue, envelope.keys))
+        if not queues and not envelope.has_all_keys:
+            raise UnknownRoute("headers", "", "direct")
+        return {queue: [Binding("", queue, queue, matched_key=queue)] for queue in queues}
+
     def _matching(self, exchange: str, envelope: Envelope) -> list[Binding]:
         """Return the exchange's bindings that match. Raises UnknownRoute."""
         exchange_type = self._exchange_type(exchange)
-        bindings = self._bindings.get(exchange, [])
-        if exchange_type == "fanout":
-            return bindings
-        if exchange_type in ("direct", "topic"):
-            matches = topic_matches if exchange_type == "topic" else str.__eq__
-            return [
-                replace(binding, matched_key=key)
-                for key in envelope.keys
-                for binding in bindings
-                if matches(binding.routing_key, key)
-            ]
-        if exchange_type != "headers":
+        if exchange_type not in ("fanout", "direct", "topic", "headers"):
             raise UnknownRoute("plugin", exchange, exchange_type)
-        if envelope.headers is None:
+        bindings = self._bindings.get(exchange, [])
+        if exchange_type == "fanout" or not bindings:
+            return bindings
+        if exchange_type == "headers":
+            matches = [
+                headers_match(binding.arguments, envelope.headers, envelope.uncertain_headers)
+                for binding in bindings
+            ]
+            matching = list(compress(bindings, matches))
+            is_certain = None not in matches
+        else:
+            matching = self._matching_keys(exchange, envelope.keys)
+            is_certain = bool(matching) or envelope.has_all_keys
+        if not is_certain:
             raise UnknownRoute("headers", exchange, exchange_type)
-        return [each for each in bindings if headers_match(each.arguments, envelope.headers)]
+        return matching
+
+    def _match_keys(self, exchange: str, keys: tuple[str, ...]) -> list[Binding]:
+        """Return the bindings of a direct or a topic exchange that match one of the keys."""
+        matches = topic_matches if self._exchange_type(exchange) == "topic" else operator.eq
+        return [
+            replace(binding, matched_key=key)
+            for key in keys
+            for binding in self._bindings[exchange]
+            if matches(binding.routing_key, key)
+        ]
 
     def _alternate(self, exchange: str) -> list[Binding]:
         """Return the binding to the exchange's alternate exchange, if it has one."""

@@ -8,8 +8,8 @@ from common.exchange import DEAD_LETTER_QUEUE, EXCHANGE
 from common.exchange import topology as topology_of_the_kit
 from ecomarket import CONSUMERS
 from terminal.config import Settings
+from tools.trace import dead_lettering, roles
 from tools.trace.broker_queue import BrokerQueue as BrokerQueue
-from tools.trace.roles import Roles
 from tools.trace.routing import UNKNOWN_EXCHANGE as UNKNOWN_EXCHANGE
 from tools.trace.routing import Binding as Binding
 from tools.trace.routing import Envelope, Paths, Router
@@ -47,7 +47,10 @@ class Topology:
             Binding(exchange, "", alternate, to_exchange=True, is_alternate=True)
             for exchange, alternate in (alternates or {}).items()
         ]
-        self._bound_queues = {each.target for each in self.bindings if not each.to_exchange}
+        self._bindings_to: dict[str, list[Binding]] = {}  # By queue.
+        for binding in self.bindings:
+            if not binding.to_exchange:
+                self._bindings_to.setdefault(binding.target, []).append(binding)
         self._router = Router(
             self.exchange_type, [*self.bindings, *self.alternate_bindings], self._has_queue
         )
@@ -62,7 +65,7 @@ class Topology:
 
     def has_bindings(self, queue: str) -> bool:
         """Return whether the queue is bound to any exchange other than the default one."""
-        return queue in self._bound_queues
+        return queue in self._bindings_to
 
     def bound(self, exchange: str) -> set[str]:
         """Return the queues that are bound directly to an exchange."""
@@ -81,22 +84,24 @@ class Topology:
     def paths(self, exchange: str, routing_key: str, headers: Mapping | None = None) -> Paths:
         """Return the bindings that bring a message to each of its queues.
 
-        `headers` is None if they are not known. An empty result means that certainly no queue gets
-        the message. Raises UnknownRoute if the result cannot be known."""
-        return self._paths(exchange, Envelope.of(routing_key, headers))
+        `headers` is None if they are not known; CC and BCC may then add queues. An empty result
+        means that certainly no queue gets the message. Raises UnknownRoute."""
+        return self._checked(self._router.paths(exchange, Envelope.of(routing_key, headers)))
 
     def has_route(self, exchange: str, routing_key: str) -> bool:
-        """Return False only if this topology routes the message to no queue."""
+        """Return False only if the known bindings take this routing key to no queue."""
         if routing_key.startswith(REPLY_TO):
             return True
         try:
-            return bool(self.route(exchange, routing_key))
+            return bool(self._router.paths(exchange, Envelope((routing_key,), None)))
         except UnknownRoute:
             return True
 
-    def _paths(self, exchange: str, envelope: Envelope) -> Paths:
-        paths = self._router.paths(exchange, envelope)
-        return {queue: paths[queue] for queue in sorted(paths, key=sort_key)}
+    def _checked(self, paths: Paths) -> Paths:
+        """Return the paths in the order of the page. An assumed topology cannot prove a loss."""
+        if self.problem and not paths:
+            raise UnknownRoute("unlisted")
+        return {queue: paths[queue] for queue in sorted(paths, key=self.sort_key)}
 
     def _has_queue(self, queue: str) -> bool:
         return queue in self.queues or queue in self.omitted
@@ -105,9 +110,7 @@ class Topology:
 
     def dead_letter_exchange(self, queue: str) -> str | None:
         """Return the queue's dead-letter exchange, or None if it has none or is unknown."""
-        arguments = self.queues[queue].arguments if queue in self.queues else {}
-        exchange = arguments.get("x-dead-letter-exchange")
-        return exchange if isinstance(exchange, str) else None
+        return self.queues[queue].dead_letter_exchange if queue in self.queues else None
 
     def dead_letter_paths(
         self,
@@ -120,22 +123,23 @@ class Topology:
         """Return the paths of a message that is rejected, expires or overflows, as paths() does.
 
         `routing_key` and `headers` are those with which it was published or delivered. `rejected`
-        says that a consumer has rejected it, in which case the broker looks for no cycle."""
+        says that a consumer has rejected it, in which case the broker looks for no cycle. An empty
+        result means that the broker certainly drops it. Raises UnknownRoute."""
         if queue not in self.queues:
             raise UnknownRoute("unlisted")
-        found = self.queues[queue]
-        exchange = self.dead_letter_exchange(queue)
-        own_key = found.arguments.get("x-dead-letter-routing-key")
-        if found.has_unknown_policy and (exchange is None or own_key is None):
-            raise UnknownRoute("policy")
-        if exchange is None:
-            if self.problem:
-                raise UnknownRoute("unlisted")
-            return {}
-        envelope = Envelope.of(routing_key, headers)
-        if own_key is not None:
-            envelope = Envelope((str(own_key),), headers)
-        return self._paths(exchange, envelope)
+        return self._checked(
+            dead_lettering.paths_from(
+                self.queues[queue], routing_key, headers, rejected, self._router
+            )
+        )
+
+    def after_dead_lettering(
+        self, queue: str, routing_key: str, headers: Mapping | None, *, rejected: bool = False
+    ) -> tuple[str, Mapping | None]:
+        """Return the routing key and the headers with which a dead letter of `queue` goes on."""
+        own_key = self.queues[queue].dead_letter_key if queue in self.queues else None
+        new_key = routing_key if own_key is None else own_key
+        return new_key, dead_lettering.with_death(headers, queue, rejected)
 
     def dead_letter_target(
         self,
@@ -158,26 +162,38 @@ class Topology:
             return self.dead_letter_target(queue, routing_key, headers)
         return ""
 
-    def _usual_targets(self, queue: str) -> list[str]:
-        """Return the queues that the dead letters of `queue` reach, judging by its bindings.
+    def _usual_targets(self, queue: BrokerQueue) -> set[str]:
+        """Return the queues that its dead letters probably reach, without a message to go by.
 
-        A message keeps the key with which it came: that of a binding, or else the queue's name."""
-        keys = {
-            binding.routing_key
-            for binding in self.bindings
-            if binding.target == queue and not binding.to_exchange
-        }
+        A message keeps the key with which it came, which is usually that of a binding or else the
+        queue's name. If any key or header may come, so may any queue of the exchange."""
+        exchange = queue.dead_letter_exchange
+        if exchange is None:
+            return set()
+        bindings = self._bindings_to.get(queue.name) or [Binding("", queue.name, queue.name)]
+        if queue.dead_letter_key is not None:
+            bindings = [Binding("", queue.dead_letter_key, queue.name)]
         targets = set[str]()
-        for key in keys or {queue}:
+        for key in {binding.routing_key for binding in bindings}:
             with suppress(UnknownRoute):
-                targets.update(self.dead_letter_paths(queue, key, {}, rejected=True))
-        return sorted(targets, key=sort_key)
+                targets.update(self._router.paths(exchange, Envelope((key,), {})))
+        depends_on_message = self.exchange_type(exchange) == "headers" or any(
+            self.exchange_type(binding.source) != "direct" for binding in bindings
+        )
+        return self.bound(exchange) if depends_on_message and not targets else targets
 
     # ------------------------------------------------------------ queues
 
     @cached_property
-    def _roles(self) -> Roles:
-        return Roles(self.queues, {queue: self._usual_targets(queue) for queue in self.queues})
+    def _roles(self) -> roles.Roles:
+        targets = {name: self._usual_targets(queue) for name, queue in self.queues.items()}
+        return roles.Roles(self.queues, targets)
+
+    def sort_key(self, queue: str) -> tuple[bool, int, str]:
+        """Sort the kit's consumer queues first, then others by name, and dead letters last."""
+        order = list(CONSUMERS.values())
+        position = order.index(queue) if queue in order and self.is_kit_queue(queue) else len(order)
+        return self.receives_dead_letters(queue), position, queue
 
     def is_kit_queue(self, queue: str) -> bool:
         """Return whether the queue has one of the kit's names and the kit's arguments for it."""
@@ -193,15 +209,11 @@ class Topology:
 
     def is_retry_queue(self, queue: str) -> bool:
         """Return whether messages wait here for the TTL, and then go to a work queue."""
-        return queue in self._roles.retry_queues
+        return queue in self._roles.work_queues
 
     def work_queue_of(self, retry_queue: str) -> str:
         """Return the queue to which a retry queue's messages return, or "" for any other queue."""
-        if not self.is_retry_queue(retry_queue):
-            return ""
-        targets = [each for each in self._usual_targets(retry_queue) if each != retry_queue]
-        named = [target for target in targets if retry_queue.startswith(target)]
-        return max(named, key=len, default=targets[0])
+        return self._roles.work_queues.get(retry_queue, "")
 
     def delays_requeues(self, queue: str) -> bool:
         """Return whether the queue uses the delayed retry of RabbitMQ 4.3.
@@ -229,9 +241,7 @@ def sort_key(queue: str) -> tuple[bool, int, str]:
 def assumed_topology(
     settings: Settings, asked_at: float, problem: str, *consumer_queues: str
 ) -> Topology:
-    """Return what the kit's scripts declare, for use when the management API does not respond.
-
-    It covers the given consumer queues, or by default those of all consumers."""
+    """Return what the kit's scripts declare for these consumer queues, or by default for all."""
     queues = topology_of_the_kit(settings, *consumer_queues)
     return Topology(
         queues=[BrokerQueue(queue.name, queue.arguments, settings.queue_type) for queue in queues],

@@ -1,0 +1,67 @@
+"""What the broker does to a message that is rejected, expires or overflows in a queue."""
+
+from collections.abc import Mapping
+from dataclasses import replace
+
+from tools.trace.broker_queue import BrokerQueue
+from tools.trace.routing import Envelope, Paths, Router, UnknownRoute
+
+# The broker writes these headers itself.
+BROKER_HEADERS = frozenset(
+    {"x-death", "x-delivery-count", "x-acquired-count"}
+    | {
+        f"x-{which}-death-{detail}"
+        for which in ("first", "last")
+        for detail in ("exchange", "queue", "reason")
+    }
+)
+
+
+def paths_from(
+    queue: BrokerQueue, routing_key: str, headers: Mapping | None, rejected: bool, router: Router
+) -> Paths:
+    """Return the paths of a dead letter of this queue. Raises UnknownRoute."""
+    exchange = queue.dead_letter_exchange
+    if queue.has_unknown_policy and (exchange is None or queue.dead_letter_key is None):
+        raise UnknownRoute("policy")
+    if exchange is None:
+        return {}
+    paths = router.paths(exchange, _envelope(queue, routing_key, headers))
+    if not paths and queue.arguments.get("x-dead-letter-strategy") == "at-least-once":
+        raise UnknownRoute("kept", exchange)  # docs/facts.md, broker 2
+    if not rejected and paths.keys() & {queue.name, *_left_without_reject(headers)}:
+        raise UnknownRoute("cycle", exchange)  # docs/facts.md, broker 48
+    return paths
+
+
+def with_death(headers: Mapping | None, queue: str, rejected: bool) -> Mapping | None:
+    """Return the headers with as much of a new entry in x-death as routing depends on."""
+    if headers is None:
+        return None
+    death = {"queue": queue, "reason": "rejected" if rejected else "expired"}
+    earlier = [each for each in _deaths(headers) if each != death]
+    return {**headers, "x-death": [death, *earlier]}
+
+
+def _envelope(queue: BrokerQueue, routing_key: str, headers: Mapping | None) -> Envelope:
+    """A dead letter keeps its keys, unless its queue replaces them (docs/facts.md, broker 46)."""
+    envelope = Envelope.of(routing_key, headers)
+    if queue.dead_letter_key is not None:
+        return Envelope(
+            keys=(queue.dead_letter_key,),
+            headers=envelope.headers,
+            uncertain_headers=BROKER_HEADERS | ({"CC"} & set(headers or ())),
+        )
+    if _deaths(headers) and {"CC", "BCC"} & set(headers or ()):
+        raise UnknownRoute("headers")  # An earlier queue may have replaced those keys.
+    return replace(envelope, uncertain_headers=BROKER_HEADERS)
+
+
+def _left_without_reject(headers: Mapping | None) -> set[str]:
+    """Return the queues that have dead-lettered the message although nobody had rejected it."""
+    return {str(each.get("queue")) for each in _deaths(headers) if each.get("reason") != "rejected"}
+
+
+def _deaths(headers: Mapping | None) -> list[dict]:
+    listed = (headers or {}).get("x-death")
+    return [each for each in listed if isinstance(each, dict)] if isinstance(listed, list) else []
