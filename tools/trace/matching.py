@@ -44,7 +44,7 @@ def headers_match(
     matches = {
         None
         if headers is None or name in uncertain
-        else name in headers and _value_matches(_comparable(wanted), _comparable(headers[name]))
+        else name in headers and _value_matches(_as_text(wanted), _as_text(headers[name]))
         for name, wanted in arguments.items()
         if name != "x-match" and (mode.endswith("-with-x") or not name.startswith("x-"))
     }
@@ -70,15 +70,13 @@ def _value_matches(wanted: Any, value: Any) -> bool | None:
         return wanted is value
     if isinstance(value, Decimal):  # A decimal is listed as a float with other digits.
         return None if isinstance(wanted, (float, Decimal)) else False
+    if isinstance(value, datetime):  # Only 3.10 says that it is its number of seconds.
+        return None if isinstance(wanted, (int, float, datetime)) else False
     if isinstance(wanted, float) or isinstance(value, float):  # Only 3.10 says that 1 is 1.0.
         return None if wanted == value else False
     return bool(wanted == value)
 
 
-def _comparable(value: Any) -> Any:
-    """The broker does not tell bytes from text, or a timestamp from a number."""
-    if isinstance(value, bytes):
-        return value.decode(errors="surrogateescape")
-    if isinstance(value, datetime):
-        return int(value.timestamp())
-    return value
+def _as_text(value: Any) -> Any:
+    """The broker does not tell bytes from text."""
+    return value.decode(errors="surrogateescape") if isinstance(value, bytes) else value
