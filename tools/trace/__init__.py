@@ -20,6 +20,7 @@ topology.py     the exchanges, queues and bindings at one moment
   routing.py      follows a message through the exchanges to its queues
   matching.py     compares one binding with one message
   roles.py        which queues are the kit's, retry queues or dead letter queues
+rows.py         the queues that the page draws, and their order
 links.py        the exchanges and bindings that the page draws
 queue_names.py  readable names for the queues that the broker has named
 risks.py        the ways of losing events that a program's traffic shows

@@ -31,7 +31,7 @@ class LiveTracker:
         self.tracker = Tracker(BrokerUrl(settings.urls[0]).vhost, self._emit)
         self.state = self.tracker.state
         # Assume that the retry queues of the settings are in use until a client declares others.
-        self.state.declared_at = {queue.name: 0.0 for queue in topology(settings)}
+        self.state.rows.declared_at = {queue.name: 0.0 for queue in topology(settings)}
         self.state.emit_snapshot(time.time())
         self._poller = Poller(settings, self._handle_poll_result)
         self._poller.start()

@@ -3,7 +3,6 @@
 A change to a copy is emitted as a Step. Any other change is emitted as a Snapshot.
 """
 
-import math
 from collections import Counter
 from collections.abc import Callable
 from dataclasses import replace
@@ -34,9 +33,9 @@ from tools.trace.process import Process
 from tools.trace.queue_names import QueueNames
 from tools.trace.refusals import Explanation, Refusal
 from tools.trace.removals import Removals
-from tools.trace.topology import REPLY_TO, Topology, sort_key
+from tools.trace.rows import Rows
+from tools.trace.topology import Topology
 
-REDECLARE_INTERVAL_S = 12  # A consumer declares the retry queues that it uses at least this often.
 REFUSAL_S = 60  # How long the page says that the broker has refused a program.
 
 
@@ -60,14 +59,11 @@ class State:
         self.ready = Counter[str]()  # The broker's last count, adjusted by the events since then.
         self.consumers: dict[str, int] = {}  # The broker's last count.
         self.unseen_consumers = Counter[str]()  # Those of them that the wire has not shown.
-        # By retry queue:
-        self.declared_at: dict[str, float] = {}
-        self._last_enqueued_at: dict[str, float] = {}
-        self._entered_by_binding = set[str]()  # A message has come that was not a retry.
 
         self._on_entry = on_entry
         self._entry_numbers = count(1)
         self._queue_names = QueueNames()
+        self.rows = Rows(self._queue_names)
         # The last two snapshots, without their number and time.
         self._last_snapshot: Snapshot | None = None
         self._previous_snapshot: Snapshot | None = None
@@ -130,12 +126,8 @@ class State:
         if is_dead_letter or self.topology.is_dead_letter_queue(queue):
             copy.state = DEAD
         elif self.topology.is_retry_queue(queue):
-            if self._is_obsolete(queue):
-                self._snapshot_version = None  # The queue was hidden, and must now be displayed.
-            if via and self.topology.has_bindings(queue) and queue not in self._entered_by_binding:
-                self._entered_by_binding.add(queue)
-                self._snapshot_version = None  # It needs a row of its own from now on.
-            self._last_enqueued_at[queue] = at
+            if self.rows.note_arrival(self.topology, queue, is_retry=not via, at=at):
+                self._snapshot_version = None
             copy.state = WAITING
             copy.due = at + self.topology.ttl_s(queue)
         else:
@@ -213,7 +205,7 @@ class State:
         self._snapshot_version = self._version()
         programs = tuple(map(self._with_role, self.processes.programs(at, self.ours, self.slow)))
         refusal = self._explain_refusal(at)
-        queues = self._queues(programs)
+        queues = self.rows.queues(self.topology, programs, self.ready, self._unacked())
         drawn_links = links.links_of(self.topology, queues, self._addressed_queues(queues, at))
         rename = self._queue_names.replace_in
         snapshot = Snapshot(
@@ -263,74 +255,20 @@ class State:
             for queue in (main, *main.retries)
         )
 
-    def _queues(self, programs: tuple[Program, ...]) -> tuple[Queue, ...]:
-        """Return the queues for a snapshot, each with its retry queues."""
-        topology = self.topology
-        visible_consumers = self.processes.consumer_counts()
-        bound = topology.bound(EXCHANGE)
-        with_own_row = self._queues_with_own_row()
-        retries: dict[str, list[Queue]] = {}
-        main_queues = []
-        for found in sorted(topology.queues.values(), key=lambda queue: queue.ttl_s):
-            name = found.name
-            unacked = self.copies.unacked[name]
-            has_unseen_consumers = self.consumers.get(name, 0) > visible_consumers[name]
-            if self.rates or self.copies.is_full or has_unseen_consumers:
+    def _unacked(self) -> dict[str, int]:
+        """Return the number of unacknowledged deliveries of each queue."""
+        unacked = {}
+        seen_consumers = self.processes.consumer_counts()
+        for name, queue in self.topology.queues.items():
+            unacked[name] = self.copies.unacked[name]
+            if (
+                self.rates
+                or self.copies.is_full
+                or self.consumers.get(name, 0) > seen_consumers[name]
+            ):
                 # The management API's count lags, but it includes the untracked deliveries.
-                unacked = max(unacked, found.unacked)
-            queue = Queue(
-                name=name,
-                ready=max(0, self.ready[name]),
-                unacked=unacked,
-                delay_s=found.ttl_s if topology.is_retry_queue(name) else 0.0,
-                kind=found.kind,
-                kit=topology.is_kit_queue(name),
-                dead_letters=topology.receives_dead_letters(name),
-            )
-            if name in with_own_row:
-                main_queues.append(queue)
-            elif queue.ready or not self._is_obsolete(name):
-                retries.setdefault(topology.work_queue_of(name), []).append(queue)
-        main_queues += [Queue(name, missing=True) for name in self._deleted_queues(programs)]
-        self._queue_names.release_all_but({queue.name for queue in main_queues})
-        main_queues = [self._with_label(queue) for queue in main_queues]
-        main_queues.sort(
-            key=lambda queue: (
-                queue.kit and queue.dead_letters,
-                queue.dead_letters and queue.name not in bound,
-                queue.name not in bound,
-                sort_key(queue.label or queue.name),
-            )
-        )
-        return tuple(
-            replace(queue, bound=queue.name in bound, retries=tuple(retries.get(queue.name, ())))
-            for queue in main_queues
-        )
-
-    def _queues_with_own_row(self) -> set[str]:
-        """Return all queues but the retry queues that are drawn with their work queue.
-
-        A retry queue has a row if its bindings bring it anything but retries."""
-        topology = self.topology
-        work_queues = {queue for queue in topology.queues if not topology.is_retry_queue(queue)}
-        rejected_to = filter(topology.has_bindings, map(topology.dead_letter_target, work_queues))
-        needs_bindings = {*self._entered_by_binding, *rejected_to, *topology.bound(EXCHANGE)}
-        return {
-            queue
-            for queue in topology.queues
-            if queue in needs_bindings or topology.work_queue_of(queue) not in work_queues
-        }
-
-    def _deleted_queues(self, programs: tuple[Program, ...]) -> set[str]:
-        """Return the queues that have gone with a program that is still displayed.
-
-        Such a program may have run for less time than the dots of its messages need."""
-        queues = {program.queue for program in programs if program.foreign and program.gone}
-        return queues - {"", REPLY_TO, *self.topology.queues, *self.topology.omitted}
-
-    def _with_label(self, queue: Queue) -> Queue:
-        label = self._queue_names.replace_in(queue.name)
-        return queue if label == queue.name else replace(queue, label=label)
+                unacked[name] = max(unacked[name], queue.unacked)
+        return unacked
 
     def _addressed_queues(self, queues: tuple[Queue, ...], at: float) -> set[str]:
         """Return the queues that other programs reach through the default exchange."""
@@ -341,24 +279,6 @@ class State:
             and not (queue.label or queue.kit or self.topology.is_dead_letter_queue(queue.name))
         }
         return unbound | self.processes.addressed_queues(at)
-
-    def _is_obsolete(self, retry_queue: str) -> bool:
-        """Return whether a retry queue is left over from an earlier value of RETRY_DELAYS.
-
-        That is the case when other retry queues of the same consumer were declared long after this
-        one was last declared or used."""
-        if not self.topology.is_kit_queue(retry_queue):
-            return False
-        prefix = retry_queue.rpartition(".")[0]
-        used_at = max(
-            self.declared_at.get(retry_queue, -math.inf),
-            self._last_enqueued_at.get(retry_queue, -math.inf),
-        )
-        return any(
-            declared_at > used_at + REDECLARE_INTERVAL_S
-            for name, declared_at in self.declared_at.items()
-            if name.startswith(prefix) and name in self.topology.queues
-        )
 
     def _notice(self) -> str:
         """Return the most important warning about the broker or about what the board cannot see."""

@@ -231,7 +231,7 @@ class Tracker:
         if event.purged:
             self.inference.purged_at[event.purged] = event.at
         if retry_delay_s(event.declared):
-            self.state.declared_at[event.declared] = event.at
+            self.state.rows.declared_at[event.declared] = event.at
 
     # ------------------------------------------------------------ broker events
 

@@ -1,0 +1,120 @@
+"""Work out the rows of the page: each queue with its counts and its retry queues, in order."""
+
+import math
+from collections.abc import Mapping
+from dataclasses import replace
+
+from common.exchange import EXCHANGE
+from tools.trace.entries import Program, Queue
+from tools.trace.queue_names import QueueNames
+from tools.trace.topology import REPLY_TO, Topology, sort_key
+
+REDECLARE_INTERVAL_S = 12  # A consumer declares the retry queues that it uses at least this often.
+
+
+class Rows:
+    """Remembers how each retry queue has been used, which decides how it is drawn."""
+
+    def __init__(self, queue_names: QueueNames) -> None:
+        self._queue_names = queue_names
+        self.declared_at: dict[str, float] = {}
+        self._last_enqueued_at: dict[str, float] = {}
+        self._entered_by_binding = set[str]()  # A message has come that was not a retry.
+
+    def note_arrival(self, topology: Topology, retry_queue: str, is_retry: bool, at: float) -> bool:
+        """Record that a message has entered a retry queue. Return whether the rows change."""
+        was_hidden = self._is_obsolete(topology, retry_queue)
+        self._last_enqueued_at[retry_queue] = at
+        needs_row = not is_retry and topology.has_bindings(retry_queue)
+        if needs_row and retry_queue not in self._entered_by_binding:
+            self._entered_by_binding.add(retry_queue)
+            return True
+        return was_hidden
+
+    def queues(
+        self,
+        topology: Topology,
+        programs: tuple[Program, ...],
+        ready: Mapping[str, int],
+        unacked: Mapping[str, int],
+    ) -> tuple[Queue, ...]:
+        """Return the value for Snapshot.queues."""
+        bound = topology.bound(EXCHANGE)
+        with_own_row = self._queues_with_own_row(topology)
+        rows = []
+        retries: dict[str, list[Queue]] = {}
+        for found in sorted(topology.queues.values(), key=lambda queue: queue.ttl_s):
+            name = found.name
+            queue = Queue(
+                name=name,
+                ready=max(0, ready[name]),
+                unacked=unacked[name],
+                delay_s=found.ttl_s if topology.is_retry_queue(name) else 0.0,
+                kind=found.kind,
+                kit=topology.is_kit_queue(name),
+                dead_letters=topology.receives_dead_letters(name),
+            )
+            if name in with_own_row:
+                rows.append(queue)
+            elif queue.ready or not self._is_obsolete(topology, name):
+                retries.setdefault(topology.work_queue_of(name), []).append(queue)
+        rows += [Queue(name, missing=True) for name in _deleted_queues(topology, programs)]
+        self._queue_names.release_all_but({queue.name for queue in rows})
+        rows = [
+            replace(
+                queue,
+                label=self._label(queue.name),
+                bound=queue.name in bound,
+                retries=tuple(retries.get(queue.name, ())),
+            )
+            for queue in rows
+        ]
+        return tuple(sorted(rows, key=lambda queue: _position(topology, queue)))
+
+    def _queues_with_own_row(self, topology: Topology) -> set[str]:
+        """Return all queues but the retry queues that are drawn with their work queue.
+
+        A retry queue has a row if its bindings bring it anything but retries."""
+        work_queues = {queue for queue in topology.queues if not topology.is_retry_queue(queue)}
+        rejected_to = filter(topology.has_bindings, map(topology.dead_letter_target, work_queues))
+        needs_bindings = {*self._entered_by_binding, *rejected_to, *topology.bound(EXCHANGE)}
+        return {
+            queue
+            for queue in topology.queues
+            if queue in needs_bindings or topology.work_queue_of(queue) not in work_queues
+        }
+
+    def _label(self, queue: str) -> str:
+        label = self._queue_names.replace_in(queue)
+        return "" if label == queue else label
+
+    def _is_obsolete(self, topology: Topology, retry_queue: str) -> bool:
+        """Return whether a retry queue is left over from an earlier value of RETRY_DELAYS.
+
+        That is the case when other retry queues of the same consumer were declared long after this
+        one was last declared or used."""
+        if not topology.is_kit_queue(retry_queue):
+            return False
+        prefix = retry_queue.rpartition(".")[0]
+        used_at = max(
+            self.declared_at.get(retry_queue, -math.inf),
+            self._last_enqueued_at.get(retry_queue, -math.inf),
+        )
+        return any(
+            declared_at > used_at + REDECLARE_INTERVAL_S
+            for name, declared_at in self.declared_at.items()
+            if name.startswith(prefix) and name in topology.queues
+        )
+
+
+def _deleted_queues(topology: Topology, programs: tuple[Program, ...]) -> set[str]:
+    """Return the queues that have gone with a program that is still displayed.
+
+    Such a program may have run for less time than the dots of its messages need."""
+    queues = {program.queue for program in programs if program.foreign and program.gone}
+    return queues - {"", REPLY_TO, *topology.queues, *topology.omitted}
+
+
+def _position(topology: Topology, queue: Queue) -> tuple:
+    """Bound queues come first, then the others, and the kit's dead letter queue last."""
+    return queue.kit and queue.dead_letters, not queue.bound, sort_key(queue.label or queue.name)
