@@ -118,7 +118,7 @@ def test_the_courses_retries_are_one_chain_of_attempts_for_each_consumer(board, 
     snapshot = board.snapshot()
     assert [each.name for each in snapshot.exchanges] == ["dead_letters", EXCHANGE]
     assert [(each.name, each.kit, each.dead_letters) for each in snapshot.queues] == [
-        *((name, False, False) for name in course_project.QUEUES),
+        *((name, False, False) for name in sorted(course_project.QUEUES)),
         (DEAD_LETTER_QUEUE, False, True),
     ]
 
@@ -313,7 +313,7 @@ def test_no_script_of_the_kit_that_ends_normally_has_died(board):
 
 
 def test_a_students_queues_are_not_the_kits_because_of_their_names(board):
-    names = ["email_queue", "email_queue.retry.5s", "email_queue.turn", DEAD_LETTER_QUEUE]
+    names = [DEAD_LETTER_QUEUE, "email_queue", "email_queue.retry.5s", "email_queue.turn"]
     with pika.BlockingConnection(pika.URLParameters(board.kit.url)) as connection:
         channel = connection.channel()
         for name in names:

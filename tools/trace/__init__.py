@@ -18,6 +18,7 @@ removals.py     when queues and bindings were removed
 topology.py     the exchanges, queues and bindings at one moment
   broker_queue.py one queue and its arguments
   routing.py      follows a message through the exchanges to its queues
+  dead_lettering.py  what the broker does to a rejected or expired message
   matching.py     compares one binding with one message
   roles.py        which queues are the kit's, retry queues or dead letter queues
 rows.py         the queues that the page draws, and their order

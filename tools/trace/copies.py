@@ -33,7 +33,7 @@ class Copy:
     # These two identify it in a delivery or a retry.
     message_id: str
     body_hash: int
-    # These two decide where it is dead-lettered to. The headers are None while they are unknown.
+    # These two decide where it is dead-lettered to.
     routing_key: str
     headers: Mapping | None
     exchange: str = ""  # Step.exchange

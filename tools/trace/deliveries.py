@@ -27,9 +27,6 @@ class Deliveries:
             return
         copy.attempt = max(copy.attempt, attempt_of(headers))  # Only the kit sets that header.
         copy.replays = replays_of(headers)
-        if copy.headers is None:  # The broker has dead-lettered it, and may have changed both.
-            copy.routing_key = event.message.routing_key
-            copy.headers = headers
         # A redelivered dead letter was only viewed before, so it is not marked as redelivered.
         copy.redelivered = event.redelivered and not state.topology.is_dead_letter_queue(queue)
         failures = headers.get("x-delivery-count")  # Only quorum queues set this header.
@@ -141,6 +138,8 @@ class Deliveries:
             state.finish(copy, DONE, sentences.done_in_stream(process.name, copy.queue), at)
         elif state.topology.is_dead_letter_queue(copy.queue):
             state.finish(copy, GONE, sentences.discarded(process.name), at)
+        elif copy.has_failed and state.topology.receives_dead_letters(copy.queue):
+            self._finish_done(copy, sentences.read_dead_letter(process.name, copy.queue), at)
         elif self._is_duplicate(copy):
             state.finish(copy, DONE, sentences.done_twice(process.name), at, DUPLICATE)
         else:

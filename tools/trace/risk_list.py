@@ -74,8 +74,6 @@ def _entry(findings: list[Finding], at: float) -> Risk:
         (finding.name, finding.queue if "{queue}" in rule.problem else "") for finding in findings
     )
     text = f"{rule.describe(first.name, first.queue)}."
-    if first.is_loss and not rule.is_loss:
-        text += f" {sentences.has_lost_a_message()}"
     if others := list(programs)[1:]:
         text += f" {sentences.also_happens_to(others)}"
     return Risk(

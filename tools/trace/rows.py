@@ -7,7 +7,7 @@ from dataclasses import replace
 from common.exchange import EXCHANGE
 from tools.trace.entries import Program, Queue
 from tools.trace.queue_names import QueueNames
-from tools.trace.topology import REPLY_TO, Topology, sort_key
+from tools.trace.topology import REPLY_TO, Topology
 
 REDECLARE_INTERVAL_S = 12  # A consumer declares the retry queues that it uses at least this often.
 
@@ -117,4 +117,8 @@ def _deleted_queues(topology: Topology, programs: tuple[Program, ...]) -> set[st
 
 def _position(topology: Topology, queue: Queue) -> tuple:
     """Bound queues come first, then the others, and the kit's dead letter queue last."""
-    return queue.kit and queue.dead_letters, not queue.bound, sort_key(queue.label or queue.name)
+    return (
+        queue.kit and queue.dead_letters,
+        not queue.bound,
+        topology.sort_key(queue.label or queue.name),
+    )

@@ -285,7 +285,7 @@ def _times(count: int) -> str:
 def _disposal(targets: Targets) -> str:
     """Say what the broker does with a message that it takes out of a queue."""
     if targets is None:
-        return "lo saca de la cola, pero no se sabe adónde va"
+        return "lo da por fallido, pero no se sabe adónde va"
     return f"lo pasa a {listed(targets)}" if targets else "lo borra"
 
 
@@ -348,6 +348,10 @@ def looked_at(program: str) -> str:
 
 def only_looked_at(program: str, queue: str) -> str:
     return f"{program} solo lo miró: sin ack, el broker lo devuelve a {queue}."
+
+
+def read_dead_letter(program: str, queue: str) -> str:
+    return f"{program} lee el mensaje fallido y da el ack: el broker lo borra de {queue}."
 
 
 def replayed(program: str, queue: str) -> str:
@@ -452,10 +456,6 @@ def uncertain() -> str:
 def earlier_program(name: str) -> str:
     """Name a program that has ended, and whose name another one has now."""
     return f"el anterior {name}"
-
-
-def has_lost_a_message() -> str:
-    return "Así ya se ha perdido algún mensaje."
 
 
 def also_happens_to(programs: Sequence[tuple[str, str]]) -> str:

@@ -19,6 +19,7 @@ from tools.trace.entries import (
     HELD,
     PUBLISHED,
     QUEUED,
+    REJECTED,
     UNKNOWN,
     WAITING,
     Entry,
@@ -154,12 +155,10 @@ class State:
     def _dead_letter(self, copy: Copy, queue: str, departure: Departure, at: float) -> None:
         copy.via = links.dead_letter_path(self.topology, copy, queue)
         copy.has_failed = True
-        # The broker removes the expiration property and adds headers. It may replace the key.
-        copy.expires_s = 0.0
-        copy.headers = None
-        source = self.topology.queues.get(copy.queue)
-        arguments = source.arguments if source else {}
-        copy.routing_key = str(arguments.get("x-dead-letter-routing-key", copy.routing_key))
+        copy.expires_s = 0.0  # Dead-lettering removes the expiration property.
+        copy.routing_key, copy.headers = self.topology.after_dead_lettering(
+            copy.queue, copy.routing_key, copy.headers, rejected=departure.reason == REJECTED
+        )
         self.enqueue(copy, queue, departure.why, at, reason=departure.reason)
 
     def _note_loss(self, copy: Copy, departure: Departure) -> None:
