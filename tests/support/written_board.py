@@ -66,6 +66,8 @@ class WrittenLog:
                 sum(step.place in held for step in standing),
                 delay_s,
                 retries,
+                kit=True,
+                dead_letters=name == DEAD_LETTER_QUEUE,
             )
 
         queues = [

@@ -1,9 +1,8 @@
 // What the buttons do, given what the diagram shows: a verb, the order for the board, and if it does
 // not apply now, why not.
 
-import {DEAD_LETTERS} from "./picture.js";
+import {isKitDeadLetterQueue} from "./kit.js";
 
-export const KIT_CONSUMERS = ["email", "loyalty", "analytics"]; // consumers
 export const CONSUMER_KEYS = ["qwert", "asdfg", "zxcvb"]; // a row of keys for each row of the diagram
 
 const BROKER_IS_DOWN = "El broker está parado. Arráncalo antes.";
@@ -28,16 +27,19 @@ export const DEAD_LETTER_ACTIONS = [
 ];
 
 function whyNoDeadLetters({queues}) {
-  const queue = queues.find(({name}) => name === DEAD_LETTERS);
-  return queue?.ready || queue?.unacked ? "" : "No hay mensajes fallidos.";
+  const filled = queues.filter(({deadLetters, ready, unacked}) => deadLetters && ready + unacked);
+  if (filled.some(isKitDeadLetterQueue)) {
+    return "";
+  }
+  return filled.length ? `${filled[0].name} no es del kit, y este botón solo actúa en la del kit.`
+    : "No hay mensajes fallidos.";
 }
 
 // `program` is the one of the queue's consumers that is chosen, if there is any.
 export const CONSUMER_ACTIONS = [
-  (consumer) => ({
+  (consumer, program, queue) => ({
     verb: "Arrancar", object: consumer, order: {do: "start", consumer},
-    whyNot: KIT_CONSUMERS.includes(consumer) ? ""
-      : `El tablero no sabe arrancar ${consumer}: hazlo en una terminal.`}),
+    whyNot: queue.kit ? "" : `${queue.name} no es del kit: arranca su consumidor en una terminal.`}),
   (consumer, program) => ({
     verb: "Parar", order: {do: "stop", program: program?.id},
     whyNot: whyNotOurs(consumer, program)}),

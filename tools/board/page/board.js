@@ -1,7 +1,6 @@
 // Start the page and connect its parts. A saved page contains its log, and has no server.
 // The exports are for the tests and for benchmarks/board_latency.py.
 
-import {KIT_CONSUMERS} from "./actions.js";
 import {Buttons} from "./buttons.js";
 import {ClassView} from "./class.js";
 import {Code} from "./code.js";
@@ -17,7 +16,6 @@ import {Life} from "./life.js";
 import {Line} from "./line.js";
 import {Log} from "./log.js";
 import {BEGINNING, News} from "./news.js";
-import {DEAD_LETTERS} from "./picture.js";
 import {showOutbox} from "./outbox.js";
 import {Places} from "./places.js";
 import {Prediction} from "./prediction.js";
@@ -41,8 +39,7 @@ if (saved) {
   document.body.classList.add("saved");
   document.querySelectorAll(".acts").forEach((element) => element.remove());
 }
-const kitQueues = [...KIT_CONSUMERS.map((name) => `${name}_queue`), DEAD_LETTERS];
-export const log = new Log(saved ? [] : kitQueues);
+export const log = new Log(!saved);
 const places = new Places(byId("diagram"));
 const work = new Work();
 const diagram = new Diagram(byId("diagram"), places, work, () => dots.placesMoved());

@@ -1,12 +1,12 @@
 // The buttons that act on real processes.
 
 import {
-  BROKER_ACTIONS, CONSUMER_ACTIONS, CONSUMER_KEYS, DEAD_LETTER_ACTIONS, KIT_CONSUMERS, MODES,
+  BROKER_ACTIONS, CONSUMER_ACTIONS, CONSUMER_KEYS, DEAD_LETTER_ACTIONS, MODES,
 } from "./actions.js";
 import {byId, make, setText} from "./dom.js";
 import {EMPTY_SCENE} from "./entries.js";
 import {keyCap} from "./keys.js";
-import {consumerOf, DEAD_LETTERS} from "./picture.js";
+import {consumerOf, isKitDeadLetterQueue, KIT_CONSUMERS} from "./kit.js";
 
 // After each event, the page suggests the next of these names.
 const SUGGESTED_NAMES = ["Juan", "Ana", "Luis", "Eva", "Raúl", "Inés", "Omar", "Sara", "Hugo", "Lía",
@@ -141,28 +141,31 @@ export class Buttons {
     for (const act of [...BROKER_ACTIONS, ...DEAD_LETTER_ACTIONS]) {
       act.button.update(act.now(scene));
     }
-    const rows = scene.queues.filter(({name}) => name !== DEAD_LETTERS);
-    rows.forEach(({name}, index) => this._showRow(name, CONSUMER_KEYS[index] ?? ""));
+    const rows = scene.queues.filter((queue) => !isKitDeadLetterQueue(queue));
+    rows.forEach((queue, index) => this._showRow(queue, CONSUMER_KEYS[index] ?? ""));
   }
 
   _showRow(queue, keys) {
-    const parent = document.querySelector(`.consumers[data-queue="${CSS.escape(queue)}"]`);
+    const parent = document.querySelector(`.consumers[data-queue="${CSS.escape(queue.name)}"]`);
     if (!parent) { // it is not there at the moment that is shown
       return;
     }
-    const consumer = consumerOf(queue);
-    let row = this._rows.get(queue);
+    const consumer = consumerOf(queue.name);
+    let row = this._rows.get(queue.name);
     if (!row || !parent.contains(row[0].element)) {
       const acts = make("div", "acts extra consumer-acts");
       parent.append(acts);
       row = CONSUMER_ACTIONS.map((_, index) => new ActionButton(
         acts, consumer, keys[index] ?? "", this._press));
-      this._rows.set(queue, row);
+      this._rows.set(queue.name, row);
     }
-    const program = this._programOf(queue);
-    row.forEach((button, index) => button.update(
-      {object: program?.name, ...CONSUMER_ACTIONS[index](consumer, program)}));
-    this._markChosen(parent, queue, program);
+    const program = this._programOf(queue.name);
+    row.forEach((button, index) => {
+      button.update({object: program?.name, ...CONSUMER_ACTIONS[index](consumer, program, queue)});
+      // Beside another program's queue, only the buttons that apply are offered.
+      button.element.hidden = !queue.kit && button.whyNot !== "";
+    });
+    this._markChosen(parent, queue.name, program);
   }
 
   _programOf(queue) {

@@ -1,7 +1,7 @@
 // The lines of the real scripts that a step is about. The one that the message has reached is marked.
 
 import {make, setText} from "./dom.js";
-import {DEAD_LETTERS} from "./picture.js";
+import {DEAD_LETTERS} from "./kit.js";
 
 const CAPTIONS = { // by the moments of tools/lessons/excerpts.py
   publish: "publica el evento",

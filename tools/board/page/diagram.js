@@ -5,8 +5,8 @@ import {byId, make, setText} from "./dom.js";
 import {EMPTY_SCENE, readQueue} from "./entries.js";
 import {ExchangeBox} from "./exchange.js";
 import {plural} from "./format.js";
+import {consumerOf, inRowOrder, isKitDeadLetterQueue} from "./kit.js";
 import {aliasOf, layOut, placesOf} from "./layout.js";
-import {DEAD_LETTERS, consumerOf} from "./picture.js";
 import {Row, scriptName} from "./row.js";
 
 const BROKER_WORDS = {
@@ -32,7 +32,7 @@ export class Diagram {
     this._exchanges = new Map(); // place -> ExchangeBox
     this._focus = []; // the aliases of the queues that a lesson is about
     this._unfolds = false; // the user has asked for the kit's unused queues
-    this._hidden = []; // those queues, while they are folded away
+    this._hidden = []; // the names of those queues, while they are folded away
     this._drawnBoxes = this._drawnArrows = this._fitted = "";
     this._frame = 0;
     this._scene = this._received = EMPTY_SCENE;
@@ -73,7 +73,7 @@ export class Diagram {
     const absent = this._focus
       .filter((alias) => alias !== "efímera" && !queues.some(({name}) => aliasOf(name) === alias))
       .map((alias) => readQueue({name: `${alias}_queue`, missing: true, bound: false}));
-    return queues.length ? [...queues.slice(0, -1), ...absent, queues.at(-1)] : queues;
+    return queues.length ? inRowOrder([...queues, ...absent]) : queues;
   }
 
   // The queue "" stands for an exchange.
@@ -98,7 +98,7 @@ export class Diagram {
     const {classList} = document.body;
     const layout = layOut(this._scene, this._work, {focus: this._focus, unfolds: this._unfolds,
       showsAll: classList.contains("shows-more") && classList.contains("in-lesson")});
-    this._hidden = this._unfolds ? [] : layout.folded;
+    this._hidden = this._unfolds ? [] : layout.folded.map(({name}) => name);
     this._showFolding(layout);
     const rows = this._placeBoxes(layout);
     this._fit(layout, rows);
@@ -113,14 +113,15 @@ export class Diagram {
     }
   }
 
-  _showFolding({folded, groups}) {
+  _showFolding({folded, hidesKit}) {
     const button = byId("kit-queues");
     button.hidden = !folded.length;
     button.setAttribute("aria-pressed", String(this._unfolds));
-    setText(button.firstChild, `${plural(folded.length, "cola", "colas")} del kit sin uso`);
+    const existing = folded.filter(({missing}) => !missing).length;
+    setText(button.firstChild,
+      existing ? `${plural(existing, "cola", "colas")} del kit sin uso` : "Ejemplo del kit");
     document.body.classList.toggle("has-foreign", this._work.hasForeignPrograms);
-    document.body.classList.toggle("hides-kit",
-      this._hidden.length > 0 && !groups.some(({place}) => place === this._scene.exchange));
+    document.body.classList.toggle("hides-kit", hidesKit);
   }
 
   // Give each box its rows of the grid. Return the number of rows.
@@ -135,7 +136,7 @@ export class Diagram {
       row.showWork(this._work, queue, this._scene);
       row.showLinks(links.filter(({source, target}) => places.includes(source)
         || places.includes(target)), this._scene, this._work);
-      heights.push(row.isDead ? "min-content" : "minmax(min-content, var(--row))");
+      heights.push(queue.deadLetters ? "min-content" : "minmax(min-content, var(--row))");
     };
     this._keepExchanges(groups.map(({place}) => place));
     for (const group of groups) {
@@ -182,7 +183,7 @@ export class Diagram {
       this._fitted = space;
       dataset.density = DENSITIES[0];
     }
-    const hasDead = rest.some(({name}) => name === DEAD_LETTERS);
+    const hasDead = rest.some(isKitDeadLetterQueue);
     if (isSimple && rows - hasDead <= MAX_ROOMY_ROWS && !links.some(({key}) => key)) {
       return;
     }

@@ -78,7 +78,7 @@ export function readQueue(raw) {
     name: text(raw.name), ready: number(raw.ready), unacked: number(raw.unacked),
     delay_s: number(raw.delay_s), bound: raw.bound !== false, kind: text(raw.kind),
     missing: raw.missing === true, retries: list(raw.retries).filter(hasName).map(readQueue),
-    label: text(raw.label),
+    label: text(raw.label), kit: raw.kit === true, deadLetters: raw.dead_letters === true,
   };
 }
 

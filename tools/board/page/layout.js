@@ -1,7 +1,8 @@
 // Decide which queues, exchanges and publishers the diagram draws, and in which order.
 
-import {KIT_CONSUMERS} from "./actions.js";
-import {DEAD_LETTERS} from "./picture.js";
+import {
+  DEAD_LETTERS, isExampleBlocked, isKitConsumerQueue, isKitDeadLetterQueue, KIT_CONSUMERS,
+} from "./kit.js";
 
 export const DEFAULT_EXCHANGE = "exchange:";
 // In a diagram with several publishers, all of the kit's own share one box.
@@ -11,22 +12,25 @@ export const KIT_PUBLISHER = "kit";
 //
 // The result has:
 //   groups    each exchange, with its publishers and the queues that stand beside it
-//   rest      the queues that stand beside no exchange; the dead letter queue is the last
+//   rest      the queues that stand beside no exchange; the kit's dead letter queue is the last
 //   links     the links between all of these
-//   folded    the names of the kit's queues that nobody uses
+//   folded    the kit's queues that nobody uses
+//   hidesKit  the kit's controls are of no use for what is drawn
 //   isSimple  there is one exchange, and only the kit publishes
 export function layOut(scene, work, view) {
   const inLesson = view.focus.length > 0 && !view.showsAll;
   const folded = view.focus.length ? [] : unusedKitQueues(scene, work);
   const hidden = view.unfolds ? [] : folded;
   const queues = scene.queues.filter(
-    (queue) => view.showsAll || (!hidden.includes(queue.name) && isNeeded(queue, scene, work, view)));
+    (queue) => view.showsAll || (!hidden.includes(queue) && isNeeded(queue, scene, work, view)));
+  const isBlocked = !view.focus.length && isExampleBlocked(queues);
+  const isKitAside = hidden.length > 0 || isBlocked;
   const links = scene.links.filter(
     ({source, target}) => !inLesson || ![source, target].includes(DEFAULT_EXCHANGE));
-  const places = exchangesToDraw(scene, work, queues, links, inLesson, hidden.length > 0);
+  const places = exchangesToDraw(scene, work, queues, links, inLesson, isKitAside);
   const drawn = new Set([...places, ...queues.flatMap(placesOf)]);
   const drawnLinks = links.filter(({source, target}) => drawn.has(source) && drawn.has(target));
-  const publishers = publishersOf(scene, work, places, inLesson, hidden.length > 0);
+  const publishers = publishersOf(scene, work, places, inLesson, isKitAside);
   const groups = inFlowOrder(places, drawnLinks, scene, queues).map((place) => ({
     place,
     kind: scene.exchanges.find((each) => each.place === place)?.kind ?? "fanout",
@@ -38,6 +42,8 @@ export function layOut(scene, work, view) {
     rest: queues.filter((queue) => !groups.some((group) => group.queues.includes(queue))),
     links: drawnLinks,
     folded,
+    hidesKit: isKitAside && !queues.some(isKitConsumerQueue)
+      && (isBlocked || !places.includes(scene.exchange)),
     isSimple: groups.length === 1 && publishers.every(({id}) => id === KIT_PUBLISHER),
   };
 }
@@ -55,24 +61,24 @@ export function aliasOf(queue) {
   return queue.startsWith("amq.gen") ? "efímera" : queue.split("_queue")[0];
 }
 
-export function isKitQueue(name) {
-  return KIT_CONSUMERS.some((consumer) => name === `${consumer}_queue`);
+// Those that exist stay if they are all that a published message can reach.
+function unusedKitQueues({queues, exchange}, work) {
+  const kitQueues = queues.filter(isKitConsumerQueue);
+  if (kitQueues.every(({missing}) => missing)) {
+    return work.hasForeignPrograms || queues.some(({kit}) => !kit) ? kitQueues : [];
+  }
+  const unused = kitQueues.filter(({name}) => work.hasForeignPrograms && !work.usedQueues.has(name));
+  const hasOthers = queues.some((queue) => queue.bound && !unused.includes(queue));
+  return hasOthers || !work.lastPublish(exchange) ? unused : unused.filter(({missing}) => missing);
 }
 
-// They stay if they are all that a published message can reach.
-function unusedKitQueues(scene, work) {
-  const unused = scene.queues.map(({name}) => name)
-    .filter((name) => work.hasForeignPrograms && isKitQueue(name) && !work.usedQueues.has(name));
-  const hasOthers = scene.queues.some(({name, bound}) => bound && !unused.includes(name));
-  return hasOthers || !work.lastPublish(scene.exchange) ? unused : [];
-}
-
-function isNeeded({name, ready, unacked, bound}, scene, work, {focus}) {
-  const isConsumed = scene.programs.some(({queue}) => queue === name);
+function isNeeded(queue, scene, work, {focus}) {
+  const {name, ready, unacked, bound} = queue;
+  const isConsumed = scene.programs.some((program) => program.queue === name);
   if (focus.includes(aliasOf(name))) {
     return true;
   }
-  if (name === DEAD_LETTERS) {
+  if (isKitDeadLetterQueue(queue)) {
     const {longest, last} = work.at(`queue:${name}`);
     return isConsumed || ready + unacked + longest > 0 || last !== null;
   }
@@ -81,21 +87,22 @@ function isNeeded({name, ready, unacked, bound}, scene, work, {focus}) {
   }
   // A lesson about the kit's exchange also shows who else gets its events.
   const isAboutKit = focus.some((alias) => [...KIT_CONSUMERS, "efímera"].includes(alias));
-  return isKitQueue(name) ? isConsumed : bound && isAboutKit;
+  return queue.kit ? isConsumed : bound && isAboutKit;
 }
 
-function exchangesToDraw(scene, work, queues, links, inLesson, isFolded) {
+function exchangesToDraw(scene, work, queues, links, inLesson, isKitAside) {
   const queuePlaces = queues.flatMap(placesOf);
   const linked = links.flatMap(({source, target}) => (queuePlaces.includes(target) ? [source]
     : queuePlaces.includes(source) ? [target] : []));
   const others = inLesson ? [] : scene.exchanges.map(({place}) => place)
-    .filter((place) => place !== scene.exchange || !isFolded || work.lastPublish(place)
+    .filter((place) => place !== scene.exchange || !isKitAside || work.lastPublish(place)
       || links.some(({source, target}) => [source, target].includes(place)
         && !target.startsWith("queue:")));
   const lostByName = !inLesson && work.at(DEFAULT_EXCHANGE).unroutable ? [DEFAULT_EXCHANGE] : [];
   const listed = linked.filter((place) => scene.exchanges.some((each) => each.place === place));
   const places = [...new Set([...listed, ...others, ...lostByName])];
-  return places.length ? places : [scene.exchange];
+  const needsKitExchange = !places.length || (!inLesson && queues.some(isKitConsumerQueue));
+  return needsKitExchange ? [...new Set([...places, scene.exchange])] : places;
 }
 
 // Each exchange comes before those that get its messages. The kit's is the first.
@@ -120,20 +127,21 @@ function inFlowOrder(places, links, scene, queues) {
 
 // A queue stands beside the first exchange that it is bound to, but rather not the default one.
 function exchangeBeside(queue, links, places, scene) {
-  if (queue.name === DEAD_LETTERS) {
+  if (isKitDeadLetterQueue(queue)) {
     return null;
   }
   const sources = links.filter(({target}) => target === `queue:${queue.name}`)
     .map(({source}) => source);
-  const fallback = places.length === 1 ? places[0] : isKitQueue(queue.name) && scene.exchange;
+  const fallback = places.length === 1 ? places[0] : queue.kit && scene.exchange;
   return sources.find((source) => source !== DEFAULT_EXCHANGE) ?? sources[0] ?? fallback;
 }
 
 // Each has the places of the drawn exchanges that it publishes to, in `targets`.
-function publishersOf(scene, work, places, inLesson, isFolded) {
+function publishersOf(scene, work, places, inLesson, isKitAside) {
   const foreign = inLesson ? [] : scene.programs.filter((program) => program.foreign);
   // Before it has published, the kit's box stands only where there would be no publisher.
-  const isWanted = !isFolded && !foreign.some(({exchanges}) => exchanges.includes(scene.exchange));
+  const isWanted = !isKitAside
+    && !foreign.some(({exchanges}) => exchanges.includes(scene.exchange));
   const kit = {id: KIT_PUBLISHER, name: "Publicador",
     exchanges: [...new Set([...isWanted ? [scene.exchange] : [], ...work.kitTargets])]};
   return [kit, ...foreign]

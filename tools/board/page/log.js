@@ -1,15 +1,16 @@
 // All that the page was told, in order. Of what was before its first entry only the picture is left.
 
-import {readEntry, readQueue} from "./entries.js";
-import {DEAD_LETTERS, Picture} from "./picture.js";
+import {readEntry} from "./entries.js";
+import {withKitQueues} from "./kit.js";
+import {Picture} from "./picture.js";
 
 const MAX_ENTRIES = 30_000;
 const EVICTED_AT_ONCE = 3_000;
 
 export class Log {
-  // usual: the names of queues that are shown also while they do not exist.
-  constructor(usual) {
-    this._usual = usual;
+  // offersExample: the kit's queues are shown also while they do not exist.
+  constructor(offersExample) {
+    this._offersExample = offersExample;
     this._begin();
   }
 
@@ -33,8 +34,8 @@ export class Log {
     }
     const added = entries.filter(({n}) => !this.entries.length || n > this.last);
     for (const entry of added) {
-      if (entry.scene) {
-        entry.scene.queues = withMissing(entry.scene.queues, this._usual);
+      if (entry.scene && this._offersExample) {
+        entry.scene.queues = withKitQueues(entry.scene.queues);
       }
       this.latest.take(entry);
       this.entries.push(entry);
@@ -96,13 +97,4 @@ export class Log {
     }
     return [...life.values()].reverse().flat();
   }
-}
-
-// The usual queues keep their places; the dead letters stay the last.
-function withMissing(queues, usual) {
-  const first = usual.map((name) => queues.find((queue) => queue.name === name)
-    ?? readQueue({name, missing: true, bound: false}));
-  const others = queues.filter(({name}) => !usual.includes(name));
-  return [...first, ...others].sort(
-    (one, other) => (one.name === DEAD_LETTERS) - (other.name === DEAD_LETTERS));
 }

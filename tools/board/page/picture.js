@@ -2,8 +2,6 @@
 
 import {EMPTY_SCENE, LEAVING} from "./entries.js";
 
-export const DEAD_LETTERS = "dead_letter_queue";
-
 export class Picture {
   constructor(before = null) {
     this.scene = before?.scene ?? EMPTY_SCENE;
@@ -63,9 +61,4 @@ function countsOf({queues}) {
   return queues.flatMap((queue) => [
     [`held from ${queue.name}`, queue.unacked],
     ...[queue, ...queue.retries].map(({name, ready}) => [`queue:${name}`, ready])]);
-}
-
-// email_queue is the queue of the consumer email.
-export function consumerOf(queue) {
-  return queue.replace(/_queue$/, "");
 }

@@ -4,7 +4,7 @@ import {showModal} from "./dialog.js";
 import {make, sentence} from "./dom.js";
 import {sign} from "./dot.js";
 import {keyCap} from "./keys.js";
-import {consumerOf} from "./picture.js";
+import {consumerOf, isKitConsumerQueue} from "./kit.js";
 import {QUESTIONS} from "./questions.js";
 
 export class Prediction {
@@ -142,10 +142,12 @@ const SUBJECTS = {
     } : null;
   },
 
-  // The next one that comes into the queue of the order's consumer.
+  // The next one that comes into the queue of the order's consumer. Only the kit's consumers
+  // simulate failures.
   next({consumer}, {scene}) {
+    const queues = scene.queues.filter(isKitConsumerQueue).map(({name}) => name);
     const program = scene.programs.find(({role, queue, gone}) => role === "consumer" && !gone
-      && (consumer === "all" || consumerOf(queue) === consumer));
+      && queues.includes(queue) && (consumer === "all" || consumerOf(queue) === consumer));
     return program ? {
       next: (place) => place === `queue:${program.queue}`,
       words: {who: program.name, queue: program.queue},

@@ -1,10 +1,9 @@
 // A row of the diagram: a queue with its bindings and its retry queues, and its consumers.
 
-import {KIT_CONSUMERS} from "./actions.js";
 import {make, setText} from "./dom.js";
 import {duration, plural} from "./format.js";
+import {consumerOf, isKitDeadLetterQueue} from "./kit.js";
 import {bindingElements} from "./links.js";
-import {consumerOf, DEAD_LETTERS} from "./picture.js";
 
 const NOTABLE_LENGTH = 3; // a queue that reached this length shows its maximum afterwards
 const QUEUE_TYPES = new Map([["classic", "cola clásica"], ["quorum", "cola quorum"]]);
@@ -20,8 +19,7 @@ const QUEUE_NOTES = [ // each has a field of the tally, and its singular and plu
 export class Row {
   constructor(diagram, name) {
     this._name = name;
-    this.isDead = name === DEAD_LETTERS;
-    this.queue = make("section", `queue${this.isDead ? " dead-letters" : ""}`);
+    this.queue = make("section", "queue");
     this.queue.dataset.node = `queue:${name}`;
     this.queue.setAttribute("aria-label", name);
     this._bindings = make("div", "bindings");
@@ -35,26 +33,28 @@ export class Row {
   }
 
   // Return what the boxes of a queue are built from. Its counts are not part of that.
-  static identityOf({name, label, missing, kind, delay_s: delay, retries}) {
-    return [name, label, missing, kind, delay, ...retries.map((retry) => retry.name)];
+  static identityOf({name, label, missing, kind, kit, deadLetters, delay_s: delay, retries}) {
+    return [name, label, missing, kind, kit, deadLetters, delay, retries.map((retry) => retry.name)];
   }
 
   // isElsewhere: the queue's usual consumer runs, but reads another queue.
   show(queue, programs, isElsewhere) {
-    this.consumers.classList.toggle("foreign", !KIT_CONSUMERS.includes(consumerOf(this._name)));
+    this.consumers.classList.toggle("foreign", !queue.kit);
+    this.queue.classList.toggle("dead-letters", isKitDeadLetterQueue(queue));
     this.queue.classList.toggle("missing", queue.missing);
     const names = JSON.stringify(Row.identityOf(queue));
     if (names !== this._drawnQueue) {
       this._drawnQueue = names;
       this.queue.replaceChildren(this._main(queue), ...this._retries(queue));
     }
-    const standing = JSON.stringify([programs, isElsewhere]);
+    const standing = JSON.stringify([programs, isElsewhere, queue.kit]);
     if (standing !== this._drawnPrograms) {
       this._drawnPrograms = standing;
       this._programs.replaceChildren(...programs.map((program) => programBox(
         program, programs.length > 1)));
       if (!programs.length) {
-        this._programs.append(this.isDead ? make("p", "cause") : absentBox(this._name, isElsewhere));
+        this._programs.append(
+          isKitDeadLetterQueue(queue) ? make("p", "cause") : absentBox(queue, isElsewhere));
       }
     }
   }
@@ -100,8 +100,8 @@ export class Row {
       setText(cause, tally.last?.kind === "dead" && queue.ready ? tally.last.step.why : "");
     }
     this._programs.querySelectorAll("[data-tally]").forEach((box, index) => {
-      const points = this._name === "loyalty_queue" && index === 0 ? work.points : null;
-      showDone(box, work, this._name, points);
+      const hasPoints = queue.kit && this._name === "loyalty_queue" && index === 0;
+      showDone(box, work, this._name, hasPoints ? work.points : null);
       box.querySelector("h3")?.classList.toggle("has-risks",
         risks.some(({program}) => program === box.dataset.program.split("/")[0]));
     });
@@ -113,7 +113,7 @@ export class Row {
     }
     const taken = work.at(`by:${this._name}`).gone;
     // A replay takes a dead letter away too, but does not delete it.
-    const gone = tally.gone + Math.max(0, taken - (this.isDead ? work.replayed : 0));
+    const gone = tally.gone + Math.max(0, taken - (queue.deadLetters ? work.replayed : 0));
     const counts = {...tally, gone: queue.missing ? 0 : gone};
     const notes = QUEUE_NOTES.filter(([kind]) => counts[kind])
       .map(([kind, one, many]) => plural(counts[kind], one, many));
@@ -124,8 +124,8 @@ export class Row {
   }
 
   _main(queue) {
-    const main = make("div", `waiting-line${this.isDead ? " dead" : ""}`);
-    Object.assign(main.dataset, this.isDead
+    const main = make("div", `waiting-line${queue.deadLetters ? " dead" : ""}`);
+    Object.assign(main.dataset, queue.deadLetters
       ? {one: "mensaje fallido", many: "mensajes fallidos"} : {one: "listo", many: "listos"});
     main.dataset.none = queue.missing ? "" : "vacía";
     const delay = queue.delay_s ? `espera ${duration(queue.delay_s).replace(",0", "")}` : "";
@@ -195,11 +195,10 @@ function programBox(program, isOneOfSeveral) {
 }
 
 // This box also shows the totals of the consumers that have left.
-function absentBox(queue, isElsewhere) {
+function absentBox({name, kit}, isElsewhere) {
   const box = make("div", "nobody");
-  box.dataset.tally = `by:${queue}`;
-  const isKnown = KIT_CONSUMERS.includes(consumerOf(queue)) && !isElsewhere;
-  box.append(make("p", "", isKnown ? `${consumerOf(queue)} no está en marcha`
+  box.dataset.tally = `by:${name}`;
+  box.append(make("p", "", kit && !isElsewhere ? `${consumerOf(name)} no está en marcha`
     : "nadie escucha esta cola"), doneBox());
   return box;
 }

@@ -2,8 +2,8 @@
 // outlast the dots. They come from the log; the board adds what its own scripts have printed.
 
 import {labelOf} from "./dot.js";
+import {DEAD_LETTERS} from "./kit.js";
 import {KIT_PUBLISHER} from "./layout.js";
-import {DEAD_LETTERS} from "./picture.js";
 
 const MAX_REMEMBERED = 5000; // acked messages, to detect duplicates
 const MAX_PAUSES = 3; // between the latest deliveries of one message
@@ -15,6 +15,7 @@ export class Work {
     this._printed = {lines: {}, points: null};
     this._queues = new Map(); // the place of a program or of a retry queue -> its queue
     this._foreign = new Set(); // the ids of the programs that are not the kit's
+    this._deadLetterQueues = new Set(); // their names
     this.recount([]);
   }
 
@@ -39,6 +40,8 @@ export class Work {
   noteScene({n, queues, programs, busy}) {
     programs.forEach(({id, queue}) => this._queues.set(`program:${id}`, queue));
     this._notePrograms(programs, n > this.since);
+    this._deadLetterQueues = new Set(
+      queues.filter(({deadLetters}) => deadLetters).map(({name}) => name));
     for (const queue of queues) {
       queue.retries.forEach(({name}) => this._queues.set(`queue:${name}`, queue.name));
       for (const {name, ready} of n > this.since ? [queue, ...queue.retries] : []) {
@@ -171,8 +174,10 @@ export class Work {
     }
     if (step.state === "done") {
       const key = `${queue} ${step.message}`;
-      // A message that is no event may have no id, so two equal ones are not duplicates.
-      const isDuplicate = step.message !== "" && !step.text && this._acked.has(key);
+      // A message that is no event may have no id, so two equal ones are not duplicates. A dead
+      // letter queue gets an event once from each consumer that has failed with it.
+      const isDuplicate = step.message !== "" && !step.text && this._acked.has(key)
+        && !this._deadLetterQueues.has(queue);
       if (this._acked.add(key).size > MAX_REMEMBERED) {
         this._acked.delete(this._acked.values().next().value);
       }
