@@ -586,6 +586,21 @@ def test_a_lost_connection_is_told_and_comes_back_without_doubled_dots(page, sho
     expect(page.get_by_text("Sin conexión con el tablero")).to_have_count(0)
 
 
+def test_a_tab_that_outlives_its_board_asks_for_the_new_address(page, shown):
+    log = WrittenLog()
+    log.publish("Pol")
+    board = shown(log)
+    board.token = "that of the next board"
+    board.hang_up(True)
+    for route in ("lesson", "class"):
+        with page.expect_response(f"**/{route}") as answer:
+            pass
+        assert answer.value.status == 404
+    expect(page.locator("#line")).to_contain_text("Abre la dirección nueva")
+    expect(page.get_by_role("button", name="Clase")).to_be_hidden()
+    expect(dot(page, "Pol")).to_have_count(3)
+
+
 def test_a_wrong_or_lost_entry_breaks_nothing(page, shown):
     log = WrittenLog()
     shown(log)

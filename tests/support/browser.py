@@ -105,6 +105,9 @@ MISPLACED = """() => {
 NEXT_FRAMES = (
     "() => new Promise((done) => requestAnimationFrame(() => requestAnimationFrame(done)))"
 )
+# Chromium logs these as errors: the board refuses a button's request, or is asked with the token
+# of an earlier board.
+REFUSED_REQUEST = re.compile(r"409 \(Conflict\)|404 \(Not Found\).*/(log|lesson|class)(\?.*)?$")
 HOSTILE = [
     "<b>Ana</b>",
     "<img src=x onerror=alert(1)>",
@@ -160,7 +163,7 @@ def projector(browser) -> Iterator:
         "console",
         lambda message: (
             message.type == "error"
-            and "409 (Conflict)" not in message.text
+            and not REFUSED_REQUEST.search(f"{message.text} {message.location['url']}")
             and errors.append(message.text)
         ),
     )

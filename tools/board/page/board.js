@@ -26,7 +26,6 @@ import {Time} from "./time.js";
 import {Work} from "./work.js";
 
 const MAX_ANIMATED_AGE_S = 3; // older entries skip the animation
-const DISCONNECTED = "Sin conexión con el tablero: lo que se ve ya no cambia. Se conecta otra vez…";
 const NO_QUESTIONS = "Las preguntas están desactivadas: «Preguntar antes» las activa.";
 
 const BROKER_NEWS = {
@@ -262,7 +261,5 @@ if (saved) {
   byId("more").onclick = () => showMore(!document.body.classList.contains("shows-more"));
   panel = new LessonPanel(run, buttons,
     {hasShown, onStatus: showStatus, onEnterOrLeave: () => showMore(false)});
-  listenToLog(() => log.last, receive, (isConnected) => {
-    line.say("alone", isConnected ? "" : DISCONNECTED);
-  });
+  listenToLog(() => log.last, receive, (problem) => line.say("alone", problem));
 }

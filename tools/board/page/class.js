@@ -1,6 +1,7 @@
 // The class: a tile for each student, whose vhost the diagram can show. Without a class there is no
 // button for it, and the broker is asked nothing. A saved page has none of this.
 
+import {fetchJson} from "./connection.js";
 import {byId, make, setText} from "./dom.js";
 import {sign} from "./dot.js";
 import {plural} from "./format.js";
@@ -38,12 +39,7 @@ export class ClassView {
   }
 
   async _poll() {
-    try {
-      const response = await fetch(byId("class").hidden ? "class" : "class?look");
-      this._show(await response.json());
-    } catch {
-      // The line above says that the board is gone.
-    }
+    this._show(await fetchJson(byId("class").hidden ? "class" : "class?look"));
   }
 
   _open(isOpen) {

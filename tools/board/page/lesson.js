@@ -2,6 +2,7 @@
 // only once the picture has shown it.
 
 import {commandBox} from "./command.js";
+import {fetchJson} from "./connection.js";
 import {byId, make, setText} from "./dom.js";
 import {Guess} from "./guess.js";
 import {welcome} from "./welcome.js";
@@ -76,7 +77,7 @@ export class LessonPanel {
     this._isOpening = true;
     setText(byId("preparing").firstElementChild, "");
     this._showPreparing(true);
-    const {lessons = []} = await fetch("lesson?list").then((list) => list.json()).catch(() => ({}));
+    const {lessons = []} = await fetchJson("lesson?list") ?? {};
     setText(byId("preparing").firstElementChild,
       lessons.find(({name}) => name === lesson)?.title ?? "");
     await this._run({do: "lesson", lesson, step}, "Preparando la lección");
@@ -108,8 +109,7 @@ export class LessonPanel {
 
   async _poll() {
     const look = ++this._polls;
-    // Without an answer, the line above says that the board is gone.
-    const status = await fetch("lesson").then((response) => response.json()).catch(() => null);
+    const status = await fetchJson("lesson");
     if (!status || look < this._lastPoll) {
       return;
     }

@@ -2,6 +2,7 @@
 // lesson, it says what was learned and what comes next.
 
 import {commandBox} from "./command.js";
+import {fetchJson} from "./connection.js";
 import {byId, make, setText} from "./dom.js";
 
 const MAX_WARNINGS = 3; // beside one lesson
@@ -9,7 +10,10 @@ const MAX_WARNINGS = 3; // beside one lesson
 // run(order, name) does what a button says, and open(name, step) starts a lesson. With
 // `withList`, the list of lessons is open. `ended` is the name of the lesson that has just ended.
 export async function welcome(run, open, {withList = false, ended = ""} = {}) {
-  const {lessons} = await (await fetch("lesson?list")).json();
+  const {lessons} = await fetchJson("lesson?list") ?? {};
+  if (!lessons) {
+    return;
+  }
   const dialog = byId("welcome");
   const choose = (order, name) => () => {
     dialog.close();
