@@ -24,7 +24,7 @@ from tests.support.browser import (
 from tests.support.waiting import wait_until
 from tests.support.written_board import WrittenBoard, WrittenLog
 from tools.board.export import saved_page
-from tools.trace.entries import Queue, as_json
+from tools.trace.entries import UNKNOWN, Queue, as_json
 
 
 @pytest.fixture
@@ -465,6 +465,23 @@ def test_the_log_tells_whether_a_prediction_was_right(page, shown, said, verdict
     found = page.locator("#prediction")
     expect(found).to_contain_text(verdict)
     expect(found).to_contain_text("email murió antes del ack: el broker lo devuelve a email_queue.")
+
+
+def test_a_message_that_the_board_cannot_follow_is_neither_lost_nor_deleted(page, shown):
+    log = WrittenLog()
+    email, copy = log.start("email"), log.publish("Noa")["email"]
+    log.deliver(copy, email)
+    board = shown(log)
+    page.get_by_role("button", name="Matar email").click()
+    page.get_by_role("dialog").get_by_role("button", name="Se pierde").click()
+    wait_until(lambda: board.requests, "the request")
+    log.at = time.time() + 60  # animated, however late the page gets it
+    log.step(copy, "gone", "queue:email_queue", "Ya no está ahí.", reason=UNKNOWN)
+    board.flush()
+    was_shown(page, "Noa.*no se sabe en email_queue")
+    expect(page.locator("#prediction")).to_contain_text("No se sabe")
+    expect(box(page, "email_queue").locator(".note")).to_have_text("1 del que no se sabe")
+    assert not re.search("borrado|perdido|Así es", "".join(page.evaluate("[...shown]")))
 
 
 def test_a_message_that_is_done_before_the_class_answers_is_not_waited_for(page, shown):

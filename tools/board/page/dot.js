@@ -11,6 +11,7 @@ const WORD_GAP = 0.4;
 const WIDEST_NAME = 10;
 const WIDEST_KEY = 14;
 const SHORT_NAME = 8; // characters
+const REASON_WORDS = {unroutable: "sin cola", "auto-acked": "entregado", unknown: "no se sabe"};
 const ruler = document.createElement("canvas").getContext("2d");
 
 export function sign(look) {
@@ -25,6 +26,9 @@ export function sign(look) {
 
 // Return the name of the step's sign and colour.
 export function lookOf(step) {
+  if (step.reason === "unknown") {
+    return "unknown";
+  }
   return step.state === "queued" && step.again ? "again" : step.state;
 }
 
@@ -47,7 +51,7 @@ export function labelOf({name, key, text, exchange}, otherwise = "evento") {
 }
 
 export function stateWord({state, reason}) {
-  return {unroutable: "sin cola", "auto-acked": "entregado"}[reason] ?? STATE_WORDS[state];
+  return REASON_WORDS[reason] ?? STATE_WORDS[state];
 }
 
 // Return the texts beside the sign, each as [class, text].

@@ -79,6 +79,11 @@ export class Prediction {
 
   _judge(step) {
     const {answers, said, copies} = this._open;
+    if (step.reason === "unknown") {
+      this._show("unknown", "No se sabe: el tablero no ha podido seguir el mensaje.", step);
+      this._open = null;
+      return;
+    }
     const shown = answers.find(({shows}) => shows.some((sign) => Object.entries(sign)
       .every(([name, value]) => step[name] === value)));
     if (FINAL.has(step.state)) {

@@ -14,6 +14,7 @@ const QUEUE_NOTES = [ // each has a field of the tally, and its singular and plu
   ["again", "devolución por falta de ack", "devoluciones por falta de ack"],
   ["replayed", "reenviado", "reenviados"],
   ["gone", "borrado", "borrados"],
+  ["unknown", "del que no se sabe", "de los que no se sabe"],
 ];
 
 export class Row {

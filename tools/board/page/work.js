@@ -7,6 +7,12 @@ import {KIT_PUBLISHER} from "./layout.js";
 
 const MAX_REMEMBERED = 5000; // acked messages, to detect duplicates
 const MAX_PAUSES = 3; // between the latest deliveries of one message
+const REASON_KINDS = { // the reason of a step -> the field of the tally that counts it
+  "auto-acked": "received",
+  unroutable: "unroutable",
+  survived: "survived",
+  unknown: "unknown",
+};
 
 export class Work {
   constructor() {
@@ -169,8 +175,8 @@ export class Work {
   }
 
   _kindOf(step, queue) {
-    if (step.reason === "auto-acked" || step.reason === "unroutable") {
-      return step.reason === "unroutable" ? "unroutable" : "received";
+    if (Object.hasOwn(REASON_KINDS, step.reason)) {
+      return REASON_KINDS[step.reason];
     }
     if (step.state === "done") {
       const key = `${queue} ${step.message}`;
@@ -182,9 +188,6 @@ export class Work {
         this._acked.delete(this._acked.values().next().value);
       }
       return isDuplicate ? "duplicates" : "done";
-    }
-    if (step.reason === "survived") {
-      return "survived";
     }
     const before = this.at(step.place).last?.step;
     if (before?.copy === step.copy && before.state === step.state && step.state !== "queued") {
@@ -207,6 +210,6 @@ export class Work {
 
 function emptyTally() {
   return {done: 0, duplicates: 0, failed: 0, waiting: 0, dead: 0, lost: 0, gone: 0, again: 0,
-    replayed: 0, survived: 0, published: 0, received: 0, unroutable: 0, longest: 0, last: null,
-    deliveries: {last: null, returns: 0, pauses: []}};
+    replayed: 0, survived: 0, published: 0, received: 0, unroutable: 0, unknown: 0, longest: 0,
+    last: null, deliveries: {last: null, returns: 0, pauses: []}};
 }
