@@ -24,7 +24,7 @@ from tests.support.browser import (
 from tests.support.waiting import wait_until
 from tests.support.written_board import WrittenBoard, WrittenLog
 from tools.board.export import saved_page
-from tools.trace.entries import UNKNOWN, Queue, as_json
+from tools.trace.entries import UNKNOWN, Queue, Risk, as_json
 
 
 @pytest.fixture
@@ -259,6 +259,29 @@ def test_a_broker_that_does_not_answer_is_unmistakable(page, shown, broker, word
     board.flush()
     expect(page.locator("#broker-state")).to_contain_text(words)
     expect(page.get_by_label("Qué pasa")).to_contain_text(f"El broker está {words}")
+
+
+def test_real_losses_stand_out_and_the_risks_of_ended_programs_fold_away(page, shown):
+    log = WrittenLog()
+    programs = tuple(log.start(name).id for name in ("email", "loyalty"))
+    board = shown(log)
+    risks = (
+        Risk("p0", "perdió uno", "", "", lost=True, ended=True),
+        Risk(programs[0], "siguen en marcha", "", "", programs),
+        Risk("p0", "terminó antes", "", "", ended=True),
+        Risk("p0", "terminó después", "", "", ended=True),
+    )
+    log.snapshot(risks=risks)
+    board.flush()
+    entries = page.locator("#risk-list li").filter(visible=True)
+    expect(entries).to_have_text([re.compile("^Hubo una pérdida: perdió"), re.compile("^siguen")])
+    expect(page.locator(".has-risks")).to_have_text(["email", "loyalty"])
+    page.get_by_text("2 avisos de programas que ya terminaron").click()
+    expect(entries).to_contain_text([risk.text for risk in risks])
+    assert page.evaluate(UNREADABLE, SMALLEST_PX) == []
+    log.snapshot(risks=risks[2:3])
+    board.flush()
+    expect(entries).to_contain_text(["terminó antes"])  # it stays unfolded
 
 
 # ---------------------------------------------------------------- buttons

@@ -69,8 +69,11 @@ function readLinks(raw) {
 }
 
 function readRisk(raw) {
-  return {program: text(raw.program), text: text(raw.text), lesson: text(raw.lesson),
-    lessonName: text(raw.lesson_name)};
+  return {
+    programs: [raw.program, ...list(raw.programs)].map(text), text: text(raw.text),
+    lesson: text(raw.lesson), lessonName: text(raw.lesson_name), lost: raw.lost === true,
+    ended: raw.ended === true,
+  };
 }
 
 export function readQueue(raw) {

@@ -4,6 +4,7 @@ import {make, setText} from "./dom.js";
 import {plural} from "./format.js";
 import {DEFAULT_EXCHANGE, KIT_PUBLISHER} from "./layout.js";
 import {keyLabels} from "./links.js";
+import {hasRisks} from "./risks.js";
 import {scriptName, slots} from "./row.js";
 
 export class ExchangeBox {
@@ -66,7 +67,7 @@ export class ExchangeBox {
   _showPublishers(publishers, scene, work) {
     const boxes = publishers.map((publisher) => ({...publisher,
       count: work.at(`publisher:${publisher.id}`).published,
-      hasRisks: scene.risks.some(({program}) => program === publisher.id)}));
+      isRisky: hasRisks(scene, publisher.id)}));
     if (JSON.stringify(boxes) !== this._drawnPublishers) {
       this._drawnPublishers = JSON.stringify(boxes);
       this.publishers.replaceChildren(...boxes.map(publisherBox));
@@ -83,12 +84,12 @@ export function nameOf(place) {
   return place === DEFAULT_EXCHANGE ? "predeterminado" : place.slice(DEFAULT_EXCHANGE.length);
 }
 
-function publisherBox({id, name, language, queue, count, hasRisks, targets}) {
+function publisherBox({id, name, language, queue, count, isRisky, targets}) {
   const box = make("section", "publisher");
   box.dataset.publisher = id;
   box.dataset.targets = JSON.stringify(targets);
   box.setAttribute("aria-label", id === KIT_PUBLISHER ? "Publicadores del kit" : name);
-  const title = make("h3", hasRisks ? "has-risks" : "");
+  const title = make("h3", isRisky ? "has-risks" : "");
   title.title = language ?? "";
   title.append(scriptName(name));
   box.append(title, make("small", "", count ? plural(count, "mensaje", "mensajes") : ""),

@@ -1,6 +1,10 @@
 // The list «Dónde se pueden perder eventos». Its rules and sentences are in tools/trace/risks.py.
 
-import {byId, make, setText} from "./dom.js";
+import {byId, make, setText, withCode} from "./dom.js";
+import {plural} from "./format.js";
+
+const NONE = "El tablero no ha visto ninguna de las causas que conoce. Eso no demuestra que no haya"
+  + " otras.";
 
 export class Risks {
   // openLesson(file) starts a lesson. A saved page has none, and only names it.
@@ -18,19 +22,35 @@ export class Risks {
       return;
     }
     this._drawn = JSON.stringify(risks);
+    const folded = risks.filter(({ended, lost}) => ended && !lost);
+    const current = risks.filter((risk) => !folded.includes(risk));
     setText(byId("risk-count"), risks.length ? `(${risks.length})` : "");
-    byId("risk-list").replaceChildren(...risks.length ? risks.map((risk) => this._item(risk))
-      : [make("li", "none", "El tablero no ha visto ninguna de las causas que conoce. Eso no"
-        + " demuestra que no haya otras.")]);
+    byId("current-risks").replaceChildren(
+      ...risks.length ? current.map((risk) => this._item(risk)) : [make("li", "none", NONE)]);
+    const details = byId("ended-risks");
+    details.hidden = !folded.length;
+    setText(details.querySelector("summary"),
+      `${plural(folded.length, "aviso", "avisos")} de programas que ya terminaron`);
+    details.querySelector("ul").replaceChildren(...folded.map((risk) => this._item(risk)));
   }
 
-  _item({text, lesson, lessonName}) {
+  _item({text, lesson, lessonName, lost}) {
     const words = make("span");
-    words.append(...text.split("`").map((part, index) => (index % 2 ? make("code", "", part) : part)));
+    words.append(...lost ? [make("strong", "", "Hubo una pérdida: ")] : [], ...withCode(text));
     const link = make(this._openLesson ? "button" : "span", "see", `Verlo en ${lessonName}`);
     link.onclick = () => this._openLesson?.(lesson);
-    const item = make("li");
+    const item = make("li", lost ? "loss" : "");
     item.append(words, link);
     return item;
   }
+}
+
+// Return whether an entry of the list names this program. The id of a program that reads several
+// queues ends with a slash and the queue.
+export function hasRisks({risks}, id) {
+  return risks.some(({programs}) => programs.some((each) => processOf(each) === processOf(id)));
+}
+
+function processOf(id) {
+  return id.split("/")[0];
 }

@@ -4,6 +4,7 @@ import {make, setText} from "./dom.js";
 import {duration, plural} from "./format.js";
 import {consumerOf, isKitDeadLetterQueue} from "./kit.js";
 import {bindingElements} from "./links.js";
+import {hasRisks} from "./risks.js";
 
 const NOTABLE_LENGTH = 3; // a queue that reached this length shows its maximum afterwards
 const QUEUE_TYPES = new Map([["classic", "cola clásica"], ["quorum", "cola quorum"]]);
@@ -82,7 +83,7 @@ export class Row {
       : `lo rechazado o caducado va ${exchange ? `a ${exchange}` : "al exchange predeterminado"}`);
   }
 
-  showWork(work, queue, {risks}) {
+  showWork(work, queue, scene) {
     const tally = work.at(`queue:${this._name}`);
     setText(this.queue.querySelector(".note"), this._note(queue, tally, work));
     setText(this.queue.querySelector(".pauses"), describePauses(tally.deliveries));
@@ -103,8 +104,7 @@ export class Row {
     this._programs.querySelectorAll("[data-tally]").forEach((box, index) => {
       const hasPoints = queue.kit && this._name === "loyalty_queue" && index === 0;
       showDone(box, work, this._name, hasPoints ? work.points : null);
-      box.querySelector("h3")?.classList.toggle("has-risks",
-        risks.some(({program}) => program === box.dataset.program.split("/")[0]));
+      box.querySelector("h3")?.classList.toggle("has-risks", hasRisks(scene, box.dataset.program));
     });
   }
 
