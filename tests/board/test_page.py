@@ -15,6 +15,7 @@ from tests.support.browser import (
     SMALLEST_PX,
     UNREADABLE,
     box,
+    check_layout,
     comes_into,
     dot,
     expect,
@@ -213,16 +214,65 @@ def test_a_consumer_that_dies_at_once_is_seen_with_its_message(page, shown):
     expect(page.get_by_role("button", name="Matar email")).to_be_disabled()
 
 
-def test_the_usual_queues_can_be_started_also_when_the_broker_has_none(page, shown):
+def test_an_empty_board_says_what_to_do_and_can_start_each_consumer(page, shown):
     log = WrittenLog()
     board = shown(log)
     log.snapshot(queues=())
     board.flush()
+    expect(page.locator("#news")).to_contain_text("Ejecuta tu programa en otra terminal, o pulsa")
+    expect(box(page, "Exchange user_events")).to_contain_text("no existe todavía")
+    check_layout(page, "empty", PROJECTOR)
     for consumer in CONSUMERS:
         expect(box(page, f"{consumer}_queue")).to_contain_text("todavía no existe")
         page.get_by_role("button", name=f"Arrancar {consumer}").click()
     wait_until(lambda: len(board.requests) == 3, "the requests")
     assert board.requests == [{"do": "start", "consumer": consumer} for consumer in CONSUMERS]
+
+
+def test_a_consumer_can_be_started_when_only_its_own_queue_is_missing(page, shown):
+    log = WrittenLog()
+    board = shown(log)
+    log.snapshot(queues=(Queue("loyalty_queue", kit=True),))
+    board.flush()
+    expect(page.locator(".queue.missing h3:visible")).to_have_text(
+        ["email_queue", "analytics_queue"]
+    )
+    check_layout(page, "one-queue", PROJECTOR)
+    page.get_by_role("button", name="Arrancar analytics").click()
+    wait_until(lambda: board.requests == [{"do": "start", "consumer": "analytics"}], "the request")
+
+
+def test_a_students_queues_are_not_the_kits_because_of_their_names(page, shown):
+    log = WrittenLog()
+    log.start("loyalty", ours=False, foreign=True)
+    board = shown(log)
+    names = ["email_queue", "loyalty_queue", "dead_letter_queue"]
+    log.snapshot(queues=tuple(map(Queue, names)))
+    board.flush()
+    expect(page.locator(".queue h3:visible")).to_have_text(names)
+    expect(box(page, EMAIL)).to_contain_text("nadie escucha esta cola")
+    expect(box(page, "dead_letter_queue").locator(".dead")).to_have_count(0)
+    page.get_by_role("button", name="Más controles").click()
+    buttons = page.locator("#diagram").get_by_role("button")
+    expect(buttons).to_have_count(1)
+    expect(buttons).to_have_accessible_name("Cortar loyalty")
+
+
+def test_a_long_refusal_can_be_read_and_offers_to_free_the_names_only_if_that_helps(page, shown):
+    log = WrittenLog()
+    board = shown(log)
+    refusal = "«email_queue» ya existe con x-dead-letter-strategy = «at-least-once». " * 7
+    free = page.get_by_role("button", name="Liberar los nombres")
+    log.snapshot(refusal=refusal)
+    board.flush()
+    expect(page.locator("#line")).to_have_text(refusal)
+    expect(free).to_be_hidden()
+    log.snapshot(refusal=refusal + "Ejecuta `python setup_queues.py --free`.", name_taken=True)
+    board.flush()
+    expect(page.locator("#line code")).to_have_text("python setup_queues.py --free")
+    check_layout(page, "refusal", PROJECTOR)
+    free.click()
+    wait_until(lambda: board.requests == [{"do": "free"}], "the request")
 
 
 def test_of_many_messages_the_first_are_drawn_and_the_others_counted(page, shown):

@@ -11,11 +11,12 @@ import {byId, make} from "./dom.js";
 import {Dots} from "./dots.js";
 import {Flowchart} from "./flowchart.js";
 import {listenToKeys} from "./keys.js";
+import {isKitConsumerQueue} from "./kit.js";
 import {LessonPanel} from "./lesson.js";
 import {Life} from "./life.js";
 import {Line} from "./line.js";
 import {Log} from "./log.js";
-import {BEGINNING, News} from "./news.js";
+import {News} from "./news.js";
 import {showOutbox} from "./outbox.js";
 import {Places} from "./places.js";
 import {Prediction} from "./prediction.js";
@@ -47,7 +48,7 @@ export const dots = new Dots(byId("dots"), places, time, onStepShown);
 const code = saved ? null : new Code(byId("code"));
 const flowchart = saved ? null : new Flowchart(byId("flowchart"));
 const line = new Line(byId("line"));
-export const news = new News(byId("news"), saved ? "Todavía no ha pasado nada." : BEGINNING);
+export const news = new News(byId("news"));
 const prediction = new Prediction(byId("prediction"), log);
 const life = new Life(byId("life"), log, {
   onClose: () => choose(null), onMoment: (n) => time.goTo(n, "jump")});
@@ -128,8 +129,23 @@ function showScene(picture) {
   dots.showScene(picture);
   line.say("notice", picture.scene.notice);
   line.say("refusal", picture.scene.refusal);
+  news.showBeginning(beginningOf(picture.scene));
   news.showState(picture.scene.busy ? ratesIn(picture.scene)
     : BROKER_NEWS[picture.scene.broker] ?? "");
+}
+
+// Return what to do before the first message.
+function beginningOf({queues}) {
+  const existing = queues.filter(({missing}) => !missing);
+  if (saved) {
+    return "Todavía no ha pasado nada.";
+  }
+  if (!existing.length) {
+    return "Ejecuta tu programa en otra terminal, o pulsa «Arrancar» para ver el ejemplo del kit.";
+  }
+  return existing.some(isKitConsumerQueue)
+    ? "Arranca un consumidor, publica un evento y sigue su punto."
+    : "Publica un mensaje con tu programa, y sigue su punto.";
 }
 
 function ratesIn({rates}) {

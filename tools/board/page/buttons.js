@@ -59,6 +59,7 @@ export class Buttons {
     byId("publish").nombre.value = SUGGESTED_NAMES[0];
     onSubmit(byId("publish"), (name) => this._publish(name));
     onSubmit(byId("fail"), (name) => this._fail(name));
+    byId("free-names").onclick = () => run({do: "free"}, "Liberar los nombres");
   }
 
   // Do what a lesson asks for, as its own button would. Resolves when the board has answered.
@@ -138,6 +139,7 @@ export class Buttons {
   // Without a scene: in rows that are drawn anew.
   show(scene = this._scene) {
     this._scene = scene;
+    byId("free-names").hidden = !scene.isNameTaken;
     for (const act of [...BROKER_ACTIONS, ...DEAD_LETTER_ACTIONS]) {
       act.button.update(act.now(scene));
     }
@@ -162,8 +164,8 @@ export class Buttons {
     const program = this._programOf(queue.name);
     row.forEach((button, index) => {
       button.update({object: program?.name, ...CONSUMER_ACTIONS[index](consumer, program, queue)});
-      // Beside another program's queue, only the buttons that apply are offered.
-      button.element.hidden = !queue.kit && button.whyNot !== "";
+      // Beside a missing queue or another program's, only the buttons that apply are offered.
+      button.element.hidden = (queue.missing || !queue.kit) && button.whyNot !== "";
     });
     this._markChosen(parent, queue.name, program);
   }

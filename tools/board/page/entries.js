@@ -48,16 +48,18 @@ function readScene(raw) {
   const queues = raw.queues.filter(hasName).map(readQueue);
   const exchanges = list(raw.exchanges).filter(Boolean)
     .map(({name, kind}) => ({place: `exchange:${text(name)}`, kind: text(kind)}));
-  const links = exchanges.length ? raw.links
-    : queues.filter(({bound}) => bound).map(({name}) => [exchange, `queue:${name}`]);
+  // A scene that lists no exchanges has only the kit's, if a queue is bound to it.
+  const bound = exchanges.length ? [] : queues.filter((queue) => queue.bound && !queue.missing);
+  const links = bound.length ? bound.map(({name}) => [exchange, `queue:${name}`]) : raw.links;
   return {
     n: number(raw.n), at: number(raw.at), broker: text(raw.broker) || "up", exchange, queues,
     programs: raw.programs.filter((program) => text(program?.id)).map(readProgram),
     busy: raw.busy === true, rates: raw.rates ?? {}, notice: text(raw.notice),
-    exchanges: exchanges.length ? exchanges : [{place: exchange, kind: "fanout"}],
+    exchanges: bound.length ? [{place: exchange, kind: "fanout"}] : exchanges,
     links: readLinks(links),
     labels: new Map(queues.filter(({label}) => label).map(({name, label}) => [name, label])),
     risks: list(raw.risks).filter(Boolean).map(readRisk), refusal: text(raw.refusal),
+    isNameTaken: raw.name_taken === true,
   };
 }
 

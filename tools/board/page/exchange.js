@@ -37,7 +37,8 @@ export class ExchangeBox {
   show({kind, publishers}, links, scene, work, hiddenQueues) {
     const {unroutable} = work.at(this._place);
     const key = kind === "fanout" ? "" : work.lastPublish(this._place)?.key;
-    setText(this._kind, kind ? `exchange ${kind}` : "este exchange no existe");
+    setText(this._kind, kind ? `exchange ${kind}` : "no existe todavía");
+    this.element.classList.toggle("missing", !kind);
     setText(this._lastKey, key ? `última clave: ${scene.labels.get(key) ?? key}` : "");
     setText(this._unroutable, unroutable ? `${unroutable.toLocaleString("es")} sin cola` : "");
     setText(this._folded, hiddenQueues

@@ -33,7 +33,7 @@ export function layOut(scene, work, view) {
   const publishers = publishersOf(scene, work, places, inLesson, isKitAside);
   const groups = inFlowOrder(places, drawnLinks, scene, queues).map((place) => ({
     place,
-    kind: scene.exchanges.find((each) => each.place === place)?.kind ?? "fanout",
+    kind: scene.exchanges.find((each) => each.place === place)?.kind ?? "",
     publishers: publishers.filter(({targets}) => targets[0] === place),
     queues: queues.filter((queue) => exchangeBeside(queue, drawnLinks, places, scene) === place),
   }));

@@ -13,13 +13,11 @@ const WEIGHT_REMARK = 0.5; // about a message that stays where it is
 const MS_PER_WEIGHT = 1200;
 const MIN_SHOWN_MS = 700; // for a sentence, unless a weightier one comes
 const FOLLOW_MS = 1500; // until the same message may go on
-export const BEGINNING = "Arranca un consumidor, publica un evento y sigue su punto.";
 
 export class News {
-  // beginning: what is said before the first message.
-  constructor(element, beginning) {
+  constructor(element) {
     this._element = element;
-    this._beginning = beginning;
+    this._beginning = "";
     this._step = null; // the one that is told
     this._weight = 0;
     this._since = 0;
@@ -73,6 +71,14 @@ export class News {
     this._weight = weight;
     this._since = performance.now();
     this._draw();
+  }
+
+  // What is said before the first message.
+  showBeginning(text) {
+    if (text !== this._beginning) {
+      this._beginning = text;
+      this._draw();
+    }
   }
 
   // What holds for everything comes first, as long as it lasts. "": all is as usual.
