@@ -11,6 +11,7 @@ import pika
 import pytest
 
 from terminal.urls import BrokerUrl
+from tests.support import course_project
 from tests.support.board_process import Board
 from tests.support.browser import PROJECTOR, SCREENS, box, check_layout, dot, expect
 from tests.support.other_languages import node  # noqa: F401  (a fixture)
@@ -30,9 +31,9 @@ TUTORIALS = ROOT / "tests" / "support" / "tutorials"
 class Student:
     """A board in front of a vhost, its page, and the programs that connect through it."""
 
-    def __init__(self, kit, page):
+    def __init__(self, kit, page, empty=True):
         self.kit, self.page = kit, page
-        self.board = Board(kit.with_api(), folder=kit.state / "no node")
+        self.board = Board(kit.with_api(), folder=kit.state / "no node", empty=empty)
         port = re.search(r"RABBITMQ_URL=\S+:(\d+)/", self.board.process.text())[1]
         self.url = BrokerUrl(kit.url).with_address("127.0.0.1", int(port))
         self.program, self.environment = [sys.executable, str(TUTORIALS / "tutorial.py")], {}
@@ -78,11 +79,19 @@ def student(kit, page):
     return Student(kit, page)
 
 
+@pytest.fixture
+def course(student):
+    """Return a student whose programs are those of the course's typical project."""
+    student.program = [sys.executable, course_project.__file__]
+    return student
+
+
 def consumers(page, text):
     return page.locator(".program").filter(has_text=text)
 
 
-def test_tutorial_1_goes_through_the_default_exchange_and_the_kit_folds_away(student, page):
+def test_tutorial_1_goes_through_the_default_exchange_and_the_kit_folds_away(kit, page):
+    student = Student(kit, page, empty=False)
     student.start("receive", keys=1)
     for _ in range(2):
         student.run("send", "Hello World!")

@@ -92,8 +92,10 @@ export class Row {
     if (lanes) {
       const tallies = queue.retries.map(({name}) => work.at(`queue:${name}`));
       const waits = tallies.map(({waiting}) => waiting);
-      lanes.hidden = !tallies.some(({waiting, longest}) => waiting || longest)
-        && !queue.retries.some(({ready}) => ready);
+      const isUsed = tallies.some(({waiting, longest}) => waiting || longest)
+        || queue.retries.some(({ready}) => ready);
+      // Students look for the queues that they have declared. The example shows its own when needed.
+      lanes.hidden = !isUsed && (queue.kit || document.body.classList.contains("in-lesson"));
       lanes.querySelectorAll(".waits").forEach((element, index) => setText(
         element, waits[index] ? plural(waits[index], "vez", "veces") : ""));
     }

@@ -5,10 +5,10 @@ import {labelOf} from "./dot.js";
 import {DEAD_LETTERS} from "./kit.js";
 import {KIT_PUBLISHER} from "./layout.js";
 
-const MAX_REMEMBERED = 5000; // acked messages, to detect duplicates
 const MAX_PAUSES = 3; // between the latest deliveries of one message
 const REASON_KINDS = { // the reason of a step -> the field of the tally that counts it
   "auto-acked": "received",
+  duplicate: "duplicates",
   unroutable: "unroutable",
   survived: "survived",
   unknown: "unknown",
@@ -21,13 +21,12 @@ export class Work {
     this._printed = {lines: {}, points: null};
     this._queues = new Map(); // the place of a program or of a retry queue -> its queue
     this._foreign = new Set(); // the ids of the programs that are not the kit's
-    this._deadLetterQueues = new Set(); // their names
     this.recount([]);
   }
 
   recount(entries) {
     this._tallies = new Map(); // place -> what has happened there
-    this._acked = new Set(); // queue and message
+    this._holders = new Map(); // copy -> the place of the program that has it without an ack
     this.points = null;
     this.replayed = 0; // to any queue
     this.isPartial = false; // too much has passed to count it all
@@ -46,8 +45,6 @@ export class Work {
   noteScene({n, queues, programs, busy}) {
     programs.forEach(({id, queue}) => this._queues.set(`program:${id}`, queue));
     this._notePrograms(programs, n > this.since);
-    this._deadLetterQueues = new Set(
-      queues.filter(({deadLetters}) => deadLetters).map(({name}) => name));
     for (const queue of queues) {
       queue.retries.forEach(({name}) => this._queues.set(`queue:${name}`, queue.name));
       for (const {name, ready} of n > this.since ? [queue, ...queue.retries] : []) {
@@ -86,15 +83,12 @@ export class Work {
     if (step.state === "held") {
       this._noteDelivery(step, this._tally(`queue:${queue}`));
     }
-    const kind = this._kindOf(step, queue);
+    this._noteHolder(step);
+    const kind = this._kindOf(step);
     if (!kind) {
       return;
     }
-    const places = [step.place, ...step.place.startsWith("program:") ? [`by:${queue}`] : []];
-    for (const tally of places.map((place) => this._tally(place))) {
-      tally[kind] += 1;
-      tally.last = {step, kind};
-    }
+    this._count(step.place, kind, step);
     if (kind === "replayed") {
       this.replayed += 1;
       // Stop showing why it was a dead letter.
@@ -102,6 +96,25 @@ export class Work {
     }
     if (kind === "done" && queue === "loyalty_queue") {
       this.points = this._printed.points;
+    }
+  }
+
+  _count(place, kind, step) {
+    const places = place.startsWith("program:") ? [place, `by:${this.queueOf({place})}`] : [place];
+    for (const tally of places.map((each) => this._tally(each))) {
+      tally[kind] += 1;
+      tally.last = {step, kind};
+    }
+  }
+
+  // A rejected message is a failure of its consumer, although its step is already somewhere else.
+  _noteHolder(step) {
+    const holder = this._holders.get(step.copy);
+    this._holders.delete(step.copy);
+    if (step.state === "held") {
+      this._holders.set(step.copy, step.place);
+    } else if (holder && step.reason === "rejected") {
+      this._count(holder, "failed", step);
     }
   }
 
@@ -174,20 +187,9 @@ export class Work {
     return kind === "failed" ? `falló con ${name}` : "";
   }
 
-  _kindOf(step, queue) {
+  _kindOf(step) {
     if (Object.hasOwn(REASON_KINDS, step.reason)) {
       return REASON_KINDS[step.reason];
-    }
-    if (step.state === "done") {
-      const key = `${queue} ${step.message}`;
-      // A message that is no event may have no id, so two equal ones are not duplicates. A dead
-      // letter queue gets an event once from each consumer that has failed with it.
-      const isDuplicate = step.message !== "" && !step.text && this._acked.has(key)
-        && !this._deadLetterQueues.has(queue);
-      if (this._acked.add(key).size > MAX_REMEMBERED) {
-        this._acked.delete(this._acked.values().next().value);
-      }
-      return isDuplicate ? "duplicates" : "done";
     }
     const before = this.at(step.place).last?.step;
     if (before?.copy === step.copy && before.state === step.state && step.state !== "queued") {
@@ -197,7 +199,7 @@ export class Work {
       const isReplayed = step.replays > 0 && step.attempt === 1 && before?.copy !== step.copy;
       return step.again ? "again" : isReplayed ? "replayed" : "";
     }
-    return ["failed", "waiting", "dead", "lost", "gone"].includes(step.state) ? step.state : "";
+    return ["published", "held"].includes(step.state) ? "" : step.state;
   }
 
   _tally(place) {
