@@ -18,11 +18,6 @@ export function setText(element, text) {
   }
 }
 
-// Return the nodes of a text in which code stands between backticks.
-export function withCode(text) {
-  return text.split("`").map((part, index) => (index % 2 ? make("code", "", part) : part));
-}
-
 // Return a sentence in which the user's name is isolated, as it may run from right to left.
 export function sentence(text, name) {
   const paragraph = make("span", "sentence");

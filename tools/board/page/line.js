@@ -1,6 +1,6 @@
 // The line above the diagram: the most important of what there is to say now.
 
-import {make, setText, withCode} from "./dom.js";
+import {make, setText} from "./dom.js";
 
 const ANSWER_MS = 12_000; // unless there is something new before
 const QUICK_S = 2; // a longer wait shows its seconds
@@ -10,7 +10,6 @@ export class Line {
   constructor(element) {
     this._element = element;
     this._said = {};
-    this._words = ""; // those that are shown
     this._timer = 0;
     this._ticker = 0;
     this._seconds = make("span"); // since the button was pressed
@@ -57,10 +56,8 @@ export class Line {
     const shown = KINDS.find((each) => this._said[each]) ?? "title";
     const words = this._said[shown] ?? "RabbitMQ en vivo";
     this._element.className = shown;
-    if (kind === "answer" || words !== this._words) {
-      this._words = words;
-      // Other sentences may quote a user's name, in which a backtick means nothing.
-      this._element.replaceChildren(...shown === "refusal" ? withCode(words) : [words]);
+    if (kind === "answer" || this._element.firstChild?.textContent !== words) {
+      setText(this._element, words);
     }
   }
 }

@@ -1,6 +1,6 @@
 // The list «Dónde se pueden perder eventos». Its rules and sentences are in tools/trace/risks.py.
 
-import {byId, make, setText, withCode} from "./dom.js";
+import {byId, make, setText} from "./dom.js";
 import {plural} from "./format.js";
 
 const NONE = "El tablero no ha visto ninguna de las causas que conoce. Eso no demuestra que no haya"
@@ -49,6 +49,11 @@ export class Risks {
 // queues ends with a slash and the queue.
 export function hasRisks({risks}, id) {
   return risks.some(({programs}) => programs.some((each) => processOf(each) === processOf(id)));
+}
+
+// Code stands between backticks.
+function withCode(text) {
+  return text.split("`").map((part, index) => (index % 2 ? make("code", "", part) : part));
 }
 
 function processOf(id) {
