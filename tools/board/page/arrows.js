@@ -119,7 +119,8 @@ class Pen {
     const [dx, dy] = [x - fromX, y - fromY].map(
       (distance) => Math.sign(Math.round(distance)) * HEAD * this.rem);
     const [baseX, baseY] = [x - 1.6 * dx, y - 1.6 * dy];
-    this._add(`line ${kind}`, `M${[...points.slice(0, -1), [x - dx, y - dy]].join(" L")}`);
+    // The line begins at the head, so that the dashes of arrows that share their end coincide.
+    this._add(`line ${kind}`, `M${[[x - dx, y - dy], ...points.slice(0, -1).reverse()].join(" L")}`);
     this._add(`head ${kind}`,
       `M${x},${y} L${baseX - dy},${baseY - dx} L${baseX + dy},${baseY + dx}z`);
   }

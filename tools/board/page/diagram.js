@@ -151,7 +151,8 @@ export class Diagram {
     rest.forEach(placeQueue);
     unplaced.forEach((row) => row.place(null));
     this._element.style.setProperty("--rows", heights.join(" "));
-    document.body.classList.toggle("many-rows", heights.length >= MANY_ROWS);
+    const tallRows = [...this._rows.values()].filter((row) => row.hasOwnRetries).length;
+    document.body.classList.toggle("many-rows", heights.length + tallRows >= MANY_ROWS);
     this._element.classList.toggle("simple", isSimple);
     this._element.classList.toggle("has-keys", links.some(({key}) => key));
     return heights.length;

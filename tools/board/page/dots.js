@@ -283,6 +283,7 @@ export class Dots {
       this._render(dot, spot);
       spots.set(dot, spot);
     });
+    this._places.markDots(place, dots.length + beyond > 0);
     const isTold = this._places.showCount(place, staying + beyond);
     const counter = this._picture.scene.busy && isTold ? null : arranged.counter;
     this._drawCounter(place, counter, arranged.counted);

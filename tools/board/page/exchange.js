@@ -16,11 +16,12 @@ export class ExchangeBox {
     const title = make("h3");
     title.append(scriptName(nameOf(place)));
     this._kind = make("small", "kind");
+    this._role = make("small", "role");
     this._sources = make("div", "sources");
     this._lastKey = make("small", "last-key");
     this._unroutable = make("strong", "unroutable");
     this._folded = make("small", "folded");
-    this.element.append(title, this._kind, this._sources, slots(place), this._lastKey,
+    this.element.append(title, this._kind, this._role, this._sources, slots(place), this._lastKey,
       this._unroutable, this._folded);
     this.publishers = make("div", "publishers");
     diagram.append(this.publishers, this.element);
@@ -39,6 +40,10 @@ export class ExchangeBox {
     const key = kind === "fanout" ? "" : work.lastPublish(this._place)?.key;
     setText(this._kind, kind ? `exchange ${kind}` : "no existe todavía");
     this.element.classList.toggle("missing", !kind);
+    const takesDeadLetters = links.some(
+      (link) => link.kind === "dead-letters" && link.target === this._place);
+    setText(this._role, kind && takesDeadLetters ? "recibe lo rechazado" : "");
+    this.element.classList.toggle("only-dead-letters", takesDeadLetters && !publishers.length);
     setText(this._lastKey, key ? `última clave: ${scene.labels.get(key) ?? key}` : "");
     setText(this._unroutable, unroutable ? `${unroutable.toLocaleString("es")} sin cola` : "");
     setText(this._folded, hiddenQueues

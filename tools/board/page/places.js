@@ -68,6 +68,11 @@ export class Places {
     return Boolean(box);
   }
 
+  // A box with little room shows its dots instead of its totals, also those that are leaving.
+  markDots(place, hasDots) {
+    this._elements.get(place).parentElement.classList.toggle("has-dots", hasDots);
+  }
+
   // Return where a new dot appears: at its publisher, or null if it was not seen there.
   start({state, publisher}) {
     const own = (id) => this._diagram.querySelector(`[data-publisher="${CSS.escape(id)}"]`);

@@ -31,6 +31,7 @@ export class Row {
     this._programs = make("div", "programs");
     this.consumers.append(this._programs);
     diagram.append(this._bindings, this.queue, this.consumers);
+    this.hasOwnRetries = false; // it always shows its retry queues, and is about twice as high
     this._drawnQueue = this._drawnPrograms = this._drawnLinks = "";
   }
 
@@ -88,17 +89,10 @@ export class Row {
     setText(this.queue.querySelector(".note"), this._note(queue, tally, work));
     setText(this.queue.querySelector(".pauses"), describePauses(tally.deliveries));
     this.queue.classList.toggle("has-failures", work.at(`by:${this._name}`).failed > 0);
-    const lanes = this.queue.querySelector(".retries");
-    if (lanes) {
-      const tallies = queue.retries.map(({name}) => work.at(`queue:${name}`));
-      const waits = tallies.map(({waiting}) => waiting);
-      const isUsed = tallies.some(({waiting, longest}) => waiting || longest)
-        || queue.retries.some(({ready}) => ready);
-      // Students look for the queues that they have declared. The example shows its own when needed.
-      lanes.hidden = !isUsed && (queue.kit || document.body.classList.contains("in-lesson"));
-      lanes.querySelectorAll(".waits").forEach((element, index) => setText(
-        element, waits[index] ? plural(waits[index], "vez", "veces") : ""));
-    }
+    // A program that reads the dead letters leaves their queue empty.
+    setText(this.queue.querySelector(".arrivals"),
+      tally.dead && !queue.kit ? `recibió ${plural(tally.dead, "fallido", "fallidos")}` : "");
+    this._showRetries(work, queue);
     const cause = this._programs.querySelector(".cause");
     if (cause) {
       setText(cause, tally.last?.kind === "dead" && queue.ready ? tally.last.step.why : "");
@@ -107,6 +101,21 @@ export class Row {
       const hasPoints = queue.kit && this._name === "loyalty_queue" && index === 0;
       showDone(box, work, this._name, hasPoints ? work.points : null);
       box.querySelector("h3")?.classList.toggle("has-risks", hasRisks(scene, box.dataset.program));
+    });
+  }
+
+  // Students look for the retry queues that they have declared. The kit's appear when they are used.
+  _showRetries(work, {retries, kit}) {
+    const tallies = retries.map(({name}) => work.at(`queue:${name}`));
+    const isUsed = tallies.some(({waiting, longest}) => waiting || longest)
+      || retries.some(({ready}) => ready);
+    const isStudents = !kit && !document.body.classList.contains("in-lesson");
+    this.hasOwnRetries = isStudents && retries.length > 0;
+    this.consumers.classList.toggle("tall", this.hasOwnRetries);
+    this.queue.querySelector(".retries")?.toggleAttribute("hidden", !isUsed && !isStudents);
+    this.queue.querySelectorAll(".waits").forEach((element, index) => {
+      const {waiting} = tallies[index];
+      setText(element, waiting ? plural(waiting, "vez", "veces") : "");
     });
   }
 
@@ -132,7 +141,9 @@ export class Row {
       ? {one: "mensaje fallido", many: "mensajes fallidos"} : {one: "listo", many: "listos"});
     main.dataset.none = queue.missing ? "" : "vacía";
     const delay = queue.delay_s ? `espera ${duration(queue.delay_s).replace(",0", "")}` : "";
-    main.append(queueTitle(queue), make("span", "count"), slots(`queue:${queue.name}`),
+    const messages = slots(`queue:${queue.name}`);
+    messages.append(make("small", "arrivals"));
+    main.append(queueTitle(queue), make("span", "count"), messages,
       make("strong", "queue-type", QUEUE_TYPES.get(queue.kind)), make("small", "delay", delay),
       make("small", "dead-lettering"), make("small", "note"), make("strong", "pauses"));
     return main;
