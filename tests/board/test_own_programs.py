@@ -1,7 +1,7 @@
 """The board draws programs that know nothing of the kit, on a real broker and in a real Chromium.
 
 KIT_PICTURES=FOLDER saves a screenshot of each on three screens. --record writes
-docs/img/tablero-propio.png.
+docs/img/tablero-propio.png and docs/img/tablero-curso.png.
 """
 
 import re
@@ -13,7 +13,16 @@ import pytest
 from terminal.urls import BrokerUrl
 from tests.support import course_project
 from tests.support.board_process import Board
-from tests.support.browser import PROJECTOR, SCREENS, box, check_layout, dot, expect
+from tests.support.browser import (
+    PROJECTOR,
+    SCREENS,
+    box,
+    check_layout,
+    dot,
+    expect,
+    was_shown,
+    watched_layout,
+)
 from tests.support.other_languages import node  # noqa: F401  (a fixture)
 from tests.support.paths import ROOT
 from tests.support.running import Running
@@ -21,7 +30,7 @@ from tests.support.waiting import wait_until
 
 pytestmark = [
     pytest.mark.any_broker,
-    pytest.mark.flaky(reason="the board waits only half a second for the listing of a new queue"),
+    pytest.mark.flaky(reason="the board waits only two seconds for the listing of a new queue"),
     pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated"),
 ]
 
@@ -90,6 +99,13 @@ def consumers(page, text):
     return page.locator(".program").filter(has_text=text)
 
 
+def record(request, page, name):
+    """With --record, write a picture for docs/, without the address of the test's broker."""
+    if request.config.getoption("--record"):
+        page.locator("#line").evaluate("line => line.textContent = 'RabbitMQ en vivo'")
+        page.screenshot(path=ROOT / "docs" / "img" / name)
+
+
 def test_tutorial_1_goes_through_the_default_exchange_and_the_kit_folds_away(kit, page):
     student = Student(kit, page, empty=False)
     student.start("receive", keys=1)
@@ -156,9 +172,7 @@ def test_tutorial_5_in_node_shows_which_patterns_match(student, page, node, requ
     student.sees_matched("*.orange.*", "lazy.#")
     expect(consumers(page, "recibió «lazy.orange.fox»")).to_have_count(2)
     student.look("tutorial-5")
-    if request.config.getoption("--record"):
-        page.locator("#line").evaluate("line => line.textContent = 'RabbitMQ en vivo'")
-        page.screenshot(path=ROOT / "docs" / "img" / "tablero-propio.png")
+    record(request, page, "tablero-propio.png")
 
 
 def test_in_tutorial_6_the_reply_is_seen_although_its_client_has_already_gone(student, page):
@@ -170,6 +184,48 @@ def test_in_tutorial_6_the_reply_is_seen_although_its_client_has_already_gone(st
     expect(page.locator(".key.lit")).to_have_text(["cola temporal 1"])
     assert "Nadie escucha" not in student.board.step(text="144", state="queued")["why"]
     check_layout(page, "tutorial-6", PROJECTOR)
+
+
+def test_an_event_of_the_courses_project_is_followed_into_the_dead_letters(course, page, request):
+    course.start("consume", "email_queue", "--fails", "always")
+    course.start("consume", "loyalty_queue", "--fails", "2")
+    course.start("consume", "analytics_queue")
+    course.start("dead_letters")
+    expect(box(page, "Exchange dead_letters")).to_contain_text("recibe lo rechazado")
+    with watched_layout(page):
+        course.run("publish", "Ana")
+        for attempt, delay_ms in enumerate(course_project.DELAYS_MS, start=2):
+            was_shown(page, f"Ana.*espera en email_queue.retry.{delay_ms}")
+            if delay_ms == course_project.DELAYS_MS[-1]:
+                expect(dot(page, "en consumidor")).to_have_count(0)
+                record(request, page, "tablero-curso.png")
+            was_shown(page, f"Ana.*sin ack en consumidor 1, intento {attempt}")
+        was_shown(page, "Ana.*mensaje fallido en dead_letter_queue")
+        expect(page.locator(".program .totals")).to_have_text(
+            ["0 procesados4 fallos", "1 procesado2 fallos", "1 procesado", "1 procesado"]
+        )
+        expect(page.get_by_text("recibió 1 fallido")).to_be_visible()
+    expect(page.locator(".publisher")).to_have_text(["publicador 11 mensaje"])
+    expect(page.locator(".exchange h3")).to_have_text(["user_events", "dead_letters"])
+    expect(page.locator("#risk-list li").filter(has_text="confirm_delivery")).to_have_count(1)
+    assert not re.search("duplicado|otra copia", "".join(page.evaluate("[...shown]")))
+    check_layout(page, "course", PROJECTOR)
+
+
+def test_six_delays_fit_and_a_missing_dead_letter_exchange_is_a_loss(course, page):
+    delays_ms = ["100", "200", "300", "400", "500", "600"]
+    course.start("consume", "email_queue", "--fails", "always", "--delays", *delays_ms)
+    for queue in course_project.QUEUES[1:]:
+        course.start("consume", queue)
+    expect(box(page, "Exchange dead_letters")).to_contain_text("no existe")
+    with watched_layout(page):
+        course.run("publish", "Ana")
+        was_shown(page, "Ana.*perdido")
+        expect(box(page, "email_queue").locator(".waits")).to_have_text(["1 vez"] * 6)
+        expect(page.locator("#risk-list li").first).to_contain_text("Hubo una pérdida")
+        course.start("dead_letters")
+        expect(box(page, "Exchange dead_letters")).to_contain_text("exchange fanout")
+    check_layout(page, "six-delays", PROJECTOR)
 
 
 def test_three_exchanges_eight_queues_and_eight_programs_fit_on_a_projector(student, page):

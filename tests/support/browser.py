@@ -102,6 +102,16 @@ MISPLACED = """() => {
     }));
     return found;
 }"""
+# Collects what MISPLACED finds twice in a row, so that a frame between two layouts does not count.
+NOTE_WHAT_IS_MISPLACED = f"""() => {{
+    let before = [];
+    window.misplaced = new Set();
+    window.looking = setInterval(() => requestAnimationFrame(() => {{
+        const found = ({MISPLACED})();
+        found.filter((each) => before.includes(each)).forEach((each) => misplaced.add(each));
+        before = found;
+    }}), 200);
+}}"""
 NEXT_FRAMES = (
     "() => new Promise((done) => requestAnimationFrame(() => requestAnimationFrame(done)))"
 )
@@ -188,6 +198,14 @@ def check_layout(page, name: str, screen: dict) -> None:
             number = len(os.listdir(folder))
             page.screenshot(path=f"{folder}/{name}-{number:03}-{screen['width']}.png")
     assert page.evaluate(UNREADABLE, SMALLEST_PX) == []
+
+
+@contextmanager
+def watched_layout(page) -> Iterator[None]:
+    """Check that no text is cut off or covered at any time while the block runs."""
+    page.evaluate(NOTE_WHAT_IS_MISPLACED)
+    yield
+    assert page.evaluate("clearInterval(looking), [...misplaced]") == []
 
 
 def on_board(page, expression: str, argument=None):
