@@ -256,7 +256,7 @@ def test_three_exchanges_eight_queues_and_eight_programs_fit_on_a_projector(stud
         channel.basic_publish("avisos", "pago.hecho", "Pedido 7")
         expect(dot(page, "sin ack")).to_have_count(2)
         programs["facturas"].connection.process_data_events(1)
-        expect(dot(page, "listo en revisar")).to_be_visible()
+        expect(dot(page, "mensaje fallido en revisar")).to_be_visible()
         lit = page.locator(".key.lit").all_inner_texts()
         assert sorted(lit) == ["pago.#", "pago.hecho", "pago.hecho"]
         expect(page.locator("#arrows .line.fails.lit")).to_have_count(1)
