@@ -22,6 +22,7 @@ from ecomarket import CONSUMERS
 from ecomarket.events import encode, properties, user_created
 from ecomarket.simulation import HEADER, SELECTORS
 from events_publisher_levels import answered
+from terminal.ownership import AllOrNone
 from terminal.views.tally import Tally
 
 MODES = ("transient", "flaky", "permanent", "malformed", "crash", "slow",
@@ -67,8 +68,9 @@ def main(argv=None):
     options = parsed(argv)
     names: dict[str, str] = {}
     tally = Tally(options)
-    with (tally,
-          ConfirmedChannel(options.settings, options.timeout) as channel):
+    declare = AllOrNone(options.settings)  # the consumers' queues
+    with tally, ConfirmedChannel(
+            options.settings, options.timeout, declare=declare) as channel:
         tally.channel = channel
         for event_id, outcome in publish(channel, options, names):
             tally.add(event_id, outcome, options.mode, names[event_id])

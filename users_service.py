@@ -16,9 +16,10 @@ Los usuarios, y los eventos que esperan al broker en la bandeja de salida
 from functools import partial
 
 from terminal import cli
-from common import BrokerUnavailable, OutboxSender, Settings, connect, exchange
+from common import BrokerUnavailable, OutboxSender, Settings, connect
 from ecomarket import events, web
 from ecomarket.database import Database
+from terminal.ownership import AllOrNone
 from terminal.views import signups
 
 TABLES = """
@@ -67,7 +68,8 @@ def check_broker(settings: Settings) -> None:
     """A wrong password ends the service now. A broker that is away does not."""
     try:
         with connect(settings) as connection:
-            exchange.declare(connection.channel(), settings)
+            declare = AllOrNone(settings)  # the consumers' queues
+            declare(connection.channel())
     except BrokerUnavailable as error:
         signups.print_no_broker(error)
 

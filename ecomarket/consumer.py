@@ -18,6 +18,7 @@ from ecomarket.ledger import Ledger
 from terminal.cli import state_dir
 from terminal.config import Settings, endpoints
 from terminal.listening import listen
+from terminal.ownership import check_declarations
 from terminal.stopping import Stopped, stop_on_signals
 
 SUMMARY_S, FORGET_S = 1, 3600  # how often
@@ -145,8 +146,10 @@ class Consumer(Subscriber):
 
     def _declare_mine(self, channel, settings: Settings) -> None:
         """On each new connection, on that of the copies, and every few seconds."""
-        if not self._ephemeral and self._declare_queues:
-            self._declare_queues(channel, settings)
+        if not self._ephemeral and (declare := self._declare_queues):
+            if not self._broker.connected_at:
+                check_declarations(channel, settings, lambda each: declare(each, settings))
+            declare(channel, settings)
         elif self._ephemeral and not class_vhost.in_class(settings):
             # No queue that would fill up without its consumer
             exchange.declare_exchange(channel)

@@ -7,6 +7,7 @@ from functools import cached_property
 from typing import cast
 
 from common import dead_letters
+from common.connection import Connection
 from common.errors import ConfigError
 from common.exchange import DEAD_LETTER_QUEUE, retry_delay_s
 from common.retry import cut, journey_of, kept_headers
@@ -14,6 +15,7 @@ from common.settings import Settings
 from ecomarket import CONSUMERS
 from ecomarket.events import Event, MalformedEvent, decode, id_of, prepare_copy
 from terminal.config import NAME_BYTES
+from terminal.ownership import Declaration, Probe
 
 REASONS = {
     "delivery_limit": "el broker lo entregó demasiadas veces sin ack",
@@ -145,6 +147,12 @@ class DeadLetters(dead_letters.DeadLetters):
 
     def __iter__(self) -> Iterator[DeadLetter]:
         queue = self._settings.dead_letter_queue
+        with Probe(cast(Connection, self._connection)) as probe:
+            probe.refuse_differences(
+                self._settings, [Declaration(queue, arguments=self._arguments)]
+            )
+            if not probe.exists(queue):  # a look would declare it, and so take its name
+                return
         # No argument tells a classic dead letter queue from a queue of work. Its messages do.
         may_hold_work = queue != DEAD_LETTER_QUEUE and self._settings.queue_type == "classic"
         for found in cast(Iterator[DeadLetter], super().__iter__()):

@@ -5,6 +5,7 @@
 
 import re
 from collections.abc import Callable
+from dataclasses import replace
 from functools import partial
 from http.client import HTTPException
 from typing import Any
@@ -16,7 +17,8 @@ from common import exchange
 from common.connection import Channel, Connection
 from terminal.config import Settings
 from terminal.management import ManagementClient, segment
-from terminal.problems import ALTERNATE_ADVICE, difference, is_about_alternate_exchange
+from terminal.ownership import Declaration, Probe
+from terminal.problems import ALTERNATE_ADVICE, difference, differences, is_about_alternate_exchange
 from terminal.urls import BrokerUrl
 from terminal.views import policies
 from terminal.views.findings import FAILED, NOT_CHECKED, WARNING, Finding
@@ -88,7 +90,8 @@ class Inspection:
         ]
         for queue in self._queues:
             declare = partial(exchange.declare_queue, queue=queue)
-            found.append(self._compare(f"la cola {queue.name}", self._answers[queue.name], declare))
+            finding = self._compare(f"la cola {queue.name}", self._answers[queue.name], declare)
+            found.append(self._with_all_differences(finding, queue))
         findings = [finding for finding in found if finding]
         refused = [finding.detail for finding in findings if finding.status == NOT_CHECKED]
         if not refused:
@@ -118,6 +121,15 @@ class Inspection:
             return Finding(FAILED, "missing", f"falta {what}", CREATE)
         advice = ALTERNATE_ADVICE if is_about_alternate_exchange(answer.reply_text) else RESET
         return Finding(FAILED, "arguments", difference(answer.reply_text), advice)
+
+    def _with_all_differences(
+        self, finding: Finding | None, queue: exchange.Queue
+    ) -> Finding | None:
+        if not finding or finding.code != "arguments":
+            return finding
+        with Probe(self._connection) as probe:
+            said = probe.differences(Declaration(queue.name, arguments=queue.arguments))
+        return replace(finding, detail=differences(said)) if said else finding
 
     def bindings_and_policies(self) -> list[Finding]:
         """Check what only the management API shows."""

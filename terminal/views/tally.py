@@ -66,11 +66,12 @@ class Tally:
         if self._progress:  # the account may go to a file
             print(" " * self._progress, end="\r", file=sys.stderr, flush=True)
         self._broke_off = kind is BrokerUnavailable and bool(self.counts)
-        if kind is BrokerRefuses and self.outbox:
+        if isinstance(error, BrokerRefuses) and self.outbox:
             # Its advice comes first, because --resume fails until it is followed.
             self._refusal = error
             console.print_error(sentence(error))
-        if kind in (None, KeyboardInterrupt, BrokerRefuses, MessageRefused) or self._broke_off:
+        is_refused = isinstance(error, BrokerRefuses | MessageRefused)
+        if kind in (None, KeyboardInterrupt) or is_refused or self._broke_off:
             self._print_account(ended=kind is None)
         if self._broke_off:
             console.print_error(
