@@ -5,6 +5,7 @@
   python setup_queues.py --watch       mira sin parar, hasta Ctrl-C
   python setup_queues.py --check       compara; código 1 si algo difiere
   python setup_queues.py --reset       las borra y las crea de nuevo (pregunta)
+  python setup_queues.py --free        deja sus nombres libres para tu programa
   python setup_queues.py --remove coupon_queue    quita un consumidor (pregunta)
 
 Crear otra vez lo que ya está no cambia nada.
@@ -20,10 +21,12 @@ from common.exchange import DEAD_LETTER_QUEUE, EXCHANGE
 from ecomarket import CONSUMERS
 from terminal.class_vhost import refuse_in_class
 from terminal.greeting import require_quorum_queues
+from terminal.ownership import check_declarations
 from terminal.views import neighbours, status, topology
 from terminal.views.deletion import delete_queues, queues_of_consumer
 from terminal.views.findings import report
 from terminal.views.flow import Flow
+from terminal.views.freeing import free_names
 from terminal.views.live import keep_looking
 from terminal.views.management import Management
 
@@ -55,6 +58,8 @@ def main(argv=None):
     refuse_in_class(settings)
     if options.watch:
         return keep_looking(Flow(settings))
+    if options.free:
+        return free_names(options)
     management = Management(settings)
     if options.remove:  # its binding goes with its queue
         return delete_queues(options, partial(
@@ -64,8 +69,12 @@ def main(argv=None):
         if options.check:
             return report(status.findings(connection, settings, management))
         if not (options.show or options.dry_run):
-            declare(connection.channel(), settings)
+            channel = connection.channel()
+            check_declarations(
+                channel, settings, partial(declare, settings=settings))
+            declare(channel, settings)
         states = status.look(connection, settings, management)
+        of_others = status.of_others(connection, settings, states)
     if options.json or options.show == "json":
         console.print_json(topology.as_json(states))
         return code
@@ -74,7 +83,7 @@ def main(argv=None):
                  + state.queue.name for state in states]
     else:
         lines = [*topology.tree(states), management.problem]
-    for line in filter(None, lines):
+    for line in filter(None, [*lines, of_others]):
         console.print_line(line)
     return code
 
@@ -105,17 +114,20 @@ def parsed(argv):
             ("--watch", "redibuja el flujo cada segundo, hasta Ctrl-C"),
             ("--check", "compara con lo que debe haber; código 1 si difiere"),
             ("--dry-run", "dice qué crearía, sin crear nada"),
+            ("--free", "borra las colas del kit, y no las crea de nuevo;"
+             " pregunta si tienen mensajes"),
             ("--reset", "borra todo y lo crea de nuevo; pregunta antes")):
         action.add_argument(flag, action="store_true", help=words)
     action.add_argument(
         "--remove", type=cli.amqp_name, metavar="COLA",
         help="borra la cola de un consumidor, con sus colas de reintento")
-    parser.switch("--yes", "con --reset o --remove: sin preguntar")
+    parser.switch("--yes", "con --reset, --remove o --free: sin preguntar")
     parser.switch("--force", "con --reset o --remove: también si hay mensajes;"
                   " con --reset, también si hay consumidores")
     options = parser.parse_args(argv)
-    if (options.yes or options.force) and not (options.reset or options.remove):
-        parser.error("--yes y --force van con --reset o con --remove")
+    deletes = options.reset or options.remove or options.free
+    if (options.yes or options.force) and not deletes:
+        parser.error("--yes y --force van con --reset o con --remove o --free")
     return options
 
 

@@ -51,6 +51,7 @@ def main() -> None:
         if options.type:
             subscribe_by_key(channel, queue, options.type, options.key)
         else:
+            channel.exchange_declare("user_events", "fanout", durable=True)
             subscribe_to_all(channel, queue)
         channel.basic_qos(prefetch_count=10)
         channel.basic_consume(queue, on_message)

@@ -17,6 +17,7 @@ from typing import NamedTuple
 import pytest
 
 from terminal import cli, config, console
+from common import exchange
 from tests.support.kit import Kit, succeeded
 from tests.support.paths import ROOT
 from tools import environment
@@ -43,6 +44,7 @@ QUESTIONS = {
     "reset": ["deletion._ask"],
     "reset_with_force": ["deletion._ask"],
     "remove_a_consumer": ["deletion._ask"],
+    "free_the_names": ["deletion._ask"],
 }
 NOT_QUESTIONS = {
     "cli.confirm",  # how the others ask
@@ -386,3 +388,11 @@ def remove_a_consumer(kit):
         for queue in "coupon_queue", "coupon_queue.retry.0.3s":
             channel.queue_declare(queue, durable=True)
     return Scene(kit, "setup_queues.py --remove coupon_queue", lambda: queues(kit))
+
+
+@pytest.fixture
+def free_the_names(kit):
+    with kit.channel() as channel:
+        exchange.declare_queue(channel, exchange.topology(kit.settings)[0])
+    kit.publish_event(queue="dead_letter_queue")
+    return Scene(kit, "setup_queues.py --free", lambda: queues(kit))

@@ -12,24 +12,34 @@ from terminal.views.management import Management
 from terminal.views.status import Found
 
 
-def delete_queues(options: Namespace, look: Callable[[Connection], list[Found]]) -> int:
+def delete_queues(
+    options: Namespace, look: Callable[[Connection], list[Found]], are_kits: bool = False
+) -> int:
     """Delete the queues that look() finds, as --force and --yes allow, and return the exit code.
+
+    With `are_kits`, they are provably the kit's. Then only their messages need a yes, and no
+    --force.
 
     A question is asked without a connection, which would not outlive a long silence. If the queues
     hold more after the answer, it is asked again. Raises KitError if nothing is deleted."""
+    force = options.force or are_kits
     named: list[Found] | None = None
     while True:
         with connect(options.settings) as connection:
             found = [state for state in look(connection) if state.ready is not None]
-            if not options.force and _print_busy(found):
+            if not force and _print_busy(found):
                 raise KitError(
                     "No se borra nada: esas colas tienen mensajes o consumidores. Para borrarlas"
                     " con todo, --force."
                 )
-            if options.yes or (named is not None and _covers(named, found)):
-                return _delete(connection, found, with_arrivals=options.yes and options.force)
+            needs_no_question = are_kits and not any(state.messages for state in found)
+            if options.yes or needs_no_question or (named is not None and _covers(named, found)):
+                return _delete(connection, found, with_arrivals=options.yes and force)
+            of_others = status.of_others(connection, options.settings, found)
         if named is not None:
             console.print_line("Las colas han cambiado desde la pregunta.", "warn")
+        if of_others:
+            console.print_line(of_others, "warn")
         _ask(found)
         named = found
 

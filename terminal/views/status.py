@@ -9,6 +9,7 @@ from pika.exceptions import ChannelClosedByBroker
 from common import exchange
 from ecomarket import CONSUMERS
 from terminal.config import Settings
+from terminal.ownership import Probe
 from terminal.views.findings import FAILED, Finding
 from terminal.views.inspection import RESET, Inspection, ask
 from terminal.views.management import Management
@@ -102,6 +103,16 @@ def _holds_a_message(connection, queue: str) -> bool:
     """It returns with the channel, which is closed."""
     answer = ask(connection, lambda channel: channel.basic_get(queue))
     return not isinstance(answer, ChannelClosedByBroker) and answer[0] is not None
+
+
+def of_others(connection, settings: Settings, found: list[Found]) -> str:
+    """Return a sentence that names the queues that the kit did not make, or "" if there is none."""
+    names = [state.queue.name for state in found if state.ready is not None]
+    with Probe(connection) as probe:
+        foreign = [name for name in names if probe.differs_from_kit(settings, name)]
+    return f"Colas que no son del kit, aunque se llamen igual: {', '.join(foreign)}." * bool(
+        foreign
+    )
 
 
 def has_exchange(connection) -> bool:

@@ -303,6 +303,9 @@ QUESTIONS = {
         is_empty(WAITING),
         with_message_in(WAITING),
     ),
+    "¿Liberar los nombres?": Question(
+        "run({do: 'free'}, 'Liberar los nombres')", is_empty(WAITING), with_message_in(WAITING)
+    ),
     '{do: "kill"}': Question(clicking("Matar email"), email_is_gone),
     '{do: "cut"}': Question(clicking("Cortar email"), email_is_gone),
     '{do: "stop"}': Question(clicking("Parar email"), email_is_gone),

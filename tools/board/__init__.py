@@ -19,7 +19,8 @@ actions.py                executes a request
 scripts.py                runs the kit's scripts as child processes
 lessons.py                sets up the broker and the scripts for a lesson step (tools/lessons/)
 examples.py               runs the subscribers and the web service of the lessons
-queues.py                 declares the kit's queues for a button, reads them, and replaces them
+queues.py                 declares, reads and deletes the kit's queues
+deletion.py               replaces them for a lesson, or frees their names, and asks first
 losses.py                 says what that would delete, and which of it the board did not make
 discard.py                asks about the dead letters, and deletes those that it has named
 consent.py                remembers what each question has named, which is all that a yes covers

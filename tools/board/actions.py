@@ -10,7 +10,7 @@ import threading
 import time
 import unicodedata
 from collections import Counter
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from concurrent.futures import Future
 from types import MappingProxyType
 from typing import Any
@@ -73,7 +73,8 @@ class Actions:
     is_consuming(pid) returns whether that process consumes from a queue.
     cut_connection(number) drops a connection that passes through the relay.
     control_broker(operation) performs one of the operations in BROKER_REPLIES.
-    provide_queues() declares the kit's queues if the broker has none of them.
+    provide_queues(needed) declares the kit's queues if the broker has none of them. It raises
+        KitError if a script could not declare those of the consumers' queues that are `needed`.
     extra_handlers adds handlers for other values of "do"."""
 
     def __init__(
@@ -85,7 +86,7 @@ class Actions:
         is_consuming: Callable[[int], bool],
         cut_connection: Callable[[int], None],
         control_broker: Callable[[str], None],
-        provide_queues: Callable[[], None] = lambda: None,
+        provide_queues: Callable[[Collection[str]], None] = lambda needed: None,
         extra_handlers: Mapping[str, RequestHandler] = MappingProxyType({}),
     ) -> None:
         self._log, self._scripts = log, scripts
@@ -140,9 +141,10 @@ class Actions:
     def _publish(self, request: Request) -> str:
         level, count = choice(request, "level", (1, 2, 3)), event_count(request)
         names, outcomes = user_names(request), Counter[str]()
-        # The script declares the kit's queues at level 3. The other levels need just a receiver.
-        if level == 3 or not self._has_other_receiver():
-            self._provide_queues()
+        if level == 3:
+            self._provide_queues(CONSUMERS.values())
+        elif not self._has_other_receiver():  # these levels declare no queue, and any will do
+            self._provide_queues(())
         for nombre in names:
             # The form --flag=value also accepts a name that begins with a dash.
             outcomes += self._run_to_completion(
@@ -166,7 +168,7 @@ class Actions:
             mode_flags = [f"--seconds={SLOW_FAILURE_S}"]
         else:
             mode_flags = integer_flag(request, "times")
-        self._provide_queues()
+        self._provide_queues(CONSUMERS.values())
         outcomes = self._run_to_completion(
             "simulate_fail_publisher",
             f"--mode={mode}",
@@ -201,7 +203,7 @@ class Actions:
                 self._rate_publisher = None
             if not rate:
                 return f"Ya no se publica. Eventos que confirmó el broker: {confirmed}."
-            self._provide_queues()
+            self._provide_queues(CONSUMERS.values())
             self._rate_publisher = self._scripts.start(
                 *command, "--json", f"--rate={rate}", f"--count={MAX_EVENTS}"
             )
@@ -246,7 +248,7 @@ class Actions:
         name = choice(request, "consumer", CONSUMER_SCRIPTS)
         pace = choice(request, "pace", PAUSES_S, default="fast")
         command = consumer_command(request)
-        self._provide_queues()  # all of them, so that the page has the other consumers' buttons
+        self._provide_queues([CONSUMERS[name]])
         run = self._scripts.start(*command)
         self._scripts.set_pace(run, pace)
         run.wait_for_output(START_TIMEOUT_S)

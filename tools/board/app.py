@@ -6,7 +6,7 @@ The board also runs without a broker. The page then shows a notice until one app
 import math
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from contextlib import suppress
 from dataclasses import replace
 from typing import TypeVar
@@ -14,7 +14,7 @@ from typing import TypeVar
 from terminal import config, console
 from common.exchange import EXCHANGE
 from terminal.class_vhost import in_class
-from terminal.problems import sentence
+from terminal.problems import QueuesDiffer, sentence
 from terminal.windows import as_typed_here
 from tools.board import queues
 from tools.board.actions import CONSUMER_SCRIPTS, Actions
@@ -94,7 +94,11 @@ class Board:
             cut_connection=self._relay.cut,
             control_broker=self._control_broker,
             provide_queues=self._provide_queues,
-            extra_handlers=self.students.actions | self.lessons.handlers,
+            extra_handlers={
+                **self.students.actions,
+                **self.lessons.handlers,
+                "free": self._free_names,
+            },
         )
 
     def open(self) -> None:
@@ -119,23 +123,50 @@ class Board:
 
     def _discard(self, request: Request) -> str:
         """Ask about the dead letters, or delete them. A request with "limit" names them itself."""
+        interception = self._running_broker()
+        if request.get("sure") is True:  # for the lesson, a no is not a press of the button
+            self.lessons.on_request(request)
+        return discard(request, self._script_settings(interception), self._discard_consent)
+
+    def _free_names(self, request: Request) -> str:
+        interception = self._running_broker()
+        if self.students.watched:
+            raise config.KitError(
+                "Desde aquí solo se liberan los nombres de tu vhost: el alumno libera los suyos con"
+                " python setup_queues.py --free."
+            )
+        line = self.lessons.free_names(request, _broker_settings(interception))
+        with self._events_lock:
+            if self._tracker:
+                self._tracker.state.refused_at = -math.inf  # its advice has been followed
+        return line
+
+    def _running_broker(self) -> Interception:
+        """Raises KitError if there is no broker, or if it is down."""
         if not self.interception:
             raise config.KitError(NO_BROKER)
         if self.log.snapshot and self.log.snapshot.broker == "down":
             raise config.KitError("El broker está parado. Arráncalo antes.")
-        if request.get("sure") is True:  # for the lesson, a no is not a press of the button
-            self.lessons.on_request(request)
-        return discard(request, self._script_settings(self.interception), self._discard_consent)
+        return self.interception
 
-    def _provide_queues(self) -> None:
-        """Declare the kit's queues for a button, unless the broker has one of them already."""
+    def _provide_queues(self, needed: Collection[str]) -> None:
+        """Declare the kit's queues for a button, unless the broker has one of them already.
+
+        Raises QueuesDiffer if another program's queue is in the way."""
         if not self.interception or self.students.watched or not self._is_broker_up:
             return
         settings = self._script_settings(self.interception)
+        direct = replace(settings, urls=(self.interception.url,))
+        if in_class(settings):
+            return
         try:
-            if in_class(settings) or queues.has_any(_broker_settings(self.interception)):
+            if queues.has_any(direct):
+                if needed:
+                    queues.refuse_differences(direct, needed)
                 return
             queues.declare(settings)
+        except QueuesDiffer:
+            raise
         except config.KitError as error:  # the button's script may work all the same
             console.print_error(sentence(error))
             return

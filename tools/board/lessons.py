@@ -12,18 +12,19 @@ from dataclasses import replace
 from typing import TypedDict
 
 from terminal import config, console
-from terminal.class_vhost import refuse_in_class
+from common.exchange import DEAD_LETTER_QUEUE
+from ecomarket import CONSUMERS
 from terminal.config import KitError, Settings
 from terminal.greeting import require_quorum_queues
-from tools.board import queues
+from terminal.views import freeing
+from terminal.views.freeing import LESSON_DELAYS_S
 from tools.board.actions import CONSUMER_SCRIPTS, consumer_command
-from tools.board.consent import Consent
+from tools.board.deletion import Deletion
 from tools.board.examples import Examples, Outbox, subscriber_command
 from tools.board.log import Log
-from tools.board.losses import Inventory, Losses
-from tools.board.queues import RETRY_DELAYS_S
+from tools.board.losses import Inventory
 from tools.board.scripts import ScriptRun, Scripts
-from tools.board.validation import ConfirmationRequired, InvalidRequest, Request, RequestHandler
+from tools.board.validation import InvalidRequest, Request, RequestHandler
 from tools.board.work import Work, WorkStatus
 from tools.lessons import parser
 from tools.lessons.actions import BUTTON_LABELS
@@ -87,9 +88,9 @@ class Lessons:
         }
         self._log, self._scripts, self._ensure_broker = log, scripts, ensure_broker
         self._work = work
-        self._consent = Consent()
         self._since = 0
         self.inventory = Inventory(work.published, lambda: self._snapshot)
+        self._deletion = Deletion(self.inventory, scripts)
         self._settings: Settings | None = None  # with which the queues were last replaced
         settings = config.load()
         self._progress = Progress(settings.state_dir)
@@ -125,12 +126,22 @@ class Lessons:
         settings = replace(self._settings, queue_type=self._configured_queue_type)
         with suppress(KitError):
             if self._snapshot.broker == "up":
-                self._replace_queues(settings, settings, request={})
+                if freeing.has_kit_queues(settings):  # or else their names have been freed
+                    self._deletion.replace({}, settings, settings)
                 return
         console.print_line(
             f"La lección deja colas que no son {self._configured_queue_type}. Para borrarlas,"
             " con sus mensajes, y crear las de siempre: python setup_queues.py --reset --force."
         )
+
+    def free_names(self, request: Request, settings: Settings) -> str:
+        """Delete the kit's queues, and end the lesson that has used them. Raises KitError."""
+        with self._exclusive_setup():
+            has_deleted = self._deletion.free(request, settings, self._relayed(settings))
+            if has_deleted:
+                self._scripts.environment["QUEUE_TYPE"] = self._configured_queue_type
+                self._end_lesson()
+        return freeing.outcome(settings, has_deleted)
 
     # ------------------------------------------------------------ status for the page
 
@@ -203,12 +214,13 @@ class Lessons:
     def _leave(self, request: Request) -> str:
         with self._exclusive_setup():
             if self._has_changed_queue_type:
-                self._reset_queues(self._ensure_broker(), self._configured_queue_type, request)
+                settings = self._ensure_broker()
+                if freeing.has_kit_queues(settings):  # or else their names have been freed
+                    self._reset_queues(settings, self._configured_queue_type, request)
+                self._scripts.environment["QUEUE_TYPE"] = self._configured_queue_type
             if self._player:
                 self._scripts.stop_all()
-                self._restart_counts()
-            with self._player_lock:
-                self._player = None
+                self._end_lesson()
         return "Tablero libre: «Lecciones» las abre cuando quieras."
 
     def _prepare_class(self, request: Request) -> str:
@@ -216,9 +228,7 @@ class Lessons:
             self._reset_queues(
                 self._ensure_broker(), self._configured_queue_type, request, always_confirm=True
             )
-            self._restart_counts()
-            with self._player_lock:
-                self._player = None
+            self._end_lesson()
         return (
             "Las colas están vacías, y lo que arranques aquí espera 1, 2 y 4 s."
             + self._external_consumers_notice()
@@ -254,6 +264,11 @@ class Lessons:
         self._work.restart()
         self._since = self._log.position
 
+    def _end_lesson(self) -> None:
+        self._restart_counts()
+        with self._player_lock:
+            self._player = None
+
     def _follows_completed_step(self, lesson: Lesson, number: int) -> bool:
         """Return whether this step can continue on the queues that the current one leaves."""
         current = self._player
@@ -272,59 +287,23 @@ class Lessons:
         """Stop the board's scripts, and recreate the kit's queues with the lessons' delays."""
         if queue_type == "quorum":
             require_quorum_queues(settings.urls[0], "las lecciones")
-        # The relay's URL lets the tracker see the queues go.
-        through_relay = replace(
-            settings,
-            urls=(self._scripts.environment["RABBITMQ_URL"],),
-            queue_type=queue_type,
-            retry_delays=RETRY_DELAYS_S,
-        )
-        self._replace_queues(settings, through_relay, request, always_confirm)
+        new = replace(self._relayed(settings), queue_type=queue_type, retry_delays=LESSON_DELAYS_S)
+        notice = self._external_consumers_notice()
+        self._deletion.replace(request, settings, new, notice, always_confirm)
         self._settings = settings
         # A timeout is not an error: the counts of the queues are then still right.
         wait_until(self._is_picture_empty, EMPTY_TIMEOUT_S)
         # A timeout is not an error: the lesson's hints then say what is missing.
         wait_until(lambda: _has_lesson_queues(self._snapshot), SETUP_TIMEOUT_S)
 
-    def _replace_queues(
-        self, old: Settings, new: Settings, request: Request, always_confirm: bool = False
-    ) -> None:
-        """Stop the board's scripts, delete the old queues and declare the new ones.
-
-        Raises ConfirmationRequired if that would affect anything of others that the request's yes
-        does not cover."""
-        refuse_in_class(new)
-        agreed = self._consent.take(request)
-        losses = self.inventory.estimate(old, agreed)
-        if not losses.is_covered_by(agreed) or (always_confirm and request.get("sure") is not True):
-            raise self._question(request, losses)
-        self._scripts.stop_all(timeout_s=1)
-        with self.inventory.hold(old, losses) as losses:
-            if not losses.is_covered_by(agreed):
-                raise self._question(request, losses)
-            self._scripts.environment.update(
-                RETRY_DELAYS=",".join(map(str, RETRY_DELAYS_S)), QUEUE_TYPE=new.queue_type
-            )
-            queues.recreate(losses.counts, new)
-        self.inventory.start_empty(losses.counts.keys())
-
-    def _question(self, request: Request, losses: Losses) -> ConfirmationRequired:
-        is_repeated = request.get("sure") is True
-        return self._consent.question(
-            request,
-            losses.of_others,
-            ("No se ha borrado nada: hay algo que la pregunta no nombraba. " if is_repeated else "")
-            + "Se paran los programas del tablero, y las colas del kit se crean de nuevo."
-            f" {losses.describe()}{self._external_consumers_notice()}",
-            title="¿Vaciar las colas?",
-            yes="Sí, vaciarlas",
-        )
+    def _relayed(self, settings: Settings) -> Settings:
+        return replace(settings, urls=(self._scripts.environment["RABBITMQ_URL"],))
 
     def _is_picture_empty(self) -> bool:
-        is_counted = any(
-            queue.ready for queue in self._snapshot.queues if queues.has_kit_name(queue.name)
-        )
-        return not is_counted and not self.inventory.has_copies()
+        """Call it after the queues have been replaced, when all with these names are the kit's."""
+        names = (*CONSUMERS.values(), DEAD_LETTER_QUEUE)
+        is_counted = any(queue.ready for queue in self._snapshot.queues if queue.name in names)
+        return not is_counted and not self.inventory.has_copies(names)
 
     def _external_consumers_notice(self) -> str:
         """Ask the user to stop the consumers that the board did not start, if there are any."""
@@ -388,7 +367,7 @@ def _has_lesson_queues(snapshot: Snapshot) -> bool:
     return CONSUMER_SCRIPTS.keys() <= {
         queue_alias(queue.name)
         for queue in snapshot.queues
-        if queue.bound and {retry.delay_s for retry in queue.retries}.issuperset(RETRY_DELAYS_S)
+        if queue.bound and {retry.delay_s for retry in queue.retries}.issuperset(LESSON_DELAYS_S)
     }
 
 

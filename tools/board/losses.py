@@ -1,10 +1,10 @@
-"""Find out what replacing the kit's queues would delete, and whether somebody has agreed to it."""
+"""Find out what deleting the kit's queues would lose, and whether somebody has agreed to it."""
 
 import math
 import threading
 import time
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple
@@ -12,16 +12,20 @@ from typing import Any, NamedTuple
 from common.connection import connect
 from common.exchange import DEAD_LETTER_QUEUE
 from terminal.config import ConfigError, Settings
+from terminal.ownership import main_queue
 from terminal.views import looking
+from terminal.views.status import Found
 from tools.board import queues
 from tools.board.consent import Named
-from tools.board.queues import UNKNOWN, main_queue
+from tools.board.queues import UNKNOWN
 from tools.system.wait import wait_until
 from tools.trace.copies import MAX_COPIES_PER_QUEUE
 from tools.trace.entries import HELD, LEAVING, Entry, Snapshot, Step
 
 SETTLE_S = 3  # for the trace to catch up with messages that are moving
 STATISTICS_LAG_S = 10  # the management API may go on counting an unacked message for this long
+
+Finder = Callable[[Any, Settings], list[Found]]  # (connection, settings) -> the queues to delete
 
 
 class Item(NamedTuple):
@@ -134,16 +138,16 @@ class Inventory:
             self._has_gaps = True
 
     def start_empty(self, names: Iterable[str]) -> None:
-        """Note that these queues have just been replaced."""
+        """Note that these queues have just been deleted."""
         with self._lock:
             self._own_ids.clear()
             self._has_gaps = False
             self._generations.update(names)
             self._filled.clear()
 
-    def has_copies(self) -> bool:
-        """Return whether the trace shows any message in the kit's queues."""
-        return any(queues.has_kit_name(queue) for queue, _ in self._located().values())
+    def has_copies(self, main_queues: Collection[str]) -> bool:
+        """Return whether the trace shows any message in these queues or their retry queues."""
+        return any(main_queue(queue) in main_queues for queue, _ in self._located().values())
 
     def _located(self) -> dict[str, tuple[str, Step]]:
         """Return the queue and the last step of each live copy."""
@@ -160,14 +164,14 @@ class Inventory:
 
     # ------------------------------------------------------------ before the question
 
-    def estimate(self, settings: Settings, agreed: Named) -> Losses:
-        """Return what replacing the queues would affect now. Raises KitError."""
+    def estimate(self, settings: Settings, find: Finder, agreed: Named) -> Losses:
+        """Return what deleting the queues would affect now. Raises KitError."""
         with connect(settings) as connection:
             losses = Losses()
 
             def is_covered() -> bool:
                 nonlocal losses
-                losses = self._count(connection, settings)
+                losses = self._count(connection, settings, find)
                 return losses.is_covered_by(agreed)
 
             wait_until(is_covered, SETTLE_S if self._own_ids else 0)
@@ -177,10 +181,10 @@ class Inventory:
                 channel.close()
         return losses
 
-    def _count(self, connection: Any, settings: Settings) -> Losses:
+    def _count(self, connection: Any, settings: Settings, find: Finder) -> Losses:
         """Compare the broker's counts with the copies that were live before or after counting."""
         before = self._located()
-        states = queues.existing(connection, settings)
+        states = find(connection, settings)
         after = self._located()
         held = Counter(queue for queue, step in after.values() if step.state == HELD)
         own_consumers = Counter(
@@ -202,8 +206,8 @@ class Inventory:
             totals[main_queue(name)] += losses.counts[name]
             if is_shared:
                 losses.of_others[Item("consumer", name)] = 1
-            if not queues.is_declared_by_kit(connection, settings, name):
-                losses.of_others[Item("queue", name)] = 1
+        for name in sorted(queues.of_others(connection, settings, losses.counts)):
+            losses.of_others[Item("queue", name)] = 1
         untracked = totals.copy()
         for queue, step in (before | after).values():
             if totals[main_queue(queue)]:

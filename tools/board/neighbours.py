@@ -1,16 +1,19 @@
 """Ask before the board publishes invented users to a queue that is not the kit's."""
 
 from collections import Counter
+from contextlib import suppress
 from http.client import HTTPException
 from urllib.error import HTTPError
 
+from common.connection import connect
 from common.exchange import EXCHANGE
-from terminal.config import Settings
+from ecomarket import CONSUMERS
+from terminal.config import KitError, Settings
 from terminal.management import ManagementClient, segment
+from terminal.ownership import Probe
 from terminal.urls import BrokerUrl
 from tools.board.consent import Consent
 from tools.board.log import Log
-from tools.board.queues import has_kit_name
 from tools.board.validation import Request
 from tools.trace.entries import Snapshot
 from tools.trace.messages import MAX_NAME, displayable
@@ -64,7 +67,15 @@ def _bound(snapshot: Snapshot, settings: Settings) -> set[str]:
         for program in snapshot.programs
         if not program.foreign and (program.ours or program.queue.startswith("amq.gen"))
     }
-    return {name for name in bound - temporary if not has_kit_name(name)}
+    return bound - temporary - _kit_queues(snapshot, settings)
+
+
+def _kit_queues(snapshot: Snapshot, settings: Settings) -> set[str]:
+    """Return the consumers' queues that have the kit's arguments, and not just its names."""
+    if snapshot.broker == "up":  # the snapshot lags, so the broker is asked
+        with suppress(KitError), connect(settings) as connection, Probe(connection) as probe:
+            return {name for name in CONSUMERS.values() if probe.fits_kit(settings, name)}
+    return {queue.name for queue in snapshot.queues if queue.kit}
 
 
 def _destinations(settings: Settings) -> set[str]:

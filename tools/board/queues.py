@@ -1,79 +1,66 @@
-"""Declare and find the kit's queues, read which messages they hold, and replace them.
+"""Declare and delete the kit's queues, and read which messages they hold.
 
 The exchange is never deleted, because other people's queues would lose their bindings with it.
 """
 
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from dataclasses import replace
 from typing import Any
 
-from pika.exceptions import ChannelClosedByBroker
-
-from common import exchange
 from common.connection import connect
+from common.exchange import DEAD_LETTER_QUEUE
 from ecomarket import CONSUMERS
-from terminal.class_vhost import refuse_in_class
 from terminal.config import Settings
-from terminal.views import status
-from terminal.views.management import Management
+from terminal.ownership import AllOrNone, Probe, declarations
 from tools.board.validation import MAX_EVENTS
 from tools.system.wait import wait_until
 from tools.trace.messages import subject_of
 from tools.wire.channels import PartialMessage
 from tools.wire.relay_process import MAX_BODY_BYTES
 
-RETRY_DELAYS_S = (1, 2, 4)  # of the lessons
-QUEUE_TYPES = ("quorum", "classic")
 UNKNOWN = ""  # stands for the id of a message that has only been counted
 MAX_READ = MAX_EVENTS  # messages of one queue; those of a longer queue are only counted
 MAX_PREFETCH = 65_535  # the field has 16 bits
 QUIET_S = 1  # after this long without a delivery, another consumer has taken the rest
 
 
-def main_queue(queue: str) -> str:
-    """Return the queue to which a retry queue returns its messages, or else the queue itself."""
-    return queue if exchange.retry_delay_s(queue) is None else queue.partition(".")[0]
-
-
-def has_kit_name(queue: str) -> bool:
-    return main_queue(queue) in (*CONSUMERS.values(), exchange.DEAD_LETTER_QUEUE)
-
-
 def has_any(settings: Settings) -> bool:
-    """Return whether one of the consumers' queues exists. Raises KitError."""
-    with connect(settings) as connection:
-        return any(status.depth(connection, queue) for queue in CONSUMERS.values())
+    """Return whether a queue has the name of one of the consumers' queues. Raises KitError."""
+    with connect(settings) as connection, Probe(connection) as probe:
+        return any(map(probe.exists, CONSUMERS.values()))
+
+
+def refuse_differences(settings: Settings, needed: Collection[str]) -> None:
+    """Raise QueuesDiffer if the broker would refuse these consumers' queues, or what they need."""
+    with connect(settings) as connection, Probe(connection) as probe:
+        probe.refuse_differences(settings, declarations(settings, *needed))
 
 
 def declare(settings: Settings) -> None:
-    """Declare the exchange and all the queues of the settings. Raises KitError."""
+    """Declare the exchange and all the queues of the settings, or none. Raises KitError."""
     with connect(settings) as connection:
-        exchange.declare(connection.channel(), settings)
+        AllOrNone(settings)(connection.channel())
 
 
-def existing(connection: Any, settings: Settings) -> list[status.Found]:
-    """Return the queues with the kit's names, including the retry queues of the lessons."""
-    delays = tuple(dict.fromkeys((*settings.retry_delays, *RETRY_DELAYS_S)))
-    settings = replace(settings, retry_delays=delays)
-    states = status.look(connection, settings, Management(settings), surely=True)
-    return [state for state in states if state.ready is not None]
-
-
-def is_declared_by_kit(connection: Any, settings: Settings, name: str) -> bool:
-    """Return whether an existing queue has the kit's arguments. If not, the broker refuses them."""
-    delay_s = exchange.retry_delay_s(name)
-    for queue_type in QUEUE_TYPES:
-        variant = replace(settings, queue_type=queue_type, retry_delays=(delay_s or 1,))
-        [queue] = [each for each in exchange.topology(variant) if each.name == name]
+def delete(names: Iterable[str], settings: Settings) -> None:
+    """Raises KitError."""
+    with connect(settings) as connection:
         channel = connection.channel()
-        try:
-            exchange.declare_queue(channel, queue)
-        except ChannelClosedByBroker:
-            continue
-        channel.close()
-        return True
-    return False
+        for name in names:
+            channel.queue_delete(queue=name)
+
+
+def of_others(connection: Any, settings: Settings, names: Collection[str]) -> set[str]:
+    """Return those of these queues with the kit's names that the kit did not declare."""
+    classic = replace(settings, queue_type="classic")
+    with Probe(connection) as probe:
+        foreign = {name for name in names if not probe.is_kits(settings, name)}
+        # A classic dead letter queue proves nothing alone, but does among the kit's classic queues.
+        has_company = foreign == {DEAD_LETTER_QUEUE} and len(names) > 1
+        if has_company and not any(map(probe.differences, declarations(classic))):
+            return set()
+    return foreign
 
 
 def read_ids(channel: Any, names: Iterable[str]) -> dict[str, Counter[str]]:
@@ -109,13 +96,3 @@ def _id_of(method: Any, properties: Any, body: bytes) -> str:
     """Return the id under which the trace knows a message."""
     captured = PartialMessage(method, properties=properties, body=body[:MAX_BODY_BYTES])
     return subject_of(captured.to_message()).id
-
-
-def recreate(names: Iterable[str], settings: Settings) -> None:
-    """Delete these queues, and declare those of the settings. Raises KitError."""
-    refuse_in_class(settings)
-    with connect(settings) as connection:
-        channel = connection.channel()
-        for name in names:
-            channel.queue_delete(queue=name)
-        exchange.declare(channel, settings)

@@ -142,7 +142,7 @@ def queue_alias(queue: str) -> str:
     """Return the name that lesson files use for a queue and its retry queues, such as "email"."""
     if queue == DEAD_LETTER_QUEUE:
         return DEAD_LETTERS
-    return EPHEMERAL if queue.startswith("amq.gen") else queue.partition("_queue")[0]
+    return EPHEMERAL if queue.startswith("amq.gen") else re.sub(r"_queue(\..*)?$", "", queue)
 
 
 class Observer:
