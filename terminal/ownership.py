@@ -5,7 +5,7 @@ equivalent. That needs no management API.
 """
 
 import re
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Collection, Iterable
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from typing import Any
@@ -88,8 +88,19 @@ class Probe:
             for arguments in _arguments_of_kit(settings, queue)
         )
 
-    def differs_from_kit(self, settings: Settings, queue: str) -> bool:
-        """Return whether the queue exists, and provably has other arguments than the kit's."""
+    def of_others(self, settings: Settings, queues: Collection[str]) -> list[str]:
+        """Return those of these existing queues that the kit does not seem to have made.
+
+        A dead letter queue without arguments counts as the kit's among its other classic queues."""
+        foreign = [queue for queue in queues if self._differs_from_kit(settings, queue)]
+        dead = settings.dead_letter_queue
+        if dead in queues and self.fits_kit(settings, dead) and not self.is_kits(settings, dead):
+            classic = declarations(replace(settings, queue_type="classic"))
+            if len(queues) == 1 or foreign or any(map(self.differences, classic)):
+                return [dead, *foreign]
+        return foreign
+
+    def _differs_from_kit(self, settings: Settings, queue: str) -> bool:
         return all(
             self.differences(Declaration(queue, arguments=arguments))
             for arguments in _arguments_of_kit(settings, queue)

@@ -109,10 +109,8 @@ def of_others(connection, settings: Settings, found: list[Found]) -> str:
     """Return a sentence that names the queues that the kit did not make, or "" if there is none."""
     names = [state.queue.name for state in found if state.ready is not None]
     with Probe(connection) as probe:
-        foreign = [name for name in names if probe.differs_from_kit(settings, name)]
-    return f"Colas que no son del kit, aunque se llamen igual: {', '.join(foreign)}." * bool(
-        foreign
-    )
+        foreign = ", ".join(probe.of_others(settings, names))
+    return foreign and f"Colas con nombres del kit que no constan como suyas: {foreign}."
 
 
 def has_exchange(connection) -> bool:

@@ -140,7 +140,7 @@ def test_each_of_the_students_queues_is_named_by_what_creates_shows_or_replaces_
     assert_refused(kit.call(SETUP), 78, *NAMES)
     assert_refused(kit.call(DEAD, "--discard", "--yes"), 78, f"{DLQ} ya existe", "otro vhost")
     for result in kit.call(SETUP, "--show", "text"), kit.call(SETUP, "--reset", typed="n\n"):
-        named = result.stdout.partition("no son del kit")[2]
+        named = result.stdout.partition("no constan como suyas")[2]
         assert all(name in named for name in NAMES), result
     assert "x-dead-letter-routing-key" in kit.call(SETUP, "--check").stdout
     assert queues_of(kit) == set(NAMES)

@@ -135,11 +135,7 @@ class Board:
                 "Desde aquí solo se liberan los nombres de tu vhost: el alumno libera los suyos con"
                 " python setup_queues.py --free."
             )
-        line = self.lessons.free_names(request, _broker_settings(interception))
-        with self._events_lock:
-            if self._tracker:
-                self._tracker.state.refused_at = -math.inf  # its advice has been followed
-        return line
+        return self.lessons.free_names(request, _broker_settings(interception))
 
     def _running_broker(self) -> Interception:
         """Raises KitError if there is no broker, or if it is down."""

@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 from common.connection import connect
 from common.exchange import DEAD_LETTER_QUEUE
 from terminal.config import ConfigError, Settings
-from terminal.ownership import main_queue
+from terminal.ownership import Probe, main_queue
 from terminal.views import looking
 from terminal.views.status import Found
 from tools.board import queues
@@ -206,8 +206,9 @@ class Inventory:
             totals[main_queue(name)] += losses.counts[name]
             if is_shared:
                 losses.of_others[Item("consumer", name)] = 1
-        for name in sorted(queues.of_others(connection, settings, losses.counts)):
-            losses.of_others[Item("queue", name)] = 1
+        with Probe(connection) as probe:
+            for name in probe.of_others(settings, losses.counts):
+                losses.of_others[Item("queue", name)] = 1
         untracked = totals.copy()
         for queue, step in (before | after).values():
             if totals[main_queue(queue)]:

@@ -5,11 +5,9 @@ The exchange is never deleted, because other people's queues would lose their bi
 
 from collections import Counter
 from collections.abc import Collection, Iterable
-from dataclasses import replace
 from typing import Any
 
 from common.connection import connect
-from common.exchange import DEAD_LETTER_QUEUE
 from ecomarket import CONSUMERS
 from terminal.config import Settings
 from terminal.ownership import AllOrNone, Probe, declarations
@@ -49,18 +47,6 @@ def delete(names: Iterable[str], settings: Settings) -> None:
         channel = connection.channel()
         for name in names:
             channel.queue_delete(queue=name)
-
-
-def of_others(connection: Any, settings: Settings, names: Collection[str]) -> set[str]:
-    """Return those of these queues with the kit's names that the kit did not declare."""
-    classic = replace(settings, queue_type="classic")
-    with Probe(connection) as probe:
-        foreign = {name for name in names if not probe.is_kits(settings, name)}
-        # A classic dead letter queue proves nothing alone, but does among the kit's classic queues.
-        has_company = foreign == {DEAD_LETTER_QUEUE} and len(names) > 1
-        if has_company and not any(map(probe.differences, declarations(classic))):
-            return set()
-    return foreign
 
 
 def read_ids(channel: Any, names: Iterable[str]) -> dict[str, Counter[str]]:
