@@ -183,10 +183,12 @@ class Board:
         return {queue.name for queue in shown if queue.bound}
 
     def refresh(self) -> None:
-        """Update the notice or, without a broker, check whether one has appeared.
+        """Update the notice and the login or, without a broker, check whether one has appeared.
 
         Call it periodically. Raises KitError."""
         if self.interception:
+            if self._tracker:
+                self._tracker.state.login = self.interception.login_to_show
             if relay_notice := self._call_relay(self._relay.notice):
                 self._show_notice(relay_notice)
             elif time.monotonic() < self._exit_notice_until:

@@ -66,6 +66,11 @@ class Interception:
         return BrokerUrl(self._public_url).with_address("127.0.0.1", self._port)
 
     @property
+    def login_to_show(self) -> tuple[str, str] | None:
+        """The user and password that the page may show. A class that opens takes them away."""
+        return self._broker.login_to_show
+
+    @property
     def sees_class(self) -> bool:
         """Whether the programs on the students' computers pass through the relay."""
         return bool(self._class_host)
