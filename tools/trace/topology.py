@@ -4,7 +4,7 @@ from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from functools import cached_property
 
-from common.exchange import DEAD_LETTER_QUEUE, EXCHANGE
+from common.exchange import EXCHANGE
 from common.exchange import topology as topology_of_the_kit
 from ecomarket import CONSUMERS
 from terminal.config import Settings
@@ -88,15 +88,6 @@ class Topology:
         means that certainly no queue gets the message. Raises UnknownRoute."""
         return self._checked(self._router.paths(exchange, Envelope.of(routing_key, headers)))
 
-    def has_route(self, exchange: str, routing_key: str) -> bool:
-        """Return False only if the known bindings take this routing key to no queue."""
-        if routing_key.startswith(REPLY_TO):
-            return True
-        try:
-            return bool(self._router.paths(exchange, Envelope((routing_key,), None)))
-        except UnknownRoute:
-            return True
-
     def _checked(self, paths: Paths) -> Paths:
         """Return the paths in the order of the page. An assumed topology cannot prove a loss."""
         if self.problem and not paths:
@@ -153,13 +144,6 @@ class Topology:
         with suppress(UnknownRoute):
             paths = self.dead_letter_paths(queue, routing_key, headers, rejected=rejected)
             return next(iter(paths), "")
-        return ""
-
-    def overflow_target(self, queue: str, routing_key: str, headers: Mapping | None = None) -> str:
-        """Return the queue that gets the messages that `queue` rejects when it is full, or ""."""
-        found = self.queues.get(queue)
-        if found and found.arguments.get("x-overflow") == "reject-publish-dlx":
-            return self.dead_letter_target(queue, routing_key, headers)
         return ""
 
     def _usual_targets(self, queue: BrokerQueue) -> set[str]:
@@ -229,13 +213,6 @@ class Topology:
     def ttl_s(self, queue: str) -> float:
         """Return the queue's message TTL, or 0 if it has none or is unknown."""
         return self.queues[queue].ttl_s if queue in self.queues else 0.0
-
-
-def sort_key(queue: str) -> tuple[bool, int, str]:
-    """Sort the kit's queues first, then other queues by name, and dead_letter_queue last."""
-    kit_queues = list(CONSUMERS.values())
-    position = kit_queues.index(queue) if queue in kit_queues else len(kit_queues)
-    return queue == DEAD_LETTER_QUEUE, position, queue
 
 
 def assumed_topology(
