@@ -218,7 +218,8 @@ class Recorder:
             event, delivery = found
             if outcome == "reject":
                 topology = self.history.declared.topology()
-                if target := topology.dead_letter_target(delivery.queue, delivery.routing_key):
+                queue, key = delivery.queue, delivery.routing_key
+                if target := topology.dead_letter_target(queue, key, rejected=True):
                     moved = Copy(self.now, (target,), settled.connection, confirmed_at=self.now)
                     self.history.copies.setdefault(event, []).append(moved)
             delivery.transaction = self._transaction_of(settled)
