@@ -1,0 +1,45 @@
+"""The poller on a broker whose management API does not respond."""
+
+from dataclasses import replace
+
+import pytest
+
+from common import exchange
+from tests.support.waiting import wait_until
+from tools.trace import polling
+from tools.trace.topology import Topology
+
+
+@pytest.mark.slow
+def test_without_the_management_api_only_queues_that_exist_are_assumed(kit, monkeypatch):
+    def refuse(*_):
+        raise OSError
+
+    def latest(kind):
+        return next((result for result in reversed(results) if isinstance(result, kind)), None)
+
+    def wait_for(queues):
+        poller.refresh_topology()
+        wait_until(lambda: latest(polling.Counts).ready.keys() == queues, f"the counts of {queues}")
+        assert latest(Topology).queues.keys() == queues
+
+    monkeypatch.setattr(polling, "topology_of", refuse)
+    settings = replace(kit.settings, queue_type="classic")
+    of_the_kit = {queue.name for queue in exchange.topology(settings, "loyalty_queue")}
+    results = []
+    poller = polling.Poller(settings, results.append)
+    poller.start()
+    try:
+        wait_until(lambda: latest(polling.Counts), "the first counts")
+        assert latest(Topology).problem
+        assert not latest(Topology).queues
+        with kit.channel() as channel:
+            exchange.declare(channel, settings, "loyalty_queue")
+            channel.queue_declare("email_queue", durable=True)
+            wait_for(of_the_kit | {"email_queue"})
+            assert set(filter(latest(Topology).is_kit_queue, latest(Topology).queues)) == of_the_kit
+            channel.queue_delete("email_queue")
+            wait_for(of_the_kit)
+    finally:
+        poller.close()
+        poller.join()
