@@ -55,10 +55,10 @@ def as_json(states) -> dict:
 
 
 def mermaid(settings: Settings) -> str:
-    """The diagram of docs/topologia.md; needs no broker."""
+    """The diagram of docs/topologia.md. It needs no broker, so it cannot know who publishes."""
     lines = [
         "flowchart LR",
-        f"  publisher([events_publisher_levels.py]) --> {EXCHANGE}{{{{{EXCHANGE} · fanout}}}}",
+        f"  publisher([publicador]) --> {EXCHANGE}{{{{{EXCHANGE} · fanout}}}}",
     ]
     for queue in topology(settings, *CONSUMERS.values()):
         target = queue.arguments.get("x-dead-letter-routing-key")
