@@ -45,7 +45,7 @@ def classroom(server, tmp_path_factory):
     folder = tmp_path_factory.mktemp("class")
     with new_node(folder / "node") as node:
         kit = Kit(node.url, folder / "state", DELAYS, node=node)
-        board = Board(kit)
+        board = Board(kit, empty=True)
         board.page.do(do="leave")  # «Tablero libre»
         yield kit, board
         kit.close()

@@ -14,6 +14,7 @@ from terminal.urls import BrokerUrl
 from tests.support import course_project
 from tests.support.board_process import Board
 from tests.support.browser import (
+    EMAIL,
     PROJECTOR,
     SCREENS,
     box,
@@ -38,7 +39,9 @@ TUTORIALS = ROOT / "tests" / "support" / "tutorials"
 
 
 class Student:
-    """A board in front of a vhost, its page, and the programs that connect through it."""
+    """A board in front of a vhost, its page, and the programs that connect through it.
+
+    Unless it is `empty`, the vhost has the kit's queues, as after the demo."""
 
     def __init__(self, kit, page, empty=True):
         self.kit, self.page = kit, page
@@ -50,7 +53,7 @@ class Student:
         page.goto(self.board.url)
         expect(box(page, "email_queue")).to_be_visible()
 
-    def _launch(self, *words):
+    def launch(self, *words):
         environment = self.kit.environment(RABBITMQ_URL=self.url, **self.environment)
         self.kit.started.append(Running([*self.program, *words], environment, self.kit.state))
         return self.kit.started[-1]
@@ -58,13 +61,13 @@ class Student:
     def start(self, *words, keys=0):
         """Start a consumer, and wait until the page shows it and `keys` binding keys in all."""
         count = self.page.locator(".program:not(.gone)").count()
-        self._launch(*words).wait_for("waiting")
+        self.launch(*words).wait_for("waiting")
         expect(self.page.locator(".program:not(.gone)")).to_have_count(count + 1)
         if keys:
             expect(self.page.locator(".key")).to_have_count(keys)
 
     def run(self, *words):
-        program = self._launch(*words)
+        program = self.launch(*words)
         assert program.end() == 0, program.text()
 
     def connect(self, name=""):
@@ -212,6 +215,21 @@ def test_an_event_of_the_courses_project_is_followed_into_the_dead_letters(cours
     check_layout(page, "course", PROJECTOR)
 
 
+def test_after_the_demo_one_button_lets_the_courses_project_run(kit, page):
+    student = Student(kit, page, empty=False)
+    student.program = [sys.executable, course_project.__file__]
+    assert student.launch("consume", "email_queue").end() != 0
+    expect(page.locator("#line")).to_contain_text(re.compile("x-queue-type.*x-overflow.*--free"))
+    check_layout(page, "name-taken", PROJECTOR)
+    free = page.get_by_role("button", name="Liberar los nombres")
+    free.click()
+    expect(free).to_be_hidden()
+    student.start("consume", "email_queue")
+    student.run("publish", "Ana")
+    expect(box(page, EMAIL)).to_contain_text("1 procesado")
+    expect(page.get_by_role("button", name="Arrancar email")).to_be_hidden()
+
+
 def test_six_delays_fit_and_a_missing_dead_letter_exchange_is_a_loss(course, page):
     delays_ms = ["100", "200", "300", "400", "500", "600"]
     course.start("consume", "email_queue", "--fails", "always", "--delays", *delays_ms)
@@ -302,7 +320,8 @@ def test_the_list_of_risks_leads_to_a_lesson_and_is_part_of_the_saved_page(stude
     expect(dot(page, "Hello World!")).to_be_visible()
 
 
-def test_a_refusal_is_explained_and_500_queues_leave_the_page_usable(student, page):
+def test_a_refusal_is_explained_and_500_queues_leave_the_page_usable(kit, page):
+    student = Student(kit, page, empty=False)
     with student.connect("mío.py") as connection:
         with pytest.raises(pika.exceptions.ChannelClosedByBroker):
             connection.channel().exchange_declare("user_events", "topic", durable=True)
