@@ -218,3 +218,13 @@ def test_an_event_from_a_terminal_is_asked_about_and_the_consumers_go_on(in_fron
     kit.call_ok("events_publisher_levels.py", "--level=3", "--nombre=Ana", "--email=a@eco.com")
     assert f"2 en {QUEUE}" in board.page.reply(**CLASSIC)["question"]
     assert (kit.depth(QUEUE), kit.consumers("email_queue")) == (2, 1)
+
+
+@pytest.mark.any_broker
+def test_a_kit_consumer_in_a_terminal_is_asked_about_only_if_it_could_not_go_on(in_front):
+    kit, board = in_front
+    email = kit.start_consumer("email")
+    assert "line" in board.page.reply(do="lesson", lesson="12-demasiados.ini")
+    wait_until(lambda: b"otro email en una terminal" in board.page.ask(name="lesson")[1], "a hint")
+    assert "leen de email_queue" in board.page.reply(**CLASSIC)["question"]
+    assert email.interrupt() == 0

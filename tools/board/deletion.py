@@ -48,7 +48,8 @@ class Deletion:
             )
 
         refuse_in_class(relayed)
-        with self._agreed(request, direct, freeing.with_kit_names, ask, always_confirm) as names:
+        find, new_type = freeing.with_kit_names, relayed.queue_type
+        with self._agreed(request, direct, find, ask, new_type, always_confirm) as names:
             self._scripts.environment.update(
                 RETRY_DELAYS=",".join(map(str, relayed.retry_delays)),
                 QUEUE_TYPE=relayed.queue_type,
@@ -82,11 +83,12 @@ class Deletion:
         settings: Settings,
         find: Finder,
         ask: Ask,
+        new_type: str = "",
         always_confirm: bool = False,
     ) -> Iterator[list[str]]:
         """Stop the board's scripts, and yield the queues of find() for the block to delete."""
         agreed = self._consent.take(request)
-        losses = self._inventory.estimate(settings, find, agreed)
+        losses = self._inventory.estimate(settings, find, agreed, new_type)
         if not losses.is_covered_by(agreed) or (always_confirm and request.get("sure") is not True):
             raise ask(losses)
         self._scripts.stop_all(timeout_s=1)

@@ -20,7 +20,7 @@ from tools.board.consent import Named
 from tools.board.queues import UNKNOWN
 from tools.system.wait import wait_until
 from tools.trace.copies import MAX_COPIES_PER_QUEUE
-from tools.trace.entries import HELD, LEAVING, Entry, Snapshot, Step
+from tools.trace.entries import HELD, LEAVING, Entry, Program, Snapshot, Step
 
 SETTLE_S = 3  # for the trace to catch up with messages that are moving
 STATISTICS_LAG_S = 10  # the management API may go on counting an unacked message for this long
@@ -164,14 +164,16 @@ class Inventory:
 
     # ------------------------------------------------------------ before the question
 
-    def estimate(self, settings: Settings, find: Finder, agreed: Named) -> Losses:
-        """Return what deleting the queues would affect now. Raises KitError."""
+    def estimate(self, settings: Settings, find: Finder, agreed: Named, new_type: str) -> Losses:
+        """Return what deleting the queues would affect now. Raises KitError.
+
+        `new_type` is that of the queues that replace them, or "" if none do."""
         with connect(settings) as connection:
             losses = Losses()
 
             def is_covered() -> bool:
                 nonlocal losses
-                losses = self._count(connection, settings, find)
+                losses = self._count(connection, settings, find, new_type)
                 return losses.is_covered_by(agreed)
 
             wait_until(is_covered, SETTLE_S if self._own_ids else 0)
@@ -181,17 +183,13 @@ class Inventory:
                 channel.close()
         return losses
 
-    def _count(self, connection: Any, settings: Settings, find: Finder) -> Losses:
+    def _count(self, connection: Any, settings: Settings, find: Finder, new_type: str) -> Losses:
         """Compare the broker's counts with the copies that were live before or after counting."""
         before = self._located()
         states = find(connection, settings)
         after = self._located()
         held = Counter(queue for queue, step in after.values() if step.state == HELD)
-        own_consumers = Counter(
-            program.queue
-            for program in self._snapshot().programs
-            if program.ours and not program.gone
-        )
+        own_consumers = self._unaffected_consumers(new_type)
         losses, totals = Losses(seen_arriving=self._arrivals()), Counter[str]()
         losses.was_moving = before != after
         with self._lock:
@@ -217,6 +215,19 @@ class Inventory:
         for queue, count in (+untracked).items():
             losses.of_others[losses.message(queue)] += count
         return losses
+
+    def _unaffected_consumers(self, new_type: str) -> Counter[str]:
+        """Count, by queue, the board's own consumers and those of the kit's scripts in a terminal.
+
+        Such a script goes on by itself with a new queue, as long as its type is the same."""
+        snapshot = self._snapshot()
+        same = {queue.name for queue in snapshot.queues if queue.kit and queue.kind == new_type}
+        return Counter(
+            program.queue
+            for program in snapshot.programs
+            if not program.gone
+            and (program.ours or (program.queue in same and _is_kit_consumer(program)))
+        )
 
     def _had_known_consumer(self, queue: str) -> bool:
         is_recent = time.monotonic() < self._consumed_at.get(queue, -math.inf) + STATISTICS_LAG_S
@@ -284,3 +295,7 @@ class Inventory:
         for message_id, count in ids.items():
             if message_id not in self._own_ids:
                 losses.of_others[losses.message(queue, message_id)] += count
+
+
+def _is_kit_consumer(program: Program) -> bool:
+    return program.role == "consumer" and not program.foreign
