@@ -4,16 +4,18 @@ import json
 import re
 import sys
 from contextlib import suppress
+from dataclasses import replace
 from functools import partial
 
 import pytest
 
 from terminal.config import ROOT, KitError
 from tools.board.validation import MAX_EVENTS
-from tools.lessons import excerpts, page, parser
+from tools.lessons import excerpts, page, parser, waiting
+from tools.lessons.conditions import KEYWORDS, Observer
 from tools.lessons.player import StepPlayer
 from tools.lessons.progress import Progress
-from tools.trace.entries import DEAD, DONE, QUEUED, SURVIVED, Program, Snapshot, Step
+from tools.trace.entries import DEAD, DONE, QUEUED, SURVIVED, Program, Queue, Snapshot, Step
 
 [EXAMPLE] = re.findall(r"```ini\n(.*?)```", (ROOT / "docs/lecciones.md").read_text("utf-8"), re.S)
 
@@ -409,6 +411,46 @@ def test_a_changed_field_is_named_until_it_is_done_right(changed, words):
     assert words in player.status()["detour"]
     player.on_button(player.task.action)
     assert not player.status()["detour"]
+
+
+@pytest.mark.parametrize(
+    "conditions, program, words",
+    [
+        (
+            "pedidos listos 12+, envios listos 0",
+            Program("p", "almacén", "consumer", "pedidos_queue"),
+            r"que los mensajes listos en pedidos_queue sean 12 o más \(ahora hay 0\)\. .*almacén",
+        ),
+        (
+            "3 eventos, pedidos: recibe ack",
+            Program("p", "envios", "consumer", "envios_queue"),
+            r"entregue y reciba el ack en pedidos_queue \(van 0 de 3\)\. Nadie lee de pedidos_queue",
+        ),
+        ("publicadores 0", Program("p", "altas", "publisher"), "publicadores sean 0.*altas"),
+        ("cupones: llega", Program("p", "altas", "publisher"), "no ve cupones_queue"),
+    ],
+)
+def test_an_overdue_task_says_what_it_waits_for_and_what_is_in_its_way(
+    tmp_path, monkeypatch, conditions, program, words
+):
+    lesson = lesson_of(tmp_path, f"[a]\nhaz = $ python mio.py -> {conditions}")
+    before = Snapshot(0, 0, "up", "", (Queue("pedidos_queue"),), (replace(program, id="earlier"),))
+    player = StepPlayer(lesson, 0, before)
+    with monkeypatch.context() as patch:
+        patch.setattr("tools.lessons.player.TASK_TIMEOUT_S", 0)
+        assert not player.status()["detour"]  # the user has done nothing yet
+    player.handle(replace(before, programs=(program,)))
+    assert not player.status()["detour"]  # it would give the answer away
+    monkeypatch.setattr("tools.lessons.player.TASK_TIMEOUT_S", 0)
+    assert re.search(words, player.status()["detour"])
+
+
+def test_each_task_of_each_lesson_can_say_what_it_waits_for():
+    observer = Observer(Snapshot(0, 0, "up", "", (), ()))
+    steps = [step for file in parser.files() for step in parser.read(file).steps]
+    for conditions in (task.until for step in steps for task in step.tasks if task.until):
+        assert bool(waiting.awaited(conditions, observer)) != observer.satisfies(conditions)
+    assert set(waiting.VERBS) == set(KEYWORDS)
 
 
 def test_progress_outlives_the_board_and_a_damaged_file(tmp_path):

@@ -151,12 +151,19 @@ class Reader:
             # A quorum queue of 3.10 may lose what has no confirm (docs/facts.md, broker 25). The
             # panel then offers the same button again.
             may_be_lost = "quorum" in self.text() and "Publicar" in before["button"]
-            if may_be_lost and self.panel() == before and "3.10." in self.kit.node.ctl("version"):
+            if (
+                may_be_lost
+                and not self.has_left(before)
+                and "3.10." in self.kit.node.ctl("version")
+            ):
                 self.page.locator("#go").click()
-        wait_until(
-            lambda: self.panel() != before, f"the end of {before}", self.text, timeout=WAIT_S
-        )
+        wait_until(lambda: self.has_left(before), f"the end of {before}", self.text, timeout=WAIT_S)
         return True
+
+    def has_left(self, panel):
+        """On a busy machine, a task may say what it waits for before it is complete."""
+        has_changed = self.panel() != panel
+        return has_changed and "espera a que" not in self.page.inner_text("#lesson-detour")
 
     def type(self, command):
         if command.startswith("docker"):

@@ -175,18 +175,40 @@ class Observer:
     def satisfies(self, conditions: Conditions) -> bool:
         """Return whether all the conditions are true now."""
         expected = "down" if conditions.stopped else "up"
-        if self.snapshot.broker != expected or (conditions.restarted and not self.was_down):
-            return False
-        matching_messages = sum(
+        return self.snapshot.broker == expected and self.unmet(conditions) == Conditions()
+
+    def unmet(self, conditions: Conditions) -> Conditions:
+        """Return those of the conditions that are not true now."""
+        paths = {}
+        if conditions.paths and self.matching_messages(conditions.paths) < conditions.events:
+            paths = {
+                alias: keywords
+                for alias, keywords in conditions.paths.items()
+                if self.matching_messages({alias: keywords}) < conditions.events
+            } or conditions.paths  # each path has been taken, but not by the same messages
+        return Conditions(
+            counts={
+                name: expected
+                for name, expected in conditions.counts.items()
+                if not self._count_matches(name, expected)
+            },
+            paths=paths,
+            restarted=conditions.restarted and not self.was_down,
+            stopped=conditions.stopped and self.snapshot.broker != "down",
+        )
+
+    def matching_messages(self, wanted: dict[str, list[str]]) -> int:
+        """Return how many messages have taken all of these paths."""
+        return sum(
             all(
                 _is_subsequence(keywords, paths.get(alias, []))
-                for alias, keywords in conditions.paths.items()
+                for alias, keywords in wanted.items()
             )
             for paths in self._paths.values()
         )
-        return (not conditions.paths or matching_messages >= conditions.events) and all(
-            self._count_matches(name, expected) for name, expected in conditions.counts.items()
-        )
+
+    def count(self, name: str) -> int:
+        return self._counts[name]
 
     def has_consumer(self, alias: str) -> bool:
         return self._counts[f"{alias} consumidores"] > 0

@@ -10,7 +10,7 @@ from typing import Any, TypedDict
 
 from ecomarket import CONSUMERS
 from terminal.windows import IS_WINDOWS
-from tools.lessons import actions
+from tools.lessons import actions, waiting
 from tools.lessons.actions import Action
 from tools.lessons.conditions import Observer, queue_alias
 from tools.lessons.excerpts import ShownExcerpt
@@ -32,7 +32,9 @@ STOP_HINT: tuple[str, Action] = (
     "El broker está en marcha, y esta tarea lo necesita parado.",
     {"do": "broker", "act": "kill"},
 )
-TASK_TIMEOUT_S = 20  # this long after the right button was pressed, the page highlights it again
+# This long after the user has acted, the page says what the task is waiting for, and offers its
+# button again. Any sooner, that would give away the answer to the step's question.
+TASK_TIMEOUT_S = 20
 RESTART_TIMEOUT_S = 90  # the same, while the broker is down for a restart
 MAX_REPLAYS = 3  # the default of dead_letter_consumer.py --max-replays
 
@@ -92,6 +94,7 @@ class StepPlayer:
         self._presses = 0
         self._rate = 0
         self._pressed_at: float | None = None  # when the task's button was last pressed
+        self._acted_at: float | None = None  # the same for any button, or for a terminal
         self._is_restarting = False  # the task asks for a restart, and its button was pressed
         self._has_rate = any(task.action["do"] == "rate" for task in self.step.tasks)
         self.has_outbox = any(task.action["do"] == "register" for task in self.step.tasks)
@@ -124,9 +127,22 @@ class StepPlayer:
     def handle(self, entry: Entry) -> None:
         """Process an entry of the trace."""
         if self.task:
+            if isinstance(entry, Snapshot):
+                self._note_activity(self.task, entry)
             self._observer.handle(entry)
             if isinstance(entry, Snapshot):  # check now, because a count may match only briefly
                 self.advance()
+
+    def _note_activity(self, task: Task, snapshot: Snapshot) -> None:
+        """Start the task's wait when a program comes or goes in the terminal that it asks for.
+
+        The time for which the broker is away does not count."""
+        before = self._observer.snapshot
+        is_typed = not actions.label(task.action) and _in_terminals(snapshot) != _in_terminals(
+            before
+        )
+        if is_typed or (self._acted_at is not None and snapshot.broker != before.broker):
+            self._acted_at = time.monotonic()
 
     def note_outbox(self, waiting: int) -> None:
         self._observer.note_outbox(waiting)
@@ -151,6 +167,7 @@ class StepPlayer:
         A matching request gains the task's other options, such as a consumer's prefetch."""
         if not self.task:
             return request
+        self._acted_at = time.monotonic()
         if request["do"] == "broker":
             self._is_restarting = request.get("act") == self.task.action.get("act") == "restart"
         remedies = ("kill",) if self._needs_broker_down else ("start", "thaw")
@@ -199,7 +216,8 @@ class StepPlayer:
             "shows_queue_types": self.lesson.has_classic_queues,
         }
         if task:
-            status["detour"], remedy = self._hint(task.action)
+            hint, remedy = self._hint(task.action)
+            status["detour"] = hint if remedy else self._with_awaited(task, hint)
             status["has_ended_wrong"] = bool(self._wrong_ending_hint()[0])
             action = remedy or task.action
             is_command_repeated = remedy and remedy["do"] == "type"
@@ -234,6 +252,7 @@ class StepPlayer:
 
     def _begin_task(self) -> None:
         self._button_hint, self._pressed_at = "", None
+        self._acted_at = None
         self._is_restarting = False
         self._observer.begin_task()
         if task := self.task:
@@ -279,6 +298,15 @@ class StepPlayer:
             or self._rate_hint(action)
         )
         return (text, None) if text else self._wrong_ending_hint()
+
+    def _with_awaited(self, task: Task, hint: str) -> str:
+        """Return the hint. If the task is overdue, say what it waits for and what is in its way."""
+        if not task.until or self._acted_at is None or self._wait()[0]:
+            return hint
+        if time.monotonic() < self._acted_at + TASK_TIMEOUT_S:
+            return hint
+        awaited = waiting.awaited(task.until, self._observer)
+        return f"{awaited} {hint or waiting.obstacle(task.until, self._observer)}".strip()
 
     def _missing_consumer(self) -> Action | None:
         """Return the action that starts a consumer that the step needs and that is not running."""
@@ -365,6 +393,11 @@ def with_venv_python(command: str) -> str:
     """Make a `python` command work in a terminal in which .venv has not been activated."""
     folder = ".venv\\Scripts\\" if IS_WINDOWS else ".venv/bin/"
     return folder + command if command.startswith("python ") else command
+
+
+def _in_terminals(snapshot: Snapshot) -> set[str]:
+    """Return the ids of the connected programs that the board did not start."""
+    return {program.id for program in snapshot.programs if not (program.ours or program.gone)}
 
 
 def _consumer_with_options(action: Action) -> str:

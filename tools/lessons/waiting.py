@@ -1,0 +1,115 @@
+"""Say what a task is still waiting for, and what is in its way.
+
+The sentences are made from the task's conditions, so they serve any lesson, also a teacher's own.
+"""
+
+from collections.abc import Iterator, Sequence
+
+from common.exchange import DEAD_LETTER_QUEUE
+from tools.lessons.conditions import (
+    DEAD_LETTERS,
+    EPHEMERAL,
+    EXCHANGE,
+    OUTBOX,
+    Conditions,
+    Observer,
+    queue_alias,
+)
+from tools.trace.entries import Snapshot
+
+COUNTED = {  # by the last word of a count's name
+    "listos": "los mensajes listos en {queue}",
+    "sin-ack": "los mensajes sin ack en {queue}",
+    "consumidores": "los consumidores de {queue}",
+    "publicadores": "los publicadores",
+    OUTBOX: "los eventos de la bandeja de salida",
+}
+TRENDS = {"suben": "suban", "bajan": "bajen"}
+VERBS = {  # by the keyword of a path
+    "llega": "llegue",
+    "recibe": "se entregue",
+    "ack": "reciba el ack",
+    "espera": "espere un reintento",
+    "fallido": "acabe como mensaje fallido",
+    "perdido": "se pierda",
+    "borrado": "se borre",
+    "vuelve": "vuelva a su cola",
+    "reenviado": "se reenvíe",
+    "sigue": "siga ahí tras el reinicio",
+}
+NEED_A_CONSUMER = {"recibe", "ack", "espera", "vuelve"}
+PLACES = {DEAD_LETTERS: DEAD_LETTER_QUEUE, EPHEMERAL: "la cola efímera", EXCHANGE: "el exchange"}
+NO_OBSTACLE = "Si no avanza, pulsa «Repetir»."
+
+
+def awaited(conditions: Conditions, observer: Observer) -> str:
+    """Return a sentence about the conditions that are not true yet, or "" if all are."""
+    unmet, snapshot = observer.unmet(conditions), observer.snapshot
+    clauses = [
+        _count_clause(name, expected, observer.count(name), snapshot)
+        for name, expected in unmet.counts.items()
+    ]
+    if unmet.paths:
+        paths = [
+            f"{_listed([VERBS[keyword] for keyword in keywords])} en {_name(alias, snapshot)}"
+            for alias, keywords in unmet.paths.items()
+        ]
+        clause = f"un evento {_listed(paths)}"
+        if conditions.events > 1:
+            done = observer.matching_messages(conditions.paths)
+            clause = f"cada evento {_listed(paths)} (van {done} de {conditions.events})"
+        clauses.append(clause)
+    if unmet.restarted:
+        clauses.append("el broker se reinicie")
+    if unmet.stopped:
+        clauses.append("el broker se detenga")
+    return f"Este paso espera a que {', y a que '.join(clauses)}." if clauses else ""
+
+
+def obstacle(conditions: Conditions, observer: Observer) -> str:
+    """Return a sentence about the likeliest reason why the conditions are not true yet."""
+    return next(_obstacles(observer.unmet(conditions), observer.snapshot), NO_OBSTACLE)
+
+
+def _obstacles(unmet: Conditions, snapshot: Snapshot) -> Iterator[str]:
+    connected = [program for program in snapshot.programs if not program.gone]
+    existing = {queue_alias(queue.name) for queue in snapshot.queues if not queue.missing}
+    for alias in sorted(unmet.queues):
+        queue = _name(alias, snapshot)
+        readers = [program for program in connected if queue_alias(program.queue) == alias]
+        needs_more = unmet.counts.get(f"{alias} consumidores", "").endswith("+")
+        needs_work = NEED_A_CONSUMER.intersection(unmet.paths.get(alias, ()))
+        if (others := [program.name for program in readers if not program.ours]) and not needs_more:
+            yield (
+                f"Fuera del tablero hay quien lee de {queue}: {_listed(others)}. Si este paso no lo"
+                " pide, detenlo con Ctrl-C en su terminal."
+            )
+        if alias not in existing:
+            yield f"El tablero no ve {queue}: arranca el programa que la crea, o pulsa «Repetir»."
+        if needs_work and not readers:
+            yield f"Nadie lee de {queue}: arranca su consumidor."
+        if needs_work and (slow := [program.name for program in readers if program.slow]):
+            yield f"El tablero frena a {_listed(slow)}. {NO_OBSTACLE}"
+    publishers = [each.name for each in connected if each.role == "publisher" and not each.ours]
+    if publishers and unmet.counts:
+        yield (
+            f"Fuera del tablero hay quien publica: {_listed(publishers)}. Si este paso no lo pide,"
+            " detenlo con Ctrl-C en su terminal."
+        )
+
+
+def _count_clause(name: str, expected: str, count: int, snapshot: Snapshot) -> str:
+    alias, _, kind = name.rpartition(" ")
+    subject = COUNTED[kind].format(queue=_name(alias, snapshot))
+    goal = TRENDS.get(expected) or f"sean {expected.replace('+', ' o más')}"
+    return f"{subject} {goal} (ahora hay {count})"
+
+
+def _name(alias: str, snapshot: Snapshot) -> str:
+    """Return the name of the queue that a lesson file calls `alias`."""
+    shown = (queue.name for queue in snapshot.queues if queue_alias(queue.name) == alias)
+    return PLACES.get(alias) or next(shown, f"{alias}_queue")
+
+
+def _listed(words: Sequence[str]) -> str:
+    return " y ".join(filter(None, (", ".join(words[:-1]), words[-1])))
