@@ -424,7 +424,7 @@ def test_a_changed_field_is_named_until_it_is_done_right(changed, words):
         (
             "3 eventos, pedidos: recibe ack",
             Program("p", "envios", "consumer", "envios_queue"),
-            r"entregue y reciba el ack en pedidos_queue \(van 0 de 3\)\. Nadie lee de pedidos_queue",
+            r"se entregue y reciba el ack en pedidos_queue \(van 0 de 3\)\. Nadie lee de pedidos",
         ),
         ("publicadores 0", Program("p", "altas", "publisher"), "publicadores sean 0.*altas"),
         ("cupones: llega", Program("p", "altas", "publisher"), "no ve cupones_queue"),
