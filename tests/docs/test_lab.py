@@ -18,6 +18,7 @@ from tests.support.lab import (
     STEP,
     Lab,
 )
+from tests.support.logins import log_in
 from tests.support.mail_server import MailServer
 from tests.support.pages import blocks, english_twin, parts, pattern, read
 from tests.support.paths import ROOT, WINDOWS, copy_packages
@@ -135,19 +136,33 @@ def workshop_in(kit, folder: Path, record: bool) -> Lab:
 def test_the_workshop_page_works_as_described(own_kit, tmp_path, record):
     def has_every_effect() -> bool:
         effects = [count_done(own_kit, name) for name in (*CONSUMERS, "coupon")]
-        return effects == [5, 5, 5, 2]
+        return effects == [6, 5, 6, 2]
+
+    def is_on_the_board() -> bool:
+        """Wait for the first event and for the dead letter, while the board is still open."""
+        first = lab.board.step(name="Juan", place="exchange")
+        return first["n"] < lab.board.step(place="queue:dead_letter_queue")["n"]
 
     lab = workshop_in(own_kit, tmp_path / "kit", record)
-    lab.is_finished = has_every_effect
+    lab.is_finished = lambda: has_every_effect() and is_on_the_board()
     play(lab, WORKSHOP, chosen=lambda part: "\nTerminal " in part)
     assert own_kit.report("users_service.py") == {"users": 4, "waiting": 0}
     assert own_kit.report("loyalty_consumer_simple.py") == {"accounts": 5, "points": 500}
+    for command in (
+        "dead_letter_consumer.py --discard --error CrashLoop",
+        "setup_queues.py --free",
+    ):
+        assert f"`python {command}`" in read(WORKSHOP)
+    own_kit.run_ok("dead_letter_consumer.py", "--discard", "--error", "CrashLoop", "--yes")
+    own_kit.run_ok("setup_queues.py", "--free")
+    with log_in(own_kit.url, "guest", "guest") as channel:
+        assert channel.queue_declare("loyalty_queue", durable=True).method.message_count == 0
 
 
 @pytest.mark.skipif(not WINDOWS, reason="the test above does more; Wine cannot restart a broker")
 def test_the_three_tests_of_the_workshop_work_on_windows(kit, tmp_path):
     lab = workshop_in(kit, tmp_path / "kit", record=False)
-    play(lab, WORKSHOP, chosen=lambda part: "\nTerminal " in part and "broker down" not in part)
+    play(lab, WORKSHOP, chosen=lambda part: "\nTerminal " in part and "kit.py" not in part)
     assert kit.report("users_service.py") == {"users": 3, "waiting": 0}
 
 

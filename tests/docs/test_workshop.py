@@ -12,6 +12,7 @@ import pytest
 
 from tests.support.docker import require_docker
 from tests.support.kit import succeeded
+from tests.support.logins import accepting
 from tests.support.pages import blocks, parts, read
 from tests.support.paths import ROOT, copy_packages
 from tests.support.running import Running
@@ -54,11 +55,14 @@ class Compose:
 
     def __init__(self, folder):
         self.folder, self.port, self.started = folder, free_port(), []
-        copy_packages(folder, "docs")
+        copy_packages(folder, "docs", "tools")
         for pattern in ("*.py", "requirements.txt", "Dockerfile", ".dockerignore"):
             for file in ROOT.glob(pattern):
                 shutil.copy(file, folder)
-        ports = iter([free_port(), free_port(), self.port, free_port(), free_port()])
+        amqp_port, management_port = free_port(), free_port()
+        self.url = f"amqp://127.0.0.1:{amqp_port}/%2F"
+        self.management_url = f"http://127.0.0.1:{management_port}"
+        ports = iter([amqp_port, management_port, self.port, free_port(), free_port()])
         (folder / "docker-compose.yml").write_text(
             re.sub(
                 r'(?<="127\.0\.0\.1:).*(?=:\d+")',
@@ -127,9 +131,9 @@ def test_without_the_profile_only_the_broker_starts(compose):
 def test_the_workshop_works_in_containers(compose):
     [(_, block)] = blocks(CONTAINERS)
     up, follow = block.splitlines()
-    slow, kill, start, coupons, stop_broker, start_broker, report, diagram, stop, down = re.findall(
-        r"\| `(docker compose .*)` \|", CONTAINERS
-    )
+    commands = re.findall(r"\| `(docker compose .*)` \|", CONTAINERS)
+    slow, kill, start, crash, dead_letters, coupons = commands[:6]
+    stop_broker, start_broker, report, diagram, stop, down = commands[6:]
     juan, inigo, eva, leo = CURLS
     compose.run(up)
     logs = compose.start(follow)
@@ -140,6 +144,7 @@ def test_the_workshop_works_in_containers(compose):
     for service in ("users", "rabbitmq"):
         published = compose.inspect(service)["HostConfig"]["PortBindings"].values()
         assert {binding["HostIp"] for [binding] in published} == {"127.0.0.1"}
+    assert accepting(compose.url, compose.management_url) == set()  # .env has a chosen password
 
     for command in (juan, inigo):
         logs.wait_for(f"id {compose.register(command)} · intento 1", count=3)
@@ -151,6 +156,11 @@ def test_the_workshop_works_in_containers(compose):
     assert slow_id not in compose.run("docker compose logs loyalty")
     compose.run(start)
     compose.wait_for("loyalty", f"id {slow_id}")
+
+    crash_id = re.search(r"id (\w+)", compose.run(crash))[1]
+    compose.wait_for("loyalty", f"dead_letter_queue · id {crash_id}")
+    assert compose.run("docker compose logs loyalty").count("este proceso muere aquí") == 6
+    assert re.search(r"^CrashLoop +loyalty +1$", compose.run(dead_letters), re.MULTILINE)
 
     shutil.copy(compose.folder / "docs" / "coupon_consumer.py", compose.folder)
     new = compose.start(coupons)

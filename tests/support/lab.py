@@ -8,6 +8,7 @@ import time
 from itertools import chain
 from pathlib import Path
 
+from tests.support.board_process import Board
 from tests.support.mail_server import MailServer
 from tests.support.pages import pattern
 from tests.support.paths import ROOT
@@ -93,11 +94,12 @@ class Lab:
 
     def __init__(self, kit, record: bool, mail: MailServer | None = None, root: Path = ROOT):
         self.kit, self.record, self.mail, self.root = kit, record, mail, root
-        self.terminals = {str(number): Terminal() for number in range(1, 7)}
+        self.terminals = {str(number): Terminal() for number in range(1, 8)}
         self.ids: dict[str, str] = {}  # event id on the page -> event id of this run
         self.recorded: list[str] = []
         self.port = free_port()  # of the users' service
         self.is_finished = lambda: True  # until it is, the terminals stay open after the page
+        self.board: Board | None = None  # if the page has opened it
         self.matched = 0  # number of lines in the last match
 
     def play(self, page: str) -> None:
@@ -137,6 +139,9 @@ class Lab:
             assert "user_id" in curl(words)
         elif words[0] == "cp":
             shutil.copy(self.root / words[1], self.root / words[2])
+        elif words[1:] == ["kit.py", "board"]:
+            self.board = Board(self.kit)
+            terminal.start(self.board.process)
         elif words[1] == "kit.py":
             {"down": self.kit.node.stop, "up": self.kit.node.start}[words[-1]]()
         else:
