@@ -129,3 +129,14 @@ def test_a_queue_that_expires_into_the_rejects_of_another_is_no_retry_queue():
     model = Topology([queue("a", "", "rest", 2000), queue("b", "", "rest"), queue("rest")])
     assert not model.is_retry_queue("a")
     assert model.receives_dead_letters("rest")
+
+
+@pytest.mark.parametrize("sender, source", [("wait", "events"), ("work.delay", "back")])
+def test_a_work_queue_gets_no_dead_letters_from_a_delay_queue_without_a_ttl(sender, source):
+    """Each message in such a queue has its own expiration."""
+    model = Topology(
+        [queue("work"), queue(sender, "back", "work")],
+        {"events": "fanout", "back": "direct"},
+        [Binding(source, "work", "work"), Binding("back", "work", "work")],
+    )
+    assert not model.receives_dead_letters("work")

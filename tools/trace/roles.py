@@ -15,20 +15,26 @@ from tools.trace.broker_queue import BrokerQueue
 
 QUORUM = Settings(queue_type="quorum")
 CLASSIC = Settings(queue_type="classic")
-# Names decide only between a retry queue and a work queue whose arguments and bindings are alike.
+# Names decide only where arguments and bindings cannot tell a work queue from a dead letter queue.
+RETRY_SUFFIXES = ".retry", ".delay"
 DEAD_LETTER_NAME = re.compile(r"dead|dlq|muert|fail|fall|error|parking|expir|caduc", re.IGNORECASE)
 
 
 class Roles:
     """The names of the queues in each role.
 
-    `targets` maps each queue to those that its dead letters may reach."""
+    `targets` maps each queue to those that its dead letters may reach. `subscribed` are the queues
+    that are bound to an exchange for new messages, and not only to one for dead letters."""
 
     def __init__(
-        self, queues: Mapping[str, BrokerQueue], targets: Mapping[str, Collection[str]]
+        self,
+        queues: Mapping[str, BrokerQueue],
+        targets: Mapping[str, Collection[str]],
+        subscribed: Collection[str],
     ) -> None:
         self._queues = queues
         self._targets = targets
+        self._subscribed = {name for name in subscribed if not DEAD_LETTER_NAME.search(name)}
         self.dead_letter_queues = dead_letter_queues(queues)
         self.kit_queues = kit_queues(queues)
         # By retry queue, the queue to which its messages return.
@@ -37,7 +43,8 @@ class Roles:
             target
             for queue in queues.keys() - self.work_queues.keys()
             for target in targets[queue]
-            if target != queue and target not in self.work_queues
+            if target not in (queue, *self.work_queues, *self._subscribed)
+            and not _is_named_retry_of(queue, target)  # Its messages may have their own TTL.
         }
 
     def _returns_to(self, name: str) -> str:
@@ -54,15 +61,15 @@ class Roles:
         """Return whether what expires in the queue `name` goes to `target` for another attempt."""
         if target == name or target in self.dead_letter_queues or name in self.dead_letter_queues:
             return False
-        if name.startswith(f"{target}.retry"):
+        if _is_named_retry_of(name, target):
             return True
-        if target.startswith(f"{name}.retry"):
+        if _is_named_retry_of(target, name):
             return False
         found = self._queues.get(target)
         if found and found.ttl_s and name in self._targets[target]:
             return self._queues[name].ttl_s < found.ttl_s  # They dead-letter to each other.
-        if found and found.dead_letter_exchange is not None:
-            return True  # Dead letters would stay there.
+        if target in self._subscribed or (found and found.dead_letter_exchange is not None):
+            return True
         gets_rejected_messages = any(
             target in self._targets[other.name]
             for other in self._queues.values()
@@ -72,6 +79,10 @@ class Roles:
         return is_named_after_target or not (
             gets_rejected_messages or DEAD_LETTER_NAME.search(target)
         )
+
+
+def _is_named_retry_of(name: str, work_queue: str) -> bool:
+    return any(name.startswith(work_queue + suffix) for suffix in RETRY_SUFFIXES)
 
 
 def kit_queues(queues: Mapping[str, BrokerQueue]) -> set[str]:

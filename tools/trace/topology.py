@@ -171,7 +171,18 @@ class Topology:
     @cached_property
     def _roles(self) -> roles.Roles:
         targets = {name: self._usual_targets(queue) for name, queue in self.queues.items()}
-        return roles.Roles(self.queues, targets)
+        for_dead_letters = {queue.dead_letter_exchange for queue in self.queues.values()}
+        for_dead_letters |= {
+            binding.target
+            for binding in (*self.bindings, *self.alternate_bindings)
+            if binding.to_exchange and binding.source in for_dead_letters
+        }
+        subscribed = {
+            queue
+            for queue, bindings in self._bindings_to.items()
+            if any(binding.source not in for_dead_letters for binding in bindings)
+        }
+        return roles.Roles(self.queues, targets, subscribed)
 
     def sort_key(self, queue: str) -> tuple[bool, int, str]:
         """Sort the kit's consumer queues first, then others by name, and dead letters last."""
