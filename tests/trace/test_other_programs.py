@@ -162,6 +162,22 @@ def test_a_retry_queue_that_is_declared_at_the_failure_adds_no_publisher():
     assert program_names(wire) == ["consumidor 1"]
 
 
+def test_a_retry_may_carry_its_own_delay():
+    back = {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "q"}
+    queues = [BrokerQueue("q"), BrokerQueue("espera", back)]
+    wire = WrittenWire(Topology(queues, {EXCHANGE: "fanout"}, [Binding(EXCHANGE, "", "q")]))
+    consumer, message = wire.consume("amqplib", "q"), event_message()
+    tag = wire.deliver(consumer, "q", message)
+    retry = replace(addressed(message, "", "espera"), expires_s=2)
+    publish_and_leave(wire, retry)
+    wire.settle(consumer, tag)
+    wire.at += 2
+    wire.settle(consumer, wire.deliver(consumer, "q", retry))
+    assert [step.state for step in wire.steps] == [HELD, QUEUED, FAILED, QUEUED, HELD, DONE]
+    assert (wire.steps[-1].attempt, wire.steps[-1].reason) == (2, "")
+    assert not any(queue.dead_letters for queue in wire.snapshot().queues)
+
+
 def test_the_attempt_after_an_early_ack_is_no_duplicate_but_a_second_copy_is(wire):
     consumer, message = wire.consume("amqplib", "q"), event_message()
     wire.settle(consumer, wire.deliver(consumer, "q", message))

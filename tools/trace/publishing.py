@@ -156,27 +156,14 @@ class Publishing:
 
     def _copy_failure(self, event: Published, queues: Iterable[str], failed: Copy) -> None:
         """Show another program's retry or dead letter as the kit's: from consumer to queue."""
-        state, copies = self._state, []
+        state = self._state
+        copies = []
         for queue in queues:
             copy = self._create_copy(event) if state.copies.has_capacity(queue) else None
             if not copy:
                 state.ready[queue] += 1
                 continue
-            copy.subject = failed.subject
-            copy.exchange = failed.exchange
-            copy.key = failed.key
-            copy.origin = failed.id
-            copy.has_failed = True
-            copy.attempt = failed.attempt + 1
-            if state.topology.is_retry_queue(queue):
-                outlook = sentences.waits_for_retry(state.topology.ttl_s(queue), failed.queue)
-            elif queue == failed.queue:
-                outlook = sentences.retried_at_once(queue)
-            else:
-                outlook = sentences.given_up(queue)
-                copy.attempt = failed.attempt
-            failure = sentences.republished(failed.holder_name, failed.attempt)
-            copy.arrival_sentence = f"{failure} {outlook}"
+            self._republishing.continue_from(failed, copy, queue)
             self._route_copy(copy, queue, event)
             copies.append(copy)
         self._follow_answers(event, copies, shows_confirm=False)

@@ -96,6 +96,24 @@ class Republishing:
             state.copies.processed.discard((original.queue, original.subject.id))
         return original
 
+    def continue_from(self, failed: Copy, copy: Copy, queue: str) -> None:
+        """Make a new copy, which is about to enter this queue, the successor of a failed one."""
+        copy.subject = failed.subject
+        copy.exchange = failed.exchange
+        copy.key = failed.key
+        copy.origin = failed.id
+        copy.has_failed = True
+        copy.attempt = failed.attempt + 1
+        if queue == failed.queue:
+            outlook = sentences.retried_at_once(queue)
+        elif delay_s := self._retry_delay_s(queue, copy.expires_s, failed.queue):
+            outlook = sentences.waits_for_retry(delay_s, failed.queue)
+        else:
+            outlook = sentences.given_up(queue)
+            copy.attempt = failed.attempt
+        failure = sentences.republished(failed.holder_name, failed.attempt)
+        copy.arrival_sentence = f"{failure} {outlook}"
+
     def _find_original(
         self, event: Published, sender: Process, targets: Collection[str]
     ) -> Copy | None:
@@ -110,7 +128,7 @@ class Republishing:
                 for copy in delivered
                 if (copy.message_id == message_id or copy.body_hash == body_hash)
                 and not (copy.ack_outcome or copy.release_cause)
-                and all(self._takes_failures_of(copy, target) for target in targets)
+                and all(self._takes_failures_of(copy, target, message) for target in targets)
                 and self._is_sent_by_holder(copy, sender, message, targets)
             ]
             if candidates:
@@ -118,12 +136,20 @@ class Republishing:
                 return candidates[0] if is_certain else None
         return None
 
-    def _takes_failures_of(self, copy: Copy, queue: str) -> bool:
+    def _takes_failures_of(self, copy: Copy, queue: str, message: Message) -> bool:
         """Return whether this is the copy's own queue, its retry queue or a dead letter queue."""
-        topology = self._state.topology
-        if copy.queue in (queue, topology.work_queue_of(queue)):
+        if queue == copy.queue or self._retry_delay_s(queue, message.expires_s, copy.queue):
             return True
-        return bool(copy.delivery) and topology.receives_dead_letters(queue)
+        return bool(copy.delivery) and self._state.topology.receives_dead_letters(queue)
+
+    def _retry_delay_s(self, queue: str, expires_s: float, work_queue: str) -> float:
+        """Return how long a message waits in `queue` before it returns to `work_queue`, or 0.
+
+        The delay is the TTL of the queue or that of the message, whichever is shorter."""
+        topology = self._state.topology
+        if work_queue not in (topology.work_queue_of(queue), topology.dead_letter_target(queue)):
+            return 0.0
+        return min(filter(None, (topology.ttl_s(queue), expires_s)), default=0.0)
 
     def _is_sent_by_holder(
         self, copy: Copy, sender: Process, message: Message, targets: Collection[str]
