@@ -96,7 +96,7 @@ def test_the_courses_retries_are_one_chain_of_attempts_for_each_consumer(board, 
     )
     assert start("publish", "Ana").end() == 0
     done = board.wait_for(3, state=DONE)
-    assert sorted((step.attempt, step.reason) for step in done) == [(3, ""), (4, ""), (4, "")]
+    assert sorted((step.attempt, step.reason) for step in done) == [(1, ""), (1, ""), (3, "")]
     for dead in board.wait_for(2, state=DEAD):
         chain = [board.steps(copy=dead.copy)[0]]
         while chain[0].origin:

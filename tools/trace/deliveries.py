@@ -26,6 +26,8 @@ class Deliveries:
         if not copy:
             return
         copy.attempt = max(copy.attempt, attempt_of(headers))  # Only the kit sets that header.
+        if copy.state == DEAD and not state.topology.is_dead_letter_queue(queue):
+            copy.attempt = 1  # Its reader has not tried it before.
         copy.replays = replays_of(headers)
         # A redelivered dead letter was only viewed before, so it is not marked as redelivered.
         copy.redelivered = event.redelivered and not state.topology.is_dead_letter_queue(queue)
@@ -97,8 +99,7 @@ class Deliveries:
                 copy.holder_name,
                 is_same_process=copy.holder is process,
             )
-        is_retry = copy.attempt > 1 and copy.state != DEAD
-        if is_retry:
+        if copy.attempt > 1:
             return sentences.tried_again(process.name, copy.attempt)
         return sentences.held(process.name, copy.queue)
 

@@ -248,13 +248,13 @@ class Inference:
         if limit and not found.rejects_when_full:
             return Departure(sentences.pushed_out(queue, limit, targets), targets)
         if self._state.unseen_consumers[queue]:
-            return Departure(sentences.taken_unseen(queue))
+            return departures.unknown(sentences.taken_unseen(queue))
         return departures.unknown(sentences.missing(queue))
 
     def _explain_missing_queue(self, copy: Copy) -> Departure:
         queue = copy.queue
         if queue in self._state.topology.omitted:
-            return Departure(sentences.in_omitted_queue(queue))
+            return departures.unknown(sentences.in_omitted_queue(queue))
         existed_until = self._state.removals.deleted_at.get(queue, self._previous_topology.asked_at)
         has_entered = copy.holder or copy.since < existed_until
         if not has_entered:

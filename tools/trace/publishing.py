@@ -17,7 +17,7 @@ from common.retry import attempt_of, replays_of
 from ecomarket import CONSUMERS
 from tools.trace import departures, risks, sentences
 from tools.trace.copies import Copy, RecentKeys
-from tools.trace.entries import GONE, LEAVING, LOST, PUBLISHED, UNROUTABLE
+from tools.trace.entries import LEAVING, LOST, PUBLISHED, UNROUTABLE
 from tools.trace.links import link_of
 from tools.trace.messages import failure_in, is_replay
 from tools.trace.republishing import Republishing
@@ -195,7 +195,7 @@ class Publishing:
             self._block(copy, event, event.at)
         elif queue in state.topology.omitted:
             copy.location = "exchange"
-            state.finish(copy, GONE, sentences.in_omitted_queue(queue), event.at)
+            self._lose_track(copy, sentences.in_omitted_queue(queue), event.at)
         elif found and found.rejects_when_full and copy.exceeded_limit and event.delivery_tag:
             copy.queue = queue  # The confirm will show whether the queue accepted it.
             if not copy.state:
