@@ -387,6 +387,11 @@ def test_a_refused_login_is_answered_with_the_one_that_the_kits_broker_accepts(b
         connect(board, credentials=pika.PlainCredentials("admin", "luna-7"))
     words = "el usuario «user» y la contraseña «pass»"
     wait_until(lambda: words in board.snapshot().refusal, words, lambda: board.snapshot().refusal)
+    connect(board, client_properties={"connection_name": "otro.py"}).close()
+    wait_until(board.tracker.state.processes.all, "the other program")
+    assert board.tracker.state.refusal
+    connect(board).close()
+    wait_until(lambda: not board.snapshot().refusal, "the corrected login to end the refusal")
 
 
 @pytest.mark.newest_broker

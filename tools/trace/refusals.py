@@ -8,7 +8,7 @@ from terminal.windows import as_typed_here
 from tools.trace.messages import displayable
 from tools.trace.sentences import listed
 from tools.trace.topology import BrokerQueue, Topology
-from tools.wire.events import Declaration, Refused
+from tools.wire.events import Declaration, Opened, Refused
 
 MAX_TEXT = 200  # Characters of the broker's own text.
 REFUSED_LOGIN = r"^ACCESS_REFUSED - Login was refused"
@@ -75,6 +75,11 @@ class Refusal(NamedTuple):
 
     program: str
     event: Refused
+
+    def is_corrected_by(self, opened: Opened) -> bool:
+        """Return whether a login was refused, and a program of the same name has now logged in."""
+        is_login = bool(re.search(REFUSED_LOGIN, self.event.text))
+        return is_login and (opened.name, opened.library) == (self.event.name, self.event.library)
 
     def explain(self, topology: Topology, login: tuple[str, str] | None) -> Explanation:
         """Return the sentences for the page. They are empty once the queue in the way is gone.

@@ -188,6 +188,8 @@ class Tracker:
     def _opened(self, event: events.Opened) -> None:
         if event.vhost == self._vhost:
             self.state.processes.opened(event, is_ours=event.pid in self.state.ours)
+            if self.state.refusal and self.state.refusal.is_corrected_by(event):
+                self.state.refusal = None
         else:
             self._ignored_connections.add(event.connection)
 
