@@ -22,7 +22,7 @@ from tools.system.ports import free_port
 
 PAGE = read(ROOT / "docs" / "taller.md")
 CURLS = [body for _, body in blocks(PAGE) if body.startswith("curl ")]
-[CONTAINERS] = [part for part in parts(PAGE) if "docker compose" in part]
+[CONTAINERS] = [part for part in parts(PAGE) if "--profile services" in part]
 SCRIPTS = "users", "email", "loyalty", "analytics"
 BUILD_S = 600
 
