@@ -24,7 +24,7 @@ ACCEPTED = {
     ),
     FIFTH: (),
     SIXTH: ("PublishCalls",),  # it was never offered
-    SEVENTH: (),
+    SEVENTH: ("NamedTuple(", "parseaddr("),  # of the standard library, which `import *` passes on
 }
 
 
