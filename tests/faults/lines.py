@@ -167,4 +167,5 @@ if __name__ == "__main__":
         sys.settrace(None)
         signal.setitimer(signal.ITIMER_REAL, 0)  # Python restores the default at its end: death
         if "list" in order:
-            Path(order["list"]).write_text(json.dumps(list(executed.items())), encoding="utf-8")
+            lines = executed.copy()  # pika's threads may still add to it
+            Path(order["list"]).write_text(json.dumps(list(lines.items())), encoding="utf-8")
