@@ -1,5 +1,7 @@
 """The kit and a student's program want the same queue names, and neither loses a queue to it."""
 
+from dataclasses import replace
+
 import pytest
 
 from terminal import cli
@@ -10,6 +12,7 @@ from ecomarket import CONSUMERS
 from terminal.views import freeing
 from tests.support.names import declare_as_a_student, queues_of
 from tests.support.refusals import DEAD, EMAIL, PUBLISHER, SETUP, SIMULATOR, USER, assert_refused
+from tests.support.waiting import wait_until
 
 NAMES = (*CONSUMERS.values(), DLQ)
 FREE = (SETUP, "--free")
@@ -90,6 +93,8 @@ def test_messages_are_named_and_need_a_yes_also_without_a_management_api(kit):
 def test_nothing_is_freed_while_a_program_runs_that_would_declare_it_again(kit, flags, named):
     kit.declare()
     before, running = queues_of(kit), kit.start_consumer("email", *flags)
+    settings = replace(kit.settings, management_url=kit.node.management_url)
+    wait_until(lambda: freeing._declaring_programs(settings), "the API to list the consumer")
     assert_refused(kit.call(*FREE, "--yes", "--force"), 1, named, "Detenlos")
     assert queues_of(kit) >= before
     running.interrupt()
