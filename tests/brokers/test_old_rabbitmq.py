@@ -32,7 +32,6 @@ def names_both_versions(text: str) -> bool:
     [
         "setup_queues.py",
         "email_consumer_simple.py",
-        "dead_letter_consumer.py --summary",
         "simulate_fail_publisher.py",
         "events_publisher_levels.py --level 3 --nombre Ana --email ana@eco.com",
     ],
@@ -42,6 +41,12 @@ def test_a_script_names_the_versions_and_the_way_out(kit, command):
     assert done.returncode == cli.EXIT_BAD_CONFIG
     assert names_both_versions(done.stderr) and WAY_OUT in done.stderr
     assert "--reset" not in done.stderr
+
+
+def test_looking_at_the_dead_letters_needs_no_quorum_queue_because_it_declares_none(kit):
+    before = definitions(kit)
+    assert "total: 0" in kit.run_ok("dead_letter_consumer.py", "--summary").stdout
+    assert definitions(kit) == before
 
 
 def test_reset_deletes_no_queue_that_it_could_not_create_again(kit):
