@@ -3,7 +3,7 @@
 The sentences are made from the task's conditions, so they serve any lesson, also a teacher's own.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 
 from common.exchange import DEAD_LETTER_QUEUE
 from tools.lessons.conditions import (
@@ -16,6 +16,7 @@ from tools.lessons.conditions import (
     queue_alias,
 )
 from tools.trace.entries import Snapshot
+from tools.trace.sentences import listed
 
 COUNTED = {  # by the last word of a count's name
     "listos": "los mensajes listos en {queue}",
@@ -51,13 +52,13 @@ def awaited(conditions: Conditions, observer: Observer) -> str:
     ]
     if unmet.paths:
         paths = [
-            f"{_listed([VERBS[keyword] for keyword in keywords])} en {_name(alias, snapshot)}"
+            f"{listed([VERBS[keyword] for keyword in keywords])} en {_name(alias, snapshot)}"
             for alias, keywords in unmet.paths.items()
         ]
-        clause = f"un evento {_listed(paths)}"
+        clause = f"un evento {listed(paths)}"
         if conditions.events > 1:
             done = observer.matching_messages(conditions.paths)
-            clause = f"cada evento {_listed(paths)} (van {done} de {conditions.events})"
+            clause = f"cada evento {listed(paths)} (van {done} de {conditions.events})"
         clauses.append(clause)
     if unmet.restarted:
         clauses.append("el broker se reinicie")
@@ -81,7 +82,7 @@ def _obstacles(unmet: Conditions, snapshot: Snapshot) -> Iterator[str]:
         needs_work = NEED_A_CONSUMER.intersection(unmet.paths.get(alias, ()))
         if (others := [program.name for program in readers if not program.ours]) and not needs_more:
             yield (
-                f"Fuera del tablero hay quien lee de {queue}: {_listed(others)}. Si este paso no lo"
+                f"Fuera del tablero hay quien lee de {queue}: {listed(others)}. Si este paso no lo"
                 " pide, detenlo con Ctrl-C en su terminal."
             )
         if alias not in existing:
@@ -89,11 +90,11 @@ def _obstacles(unmet: Conditions, snapshot: Snapshot) -> Iterator[str]:
         if needs_work and not readers:
             yield f"Nadie lee de {queue}: arranca su consumidor."
         if needs_work and (slow := [program.name for program in readers if program.slow]):
-            yield f"El tablero frena a {_listed(slow)}. {NO_OBSTACLE}"
+            yield f"El tablero frena a {listed(slow)}. {NO_OBSTACLE}"
     publishers = [each.name for each in connected if each.role == "publisher" and not each.ours]
     if publishers and unmet.counts:
         yield (
-            f"Fuera del tablero hay quien publica: {_listed(publishers)}. Si este paso no lo pide,"
+            f"Fuera del tablero hay quien publica: {listed(publishers)}. Si este paso no lo pide,"
             " detenlo con Ctrl-C en su terminal."
         )
 
@@ -109,7 +110,3 @@ def _name(alias: str, snapshot: Snapshot) -> str:
     """Return the name of the queue that a lesson file calls `alias`."""
     shown = (queue.name for queue in snapshot.queues if queue_alias(queue.name) == alias)
     return PLACES.get(alias) or next(shown, f"{alias}_queue")
-
-
-def _listed(words: Sequence[str]) -> str:
-    return " y ".join(filter(None, (", ".join(words[:-1]), words[-1])))
