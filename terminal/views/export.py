@@ -2,6 +2,7 @@
 
 A body that is a JSON object stands there twice: as it was sent, in `body`, and in `body_json`,
 which can be edited without escaping. `body_checksum` tells which of the two was edited.
+_body_edits.py applies an edit of `body_json` to the body, whose other values stay as they are.
 """
 
 import base64
@@ -24,6 +25,8 @@ from ecomarket.formats import cloudevents, flat
 from ecomarket.formats.fields import as_uuid, shown
 from terminal.config import ConfigError, KitError
 from terminal.text_files import is_readable, read_text
+from terminal.views import _exact_json
+from terminal.views._body_edits import OTHER_ENCODING, Edits, controls_of
 
 CONTEXT_CHARACTERS = 30  # shown before a syntax error
 _DECODER = json.JSONDecoder()
@@ -99,7 +102,7 @@ def write(target: Path, letters: Iterable[DeadLetter]) -> int:
         # A lone surrogate is written as \ud800, which JSON reads again
         with draft.open("w", encoding="utf-8", errors="backslashreplace") as file:
             for found in letters:
-                file.write(_as_line(_fields(found)) + "\n")
+                file.write(_line_of(found) + "\n")
                 number += 1
         if os.path.lexists(target):  # since the script looked
             raise KitError(f"{target} ya existe: elige otro nombre.")
@@ -117,7 +120,7 @@ def write(target: Path, letters: Iterable[DeadLetter]) -> int:
     return number
 
 
-def _fields(found: DeadLetter) -> dict:
+def _line_of(found: DeadLetter) -> str:
     fields = found.as_json()
     # What read() needs for a body that is no event by itself
     if found.properties.content_encoding:
@@ -127,9 +130,18 @@ def _fields(found: DeadLetter) -> dict:
     body = _object_of(found)
     if (checksum := _checksum_of(found, body)) is not None:
         fields["body_checksum"] = checksum
-    if body is not None:
-        fields["body_json"] = body
-    return fields
+    if body is None:
+        return _as_line(fields)
+    exact = _exact_json.loads(found.body.decode())
+    if not (controls := controls_of(exact)):
+        return _as_line(fields | {"body_json": body})
+    line = _as_line(fields)
+    with suppress(RecursionError):  # a body of hundreds of levels is edited in `body`
+        line = (
+            f'{line.removesuffix("}")}, "body_controls": {_exact_json.dumps(controls)},'
+            f' "body_json": {_exact_json.dumps(exact, repeated_keys=False)}}}'
+        )
+    return line
 
 
 def _checksum_of(found: DeadLetter, body: dict | None) -> int | None:
@@ -176,7 +188,8 @@ def read(file: Path) -> Bodies:
         line += text.count("\n", end, begin.start())
         try:
             fields, after = _DECODER.raw_decode(text, begin.start())
-            bodies.add(*_parsed(fields))
+            exact, _ = _exact_json.DECODER.raw_decode(text, begin.start())
+            bodies.add(*_parsed(fields, exact))
         except Exception as error:  # whatever an edit made of it
             why = str(error) if isinstance(error, MalformedEvent) else "no es de --export"
             if isinstance(error, json.JSONDecodeError):
@@ -202,10 +215,12 @@ def _syntax_error(text: str, start: int, position: int) -> tuple[int, str]:
     return read.count("\n") + 1, why
 
 
-def _parsed(fields: dict) -> tuple[Key, bytes, Key]:
-    """The key by the id of its event, the body, and the key as the line has it."""
+def _parsed(fields: dict, exact: dict) -> tuple[Key, bytes, Key]:
+    """The key by the id of its event, the body, and the key as the line has it.
+
+    exact: the same fields, with their numbers as they are written."""
     key = Key(fields["id"], fields["consumer"], fields["failed_at"], fields.get("body_checksum"))
-    body = _body_in(fields)
+    body = _body_in(fields, exact)
     if not _is_of_kit(fields):  # only its own service knows what a valid body is
         if "body_json" in fields and _object_in(body.decode()) is None:
             content = cloudevents.content_of(body, None)
@@ -241,25 +256,35 @@ def _is_made_up(line_id: str) -> bool:
     return not line_id or (uuid is not None and uuid.version == 4)
 
 
-def _body_in(fields: dict) -> bytes:
+def _body_in(fields: dict, exact: dict) -> bytes:
     """`body` or `body_json`: that which was edited."""
     if "body_base64" in fields:
         return base64.b64decode(fields["body_base64"], validate=True)
     if "body_json" not in fields:
         return _in_utf8(fields["body"])
-    as_object, original = fields["body_json"], fields.get("body_checksum")
-    edited = json.dumps(as_object, ensure_ascii=False)
+    try:
+        return _edited_body(fields, exact["body_json"], exact.get("body_controls"))
+    except RecursionError:
+        raise MalformedEvent("body_json tiene demasiados niveles; quítalo y edita body") from None
+
+
+def _edited_body(fields: dict, body_json: object, controls: list | None) -> bytes:
     if "body" not in fields:
-        return _in_utf8(edited)
-    body, in_body = _in_utf8(fields["body"]), _object_in(fields["body"])
-    if as_object == in_body or _checksum(as_object) == original:
+        return Edits(None, controls).applied(body_json).encode()
+    body = _in_utf8(fields["body"])
+    in_body = _object_in(fields["body"])
+    edits = Edits(None if in_body is None else _exact_json.loads(fields["body"]), controls)
+    checksum = fields.get("body_checksum")
+    if edits.agrees_with_body(body_json):
         return body
-    if _checksum(in_body) == original:
-        return _in_utf8(edited)
+    if _checksum(in_body) == checksum and edits.body_has_exported_values():
+        return edits.applied(body_json).encode()
+    if _checksum(fields["body_json"]) == checksum and edits.has_exported_values(body_json):
+        return body
     raise MalformedEvent("body y body_json se han editado, y dicen cosas distintas; quita uno")
 
 
 def _in_utf8(text: str) -> bytes:
     if not is_readable(text):
-        raise MalformedEvent("tiene letras en otra codificación; guarda el archivo en UTF-8")
+        raise MalformedEvent(OTHER_ENCODING)
     return text.encode()

@@ -1,0 +1,73 @@
+"""JSON that is read and written again with no value changed.
+
+The json module, like most programs, rounds long numbers, writes 1.10 as 1.1 and -0 as 0, and keeps
+only the last of repeated keys."""
+
+import json
+import re
+from collections.abc import Iterable
+from dataclasses import dataclass
+from typing import Any
+
+from terminal.text_files import is_readable
+
+_SHORT_INTEGER = re.compile(r"0|-?[1-9]\d{0,14}")  # a double holds it exactly
+
+
+@dataclass(frozen=True)
+class Number:
+    text: str  # as it was written
+
+
+class Object(dict[str, Any]):
+    """A dict of the last value of each key. `pairs` also has the earlier values."""
+
+    def __init__(self, pairs: Iterable[tuple[str, Any]]) -> None:
+        self.pairs = list(pairs)
+        super().__init__(self.pairs)
+
+
+DECODER = json.JSONDecoder(
+    parse_float=Number, parse_int=Number, parse_constant=Number, object_pairs_hook=Object
+)
+
+
+def loads(text: str) -> Any:
+    return DECODER.decode(text.removeprefix("\ufeff"))
+
+
+def dumps(value: Any, repeated_keys: bool = True) -> str:
+    """Write in the layout of json.dumps(). A lone surrogate is written as an escape."""
+    if isinstance(value, Number):
+        return value.text
+    if isinstance(value, list):
+        return "[" + ", ".join(dumps(item, repeated_keys) for item in value) + "]"
+    if isinstance(value, Object):
+        pairs = value.pairs if repeated_keys else value.items()
+        members = (f"{dumps(key)}: {dumps(item, repeated_keys)}" for key, item in pairs)
+        return "{" + ", ".join(members) + "}"
+    return json.dumps(value, ensure_ascii=False).encode("utf-8", "backslashreplace").decode()
+
+
+def _scalars(value: Any) -> list[Any]:
+    """Return the values inside that are no array or object. The order of keys does not matter."""
+    result, pending = [], [value]
+    while pending:
+        item = pending.pop()
+        if isinstance(item, dict):
+            pending += [item[key] for key in sorted(item, reverse=True)]
+        elif isinstance(item, list):
+            pending += reversed(item)
+        else:
+            result.append(item)
+    return result
+
+
+def fragile_values(value: Any) -> list[Number | str]:
+    """Return the values inside that another program may change by reading and writing them."""
+    return [
+        scalar
+        for scalar in _scalars(value)
+        if (isinstance(scalar, Number) and not _SHORT_INTEGER.fullmatch(scalar.text))
+        or (isinstance(scalar, str) and not scalar.isascii() and not is_readable(scalar))
+    ]
