@@ -11,6 +11,12 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
+from tools.system.wait import wait_until
+
+SUSPEND_TIMEOUT_S = 5
+SUSPEND_POLL_S = 0.005
+STOPPED_STATES = "TtZX"  # in /proc: stopped, traced, zombie, dead
+
 if sys.platform == "win32":
     import ctypes
 
@@ -107,8 +113,21 @@ else:
             return not Path("/proc/self").exists()
 
     def suspend(pid: int) -> None:
-        """Suspend the process group that this process leads."""
+        """Suspend the process group that this process leads, and wait until it has stopped."""
         os.killpg(pid, signal.SIGSTOP)
+        # On Linux, the other threads of a process run on until one thread has taken the signal.
+        wait_until(lambda: not _has_running_thread(pid), SUSPEND_TIMEOUT_S, SUSPEND_POLL_S)
+
+    def _has_running_thread(group: int) -> bool:
+        """Return whether a thread of the process group has not stopped. Without /proc: False."""
+        for folder in Path("/proc").glob("[0-9]*"):
+            with suppress(OSError):  # the process has ended in the meantime
+                if os.getpgid(int(folder.name)) == group:
+                    for file in folder.glob("task/*/stat"):
+                        state = file.read_text(errors="replace").rpartition(") ")[2][:1]
+                        if state not in STOPPED_STATES:
+                            return True
+        return False
 
     def resume(pid: int) -> None:
         os.killpg(pid, signal.SIGCONT)
