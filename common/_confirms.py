@@ -9,13 +9,14 @@ import time
 from collections.abc import Callable, Set
 from dataclasses import dataclass, field
 from functools import partial
-from itertools import chain, count, islice, takewhile
+from itertools import chain
 from threading import Event, RLock
 from typing import Any
 
 import pika
 from pika.spec import Basic
 
+from ._in_flight import InFlight, as_text
 from ._waiting import POLL_S, breakable
 from .connection import LOST, Broker, Channel, Connection
 from .errors import BrokerRefuses, ChannelLost, require_result
@@ -61,7 +62,7 @@ class Message:
     encoded: EncodedProperties = field(init=False, repr=False)
 
     def __post_init__(self) -> None:
-        self.id = _as_text(self.id)
+        self.id = as_text(self.id)
         self.encoded = EncodedProperties(self.properties)  # raises for a wrong property
 
     @classmethod
@@ -70,11 +71,6 @@ class Message:
         new = pika.BasicProperties(message_id=id, delivery_mode=2, **more)
         new.headers = new.headers and without_history(new.headers)
         return cls(id, exchange, key, body, new, True, resend_after={NACK, RETURN}, owns_error=True)
-
-
-def _as_text(name: object) -> str:
-    """pika sends an id or a routing key that is given as bytes, and returns it as text."""
-    return name.decode(errors="replace") if isinstance(name, bytes) else str(name)
 
 
 class ConfirmLoop:
@@ -87,8 +83,7 @@ class ConfirmLoop:
         self._sending = RLock()  # held during a connect, too
         self._lock = RLock()  # of the messages; never held for long
         self._unsent: list[Message] = []
-        self._sent: dict[int, Message] = {}  # by delivery tag: 1, 2, 3 … on each channel
-        self._tags = count(1)
+        self._sent = InFlight()
         self._is_connected = self._has_answered = False
         self._pause_until = self._silent_since = 0.0  # of time.monotonic()
         self._written_by = 0.0  # until then, _write() is about to run and takes all that waits
@@ -100,7 +95,7 @@ class ConfirmLoop:
 
     def is_idle(self) -> bool:
         with self._lock:
-            return all(message.abandoned for message in chain(self._sent.values(), self._unsent))
+            return all(message.abandoned for message in chain(self._sent, self._unsent))
 
     def add(self, messages: list[Message], pause: bool = False) -> None:
         """Send them at the next turn of the loop, which may come after a pause."""
@@ -153,7 +148,7 @@ class ConfirmLoop:
     def _send(self, give_up: Callable[[], bool]) -> None:
         try:
             with self._lock:  # if all have timed out, another node may answer sooner
-                is_stale = self._sent and all(one.abandoned for one in self._sent.values())
+                is_stale = self._sent and all(message.abandoned for message in self._sent)
             if is_stale or not (self._is_connected and self.broker.connection):
                 self._connect(give_up)
             self.broker.check()
@@ -169,12 +164,12 @@ class ConfirmLoop:
             self._pause_until = time.monotonic() + self.broker.lost(error)
 
     def _connect(self, give_up: Callable[[], bool]) -> None:
-        sent: dict[int, Message] = {}  # of this channel alone: a late answer finds no message
+        sent = InFlight()  # of this channel alone: a late answer finds no message
 
         def prepare(connection: Connection, channel: Channel) -> None:
             require_result(self._declare(channel))
             connection.watch_alarms()
-            channel.add_on_return_callback(lambda _, *frame: self._on_return(sent, *frame[:2]))
+            channel.add_on_return_callback(lambda _, *frame: self._on_return(sent, *frame))
             channel.confirm_delivery(lambda frame: self._dispatch(sent, frame.method))
 
         self._is_connected = False
@@ -183,12 +178,13 @@ class ConfirmLoop:
             self._take_back()
             for message in self._unsent:
                 message.refused_at = 0
-            self.connection, self._sent, self._tags = self.broker.connection, sent, count(1)
+            self.connection = self.broker.connection
+            self._sent = sent
             self._is_connected, self._has_answered = True, False
 
     def _take_back(self) -> None:
         """Give the channel up. What is still without an answer is to be sent on the next one."""
-        self._unsent = [one for one in (*self._sent.values(), *self._unsent) if not one.answer]
+        self._unsent = [message for message in (*self._sent, *self._unsent) if not message.answer]
         self._sent.clear()
         self._is_connected = False
 
@@ -229,7 +225,8 @@ class ConfirmLoop:
     def _next_batch(self) -> list[Message]:
         """Move the messages that may travel together from _unsent to _sent."""
         with self._lock:
-            if not self._is_connected or any(one.alone for one in islice(self._sent.values(), 1)):
+            oldest = self._sent.oldest()
+            if not self._is_connected or (oldest and oldest.alone):
                 return []
             if not self._sent:
                 self._silent_since = time.monotonic()
@@ -237,7 +234,9 @@ class ConfirmLoop:
             for message in self._unsent:
                 if message.failed == RETURN or (message.alone and self._sent):
                     break
-                message.failed, self._sent[next(self._tags)] = "", message
+                if not self._sent.add(message):
+                    break
+                message.failed = ""
                 batch.append(message)
                 if message.alone:
                     break
@@ -248,7 +247,7 @@ class ConfirmLoop:
         """Give the error to the messages that may have caused it. The broker does not say which
         one it refuses, so those that own their error are first tried again one by one."""
         with self._lock:
-            suspects = set(self._sent.values())
+            suspects = set(self._sent)
             self._take_back()
             for message in self._unsent:
                 if message.owns_error and suspects - {message}:
@@ -258,25 +257,20 @@ class ConfirmLoop:
                     self.error = self.error if message.owns_error else error
             self.time_out([message for message in self._unsent if message.error])
 
-    def _on_return(self, sent: dict[int, Message], frame: Basic.Return, properties: Any) -> None:
+    def _on_return(self, sent: InFlight, frame: Basic.Return, properties: Any, body: bytes) -> None:
         """The ack of a returned message follows (docs/facts.md, broker 12)."""
-        returned = _as_text(properties.message_id), _as_text(frame.routing_key)
         with self._lock:
-            for message in sent.values():
-                if not message.failed and (message.id, _as_text(message.routing_key)) == returned:
-                    message.failed = RETURN
-                    return
+            if message := sent.take_return(frame, properties, body):
+                message.failed = RETURN
 
-    def _dispatch(self, sent: dict[int, Message], frame: Basic.Ack | Basic.Nack) -> None:
+    def _dispatch(self, sent: InFlight, frame: Basic.Ack | Basic.Nack) -> None:
         """Give an ack or a nack to its message, or to all messages up to it."""
         with self._lock:
-            first, last = next(iter(sent), 0), frame.delivery_tag
-            tags = list(takewhile(lambda tag: tag <= last, sent)) if frame.multiple else [last]
-            for tag in tags:
-                if message := sent.pop(tag, None):
-                    self._has_answered = True
-                    self._settle(message, is_nack=isinstance(frame, Basic.Nack))
-            if first and first not in sent:
+            oldest = sent.oldest()
+            for message in sent.take_confirm(frame.delivery_tag, frame.multiple):
+                self._has_answered = True
+                self._settle(message, is_nack=isinstance(frame, Basic.Nack))
+            if sent.oldest() is not oldest:
                 self._silent_since = time.monotonic()
 
     def _settle(self, message: Message, is_nack: bool) -> None:

@@ -52,9 +52,9 @@ class Broker:
     def give_back(self, number, at=-1) -> None:
         self.connections[at].on_return(
             None,
-            SimpleNamespace(routing_key="q"),
+            SimpleNamespace(exchange="", routing_key="q"),
             pika.BasicProperties(message_id=str(number)),
-            b"",
+            b"%d" % number,
         )
 
     def alarm(self, method) -> None:

@@ -29,6 +29,7 @@ HELPERS = (
     "errors.py",
     "exchange.py",
     "_confirms.py",
+    "_in_flight.py",
     "_outbox.py",
     "_pika_patches.py",
     "_process.py",
