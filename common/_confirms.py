@@ -73,6 +73,15 @@ class Message:
         return cls(id, exchange, key, body, new, True, resend_after={NACK, RETURN}, owns_error=True)
 
 
+def _needs_same_permission(message: Message, other: Message) -> bool:
+    """A permission is for an exchange and for routing keys, of which a header may add more."""
+    return (
+        message.exchange == other.exchange
+        and message.routing_key == other.routing_key
+        and message.properties.headers == other.properties.headers
+    )
+
+
 class ConfirmLoop:
     """Any thread may call it. declare(channel) runs on each new connection."""
 
@@ -84,7 +93,7 @@ class ConfirmLoop:
         self._lock = RLock()  # of the messages; never held for long
         self._unsent: list[Message] = []
         self._sent = InFlight()
-        self._is_connected = self._has_answered = False
+        self._is_connected = self._has_answered = self._must_declare = False
         self._pause_until = self._silent_since = 0.0  # of time.monotonic()
         self._written_by = 0.0  # until then, _write() is about to run and takes all that waits
 
@@ -117,6 +126,17 @@ class ConfirmLoop:
         finally:
             for message in messages:
                 message.abandoned = True
+            if not all(message.answer for message in messages):
+                self._drop_abandoned()  # or they would pile up while the broker is away
+
+    def reconnect(self) -> None:
+        """Publish the next message on a new connection."""
+        with self._lock:
+            self._take_back()
+
+    def declare_again(self) -> None:
+        """Run declare(channel) before the next message is published."""
+        self._must_declare = True
 
     def poll(self, answered: Event, give_up: Callable[[], bool], timeout_s: float = POLL_S) -> None:
         """Send what waits, on a new connection if the last one is lost. Then wait for an answer."""
@@ -180,13 +200,18 @@ class ConfirmLoop:
                 message.refused_at = 0
             self.connection = self.broker.connection
             self._sent = sent
-            self._is_connected, self._has_answered = True, False
+            self._is_connected = True
+            self._has_answered = self._must_declare = False
 
     def _take_back(self) -> None:
         """Give the channel up. What is still without an answer is to be sent on the next one."""
         self._unsent = [message for message in (*self._sent, *self._unsent) if not message.answer]
         self._sent.clear()
         self._is_connected = False
+
+    def _drop_abandoned(self) -> None:
+        with self._lock:
+            self._unsent = [message for message in self._unsent if not message.abandoned]
 
     def _check_silence(self) -> None:
         """Raise ChannelLost if a message has had no answer, or only nacks, for CONFIRM_TIMEOUT_S.
@@ -201,11 +226,13 @@ class ConfirmLoop:
 
     def _publish(self, give_up: Callable[[], bool]) -> None:
         with self._lock:
-            self._unsent = [message for message in self._unsent if not message.abandoned]
+            self._drop_abandoned()
             returned = [message for message in self._unsent if message.failed == RETURN]
         if returned:
             problem = "no queue for routing key %r: declaring again"
             log.warning(problem, returned[0].routing_key, extra={"code": "queue_gone"})
+        if returned or self._must_declare:
+            self._must_declare = False
             breakable(partial(self._declare, self.broker.channel), give_up)
         for message in returned:
             message.failed = ""
@@ -248,9 +275,12 @@ class ConfirmLoop:
         one it refuses, so those that own their error are first tried again one by one."""
         with self._lock:
             suspects = set(self._sent)
+            is_permission = isinstance(error, BrokerRefuses) and error.code == "permission"
+            denied = self._sent.oldest() if is_permission and len(suspects) == 1 else None
             self._take_back()
             for message in self._unsent:
-                if message.owns_error and suspects - {message}:
+                is_denied_too = denied and _needs_same_permission(message, denied)
+                if message.owns_error and suspects - {message} and not is_denied_too:
                     message.alone = message.alone or message in suspects
                 elif not message.abandoned:
                     message.error = error

@@ -1,27 +1,50 @@
 """The transactional outbox: a service stores each event as a row, in the transaction of its own
-data, so that both exist or neither does. OutboxSender publishes the rows."""
+data, so that both exist or neither does. OutboxSender publishes the rows, in rounds:
+
+    read the oldest rows -> try the held-back ones that are due -> publish the new ones
+
+A row is deleted only after its confirm. One that cannot be sent stays, and holds up no other.
+"""
 
 import logging
 import math
 import threading
 import time
-from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
-from contextlib import closing
+from contextlib import closing, suppress
 from functools import partial
 from typing import Any
 
 from . import exchange
-from ._confirms import ACK, CONFIRM_TIMEOUT_S, RETURN, ConfirmLoop, Message
+from ._confirms import ACK, CONFIRM_TIMEOUT_S, NACK, RETURN, ConfirmLoop, Message
+from ._outbox_holds import Cause, Hold, Holds
+from ._outbox_ids import MessageIds
+from ._outbox_rows import EXTRA_COLUMNS, SHAPE, Row, WrongRow, parse_rows
 from ._process import call_after_fork, stop_on_signals
-from .errors import ConfigError, FatalError, require_result
+from .errors import BrokerRefuses, FatalError, MessageRefused, NotConfirmed, require_result
 from .settings import Settings
 
-BATCH, HELD_BATCH = 200, 20  # the most new rows in one round, and the most held-back ones
-IDLE_S, FAILED_S = 0.2, 1  # the pause when there are no rows, and after a failure
-STOP_TIMEOUT_S = 0.5  # for the confirms of the last round
-LONGEST_HOLD_S = 30  # the pause of a held-back row doubles up to this
+BATCH = 200  # rows that are published together, at most
+IDLE_S = 0.2  # the pause when there is nothing to send
+IDLE_S_PER_ROW = 0.00004  # more for each row that stays, because each round reads it again
+FAILED_S = 1  # the pause after a failure
+STOP_TIMEOUT_S = 0.5  # for the confirms of the last batch
+# If there are many holds, a round tries them only for so long, and then leaves them alone.
+TRYING_HOLDS_S = 0.1
+AFTER_TRYING_HOLDS_S = 1
+WARN_AGAIN_S = 600  # of the same cause
+
+UNROUTABLE = "no queue takes routing key {!r}: bind one, and all rows with that key will follow"
+FULL_QUEUE = (
+    "a queue for routing key {!r} is full, or cannot take messages now."
+    " The other queues have the event, and get it again with each attempt"
+)
+NOT_DELETED = "it was sent and read() still returns it: delete() did not commit, or ids are reused"
 log = logging.getLogger(__name__)
+
+
+class _RoundEnds(Exception):
+    """The broker does not answer, or the sender stops. The rows that are left stay as they are."""
 
 
 class OutboxSender:
@@ -29,8 +52,10 @@ class OutboxSender:
     sender, causes a duplicate. Call run(), or start it as a thread with a `with` block.
 
     read(count)   returns the `count` oldest rows, each as (id, body) or (id, body, routing_key)
-    delete(ids)   deletes those rows; each row needs an id of its own, which is its message_id
-    properties    of each message, such as content_type"""
+    delete(ids)   deletes those rows, and commits
+    properties    of each message, such as content_type
+
+    The id of a row is its message_id, so it must never be used again for another row."""
 
     def __init__(
         self,
@@ -39,12 +64,19 @@ class OutboxSender:
         delete: Callable[[list[Any]], object],
         **properties: Any,
     ) -> None:
-        self._settings, self._properties = settings, properties
-        self._read, self._delete = read, delete
         Message.of_event("", "", b"", "", **properties)  # raises for a wrong property
+        self._settings = settings
+        self._properties = properties
+        self._read = read
+        self._delete = delete
+        self._message_ids = MessageIds()
+        self._holds = Holds()
         self._confirmed: list[Any] = []  # ids that are still to be deleted
         self._deleted: set[Any] = set()  # ids that the next read must not return
-        self._held: dict[Any, tuple[float, float]] = {}  # by id: the pause, and when it ends
+        self._staying = 0  # how many rows of the last read could not be sent
+        self._try_holds_at = 0.0  # of time.monotonic()
+        self._warned_of: set[object] = set()  # causes
+        self._warn_again_at = 0.0  # of time.monotonic()
         self._reset()
         call_after_fork(self._reset)
 
@@ -52,7 +84,8 @@ class OutboxSender:
         declare = partial(exchange.declare, settings=self._settings)
         self._loop = ConfirmLoop(self._settings, declare, quiet=False)
         self._thread: threading.Thread | None = None
-        self._woken, self._stopped_at = threading.Event(), math.inf
+        self._woken = threading.Event()
+        self._stopped_at = math.inf
 
     def __enter__(self) -> "OutboxSender":
         self._reset()
@@ -72,7 +105,7 @@ class OutboxSender:
             self._send_all(ends_at=FatalError)
 
     def stop(self, *_: object) -> None:
-        """End after the round under way. The rows that are left are sent at the next start."""
+        """End after the batch under way. The rows that are left are sent at the next start."""
         self._stopped_at = min(self._stopped_at, time.monotonic())
 
     def wake(self) -> None:
@@ -84,49 +117,116 @@ class OutboxSender:
             while self._stopped_at == math.inf:
                 self._woken.clear()
                 try:
-                    self._woken.wait(0 if self._send_round() else IDLE_S)
+                    if not self._send_round():
+                        self._pause(IDLE_S + IDLE_S_PER_ROW * self._staying)
                 except ends_at:
                     raise
                 except Exception as error:
                     log.error("the outbox failed: %r", error, extra={"code": "outbox_failed"})
                     time.sleep(FAILED_S)
 
-    def _send_round(self) -> bool:
-        """Publish the oldest rows that are due. Return whether there were any."""
-        self._delete_confirmed()
-        messages = self._due_messages()
-        self._loop.add(batch := list(messages.values()))
-        self._loop.confirm(batch, self._gives_up)
-        self._confirmed = [id for id, message in messages.items() if message.answer == ACK]
-        self._delete_confirmed()
-        for id, message in messages.items():
-            if isinstance(message.error, ConfigError) and message.error.code != "permission":
-                raise message.error  # a permission may be that of one routing key
-            if message.answer not in ("", ACK):
-                self._hold_back(id, message.error or message.answer)
-        return bool(messages)
+    def _pause(self, seconds: float) -> None:
+        """Wait until the time is up, or until wake() or stop() is called."""
+        ends_at = time.monotonic() + seconds
+        while self._stopped_at == math.inf and time.monotonic() < ends_at:
+            if self._woken.wait(IDLE_S):
+                return
 
-    def _due_messages(self) -> dict[Any, Message]:
-        found = list(self._read(BATCH + len(self._held)))
-        rows, counts = {row[0]: row for row in found}, Counter(row[0] for row in found)
-        deleted, self._deleted = self._deleted, set()
-        self._held = {id: hold for id, hold in self._held.items() if id in rows}
-        new = [id for id in rows if id not in self._held]
-        again = [id for id, (_, ends_at) in self._held.items() if ends_at < time.monotonic()]
-        messages, answered = {}, threading.Event()
-        for id in new + again[:HELD_BATCH]:
-            try:
-                if counts[id] > 1 or id in deleted:
-                    raise ValueError("another row has the same id, or delete() did not commit")
-                _, body, *key = rows[id]
-                body = body.encode() if isinstance(body, str) else bytes(memoryview(body))
-                event = self._settings.exchange, "".join(filter(None, key)), body, str(id)
-                messages[id] = message = Message.of_event(*event, **self._properties)
-                message.resend_after, message.answered = {RETURN}, answered
-                message.alone = [id] == again[:1]  # so that a refusal cannot double the new ones
-            except Exception as error:
-                self._hold_back(id, error)
-        return messages
+    def _send_round(self) -> bool:
+        """Publish the oldest rows that are due. Return whether more rows may be waiting."""
+        self._delete_confirmed()
+        # read() cannot skip the rows that stay. Twice their number gets past them in a few rounds.
+        count = BATCH + 2 * self._staying
+        items = self._read(count)
+        if not isinstance(items, Iterable):
+            raise TypeError(f"{SHAPE}, in a list, but it returned {type(items).__name__}")
+        items = list(items)
+        rows = self._check_rows(items)
+        new_rows = [row for row in rows.values() if not self._holds.take(row)]
+        self._staying = len(items) - len(new_rows)
+        with suppress(_RoundEnds):
+            self._try_holds(rows)
+            for start in range(0, len(new_rows), BATCH):
+                batch = new_rows[start : start + BATCH]
+                self._publish([row for row in batch if not self._holds.take(row)])
+        return bool(new_rows) or len(items) >= count
+
+    def _check_rows(self, items: list[Any]) -> dict[Any, Row]:
+        """Return the rows that are well formed, by their ids, and bring the holds up to date."""
+        rows = parse_rows(items, on_wrong_row=self._warn_of_row)
+        if any(row.has_extra_columns for row in rows.values()) and self._may_warn(EXTRA_COLUMNS):
+            log.warning(EXTRA_COLUMNS, extra={"code": "extra_columns"})
+        self._holds.keep_only(rows)
+        for row in rows.values():
+            if row.id in self._deleted and not self._message_ids.is_reused(row):
+                self._holds.add(row, Cause.NOT_DELETED)
+                self._warn_of_row(WrongRow(NOT_DELETED, row.id))
+        self._deleted.clear()
+        return rows
+
+    def _try_holds(self, rows: dict[Any, Row]) -> None:
+        """Try each hold whose pause is over, as long as the failures take little time."""
+        if time.monotonic() < self._try_holds_at:
+            return
+        due = self._holds.due()
+        if any(hold.cause is Cause.ROUTING_KEY for hold in due):
+            self._loop.declare_again()  # somebody may have deleted a queue or a binding
+        wasted_s = 0.0
+        for hold in due:
+            started_at = time.monotonic()
+            if not self._release(hold, [rows[row_id] for row_id in hold.row_ids]):
+                wasted_s += time.monotonic() - started_at
+            if wasted_s > TRYING_HOLDS_S:
+                self._try_holds_at = time.monotonic() + AFTER_TRYING_HOLDS_S
+                return
+
+    def _release(self, hold: Hold, rows: list[Row]) -> bool:
+        """Publish one row of the hold, then two, then four, until its cause shows again. So a
+        queue with a little room refuses only a few. Return whether any row has left the hold."""
+        start = 0
+        while start < len(rows):
+            batch = rows[start : start + min(start + 1, BATCH)]
+            if hold.cause in self._publish(batch, were_held=True):
+                hold.postpone(has_made_progress=start > 0)
+                if hold.cause is Cause.FULL_QUEUE and start == 0:
+                    self._loop.reconnect()  # a channel may nack for ever (docs/facts.md, broker 24)
+                return start > 0
+            start += len(batch)
+        return True
+
+    def _publish(self, rows: list[Row], were_held: bool = False) -> set[Cause]:
+        """Publish the rows together, delete the confirmed ones, and hold back those that fail.
+        Return the causes of the failures. Raises _RoundEnds, and errors that no row has caused."""
+        if self._stopped_at != math.inf:
+            raise _RoundEnds
+        answered = threading.Event()
+        messages = [self._message_of(row) for row in rows]
+        for message in messages:
+            message.answered = answered
+            # After the first return of a new row, the loop declares the queues and sends it again.
+            message.resend_after = set() if were_held else {RETURN}
+        self._loop.add(messages)
+        self._loop.confirm(messages, self._gives_up)
+
+        failed = []
+        for row, message in zip(rows, messages):
+            if message.answer == ACK:
+                self._confirmed.append(row.id)
+                self._message_ids.remember(row, message.id)
+                self._holds.note_confirmed(row)
+            else:
+                failed.append((row, message))
+        self._delete_confirmed()
+        causes = {self._hold_back(row, message) for row, message in failed if message.answer}
+        if any(not message.answer for _, message in failed):
+            raise _RoundEnds
+        return causes
+
+    def _message_of(self, row: Row) -> Message:
+        message_id = self._message_ids.id_of(row)
+        return Message.of_event(
+            self._settings.exchange, row.routing_key, row.body, message_id, **self._properties
+        )
 
     def _gives_up(self, waiting_since: float) -> bool:
         now = time.monotonic()
@@ -136,12 +236,44 @@ class OutboxSender:
     def _delete_confirmed(self) -> None:
         if self._confirmed:
             require_result(self._delete(self._confirmed))
-            self._deleted, self._confirmed = set(self._confirmed), []
+            self._deleted.update(self._confirmed)
+            self._confirmed = []
 
-    def _hold_back(self, id: Any, why: object) -> None:
-        """The row stays and is tried again after a pause. The rows behind it go on."""
-        if id not in self._held:
-            why = "no queue takes it" if why == RETURN else why
-            log.warning("event %s stays in the outbox: %s", id, why, extra={"code": "held_back"})
-        pause_s = min(LONGEST_HOLD_S, 2 * self._held.pop(id, (0.5, 0))[0])
-        self._held[id] = pause_s, time.monotonic() + pause_s
+    def _hold_back(self, row: Row, message: Message) -> Cause:
+        """Let the row wait, and return for what. Raises the error if it is not about the row."""
+        cause, why = _cause_of(message)
+        self._holds.add(row, cause)
+        self._warn_held_back(row.id, why, cause=(why.code, row.routing_key))
+        return cause
+
+    def _warn_of_row(self, problem: WrongRow) -> None:
+        self._warn_held_back(problem.row_id, problem, cause=str(problem))
+
+    def _warn_held_back(self, row_id: object, why: Exception, cause: object) -> None:
+        if self._may_warn(cause):
+            problem = "event %s stays in the outbox: %s"
+            log.warning(problem, row_id, why, extra={"code": "held_back"})
+
+    def _may_warn(self, cause: object) -> bool:
+        """Return True for each cause once in every period of WARN_AGAIN_S."""
+        now = time.monotonic()
+        if now > self._warn_again_at:
+            self._warned_of.clear()
+            self._warn_again_at = now + WARN_AGAIN_S
+        is_new = cause not in self._warned_of
+        self._warned_of.add(cause)
+        return is_new
+
+
+def _cause_of(message: Message) -> tuple[Cause, NotConfirmed | BrokerRefuses]:
+    """Return why a message has failed. Raises its error if any other would fail in the same way."""
+    error = message.error
+    if isinstance(error, BrokerRefuses) and error.code == "permission":
+        return Cause.ROUTING_KEY, error  # a topic permission denies single routing keys
+    if isinstance(error, MessageRefused):
+        return Cause.REFUSED, error
+    if error:
+        raise error
+    if message.answer == NACK:
+        return Cause.FULL_QUEUE, NotConfirmed(FULL_QUEUE.format(message.routing_key), NACK)
+    return Cause.ROUTING_KEY, NotConfirmed(UNROUTABLE.format(message.routing_key), RETURN)

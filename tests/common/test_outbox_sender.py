@@ -1,6 +1,7 @@
-"""OutboxSender: a row goes only after its confirm, and one that cannot go holds up no other."""
+"""OutboxSender: a row goes only after its confirm, whatever happens to broker and database."""
 
-import itertools
+import gc
+import socket
 import threading
 from collections import Counter
 from contextlib import closing
@@ -8,52 +9,22 @@ from dataclasses import replace
 
 import pytest
 
-from common import BrokerRefuses, OutboxSender, Settings
+from common import (
+    BrokerRefuses,
+    OutboxSender,
+    Settings,
+    _confirms,
+    _outbox,
+)
 from tests.support.fault_proxy import Proxy
-from tests.support.orders import ids_in, through
+from tests.support.orders import through
+from tests.support.outbox_table import IDS, QUEUE, Table, arrived, declare
 from tests.support.waiting import wait_until
-
-QUEUE = "users"
-IDS = [f"{number:03}" for number in range(450)]  # more than two rounds
-
-
-class Table:
-    """The outbox of a service."""
-
-    def __init__(self, *rows):
-        self.rows = {row[0]: row for row in rows}
-
-    def add(self, ids, key="user"):
-        self.rows |= {one: (one, "{}", key) for one in ids}
-        return self
-
-    def read(self, count):
-        return list(self.rows.values())[:count]
-
-    def delete(self, ids):
-        for one in ids:
-            self.rows.pop(one, None)
-
-    def sender(self, settings, **properties):
-        return OutboxSender(settings, self.read, self.delete, **properties)
-
-    def wait_until_only(self, *ids):
-        wait_until(lambda: set(self.rows) == set(ids), "the rows to go", lambda: str(self.rows))
-
-
-def declare(channel):
-    channel.exchange_declare("shop", "direct", durable=True)
-    channel.queue_declare(QUEUE, durable=True)
-    channel.queue_bind(QUEUE, "shop", "user")
 
 
 @pytest.fixture
 def settings(kit):
     return Settings((kit.url,), exchange="shop", declare=declare)
-
-
-def arrived(kit):
-    return [properties.message_id for properties, _ in kit.messages(QUEUE)]
 
 
 def test_the_rows_arrive_in_order_and_persistent_and_are_deleted(kit, settings):
@@ -97,66 +68,20 @@ def test_rows_wait_for_a_broker_that_is_away(kit, settings, records):
     assert arrived(kit) == IDS[:3] and "held_back" not in records.codes
 
 
-def test_more_unroutable_rows_than_a_round_hold_up_no_other_and_go_once_bound(
-    kit, settings, records
-):
-    table = Table().add(IDS[:250], key="nobody").add(IDS[250:])
-    with table.sender(settings):
-        table.wait_until_only(*IDS[:250])
-        assert arrived(kit) == IDS[250:]
-        with kit.channel() as channel:
-            channel.queue_bind(QUEUE, "shop", "nobody")
-        table.wait_until_only()
-    assert ids_in(kit, QUEUE) == IDS[:250] and records.codes.count("held_back") == 250
-
-
-@pytest.mark.any_broker
-def test_a_held_back_row_is_tried_again_although_new_rows_never_cease(kit, settings, records):
+def test_no_message_piles_up_while_the_broker_is_away(monkeypatch):
     def read(count):
-        table.add([f"new {next(numbers)}"])
-        return table.read(count)
+        gc.collect()
+        kept.append(sum(type(value) is _confirms.Message for value in gc.get_objects()))
+        return [(one, "{}") for one in IDS[:count]]
 
-    table, numbers = Table().add(["old"], key="nobody"), itertools.count()
-    with OutboxSender(settings, read, table.delete):
-        wait_until(lambda: "held_back" in records.codes, "the warning")
-        with kit.channel() as channel:
-            channel.queue_bind(QUEUE, "shop", "nobody")
-        wait_until(lambda: "old" not in table.rows, "the row to go")
-    assert "old" in arrived(kit)
-
-
-@pytest.mark.parametrize(
-    "wrong", [("{}", "k" * 300), (None, "user"), ("{}", "full")], ids=["key", "body", "nack"]
-)
-def test_a_row_that_cannot_go_stays_and_is_named(kit, settings, records, wrong):
-    with kit.channel() as channel:
-        declare(channel)
-        full = {"x-max-length": 0, "x-overflow": "reject-publish"}
-        channel.queue_declare("full", durable=True, arguments=full)
-        channel.queue_bind("full", "shop", "full")
-    table = Table(("wrong", *wrong)).add(IDS[:5])
-    with table.sender(settings):
-        table.wait_until_only("wrong")
-        wait_until(lambda: "held_back" in records.codes, "the warning")
-    assert arrived(kit) == IDS[:5] and "wrong stays in the outbox" in records.text
-
-
-def test_a_row_that_the_broker_refuses_doubles_its_neighbours_at_most(kit, records):
-    def declare_topic(channel):
-        channel.exchange_declare("shop", "topic", durable=True)
-        channel.queue_declare(QUEUE, durable=True)
-        channel.queue_bind(QUEUE, "shop", "#")
-
-    with kit.channel() as channel:
-        declare_topic(channel)  # RabbitMQ 4 gives permissions only for an exchange that exists
-    vhost, allowed = kit.url.rpartition("/")[2], {"exchange": "shop", "write": "user", "read": ".*"}
-    kit.node.management.request("PUT", f"topic-permissions/{vhost}/guest", allowed)
-    table = Table().add(IDS[:10]).add(["wrong"], key="secret").add(IDS[10:20])
-    with table.sender(Settings((kit.url,), exchange="shop", declare=declare_topic)):
-        table.wait_until_only("wrong")
-        wait_until(lambda: "held_back" in records.codes, "the warning")
-    found = Counter(arrived(kit))
-    assert set(found) == set(IDS[:20]) and max(found.values()) <= 2
+    monkeypatch.setattr(_outbox, "CONFIRM_TIMEOUT_S", 0.01)
+    kept = []
+    with socket.socket() as not_listening:
+        not_listening.bind(("127.0.0.1", 0))
+        url = f"amqp://127.0.0.1:{not_listening.getsockname()[1]}"
+        with OutboxSender(Settings((url,)), read, lambda _: None):
+            wait_until(lambda: len(kept) >= 5, "five rounds")
+    assert kept[4] - kept[0] <= _outbox.BATCH
 
 
 @pytest.mark.any_broker

@@ -1,0 +1,104 @@
+"""The rows of an outbox: what read() returned, checked before anything is published."""
+
+from collections.abc import Callable, Iterable, Mapping
+from typing import Any, NamedTuple
+
+MAX_NAME_BYTES = 255  # AMQP's limit for a message id and for a routing key
+SHAPE = "read() must return each row as (id, body) or (id, body, routing_key)"
+EXTRA_COLUMNS = f"{SHAPE}: all columns after the body are joined into the routing key"
+SAME_ID = "another row has the same id, and delete() would remove both: make the ids unique"
+
+
+class Row(NamedTuple):
+    id: Any
+    body: bytes
+    routing_key: str
+    has_extra_columns: bool
+
+
+class WrongRow(ValueError):
+    """The row cannot be published. Its text says what to change, and quotes nothing of the row."""
+
+    def __init__(self, text: str, row_id: object = "(unknown id)") -> None:
+        super().__init__(text)
+        self.row_id = row_id
+
+
+def parse_rows(items: list[Any], on_wrong_row: Callable[[WrongRow], None]) -> dict[Any, Row]:
+    """Return the rows that can be published, by their ids and in order. Report each other one."""
+    rows: dict[Any, Row] = {}
+    repeated_ids = set()
+    for item in items:
+        try:
+            row = _parse_row(item)
+        except WrongRow as problem:
+            on_wrong_row(problem)
+            continue
+        if row.id in rows:
+            repeated_ids.add(row.id)
+        rows[row.id] = row
+    for row_id in repeated_ids:
+        del rows[row_id]
+        on_wrong_row(WrongRow(SAME_ID, row_id))
+    return rows
+
+
+def _parse_row(row: object) -> Row:
+    """Check one item of what read() returned. Raises WrongRow."""
+    if type(row) is not tuple:
+        if isinstance(row, Mapping | str | bytes) or not isinstance(row, Iterable):
+            raise WrongRow(f"{SHAPE}, not as {type(row).__name__}: select those columns")
+        row = tuple(row)  # a row of a database driver or of an ORM
+    if len(row) < 2:
+        raise WrongRow(f"{SHAPE}, but a row has fewer than two columns")
+    row_id, body, *rest = row
+    _check_id(row_id)
+    body = _body_of(row_id, body)
+    routing_key = _routing_key_of(row_id, rest)
+    if _looks_like_json(routing_key) and not _looks_like_json(body.decode(errors="ignore")):
+        problem = "the third column looks like the body: select the body second"
+        raise WrongRow(f"{SHAPE}, but {problem}", row_id)
+    if _is_too_long(routing_key):
+        problem = f"the third column has more than the {MAX_NAME_BYTES} bytes of a routing key"
+        raise WrongRow(f"{SHAPE}, but {problem}", row_id)
+    return Row(row_id, body, routing_key, has_extra_columns=len(rest) > 1)
+
+
+def _check_id(row_id: object) -> None:
+    try:
+        hash(row_id)
+    except TypeError:
+        kind = type(row_id).__name__
+        raise WrongRow(f"{SHAPE}, but an id is a {kind}: convert it to text") from None
+    if row_id is None:
+        raise WrongRow(f"{SHAPE}, but an id is None: give each row one")
+    if _is_too_long(str(row_id)):
+        raise WrongRow(f"{SHAPE}, but an id has more than {MAX_NAME_BYTES} bytes")
+
+
+def _body_of(row_id: object, body: Any) -> bytes:
+    if type(body) is bytes:
+        return body
+    try:
+        return body.encode() if isinstance(body, str) else bytes(memoryview(body))
+    except UnicodeEncodeError:
+        raise WrongRow("the body cannot be written as UTF-8: correct the row", row_id) from None
+    except TypeError:
+        problem = f"the body must be text or bytes, not {type(body).__name__}"
+        raise WrongRow(f"{SHAPE}; {problem}: for a JSON column, use json.dumps()", row_id) from None
+
+
+def _routing_key_of(row_id: object, columns: list[Any]) -> str:
+    """An empty column, such as NULL, is an empty routing key. Several columns are joined."""
+    try:
+        return "".join(filter(None, columns))
+    except TypeError:
+        raise WrongRow(f"{SHAPE}, but a column after the body is not text", row_id) from None
+
+
+def _looks_like_json(text: str) -> bool:
+    return text.lstrip().startswith(("{", "["))
+
+
+def _is_too_long(name: str) -> bool:
+    return len(name.encode(errors="replace")) > MAX_NAME_BYTES
