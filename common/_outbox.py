@@ -137,10 +137,7 @@ class OutboxSender:
         self._delete_confirmed()
         # read() cannot skip the rows that stay. Twice their number gets past them in a few rounds.
         count = BATCH + 2 * self._staying
-        items = self._read(count)
-        if not isinstance(items, Iterable):
-            raise TypeError(f"{SHAPE}, in a list, but it returned {type(items).__name__}")
-        items = list(items)
+        items = self._read_items(count)
         rows = self._check_rows(items)
         new_rows = [row for row in rows.values() if not self._holds.take(row)]
         self._staying = len(items) - len(new_rows)
@@ -150,6 +147,15 @@ class OutboxSender:
                 batch = new_rows[start : start + BATCH]
                 self._publish([row for row in batch if not self._holds.take(row)])
         return bool(new_rows) or len(items) >= count
+
+    def _read_items(self, count: int) -> list[Any]:
+        result = self._read(count)
+        try:
+            items = iter(result)
+        except TypeError:
+            kind = type(result).__name__
+            raise TypeError(f"{SHAPE}, in a list, but it returned {kind}") from None
+        return list(items)
 
     def _check_rows(self, items: list[Any]) -> dict[Any, Row]:
         """Return the rows that are well formed, by their ids, and bring the holds up to date."""

@@ -1,6 +1,7 @@
 """The rows of an outbox: what read() returned, checked before anything is published."""
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Mapping
+from contextlib import suppress
 from typing import Any, NamedTuple
 
 MAX_NAME_BYTES = 255  # AMQP's limit for a message id and for a routing key
@@ -45,13 +46,10 @@ def parse_rows(items: list[Any], on_wrong_row: Callable[[WrongRow], None]) -> di
 
 def _parse_row(row: object) -> Row:
     """Check one item of what read() returned. Raises WrongRow."""
-    if type(row) is not tuple:
-        if isinstance(row, Mapping | str | bytes) or not isinstance(row, Iterable):
-            raise WrongRow(f"{SHAPE}, not as {type(row).__name__}: select those columns")
-        row = tuple(row)  # a row of a database driver or of an ORM
-    if len(row) < 2:
+    columns = row if type(row) is tuple else _columns_of(row)
+    if len(columns) < 2:
         raise WrongRow(f"{SHAPE}, but a row has fewer than two columns")
-    row_id, body, *rest = row
+    row_id, body, *rest = columns
     _check_id(row_id)
     body = _body_of(row_id, body)
     routing_key = _routing_key_of(row_id, rest)
@@ -62,6 +60,14 @@ def _parse_row(row: object) -> Row:
         problem = f"the third column has more than the {MAX_NAME_BYTES} bytes of a routing key"
         raise WrongRow(f"{SHAPE}, but {problem}", row_id)
     return Row(row_id, body, routing_key, has_extra_columns=len(rest) > 1)
+
+
+def _columns_of(row: Any) -> tuple[Any, ...]:
+    """Each database driver has a class of its own for a row."""
+    if not isinstance(row, Mapping | str | bytes):
+        with suppress(TypeError):
+            return tuple(row)
+    raise WrongRow(f"{SHAPE}, not as {type(row).__name__}: select those columns")
 
 
 def _check_id(row_id: object) -> None:

@@ -114,6 +114,18 @@ def test_a_row_of_another_shape_stays_and_its_warning_says_what_read_must_return
     assert "private" not in records.text
 
 
+@pytest.mark.any_broker
+def test_a_row_that_can_only_be_indexed_as_those_of_pyodbc_is_sent(kit):
+    class DriversRow:
+        def __getitem__(self, column):
+            return ("a", PAYLOAD)[column]
+
+    table = Table(DriversRow())
+    with table.sender(queue_only(kit)):
+        table.wait_until_only()
+    assert arrived(kit) == ["a"]
+
+
 def test_a_read_without_a_return_statement_is_told_what_to_return(records):
     with OutboxSender(Settings(("amqp://127.0.0.1:9",)), lambda count: None, lambda ids: None):
         wait_until(lambda: "outbox_failed" in records.codes, "the error")
