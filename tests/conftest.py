@@ -6,6 +6,9 @@ on this machine, the tests that need one are skipped, or fail if KIT_REQUIRE_BRO
 
 With KIT_THROUGH_RELAY=1, all that the tests publish and consume also passes through the relay of
 the board, which must not change what they find.
+
+.ci/run sets KIT_STAGE, which chooses the tests of a stage, and KIT_REPORT, the folder in which the
+stage lists them. KIT_SHARD=2/4 runs the second of four equally long parts.
 """
 
 import gc
@@ -20,10 +23,11 @@ import pytest
 pytest.register_assert_rewrite("tests.support")  # before the imports, for readable failures
 
 from terminal.urls import BrokerUrl
-from tests.support import selection
+from tests.support import scheduling, selection, stages
 from tests.support.kit import own_vhost
 from tests.support.nodes import SharedNode, perhaps_relayed
 from tests.support.paths import WINDOWS
+from tests.support.stage_report import StageReport
 from tests.windows import choice
 from tools.brokers.node import find_server, new_node
 from tools.commands.test import SHARED_NODE
@@ -31,6 +35,9 @@ from tools.system import dev_tools
 from tools.system.packages import has_apt
 
 SEED = os.environ.get("KIT_SEED") or uuid.uuid4().hex
+STAGE = os.environ.get("KIT_STAGE")
+SHARD = os.environ.get("KIT_SHARD")
+REPORT = os.environ.get("KIT_REPORT")
 MAX_LOG_LINES = 10
 
 
@@ -41,13 +48,17 @@ def pytest_addoption(parser):
         action="store_true",
         help="only the tests about the broker: to repeat them on another version",
     )
-    parser.addoption("--windows", action="store_true", help="only what CI runs on Windows")
     parser.addoption(
         "--record", action="store_true", help="write what the lab prints now into its pages"
     )
 
 
-def pytest_configure():
+def pytest_configure(config):
+    if STAGE and STAGE not in stages.STAGES:
+        raise pytest.UsageError(f"KIT_STAGE is {STAGE!r}: choose from {', '.join(stages.STAGES)}")
+    if STAGE and REPORT and not is_worker(config):
+        name = f"{STAGE}-{SHARD.replace('/', '-of-')}" if SHARD else STAGE
+        config.pluginmanager.register(StageReport(Path(REPORT), name))
     # With & or nohup a shell ignores these signals, and the scripts would inherit that.
     signal.signal(signal.SIGINT, signal.default_int_handler)
     if not WINDOWS:
@@ -56,10 +67,14 @@ def pytest_configure():
     os.environ["COMPOSE_PROJECT_NAME"] = f"kit-test-{os.getpid()}"
 
 
-def pytest_ignore_collect(collection_path, config):
+def is_worker(config) -> bool:
+    return hasattr(config, "workerinput")  # pytest-xdist sets it
+
+
+def pytest_ignore_collect(collection_path):
     """Under Wine, each worker would take many seconds to import files of which no test runs."""
     is_test_file = collection_path.match("test_*.py")
-    if config.getoption("--windows") and is_test_file and collection_path not in choice.FILES:
+    if STAGE == "windows" and is_test_file and not choice.has_tests_for_windows(collection_path):
         return True
 
 
@@ -76,26 +91,51 @@ def pytest_collection():
 
 @pytest.hookimpl(wrapper=True)
 def pytest_collection_modifyitems(config, items):
+    choice.mark_whole_files(items)
     for item in items:
         selection.add_markers(item)
         selection.check_flaky(item)
-    wanted = [item for item in items if selection.is_wanted(item, config)]
-    if config.getoption("--windows"):
-        wanted = choice.chosen(wanted)
+        selection.check_reasons(item)
+        stages.check_has_stage(item)
+    if STAGE:
+        keep(config, items, [item for item in items if STAGE in stages.stages_of(item)])
+    else:
+        keep(config, items, [item for item in items if selection.is_wanted(item, config)])
     if WINDOWS:
-        choice.skip_what_cannot_run(wanted)
-        choice.repeat_after_a_silent_start(wanted)
+        choice.skip_what_cannot_run(items)
+        choice.repeat_after_a_silent_start(items)
+    else:
+        choice.skip_what_needs_windows(items)
+    by_group = config.getoption("loadgroup", False)  # a worker of --dist=loadgroup has it
+    if by_group:
+        scheduling.mark_groups(items)
+    yield  # pytest applies -m and -k
+    if SHARD:
+        keep(config, items, scheduling.shard(items, SHARD))
+    if is_worker(config):
+        items[:] = scheduling.longest_first(items, by_file=not by_group)
+
+
+def keep(config, items: list, wanted: list) -> None:
     config.hook.pytest_deselected(items=list(set(items) - set(wanted)))
     items[:] = wanted
-    yield  # pytest applies -m and -k
-    if hasattr(config, "workerinput"):  # under pytest-xdist
-        selection.longest_files_first(items)
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_make_collect_report():
+    report = yield
+    if STAGE and STAGE != "windows":
+        stages.fail_if_skipped(report, STAGE)  # a whole file can skip itself
+    return report
 
 
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_makereport(item):
-    """Add to the report of a failure the errors that the broker logged about the test's vhost."""
+    """Fail a test that its stage skips. Add to the report of a failure the errors that the broker
+    logged about the test's vhost."""
     report = yield
+    if STAGE and not (STAGE == "windows" and stages.runs_on_linux(item)):
+        stages.fail_if_skipped(report, STAGE)
     fixtures = getattr(item, "funcargs", {})
     kit = fixtures.get("own_kit") or fixtures.get("kit")
     if report.failed and kit and kit.node:
@@ -103,6 +143,13 @@ def pytest_runtest_makereport(item):
         if lines := [line for line in log if "[error]" in line and vhost in line][:MAX_LOG_LINES]:
             report.sections.append(("Errors in the broker's log", "\n".join(lines)))
     return report
+
+
+@pytest.fixture(scope="session", autouse=True)
+def no_stage_for_children():
+    """A pytest that a test starts is no part of this stage."""
+    for name in ("KIT_STAGE", "KIT_SHARD", "KIT_REPORT"):
+        os.environ.pop(name, None)
 
 
 @pytest.fixture(autouse=True)

@@ -1,10 +1,13 @@
-# The stages of .ci/run, the broker's tests on RabbitMQ 3.10, and the README's test command on each
-# supported Python and on macOS.
+# The stages of .ci/run, and the README's test command on each supported Python and on macOS.
+# The stage `long` runs once a week, or when somebody starts the workflow.
 name: ci
 
 on:
   push:
   pull_request:
+  schedule:
+    - cron: "17 2 * * 0"
+  workflow_dispatch:
 
 permissions:
   contents: read
@@ -14,7 +17,13 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        stage: [lint, rest, windows, docker, versions]
+        include:
+          - stage: lint
+          - stage: windows
+          - stage: docker
+          - {stage: rest, shard: 1/3}
+          - {stage: rest, shard: 2/3}
+          - {stage: rest, shard: 3/3}
     runs-on: ubuntu-latest
     timeout-minutes: 60
     steps:
@@ -26,41 +35,43 @@ jobs:
           python-version: "3.14"
       - uses: mamba-org/setup-micromamba@v2
         if: matrix.stage != 'lint' && matrix.stage != 'docker'
-      # The sudo of Ubuntu 26.04 ignores a bare --preserve-env. Without CI, a test that lacks
-      # something is skipped instead of failing.
-      - run: sudo env "PATH=$PATH" CI=true .ci/run ${{ matrix.stage }}
+      # The sudo of Ubuntu 26.04 ignores a bare --preserve-env.
+      - run: sudo env "PATH=$PATH" CI=true KIT_SHARD=${{ matrix.shard }} .ci/run ${{ matrix.stage }}
 
-  # The oldest RabbitMQ with the kit's quorum queues. Debian 12 has it; Ubuntu has a newer one.
-  rabbitmq-3-10:
+  # These stages need RabbitMQ 3.10, the oldest with the kit's quorum queues. Debian 12 has it.
+  debian-12:
     runs-on: ubuntu-latest
-    container:
+    container: &debian-12
       image: python:3.11-bookworm
       # --init reaps the processes that tests kill. The shared node keeps its data in /dev/shm.
-      options: --init --shm-size=3g
+      # Some tests, and the wrapper of RabbitMQ 4.3, create namespaces.
+      options: --init --shm-size=3g --privileged
     timeout-minutes: 60
-    env:
-      CI: "true"
-      KIT_REQUIRE_BROWSER: "1"
     steps:
-      - uses: actions/checkout@v6
+      - &checkout
+        uses: actions/checkout@v6
         with:
           fetch-depth: 0
-      - run: git config --global --add safe.directory "$PWD"  # it belongs to the runner's user
-      - run: python3 kit.py test --yes -- --version  # creates .venv and installs RabbitMQ
-      - name: Fail unless the tests get RabbitMQ 3.10
-        run: |
-          .venv/bin/python - <<'END'
-          import tempfile
-          from pathlib import Path
-          from terminal.greeting import read_greeting
-          from tools.brokers.node import new_node
+      - &trust-checkout
+        run: git config --global --add safe.directory "$PWD"  # it belongs to the runner's user
+      - uses: mamba-org/setup-micromamba@v2
+      - run: .ci/run quick versions
 
-          with new_node(Path(tempfile.mkdtemp())) as node:
-              name = read_greeting(node.url).name
-          print(name)
-          raise SystemExit(not name.startswith("RabbitMQ 3.10."))
-          END
-      - run: python3 kit.py test --yes --all --only-broker --rerun-failed -- -m "not docker"
+  long:
+    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
+    strategy:
+      fail-fast: false
+      matrix:
+        shard: [1/4, 2/4, 3/4, 4/4]
+    runs-on: ubuntu-latest
+    container: *debian-12
+    timeout-minutes: 360
+    steps:
+      - *checkout
+      - *trust-checkout
+      - uses: mamba-org/setup-micromamba@v2
+      - run: apt-get update && apt-get install -y default-jdk-headless iproute2 npm
+      - run: KIT_SHARD=${{ matrix.shard }} .ci/run long
 
   quick:
     strategy:
@@ -78,7 +89,7 @@ jobs:
       - uses: actions/setup-python@v6
         with:
           python-version: ${{ matrix.python }}
-      - run: .ci/run quick
+      - run: python3 kit.py test --yes
 
   real-windows:
     runs-on: windows-latest
@@ -92,5 +103,7 @@ jobs:
           python-version: "3.14"
       - run: python -m pip install -r requirements.txt
       # The runner has no RabbitMQ.
-      - run: python -m pytest --windows -m "not broker"
+      - run: python -m pytest -m "not broker"
+        env:
+          KIT_STAGE: windows
       - run: python -m pytest tests/commands/test_package.py -m "not broker"

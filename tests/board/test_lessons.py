@@ -303,7 +303,14 @@ def test_each_step_of_the_kit_has_choices_and_its_lines_are_still_in_the_scripts
 
 @pytest.mark.parametrize(
     "name",
-    [".env", "../secret.py", "common/../.env", str(ROOT / "kit.py"), "mío.py", "common/x.py"],
+    [
+        ".env",
+        "../secret.py",
+        "common/../.env",
+        pytest.param(str(ROOT / "kit.py"), id="absolute"),
+        "mío.py",
+        "common/x.py",
+    ],
 )
 def test_a_lesson_shows_no_file_but_the_source_of_the_kit(tmp_path, monkeypatch, name):
     root = tmp_path / "kit"

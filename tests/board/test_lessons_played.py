@@ -197,9 +197,10 @@ def reader(page, classroom):
 
 
 def lesson_parameter(name):
-    marks = [] if name.startswith(ON_EVERY_VERSION) else [pytest.mark.any_broker]
-    if any("4.3" in step.context for step in LESSONS[name].steps):
-        marks.append(pytest.mark.newest_broker)
+    if name.startswith(ON_EVERY_VERSION):
+        marks = pytest.mark.also_on_rabbitmq("3.10", reason="what it shows depends on the version")
+    else:
+        marks = pytest.mark.any_broker
     return pytest.param(LESSONS[name], id=name, marks=marks)
 
 

@@ -3,8 +3,8 @@
 The board and the broker are real. A question is opened with a button that stands in the worst
 place: it has the key of the first answer, and that answer appears on top of it.
 
-All predictions are asked by the same code. To save minutes, most of them get only the three keys,
-and only in Chromium. With KIT_WAYS=all, every question gets every way in both browsers.
+All predictions are asked by the same code. To save minutes, most of them get only the three keys.
+With KIT_WAYS=all, every question gets every way.
 """
 
 import os
@@ -20,7 +20,7 @@ from common.exchange import DEAD_LETTER_QUEUE, EXCHANGE
 from ecomarket import CONSUMERS
 from tests.support.board_process import Board
 from tests.support.browser import PROJECTOR
-from tests.support.firefox import FirefoxPage, firefox
+from tests.support.firefox import firefox
 from tests.support.kit import Kit
 from tests.support.paths import ROOT
 from tests.support.waiting import wait_until
@@ -378,8 +378,6 @@ def hold_an_event(room):
 def test_only_choosing_the_answer_changes_anything(room, name):
     question = QUESTIONS[name]
     every_way = os.environ.get("KIT_WAYS") == "all" or name.startswith(("¿", '{do: "kill"'))
-    if not every_way and isinstance(room.page, FirefoxPage):
-        pytest.skip("KIT_WAYS=all tries this prediction in Firefox too")
     hold_an_event(room)
     with question.arranged(room.kit):
         if name == "¿Descartar?":  # its button does nothing until the page shows one

@@ -48,7 +48,7 @@ def set_guest_password(client: ManagementClient, password: str) -> None:
     client.request("PUT", "users/guest", {"password": password, "tags": "administrator"})
 
 
-@pytest.mark.newest_broker
+@pytest.mark.also_on_rabbitmq("3.10", reason="course_login.erl calls the broker's internals")
 def test_the_courses_login_uses_the_default_vhost_and_its_management_page(teacher):
     page = ManagementClient(teacher.node.management_url, "user", "pass", timeout_s=30)
     with log_in(teacher.url) as channel:
@@ -103,7 +103,7 @@ def test_a_password_that_a_person_chose_ends_the_courses_login_and_the_kits_does
     set_guest_password(ManagementClient(node.management_url, "guest", "mine"), "guest")
 
 
-@pytest.mark.newest_broker
+@pytest.mark.also_on_rabbitmq("3.10", reason="course_login.erl calls the broker's internals")
 def test_a_class_ends_the_courses_login_until_the_class_is_deleted(teacher):
     node = teacher.node
     with log_in(node.url) as earlier:

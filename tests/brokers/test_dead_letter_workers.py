@@ -6,6 +6,7 @@ from terminal.greeting import read_greeting
 from terminal.urls import BrokerUrl
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.only_on_rabbitmq("3.10", reason="no other version has the fault")
 RETRY_QUEUE = "email_queue.retry.300ms"
 # This is the state of a worker whose queue was deleted while the worker was starting.
 START_WORKER_WITHOUT_QUEUE = """

@@ -107,6 +107,7 @@ def test_a_node_may_open_more_files_than_the_terminal_of_a_mac(soft, hard, expec
 @pytest.mark.slow
 @pytest.mark.any_broker
 @pytest.mark.not_on_windows("it needs rabbitmqctl")
+@pytest.mark.only_on_rabbitmq("3.10", reason="the others come with a later Erlang than 25")
 def test_the_module_loader_finds_the_applications_and_keeps_the_code_path(shared_node):
     """If it fails, a node only starts later, which no other test would notice."""
     found = shared_node.ctl(

@@ -1,6 +1,6 @@
 """RabbitMQ 3.9, that of Ubuntu 22.04: each command works there, or says why not and what to do.
 
-CI runs this file with `.ci/rabbitmq-conda 3.9` first on PATH."""
+Put `.ci/rabbitmq-conda 3.9` first on PATH to run this file."""
 
 import pytest
 
@@ -11,7 +11,10 @@ from tests.support.kit import own_vhost
 from tests.support.smoke import definitions, smoke
 from tests.support.student_programs import starter
 
-pytestmark = [pytest.mark.slow, pytest.mark.any_broker]
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.only_on_rabbitmq("3.9", reason="later versions accept the kit's queues"),
+]
 WAY_OUT = "QUEUE_TYPE=classic"
 
 

@@ -279,6 +279,7 @@ def test_the_same_list_again_changes_nothing_and_a_new_name_is_added(teacher, st
     assert up(teacher).items() > students.items()
 
 
+@pytest.mark.also_on_rabbitmq("3.10", reason="only an older version has known faults")
 def test_the_teacher_is_told_of_a_broker_with_known_faults(teacher, students):
     version = node.local_node().ctl("version").strip()
     said = succeeded(classroom(teacher, "up")).stdout
@@ -288,7 +289,8 @@ def test_the_teacher_is_told_of_a_broker_with_known_faults(teacher, students):
 @pytest.mark.any_broker
 @pytest.mark.skipif(not Path("/proc/self/exe").exists(), reason="only Linux shows it there")
 def test_the_firewall_of_a_mac_is_given_the_program_that_the_node_runs(students):
-    assert Path(network.broker_program()).samefile(f"/proc/{node.local_node().pid}/exe")
+    process = f"/proc/{node.local_node().pid}"  # the node may have a root folder of its own
+    assert Path(f"{process}/root{network.broker_program()}").samefile(f"{process}/exe")
 
 
 def test_two_students_of_one_name_have_two_titles_on_the_board(students):

@@ -131,6 +131,7 @@ def test_settings_of_pip_say_where_packages_come_from_and_not_where_they_go(
     assert said_by(ensured(folder, exists=True)) == "hola\n" and not elsewhere.exists()
 
 
+@pytest.mark.windows(reason=".venv has another layout there")
 def test_a_package_that_the_folder_lacks_is_named(prepared, folder):
     """Downloaded on Linux, it lacks colorama, which pytest needs on Windows."""
     shutil.copytree(prepared / "paquetes", folder / "paquetes")

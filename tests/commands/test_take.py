@@ -36,6 +36,7 @@ def folder(tmp_path):
     return tmp_path / "billing"
 
 
+@pytest.mark.windows(reason="students run the service on Windows")
 def test_the_service_runs_as_its_page_says(kit, tmp_path):
     kit.run_ok("kit.py", "take", "Mi facturación")
     folder = tmp_path / "Mi facturación"
@@ -74,6 +75,7 @@ def test_the_package_has_a_name_that_can_be_imported_and_hides_nothing(name, pac
 
 
 @pytest.mark.parametrize("mine, code", [("publisher.py", 1), ("tienda", 78)])
+@pytest.mark.windows(reason="Windows refuses a path with other errors")
 def test_with_one_file_in_the_way_nothing_is_written(offline, tmp_path, mine, code):
     file = tmp_path / "tienda" / mine
     file.parent.mkdir()
@@ -101,6 +103,7 @@ def test_the_folder_passes_strict_mypy_and_a_misspelt_method_does_not(offline, f
     assert len(errors) == 1 and re.match('misspelt.py.*"rnu"', errors[0]), mypy.text()
 
 
+@pytest.mark.windows(reason="the service's ledger is a file that Windows locks")
 def test_two_events_of_one_order_are_both_billed_to_the_cent(kit, folder):
     totals = ["12345678901234567.89", "-0.10"]
     codes = [
@@ -144,6 +147,7 @@ def test_ctrl_c_ends_a_wait_for_the_lock_and_the_event_stays_in_its_queue(kit, f
 @pytest.mark.slow
 @pytest.mark.parametrize("script", ["consumer.py", "publisher.py"])
 @pytest.mark.parametrize("url", ["", '"amqp://ana:s3cret@127.0.0.1:9"'])
+@pytest.mark.windows(reason="cmd keeps the quotes of a variable")
 def test_an_empty_or_quoted_url_is_one_sentence(offline, folder, script, url):
     running = start(offline, folder, sys.executable, script, RABBITMQ_URL=url)
     assert running.end() == 78
@@ -200,6 +204,7 @@ def test_the_service_makes_the_same_url_of_its_parts_as_the_scripts(urls_with, p
     assert urls_with(parts) == (url_parts.url_of(url_parts.parts_in(variables)),)
 
 
+@pytest.mark.windows(reason="Windows has its own rules for the environment")
 def test_the_url_takes_precedence_over_its_parts(urls_with):
     assert urls_with({"URL": "amqp://a,amqp://b", "HOST": "c"}) == ("amqp://a", "amqp://b")
 

@@ -21,7 +21,7 @@ from tests.support.lab import (
 from tests.support.logins import log_in
 from tests.support.mail_server import MailServer
 from tests.support.pages import blocks, english_twin, parts, pattern, read
-from tests.support.paths import ROOT, WINDOWS, copy_packages
+from tests.support.paths import ROOT, copy_packages
 from tests.support.smoke import definitions
 
 README = ROOT / "README.md"
@@ -95,7 +95,7 @@ def test_the_lab_page_shows_what_the_scripts_print(own_kit, smtp_python, tmp_pat
     assert len(lab.recorded) > 20
 
 
-@pytest.mark.newest_broker
+@pytest.mark.only_on_rabbitmq("4.3", reason="older quorum queues have no delayed retries")
 def test_the_lab_page_shows_the_delayed_retries_of_rabbitmq_4_3(own_kit, record):
     if [int(number) for number in own_kit.node.ctl("version").split(".")] < [4, 3]:
         pytest.skip("the delayed retries of quorum queues came with RabbitMQ 4.3")
@@ -159,7 +159,7 @@ def test_the_workshop_page_works_as_described(own_kit, tmp_path, record):
         assert channel.queue_declare("loyalty_queue", durable=True).method.message_count == 0
 
 
-@pytest.mark.skipif(not WINDOWS, reason="the test above does more; Wine cannot restart a broker")
+@pytest.mark.only_on_windows(reason="the test above does more; Wine cannot restart a broker")
 def test_the_three_tests_of_the_workshop_work_on_windows(kit, tmp_path):
     lab = workshop_in(kit, tmp_path / "kit", record=False)
     play(lab, WORKSHOP, chosen=lambda part: "\nTerminal " in part and "kit.py" not in part)

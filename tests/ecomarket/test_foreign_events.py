@@ -94,6 +94,7 @@ VALID = {
 
 
 @pytest.mark.parametrize("sent", VALID.values(), ids=VALID)
+@pytest.mark.windows(reason="Windows has other limits for dates")
 def test_every_form_of_a_valid_event_is_read(sent):
     found = events.decode(*sent)
     assert (found.type, found.source) == ("UsuarioCreado", "/crm")
@@ -130,6 +131,7 @@ def test_one_id_of_two_sources_is_two_e_mails_and_each_of_them_comes_once(kit):
         "4032e6be-d56c-4429-9dfc-8b04ab533e8a",
     ],
 )
+@pytest.mark.windows(reason="Windows has other line ends and code pages")
 def test_the_message_id_of_an_e_mail_is_valid_whatever_the_id_of_the_event(event_id):
     made = events.user_created("Ana", "ana@eco.com")._replace(id=event_id)
     found = []
@@ -167,6 +169,7 @@ def test_an_event_without_a_time_has_that_of_its_message(timestamp, time):
 
 
 @pytest.mark.parametrize("timestamp", [None, 0, 2**63 - 1])
+@pytest.mark.windows(reason="Windows has a coarser clock")
 def test_an_event_without_any_time_happens_now(timestamp):
     before = events.now()
     found = events.decode(*message(text(event(time=None)), timestamp=timestamp))
@@ -231,6 +234,7 @@ REFUSED = {  # each with the words that its reason has
 
 
 @pytest.mark.parametrize("body, words", REFUSED.values(), ids=REFUSED)
+@pytest.mark.windows(reason="Windows refuses a date with other errors")
 def test_a_refusal_says_which_field_and_why_in_words_of_an_event(body, words):
     with pytest.raises(events.MalformedEvent) as refused:
         events.decode(body, pika.BasicProperties())
@@ -303,6 +307,7 @@ def fail(kit, body: bytes, **properties) -> dict:
         "no JSON",
     ],
 )
+@pytest.mark.windows(reason="the id passes through the output of Windows")
 def test_the_id_that_a_consumer_prints_is_the_one_that_finds_the_dead_letter(kit, body, properties):
     printed = fail(kit, body, **properties)["event_id"]
     assert printed
@@ -379,6 +384,7 @@ def test_a_body_is_mended_as_an_object_or_as_a_text(kit, tmp_path, change):
     assert "x-edited-at" in properties.headers
 
 
+@pytest.mark.windows(reason="an export is a file with the line ends of Windows")
 def test_the_data_of_binary_mode_is_mended_too(kit, tmp_path):
     def change(fields: dict) -> None:
         fields["body_json"]["email"] = "ana@eco.com"
@@ -416,6 +422,7 @@ def test_an_export_that_jq_wrote_over_many_lines_is_replayed(kit, tmp_path):
     ] * 2
 
 
+@pytest.mark.windows(reason="the editors of Windows write that code page")
 def test_a_mended_export_in_an_ansi_code_page_is_refused_only_for_letters_that_are_sent(
     kit, tmp_path
 ):
@@ -455,6 +462,7 @@ def test_the_id_of_an_event_is_not_changed_by_an_edit(kit, tmp_path):
 
 
 @pytest.mark.slow
+@pytest.mark.windows(reason="a class replays dead letters on Windows")
 def test_a_dead_letter_that_is_moved_to_its_queue_has_its_retries_again(kit):
     """As the management page does: the same message, headers and all."""
     failing = {"x-simulate": {"consumer": "loyalty", "mode": "transient"}, "tenant": "clase-b"}

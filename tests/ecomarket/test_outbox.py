@@ -49,6 +49,7 @@ def pairs(written: dict[str, events.Event]) -> list[tuple[str, bytes]]:
     return [(event.id, encode(event)) for event in written.values()]
 
 
+@pytest.mark.windows(reason="the outbox is a file that Windows locks")
 def test_written_events_stay_in_order_until_they_are_confirmed(outbox, other_outbox):
     written = new_events(1200)
     outbox.write(pairs(written))
@@ -82,6 +83,7 @@ def test_reading_may_end_on_another_thread(outbox):
         another.submit(left.close).result()
 
 
+@pytest.mark.windows(reason="the outbox is a file that Windows locks")
 def test_a_batch_is_written_whole_or_not_at_all(outbox, other_outbox):
     written = new_events(3)
 
@@ -127,6 +129,7 @@ def test_resume_with_a_mistyped_folder_exits_with_78_and_does_not_create_it(kit,
     assert not os.path.exists(folder)
 
 
+@pytest.mark.windows(reason="Windows reports a closed socket in its own way")
 def test_events_that_the_password_kept_from_the_broker_are_reported_and_kept(kit, outbox):
     """The refusal may come when only some of the three events are begun."""
     stranger = kit.using(url=kit.url.replace("guest:guest", "guest:wrong"))
@@ -171,6 +174,7 @@ def test_level_3_exits_with_3_and_keeps_its_events_when_no_queue_takes_them(kit)
     assert {properties.message_id for properties, _ in kit.messages("email_queue")} >= returned
 
 
+@pytest.mark.windows(reason="a class publishes at level 3 on Windows")
 def test_events_that_all_came_back_are_no_missing_broker():
     tally = Tally(argparse.Namespace(level=3, count=1, timeout=1, settings=config.load()))
     tally.add("00000000", "returned")
@@ -189,6 +193,7 @@ def test_at_a_slow_rate_an_event_is_confirmed_before_the_next_is_sent(kit):
 
 
 @pytest.mark.slow
+@pytest.mark.windows(reason="Windows has coarser timers")
 def test_a_rate_slower_than_the_timeout_is_no_silence_of_the_broker(kit):
     kit.declare()
     sent = kit.call_ok(PUBLISHER, *USER, "--count", "2", "--rate", "0.2", "--timeout", "4.5")
@@ -213,6 +218,7 @@ def test_a_publisher_reports_only_its_own_events_as_unconfirmed(offline_kit, out
     assert ids_of(result) == left
 
 
+@pytest.mark.windows(reason="a printed command differs on Windows")
 def test_what_sends_the_rest_needs_the_flags_with_which_it_was_written(offline_kit, tmp_path):
     folder = str(tmp_path / "otra")
     result = offline_kit.call(PUBLISHER, *USER, "--timeout", "1", "--state-dir", folder)

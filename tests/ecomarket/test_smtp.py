@@ -178,6 +178,7 @@ def test_a_silent_server_counts_as_unavailable_and_blocks_no_other_process(
     kit.call_ok(EMAIL, "--limit", "1", timeout=25)  # a second process that writes the same ledger
 
 
+@pytest.mark.windows(reason="Ctrl-C does not end a wait for a socket there")
 def test_a_second_ctrl_c_ends_a_wait_for_a_mail_server(kit, silent_port):
     publish_to(kit, "zoe")
     waiting = kit.start(EMAIL, "--smtp-url", f"smtp://127.0.0.1:{silent_port}")

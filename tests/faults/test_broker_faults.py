@@ -25,7 +25,7 @@ def outage(*scripts: Running):
         script.wait_for(words, count=times + 1, timeout=DRAIN_S)
 
 
-@pytest.mark.newest_broker
+@pytest.mark.also_on_rabbitmq("3.10", reason="each version recovers its queues in its own way")
 def test_a_broker_killed_twice_during_publishing_loses_nothing(scene):
     scene.consume()
     for _ in range(2):
@@ -38,7 +38,7 @@ def test_a_broker_killed_twice_during_publishing_loses_nothing(scene):
     scene.balance()
 
 
-@pytest.mark.newest_broker
+@pytest.mark.also_on_rabbitmq("3.10", reason="each version recovers its queues in its own way")
 def test_a_broker_killed_with_full_queues_and_during_consumption_loses_nothing(scene):
     scene.publish_all(1500)
     assert scene.publish_failing("slow", 1, "--seconds", "10").end() == 0
@@ -56,7 +56,7 @@ def test_a_broker_killed_with_full_queues_and_during_consumption_loses_nothing(s
     scene.balance()
 
 
-@pytest.mark.newest_broker
+@pytest.mark.also_on_rabbitmq("3.10", reason="each version recovers its queues in its own way")
 def test_a_broker_killed_repeatedly_while_retries_expire_loses_nothing(scene):
     """Every event passes five times through the retry queue of its consumer."""
     scene.kit.delays = "1,1,1,1,1"

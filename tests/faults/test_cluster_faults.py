@@ -81,6 +81,7 @@ def test_scripts_continue_through_the_other_nodes_when_the_leader_is_killed(clus
     assert not victim.running
 
 
+@pytest.mark.also_on_rabbitmq("3.10", reason="its retries stall until their leader moves")
 def test_a_leader_killed_while_messages_expire_loses_nothing(cluster, scene):
     """On 3.10, some messages may stay in the retry queue until its leader moves.
 
@@ -136,6 +137,7 @@ def test_publishing_stops_while_two_of_three_nodes_are_frozen_and_then_resumes(c
     scene.balance()
 
 
+@pytest.mark.also_on_rabbitmq("3.10", reason="it remembers a partition until a restart")
 def test_a_partition_in_which_both_sides_live_on_loses_nothing(cluster, scene):
     """The leaders are on the side of one node; each script is connected to any of the three."""
     alone, other, _ = cluster.nodes

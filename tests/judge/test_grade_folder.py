@@ -123,6 +123,7 @@ def test_of_a_whole_kit_only_the_programs_with_a_number_are_graded(tmp_path):
     assert [each.number for each in batch.find_jobs(tmp_path, [1, 4])] == [1, 4]
 
 
+@pytest.mark.windows(reason="Windows has other line ends")
 def test_only_an_unchanged_starter_is_taken_for_one(tmp_path):
     """A student may have edited a starter in retos/ itself."""
     (tmp_path / "retos").mkdir()
@@ -174,6 +175,7 @@ def test_a_table_of_grade_is_replaced_and_that_is_said_first(text, notes, capsys
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "cp1252"])
 @pytest.mark.parametrize("text", TEACHERS_TABLES.values(), ids=TEACHERS_TABLES)
+@pytest.mark.windows(reason="teachers edit the table on Windows")
 def test_a_table_with_the_teachers_marks_is_refused_before_grading(text, encoding, notes, capsys):
     notes.write_text(text, encoding=encoding)
     assert_refused(notes, capsys)
@@ -207,6 +209,7 @@ def test_a_table_that_a_spreadsheet_has_open_is_told_before_anything_is_graded(
         ("empty", "notas.csv", "no hay ningún programa .py"),
     ],
 )
+@pytest.mark.windows(reason="Windows refuses a path with other errors")
 def test_a_wrong_use_of_csv_is_one_sentence_and_writes_nothing(
     where, name, words, tmp_path, capsys
 ):
@@ -251,6 +254,7 @@ def test_a_challenge_that_kills_the_broker_needs_rabbitmq_and_says_so(laptop, ca
     assert "instala RabbitMQ en este equipo" in capsys.readouterr().out
 
 
+@pytest.mark.windows(reason="the judge starts programs differently there")
 def test_a_correct_program_with_its_url_in_it_is_told_so_at_once(tmp_path, monkeypatch, capsys):
     monkeypatch.setattr(discovery, "stop_it_on_signals", lambda: None)
     monkeypatch.setattr(brokers, "new_node", lambda *_: pytest.fail("it starts a broker"))

@@ -86,7 +86,7 @@ def test_without_the_management_api_it_says_what_it_did_not_check(kit):
     assert bound(kit)["email_queue"] is None
 
 
-@pytest.mark.newest_broker
+@pytest.mark.also_on_rabbitmq("3.10", reason="the limit is harmful only there")
 def test_a_negative_delivery_limit_is_harmful_only_before_rabbitmq_4(team):
     request = team.node.management.request
     body = {"pattern": "^dead_letter_queue$", "definition": {"delivery-limit": -1}}

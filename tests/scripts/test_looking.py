@@ -9,7 +9,10 @@ from tests.support.smoke import beside_a_team, vhost_of
 from tests.support.users import NO_API, put_policy
 from tests.support.waiting import wait_until
 
-pytestmark = [pytest.mark.slow, pytest.mark.newest_broker]
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.also_on_rabbitmq("3.10", "4.2", reason="before 4.3, a look counts as a delivery"),
+]
 LIVE = ("--idle-timeout", "1")
 LOOKS = [
     LIVE,

@@ -10,6 +10,7 @@ from terminal.problems import sentence
 from tests.support.kit import own_vhost
 from tools.brokers.node import new_node
 
+pytestmark = pytest.mark.only_on_rabbitmq("4.2", "4.3", reason="3.10 lacks the setting")
 REFUSES = "deprecated_features.permit.transient_nonexcl_queues = false\n"
 
 

@@ -82,7 +82,7 @@ def test_a_script_that_does_not_wait_names_the_limit_and_exits_with_69(operated,
     )
 
 
-@pytest.mark.newest_broker
+@pytest.mark.only_on_rabbitmq("4.3", reason="3.10 has no channel_max_per_node")
 def test_a_consumer_waits_while_the_node_has_all_the_channels_that_it_allows(own_kit):
     node = own_kit.node
     if read_greeting(node.url).version.startswith("3."):

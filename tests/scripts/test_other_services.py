@@ -244,6 +244,7 @@ def test_a_replay_without_write_permission_ends_at_once_and_keeps_the_dead_lette
 
 
 @pytest.mark.slow
+@pytest.mark.only_on_rabbitmq("3.10", reason="RabbitMQ 4 refuses a message over 16 MiB")
 def test_a_dead_letter_of_70_mb_does_not_hide_those_behind_it(kit):
     overview = kit.node.management.request("GET", "overview")
     if not overview["rabbitmq_version"].startswith("3."):

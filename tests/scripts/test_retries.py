@@ -40,6 +40,7 @@ def kit(kit):
 # ---------------------------------------------------------------- delays and modes
 
 
+@pytest.mark.windows(reason="Windows has coarser timers")
 def test_each_retry_waits_for_its_delay_and_every_attempt_is_printed(kit):
     kit = kit.using(delays="0.3,0.6,0.9")
     delays = kit.settings.retry_delays
@@ -78,6 +79,7 @@ def test_flaky_succeeds_after_its_failures(kit):
     assert kit.depth("dead_letter_queue") == 0
 
 
+@pytest.mark.windows(reason="a class plays the retry demo on Windows")
 def test_flaky_beyond_the_last_delay_is_a_dead_letter_whose_replay_succeeds(kit):
     running = kit.start(LOYALTY, "--json")
     fail(kit, "flaky", "--times", "5")
@@ -108,6 +110,7 @@ def test_duplicate_is_delivered_twice_and_has_one_effect(kit):
     assert kit.report(LOYALTY)["points"] == 100
 
 
+@pytest.mark.windows(reason="a class plays the laboratory on Windows")
 def test_unroutable_is_returned_and_reaches_no_queue(kit):
     result = kit.run_ok("simulate_fail_publisher.py", "--mode", "unroutable",
                         "--count", "3", "--json")
@@ -148,6 +151,7 @@ def test_the_broker_dead_letters_each_copy_once_however_often_its_event_is_retri
 # ---------------------------------------------------------------- other consumers
 
 
+@pytest.mark.windows(reason="a class plays the laboratory on Windows")
 def test_a_failure_in_one_consumer_does_not_affect_the_others(kit):
     running = {name: kit.start_consumer(name, "--json") for name in NAMES}
     kit.call_ok("simulate_fail_publisher.py", "--consumer", "email", "--count", "2")
@@ -223,6 +227,7 @@ def test_a_retry_copy_is_persistent_and_has_no_expiration(kit):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("deleted", ["loyalty_queue.retry.100ms", "dead_letter_queue"])
+@pytest.mark.windows(reason="Windows wakes pika's thread in its own way")
 def test_a_deleted_target_queue_is_declared_again_and_nothing_is_lost(kit, deleted):
     running = kit.start_consumer("loyalty", "--json")
     publish_failing_event(kit, "flaky", 1)  # opens the publishing connection, which declares all

@@ -44,6 +44,7 @@ def fill(kit, queue: str, count: int) -> None:
 # ---------------------------------------------------------------- declaring
 
 
+@pytest.mark.windows(reason="a class runs this command on Windows")
 def test_it_declares_the_exchange_the_queues_and_the_bindings(kit, on_broker):
     kit.call_ok(SETUP)
     assert set(queues(on_broker)) == ALL
@@ -90,6 +91,7 @@ CLASSIC = {"x-queue-type": "classic"}
     ("classic", {"email_queue": CLASSIC | TO_DEAD_LETTERS,
                  "email_queue.retry.300ms": CLASSIC | TO_MAIN_QUEUE,
                  "dead_letter_queue": CLASSIC})])
+@pytest.mark.windows(reason="a class runs this command on Windows")
 def test_the_broker_has_the_documented_arguments(kit, on_broker, queue_type, wanted):
     kit.using(queue_type=queue_type).run_ok(SETUP)
     found = queues(on_broker)
@@ -137,6 +139,7 @@ def test_it_prints_the_tree_with_depths_and_consumers(kit):
 
 
 @pytest.mark.slow
+@pytest.mark.windows(reason="a class runs this command on Windows")
 def test_an_event_without_an_ack_is_shown_where_the_management_api_answers(kit, shared_node):
     watched = kit.using(management=shared_node.management_url)
     kit.run_ok("simulate_fail_publisher.py", "--mode", "slow", "--seconds", "600", "--count", "3",
@@ -204,6 +207,7 @@ def test_read_only_options_change_nothing(kit, on_broker, arguments):
     assert not [one for one in on_broker("exchanges") if one["name"] == "user_events"]
 
 
+@pytest.mark.windows(reason="a class runs this command on Windows")
 def test_show_json_has_depth_consumers_and_arguments_of_each_queue(kit):
     shown = json.loads(kit.call_ok(SETUP, "--show", "json").stdout)
     assert {queue["ready"] for queue in shown["queues"]} == {None}
@@ -244,6 +248,7 @@ def test_a_dry_run_prints_what_it_would_declare(kit):
 
 
 @pytest.mark.slow
+@pytest.mark.windows(reason="a class runs this command on Windows")
 def test_check_exits_with_1_and_prints_each_difference(kit):
     empty = kit.run(SETUP, "--check")
     assert empty.returncode == 1
@@ -288,6 +293,7 @@ def test_every_script_explains_an_inequivalent_declaration(kit):
     assert kit.depth("email_queue") == 0
 
 
+@pytest.mark.windows(reason="a class runs this command on Windows")
 def test_the_explanation_names_the_queue_and_the_argument(kit):
     with kit.channel() as channel:
         channel.queue_declare("email_queue.retry.300ms", durable=True, arguments={
@@ -360,6 +366,7 @@ def test_reset_asks_and_no_answer_means_no(kit):
     kit.with_api().call_ok(SETUP, "--check")
 
 
+@pytest.mark.windows(reason="a class runs this command on Windows")
 def test_what_is_published_while_reset_asks_is_not_deleted_without_force(kit, monkeypatch):
     kit.call_ok(SETUP)
 
@@ -413,6 +420,7 @@ def bind_a_teams_queue(kit, exchange_type: str) -> None:
         channel.queue_bind("billing_queue", "user_events", "")
 
 
+@pytest.mark.windows(reason="a class runs this command on Windows")
 def test_reset_keeps_the_binding_and_the_events_of_a_teams_queue(kit):
     bind_a_teams_queue(kit, "fanout")
     kit.declare()

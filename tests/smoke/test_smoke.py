@@ -35,6 +35,7 @@ def passed(report) -> list[str]:
     return [step["step"] for step in report.having("ok")]
 
 
+@pytest.mark.windows(reason="teams check their broker from Windows")
 def test_a_healthy_broker_passes_each_step_and_keeps_nothing(team):
     report = smoke(team)
     assert (report.code, passed(report)) == (0, [*STEPS, "nodes", "permissions"]), report.printed
@@ -67,6 +68,7 @@ def test_without_the_management_api_what_was_not_checked_gets_no_tick(team):
     assert "Sin comprobar: 3" in report.printed
 
 
+@pytest.mark.windows(reason="teams check their broker from Windows")
 def test_a_user_without_the_management_tag_is_told_to_get_it(user):
     report = smoke(user(tags=""))
     assert (report.code, passed(report)) == (0, STEPS), report.printed
@@ -107,6 +109,7 @@ def test_a_refused_login_exits_with_78(team):
     assert (report.code, [step["code"] for step in report.steps]) == (78, ["login"])
 
 
+@pytest.mark.windows(reason="Windows takes longer to refuse a connection")
 def test_a_dead_url_beside_a_live_one_is_a_failure(team):
     dead = BrokerUrl(team.url).with_address("127.0.0.1", free_port())
     report = smoke(team, "--url", f"{dead},{team.url}")
@@ -151,6 +154,7 @@ def test_a_user_who_may_not_create_its_names_could_not_test(user):
     ],
     ids=["read", "amq.default", "bind", "publish", "dead letters"],
 )
+@pytest.mark.windows(reason="teams check their broker from Windows")
 def test_a_missing_permission_is_named_with_its_resource(user, permissions, step, words):
     assert words in smoke(user(**permissions)).failure(step, "permission")
 
@@ -179,6 +183,7 @@ def test_an_administrator_is_told_of_a_permission_that_only_the_real_exchange_la
         ("max-connections", 0, "connect", "las conexiones que admite (0)"),
     ],
 )
+@pytest.mark.windows(reason="teams check their broker from Windows")
 def test_a_limit_of_the_vhost_is_named(team, limit, value, step, words):
     path, request = f"vhost-limits/{vhost_of(team)}/{limit}", team.node.management.request
     request("PUT", path, {"value": value})
@@ -205,6 +210,7 @@ def test_a_policy_that_deletes_the_test_message_is_named(team, policy):
 
 @pytest.mark.parametrize("kind", ["policies", "operator-policies"])
 @pytest.mark.parametrize("key", ["message-ttl", "expires", "max-length", "delivery-limit"])
+@pytest.mark.windows(reason="teams check their broker from Windows")
 def test_a_policy_that_may_delete_real_dead_letters_is_named(team, policy, key, kind):
     policy("^dead_letter_queue$", {key: 900_000}, kind)
     words = smoke(team).failure("queues", "policy")
@@ -225,6 +231,7 @@ def test_a_harmful_policy_is_named_before_the_queues_exist(kit):
 # ---------------------------------------------------------------- the real queues
 
 
+@pytest.mark.windows(reason="teams check their broker from Windows")
 def test_a_full_queue_is_named(team, policy):
     policy("^loyalty_queue$", {"max-length": 1})
     assert "loyalty_queue está llena (max-length = 1" in smoke(team).failure("queues", "full")
@@ -245,6 +252,7 @@ def test_a_queue_on_which_no_consumer_could_start_is_named(team):
 
 
 @pytest.mark.slow
+@pytest.mark.windows(reason="teams check their broker from Windows")
 def test_a_stuck_consumer_is_a_warning(kit):
     kit.declare()
     kit.publish_event()

@@ -1,6 +1,4 @@
-"""Which tests a run has, and in which order. pyproject.toml describes the markers."""
-
-from collections import Counter
+"""The markers that choose the tests of a run. pyproject.toml describes them."""
 
 import pytest
 
@@ -15,24 +13,10 @@ MARKER_FIXTURES = {
 }
 # The scripts and what they import. Their tests are quick ones also if they need a broker.
 CORE_FOLDERS = {"scripts", "common", "ecomarket", "terminal"}
-WEIGHTS = {"broker": 1, "slow": 8, "faults": 30}  # about the seconds of a test
-# About the seconds of the files whose few tests take much longer than their markers suggest
-LONG_FILES = {
-    "board/test_lessons_played.py": 800,
-    "board/test_losses.py": 150,
-    "board/test_own_programs.py": 150,
-    "board/test_questions.py": 250,
-    "commands/test_bench.py": 150,
-    "commands/test_environment.py": 150,
-    "commands/test_package.py": 200,
-    "docs/test_lab.py": 200,
-    "faults/test_broker_faults.py": 300,
-    "faults/test_cluster_faults.py": 400,
-    "judge/test_hints.py": 200,
-    "released/test_released.py": 300,
-    "smoke/test_nodes.py": 150,
-}
-NOT_QUICK = {"slow", "faults"}
+NOT_QUICK = {"slow", "faults", "long"}
+VERSION_MARKERS = {"only_on_rabbitmq", "also_on_rabbitmq"}
+# These decide where a test runs, so each says why.
+NEED_A_REASON = {*VERSION_MARKERS, "windows", "only_on_windows", "long"}
 
 
 def markers_of(item) -> set[str]:
@@ -66,21 +50,21 @@ def check_flaky(item) -> None:
         raise pytest.UsageError(f"{item.nodeid} accounts for events, so it cannot be flaky")
 
 
+def check_reasons(item) -> None:
+    for marker in item.iter_markers():
+        if marker.name in NEED_A_REASON and not marker.kwargs.get("reason"):
+            raise pytest.UsageError(f'{item.nodeid}: give the marker {marker.name} a reason="…"')
+        if marker.name in VERSION_MARKERS and not marker.args:
+            raise pytest.UsageError(f"{item.nodeid}: give the marker {marker.name} a version")
+
+
 def is_wanted(item, config) -> bool:
+    """Choose the tests of a run that is no stage of CI."""
     markers = markers_of(item)
     if "faults" in markers and not config.getoption("--faults"):
         return False
     if config.getoption("--only-broker"):
-        return "newest_broker" in markers or ("broker" in markers and "any_broker" not in markers)
+        return bool(markers & VERSION_MARKERS) or (
+            "broker" in markers and "any_broker" not in markers
+        )
     return True
-
-
-def longest_files_first(items: list) -> None:
-    """Sort the files by how long they take, roughly, so that no worker starts a long one last."""
-    weights = Counter()
-    for item in items:
-        markers = markers_of(item)
-        weights[item.path] += max(WEIGHTS.get(marker, 0) for marker in {"", *markers})
-    for name, seconds in LONG_FILES.items():
-        weights[ROOT / "tests" / name] = seconds
-    items.sort(key=lambda item: (-weights[item.path], item.path))

@@ -140,6 +140,7 @@ def offline_kit(tmp_path):
         (DEAD, "--repla", "no se conoce"),
     ],
 )
+@pytest.mark.windows(reason="a printed command differs on Windows")
 def test_a_wrong_flag_exits_with_2(offline_kit, script, flags, words):
     assert_refused(
         offline_kit.call(script, *flags.split()),
@@ -198,6 +199,7 @@ def test_a_name_may_have_typographic_quotes_between_those_of_the_shell(kit):
     ],
     ids=ascii,
 )
+@pytest.mark.windows(reason="Windows encodes arguments in its own way")
 def test_an_invalid_name_or_address_exits_with_65_without_a_broker(offline_kit, nombre, email):
     for level in "123":
         assert_refused(
@@ -275,6 +277,7 @@ def copy(tmp_path):
         (f"RABBITMQ_URL='amqp://g:{SECRET}@h".encode(), "La línea 1"),
     ],
 )
+@pytest.mark.windows(reason="the editors of Windows write other encodings")
 def test_an_invalid_dotenv_file_exits_with_78(copy, dotenv, words):
     assert_refused(copy(dotenv), 78, words)
 
@@ -349,6 +352,7 @@ def port_answering():
 
 
 @pytest.mark.slow
+@pytest.mark.windows(reason="Windows reports a closed socket in its own way")
 def test_another_program_or_a_dying_broker_on_the_port_exits_with_69(tmp_path, port_answering):
     """A broker that dies during the handshake must not look like a wrong password or vhost."""
     answers = (
@@ -396,6 +400,7 @@ def test_guest_refused_by_a_broker_on_another_machine_is_told_to_be_another_user
     )
 
 
+@pytest.mark.windows(reason="Windows reports a closed socket in its own way")
 def test_a_refused_password_with_a_percent_sign_may_not_be_encoded(kit):
     with own_user(kit, "5%41b"):  # %41 is an A
         as_it_is = kit.using(url=kit.url.replace("guest:guest", f"{kit.vhost}:5%41b"))
@@ -480,6 +485,7 @@ def test_an_unusable_state_dir_exits_with_78_and_the_event_stays(kit, name):
     kit.call_ok(ON_DISK[name], "--limit", "1")
 
 
+@pytest.mark.windows(reason="the ledger is a file that Windows locks")
 def test_a_read_only_disk_exits_with_78_and_the_event_stays(kit, mount):
     kit.declare()
     kit.publish_event(queue="loyalty_queue")
@@ -541,6 +547,7 @@ def test_ctrl_c_in_a_one_shot_script_exits_with_130(kit, script, flags, words):
 
 
 @pytest.mark.slow
+@pytest.mark.windows(reason="Ctrl-C is no POSIX signal there")
 def test_ctrl_c_in_a_replay_exits_with_130_and_loses_no_dead_letter(kit):
     kit.declare()
     for _ in range(20):
@@ -604,6 +611,7 @@ def test_a_script_without_stdout_or_stderr_ends_as_with_them(offline_kit, closed
     assert (result.returncode, result.stdout, result.stderr) == (code, "", "")
 
 
+@pytest.mark.windows(reason="Ctrl-C has another exit code there")
 def test_ctrl_c_while_a_script_imports_its_packages_exits_with_130(offline_kit, tmp_path):
     (tmp_path / "pika.py").write_text("raise KeyboardInterrupt")
     result = subprocess.run(
@@ -658,6 +666,7 @@ def test_a_script_with_an_end_empties_its_queue_behind_a_closed_pipe(kit, script
 @pytest.mark.slow
 @pytest.mark.any_broker
 @pytest.mark.parametrize("script, flags", [(SETUP, ("--check",)), ("kit.py", ("smoke",))])
+@pytest.mark.windows(reason="a closed pipe raises another error there")
 def test_a_failed_check_keeps_its_exit_code_behind_a_closed_pipe(kit, script, flags):
     kit.declare()
     with kit.channel() as channel:

@@ -46,6 +46,7 @@ def run(tmp_path):
         ("json", "analytics_consumer.py"),
     ],
 )
+@pytest.mark.windows(reason="Windows has other paths and other modules")
 def test_a_students_file_that_hides_a_module_is_named(run, tmp_path, name, script):
     (tmp_path / f"{name}.py").write_text("mine = 1")
     assert_refused(run(script, "--help"), 78, str(tmp_path / f"{name}.py"), "cámbiale el nombre")
@@ -69,6 +70,7 @@ def test_an_older_pika_in_pythonpath_is_named(run, tmp_path):
     )
 
 
+@pytest.mark.windows(reason="ssl is a DLL there")
 def test_a_python_without_ssl_is_told_so(run, tmp_path):
     """https://github.com/benoitc/gunicorn/issues/1922"""
     (tmp_path / "program.py").write_text("import sys\nsys.modules['_ssl'] = None\nimport kit")
@@ -85,6 +87,7 @@ def test_an_env_that_is_a_folder_is_said_to_be_one(run, tmp_path):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("encoding, end", [("utf-16", b""), ("utf-8", b"\x1a"), ("utf-8", b"")])
+@pytest.mark.docker
 def test_docker_compose_gets_the_password_that_the_scripts_read(
     tmp_path, monkeypatch, encoding, end
 ):
@@ -99,6 +102,7 @@ def test_docker_compose_gets_the_password_that_the_scripts_read(
     assert read["RABBITMQ_DEFAULT_PASS"] == "pa$$word"  # so compose writes one $
 
 
+@pytest.mark.windows(reason="Windows encodes the environment in its own way")
 def test_a_mail_password_with_an_enye_is_refused_for_that_reason():
     """https://github.com/goauthentik/authentik/issues/4535"""
     with pytest.raises(config.ConfigError, match="no pueden llevar ñ ni tildes"):
@@ -124,6 +128,7 @@ def test_an_authority_that_python_3_13_finds_too_lax_is_not_called_unknown():
 # ---------------------------------------------------------------- the broker
 
 
+@pytest.mark.windows(reason="the sentence names a path of Windows")
 def test_a_file_of_the_node_that_a_power_cut_left_empty_is_named(tmp_path):
     """https://github.com/tempesta-tech/tempesta-test/issues/349"""
     (tmp_path / "ports.json").touch()
@@ -146,6 +151,7 @@ def test_versions_before_the_fixes_are_named_and_later_ones_are_not():
 
 @pytest.mark.slow
 @pytest.mark.not_on_windows("it needs rabbitmqctl")
+@pytest.mark.also_on_rabbitmq("3.10", reason="only an older version has known faults")
 def test_the_doctor_names_a_broker_with_known_faults(kit):
     version = kit.node.ctl("version").strip()
     said = kit.run_ok("kit.py", "doctor").stdout

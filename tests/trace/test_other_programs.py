@@ -79,7 +79,7 @@ def program_names(wire):
 
 
 @pytest.mark.slow
-@pytest.mark.newest_broker
+@pytest.mark.also_on_rabbitmq("3.10", reason="RabbitMQ 4 treats x-death differently")
 def test_the_courses_retries_are_one_chain_of_attempts_for_each_consumer(board, tmp_path):
     def start(*words):
         command = [sys.executable, course_project.__file__, *words]

@@ -394,8 +394,8 @@ def test_a_refused_login_is_answered_with_the_one_that_the_kits_broker_accepts(b
     wait_until(lambda: not board.snapshot().refusal, "the corrected login to end the refusal")
 
 
-@pytest.mark.newest_broker
 @pytest.mark.parametrize("is_kit_queue", [True, False], ids=["of the kit", "of the student"])
+@pytest.mark.also_on_rabbitmq("3.10", reason="each version words a refusal in its own way")
 def test_one_refusal_names_all_differences_and_offers_to_free_only_the_kits_names(
     board, is_kit_queue
 ):

@@ -27,8 +27,8 @@ def queue(name, exchange=None, key=None, ttl_ms=None):
     )
 
 
-@pytest.mark.newest_broker
 @pytest.mark.parametrize("queue_type", ["quorum", "classic"])
+@pytest.mark.also_on_rabbitmq("3.10", reason="versions list a queue's arguments differently")
 def test_the_queues_of_the_kit_are_recognised_under_a_policy_and_with_any_delay(kit, queue_type):
     policy = {"pattern": ".*", "definition": {"max-length": 50, "message-ttl": 100}}
     kit.node.management.request("PUT", f"policies/{kit.vhost}/p", policy)
@@ -44,7 +44,7 @@ def test_the_queues_of_the_kit_are_recognised_under_a_policy_and_with_any_delay(
     assert "x-max-length" not in model.queues["email_queue"].declared_arguments
 
 
-@pytest.mark.newest_broker
+@pytest.mark.also_on_rabbitmq("3.10", reason="versions list a queue's arguments differently")
 def test_a_queue_with_a_name_of_the_kit_is_neither_hidden_nor_the_kits(kit):
     names = {
         "email_queue",

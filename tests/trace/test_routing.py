@@ -138,7 +138,7 @@ class Comparison:
 
 
 @pytest.mark.slow
-@pytest.mark.newest_broker
+@pytest.mark.also_on_rabbitmq("3.10", reason="the model has to agree with each version")
 def test_the_model_routes_as_the_broker_does_or_says_that_it_does_not_know(kit):
     tally = Counter()
     for seed in range(SEEDS):
@@ -158,7 +158,7 @@ def test_the_model_routes_as_the_broker_does_or_says_that_it_does_not_know(kit):
 
 
 @pytest.mark.slow
-@pytest.mark.newest_broker
+@pytest.mark.also_on_rabbitmq("3.10", reason="the model has to agree with each version")
 def test_each_pair_of_header_values_matches_as_in_the_broker_or_is_unknown(kit):
     values = [*PLAIN_VALUES, *ODD_VALUES]
     with kit.channel() as channel:
@@ -188,7 +188,7 @@ def test_each_pair_of_header_values_matches_as_in_the_broker_or_is_unknown(kit):
 # ---------------------------------------------------------------- what cannot be known
 
 
-@pytest.mark.newest_broker
+@pytest.mark.also_on_rabbitmq("3.10", reason="the model has to agree with each version")
 def test_a_policy_that_cannot_be_read_is_not_guessed(kit, monkeypatch):
     request = kit.node.management.request
     definition = {"alternate-exchange": "amq.fanout", "dead-letter-exchange": "amq.fanout"}

@@ -1,4 +1,7 @@
-"""Which tests run on Windows. The paths are relative to tests/."""
+"""Which tests run on Windows: those marked `windows` or `only_on_windows`."""
+
+import re
+from pathlib import Path
 
 import pytest
 
@@ -6,61 +9,43 @@ from tests.support.paths import ROOT
 from tests.support.running import SILENT
 from tools.brokers.node import find_server
 
-# With --windows, all tests of these files run.
-WHOLE = (
-    "board/test_server.py",
-    "commands/test_join.py",
-    "common/test_publishing.py",
-    "ecomarket/test_events.py",
-    "ecomarket/test_ledger.py",
-    "judge/test_accounts.py",
-    "judge/test_grade.py",
-    "scripts/test_consumers.py",
-    "scripts/test_dead_letters.py",
-    "scripts/test_users_service.py",
-    "terminal/test_console.py",
-    "terminal/test_settings.py",
-    "windows/test_windows.py",
-)
-# Of these files, every third test function runs.
-SAMPLE = (
-    "commands/test_take.py",
-    "common/test_alone.py",
-    "common/test_pika_traps.py",
-    "ecomarket/test_foreign_events.py",
-    "ecomarket/test_outbox.py",
-    "judge/test_grade_folder.py",
-    "scripts/test_retries.py",
-    "scripts/test_setup_queues.py",
-    "smoke/test_smoke.py",
-    "terminal/test_bad_input.py",
-    "terminal/test_machines.py",
-)
-# Of these files, one test runs.
-ALSO = {
-    "commands/test_environment.py": "test_a_package_that_the_folder_lacks_is_named",
-    "docs/test_lab.py": "test_the_three_tests_of_the_workshop_work_on_windows",
-    "ecomarket/test_smtp.py": "test_a_second_ctrl_c_ends_a_wait_for_a_mail_server",
+# All tests of these files get the marker `windows`, with this reason.
+WHOLE_FILES = {
+    ROOT / "tests" / name: reason
+    for name, reason in {
+        "board/test_server.py": "Windows binds and resets sockets in its own way",
+        "commands/test_join.py": "students join a class from Windows, which writes their .env",
+        "common/test_publishing.py": "Windows has coarser timers, and Ctrl-C ends fewer waits",
+        "ecomarket/test_events.py": "Windows has another clock and other limits for dates",
+        "ecomarket/test_ledger.py": "Windows locks SQLite's files in its own way",
+        "judge/test_accounts.py": "the judge reads files that another process has open",
+        "judge/test_grade.py": "the judge starts and kills programs without POSIX signals",
+        "scripts/test_consumers.py": "a class starts and stops the consumers on Windows",
+        "scripts/test_dead_letters.py": "exports have the paths and encodings of Windows",
+        "scripts/test_users_service.py": "Windows binds and resets sockets in its own way",
+        "terminal/test_console.py": "Windows has its own consoles and code pages",
+        "terminal/test_settings.py": "editors and shells of Windows write .env differently",
+    }.items()
 }
-FILES = {ROOT / "tests" / name for name in (*WHOLE, *SAMPLE, *ALSO)}
+MARKER = re.compile(r"\bmark\.(only_on_)?windows\(")
 
 
-def chosen(items: list) -> list:
-    whole, sample = ({ROOT / "tests" / name for name in names} for names in (WHOLE, SAMPLE))
-    if missing := [path for path in FILES if not path.exists()]:
+def has_tests_for_windows(file: Path) -> bool:
+    return file in WHOLE_FILES or bool(MARKER.search(file.read_text(encoding="utf-8")))
+
+
+def mark_whole_files(items: list) -> None:
+    if missing := [path for path in WHOLE_FILES if not path.exists()]:
         raise pytest.UsageError(f"tests/windows/choice.py names a missing file: {missing[0]}")
-    return [
-        item
-        for item in items
-        if item.path in whole
-        or item.name in ALSO.values()
-        or (item.path in sample and is_in_sample(item))
-    ]
+    for item in items:
+        if reason := WHOLE_FILES.get(item.path):
+            item.add_marker(pytest.mark.windows(reason=reason))
 
 
-def is_in_sample(item) -> bool:
-    functions = [name for name in vars(item.module) if name.startswith("test_")]
-    return functions.index(item.originalname) % 3 == 0
+def skip_what_needs_windows(items: list) -> None:
+    for item in items:
+        if marker := item.get_closest_marker("only_on_windows"):
+            item.add_marker(pytest.mark.skip(f"only on Windows: {marker.kwargs['reason']}"))
 
 
 def skip_what_cannot_run(items: list) -> None:

@@ -35,6 +35,10 @@ def on_linux(*arguments: str) -> int:
         with new_node(folder_for_shared_node()) as node:
             settings = os.environ | {SHARED_NODE: f"Z:{node.folder}", "PYTHONUTF8": "1"}
             settings.pop("PYTHONDONTWRITEBYTECODE", None)  # each start would compile the library
+            if not arguments:
+                settings["KIT_STAGE"] = "windows"
+            if report := settings.get("KIT_REPORT"):
+                settings["KIT_REPORT"] = f"Z:{Path(report).resolve()}"
             return subprocess.call(
                 [WINDOWS_PYTHON, "tests/windows/run.py", *arguments], cwd=copy, env=settings
             )
@@ -46,7 +50,7 @@ def on_windows(*arguments: str) -> int:
     from tools.system import dev_tools
 
     dev_tools.install([], dev_tools.missing_packages(dev_tools.XDIST | dev_tools.RERUNS))
-    options = arguments or ["--windows", *parallel_options(WORKERS), *rerun_options()]
+    options = arguments or [*parallel_options(WORKERS), *rerun_options()]
     return subprocess.call([sys.executable, "-m", "pytest", *options])
 
 

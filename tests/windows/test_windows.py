@@ -9,7 +9,7 @@ import zipfile
 import pytest
 
 from tests.support.kit import Kit
-from tests.support.paths import ROOT, WINDOWS
+from tests.support.paths import ROOT
 from tests.support.refusals import DEAD, EMAIL, SETUP, assert_refused
 from tests.support.waiting import wait_until
 from tools.brokers import discovery, node, portable
@@ -18,7 +18,10 @@ from tools.system import processes
 from tools.system.child import Script
 from tools.system.ports import free_port
 
-pytestmark = [pytest.mark.skipif(not WINDOWS, reason="needs Windows"), pytest.mark.any_broker]
+pytestmark = [
+    pytest.mark.only_on_windows(reason="no other system shows this"),
+    pytest.mark.any_broker,
+]
 AS_INSTALLED = {"PYTHONUTF8": "0", "PYTHONIOENCODING": "", "MSYSTEM": ""}
 
 
