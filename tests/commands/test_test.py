@@ -52,7 +52,7 @@ def run(tmp_path, monkeypatch):
         result = pytest_in(
             tmp_path,
             *("-c", str(ROOT / "pyproject.toml"), "--rootdir=.", "-p", "tests.conftest", "."),
-            *command.parallel_options(workers=2),
+            *command.parallel_options(workers=2, by_test=True),
             *command.pytest_options(kit_py.parse(["test", *flags])),
         )
         totals = re.search(r"=+ (.+) in [\d.]+s.* =+\n\Z", result.stdout)
@@ -142,11 +142,13 @@ def test_a_run_for_another_broker_leaves_out_what_it_cannot_change():
     assert result.returncode == pytest.ExitCode.NO_TESTS_COLLECTED, result.stdout
 
 
-def test_a_test_for_the_newest_broker_is_repeated_although_its_file_is_for_any_broker(tmp_path):
+def test_a_test_that_depends_on_the_version_is_repeated_although_its_file_is_for_any_broker(
+    tmp_path,
+):
     text = (
         "pytestmark = [pytest.mark.broker, pytest.mark.any_broker]\n"
         "def test_any(): pass\n"
-        "@pytest.mark.newest_broker\n"
+        '@pytest.mark.only_on_rabbitmq("4.3", reason="it is new")\n'
         "def test_newest(): pass\n"
     )
     (tmp_path / "test_one.py").write_text(HEADER + text, encoding="utf-8")
@@ -212,3 +214,32 @@ def test_the_whole_run_first_says_what_it_installs(planned):
 def test_without_yes_and_without_a_terminal_nothing_is_installed(planned):
     steps, printed = planned("--all")
     assert steps == [["--faults"]] and "No se instala nada" in printed
+
+
+@pytest.fixture
+def changes(monkeypatch):
+    """Return the list of the files that git reports as changed."""
+    files = []
+    monkeypatch.setattr(command, "changed_files", lambda root, commit: files)
+    return files
+
+
+@pytest.mark.slow
+def test_a_run_of_what_changed_ends_with_what_it_left_out(planned, changes):
+    changes.append("tools/judge/rules.py")
+    [options], printed = planned("--changed")
+    assert "tests/judge/test_grade.py" in options and "-m" not in options
+    assert not [file for file in options if file.startswith("tests/wire/")]
+    assert " de tests/wire/\n" in printed and "--faults" in printed
+
+
+def test_a_change_that_reaches_all_tests_is_named(planned, changes):
+    changes.append("common/retry.py")
+    [options], printed = planned("--changed", "--faults")
+    assert "tests/wire/test_relay.py" in options
+    assert "common/retry.py" in printed and "No se han ejecutado" not in printed
+
+
+def test_without_a_change_no_test_runs_and_that_is_no_success(planned, changes):
+    steps, printed = planned("--changed")
+    assert steps == [] and "--changed main" in printed

@@ -250,6 +250,13 @@ def test_flags(parser: Parser) -> None:
         help="las que dependen del broker, para repetirlas con otra versión",
     )
     parser.add_argument(
+        "--changed",
+        nargs="?",
+        const="HEAD",
+        metavar="COMMIT",
+        help="las pruebas a las que puede afectar lo que ha cambiado desde ese commit, o el último",
+    )
+    parser.add_argument(
         "--rerun-failed",
         action="store_true",
         help="repite una vez, con la misma semilla, cada prueba marcada como flaky que falle",

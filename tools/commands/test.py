@@ -10,13 +10,16 @@ import subprocess
 import sys
 import tempfile
 from argparse import Namespace
-from pathlib import Path
+from collections import Counter
+from collections.abc import Sequence
+from pathlib import Path, PurePosixPath
 
 from terminal import cli, console
 from terminal.config import ROOT
 from terminal.greeting import require_quorum_queues
 from tools.brokers import discovery
 from tools.brokers.node import new_node
+from tools.commands.reach import Reach, changed_files
 from tools.system import dev_tools
 
 # Tests wait much of the time, so two workers for each core leave the CPU partly idle. Three for
@@ -32,26 +35,67 @@ LEFT_OUT = """No se han ejecutado estas pruebas:
   - las que prueban con un broker el tablero, el juez, la clase, las órdenes y las páginas{faults}.
 Para ejecutarlas todas: python3 kit.py test --yes --all"""
 FAULTS = ";\n  - las que matan procesos y brokers para buscar pérdidas (--faults las añade)"
+NO_CHANGE = """No se ha ejecutado ninguna prueba: nada ha cambiado desde {commit}.
+Para probar los commits de tu rama: python3 kit.py test --changed main"""
+NO_FAULTS = "No se han ejecutado las pruebas que matan procesos y brokers (--faults las añade)."
 
 
 def run(arguments: Namespace) -> int:
     """Run pytest and return its exit code."""
+    if arguments.changed:
+        return run_changed(arguments)
+    code = run_tests(arguments)
+    if is_quick(arguments) and code != cli.EXIT_INTERRUPTED:
+        console.print_line(LEFT_OUT.format(faults="" if arguments.faults else FAULTS))
+    return code
+
+
+def run_changed(arguments: Namespace) -> int:
+    """Run the test files that the changes can reach, and say which were left out."""
+    changes = changed_files(ROOT, arguments.changed)
+    if not changes:
+        console.print_line(NO_CHANGE.format(commit=arguments.changed))
+        return cli.EXIT_CHECK_FAILED
+    reach = Reach(ROOT)
+    reached: set[str] = set()
+    for change in changes:
+        reached |= reach.tests_reached_by(change)
+        if reached == reach.tests:
+            console.print_line(f"Con el cambio en {change}, puede fallar cualquier prueba.")
+            break
+    console.print_line(f"Se ejecutan {len(reached)} de {len(reach.tests)} archivos de pruebas.")
+    code = run_tests(arguments, sorted(reached))
+    if code != cli.EXIT_INTERRUPTED:
+        print_unreached(reach.tests - reached)
+        if not (arguments.faults or arguments.all):
+            console.print_line(NO_FAULTS)
+    return code
+
+
+def print_unreached(files: set[str]) -> None:
+    if files:
+        console.print_line("No se han ejecutado los archivos a los que no afectan los cambios:")
+    for folder, count in sorted(Counter(PurePosixPath(file).parent for file in files).items()):
+        console.print_line(f"  - {count} de {folder}/")
+
+
+def run_tests(arguments: Namespace, files: Sequence[str] = ()) -> int:
     install_tools(arguments)
     discovery.require_server(arguments.yes)
     for package in COMPILED:  # with PYTHONDONTWRITEBYTECODE, each script would compile it again
         compileall.compile_dir(ROOT / package, quiet=2)
-    options = pytest_options(arguments)
+    options = [*pytest_options(arguments), *files]
     if arguments.pytest and not arguments.all:  # a few chosen tests: workers would not pay off
         return run_pytest(options)
     # Starting a node costs as much as fifty tests, so the workers share one that no test kills.
     console.print_line(discovery.STARTING)
     with new_node(folder_for_shared_node()) as node:
         require_quorum_queues(node.url, "ejecutar las pruebas")
-        workers = QUICK_WORKERS if is_quick(arguments) and not arguments.faults else WORKERS
-        code = run_pytest([*parallel_options(workers), *options], {SHARED_NODE: str(node.folder)})
-    if is_quick(arguments) and code != cli.EXIT_INTERRUPTED:
-        console.print_line(LEFT_OUT.format(faults="" if arguments.faults else FAULTS))
-    return code
+        if is_quick(arguments) and not arguments.faults:
+            parallel = parallel_options(QUICK_WORKERS)
+        else:
+            parallel = parallel_options(WORKERS, by_test=True)
+        return run_pytest([*parallel, *options], {SHARED_NODE: str(node.folder)})
 
 
 def folder_for_shared_node() -> Path:
@@ -62,7 +106,7 @@ def folder_for_shared_node() -> Path:
 
 
 def is_quick(arguments: Namespace) -> bool:
-    return not (arguments.all or arguments.only_broker or arguments.pytest)
+    return not (arguments.all or arguments.only_broker or arguments.changed or arguments.pytest)
 
 
 def install_tools(arguments: Namespace) -> None:
@@ -104,12 +148,15 @@ def rerun_options() -> list[str]:
     return ["-p", "rerunfailures", "-raR"]
 
 
-def parallel_options(workers: int) -> list[str]:
-    """Give each worker one whole file after another, in the order of collection."""
+def parallel_options(workers: int, by_test: bool = False) -> list[str]:
+    """Give each worker one whole file after another, in the order of collection.
+
+    by_test: hand out slow tests one by one, as tests/support/scheduling.py allows."""
     if dev_tools.missing_packages(dev_tools.XDIST):
         console.print_line("Falta pytest-xdist: las pruebas van una tras otra, y tardan más.")
         return []
-    return [f"-n{workers}", "--dist=loadfile", "--no-loadscope-reorder", "--max-worker-restart=0"]
+    distribution = "--dist=loadgroup" if by_test else "--dist=loadfile"
+    return [f"-n{workers}", distribution, "--no-loadscope-reorder", "--max-worker-restart=0"]
 
 
 def run_pytest(options: list[str], variables: dict[str, str] | None = None) -> int:

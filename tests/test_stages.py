@@ -1,0 +1,158 @@
+"""The stages of CI on small test files: what each runs, what it refuses, and what it reports."""
+
+import json
+import os
+import re
+import subprocess
+import sys
+
+import pytest
+
+from tests.support import scheduling, stage_report
+from tests.support.paths import ROOT
+from tests.support.stages import STAGES
+from tools.commands.test import parallel_options
+from tools.system import dev_tools
+
+HEADER = "import os, pytest\nfrom pytest import mark\n"
+EXAMPLES = """
+def test_plain(): pass
+@mark.quick
+@mark.broker
+def test_quick(): pass
+@mark.faults
+@mark.broker
+def test_fault(): pass
+@mark.slow
+@mark.broker
+@mark.also_on_rabbitmq("3.10", reason="it differs")
+def test_differs(): pass
+@mark.only_on_rabbitmq("3.9", reason="it is old")
+def test_old(): pass
+@mark.long(reason="it takes an hour")
+def test_long(): pass
+@mark.docker
+def test_docker(): pass
+@mark.windows(reason="it has paths")
+def test_paths(): pass
+"""
+
+
+@pytest.fixture
+def run_stage(tmp_path):
+    """Return a function that runs a stage on one test file."""
+
+    def run(stage: str, text: str, *options: str, shard: str = "") -> subprocess.CompletedProcess:
+        (tmp_path / "test_one.py").write_text(HEADER + text, encoding="utf-8")
+        settings = "-c", str(ROOT / "pyproject.toml"), "--rootdir=.", "-p", "tests.conftest"
+        variables = {"KIT_STAGE": stage, "KIT_SHARD": shard, "KIT_REPORT": str(tmp_path)}
+        return subprocess.run(
+            [sys.executable, "-m", "pytest", *settings, *options, "."],
+            cwd=tmp_path,
+            env=os.environ | {"PYTHONPATH": str(ROOT), "PYTHONUTF8": "1"} | variables,
+            capture_output=True,
+            encoding="utf-8",
+            timeout=120,
+        )
+
+    return run
+
+
+def passed_in(report) -> set[str]:
+    return set(re.findall(r"::test_(\w+) passed$", report.read_text("utf-8"), re.MULTILINE))
+
+
+def test_the_script_of_ci_runs_every_stage():
+    scripts = (ROOT / ".ci/run").read_text("utf-8") + (ROOT / "tests/windows/run.py").read_text()
+    called = re.findall(r'(?:KIT_STAGE=|KIT_STAGE"] = "|test_on [\d.]+ )([\w.-]+)', scripts)
+    assert set(called) == set(STAGES)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "stage, expected",
+    [
+        ("quick", "plain quick paths"),
+        ("rest", "quick fault differs"),
+        ("windows", "paths"),
+        ("docker", "docker"),
+        ("versions-3.9", "old"),
+        ("versions-3.10", "differs"),
+        ("versions-4.2", "quick"),
+        ("long-4.3", "quick fault differs long"),
+        ("long-3.10", "quick fault differs"),
+    ],
+)
+def test_a_stage_runs_and_lists_the_tests_that_its_markers_choose(
+    run_stage, tmp_path, stage, expected
+):
+    result = run_stage(stage, EXAMPLES)
+    assert result.returncode == 0, result.stdout
+    assert passed_in(tmp_path / f"{stage}.txt") == set(expected.split())
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "markers, words",
+    [
+        ('only_on_rabbitmq("3.12", reason="x")', "no stage has RabbitMQ 3.12"),
+        ('only_on_windows(reason="x")\n@mark.not_on_windows("x")', "is in no stage"),
+        ('only_on_rabbitmq("3.9", reason="x")\n@mark.long(reason="x")', "is in no stage"),
+        ("windows", "a reason"),
+        ('also_on_rabbitmq(reason="x")', "a version"),
+    ],
+    ids=["unknown version", "no system", "no long run", "no reason", "no version"],
+)
+def test_a_test_that_no_stage_would_run_as_it_asks_is_refused(run_stage, markers, words):
+    result = run_stage("", f"@mark.{markers}\ndef test(): pass")
+    assert result.returncode == pytest.ExitCode.USAGE_ERROR and words in result.stderr
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "text",
+    [
+        'def test(): pytest.skip("no uv")',
+        '@mark.skipif(True, reason="no uv")\ndef test(): pass',
+        'pytest.skip("no uv", allow_module_level=True)',
+    ],
+    ids=["in the test", "by a marker", "the whole file"],
+)
+def test_a_skipped_test_fails_its_stage_but_no_other_run(run_stage, text):
+    result = run_stage("quick", text)
+    assert result.returncode != 0 and "has to run this test. Skipped: no uv" in result.stdout
+    assert " 1 skipped in " in run_stage("", text).stdout
+
+
+@pytest.mark.slow
+def test_the_shards_have_each_test_once_and_take_equally_long(run_stage, tmp_path):
+    text = "@mark.faults\ndef test_long(): pass\n"
+    text += "".join(f"@mark.slow\ndef test_{name}(): pass\n" for name in "abcd")
+    assert [run_stage("rest", text, shard=shard).returncode for shard in ("1/2", "2/2")] == [0, 0]
+    assert passed_in(tmp_path / "rest-1-of-2.txt") == {"long"}
+    assert passed_in(tmp_path / "rest-2-of-2.txt") == set("abcd")
+    assert run_stage("rest", text, shard="3/2").returncode == pytest.ExitCode.USAGE_ERROR
+
+
+@pytest.mark.extras
+@pytest.mark.skipif(bool(dev_tools.missing_packages(dev_tools.XDIST)), reason="no pytest-xdist")
+@pytest.mark.parametrize("scope, workers", [("function", 2), ("module", 1), ("session", 1)])
+def test_the_slow_tests_of_a_file_are_divided_unless_they_share_a_fixture(
+    run_stage, tmp_path, scope, workers
+):
+    text = f"""
+@pytest.fixture(scope="{scope}")
+def node(worker_id): open(worker_id + ".worker", "w").close()
+"""
+    text += "".join(f"@mark.slow\ndef test_{name}(node): pass\n" for name in "abcd")
+    run_stage("rest", text, *parallel_options(2, by_test=True))
+    assert passed_in(tmp_path / "rest.txt") == set("abcd")
+    assert len(list(tmp_path.glob("*.worker"))) == workers
+
+
+def test_the_durations_of_all_shards_are_recorded_for_each_function(tmp_path, monkeypatch):
+    monkeypatch.setattr(scheduling, "DURATIONS", tmp_path / "durations.json")
+    (tmp_path / "rest-1-of-2.json").write_text(json.dumps({"a.py::test[1]": 2, "b.py::test": 0}))
+    (tmp_path / "rest-2-of-2.json").write_text(json.dumps({"a.py::test[2]": 5}))
+    stage_report.record_durations(tmp_path)
+    assert scheduling.recorded_durations() == {"a.py::test": 3.5, "b.py::test": 0.1}
