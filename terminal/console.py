@@ -10,13 +10,14 @@ import sys
 import textwrap
 import threading
 import time
-from collections.abc import Callable, Collection, Mapping
-from contextlib import suppress
+from collections.abc import Callable, Collection, Iterator, Mapping
+from contextlib import contextmanager, suppress
 from datetime import datetime, timezone
 from pathlib import Path
 from typing import TextIO
 
 from terminal import windows
+from terminal._backlog import Backlog
 from terminal.config import KitError
 
 # Bold, neither light nor dark (of the 256 colours): readable on white and on black.
@@ -48,6 +49,7 @@ OUTCOMES = {
 OUTCOME_COLOURS = {"done": "ok", "retry": "warn", "dead": "error"}
 _lock = threading.Lock()
 _dropped: list[TextIO] = []  # the streams that nobody reads any longer
+_backlog: Backlog | None = None  # within in_background()
 json_mode = False
 # Whether a closed pipe raises PipeClosed. Otherwise the output is dropped and the work goes on.
 ends_at_closed_pipe = True
@@ -212,7 +214,38 @@ def print_report(db, report: Callable, draw: Callable) -> None:
         print_line(line)
 
 
+@contextmanager
+def in_background() -> Iterator[None]:
+    """Within the block, printing never waits for the terminal, which a click can pause on Windows,
+    and never raises. The end of the block waits for what is still to be printed."""
+    global _backlog
+    previous = _backlog
+    _backlog = backlog = Backlog(_print_gap)
+    try:
+        yield
+    finally:
+        _backlog = previous
+        backlog.close()
+
+
+def _print_gap(lines: int) -> None:
+    text = f"{clock()} Líneas omitidas aquí: {lines}. La terminal estaba en pausa o iba muy lenta."
+    _write_or_drop(out(), paint(text, "warn") + "\n", False)
+
+
 def _write(stream, text: str, is_data: bool = False) -> None:
+    backlog = _backlog
+    later = functools.partial(_write_or_drop, stream, text, is_data)
+    if not (backlog and backlog.add(later, text.count("\n"))):
+        _write_now(stream, text, is_data)
+
+
+def _write_or_drop(stream, text: str, is_data: bool) -> None:
+    with suppress(OutputError):
+        _write_now(stream, text, is_data)
+
+
+def _write_now(stream, text: str, is_data: bool) -> None:
     try:
         with _lock:  # two threads print
             stream.write(text if is_data else windows.mark_for(stream) + text)

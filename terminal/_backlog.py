@@ -1,0 +1,54 @@
+"""Output that waits for a slow or paused terminal, so that the threads that print need not."""
+
+import threading
+from collections import deque
+from collections.abc import Callable
+from typing import Any
+
+MAX_WRITES = 10_000  # a few megabytes of lines
+
+
+class Backlog:
+    """A thread makes the writes in their order. Beyond MAX_WRITES they are left out, and
+    report_gap(lines) is called in their place. Neither may raise."""
+
+    def __init__(self, report_gap: Callable[[int], None]) -> None:
+        self._report_gap = report_gap
+        self._waiting: deque[Callable[[], Any] | int] = deque()  # a number: lines left out
+        self._changed = threading.Condition()
+        self._is_closed = False
+        self._thread = threading.Thread(target=self._write_all, daemon=True)
+        self._thread.start()
+
+    def add(self, write: Callable[[], Any], lines: int) -> bool:
+        """Return False after close(): the caller has to write by itself."""
+        with self._changed:
+            if self._is_closed:
+                return False
+            if len(self._waiting) < MAX_WRITES:
+                self._waiting.append(write)
+            elif isinstance(left_out := self._waiting[-1], int):
+                self._waiting[-1] = left_out + lines
+            else:
+                self._waiting.append(lines)
+            self._changed.notify()
+        return True
+
+    def close(self) -> None:
+        """Return when everything is written."""
+        with self._changed:
+            self._is_closed = True
+            self._changed.notify()
+        self._thread.join()
+
+    def _write_all(self) -> None:
+        while True:
+            with self._changed:
+                self._changed.wait_for(lambda: self._waiting or self._is_closed)
+                if not self._waiting:
+                    return
+                entry = self._waiting.popleft()
+            if isinstance(entry, int):
+                self._report_gap(entry)
+            else:
+                entry()
