@@ -8,18 +8,21 @@ import sqlite3
 import threading
 import time
 from collections.abc import Iterator
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 
 from terminal import console
 from common.retry import PermanentError
 from common.sqlite_ledger import LOCK_POLL_S, SharedFile
+from ecomarket import _row_counts
+from ecomarket._wal import WalFile
 from terminal.config import KitError
 from terminal.stopping import Stopped
 
 NO_DATA_LOST = "Lo que ya estaba en el broker o en STATE_DIR no se pierde."
 COMFORT = NO_DATA_LOST  # its released name
 _LOCK_TIMEOUT_S = 2  # a request waits no longer for another program that writes
+_CHECKPOINT_S = 1
 _ADVICE = {
     "disk is full": "el disco está lleno: libera espacio",
     "image is malformed": "está dañado: apártalo, sin borrarlo,",
@@ -63,11 +66,22 @@ class StateFile(SharedFile):
 class Database:
     """The file of a service, which its threads use in turn. Without a folder, it is in memory.
 
+    Within a `with` block, what is committed reaches the file itself within a second, and not only
+    its -wal. After the block, the file alone holds everything.
+
     tables: SQL, CREATE … IF NOT EXISTS. Raises StateError."""
 
     def __init__(self, folder: Path | None, name: str, tables: str) -> None:
         self._path = folder / name if folder else Path(":memory:")
-        self._lock = threading.Lock()
+        self._file = WalFile(self._path) if folder else None
+        self._lock = threading.RLock()
+        self._closed = threading.Event()
+        if self._file and self._file.has_foreign_wal():
+            raise StateError(
+                f"El archivo {self._path} se ha sustituido, y {name}-wal guarda cambios del"
+                f" anterior. Si restauraste una copia, aparta {name}-wal, sin borrarlo, y arranca"
+                f" de nuevo; si no has tocado el archivo, borra {name}-mark."
+            )
         with state_errors(self._path):
             if os.path.isfile(self._path):
                 _refuse_other_tables(self._path, tables)
@@ -75,14 +89,75 @@ class Database:
             self._db = sqlite3.connect(
                 self._path, timeout=_LOCK_TIMEOUT_S, isolation_level=None, check_same_thread=False
             )
-            self._db.executescript(f"PRAGMA synchronous = FULL; {tables}")
+            self._db.executescript(f"PRAGMA synchronous = FULL; {_row_counts.SET_UP} {tables}")
+        if self._file:
+            self._file.note_opened()
+
+    def __enter__(self) -> "Database":
+        self._checkpoint()
+        threading.Thread(target=self._checkpoint_until_closed, daemon=True).start()
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        with self._lock:
+            is_whole = self._checkpoint(_LOCK_TIMEOUT_S)
+            if not is_whole and self._file and self._file.is_in_place():
+                name = self._path.name
+                console.print_error(
+                    f"Lo último sigue en {name}-wal, quizá porque otro programa usa {name}: si"
+                    " haces una copia, copia los dos archivos."
+                )
+            self.close()
+
+    def close(self) -> None:
+        with self._lock:
+            self._closed.set()
+            if self._file:
+                self._file.close(self._db)
+            else:
+                self._db.close()
 
     @contextmanager
     def transaction(self) -> Iterator[sqlite3.Connection]:
-        """What the block writes is on disk at its end. If the block raises, none of it is."""
-        with self._lock, state_errors(self._path), self._db:
-            self._db.execute("BEGIN")
-            yield self._db
+        """What the block writes is on disk at its end, in a file that is still in its place. If the
+        block raises, none of it is."""
+        with self._lock, state_errors(self._path):
+            self._check_file()
+            with self._db:
+                self._db.execute("BEGIN")
+                yield self._db
+            self._check_file()
+
+    def count(self, table: str) -> int:
+        """Return the number of rows, at the same cost for any number. Call it in a transaction."""
+        with self._lock:
+            return _row_counts.count(self._db, table)
+
+    def _check_file(self) -> None:
+        """SQLite would go on writing to a file that nobody can find again."""
+        if self._closed.is_set():
+            raise StateError("El servicio está terminando: repite la petición cuando arranque.")
+        if self._file and not self._file.is_in_place():
+            raise StateError(
+                f"El archivo {self._path} se borró, se movió o se sustituyó con el servicio en"
+                " marcha, y ya no se guarda nada: arranca el servicio de nuevo."
+            )
+
+    def _checkpoint_until_closed(self) -> None:
+        while not self._closed.wait(_CHECKPOINT_S):
+            if self._file and self._file.has_commits():
+                self._checkpoint()
+
+    def _checkpoint(self, timeout_s: float = 0) -> bool:
+        """Return whether it was made. Otherwise the commits stay in the -wal, and are not lost."""
+        with self._lock, suppress(sqlite3.Error, OSError):
+            if self._file and not self._closed.is_set() and self._file.is_in_place():
+                self._db.execute(f"PRAGMA busy_timeout = {timeout_s * 1000:.0f}")
+                try:
+                    return self._file.checkpoint(self._db)
+                finally:
+                    self._db.execute(f"PRAGMA busy_timeout = {_LOCK_TIMEOUT_S * 1000}")
+        return False
 
 
 def _refuse_other_tables(path: Path, tables: str) -> None:

@@ -1,0 +1,31 @@
+"""The number of rows of a table, without reading the table each time, as count(*) does.
+
+Temporary triggers count what this connection inserts and deletes, and a rollback undoes their
+counting too. They are not in the file, so what another program writes cannot make them wrong: after
+its commit, the rows are counted anew. Source: https://www.sqlite.org/pragma.html#pragma_data_version
+"""
+
+import sqlite3
+
+SET_UP = """
+PRAGMA temp_store = MEMORY;
+PRAGMA recursive_triggers = ON;  -- so that a row which REPLACE deletes is counted
+CREATE TEMP TABLE row_counts (name TEXT PRIMARY KEY, total INTEGER, data_version INTEGER);
+"""
+
+
+def count(db: sqlite3.Connection, table: str) -> int:
+    """Call it within a transaction, on a connection that has run SET_UP."""
+    [version] = db.execute("PRAGMA data_version").fetchone()
+    query = "SELECT total FROM temp.row_counts WHERE name = ? AND data_version = ?"
+    if row := db.execute(query, [table, version]).fetchone():
+        return row[0]
+    for statement, change in ("INSERT", "+ 1"), ("DELETE", "- 1"):
+        db.execute(
+            f'CREATE TEMP TRIGGER IF NOT EXISTS "count {statement} {table}"'
+            f' AFTER {statement} ON main."{table}"'
+            f" BEGIN UPDATE row_counts SET total = total {change} WHERE name = '{table}'; END"
+        )
+    [total] = db.execute(f'SELECT count(*) FROM main."{table}"').fetchone()
+    db.execute("REPLACE INTO temp.row_counts VALUES (?, ?, ?)", [table, total, version])
+    return total
