@@ -13,13 +13,14 @@ Los usuarios, y los eventos que esperan al broker en la bandeja de salida
 (outbox), quedan en STATE_DIR/users.db (SQLite).
 """
 
+from contextlib import closing
 from functools import partial
 
 from terminal import cli
-from common import BrokerUnavailable, OutboxSender, Settings, connect
-from ecomarket import events, web
+from common import BrokerUnavailable, OutboxSender, Settings, connect, exchange
+from ecomarket import events, idempotency, web
 from ecomarket.database import Database
-from terminal.ownership import AllOrNone
+from terminal.ownership import check_queues
 from terminal.views import signups
 
 TABLES = """
@@ -30,14 +31,16 @@ CREATE TABLE IF NOT EXISTS outbox
 """
 
 
-def register(database: Database, event: events.Event) -> None:
+def register(database: Database, event: events.Event,
+             request: web.Request | None = None) -> None:
     """Store the user and the event. This does not need the broker."""
     with database.transaction() as db:  # both rows, or neither
         db.execute("INSERT INTO users VALUES (?, ?, ?)",
                    (event.user_id, event.nombre, event.email))
         db.execute("INSERT INTO outbox VALUES (?, ?)",
                    (event.id, events.encode(event)))
-        [waiting] = db.execute("SELECT count(*) FROM outbox").fetchone()
+        idempotency.store_key(db, request, event)  # raises if it is repeated
+        waiting = database.count("outbox")
     signups.print_stored(event, waiting)
 
 
@@ -58,18 +61,18 @@ def delete_confirmed(database: Database, event_ids: list[str]) -> None:
 
 
 def report(database: Database) -> dict[str, int]:
-    with database.transaction() as db:
-        [users] = db.execute("SELECT count(*) FROM users").fetchone()
-        [waiting] = db.execute("SELECT count(*) FROM outbox").fetchone()
-    return {"users": users, "waiting": waiting}
+    with database.transaction():
+        return {"users": database.count("users"),
+                "waiting": database.count("outbox")}
 
 
 def check_broker(settings: Settings) -> None:
     """A wrong password ends the service now. A broker that is away does not."""
     try:
         with connect(settings) as connection:
-            declare = AllOrNone(settings)  # the consumers' queues
-            declare(connection.channel())
+            channel = connection.channel()
+            check_queues(channel, settings)  # no other program has their names
+            exchange.declare(channel, settings)  # with the consumers' queues
     except BrokerUnavailable as error:
         signups.print_no_broker(error)
 
@@ -78,28 +81,35 @@ def main(argv: list[str] | None = None) -> None:
     options = cli.service_options(__doc__, argv)
     database = Database(cli.state_dir(options, "users"), "users.db", TABLES)
     if options.report:
-        return signups.print_report(report(database))
+        with closing(database):
+            return signups.print_report(report(database))
     sender = OutboxSender(options.settings,
                           read=partial(oldest_events, database),
                           delete=partial(delete_confirmed, database),
                           **events.fixed_properties(options.format))
 
-    def post_users(request: dict) -> web.Response:
+    def post_users(request: web.Request) -> web.Response:
         nombre, email = events.user_in(request)
+        request.warnings += events.warnings_about(request)
         event = events.user_created(nombre, email, options.format)
-        register(database, event)
+        try:
+            register(database, event, request)
+        except idempotency.Repeated as first:  # the same Idempotency-Key again
+            signups.print_repeated(first.event_id)
+            return 201, {"user_id": first.user_id, "event_id": first.event_id}
         sender.wake()
         return 201, {"user_id": event.user_id, "event_id": event.id}
 
-    def get_health(request: dict) -> web.Response:
+    def get_health(request: web.Request) -> web.Response:
         return 200, report(database)
 
     routes = {"POST /users": post_users, "GET /health": get_health}
-    with web.serving(options.host, options.port, routes) as url:
-        signups.print_start(url, report(database))
-        check_broker(options.settings)
-        sender.run()  # until Ctrl-C; other threads answer the requests
-    signups.print_end(report(database))
+    with database:
+        with web.serving(options.host, options.port, routes) as url:
+            signups.print_start(url, report(database))
+            check_broker(options.settings)
+            sender.run()  # until Ctrl-C; other threads answer the requests
+        signups.print_end(report(database))
 
 
 if __name__ == "__main__":

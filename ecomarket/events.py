@@ -12,6 +12,7 @@ import json
 import random
 import time
 from contextlib import suppress
+from difflib import get_close_matches
 from typing import NamedTuple
 
 import pika
@@ -25,6 +26,10 @@ from terminal.config import KitError
 SOURCE = "/ecomarket/usuarios"
 _APP_ID = "ecomarket"
 _CONTENT_TYPES = {"cloudevents": "application/cloudevents+json", "flat": "application/json"}
+_LOOKALIKES = {
+    "nombre": ("nombre", "name", "username", "fullname", "firstname", "nombre_completo", "usuario"),
+    "email": ("email", "correo", "email_address", "correo_electronico"),
+}
 
 
 class InvalidUser(KitError):
@@ -84,11 +89,14 @@ def check_user(nombre: str, email: str) -> None:
 
 
 def user_in(request: dict) -> tuple[str, str]:
-    """Return the name and the e-mail address in the JSON of a request. Raises InvalidUser."""
+    """Return the name and the e-mail address in the JSON of a request, without the spaces around
+    them. Raises InvalidUser."""
     try:
-        user = flat.name_and_address_of(request)
+        user = flat.name_and_address_of(_trimmed(request))
     except MalformedEvent as error:
         raise InvalidUser(f"En el JSON, {error}.") from None
+    if user["email"] is None and (field := _field_like(request, "email")):
+        raise InvalidUser(f'Falta la dirección de correo: cambia el campo {field} por "email".')
     if user["email"] is None:
         raise InvalidUser('Falta la dirección de correo: añade "email": "juan@eco.com" al JSON.')
     for name in ("email", "nombre"):
@@ -96,6 +104,30 @@ def user_in(request: dict) -> tuple[str, str]:
         if not (isinstance(user[name], str) and form.fullmatch(user[name])):
             raise InvalidUser(f"{sentence}.")
     return user["nombre"], user["email"]
+
+
+def warnings_about(request: dict) -> list[str]:
+    """Return a sentence if an accepted request has no name, but a field that seems meant as one."""
+    if flat.value_of(_trimmed(request), "nombre") is None and (
+        field := _field_like(request, "nombre")
+    ):
+        return [f'El campo {field} se ignora, y el correo hace de nombre: ¿querías poner "nombre"?']
+    return []
+
+
+def _trimmed(request: dict) -> dict:
+    return {
+        key: value.strip() if isinstance(value, str) else value for key, value in request.items()
+    }
+
+
+def _field_like(request: dict, name: str) -> str:
+    """Return, in quotes, an unknown field that resembles `name`, or "" if there is none."""
+    for key in request:
+        is_known = key.lower() in ("nombre", "name", "email")
+        if not is_known and get_close_matches(key.lower(), _LOOKALIKES[name], cutoff=0.75):
+            return fields.shown(key)
+    return ""
 
 
 def encode(event: Event) -> bytes:

@@ -178,6 +178,11 @@ class AllOrNone:
         return self._declare(channel)
 
 
+def check_queues(channel: Any, settings: Settings) -> None:
+    """Raise QueuesDiffer if a queue of exchange.declare() exists with other arguments."""
+    check_declarations(channel, settings, lambda channel: exchange.declare(channel, settings))
+
+
 def check_declarations(channel: Any, settings: Settings, declare: Callable[[Any], object]) -> None:
     """Raise QueuesDiffer if the broker would refuse a queue of declare(channel)."""
     rehearsal = _Rehearsal()

@@ -27,6 +27,11 @@ def print_stored(event: Event, waiting: int) -> None:
     )
 
 
+def print_repeated(event_id: str) -> None:
+    line = f"petición repetida: no se guarda otro usuario · id {console.short(event_id)}"
+    console.print_notice(f"{console.clock()} {line}")
+
+
 def print_confirmed(event_ids: list[str]) -> None:
     for event_id in event_ids:
         _print_outcome(

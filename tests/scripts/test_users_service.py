@@ -5,12 +5,12 @@ import socket
 import sqlite3
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing, suppress
+from http.client import HTTPConnection
 
 import pytest
 
 from ecomarket import CONSUMERS, events
 from terminal.urls import BrokerUrl
-from tests.support.kit import Kit
 from tests.support.refusals import SECRET, assert_refused
 from tests.support.signups import (
     JSON,
@@ -22,23 +22,19 @@ from tests.support.signups import (
     start_service,
     stored_users,
     waiting_events,
+    without_broker,
 )
 from tests.support.waiting import WAIT_S
-from tools.system.ports import free_port
 
 pytestmark = pytest.mark.any_broker
 QUEUE = "loyalty_queue"
 ACCENTS = '{"nombre": "Íñigo Peña", "email": "ana@eco.com"}'
-POST = b"POST /users HTTP/1.1\r\nContent-Type: application/json\r\n"
-
-
-def without_broker(folder) -> Kit:
-    return Kit(f"amqp://guest:guest@127.0.0.1:{free_port()}/%2F", folder / "state")
+POST = b"POST /users HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\n"
 
 
 @pytest.fixture(scope="module")
 def shared(tmp_path_factory):
-    """A service without a broker, and its Kit. All that it stores stays in its outbox."""
+    """The Kit and the port of a service without a broker. All its events stay in its outbox."""
     with closing(without_broker(tmp_path_factory.mktemp("service"))) as kit:
         service = start_service(kit)
         yield kit, service.port
@@ -53,6 +49,20 @@ def offline(tmp_path):
 
 def connected(port: int) -> socket.socket:
     return socket.create_connection(("127.0.0.1", port), WAIT_S)
+
+
+def assert_printed(kit, words: str) -> None:
+    """Wait for a line of the shared service."""
+    kit.started[0].wait_for(words)
+
+
+def exchange(port: int, sent: bytes) -> tuple[int, dict]:
+    """Send these very bytes, and return the status and the JSON of the answer."""
+    with connected(port) as client, client.makefile("rb") as answers:
+        client.sendall(sent)
+        client.shutdown(socket.SHUT_WR)
+        lines = answers.read().splitlines()
+    return int(lines[0].split()[1]), json.loads(lines[-1])
 
 
 def name_of(kit, answer: dict) -> str:
@@ -162,12 +172,33 @@ def test_a_wrong_password_ends_the_service_at_its_start(kit):
         ({"Name": "Ana", "nombre": "Ana", "password": "not stored"}, "Ana"),
         ({}, "ana@eco.com"),
         ({"nombre": "007"}, "007"),
+        ({"nombre": " Ana María\xa0\n", "name": "Ana María"}, "Ana María"),
+        ({"nombre": "  "}, "ana@eco.com"),
         ({"nombre": "'); DROP TABLE users; -- 🎉"}, "'); DROP TABLE users; -- 🎉"),
     ],
 )
 def test_the_name_is_nombre_or_name_or_else_the_address(shared, fields, name):
     kit, port = shared
     assert name_of(kit, register(port, fields | {"email": "ana@eco.com"})) == name
+
+
+def test_spaces_around_an_address_are_neither_stored_nor_published(shared):
+    kit, port = shared
+    assert name_of(kit, register(port, {"email": " eva@eco.com "})) == "eva@eco.com"
+    assert "eva@eco.com" in column(kit, "users.db", "SELECT email FROM users")
+
+
+@pytest.mark.parametrize("field", ["nombres", "Nonbre", "nombre ", "nmae", "userName", "full_name"])
+def test_a_field_that_looks_like_a_misspelt_name_is_mentioned_and_not_used(shared, field):
+    kit, port = shared
+    answer = register(port, {field: "Ana", "email": "ana@eco.com"})
+    assert f'"{field}"' in answer["warning"] and name_of(kit, answer) == "ana@eco.com"
+    assert_printed(kit, f"aviso: {answer['warning']}")
+
+
+@pytest.mark.parametrize("fields", [{"edad": 20}, {"password": "x"}, JUAN | {"username": "j"}])
+def test_another_unknown_field_is_not_mentioned(shared, fields):
+    assert "warning" not in register(shared[1], fields | {"email": "ana@eco.com"})
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "latin-1", "utf-16"])
@@ -199,17 +230,44 @@ def post(fields: object) -> tuple:
     return "POST", "/users", json.dumps(fields)
 
 
+def body(text: str) -> tuple:
+    return "POST", "/users", text.encode()
+
+
 FORM = {"Content-Type": "application/x-www-form-urlencoded"}
 REFUSED = {
-    "no body": (("POST", "/users"), 400, "no es un objeto JSON"),
+    "no body": (("POST", "/users"), 400, "está vacío"),
+    "a trailing comma": (body('{"email": "a@eco.com", }'), 400, "línea 1, columna 22, sobra una"),
+    "a comma in a list": (body('{"a": [1,\n]}'), 400, "línea 1, columna 9, sobra una coma"),
+    "a comment": (body('{\n  // yo\n"email": "a@eco.com"}'), 400, "línea 2, columna 3, hay un com"),
+    "no comma": (body('{"name": "a" "email": "a@eco.com"}'), 400, "columna 14, falta una coma"),
+    "no colon": (body('{"email" = "a@eco.com"}'), 400, "columna 10, faltan los dos puntos"),
+    "no value": (body('{"email": }'), 400, "columna 11, falta un campo o su valor"),
+    "no end": (body('{"email": "a@eco.com"'), 400, "columna 22, termina antes de tiempo"),
+    "an open text": (body('{"email": "a@eco.com}'), 400, "columna 11, empieza un texto"),
+    "two objects": (body("{}{}"), 400, "columna 3, hay algo más"),
+    "a dict of Python": (body(str(JUAN)), 400, "columna 2, hay una comilla simple"),
+    "True": (body('{"a": True}'), 400, "columna 7, hay un valor que JSON no tiene"),
+    "curly quotes": (body("{“email”: 1}"), 400, "columna 2, hay una comilla tipográfica"),
+    "escaped quotes": (body(r"{\"email\": 1}"), 400, "columna 2, sobra la barra"),
+    "a path of Windows": (body(r'{"a": "C:\Datos"}'), 400, "columna 10, hay una barra"),
+    "a line break": (body('{"a": "b\n"}'), 400, "columna 9, un texto tiene un salto de línea"),
+    "an invisible space": (body('{"a":\xa01}'), 400, "columna 6, hay un espacio invisible"),
+    "cmd.exe": (body("'{nombre:"), 400, "cmd.exe"),
+    "JSON in a text": (post(json.dumps(JUAN)), 400, "un texto con JSON dentro"),
+    "the fields of a form": (body("email=ana%40eco.com"), 400, "campos de un formulario"),
+    "no stringify": (body("[object Object]"), 400, "JSON.stringify()"),
+    "a hashtable": (body("System.Collections.Hashtable"), 400, "ConvertTo-Json"),
     "no quotes": (("POST", "/users", "{email: juan@eco.com}"), 400, "comillas"),
-    "a list": (post([JUAN]), 400, "no es un objeto JSON"),
+    "a list": (post([JUAN]), 400, "es una lista"),
     "too deep": (("POST", "/users", "[" * 60_000), 400, "no es un objeto JSON"),
-    "no text": (("POST", "/users", b'{"email": "\x81"}'), 400, "no es un objeto JSON"),
+    "no text": (("POST", "/users", b'{"email": "\x81"}'), 400, "su byte 12 no es texto"),
     "a form": ((*post(JUAN), FORM), 415, "Content-Type: application/json"),
     "no type": ((*post(JUAN), {}), 415, "Content-Type: application/json"),
     "a wrong length": (("POST", "/users", "{}", JSON | {"Content-Length": "-1"}), 400, "Length"),
     "no address": (post({"nombre": "Juan"}), 422, "Falta la dirección de correo"),
+    "a misspelt address": (post({"emial": "a@eco.com"}), 422, 'cambia el campo "emial" por'),
+    "a space in an address": (post({"email": "a b@eco.com"}), 422, "correo no vale"),
     "a wrong address": (post({"email": "juan"}), 422, "La dirección de correo no vale"),
     "a number for an address": (post({"email": 7}), 422, "La dirección de correo no vale"),
     "a list for a name": (post(JUAN | {"nombre": ["Juan"]}), 422, "El nombre no vale"),
@@ -220,6 +278,8 @@ REFUSED = {
     "far over 64 kB": (post(JUAN | {"more": "x" * 5_000_000}), 413, "más de 64 kB"),
     "over 64 kB in chunks": (("POST", "/users", [b" " * 40_000] * 2), 413, "más de 64 kB"),
     "another path": (("POST", "/usuarios", json.dumps(JUAN)), 404, "usa POST /users o GET /health"),
+    "a line end in the path": (("POST", "/users%0A?clave=x"), 404, 'la ruta "/users%0A":'),
+    "a long path": (("GET", "/" + "x" * 70_000), 414, "demasiado larga"),
     "a browser": (("GET", "/users"), 405, "usa POST /users"),
     "another method": (("PUT", "/users", json.dumps(JUAN)), 405, "usa POST /users"),
     "an unknown method": (("BREW", "/users"), 400, "no se entiende"),
@@ -227,13 +287,72 @@ REFUSED = {
 
 
 @pytest.mark.parametrize("sent, status, words", REFUSED.values(), ids=REFUSED)
-def test_bad_input_gets_one_sentence_and_stores_nothing(shared, sent, status, words):
+def test_bad_input_gets_one_sentence_which_is_also_printed_and_stores_nothing(
+    shared, sent, status, words
+):
     kit, port = shared
     before = stored_users(kit), waiting_events(kit)
     found, answer = request(port, *sent)
     assert (found, list(answer)) == (status, ["error"])
     assert words in answer["error"] and answer["error"].endswith(".")
     assert (stored_users(kit), waiting_events(kit)) == before
+    assert_printed(kit, f"petición rechazada ({status}): {answer['error']}")
+
+
+def test_a_refusal_shows_no_password_of_the_request(shared):
+    _, port = shared
+    for sent in body(f'{{"password": {SECRET}}}'), ("GET", f"http://a:{SECRET}@b/c?d={SECRET}"):
+        assert SECRET not in request(port, *sent)[1]["error"]
+
+
+BODY = json.dumps(JUAN).encode()
+LENGTH = b"Content-Length: %d\r\n" % len(BODY)
+CHUNKED = b"Transfer-Encoding: chunked\r\n"
+CHUNK = b"%x\r\n%s\r\n" % (len(BODY), BODY)
+WHOLE = POST + LENGTH + b"\r\n" + BODY
+WELL_FORMED = {
+    "a whole URL": WHOLE.replace(b"/users", b"http://localhost:8000/users?a=b"),
+    "an encoded letter": WHOLE.replace(b"/users", b"/%75sers"),
+    "the same length twice": POST + LENGTH + LENGTH + b"\r\n" + BODY,
+    "bytes after the body": WHOLE + b"\r\n" * 50_000,
+    "chunks and a length": POST + CHUNKED + b"Content-Length: 2\r\n\r\n" + CHUNK + b"0\r\n\r\n",
+    "a trailer": POST + CHUNKED + b"\r\n" + CHUNK + b"0;a=b\r\nA: b\r\nC: d\r\n\r\n",
+}
+MALFORMED = {
+    "a space in the path": (WHOLE.replace(b"/users", b"/mis users"), 400, "un espacio"),
+    "two lengths": (POST + LENGTH + b"Content-Length: 2\r\n\r\n" + BODY, 400, "un solo número"),
+    "a length with a sign": (WHOLE.replace(b"Length: ", b"Length: +"), 400, "un solo número"),
+    "no length": (POST + b"\r\n" + BODY, 400, "falta su Content-Length"),
+    "too short a length": (POST + b"Content-Length: 17\r\n\r\n" + BODY, 400, "Content-Length"),
+    "gzip": (POST + b"Transfer-Encoding: gzip\r\n" + LENGTH + b"\r\n" + BODY, 400, '"gzip"'),
+    "gzip in chunks": (POST + b"Transfer-Encoding: gzip, chunked\r\n\r\n", 501, '"gzip, chunked"'),
+    "no last chunk": (POST + CHUNKED + b"\r\n" + CHUNK, 400, "chunks"),
+    "no end after it": (POST + CHUNKED + b"\r\n" + CHUNK + b"0\r\n", 400, "chunks"),
+    "a size with 0x": (POST + CHUNKED + b"\r\n0x" + CHUNK + b"0\r\n\r\n", 400, "chunks"),
+    "a long chunk": (POST + CHUNKED + b"\r\n" + CHUNK[:-2] + b"xx0\r\n\r\n", 400, "chunks"),
+}
+
+
+@pytest.mark.parametrize("sent", WELL_FORMED.values(), ids=WELL_FORMED)
+def test_what_rfc_9112_allows_is_read(shared, sent):
+    kit, port = shared
+    status, answer = exchange(port, sent)
+    assert (status, list(answer)) == (201, ["user_id", "event_id"])
+    assert name_of(kit, answer) == "Juan"
+
+
+@pytest.mark.parametrize("sent, status, words", MALFORMED.values(), ids=MALFORMED)
+def test_a_target_or_a_length_that_rfc_9112_forbids_stores_nothing(shared, sent, status, words):
+    kit, port = shared
+    before = stored_users(kit)
+    answered, answer = exchange(port, sent)
+    assert answered == status and words in answer["error"]
+    assert stored_users(kit) == before
+
+
+def test_a_request_without_host_works_as_released_and_gets_a_warning(shared):
+    status, answer = exchange(shared[1], WHOLE.replace(b"Host: localhost\r\n", b""))
+    assert status == 201 and "Host" in answer["warning"]
 
 
 def test_a_body_that_is_cut_short_stores_nothing(shared):
@@ -256,6 +375,54 @@ def test_clients_that_send_nothing_hold_up_neither_a_request_nor_the_stop(offlin
         assert service.interrupt() == 0
         with suppress(ConnectionResetError):
             assert silent[0].recv(1) == b""  # after its timeout, it would have got an answer
+
+
+# ---------------------------------------------------------------- Idempotency-Key
+
+
+def with_key(port: int, key: str, text: str = json.dumps(JUAN)) -> tuple[int, dict]:
+    return request(port, "POST", "/users", text, JSON | {"Idempotency-Key": key})
+
+
+def test_requests_with_one_key_at_once_all_get_the_first_answer_also_after_a_kill(offline):
+    services = start_service(offline), start_service(offline)  # on one file
+    with ThreadPoolExecutor(8) as pool:
+        answers = list(pool.map(with_key, [each.port for each in services] * 8, ["k"] * 16))
+    status, first = answers[0]
+    assert status == 201 and answers == [answers[0]] * 16
+    for service in services:
+        service.kill()
+    service = start_service(offline)
+    other_layout = '{"email":"juan@eco.com","nombre":"Juan"}'
+    assert with_key(service.port, '"k"', other_layout) == (201, first)
+    service.wait_for(f"petición repetida: no se guarda otro usuario · id {first['event_id'][-8:]}")
+    assert "guardado" not in service.text()
+    assert stored_users(offline) == {first["user_id"]}
+    assert waiting_events(offline) == [first["event_id"]]
+    assert request(service.port, "GET", "/health") == (200, {"users": 1, "waiting": 1})
+
+
+@pytest.mark.parametrize("change", [{"nombre": "Eva"}, {"edad": 20}], ids=["nombre", "edad"])
+def test_a_key_with_another_body_is_refused_and_keeps_its_first_answer(shared, change):
+    kit, port = shared
+    key = f"key of {[*change]}"
+    first = with_key(port, key)
+    before = stored_users(kit), waiting_events(kit)
+    status, answer = with_key(port, key, json.dumps(JUAN | change))
+    assert status == 422 and "otro cuerpo" in answer["error"]
+    assert with_key(port, key) == first
+    assert (stored_users(kit), waiting_events(kit)) == before
+
+
+def test_a_refused_request_does_not_use_up_its_key_and_another_key_is_another_user(shared):
+    _, port = shared
+    assert with_key(port, "a", '{"email": "juan"}')[0] == 422
+    assert with_key(port, "a")[1]["user_id"] != with_key(port, "A")[1]["user_id"]
+
+
+def test_an_empty_key_is_no_key_and_the_answer_says_so(shared):
+    (_, first), (_, second) = with_key(shared[1], ""), with_key(shared[1], "")
+    assert first["user_id"] != second["user_id"] and "está vacía" in second["warning"]
 
 
 # ---------------------------------------------------------------- its file and its port
@@ -300,6 +467,28 @@ def test_a_report_creates_no_file(offline):
     offline.state.mkdir()
     assert offline.report(SERVICE) == {"users": 0, "waiting": 0}
     assert list(offline.state.iterdir()) == []
+
+
+def listening_on_ipv6() -> socket.socket:
+    try:
+        return socket.create_server(("::1", 0), family=socket.AF_INET6)
+    except OSError:
+        pytest.skip("this computer has no ::1")
+
+
+def test_localhost_works_where_it_means_the_address_of_ipv6(shared):
+    kit, port = shared
+    listening_on_ipv6().close()
+    with closing(HTTPConnection("::1", port, timeout=WAIT_S)) as http:
+        http.request(*post(JUAN), JSON)
+        assert name_of(kit, json.load(http.getresponse())) == "Juan"
+
+
+def test_another_program_on_the_same_port_of_ipv6_is_mentioned(offline):
+    with listening_on_ipv6() as other:
+        service = start_service(offline, "--port", str(other.getsockname()[1]))
+        service.wait_for("puede recibir lo que envíes a localhost")
+        register(service.port)
 
 
 def test_a_port_in_use_is_one_sentence(offline):

@@ -8,12 +8,18 @@ from contextlib import closing
 from http.client import HTTPConnection
 from urllib.parse import urlsplit
 
+from tests.support.kit import Kit
 from tests.support.paths import WINDOWS
 from tests.support.waiting import WAIT_S
+from tools.system.ports import free_port
 
 SERVICE = "users_service.py"
 JUAN = {"nombre": "Juan", "email": "juan@eco.com"}
 JSON = {"Content-Type": "application/json"}
+
+
+def without_broker(folder) -> Kit:
+    return Kit(f"amqp://guest:guest@127.0.0.1:{free_port()}/%2F", folder / "state")
 
 
 def request(port: int, method: str, path: str, body=None, headers=JSON) -> tuple[int, dict]:
@@ -40,9 +46,9 @@ def curl(words: list[str]) -> dict:
     return json.loads(done.stdout)
 
 
-def start_service(kit, *arguments: str, **environment):
+def start_service(kit, *arguments: str, script=SERVICE, **environment):
     """Start the service on a free port, which the result has as `port`."""
-    service = kit.start(SERVICE, "--port", "0", *arguments, **environment)
+    service = kit.start(script, "--port", "0", *arguments, **environment)
     [line] = service.wait_for("escucha en")
     service.port = int(re.search(r"http://127\.0\.0\.1:(\d+)", line)[1])
     return service

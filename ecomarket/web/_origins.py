@@ -1,0 +1,51 @@
+"""Which web pages may call the service: those that this computer serves, and no others.
+
+Otherwise, any page that a student visits could register users.
+Source: https://fetch.spec.whatwg.org/#http-cors-protocol
+"""
+
+import ipaddress
+import re
+from email.message import Message
+
+from ecomarket.formats.fields import shown
+from ecomarket.web._messages import Refusal
+
+_PAGE = re.compile(r"https?://(?:\[([0-9a-f:]+)\]|([a-z0-9.-]+))(?::[0-9]+)?")
+_APPLICATION = re.compile(r"(?!https?:)[a-z][a-z0-9+.-]*://\S*", re.IGNORECASE)
+_ADVICE = "sírvela con python -m http.server 8080, y ábrela en http://localhost:8080."
+
+
+def allowed(origin: str | None) -> str:
+    """Return the origin if its pages may read the answer, or "" if the client is no page, such as
+    curl or a browser's extension. Raises Refusal."""
+    if origin is None or _APPLICATION.fullmatch(origin):
+        return ""
+    page = _PAGE.fullmatch(origin)
+    if page and _is_this_computer(page[1] or page[2]):
+        return origin
+    if origin == "null":  # a frame of any site can send it too
+        cause = "La página no dice de dónde viene (Origin: null), como pasa al abrirla como archivo"
+    else:
+        cause = f"La página de {shown(origin)} no viene de localhost"
+    raise Refusal(403, f"{cause}, y no puede llamar al servicio. Si es tuya, {_ADVICE}")
+
+
+def preflight_headers(asked: Message) -> dict[str, str]:
+    """Allow all that the page asks for. If its request is then refused, it can read why."""
+    return {
+        "Access-Control-Allow-Methods": _names(asked.get("Access-Control-Request-Method", "")),
+        "Access-Control-Allow-Headers": _names(asked.get("Access-Control-Request-Headers", "")),
+    }
+
+
+def _names(header: str) -> str:
+    return ", ".join(re.findall(r"[A-Za-z0-9_-]+", header))
+
+
+def _is_this_computer(host: str) -> bool:
+    try:
+        address = ipaddress.ip_address(host)
+    except ValueError:
+        return host == "localhost" or host.endswith(".localhost")  # RFC 6761, 6.3
+    return address.is_loopback or address.is_unspecified  # http.server prints http://0.0.0.0
