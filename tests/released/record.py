@@ -1,6 +1,7 @@
 """Make the files of a released version that the tests of this folder open, by running that version.
 
   python tests/released/record.py b942c0e PYTHON     PYTHON has the packages of that version
+  python tests/released/record.py 732e5c7 PYTHON users     only users/; the rest stays
 
 tests/released/<version>/ gets:
 
@@ -9,9 +10,11 @@ tests/released/<version>/ gets:
   kit/                      what kit.py keeps of a broker, a class, a lesson and `build`
   taken/                    a service of `kit.py take`, without its copy of common/
   lecciones/, lessons.json  its lessons, and what it read in them (lessons.py)
+  users/                    users_service.py, its answers, and its users.db: whole, and after a kill
 
-The last three need b942c0e or a later version, and Linux. Every broker is a private one. In what
-is recorded, the kit's folder is /kit and the passwords are replaced.
+kit/, taken/ and the lessons need b942c0e or a later version, and Linux; users/ needs 732e5c7. Every
+broker is a private one. In what is recorded, the kit's folder is /kit and the passwords are
+replaced.
 """
 
 import json
@@ -39,6 +42,8 @@ from tests.support.releases import (  # noqa: E402
     KitFolder,
     unpack,
 )
+from tests.support.running import Running  # noqa: E402
+from tests.support.signups import SERVICE, register  # noqa: E402
 from tests.support.teacher import ROOM  # noqa: E402
 from tools.brokers.node import new_node  # noqa: E402
 from tools.system.ports import free_port  # noqa: E402
@@ -73,12 +78,17 @@ FIRST_STEP = (
 )
 
 
-def record(version: str, python: str) -> None:
+def record(version: str, python: str, part: str = "") -> None:
+    assert part in ("", "users"), __doc__
     target = RELEASED / version
-    shutil.rmtree(target, ignore_errors=True)
-    target.mkdir()
+    shutil.rmtree(target / part, ignore_errors=True)
+    target.mkdir(exist_ok=True)
     with tempfile.TemporaryDirectory() as folder:
         kit = unpack(version, Path(folder, "kit").resolve())
+        if (kit / SERVICE).exists():
+            record_users(kit, python, target / "users")
+        if part:
+            return
         record_names(kit, python, target)
         record_lessons(kit, python, target)
         record_scripts(kit, python, target)
@@ -140,6 +150,29 @@ def record_service(kit: KitFolder, url: str, target: Path) -> None:
     target.mkdir()
     for name in ("config.py", "consumer.py", "ledger.py", "publisher.py", "pedidos.db"):
         shutil.copy(service / name, target)
+
+
+def record_users(kit: Path, python: str, target: Path) -> None:
+    """Register three users, and kill the service. Only the first event has reached the broker."""
+    with tempfile.TemporaryDirectory() as folder, new_node(Path(folder, "node")) as node:
+        state, port = Path(folder, "state"), free_port()
+        settings = {"RABBITMQ_URL": node.url, "STATE_DIR": str(state), "PYTHONUTF8": "1"}
+        service = Running([python, SERVICE, "--port", str(port)], os.environ | settings, kit)
+        users = [{"nombre": nombre, "email": email} for nombre, email in USERS]
+        try:
+            service.wait_for("escucha")
+            answers = [users[0] | register(port, users[0])]
+            service.wait_for("confirmado")
+            node.stop()
+            answers += [user | register(port, user) for user in users[1:]]
+        finally:
+            service.kill()
+        shutil.copytree(state, target / "killed", ignore=shutil.ignore_patterns("*-shm"))
+        close_journal(state / "users.db")
+        shutil.copytree(state, target / "whole")
+    shutil.copy(kit / SERVICE, target)
+    text = json.dumps(answers, ensure_ascii=False, indent=1)
+    (target / "answers.json").write_text(text + "\n", encoding="utf-8")
 
 
 def close_journal(database: Path) -> None:

@@ -38,7 +38,11 @@ def test_each_module_has_its_names_also_with_import_star_and_takes_the_same_call
     """A name that is missing goes into HAD, in ecomarket/released/__init__.py."""
     file = RELEASED / version / "names.json"
     left_out = *OWN_COMPATIBILITY, *NEVER_OFFERED
-    modules = [name for name in json.loads(file.read_bytes()) if name not in left_out]
+    modules = [
+        name
+        for name in json.loads(file.read_bytes())
+        if name not in left_out and not name.startswith("common._")  # these are private
+    ]
     with ThreadPoolExecutor(2) as pool:  # a process each: one import may bring another's names
         answers = pool.map(lambda module: printed(RELEASED / "names.py", module, file), modules)
     assert [
