@@ -82,10 +82,12 @@ def with_management(kit, page: Path):
     )
 
 
+@pytest.mark.quick  # whoever runs the README's test command is about to play its demos
 def test_the_readme_shows_what_the_scripts_print(kit, record):
     lab = Lab(with_management(kit, README), record)
     play(lab, README, chosen=lambda part: "\nTerminal 1:\n" in part)
     assert len(lab.recorded) > 5 and kit.report("email_consumer_simple.py") == {"emails": 1}
+    assert kit.report("loyalty_consumer_simple.py") == {"accounts": 1, "points": 100}
 
 
 def test_the_lab_page_shows_what_the_scripts_print(own_kit, smtp_python, tmp_path, record):

@@ -332,3 +332,13 @@ def test_a_retry_queue_that_answers_nothing_is_named_and_holds_nobody_up(kit):
     assert consumer.text().count(f"→ {silent}") == 1
     consumer.wait_for(f"→ {silent}", count=2, timeout=60)
     assert failing.id in {found.message_id for found, _ in kit.messages(silent)}
+
+
+def test_simulated_users_differ_within_a_run_and_between_runs(kit):
+    shown = "".join(
+        kit.run_ok("simulate_fail_publisher.py", "--count", "2").stdout for _ in range(2)
+    )
+    users = [events.decode(body) for _, body in kit.messages("email_queue")]
+    assert len({user.nombre for user in users}) == len({user.email for user in users}) == 4
+    assert all(f" · id {user.id[-8:]} · transient · {user.nombre}\n" in shown for user in users)
+    assert max(len(line) for line in shown.splitlines() if " · id " in line) < 80
