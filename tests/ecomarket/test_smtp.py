@@ -194,7 +194,13 @@ def test_a_second_ctrl_c_ends_a_wait_for_a_mail_server(kit, silent_port):
 
 
 @pytest.fixture
-def server_replying(request):
+def accepted():
+    """Return the list of the mails that a server of server_replying has accepted."""
+    return []
+
+
+@pytest.fixture
+def server_replying(accepted):
     """Return start(**replies): it starts a server and returns its URL.
 
     `replies` maps a command, GREETING or DOT (the end of the data) to an unusual reply, or to an
@@ -205,7 +211,7 @@ def server_replying(request):
     def start(**replies) -> str:
         server = socket.create_server(("127.0.0.1", 0))
         sockets.append(server)
-        threading.Thread(target=serve, args=(server, replies), daemon=True).start()
+        threading.Thread(target=serve, args=(server, replies, accepted), daemon=True).start()
         return f"smtp://ana:{SECRET}@localhost:{server.getsockname()[1]}"
 
     yield start
@@ -213,27 +219,33 @@ def server_replying(request):
         server.close()
 
 
-def serve(server, replies: dict) -> None:
+def serve(server, replies: dict, accepted: list) -> None:
     with suppress(OSError):
         while True:
-            serve_one(server.accept()[0], replies)
+            serve_one(server.accept()[0], replies, accepted)
 
 
-def serve_one(connection, replies: dict) -> None:
+def serve_one(connection, replies: dict, accepted: list) -> None:
     with suppress(OSError), connection:
 
         def reply(name: str, usual: str) -> None:
             line = replies.get(name, usual)
             line = line if isinstance(line, str) else next(line)
+            if name == "DOT" and line.startswith("250"):
+                accepted.append(
+                    email.message_from_bytes(b"".join(lines), policy=email.policy.default)
+                )
             connection.sendall(f"{line}\r\n".encode("utf-8", "surrogateescape"))
             if line.endswith("adiós"):
                 connection.shutdown(socket.SHUT_RDWR)
 
         reply("GREETING", "220 hola")
+        lines = []  # of the mail that is being sent
         data = False
         for line in connection.makefile("rb"):
             command = line.split()[0].upper().decode() if line.split() else ""
             if data and line != b".\r\n":
+                lines.append(line)
                 continue
             if data or command not in ("DATA", "EHLO"):
                 reply("DOT" if data else command, "250 bien" if command != "AUTH" else "235 pasa")
@@ -242,6 +254,11 @@ def serve_one(connection, replies: dict) -> None:
                     command, "354 adelante" if command == "DATA" else "250-hola\r\n250 AUTH PLAIN"
                 )
             data = command == "DATA" and not data and "DATA" not in replies
+            lines.clear()
+
+
+def recipients(mails: list) -> list[str]:
+    return sorted(sent["To"].addresses[0].addr_spec for sent in mails)
 
 
 LONG = "250 " + "x" * 10_000
@@ -341,20 +358,23 @@ def test_a_server_that_defers_this_machine_stops_no_consumer(kit, server_replyin
 
 
 def test_a_server_that_refuses_one_connection_and_knows_only_helo_gets_the_mail(
-    kit, server_replying, monkeypatch
+    kit, server_replying, accepted, monkeypatch
 ):
     monkeypatch.setattr(mailer, "PAUSES_S", (0, 0))
     publish_to(kit, "zoe")
     url = server_replying(GREETING=iter(["554 muy deprisa", "220 hola"]), EHLO="502 no")
     kit.call_ok(EMAIL, "--limit", "1", "--smtp-url", url.replace(f"ana:{SECRET}@", ""))
-    assert kit.report(EMAIL) == {"emails": 1}
+    assert kit.report(EMAIL) == {"emails": 1} and recipients(accepted) == ["zoe@eco.com"]
 
 
-def test_a_server_that_takes_few_at_a_time_gets_all_at_their_first_attempt(kit, server_replying):
+def test_a_server_that_takes_few_at_a_time_gets_all_at_their_first_attempt(
+    kit, server_replying, accepted
+):
     publish_to(kit, *"abcde")
     url = server_replying(DOT=itertools.cycle(["250 bien", "250 bien", "550 5.7.0 muy deprisa"]))
     shown = kit.call_ok(EMAIL, "--limit", "5", "--smtp-url", url).stdout
     assert "email: procesados 5." in shown and shown.count("muy deprisa") == 1
+    assert recipients(accepted) == [f"{name}@eco.com" for name in "abcde"]
 
 
 def test_many_wrong_mailboxes_in_a_row_stop_no_consumer(kit, mail_server):
@@ -399,14 +419,16 @@ def test_the_date_of_an_e_mail_is_the_moment_of_the_event(time, date):
     assert f"\r\nDate: {date}\r\n".encode() in mail.welcome(EVENT._replace(time=time))
 
 
-def test_the_own_name_of_this_machine_is_not_looked_up(server_replying, monkeypatch):
+def test_the_own_name_of_this_machine_is_not_looked_up(server_replying, accepted, monkeypatch):
     """That takes seconds where there is no reverse DNS."""
     monkeypatch.setattr(mail.socket, "getfqdn", lambda *_: pytest.fail("looked up"))
     mail.send(server_replying(), EVENT)
+    assert recipients(accepted) == [EVENT.email]
 
 
-def test_a_failed_quit_is_ignored(server_replying):
+def test_a_failed_quit_is_ignored(server_replying, accepted):
     mail.send(server_replying(QUIT="500 " + "x" * 10_000), EVENT)
+    assert recipients(accepted) == [EVENT.email]
 
 
 def test_a_slow_server_has_a_deadline(monkeypatch):

@@ -4,6 +4,7 @@ More programs are in test_grade_programs.py. To grade each solution with 20 seed
 KIT_SEEDS=20 python -m pytest --faults tests/judge/test_grade_programs.py -k solution
 """
 
+import ast
 import json
 import os
 import re
@@ -18,6 +19,7 @@ from tests.support.paths import ROOT
 from tests.support.student_programs import FAKE, NUMBERS, STARTER_FAILS, solution, starter
 from tests.support.waiting import wait_until
 from tools.commands.grade import print_result
+from tools.judge.batch import challenge_of
 from tools.judge.challenges import CHALLENGES
 from tools.judge.history import Event, History, JournalEntry
 from tools.judge.program import Program
@@ -40,15 +42,21 @@ def run_grade(*arguments: str, cwd: Path = ROOT, timeout: float = 120):
 
 
 @pytest.mark.parametrize("number", NUMBERS)
-def test_a_starter_stands_on_both_pages(number):
-    for page in PAGES:
-        assert f"retos/{starter(number).name}" in (ROOT / "retos" / page).read_text("utf-8")
+@pytest.mark.parametrize("page", PAGES)
+def test_the_table_of_challenges_links_each_number_to_its_starter(number, page):
+    text = (ROOT / "retos" / page).read_text("utf-8")
+    [link] = re.findall(rf"^\| {number} \| \[.+?\]\((.+?)\)", text, re.MULTILINE)
+    assert ROOT / "retos" / link == starter(number)
+    assert challenge_of(link) == number
 
 
 @pytest.mark.parametrize("number", NUMBERS)
-def test_judge_and_solutions_give_a_challenge_the_same_title(number):
+def test_a_solution_has_the_title_of_its_challenge_and_changes_the_code_of_its_starter(number):
+    """test_grade_programs.py has the judge grade it."""
     page = (ROOT / "docs" / "soluciones.md").read_text("utf-8")
     assert f"\n## Reto {number}: {CHALLENGES[number].title}\n" in page
+    before, after = map(ast.parse, (starter(number).read_text("utf-8"), solution(number)))
+    assert ast.dump(after) != ast.dump(before)
 
 
 @pytest.mark.parametrize("number", [6])
