@@ -9,6 +9,7 @@ import signal
 import subprocess
 import sys
 import threading
+import traceback
 import uuid
 from contextlib import contextmanager, redirect_stderr, redirect_stdout
 from dataclasses import dataclass, field, replace
@@ -60,6 +61,19 @@ def own_vhost(node, folder: Path):
     kit.close()
     if node.running:
         node.management.delete_vhost(vhost)
+
+
+class Watchdog(threading.Timer):
+    """After the timeout, it notes where the main thread is and gives it a Ctrl-C."""
+
+    def __init__(self, timeout: float):
+        super().__init__(timeout, self.interrupt)
+        self.stack = ""
+
+    def interrupt(self) -> None:
+        frame = sys._current_frames()[threading.main_thread().ident]
+        self.stack = "".join(traceback.format_stack(frame, limit=12))
+        _thread.interrupt_main()
 
 
 @dataclass
@@ -153,15 +167,15 @@ class Kit:
         **environment,
     ):
         """Like run(), but in this process, without the start of Python: for what is not about
-        processes. A traceback fails the test; after the timeout, the script gets a Ctrl-C. It waits
-        for PATIENCE_S only for dead letters that another program holds.
+        processes. A traceback fails the test, and so does the timeout. The script waits for
+        PATIENCE_S only for dead letters that another program holds.
 
         typed: what is typed at the terminal; None if there is no terminal.
         """
         main = importlib.import_module(Path(script).stem).main
         out, err = (io.TextIOWrapper(io.BytesIO(), "utf-8", newline="\n") for _ in range(2))
         handlers = {number: signal.getsignal(number) for number in (signal.SIGINT, signal.SIGTERM)}
-        watchdog = threading.Timer(timeout, _thread.interrupt_main)
+        watchdog = Watchdog(timeout)
         with pytest.MonkeyPatch.context() as patch, redirect_stdout(out), redirect_stderr(err):
             for name, value in self.environment(**environment).items():
                 patch.setenv(name, value)
@@ -183,7 +197,12 @@ class Kit:
                     signal.signal(number, handler)
         for stream in (out, err):
             stream.flush()
-        printed = (stream.buffer.getvalue().decode() for stream in (out, err))
+        printed = [stream.buffer.getvalue().decode() for stream in (out, err)]
+        if watchdog.stack:  # a consumer answers the Ctrl-C with 0, as if it had finished
+            pytest.fail(
+                f"{script} had not ended after {timeout} s. It was here:\n{watchdog.stack}"
+                f"It printed:\n{''.join(printed)}"
+            )
         return subprocess.CompletedProcess([script, *arguments], code, *printed)
 
     def call_ok(self, script: str, *arguments: str, **more):
