@@ -27,16 +27,23 @@ def test_queues_that_are_declared_while_the_disk_is_slow_confirm_an_event(own_ki
 
 
 @pytest.mark.slow
-@pytest.mark.flaky(reason="a busy machine delays the ticks")
 def test_the_counts_are_refreshed_more_often_than_by_default(kit):
     path = f"queues/{BrokerUrl(kit.url).vhost}?disable_stats=true&enable_queue_totals=true"
 
     def counted() -> int:
         return sum(queue.get("messages", 0) for queue in kit.node.management.request("GET", path))
 
-    kit.declare()
-    began_at = time.monotonic()
-    for count in range(1, 6):
+    def wait_for_a_refresh() -> None:
+        expected = counted() + 1
         kit.publish_event(queue="email_queue")
-        wait_until(lambda count=count: counted() == count, f"a count of {count}")
-    assert time.monotonic() - began_at < 4 * DEFAULT_TICK_S  # five ticks have four intervals
+        wait_until(lambda: counted() == expected, f"a count of {expected}")
+
+    def is_refreshed_twice_within_a_tick() -> bool:
+        began_at = time.monotonic()
+        wait_for_a_refresh()
+        wait_for_a_refresh()
+        return time.monotonic() - began_at < DEFAULT_TICK_S
+
+    kit.declare()
+    # A busy machine can spoil an attempt, but with the default tick none succeeds.
+    wait_until(is_refreshed_twice_within_a_tick, "two refreshes within one default tick")

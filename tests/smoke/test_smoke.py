@@ -192,10 +192,10 @@ def test_a_limit_of_the_vhost_is_named(team, limit, value, step, words):
     assert words in report.failure(step, "limit")
 
 
-@pytest.mark.flaky(reason="on a busy machine a retry that comes early is received late")
 def test_a_policy_that_shortens_the_delay_is_named(team, policy):
     policy("^kit-smoke.*retry", {"message-ttl": 1})
-    words = smoke(team).failure("retry", "policy")
+    # On a busy machine, even a retry that comes at once is received after the usual half second.
+    words = smoke(team, before="round_trip.DELAY_S = 20").failure("retry", "policy")
     assert "message-ttl = 1 (política «house»)" in words
 
 

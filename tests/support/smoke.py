@@ -44,9 +44,9 @@ class Report:
         return f"{first['detail']} {first['advice']}"
 
 
-def run(kit, *arguments: str, **environment: str) -> subprocess.CompletedProcess:
+def run(kit, *arguments: str, before: str = "", **environment: str) -> subprocess.CompletedProcess:
     done = subprocess.run(
-        command(*PATIENT, *arguments),
+        command(*PATIENT, *arguments, before=before),
         cwd=ROOT,
         env=kit.environment(**environment),
         stdin=subprocess.DEVNULL,
