@@ -6,71 +6,24 @@ the loop with poll(); pika's thread gives each answer to its message."""
 
 import logging
 import time
-from collections.abc import Callable, Set
-from dataclasses import dataclass, field
+from collections.abc import Callable
 from functools import partial
 from itertools import chain
 from threading import Event, RLock
 from typing import Any
 
-import pika
 from pika.spec import Basic
 
-from ._in_flight import InFlight, as_text
+from ._in_flight import InFlight
+from ._message import ACK, NACK, RETURN, TIMEOUT, Message
 from ._waiting import POLL_S, breakable
 from .connection import LOST, Broker, Channel, Connection
 from .errors import BrokerRefuses, ChannelLost, require_result
-from .retry import without_history
 from .settings import Settings
 
-ACK, NACK, RETURN, TIMEOUT = "ack", "nack", "return", "timeout"
 CONFIRM_TIMEOUT_S = 10  # without an ack: a new connection (docs/facts.md, broker 13 and 24)
 AGAIN_S = 0.5  # the pause before a message is sent again
 log = logging.getLogger(__name__)
-
-
-class EncodedProperties(pika.BasicProperties):
-    """Properties as they were at the call: the caller may change its object for the next one."""
-
-    def __init__(self, properties: pika.BasicProperties) -> None:
-        self._encoded = b"".join(properties.encode())
-
-    def encode(self) -> list[bytes]:
-        return [self._encoded]
-
-
-@dataclass(slots=True, eq=False)
-class Message:
-    """A message and the future of its answer: `answered` is set when it has one."""
-
-    id: str
-    exchange: str
-    routing_key: str
-    body: bytes
-    properties: pika.BasicProperties
-    mandatory: bool
-    noted: bool = False  # in the outbox, if there is one
-    answer: str = ""
-    failed: str = ""  # NACK or RETURN, until it is sent again
-    refused_at: float = 0.0  # its first nack on this connection; 0: none
-    abandoned: bool = False  # the caller no longer waits for it, so it is not sent again
-    answered: Event = field(default_factory=Event)
-    resend_after: Set[str] = frozenset()  # the loop resends it after each NACK, or one RETURN
-    owns_error: bool = False  # its caller gets an error only if this message has caused it
-    error: Exception | None = None  # why its answer is TIMEOUT before its time
-    alone: bool = False  # it may be one that the broker refuses, so no other travels with it
-    encoded: EncodedProperties = field(init=False, repr=False)
-
-    def __post_init__(self) -> None:
-        self.id = as_text(self.id)
-        self.encoded = EncodedProperties(self.properties)  # raises for a wrong property
-
-    @classmethod
-    def of_event(cls, exchange: str, key: str, body: bytes, id: str, **more: Any) -> "Message":
-        """It is persistent, and begins at its first attempt, whatever headers were passed on."""
-        new = pika.BasicProperties(message_id=id, delivery_mode=2, **more)
-        new.headers = new.headers and without_history(new.headers)
-        return cls(id, exchange, key, body, new, True, resend_after={NACK, RETURN}, owns_error=True)
 
 
 def _needs_same_permission(message: Message, other: Message) -> bool:

@@ -9,17 +9,11 @@ differently. Two that are equal in everything do: either one stands for the othe
 
 from collections.abc import Iterator
 from itertools import count, takewhile
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
-if TYPE_CHECKING:
-    from ._confirms import Message
+from ._message import Message, as_text
 
 _Likeness = tuple[str, str, str, bytes]  # the exchange, the routing key, the id and the body
-
-
-def as_text(name: object) -> str:
-    """pika sends a name that is given as bytes, and returns it as text."""
-    return name.decode(errors="replace") if isinstance(name, bytes) else str(name)
 
 
 def _likeness(exchange: object, routing_key: object, message_id: object, body: Any) -> _Likeness:
@@ -42,13 +36,13 @@ class InFlight:
     def __len__(self) -> int:
         return len(self._messages)
 
-    def __iter__(self) -> "Iterator[Message]":
+    def __iter__(self) -> Iterator[Message]:
         return iter(self._messages.values())
 
-    def oldest(self) -> "Message | None":
+    def oldest(self) -> Message | None:
         return next(iter(self), None)
 
-    def add(self, message: "Message") -> bool:
+    def add(self, message: Message) -> bool:
         """Note a message that is about to be published. Return False if it has to wait, because
         its return could be taken for that of another message."""
         if not message.mandatory:  # the broker never returns it
@@ -64,7 +58,7 @@ class InFlight:
         alike.append(tag)
         return True
 
-    def take_return(self, frame: Any, properties: Any, body: bytes) -> "Message | None":
+    def take_return(self, frame: Any, properties: Any, body: bytes) -> Message | None:
         """Return the message of a basic.return. It stays here, because its confirm follows."""
         likeness = _likeness(frame.exchange, frame.routing_key, properties.message_id, body)
         if likeness not in self._tags_by_likeness:  # the channel was given up
@@ -73,7 +67,7 @@ class InFlight:
         self._expect_no_return(tag)
         return self._messages[tag]
 
-    def take_confirm(self, last_tag: int, multiple: bool) -> "list[Message]":
+    def take_confirm(self, last_tag: int, multiple: bool) -> list[Message]:
         """Remove and return the message of an ack or a nack, or all messages up to it."""
         if multiple:
             tags = list(takewhile(lambda tag: tag <= last_tag, self._messages))

@@ -16,7 +16,8 @@ from functools import partial
 from typing import Any
 
 from . import exchange
-from ._confirms import ACK, CONFIRM_TIMEOUT_S, NACK, RETURN, ConfirmLoop, Message
+from ._confirms import CONFIRM_TIMEOUT_S, ConfirmLoop
+from ._message import ACK, NACK, RETURN, Message
 from ._outbox_holds import Cause, Hold, Holds
 from ._outbox_ids import MessageIds
 from ._outbox_rows import EXTRA_COLUMNS, SHAPE, Row, WrongRow, parse_rows

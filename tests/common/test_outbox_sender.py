@@ -13,7 +13,6 @@ from common import (
     BrokerRefuses,
     OutboxSender,
     Settings,
-    _confirms,
     _outbox,
 )
 from tests.support.fault_proxy import Proxy
@@ -71,7 +70,7 @@ def test_rows_wait_for_a_broker_that_is_away(kit, settings, records):
 def test_no_message_piles_up_while_the_broker_is_away(monkeypatch):
     def read(count):
         gc.collect()
-        kept.append(sum(type(value) is _confirms.Message for value in gc.get_objects()))
+        kept.append(sum(type(value) is _message.Message for value in gc.get_objects()))
         return [(one, "{}") for one in IDS[:count]]
 
     monkeypatch.setattr(_outbox, "CONFIRM_TIMEOUT_S", 0.01)

@@ -30,6 +30,7 @@ HELPERS = (
     "exchange.py",
     "_confirms.py",
     "_in_flight.py",
+    "_message.py",
     "_outbox.py",
     "_outbox_holds.py",
     "_outbox_ids.py",
