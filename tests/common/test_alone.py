@@ -60,6 +60,7 @@ def printed(folder, *command) -> str:
 
 
 @pytest.mark.parametrize("name", ["rabbit", "common"])
+@pytest.mark.windows(reason="people take common/ into programs on Windows")
 def test_importing_a_copy_changes_nothing_in_the_program(service, name):
     (service / "rabbit").rename(service / name)
     assert printed(service, *BARE_PYTHON, "-c", IMPORT_ALL, name) == ""
@@ -144,6 +145,7 @@ def test_a_handler_that_returns_nothing_is_not_logged_as_a_duplicate(kit, caplog
     assert [record.code for record in caplog.records] == ["consuming", "done", "duplicate"]
 
 
+@pytest.mark.windows(reason="people take common/ into programs on Windows")
 def test_a_loop_that_is_left_with_a_break_keeps_what_it_has_done(kit):
     publish_orders(settings_of(kit), range(5))
     ledger = Ledger(":memory:")
@@ -179,6 +181,7 @@ def test_publish_declares_a_deleted_queue_again_and_raises_if_there_is_none(kit)
     assert (body, properties.delivery_mode, properties.content_type) == (b"second", 2, "text/plain")
 
 
+@pytest.mark.windows(reason="people take common/ into programs on Windows")
 def test_a_message_that_cannot_be_written_does_not_spoil_the_next(kit):
     with ConfirmedChannel(settings_of(kit)) as channel:
         with pytest.raises(pika.exceptions.ShortStringTooLong):

@@ -315,6 +315,7 @@ def test_an_event_that_is_too_large_for_the_broker_exits_with_65_and_stays_in_th
 
 
 @pytest.mark.any_broker
+@pytest.mark.only_on_rabbitmq("3.10", reason="RabbitMQ 4 accepts no message over 16 MiB")
 def test_a_message_of_70_mb_takes_no_other_event_to_the_dead_letters(own_kit):
     try:
         with ConfirmedChannel(

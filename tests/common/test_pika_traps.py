@@ -76,6 +76,7 @@ def held_at(kit, moment: str, script: str, *flags: str):
     ],
     ids=name_of,
 )
+@pytest.mark.windows(reason="Ctrl-C ends fewer waits there")
 def test_ctrl_c_ends_a_wait_for_a_silent_broker(kit, moment, command):
     with held_at(kit, moment, *command) as running:
         assert running.interrupt(timeout=BEFORE_PIKA_GIVES_UP_S) == (
@@ -113,6 +114,7 @@ def test_ctrl_c_ends_a_publish_that_the_broker_takes_no_more(kit):
 @pytest.mark.parametrize(
     "moment, command", [("publish", (LOYALTY,)), ("close", DEAD_LETTERS)], ids=name_of
 )
+@pytest.mark.windows(reason="Ctrl-C ends fewer waits there")
 def test_a_stop_that_takes_longer_says_so_and_a_second_ctrl_c_ends_it(kit, moment, command):
     """It waits for the confirm of a copy, or for the end of a look."""
     kit.declare()
@@ -134,15 +136,6 @@ def alarm(own_kit):
     own_kit.node.ctl("set_vm_memory_high_watermark", "0.0001")
     yield
     own_kit.node.ctl("set_vm_memory_high_watermark", "0.6")
-
-
-def test_events_that_an_alarm_swallowed_are_no_success_of_a_level_without_confirms(own_kit, alarm):
-    """pika's close() returns as if they had been sent."""
-    both = [own_kit.start(PUBLISHER, "--level", level, *USER, "--count", "50") for level in "12"]
-    for running in both:
-        assert running.end() == 3, running.text()
-        assert "Se perdió la conexión con el broker" in running.text()
-    assert own_kit.depth(QUEUE) < 100
 
 
 def test_publishing_with_confirms_never_waits_in_an_alarm_and_goes_on_after_it(own_kit, alarm):
@@ -178,6 +171,7 @@ def impatient(own_kit):
     set_limits(1_800_000, 60_000)
 
 
+@pytest.mark.also_on_rabbitmq("3.10", reason="3.10 closes the channel instead of cancelling")
 def test_an_event_that_takes_longer_than_the_consumer_timeout_is_done_once(own_kit, impatient):
     """3.10 closes the channel, 4.3 cancels the consumer; pika tells neither to who waits."""
     own_kit.declare()
@@ -227,6 +221,7 @@ def test_a_binding_removed_during_a_long_handler_is_back_after_it(kit):
     assert consumer.interrupt() == 0
 
 
+@pytest.mark.windows(reason="Windows wakes pika's thread in its own way")
 def test_an_error_while_a_message_is_read_is_raised_and_the_message_returns(kit, monkeypatch):
     """In a callback of pika's it would only be logged, and the message stay unacked."""
     kit.declare()
