@@ -3,7 +3,7 @@ data, so that both exist or neither does. OutboxSender publishes the rows, in ro
 
     read the oldest rows -> try the held-back ones that are due -> publish the new ones
 
-A row is deleted only after its confirm. One that cannot be sent stays, and holds up no other.
+A row is deleted only after its confirm. One that cannot be sent stays, and the others go on.
 """
 
 import logging

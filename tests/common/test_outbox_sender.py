@@ -9,12 +9,7 @@ from dataclasses import replace
 
 import pytest
 
-from common import (
-    BrokerRefuses,
-    OutboxSender,
-    Settings,
-    _outbox,
-)
+from common import BrokerRefuses, OutboxSender, Settings, _message, _outbox
 from tests.support.fault_proxy import Proxy
 from tests.support.orders import through
 from tests.support.outbox_table import IDS, QUEUE, Table, arrived, declare
