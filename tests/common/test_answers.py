@@ -73,6 +73,7 @@ def answers_to(kit, messages):
 
 
 @pytest.mark.slow
+@pytest.mark.also_on_rabbitmq("3.10", reason="each version orders returns and acks in its way")
 @pytest.mark.parametrize("seed", range(FIRST_SEED, FIRST_SEED + SEEDS))
 def test_each_answer_says_where_its_message_is(kit, seed):
     messages = list(random_messages(seed))
