@@ -20,7 +20,7 @@ class WalFile:
     """The three files. One thread uses it at a time; other processes may use the same files."""
 
     def __init__(self, path: Path) -> None:
-        self._path = path.resolve()  # SQLite puts the -wal beside the target of a link
+        self._path = Path(os.path.realpath(path))  # the -wal lies beside the target of a link
         self.wal = Path(f"{self._path}-wal")
         self.mark_file = Path(f"{self._path}-mark")
         self._mark: str | None = None  # of the last look at the file
@@ -85,7 +85,8 @@ class WalFile:
         if self.is_in_place():
             db.close()
             if not self.wal.exists():
-                self.mark_file.unlink(missing_ok=True)
+                with suppress(OSError):
+                    self.mark_file.unlink()
             return
         # The last connection to close would write the -wal into the file that is there now, unless
         # it is read-only.
