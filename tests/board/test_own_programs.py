@@ -27,15 +27,16 @@ from tests.support.browser import (
 from tests.support.other_languages import node  # noqa: F401  (a fixture)
 from tests.support.paths import ROOT
 from tests.support.running import Running
-from tests.support.waiting import wait_until
+from tests.support.waiting import WAIT_S, wait_until
 
 pytestmark = [
     pytest.mark.any_broker,
-    pytest.mark.flaky(reason="the board waits only two seconds for the listing of a new queue"),
     pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated"),
 ]
 
 TUTORIALS = ROOT / "tests" / "support" / "tutorials"
+# The board waits two seconds for the listing of a new queue, and a busy machine takes longer.
+WAIT_FOR_LISTINGS = f"from tools.trace import tracker; tracker.TOPOLOGY_TIMEOUT_S = {WAIT_S}"
 
 
 class Student:
@@ -45,7 +46,9 @@ class Student:
 
     def __init__(self, kit, page, empty=True):
         self.kit, self.page = kit, page
-        self.board = Board(kit.with_api(), folder=kit.state / "no node", empty=empty)
+        self.board = Board(
+            kit.with_api(), folder=kit.state / "no node", more=WAIT_FOR_LISTINGS, empty=empty
+        )
         port = re.search(r"RABBITMQ_URL=\S+:(\d+)/", self.board.process.text())[1]
         self.url = BrokerUrl(kit.url).with_address("127.0.0.1", int(port))
         self.program, self.environment = [sys.executable, str(TUTORIALS / "tutorial.py")], {}
