@@ -22,6 +22,7 @@ WHOLE_FILES = {
         "judge/test_grade.py": "the judge starts and kills programs without POSIX signals",
         "scripts/test_consumers.py": "a class starts and stops the consumers on Windows",
         "scripts/test_dead_letters.py": "exports have the paths and encodings of Windows",
+        "scripts/test_users_file.py": "Windows locks and replaces an open file in its own way",
         "scripts/test_users_service.py": "Windows binds and resets sockets in its own way",
         "terminal/test_console.py": "Windows has its own consoles and code pages",
         "terminal/test_settings.py": "editors and shells of Windows write .env differently",
