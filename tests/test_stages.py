@@ -129,22 +129,22 @@ def test_the_shards_have_each_test_once_and_take_equally_long(run_stage, tmp_pat
     text = "@mark.faults\ndef test_long(): pass\n"
     text += "".join(f"@mark.slow\ndef test_{name}(): pass\n" for name in "abcd")
     assert [run_stage("rest", text, shard=shard).returncode for shard in ("1/2", "2/2")] == [0, 0]
-    assert passed_in(tmp_path / "rest-1-of-2.txt") == {"long"}
-    assert passed_in(tmp_path / "rest-2-of-2.txt") == set("abcd")
+    assert passed_in(tmp_path / "rest-1-of-2.txt") == set("abcd")
+    assert passed_in(tmp_path / "rest-2-of-2.txt") == {"long"}
     assert run_stage("rest", text, shard="3/2").returncode == pytest.ExitCode.USAGE_ERROR
 
 
 @pytest.mark.extras
 @pytest.mark.skipif(bool(dev_tools.missing_packages(dev_tools.XDIST)), reason="no pytest-xdist")
 @pytest.mark.parametrize("scope, workers", [("function", 2), ("module", 1), ("session", 1)])
-def test_the_slow_tests_of_a_file_are_divided_unless_they_share_a_fixture(
+def test_the_fault_tests_of_a_file_are_divided_unless_they_share_a_fixture(
     run_stage, tmp_path, scope, workers
 ):
     text = f"""
 @pytest.fixture(scope="{scope}")
 def node(worker_id): open(worker_id + ".worker", "w").close()
 """
-    text += "".join(f"@mark.slow\ndef test_{name}(node): pass\n" for name in "abcd")
+    text += "".join(f"@mark.faults\ndef test_{name}(node): pass\n" for name in "abcd")
     run_stage("rest", text, *parallel_options(2, by_test=True))
     assert passed_in(tmp_path / "rest.txt") == set("abcd")
     assert len(list(tmp_path.glob("*.worker"))) == workers

@@ -6,11 +6,22 @@ from collections import defaultdict
 import pytest
 
 from tests.support.paths import ROOT
-from tests.support.selection import NOT_QUICK, markers_of
+from tests.support.selection import markers_of
 
 DURATIONS = ROOT / ".ci" / "durations.json"  # test function -> seconds of one of its cases
 DEFAULTS_S = {"faults": 30, "slow": 8, "broker": 1}  # for a test without a record
 SHORTEST_S = 0.05
+# Like the fault tests, the slow tests of these long files may run beside each other: they use no
+# fixed port, path or user. The tests of any other file run one after the other.
+DIVIDED_FILES = {
+    ROOT / "tests" / name
+    for name in (
+        "docs/test_lab.py",
+        "judge/test_hints.py",
+        "released/test_released.py",
+        "smoke/test_nodes.py",
+    )
+}
 
 
 def function_of(test_id: str) -> str:
@@ -40,7 +51,9 @@ def has_fixture_of_its_file(item) -> bool:
 
 def group_of(item) -> str | None:
     """Return the name of the tests that stay together, or None if any worker may take this one."""
-    if markers_of(item) & NOT_QUICK and not has_fixture_of_its_file(item):
+    markers = markers_of(item)
+    is_divided = "faults" in markers or ("slow" in markers and item.path in DIVIDED_FILES)
+    if is_divided and not has_fixture_of_its_file(item):
         return None
     return f"{item.path.parent.name}.{item.path.stem}"
 

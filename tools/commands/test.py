@@ -151,7 +151,7 @@ def rerun_options() -> list[str]:
 def parallel_options(workers: int, by_test: bool = False) -> list[str]:
     """Give each worker one whole file after another, in the order of collection.
 
-    by_test: hand out slow tests one by one, as tests/support/scheduling.py allows."""
+    by_test: divide the long files, as far as tests/support/scheduling.py allows."""
     if dev_tools.missing_packages(dev_tools.XDIST):
         console.print_line("Falta pytest-xdist: las pruebas van una tras otra, y tardan más.")
         return []
