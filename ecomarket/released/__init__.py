@@ -68,7 +68,7 @@ MOVED = {  # the modules of 710ba27 and before, and where they are now
 }
 RENAMED = {  # the modules of 80d967d and b942c0e, whose programs need nothing of behaviour.py
     "common.copies": "common._copies",
-    "common.message": "common._confirms",
+    "common.message": "common._message",
     "common.pika_patches": "common._pika_patches",
     "common.urls": "common._urls",
     "common.waiting": "common._waiting",
