@@ -11,6 +11,7 @@ import pytest
 
 from ecomarket import CONSUMERS, events
 from terminal.urls import BrokerUrl
+from tests.support.paths import ROOT
 from tests.support.refusals import SECRET, assert_refused
 from tests.support.signups import (
     JSON,
@@ -365,16 +366,25 @@ def test_a_body_that_is_cut_short_stores_nothing(shared):
     assert stored_users(kit) == before
 
 
-@pytest.mark.flaky(reason="a silent client is answered after 10 s")
-def test_clients_that_send_nothing_hold_up_neither_a_request_nor_the_stop(offline):
-    service = start_service(offline)
+WITHOUT_TIMEOUT = """
+import users_service
+from ecomarket.web._handler import Handler
+Handler.timeout = None
+users_service.cli.run(users_service.main)
+"""
+
+
+def test_clients_that_send_nothing_hold_up_neither_a_request_nor_the_stop(offline, tmp_path):
+    script = tmp_path / "without_timeout.py"
+    script.write_text(WITHOUT_TIMEOUT)
+    service = start_service(offline, script=script, PYTHONPATH=str(ROOT))
     with ExitStack() as stack:
         silent = [stack.enter_context(connected(service.port)) for _ in range(20)]
         silent[0].sendall(POST + b"Content-Length: 500\r\n\r\n")
         register(service.port)
         assert service.interrupt() == 0
         with suppress(ConnectionResetError):
-            assert silent[0].recv(1) == b""  # after its timeout, it would have got an answer
+            assert silent[0].recv(1) == b""
 
 
 # ---------------------------------------------------------------- Idempotency-Key
