@@ -35,12 +35,16 @@ class Handler(BaseHTTPRequestHandler):
     _allowed_origin = ""
 
     def answer(self) -> None:
+        origin = self.headers.get("Origin", "")
+        self._allowed_origin = origin if _origins.is_allowed(origin) else ""
+        objection = _origins.objection(origin)
         try:
-            self._allowed_origin = _origins.allowed(self.headers.get("Origin"))
+            if self.command == "OPTIONS" and objection:
+                raise Refusal(403, objection)
             if self.command == "OPTIONS" and self._allowed_origin:
                 self._send(204, None, _origins.preflight_headers(self.headers))
             else:
-                self._call(self._route())
+                self._call(self._route(), objection)
         except Refusal as refusal:
             self._refuse(refusal)
 
@@ -65,8 +69,10 @@ class Handler(BaseHTTPRequestHandler):
             if name.split()[1] == path
         }
 
-    def _call(self, route: Callable[[Request], Response]) -> None:
+    def _call(self, route: Callable[[Request], Response], objection: str) -> None:
         request = _reading.read_request(self)
+        if objection:
+            request.warnings.append(objection)
         self.server.answering.add(self)
         try:
             status, content = _response_of(route, request)

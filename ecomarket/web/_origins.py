@@ -1,6 +1,8 @@
 """Which web pages may call the service: those that this computer serves, and no others.
 
-Otherwise, any page that a student visits could register users.
+Otherwise, any page that a student visits could register users. A browser asks before it sends JSON
+(the preflight), and that is where a page is refused. A request that comes without asking is a
+program's, such as a proxy's, and only gets a warning.
 Source: https://fetch.spec.whatwg.org/#http-cors-protocol
 """
 
@@ -9,26 +11,27 @@ import re
 from email.message import Message
 
 from ecomarket.formats.fields import shown
-from ecomarket.web._messages import Refusal
 
 _PAGE = re.compile(r"https?://(?:\[([0-9a-f:]+)\]|([a-z0-9.-]+))(?::[0-9]+)?")
 _APPLICATION = re.compile(r"(?!https?:)[a-z][a-z0-9+.-]*://\S*", re.IGNORECASE)
 _ADVICE = "sírvela con python -m http.server 8080, y ábrela en http://localhost:8080."
 
 
-def allowed(origin: str | None) -> str:
-    """Return the origin if its pages may read the answer, or "" if the client is no page, such as
-    curl or a browser's extension. Raises Refusal."""
-    if origin is None or _APPLICATION.fullmatch(origin):
-        return ""
+def is_allowed(origin: str) -> bool:
     page = _PAGE.fullmatch(origin)
-    if page and _is_this_computer(page[1] or page[2]):
-        return origin
+    return bool(page and _is_this_computer(page[1] or page[2]))
+
+
+def objection(origin: str) -> str:
+    """Say why pages of this origin may not call. Return "" if they may, or if the client is no
+    page, such as curl or a browser's extension."""
+    if not origin or is_allowed(origin) or _APPLICATION.fullmatch(origin):
+        return ""
     if origin == "null":  # a frame of any site can send it too
         cause = "La página no dice de dónde viene (Origin: null), como pasa al abrirla como archivo"
     else:
         cause = f"La página de {shown(origin)} no viene de localhost"
-    raise Refusal(403, f"{cause}, y no puede llamar al servicio. Si es tuya, {_ADVICE}")
+    return f"{cause}, y el navegador no le deja usar el servicio. Si es tuya, {_ADVICE}"
 
 
 def preflight_headers(asked: Message) -> dict[str, str]:

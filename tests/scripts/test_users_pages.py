@@ -88,9 +88,15 @@ def test_a_page_of_this_computer_may_call(shared, origin):
 def test_a_page_of_another_origin_is_refused_and_a_line_says_why(shared, origin):
     kit, service = shared
     before = stored_users(kit)
-    assert ask(service.port, "OPTIONS", origin) == ask(service.port, "POST", origin) == (403, None)
+    assert ask(service.port, "OPTIONS", origin) == (403, None)
     assert stored_users(kit) == before
-    assert "no puede llamar al servicio" in service.wait_for(origin, count=2)[0]
+    assert "no le deja usar el servicio" in service.wait_for(origin)[0]
+
+
+def test_a_proxy_that_forwards_another_origin_works_as_released_and_gets_a_warning(shared):
+    _, service = shared
+    assert ask(service.port, "POST", "http://192.168.1.7:5173") == (201, None)
+    service.wait_for('aviso: La página de "http://192.168.1.7:5173"')
 
 
 def test_a_client_that_is_a_browsers_extension_works_as_released(shared):
@@ -120,5 +126,6 @@ def test_fetch_from_a_page_that_is_opened_as_a_file_stores_nothing(shared, site,
     url = f"http://127.0.0.1:{service.port}/users"
     tab.goto((tmp_path / "index.html").as_uri())
     assert tab.evaluate(FETCH, [url, REGISTER]) == [0, "TypeError"]
+    assert tab.evaluate(FETCH, [url, REGISTER | {"mode": "no-cors"}])[0] == 0  # without a preflight
     service.wait_for("Origin: null", count=lines + 1)
     assert stored_users(kit) == before
