@@ -3,15 +3,16 @@
   python benchmarks/soak.py --minutes 5
   python benchmarks/soak.py --minutes 5 --seed 42     otra vez los mismos fallos, en el mismo orden
 
-Un broker privado, un publicador de nivel 3 y los tres consumidores, detrás de un proxy que
-estropea la red (Linux y macOS). Verás una línea por segundo. Sale con código 0 si las cuentas
-cuadran y con código 1 si no.
+Un broker privado, un publicador de nivel 3, users_service.py y los tres consumidores, detrás de un
+proxy que estropea la red (Linux y macOS). Verás una línea por segundo. Sale con código 0 si las
+cuentas cuadran, y con código 1 si no, o si la memoria del servicio crece mientras falta el broker.
 """
 
 import argparse
 import json
 import random
 import signal
+import subprocess
 import sys
 import tempfile
 import threading
@@ -28,6 +29,7 @@ from typing import NoReturn
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent))
 
 from terminal import cli, console
+from benchmarks.soak_service import Service
 from common.exchange import DEAD_LETTER_QUEUE
 from ecomarket import CONSUMERS
 from ecomarket.outbox import Outbox
@@ -39,9 +41,14 @@ from tests.support.fault_proxy import Proxy
 from tests.support.kit import Kit
 from tests.support.running import Running
 from tools.brokers.node import Node
+from tools.system.ports import free_port
 
 RATE = 100  # events per second
 SLICE = 5 * RATE  # events of one publisher; then the next one starts
+REQUEST_RATE = 10  # requests per second to users_service.py
+OUTAGE_S = 60
+OUTAGE_BASELINE_S = 20  # by then, the sender has read the rows that wait
+MOST_GROWTH_MB = 10  # in the rest of an outage: less than one more copy of those rows
 SIMULATE_EVERY_S = 3
 SIMULATIONS = ("flaky", "permanent", "duplicate", "crash", *("flaky", "permanent", "duplicate") * 2)
 COUNTS = {"flaky": 20, "permanent": 3, "duplicate": 10, "crash": 1}  # one crash event: six crashes
@@ -56,6 +63,7 @@ STOPPED_S = 2
 POLL_S = 0.1
 KILLED = -signal.SIGKILL
 NO_FAULT = "ninguno"
+OUTAGE = "broker ausente"
 
 
 class Soak:
@@ -71,6 +79,9 @@ class Soak:
         self.interrupted = False
         self.consumers: dict[str, Running] = {}
         self.publisher: Running | None = None
+        port = free_port()
+        self.service = Service(self.start("users_service.py", "--port", str(port)), port, kit.state)
+        self.growths_mb: list[float] = []  # of the service's memory, in each whole outage
         self.expected_codes: dict[Running, int] = {}  # of the scripts that a fault ends
         self.attempts: list[int] = []
         self.published: set[str] = set()  # confirmed to publishers that have ended
@@ -80,12 +91,13 @@ class Soak:
         self.fault = NO_FAULT
         self.faults: Counter[str] = Counter()
         self.errors: list[str] = []
-        self.sources = [threading.Thread(target=loop)
-                        for loop in (self.publish, self.simulate, self.inject_faults)]
+        self.sources = [threading.Thread(target=loop) for loop in (
+            self.publish, self.register, self.simulate, self.inject_faults)]
         self.sinks = [threading.Thread(target=self.consume, args=[name]) for name in CONSUMERS]
 
     def run(self, traffic_s: float) -> None:
         threading.excepthook = self.thread_failed
+        self.wait(self.service.listens, "arrancar users_service.py")
         threading.Thread(target=self.count_queues, daemon=True).start()
         for thread in self.sinks + self.sources:
             thread.start()
@@ -95,6 +107,7 @@ class Soak:
                 self.ending.set()
         self.drain()
         self.stopping = True
+        self.stop_service()
         for consumer in self.consumers.values():
             self.end(consumer, signal.SIGINT, 0)
         for thread in self.sinks:
@@ -108,6 +121,8 @@ class Soak:
         while time.monotonic() - busy_at < QUIET_S:
             self.show()
             time.sleep(1)
+            if self.service.script.process.poll() is not None:
+                return  # stop_service() reports it
             if any(thread.is_alive() for thread in self.sources) or not self.is_drained():
                 busy_at = time.monotonic()
             if time.monotonic() > deadline:
@@ -118,8 +133,8 @@ class Soak:
         """Whether only dead letters are left, and they explain every event without an effect."""
         queued = self.queues.copy()
         dead = queued.pop(DEAD_LETTER_QUEUE, 0)
-        sent = self.published | self.simulated
-        return bool(queued) and not queued.total() and all(
+        sent = self.sent()
+        return bool(queued) and not queued.total() and not self.service.waiting() and all(
             len(sent - self.scene.done(name)) <= dead for name in CONSUMERS)
 
     def close(self) -> None:
@@ -129,6 +144,7 @@ class Soak:
         while any(thread.is_alive() for thread in self.sinks + self.sources):
             self.kit.close()
             time.sleep(POLL_S)
+        self.service.script.kill()
 
     def elapsed(self) -> float:
         return time.monotonic() - self.started_at
@@ -157,6 +173,23 @@ class Soak:
             self.publisher = publisher
             code = self.wait_for_exit(publisher, 0)
             self.published |= confirmed(publisher)
+
+    def register(self) -> None:
+        """The service must accept each user, whatever the fault."""
+        while not self.ending.wait(1 / REQUEST_RATE):
+            self.attempts.append(1)
+            self.service.register()
+
+    def stop_service(self) -> None:
+        script = self.service.script
+        if script.process.poll() is not None:
+            self.report_error("users_service.py terminó antes de tiempo")
+        script.ctrl_c()
+        try:
+            script.end(STOP_S)
+        except subprocess.TimeoutExpired:
+            script.kill()
+        self.wait_for_exit(script, 0)
 
     def simulate(self) -> None:
         for mode, consumer in zip(cycle(SIMULATIONS), cycle(CONSUMERS)):
@@ -188,6 +221,10 @@ class Soak:
 
     # Counts.
 
+    def sent(self) -> set[str]:
+        """The events that must reach every consumer."""
+        return self.published | self.simulated | set(self.service.accepted)
+
     def progress(self) -> list[int]:
         """The events confirmed to the publishers, and those each consumer has processed."""
         publisher = self.publisher
@@ -204,8 +241,8 @@ class Soak:
             time.sleep(1)
 
     def show(self) -> None:
-        for consumer in list(self.consumers.values()):
-            consumer.out.clear()
+        for script in [*self.consumers.values(), self.service.script]:
+            script.out.clear()
         minutes, seconds = divmod(int(self.elapsed()), 60)
         queues = self.queues.copy()
         dead = queues.pop(DEAD_LETTER_QUEUE, "?")
@@ -213,7 +250,8 @@ class Soak:
         each = " ".join(f"{name} {count}" for name, count in zip(CONSUMERS, done))
         console.print_line(
             f"{minutes:02}:{seconds:02} pedidos {sum(self.attempts)}"
-            f" confirmados {sent + len(self.simulated)} · procesados {each}"
+            f" confirmados {sent + len(self.simulated)}"
+            f" registrados {len(self.service.accepted)} · procesados {each}"
             f" · mensajes fallidos {dead} · en cola {queues.total() if queues else '?'}"
             f" · fallo: {self.fault}")
 
@@ -222,7 +260,8 @@ class Soak:
     def inject_faults(self) -> None:
         self.recover()
         while not self.ending.is_set():
-            for name in self.random.sample(list(FAULTS), len(FAULTS)):
+            others = [name for name in FAULTS if name != OUTAGE]
+            for name in [OUTAGE, *self.random.sample(others, len(others))]:  # also in a short run
                 if self.ending.wait(self.random.uniform(1, 3)):
                     return
                 self.fault = name
@@ -256,6 +295,29 @@ class Soak:
             action()
         self.wait(lambda: any(cuts(script) > count for script, count in before.items()),
                   "cortar una conexión")
+
+    def outage(self) -> None:
+        """Stop the broker for long. The service's rows wait, in flat memory, and then leave."""
+        self.node.stop()
+        try:
+            large = self.service.store_large_events()
+            self.attempts.append(len(large))
+            self.check_memory_stays_flat()
+        finally:
+            self.node.start()
+        self.wait(lambda: all(large <= self.scene.done(name) for name in CONSUMERS),
+                  "que lleguen los eventos que esperaban en el servicio")
+
+    def check_memory_stays_flat(self) -> None:
+        self.ending.wait(OUTAGE_BASELINE_S)
+        before_mb = self.service.resident_mb()
+        if self.ending.wait(OUTAGE_S - OUTAGE_BASELINE_S):
+            return
+        after_mb = self.service.resident_mb()
+        self.growths_mb.append(after_mb - before_mb)
+        if after_mb - before_mb >= MOST_GROWTH_MB:
+            self.report_error("la memoria de users_service.py creció sin el broker:"
+                              f" de {before_mb:.0f} a {after_mb:.0f} MB")
 
     def block_confirms(self, begin: Callable[[], object], end: Callable[[], object],
                        seconds: float) -> None:
@@ -314,6 +376,7 @@ class Soak:
 
 
 FAULTS: dict[str, Callable[[Soak], None]] = {
+    OUTAGE: Soak.outage,
     "broker matado": lambda soak: soak.cut(soak.node.kill, soak.node.start),
     "broker reiniciado": lambda soak: soak.cut(soak.node.stop, soak.node.start),
     "broker congelado": lambda soak: soak.block_confirms(
@@ -342,18 +405,25 @@ def check(soak: Soak) -> None:
     summary = soak.kit.run_ok("dead_letter_consumer.py", "--summary", "--json").stdout
     groups = [json.loads(line) for line in summary.splitlines()]
     try:
-        taken = account.take(soak.kit, sum(soak.attempts), soak.published | soak.simulated)
+        taken = account.take(soak.kit, sum(soak.attempts), soak.sent())
     except AssertionError as error:
         assertion = traceback.extract_tb(error.__traceback__)[-1].line
         soak.report_error(f"un efecto no está una sola vez: {assertion}")
         return
-    console.print_line(f"pedidos {taken.attempted}, confirmados {len(taken.confirmed)}")
+    console.print_line(f"pedidos {taken.attempted},"
+                       f" confirmados o registrados {len(taken.confirmed)}")
     for line in table_of(taken):
         console.print_line(line)
     console.print_line("mensajes fallidos: "
                        + ", ".join("{consumer} {error} {count}".format(**one) for one in groups))
     console.print_line("fallos: "
                        + ", ".join(f"{name} {count}" for name, count in soak.faults.items()))
+    if soak.growths_mb:
+        console.print_line("memoria de users_service.py sin el broker: "
+                           + ", ".join(f"{growth:+.1f} MB" for growth in soak.growths_mb))
+    else:
+        console.print_line("No se ha comprobado la memoria de users_service.py sin el broker:"
+                           " hacen falta unos 3 minutos.", "warn")
     for name in CONSUMERS:
         dead, expected_dead = set(taken.dead[name]), soak.expected_dead[name]
         report_ids(soak, name, "se perdieron", taken.lost().get(name, ()))
