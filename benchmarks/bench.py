@@ -25,10 +25,12 @@ from typing import Any
 
 from terminal import cli, console
 from benchmarks import race, report
+from benchmarks.backlog import backlog
 from benchmarks.letters import SCRIPT as DEAD
 from benchmarks.letters import letters
 from benchmarks.others import Peer, available, draw
 from benchmarks.rig import (
+    EVENTS,
     PUBLISHER,
     SCRIPTS,
     TIMEOUT_S,
@@ -55,7 +57,6 @@ from tools.brokers import discovery
 from tools.brokers.node import Node
 from tools.brokers.probes import answers_amqp
 
-EVENTS = 30_000  # per round: a script's start-up takes at most a tenth of the time
 QUICK_EVENTS = 600
 MANY = 10  # times EVENTS, to show that memory does not grow with the count
 LATENCY_RATE = 100  # events per second
@@ -267,6 +268,7 @@ PARTS = {
         race.distant,
         race.consume,
         race.outbox,
+        backlog,
         race.work,
         race.flow,
         signup,
@@ -288,6 +290,8 @@ def main(parts: list[str], rounds: int, quick: bool, out: Path, yes: bool) -> in
     if unknown:
         cli.wrong_usage(f"no se mide {', '.join(sorted(unknown))}; se mide {', '.join(PARTS)}")
     parts = parts or list(PARTS)
+    if "outbox" in parts and "backlog" not in parts:  # its second half, which needs no peers
+        parts = [*parts, "backlog"]
     beside_peers = any(hasattr(race, part) for part in parts)
     if beside_peers and sys.version_info < (3, 11):
         alone = ", ".join(part for part in PARTS if not hasattr(race, part))

@@ -25,6 +25,7 @@ from benchmarks.rig import (
     Bench,
     BenchError,
     Race,
+    cpu_seconds,
     wait_for_consumers,
     wait_until,
 )
@@ -99,12 +100,8 @@ def publish_rates(bench: Bench, peers: list[Peer]) -> dict:
 
 def cpu_us(node: Node) -> tuple[float, float]:
     """Return the CPU microseconds of the broker (Linux only) and of all finished children."""
-    stat, broker_us = Path(f"/proc/{node.pid}/stat"), 0.0
-    if stat.exists():
-        ticks = stat.read_text(encoding="utf-8").rpartition(")")[2].split()[11:13]
-        broker_us = sum(map(int, ticks)) * 1e6 / os.sysconf("SC_CLK_TCK")
     times = os.times()
-    return broker_us, 1e6 * (times.children_user + times.children_system)
+    return 1e6 * cpu_seconds(node.pid), 1e6 * (times.children_user + times.children_system)
 
 
 def threads(bench: Bench) -> dict:

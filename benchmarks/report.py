@@ -1,5 +1,6 @@
 """The results of `kit.py bench` as Markdown tables, for the screen and docs/dev/performance.md."""
 
+import math
 import re
 from collections import defaultdict
 from collections.abc import Callable
@@ -71,11 +72,38 @@ def _letters_speed(action: str, found: dict) -> float:
     return _row(found[action], BARE_LOOP)["kit_is"]
 
 
+def _growth(case: str, figure: str, found: dict) -> float:
+    small, large = found[case][figure]
+    return large / small if small else math.inf
+
+
+def _held_cost(found: dict) -> float:
+    return found["held"]["held_cpu_s"][-1] / found["held"]["never_held_cpu_s"][-1]
+
+
+def _denied_connections(found: dict) -> float:
+    if any(found["denied"]["still_waits"]):
+        return math.inf
+    return _growth("denied", "connections", found)
+
+
+OF_TENTH = "× that at a tenth of the size"
+BACKLOG_TARGETS = (
+    ("an outbox's memory without a broker", partial(_growth, "away", "mb"), 1.1, OF_TENTH),
+    ("CPU time to send held rows", _held_cost, 2, "× rows never held"),
+    ("connections to pass denied rows", _denied_connections, 2, OF_TENTH),
+    ("CPU time of `POST /users`", partial(_growth, "stored", "post_ms"), 1.25, OF_TENTH),
+    ("CPU time of `GET /health`", partial(_growth, "stored", "health_ms"), 1.25, OF_TENTH),
+)
 OF_PEER, OF_LOOP = "× the best peer", f"× {BARE_LOOP}"
 TARGETS = (
     Target("consuming, a commit for each event", "work", _best_peer(ONE_BY_ONE), 3, OF_PEER),
     Target("consuming, in batches", "work", _best_peer(BATCHES), 0.75, OF_PEER),
     Target("publishing with an outbox, one by one", "outbox", _best_peer(ONE_BY_ONE), 3, OF_PEER),
+    *(
+        Target(what, "backlog", figure, limit, unit, at_most=True)
+        for what, figure, limit, unit in BACKLOG_TARGETS
+    ),
     Target("publishing from 32 threads", "threads", _best_peer(), 0.8, OF_PEER),
     Target("publishing from 32 threads, 20 ms away", "distant", _best_peer(), 0.9, OF_PEER),
     Target("registering users", "signup", _signup_speed, 5, f"× {CONNECTION_EACH}"),
@@ -138,7 +166,7 @@ def goals(results: dict) -> list[str]:
             target.verdict(results),
         )
         for target in TARGETS
-        if target.part in results
+        if results.get(target.part)
     ]
     return _lines(("what", "part", "target", "result"), rows) if rows else []
 
@@ -252,6 +280,44 @@ def _signups(found: dict) -> list[tuple]:
     ]
 
 
+BACKLOG_TITLES = {
+    "away": {
+        "seconds": "**the broker is away**, s",
+        "mb": "memory, MB",
+        "growth_mb": "growth since the start, MB",
+    },
+    "held": {
+        "rows": "**held rows become routable**, rows",
+        "held_cpu_s": "CPU time to send them, s",
+        "never_held_cpu_s": "the same for rows never held, s",
+        "held_seconds": "from the binding until the last has left, s",
+        "never_held_seconds": "from the start until the last never held has left, s",
+    },
+    "denied": {
+        "rows": "**a good row behind denied ones**, denied rows",
+        "connections": "connections until it has left",
+        "seconds": "time until it has left, s",
+    },
+    "stored": {
+        "rows": "**a request with many rows stored**, rows",
+        "post_ms": "CPU time of `POST /users`, ms",
+        "health_ms": "CPU time of `GET /health`, ms",
+    },
+}
+
+
+def _backlog(found: dict) -> list[tuple]:
+    rows: list[tuple] = [("", "one size", "ten times the size")]
+    for case, titles in BACKLOG_TITLES.items():
+        for name, title in titles.items():
+            cells = [f"{figure:g}" for figure in found[case][name]]
+            if case == "denied" and name != "rows":  # the wait for the good row has a limit
+                waits = found[case]["still_waits"]
+                cells = [f"over {cell}" if over else cell for cell, over in zip(cells, waits)]
+            rows.append((title, *cells))
+    return rows
+
+
 def _plain(found: dict) -> list[tuple]:
     return [
         ("", ""),
@@ -268,6 +334,7 @@ def _plain(found: dict) -> list[tuple]:
 COMPARED = "publish", "apart", "threads", "distant", "consume", "outbox", "work", "flow"
 LAYOUTS = {
     **dict.fromkeys(COMPARED, _comparison),
+    "backlog": _backlog,
     "scale": _scaling,
     "retries": _lateness,
     "signup": _signups,

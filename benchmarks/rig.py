@@ -43,6 +43,7 @@ SCRIPTS = {
     "analytics": "analytics_consumer.py",
 }
 QUEUE = CONSUMERS["loyalty"]
+EVENTS = 30_000  # per round: a script's start-up takes at most a tenth of the time
 TIMEOUT_S = 900
 POLL_S = 0.05
 
@@ -265,6 +266,15 @@ def peak_kb(pid: int) -> int:
     """Return the peak resident memory of a process, or 0 if it has just exited."""
     found = re.search(r"VmHWM:\s+(\d+) kB", Path(f"/proc/{pid}/status").read_text(encoding="utf-8"))
     return int(found[1]) if found else 0
+
+
+def cpu_seconds(pid: int | None) -> float:
+    """Return the CPU time of a running process; 0 where there is no /proc."""
+    stat = Path(f"/proc/{pid}/stat")
+    if not stat.exists():
+        return 0.0
+    ticks = stat.read_text(encoding="utf-8").rpartition(")")[2].split()[11:13]
+    return sum(map(int, ticks)) / os.sysconf("SC_CLK_TCK")
 
 
 @contextmanager

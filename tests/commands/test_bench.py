@@ -158,6 +158,29 @@ def test_of_three_ways_to_register_users_only_the_outbox_leaves_none_without_the
     assert all(way["without_event"] and way["events_per_s"] for way in found.values())
 
 
+@pytest.mark.slow
+@pytest.mark.skipif(sys.platform != "linux", reason="it reads /proc")
+def test_an_outbox_whose_rows_cannot_leave_is_measured_at_two_sizes(measured):
+    found = bench.backlog(measured)
+    assert [found[case]["rows"] for case in ("held", "denied", "stored")] == [
+        [4, 40],
+        [1, 10],
+        [100, 1000],
+    ]
+    assert min(found["away"]["mb"]) > 10 and min(found["held"]["never_held_cpu_s"]) > 0
+    assert min(found["denied"]["connections"]) > 0 and found["denied"]["still_waits"] == [0, 0]
+    assert "| **held rows become routable**, rows | 4 | 40 |" in report.table(
+        {"backlog": found}, "backlog"
+    )
+
+
+def test_a_good_row_that_never_left_misses_its_target_however_few_the_connections():
+    results = copy.deepcopy(RESULTS)
+    results["backlog"]["denied"] |= {"connections": [2, 2], "still_waits": [0, 1]}
+    page = report.fill(PAGE, results)
+    assert "**missed**: inf ×" in page and "| 2 | over 2 |" in page
+
+
 def test_dead_letters_are_counted_exported_and_replayed_by_the_kit_and_by_bare_pika(measured):
     found = letters.letters(measured)
     assert found["dead letters"] == EVENTS
