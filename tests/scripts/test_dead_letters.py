@@ -461,24 +461,27 @@ def test_a_replay_ends_although_every_message_fails_again(kit, mode):
     assert [properties.headers["x-replays"] for properties, _ in kit.messages(DLQ)] == [1] * 4
 
 
-@pytest.mark.slow
-@pytest.mark.flaky(reason="the test has one second to publish between two replays")
-def test_a_message_that_fails_again_under_a_slow_clock_is_replayed_once(kit):
+def test_a_message_that_fails_again_under_a_slow_clock_is_replayed_once(kit, monkeypatch):
     first, second = dead_letter(kit), dead_letter(kit, "loyalty")
-    running = kit.start(SCRIPT, "--replay", "--rate", "1", "--json")
-    wait_until(lambda: first in ids(running), "the first replay", running.text)
-    [(properties, body)] = kit.messages("email_queue")
-    headers = failed_headers(
-        properties.headers, OSError("sin red"), None, failed_at="2020-01-01T00:00:00.000Z"
-    )
-    kit.publish(
-        body,
-        queue=DLQ,
-        properties=pika.BasicProperties(message_id=first, delivery_mode=2, headers=headers),
-    )
-    assert running.end() == 0
-    assert ids(running) == [first, second]
-    assert running.err[-1].endswith("reenviado a su cola: 2 · 1 más llegó después")
+
+    def fail_again_after_the_first(items, *_):
+        yield next(items)
+        kit.wait_for_depth("email_queue", 1)
+        [(properties, body)] = kit.messages("email_queue")
+        headers = failed_headers(
+            properties.headers, OSError("sin red"), None, failed_at="2020-01-01T00:00:00.000Z"
+        )
+        kit.publish(
+            body,
+            queue=DLQ,
+            properties=pika.BasicProperties(message_id=first, delivery_mode=2, headers=headers),
+        )
+        yield from items
+
+    monkeypatch.setattr(cli, "paced", fail_again_after_the_first)
+    result = kit.call_ok(SCRIPT, "--replay", "--rate", "1", "--json")
+    assert ids(result) == [first, second]
+    assert result.stderr.splitlines()[-1].endswith("reenviado a su cola: 2 · 1 más llegó después")
     assert kit.depth(DLQ) == 1 and kit.depth("email_queue") == 0
 
 
