@@ -68,7 +68,7 @@ def away(bench: Bench) -> dict:
 
 def held(bench: Bench, rows: int) -> dict:
     """Rows that no queue took become routable. The same rows, never held, are the measure."""
-    figures = {}
+    figures: dict[str, float] = {}
     for case in "held", "never_held":
         with own_vhost(bench) as url:
             costs = run_sender(bench, case, url, rows)
@@ -146,10 +146,10 @@ def own_vhost(bench: Bench) -> Iterator[str]:
         bench.node.management.delete_vhost(VHOST)
 
 
-def queued(bench: Bench, url: str) -> int | None:
+def queued(bench: Bench, url: str) -> int:
     with connect(replace(bench.settings, urls=(url,))) as connection:
         queue = connection.channel().queue_declare(backlog_sender.NAME, passive=True)
-        return queue.method.message_count
+        return queue.method.message_count or 0
 
 
 def require(condition: bool, failure: str) -> None:
