@@ -33,6 +33,7 @@ class Handler(BaseHTTPRequestHandler):
     wbufsize = -1  # the head and the body of an answer leave together
     server: Any  # it has `routes`, and the set `answering`
     _allowed_origin = ""
+    _is_body_read = False
 
     def answer(self) -> None:
         origin = self.headers.get("Origin", "")
@@ -71,6 +72,7 @@ class Handler(BaseHTTPRequestHandler):
 
     def _call(self, route: Callable[[Request], Response], objection: str) -> None:
         request = _reading.read_request(self)
+        self._is_body_read = self.command == "POST"
         if objection:
             request.warnings.append(objection)
         self.server.answering.add(self)
@@ -129,6 +131,8 @@ class Handler(BaseHTTPRequestHandler):
         """Read what the client still sends. Otherwise closing resets the connection, and the client
         may never see its answer (RFC 9112, 9.6)."""
         super().finish()
+        if self._is_body_read:
+            return
         ends_at = time.monotonic() + SILENCE_S
         with suppress(OSError):
             self.connection.shutdown(socket.SHUT_WR)

@@ -8,6 +8,7 @@ import sys
 import threading
 import time
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, suppress
 from typing import Any
 
@@ -19,6 +20,7 @@ from terminal.config import ConfigError
 
 POLL_S = 0.05
 STOP_TIMEOUT_S = 0.3  # for the answers that are under way
+_MAX_THREADS = 1000
 _REACHED_AS_LOCALHOST = "127.0.0.1", "localhost", "0.0.0.0"
 
 
@@ -40,14 +42,32 @@ class _Server(socketserver.ThreadingTCPServer):
     """Unlike http.server's own, it does not look up its host name, which can take seconds."""
 
     allow_reuse_address = os.name != "nt"  # on Windows, it would let two programs share the port
-    daemon_threads = True
     request_queue_size = 128
 
     def __init__(self, host: str, port: int, routes: Routes) -> None:
         self.address_family = socket.AF_INET6 if ":" in host else socket.AF_INET
         self.routes = routes
         self.answering: set[Handler] = set()
+        self._pool = ThreadPoolExecutor(_MAX_THREADS)
+        self._connections: set[socket.socket] = set()
         super().__init__((host, port), Handler)
+
+    def process_request(self, request: Any, client_address: Any) -> None:
+        """Use an idle thread if there is one: a new thread costs a third of a request's time."""
+        self._connections.add(request)
+        self._pool.submit(self.process_request_thread, request, client_address)
+
+    def close_request(self, request: Any) -> None:
+        self._connections.discard(request)
+        super().close_request(request)
+
+    def server_close(self) -> None:
+        """Hang up on the clients that are left, because Python waits for their threads at exit."""
+        super().server_close()
+        for connection in list(self._connections):
+            with suppress(OSError):
+                connection.shutdown(socket.SHUT_RDWR)
+        self._pool.shutdown(wait=False, cancel_futures=True)
 
     def handle_error(self, request: Any, client_address: Any) -> None:
         """Print one line instead of a traceback, and none for a client that has hung up."""
