@@ -76,8 +76,6 @@ def _check_id(row_id: object) -> None:
     except TypeError:
         kind = type(row_id).__name__
         raise WrongRow(f"{SHAPE}, but an id is a {kind}: convert it to text") from None
-    if row_id is None:
-        raise WrongRow(f"{SHAPE}, but an id is None: give each row one")
     if _is_too_long(str(row_id)):
         raise WrongRow(f"{SHAPE}, but an id has more than {MAX_NAME_BYTES} bytes")
 

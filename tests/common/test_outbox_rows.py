@@ -95,7 +95,6 @@ WRONG_ROWS = {
     "the payload third": (("a", "UserCreated", PAYLOAD), "select the body second"),
     "a JSON column third": (("a", "UserCreated", json.loads(PAYLOAD)), "is not text"),
     "a long third column": (("a", "UserCreated", "x" * 256), "255 bytes"),
-    "no id": ((None, PAYLOAD), "an id is None"),
     "an id that is a list": ((["a"], PAYLOAD), "an id is a list"),
     "a long id": (("a" * 256, PAYLOAD), "an id has more"),
 }
@@ -124,6 +123,14 @@ def test_a_row_that_can_only_be_indexed_as_those_of_pyodbc_is_sent(kit):
     with table.sender(queue_only(kit)):
         table.wait_until_only()
     assert arrived(kit) == ["a"]
+
+
+@pytest.mark.any_broker
+def test_a_row_whose_id_is_none_is_sent_as_it_was_released(kit):
+    table = Table((None, PAYLOAD))
+    with table.sender(queue_only(kit)):
+        table.wait_until_only()
+    assert arrived(kit) == ["None"]
 
 
 def test_a_read_without_a_return_statement_is_told_what_to_return(records):
