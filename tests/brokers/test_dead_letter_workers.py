@@ -2,11 +2,10 @@
 
 import pytest
 
-from terminal.greeting import read_greeting
 from terminal.urls import BrokerUrl
 from tests.support.waiting import wait_until
 
-pytestmark = pytest.mark.only_on_rabbitmq("3.10", reason="no other version has the fault")
+pytestmark = pytest.mark.also_on_rabbitmq("3.10", "4.2", reason="it changes their private state")
 RETRY_QUEUE = "email_queue.retry.300ms"
 # This is the state of a worker whose queue was deleted while the worker was starting.
 START_WORKER_WITHOUT_QUEUE = """
@@ -18,9 +17,7 @@ KILL_WORKERS = """
 
 
 @pytest.fixture
-def kit_on_3_10(own_kit):
-    if not read_greeting(own_kit.url).version.startswith("3.10."):
-        pytest.skip("only RabbitMQ 3.10 needs dead_letter_workers.erl")
+def declared_kit(own_kit):
     own_kit.declare()
     return own_kit
 
@@ -30,21 +27,21 @@ def assert_that_a_retry_returns(kit):
     wait_until(lambda: kit.depth("email_queue") == 1, "the retry's return to email_queue")
 
 
-def test_a_worker_whose_queue_was_deleted_does_not_stop_the_other_workers(kit_on_3_10):
-    kit_on_3_10.node.ctl("eval", START_WORKER_WITHOUT_QUEUE)
-    assert_that_a_retry_returns(kit_on_3_10)
+def test_a_worker_whose_queue_was_deleted_does_not_stop_the_other_workers(declared_kit):
+    declared_kit.node.ctl("eval", START_WORKER_WITHOUT_QUEUE)
+    assert_that_a_retry_returns(declared_kit)
 
 
-def test_workers_that_crash_are_replaced(kit_on_3_10):
-    kit_on_3_10.node.ctl("eval", KILL_WORKERS)
-    assert_that_a_retry_returns(kit_on_3_10)
+def test_workers_that_crash_are_replaced(declared_kit):
+    declared_kit.node.ctl("eval", KILL_WORKERS)
+    assert_that_a_retry_returns(declared_kit)
 
 
-def test_queues_can_be_declared_after_a_vhost_was_deleted_during_its_elections(kit_on_3_10):
-    node, vhost = kit_on_3_10.node, BrokerUrl(kit_on_3_10.url).vhost
+def test_queues_can_be_declared_after_a_vhost_was_deleted_during_its_elections(declared_kit):
+    node, vhost = declared_kit.node, BrokerUrl(declared_kit.url).vhost
     node.stop()
     node.start()
     node.management.delete_vhost(vhost)
     node.management.create_vhost(vhost)
-    kit_on_3_10.declare()
-    assert_that_a_retry_returns(kit_on_3_10)
+    declared_kit.declare()
+    assert_that_a_retry_returns(declared_kit)

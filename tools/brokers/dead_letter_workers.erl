@@ -1,15 +1,16 @@
-%% Keep one deleted queue from stopping all retries on RabbitMQ 3.10. node.py evaluates this before
-%% a node boots, so that it is in effect when the first client connects.
+%% Keep one deleted queue from stopping all retries. node.py evaluates this before a node boots, so
+%% that it is in effect when the first client connects.
 %%
-%% Each queue with at-least-once dead-lettering has a worker that moves its messages. A worker whose
-%% queue is deleted while it starts crashes, is restarted, and crashes again. Their supervisor then
-%% stops for good, with all workers of the node (docs/facts.md, broker 38). This tells the supervisor
-%% not to restart workers. After a crash, the queues that still exist start their own instead.
+%% Each queue with at-least-once dead-lettering has a worker that moves its messages. A worker can
+%% crash while its queue is being deleted. It is restarted, finds no queue, and crashes again, until
+%% the supervisor stops for good, with all workers of the node (docs/facts.md, broker 38). This tells
+%% the supervisor not to restart workers. After a crash, the queues that still exist start their own.
 fun() ->
     Supervisor = rabbit_fifo_dlx_sup,
     %% The supervisor's state is private, so search it for the restart type of its children.
     WithoutRestarts =
-        fun Replace(permanent) -> temporary;
+        fun Replace(permanent) -> temporary;  % RabbitMQ 3.10
+            Replace(transient) -> temporary;  % RabbitMQ 4
             Replace(Tuple) when is_tuple(Tuple) ->
                 list_to_tuple(lists:map(Replace, tuple_to_list(Tuple)));
             Replace(Map) when is_map(Map) -> maps:map(fun(_, Value) -> Replace(Value) end, Map);
@@ -30,7 +31,8 @@ fun() ->
         end,
     Keeper = self(),
     ReportCrash =
-        fun(State, {in, {'EXIT', _Worker, _Reason}}, _) -> Keeper ! crashed, State;
+        fun(State, {in, {'EXIT', _Worker, {shutdown, _Why}}}, _) -> State;
+           (State, {in, {'EXIT', _Worker, _Reason}}, _) -> Keeper ! crashed, State;
            (State, _OtherEvent, _) -> State
         end,
     Flush = fun Again() -> receive crashed -> Again() after 0 -> ok end end,
@@ -59,8 +61,8 @@ fun() ->
             timer:sleep(20),
             case application:get_key(rabbit, vsn) of
                 undefined -> Again();  % RabbitMQ is not loaded yet
-                {ok, "3.10." ++ _} -> catch Protect(), Again();
-                {ok, _OtherVersion} -> not_needed
+                {ok, "3.9." ++ _} -> has_no_workers;
+                {ok, _LaterVersion} -> catch Protect(), Again()
             end
         end,
     Repeat()
