@@ -39,6 +39,7 @@ STAGE = os.environ.get("KIT_STAGE")
 SHARD = os.environ.get("KIT_SHARD")
 REPORT = os.environ.get("KIT_REPORT")
 MAX_LOG_LINES = 10
+GAVE_UP = "reason: reached_max_restart_intensity"
 
 
 def pytest_addoption(parser):
@@ -132,7 +133,7 @@ def pytest_make_collect_report():
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_makereport(item):
     """Fail a test that its stage skips. Add to the report of a failure the errors that the broker
-    logged about the test's vhost."""
+    logged about the test's vhost, and the supervisors that have given up."""
     report = yield
     if STAGE and not (STAGE == "windows" and stages.runs_on_linux(item)):
         stages.fail_if_skipped(report, STAGE)
@@ -142,6 +143,9 @@ def pytest_runtest_makereport(item):
         vhost, log = BrokerUrl(kit.url).vhost, kit.node.log().splitlines()
         if lines := [line for line in log if "[error]" in line and vhost in line][:MAX_LOG_LINES]:
             report.sections.append(("Errors in the broker's log", "\n".join(lines)))
+        # A report names its supervisor two lines above the reason.
+        if stopped := [line for line, reason in zip(log, log[2:]) if GAVE_UP in reason]:
+            report.sections.append(("Supervisors that have given up", "\n".join(stopped)))
     return report
 
 
