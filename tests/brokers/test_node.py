@@ -4,7 +4,7 @@ import re
 import socket
 import subprocess
 import sys
-from contextlib import ExitStack
+from contextlib import ExitStack, nullcontext
 
 import pytest
 
@@ -12,7 +12,7 @@ from tests.support.paths import ROOT
 from tools.brokers import node
 from tools.brokers.node import Node, NodeError, PortTaken, new_node
 from tools.brokers.probes import answers_amqp
-from tools.system.ports import PORTS_AT_ONCE, free_port
+from tools.system.ports import PORTS_AT_ONCE, free_port, is_free
 
 
 def test_a_node_that_does_not_answer_rabbitmqctl_is_an_error_of_the_kit(shared_node):
@@ -38,6 +38,33 @@ def test_a_node_whose_port_is_taken_names_the_port(server, tmp_path, port, use):
         ):
             own.start()
         assert own.pid is None
+
+
+def test_a_node_that_has_answered_is_not_asked_again(tmp_path, monkeypatch):
+    """On a busy machine a second question can time out, and start() would kill a healthy node."""
+    answers = iter([True, False])
+    monkeypatch.setattr(node, "answers_amqp", lambda *_: next(answers))
+    assert Node(tmp_path / "node").answers_within(0)
+
+
+@pytest.mark.parametrize("is_closed_in_time", [True, False])
+def test_a_stopped_node_waits_for_the_board_to_close_its_port(
+    tmp_path, monkeypatch, is_closed_in_time
+):
+    own = Node(tmp_path / "node")
+    own.release_port()
+    with socket.create_server(("127.0.0.1", own.port)) as board:
+
+        def is_free_and_closed_afterwards(port):
+            was_free = is_free(port)
+            if is_closed_in_time:
+                board.close()
+            return was_free
+
+        monkeypatch.setattr(node, "is_free", is_free_and_closed_afterwards)
+        monkeypatch.setattr(node, "BOARD_TIMEOUT_S", 0.2)
+        with nullcontext() if is_closed_in_time else pytest.raises(PortTaken):
+            own.check_ports()
 
 
 @pytest.mark.slow

@@ -36,6 +36,7 @@ LOCAL_NODE = ROOT / ".state" / "broker"  # the folder of the node of `kit.py bro
 START_TIMEOUT_S = 180  # a start needs about 10 s of CPU, which a busy machine gives slowly
 STOP_TIMEOUT_S = 60
 HTTP_TIMEOUT_S = 30
+BOARD_TIMEOUT_S = 10  # for the board to close the port of a node that has stopped
 POLL_S = 0.1
 MAX_START_ATTEMPTS = 4  # of a new node whose ports are taken
 # A node needs a file for each connection and several for each queue, and a Mac's terminal allows
@@ -176,14 +177,20 @@ class Node:
 
     def answers_within(self, timeout: float) -> bool:
         """Wait until the node answers on its port. Return False if it exits or the time is up."""
+        has_answered = False
 
-        def answers() -> bool:
-            return answers_amqp("127.0.0.1", self.port)
+        def answers_or_has_exited() -> bool:
+            nonlocal has_answered
+            has_answered = answers_amqp("127.0.0.1", self.port)
+            return has_answered or not self.running
 
-        return wait_until(lambda: answers() or not self.running, timeout, POLL_S) and answers()
+        wait_until(answers_or_has_exited, timeout, POLL_S)
+        return has_answered
 
     def check_ports(self) -> None:
         """Raise PortTaken if another program uses a port of this stopped node."""
+        if self.has_released_port():  # the board closes the port when it notices the stop
+            wait_until(lambda: is_free(self.port), BOARD_TIMEOUT_S, POLL_S)
         for name, use in PORT_USES.items():
             port = self._ports[name]
             # The node can share an epmd that an earlier start or another cluster member left.
