@@ -228,7 +228,8 @@ def test_a_released_port_is_free_and_its_connections_keep_their_target(cable):
             cable.relay.listen(cable.port, cable.server.getsockname())
     assert cable.relay.listen(cable.port, cable.server.getsockname()) == cable.port
     with socket.create_server(("127.0.0.1", 0)) as other:
-        cable.relay.set_target(("localhost", other.getsockname()[1]))
+        cable.relay.release()
+        cable.relay.listen(cable.port, ("localhost", other.getsockname()[1]))
         socket.create_connection(("127.0.0.1", cable.port)).close()
         other.settimeout(10)
         other.accept()[0].close()

@@ -108,10 +108,6 @@ class Relay:
         """Stop listening on one address, or by default on all. Open connections keep working."""
         self._send_command("release", host)
 
-    def set_target(self, target: tuple[str, int]) -> None:
-        """Forward new connections to another address."""
-        self._send_command("set_target", *_resolve(target))
-
     def cut(self, connection: int) -> None:
         """End a connection with a TCP reset to both sides, to simulate a network failure."""
         self._send_command("cut", connection)

@@ -365,7 +365,6 @@ class RelayServer:
         self._commands: dict[str, Callable] = {
             "listen": self._listen,
             "release": self._release,
-            "set_target": self._set_target,
             "cut": self._cut,
             "open_connections": lambda: len(self._connections),
             "free_slots": lambda: self._max_connections - len(self._connections),
@@ -459,9 +458,6 @@ class RelayServer:
                 self._unregister(listener)
                 listener.close()
                 del self._targets[listener]
-
-    def _set_target(self, family: int, target: list) -> None:
-        self._targets = dict.fromkeys(self._targets, (family, tuple(target)))
 
     def _cut(self, number: int) -> None:
         if number in self._connections:
