@@ -217,6 +217,5 @@ def consumers_of(settings: Settings, queue: str) -> int | None:
 
 
 def _counts(settings: Settings, queue: str) -> tuple[int | None, int | None]:
-    """A connection for each look: one that waits for the scripts would miss its heartbeats."""
     with connect(settings) as opened:
         return status.depth(opened, queue) or (None, None)
