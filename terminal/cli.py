@@ -105,7 +105,7 @@ class Parser(argparse.ArgumentParser):
             allow_abbrev=False,
             formatter_class=argparse.RawDescriptionHelpFormatter,
         )
-        self.color = False  # Python 3.14 would colour the help, from which the flags are read
+        self.color = False  # Python 3.14 would colour the help also where colours do not work
         self.switch("--json", "datos en la salida estándar, un JSON por línea")
         group = self.add_argument_group("ajustes (también por variable de entorno o en .env)")
         for flag, setting, shown, words in SETTINGS:
@@ -121,16 +121,16 @@ class Parser(argparse.ArgumentParser):
     def parse_args(self, args=None, namespace=None):
         """The flags, with the settings as .settings. A typographic dash or quote, from a word
         processor or a chat, gets a sentence of its own."""
+        flags = _long_flags(self)
         for word in filter(None, sys.argv[1:] if args is None else args):
             first, last = unicodedata.category(word[0]), unicodedata.category(word[-1])
             flag = "--" + re.sub(r"^\W+", "", word).partition("=")[0]
-            if first == "Pd" and word[:2] != "--" and flag in self.format_help().split():
+            if first == "Pd" and word[:2] != "--" and flag in flags:
                 self.error(f"{word} se escribe {flag}, con dos guiones cortos")
             if {first, last} & {"Pi", "Pf"} and " " not in word:  # else quotes were there, too
                 self.error(f'{word} lleva comillas tipográficas: escríbelas rectas, como "Juan"')
         given, unknown = self.parse_known_args(args, namespace)
         if unknown:
-            flags = re.findall(r"^  (?:-h, )?(--[\w-]+)", self.format_help(), re.MULTILINE)
             meant = next(filter(None, (flag_meant(word, flags) for word in unknown)), "")
             hint = f"¿es {meant}?" if meant else "un valor con espacios va entre comillas"
             self.error(f"no se conoce {' '.join(unknown)} ({hint})")
@@ -139,6 +139,16 @@ class Parser(argparse.ArgumentParser):
 
     def error(self, message: str) -> NoReturn:
         wrong_usage(message)
+
+
+def _long_flags(parser: argparse.ArgumentParser) -> list[str]:
+    """Return the flags with two dashes that --help lists. argparse has no public list of them."""
+    return [
+        flag
+        for action in parser._actions
+        for flag in action.option_strings
+        if flag.startswith("--") and action.help != argparse.SUPPRESS
+    ]
 
 
 def wrong_usage(message: str) -> NoReturn:

@@ -3,6 +3,7 @@
 Other people's code runs here as it is: unpatched, in a fresh process where this one has patched it.
 """
 
+import argparse
 import ast
 import re
 import socket
@@ -21,6 +22,7 @@ from tests.support.paths import PACKAGES, ROOT
 
 PATCHES = {
     "terminal/argparse_spanish.py": {"_"},
+    "terminal/cli.py": {"_actions"},
     "ecomarket/smtplib_host.py": {"_host"},
     "common/_pika_patches.py": {"_channel", "_closing_reason"},
     "ecomarket/released/channels.py": {"_channel", "_blocking_rpc"},
@@ -62,6 +64,14 @@ def test_argparse_itself_prints_no_spanish():
         LANGUAGE="es",
     )
     assert help_text.startswith("usage: x") and "show this help message" in help_text
+
+
+def test_argparse_itself_has_no_public_list_of_its_flags():
+    parser = argparse.ArgumentParser()
+    action = parser.add_argument("--level")
+    public = [getattr(parser, name) for name in dir(parser) if not name.startswith("_")]
+    collections = [value for value in public if isinstance(value, list | tuple | dict)]
+    assert not any(action in values or "--level" in values for values in collections)
 
 
 # ---------------------------------------------------------------- pika's decoder
