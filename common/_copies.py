@@ -1,4 +1,9 @@
-"""The copies of failed events, on their way to a retry queue or to the dead letter queue."""
+"""The copies of failed events, on their way to a retry queue or to the dead letter queue.
+
+If that queue is full, the broker answers the copy with a nack. The copy is then published again
+after a pause, for as long as it takes. Meanwhile the original has no ack, so the broker keeps it
+and it uses one place of the prefetch_count. Other events go on while there is a place left.
+"""
 
 import logging
 import time
@@ -6,7 +11,7 @@ import time
 from .delivery import Delivery
 from .publishing import ACK, NACK, TIMEOUT, ConfirmedChannel, Message
 
-SLOW_CONFIRM_S = 2  # a copy without a confirm for so long is logged
+SLOW_CONFIRM_S = 2  # a copy that has no confirm after this time is overdue, and that is logged
 log = logging.getLogger(__name__)
 
 
@@ -15,50 +20,62 @@ class Copies:
 
     def __init__(self, channel: ConfirmedChannel) -> None:
         self.channel = channel
-        self.originals: dict[Message, Delivery] = {}  # by its copy, which has no confirm yet
-        self._refusing: set[str] = set()  # queues that take no copy
+        self.originals: dict[Message, Delivery] = {}  # unconfirmed copy -> the failed delivery
+        self._refusing_queues: set[str] = set()
 
     def publish(self, delivery: Delivery) -> None:
-        if delivery.copy and delivery.channel.is_open:  # else the original comes again
-            to, properties = delivery.copy
-            # Exchange "": straight to the queue of that name.
-            copy = self.channel.basic_publish("", to, delivery.body, properties, mandatory=True)
-            self.originals[copy] = delivery
-            delivery.waits_since = time.monotonic()
+        """Publish the copy of a failed delivery, without waiting for its confirm."""
+        if not delivery.copy or not delivery.channel.is_open:
+            return  # with its channel lost, the broker delivers the original again
+        queue, properties = delivery.copy
+        # The default exchange "" routes to the queue of that name. If the queue is missing, the
+        # broker returns a mandatory message; it would confirm and drop any other.
+        copy = self.channel.basic_publish("", queue, delivery.body, properties, mandatory=True)
+        self.originals[copy] = delivery
+        delivery.waits_since = time.monotonic()
 
     def take_confirmed(self, timeout_s: float) -> list[Delivery]:
-        """Return the originals whose copies are confirmed, in the order of their tags."""
+        """Return the originals whose copies are confirmed, in the order of their tags.
+
+        It waits up to timeout_s for the confirms, and publishes again the copies that were refused.
+        """
         confirmed = []
         for copy, answer in self.channel.answers(0, timeout_s, in_order=False):
             if answer == TIMEOUT or copy not in self.originals:
-                continue  # given up: the original comes again
+                continue  # the copy was given up, so its original stays unacked and returns
             if answer == ACK:
                 confirmed.append(self.originals.pop(copy))
-            else:
+            else:  # NACK or RETURN: the queue is full, or missing
                 self.channel.publish_again(copy)
-        self._log_refusals()
+        self._log_refusing_queues()
         return sorted(confirmed, key=lambda delivery: delivery.tag)
 
     def overdue_in_s(self) -> float:
-        """How much longer the confirms are worth waiting for."""
-        if self._refusing or not self.originals:
+        """Return how much longer it is worth waiting for the confirms."""
+        if self._refusing_queues or not self.originals:
             return 0
         oldest = next(iter(self.originals.values()))
         return oldest.waits_since + SLOW_CONFIRM_S - time.monotonic()
 
     def forget(self) -> None:
-        """Give all up. Their originals have no ack, so the broker delivers them again."""
+        """Give up all copies. Their originals have no ack, so the broker delivers them again."""
         self.originals.clear()
         self.channel.give_all_up()
 
-    def _log_refusals(self) -> None:
-        """Name each queue that nacks a copy or does not answer, once until all are confirmed."""
+    def _log_refusing_queues(self) -> None:
+        """Log each queue that nacks a copy or is overdue, once until all copies are confirmed."""
         if not self.originals:
-            self._refusing.clear()
-        slow_before = time.monotonic() - SLOW_CONFIRM_S
+            self._refusing_queues.clear()
+        overdue_since = time.monotonic() - SLOW_CONFIRM_S
         for copy, delivery in self.originals.items():
-            silent = not (copy.answer or self.channel.blocked or delivery.waits_since > slow_before)
-            if (copy.failed == NACK or silent) and copy.routing_key not in self._refusing:
-                self._refusing.add(copy.routing_key)
-                problem = "%s takes no messages now: what failed waits without an ack"
-                log.warning(problem, copy.routing_key, extra={"code": "refused"})
+            queue = copy.routing_key
+            is_overdue = not copy.answer and delivery.waits_since <= overdue_since
+            # During an alarm no queue is to blame, and the alarm is logged already.
+            is_refused = copy.failed == NACK or (is_overdue and not self.channel.blocked)
+            if is_refused and queue not in self._refusing_queues:
+                self._refusing_queues.add(queue)
+                log.warning(
+                    "%s takes no messages now: what failed waits without an ack",
+                    queue,
+                    extra={"code": "refused"},
+                )

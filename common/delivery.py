@@ -2,7 +2,6 @@
 
 import json
 from collections.abc import Callable
-from dataclasses import dataclass
 from enum import Enum
 from typing import Any, Protocol
 
@@ -13,68 +12,153 @@ from .errors import PermanentError
 
 
 class Ledger(Protocol):
-    """Which events are done. It lives in the database of their effects, so that one transaction
-    writes both. It may also have attach(queue, stop_wanted), which is called before each event,
-    and the methods undo_event() and rollback() of SQLiteLedger."""
+    """The record of the events that are done.
+
+    It lives in the database of their effects, so that one transaction writes both. A ledger may
+    also have attach(queue, stop_wanted), which is called before each event, and the methods
+    undo_event() and rollback() of SQLiteLedger.
+    """
 
     def once(self, event: Any, handler: Callable[[Any, Any], Any]) -> Any:
-        """Call handler(event, database) and note the event, both or neither. Return what it
-        returns; None for a duplicate. Raise FatalError if the open transaction is lost."""
+        """Call handler(event, database) and record the event: both happen, or neither.
+
+        Return what the handler returns, or None if the event was already done. Raise FatalError if
+        the open transaction is lost.
+        """
 
     def knows(self, event: Any) -> object:
-        """Whether it is done."""
+        """Return whether the event is done."""
 
     def commit(self) -> object:
-        """All that was done since the last commit is on disk when this returns."""
+        """Write to disk everything that was done since the last commit."""
 
 
 class State(Enum):
-    """The states of a delivery. Each says what once() does in it, what basic_ack() does, and what
-    retry() and dead_letter() do. A call that could lose the event is refused."""
+    """Where a delivery is. Each state has a meaning, an outcome, and says whether it has a verb.
 
-    RECEIVED = "work", "trust", "copy"
-    WORKING = "refuse", "ack", "refuse"  # within once()
-    WORKED = "refuse", "ack", "undo and copy"  # the handler has returned
-    SKIPPED = "work", "ack", "copy"  # once() had nothing to do
-    FAILED = "work", "dead letter", "copy"  # once() has raised
-    TRUSTED = "refuse", "ignore", "refuse"  # acked without once(): its work may not be committed
-    ENDED = "refuse", "ignore", "ignore"  # it has any other verb, and the first verb holds
+    The verbs are basic_ack(), retry() and dead_letter(). A delivery needs exactly one of them.
+    """
 
-    def __init__(self, on_once: str, on_ack: str, on_failure: str) -> None:
-        self.on_once, self.on_ack, self.on_failure = on_once, on_ack, on_failure
+    # once() moves a delivery through these states.
+    RECEIVED = "Its work has not begun.", "", False
+    WORKING = "once() has begun, and has not called the handler.", "", False
+    WORKED = "once() has called the handler.", "done", False
+    SKIPPED = "once() had no reason to call the handler.", "duplicate", False
+    FAILED = "once() has raised an error.", "", False
+    # A verb moves it to one of these, in which it stays.
+    ENDED = "basic_ack() has followed the handler.", "done", True
+    DUPLICATE = "basic_ack() has followed a once() that skipped it.", "duplicate", True
+    TRUSTED = "basic_ack() was called without once().", "done", True
+    RETRIED = "A copy of it goes to a retry queue.", "retry", True
+    DEAD = "A copy of it goes to the dead letter queue.", "dead", True
+
+    def __init__(self, meaning: str, outcome: str, has_verb: bool) -> None:
+        self.__doc__ = meaning
+        self.outcome = outcome
+        self.has_verb = has_verb
 
 
-@dataclass(slots=True)
 class Delivery:
-    """A message as it arrived, and what becomes of it. It belongs to its channel: once that is
-    closed, its tag means nothing, and the broker delivers the message again."""
+    """A message as it arrived from the broker, and what becomes of it. A Subscriber creates it.
 
-    channel: Channel
-    tag: int  # its number on the channel: 1, 2, 3 …
-    redelivered: bool
-    properties: pika.BasicProperties
-    body: bytes
-    event_id: str
-    attempt: int
-    outcome: str = ""  # done, duplicate, retry or dead
-    line: str = ""  # what basic_ack() was given
-    why: str = ""  # the error, as text
-    copy: tuple[str, pika.BasicProperties] | None = None  # of a failed one: queue, properties
-    error: Exception | None = None  # what once() raised, or what a verb was given
-    event: Any = None  # the body, decoded by once()
-    has_verb: bool = False  # basic_ack(), retry() or dead_letter() was called for it
-    waits_since: float = 0.0  # for the confirm of the copy, of time.monotonic()
-    routing_key: str = ""  # the publisher's, also after a retry or a replay
-    state: State = State.RECEIVED
-    noted: Any = None  # the event as the ledger gets it: without what `before` writes into it
+    A delivery belongs to its channel. Once that channel is closed, the tag means nothing, and the
+    broker delivers the message again.
+
+    Attributes:
+        channel: The channel on which the message arrived.
+        tag: Its number on that channel: 1, 2, 3 …
+        redelivered: Whether the broker has delivered it before and got no ack.
+        properties: Its AMQP properties, with the headers.
+        body: Its body, as bytes.
+        routing_key: The publisher's routing key, also after a retry or a replay.
+        event_id: Its message_id, or "" if it has none.
+        attempt: 1 for the first attempt, 2 for the first retry, and so on.
+        event: The decoded body. It is None until once() or run() decodes it.
+        noted: The event as the ledger gets it, without the changes that `before` makes.
+        state: Where the delivery is. `outcome` and `has_verb` follow from it.
+        line: The text that basic_ack() was given.
+        error: What once() raised, or what retry() or dead_letter() was given.
+        why: That error as text, once the delivery has its verb.
+        copy: For a failed event, the queue to which its copy goes and the copy's properties.
+        waits_since: The time.monotonic() at which that copy was published.
+    """
+
+    def __init__(
+        self,
+        channel: Channel,
+        tag: int,
+        redelivered: bool,
+        properties: pika.BasicProperties,
+        body: bytes,
+        event_id: str,
+        attempt: int,
+        outcome: str = "",
+        line: str = "",
+        why: str = "",
+        copy: tuple[str, pika.BasicProperties] | None = None,
+        error: Exception | None = None,
+        event: Any = None,
+        has_verb: bool = False,
+        waits_since: float = 0.0,
+        routing_key: str = "",
+        state: State = State.RECEIVED,
+        noted: Any = None,
+    ) -> None:
+        self.channel = channel
+        self.tag = tag
+        self.redelivered = redelivered
+        self.properties = properties
+        self.body = body
+        self.routing_key = routing_key
+        self.event_id = event_id
+        self.attempt = attempt
+        self.event = event
+        self.noted = noted
+        self.state = state
+        self.line = line
+        self.error = error
+        self.why = why
+        self.copy = copy
+        self.waits_since = waits_since
+        self._outcome_for_the_log = outcome
+        if has_verb:
+            self.has_verb = True
+
+    @property
+    def has_verb(self) -> bool:
+        """Whether basic_ack(), retry() or dead_letter() has been called for it."""
+        return self.state.has_verb
+
+    @has_verb.setter
+    def has_verb(self, has_verb: bool) -> None:
+        if has_verb != self.state.has_verb:
+            self.state = State.ENDED if has_verb else State.RECEIVED
+
+    @property
+    def outcome(self) -> str:
+        """One word for the log: "done", "duplicate", "retry" or "dead", or "" if it is too early.
+
+        You may set another word for an event that has not failed. That does not change its state.
+        """
+        if self.error is not None and self.state.outcome:
+            return self.state.outcome
+        return self._outcome_for_the_log or self.state.outcome
+
+    @outcome.setter
+    def outcome(self, outcome: str) -> None:
+        self._outcome_for_the_log = outcome
 
     def __str__(self) -> str:
-        """For a log. It leaves out the body, which may be long or private."""
+        """Return a line for a log. It leaves out the body, which may be long or private."""
         outcome = f"{self.outcome} -> {self.copy[0]}" if self.copy else self.outcome
         return f"{self.event_id}, attempt {self.attempt}: {outcome} {self.why or self.line}"
 
+    def __repr__(self) -> str:
+        return f"<Delivery {self.tag} of {self.event_id!r}: {self.state.name}>"
+
 
 def from_json(body: bytes, _properties: pika.BasicProperties) -> Any:
+    """Return the value in a JSON body. Raise PermanentError if the body is not JSON."""
     try:
         return json.loads(body)
     except (ValueError, RecursionError) as error:

@@ -1,9 +1,12 @@
-"""Consumer, as the three scripts use it: a Subscriber (common/subscribing.py) with the flags of a
-command line, a ledger in SQLite, and a line on the terminal for each event."""
+"""The Consumer of the three scripts.
+
+It is a Subscriber (common/subscribing.py) with the flags of a command line, a ledger in SQLite, and
+a line on the terminal for each event.
+"""
 
 import time
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Any
 
 from terminal import class_vhost, console
@@ -21,7 +24,8 @@ from terminal.listening import listen
 from terminal.ownership import check_declarations
 from terminal.stopping import Stopped, stop_on_signals
 
-SUMMARY_S, FORGET_S = 1, 3600  # how often
+SUMMARY_S = 1  # the summary is printed at most this often
+FORGET_S = 3600  # the ledger's old rows are deleted this often
 IN_CLASS = (
     f"En el vhost {class_vhost.CLASS_VHOST} recibes lo que se publica mientras escuchas, y"
     f" no hay reintentos: lo que falle va a {exchange.DEAD_LETTER_QUEUE} de tu propio"
@@ -30,12 +34,18 @@ IN_CLASS = (
 
 
 class Consumer(Subscriber):
-    """The consumer `name`, while the `with` block lasts.
+    """A Subscriber for a script. Use it in a `with` block, in which Ctrl-C ends its loop.
 
-    tables: SQL of the handler's own tables in STATE_DIR/<name>.db. summary(db): a line about all of
-    it, printed while it grows. declare(channel, settings): runs on each new connection.
+    Args:
+        name: The consumer's name. Its ledger is the file STATE_DIR/<name>.db.
+        options: What cli.consumer_options() has returned.
+        tables: SQL that creates the handler's own tables in that file.
+        summary: summary(db) returns a line about all events so far, which is printed as they come.
+        declare: declare(channel, settings) declares the consumer's queues on each connection.
 
-    Raises StateError, BrokerRefuses, BrokerUnavailable (at --idle-timeout)."""
+    Raises:
+        StateError: The ledger's file cannot be used.
+    """
 
     ledger: Ledger
     settings: Settings
@@ -43,73 +53,97 @@ class Consumer(Subscriber):
     def __init__(
         self,
         name: str,
-        options,
+        options: Any,
         tables: str = "",
         summary: Callable | None = None,
         declare: Callable[[Any, Settings], object] | None = None,
     ) -> None:
-        self.options, settings = options, options.settings
+        settings = options.settings
+        self.options = options
         self._signals = stop_on_signals(self)  # they set stop_wanted
         listen(options.steps)
         if not (options.limit or options.idle_timeout):
             console.ends_at_closed_pipe = True
-        own = "" if options.report else crash_loop.TABLE + announcement(settings)
-        ledger = Ledger(state_dir(options, name), name, own + tables, self._stops)
-        if name == "email":
-            maildir.add_from_files(ledger, settings.state_dir)
-        if options.report:  # all its figures are of one moment, also while the consumer works
-            ledger.db.execute("BEGIN")
         in_class = class_vhost.in_class(settings)
-        self._ephemeral = options.ephemeral or in_class
         super().__init__(
             name,
             settings,
-            ledger,
-            declare=self._declare_mine,
+            self._open_ledger(name, tables),
+            declare=self._declare_topology,
             limit=options.limit,
             idle_timeout=options.idle_timeout,
             copies=class_vhost.at_home(settings) if in_class else None,
         )
         self._declare_queues = declare
-        self._exchange = exchange.EXCHANGE  # to which an ephemeral queue is bound
-        self._consumers = 1  # of the queue, this one included
-        self._counts = Counter[str]()  # of the outcomes
-        self._summary, self._summarized = summary, 0  # how many were done at the last summary
-        self._summary_at = self._forget_at = 0.0  # the next time, of time.monotonic()
+        self._ephemeral = options.ephemeral or in_class
+        self._exchange = exchange.EXCHANGE  # an ephemeral queue is bound to it
+        self._queue = ""  # the name that basic_consume() was given
+        self._source = ""  # the queue that is consumed: the same one, or an ephemeral one
+        self._connection: object = None  # the connection on which it is consumed
+        self._consumer_count = 1  # the consumers of that queue, including this one
+        self._has_begun = False  # whether basic_consume() has been called
+        self._has_connected = False
+        self._outcomes = Counter[str]()
+        self._summary = summary
+        self._done_at_last_summary = 0
+        self._summary_at = 0.0  # the time.monotonic() of the next summary
+        self._forget_at = 0.0  # the time.monotonic() of the next deletion of old rows
 
-    def __exit__(self, kind, error, traceback) -> bool:
+    def _open_ledger(self, name: str, tables: str) -> Ledger:
+        options = self.options
+        if not options.report:
+            tables = crash_loop.TABLE + announcement(options.settings) + tables
+        ledger = Ledger(state_dir(options, name), name, tables, lambda: self.stop_wanted)
+        if name == "email":
+            maildir.add_from_files(ledger, options.settings.state_dir)
+        if options.report:  # all its figures are of one moment, even while a consumer works
+            ledger.db.execute("BEGIN")
+        return ledger
+
+    def basic_consume(self, queue: str, prefetch_count: int = 200) -> Iterator[Delivery]:
+        self._queue = queue
+        self._has_begun = True
+        return super().basic_consume(queue, prefetch_count)
+
+    def __exit__(self, kind: Any, error: Any, traceback: Any) -> bool:
         with self._signals:
             super().__exit__(kind, error, traceback)
-        if self._active_at and kind in (None, Stopped):
-            console.print_totals(self.name, self._counts)
+        if self._has_begun and kind in (None, Stopped):
+            console.print_totals(self.name, self._outcomes)
         self.ledger.db.close()
-        if (wrong := problem(self.ledger.path, error)) is not error:  # of --report or the summary
-            raise wrong from None
+        explained = problem(self.ledger.path, error)  # an SQLite error of --report or the summary
+        if explained is not error:
+            raise explained from None
         return kind is Stopped
 
     # ------------------------------------------------------------ an event
 
     def run_handler(self, delivery: Delivery, handler: Callable, before: Callable | None) -> Any:
-        """The work of once(); returns the line to print. An event at which the process dies again
-        and again is a dead letter."""
-        event = delivery.event = decode(delivery.body, delivery.properties)
+        """Do the work of once() for a UsuarioCreado event, and return the line to print.
+
+        An event that kills the process again and again becomes a dead letter.
+        """
+        event = decode(delivery.body, delivery.properties)
+        delivery.event = event
         delivery.event_id = event.id
         if event.type != USER_CREATED:
             delivery.outcome = "skipped"
             return f"evento de tipo {event.type}: no es para este consumidor"
         if not delivery.redelivered:
-            return self._once(delivery, handler, before)
+            return self._simulate_and_run(delivery, handler, before)
         with crash_loop.counted(self.ledger, event.id):
-            return self._once(delivery, handler, before)
+            return self._simulate_and_run(delivery, handler, before)
 
-    def _once(self, delivery: Delivery, handler: Callable, before: Callable | None) -> Any:
+    def _simulate_and_run(
+        self, delivery: Delivery, handler: Callable, before: Callable | None
+    ) -> Any:
         headers = delivery.properties.headers
         if headers and simulation.HEADER in headers:
             simulation.obey(headers, self.name, attempts=len(self.settings.retry_delays) + 1)
         return super().run_handler(delivery, handler, before)
 
     def is_fatal(self, error: Exception) -> bool:
-        """A program may catch InvalidUser and go on: it is about one event."""
+        """InvalidUser concerns only one event, so a program may catch it and go on."""
         return super().is_fatal(error) and not isinstance(error, InvalidUser)
 
     def retry(self, delivery: Delivery, error: Exception) -> None:
@@ -120,7 +154,8 @@ class Consumer(Subscriber):
 
     def before_copy(self, delivery: Delivery) -> None:
         prepare_copy(delivery.body, delivery.properties)
-        if delivery.redelivered and delivery.state is State.WORKED:  # its end was undone with it
+        if delivery.redelivered and delivery.state is State.WORKED:
+            # Undoing its work has also restored the count of its starts, but this was no crash.
             crash_loop.forget(self.ledger, delivery.event_id)
 
     def stands_alone(self, delivery: Delivery) -> bool:
@@ -134,84 +169,90 @@ class Consumer(Subscriber):
     def finished(self, deliveries: list[Delivery]) -> None:
         for delivery in deliveries:
             if delivery.copy:
-                to, properties = delivery.copy
+                queue, properties = delivery.copy
                 delivery.event_id = id_of(delivery.body, properties)  # as its dead letter shows it
-                delivery.line = f"falló → {to}"
+                delivery.line = f"falló → {queue}"
             elif not delivery.line:
                 delivery.line = "duplicado, ya procesado"
         console.print_deliveries(self.name, deliveries)
-        self._counts.update(delivery.outcome for delivery in deliveries)
+        self._outcomes.update(delivery.outcome for delivery in deliveries)
 
     # ------------------------------------------------------------ its queue
 
-    def _declare_mine(self, channel, settings: Settings) -> None:
-        """On each new connection, on that of the copies, and every few seconds."""
+    def _declare_topology(self, channel: Any, settings: Settings) -> None:
+        """Run on each new connection, also on that of the copies, and again every few seconds."""
         if not self._ephemeral and (declare := self._declare_queues):
-            if not self._broker.connected_at:
-                check_declarations(channel, settings, lambda each: declare(each, settings))
+            if not self._has_connected:
+                check_declarations(channel, settings, lambda probe: declare(probe, settings))
             declare(channel, settings)
         elif self._ephemeral and not class_vhost.in_class(settings):
-            # No queue that would fill up without its consumer
+            # The durable queue is left out, because it would fill up without its consumer.
+            dead_letter_queue, *_ = exchange.topology(settings, self._queue)
             exchange.declare_exchange(channel)
-            exchange.declare_queue(channel, exchange.topology(settings, self._queue)[0])
-        if channel is self._broker.channel:  # it consumes already
+            exchange.declare_queue(channel, dead_letter_queue)
+        if channel.connection is self._connection:  # it is already consuming there
             if self._ephemeral:
                 channel.queue_bind(self._source, self._exchange)
-            self._tell_of_others(channel)
+            self._warn_of_other_consumers(channel)
 
-    def source(self, channel) -> str:
-        """Its own queue; an ephemeral one goes with the connection."""
-        if not self._ephemeral:
-            return self._queue
-        name = class_vhost.ephemeral_queue(self.settings, self._queue)
-        queue = channel.queue_declare(name, exclusive=True).method.queue
-        channel.queue_bind(queue, self._exchange)
-        return queue
+    def source(self, channel: Any) -> str:
+        """Return the consumer's queue, or declare one that is deleted with this connection."""
+        self._connection = channel.connection
+        if self._ephemeral:
+            name = class_vhost.ephemeral_queue(self.settings, self._queue)
+            self._source = channel.queue_declare(name, exclusive=True).method.queue
+            channel.queue_bind(self._source, self._exchange)
+        else:
+            self._source = self._queue
+        return self._source
 
-    def _tell_of_others(self, channel) -> None:
+    def _warn_of_other_consumers(self, channel: Any) -> None:
         """If the same consumer runs twice, each terminal shows only a part of the events."""
         count = channel.queue_declare(self._source, passive=True).method.consumer_count
-        if count > self._consumers:
+        if count > self._consumer_count:
             console.print_line(
                 f"{console.clock()} {self._source} tiene {count} consumidores: cada"
                 " evento llega solo a uno de ellos.",
                 "warn",
             )
-        self._consumers = count
+        self._consumer_count = count
 
-    # ------------------------------------------------------------ now and then
+    # ------------------------------------------------------------ between two batches
 
     def now_and_then(self) -> None:
-        moment = time.monotonic()
-        if not self._summary_at:
+        now = time.monotonic()
+        if not self._has_connected:
+            self._has_connected = True
             self._say_hello()
-        if moment > self._summary_at:
-            self._summary_at = moment + SUMMARY_S
+        if now > self._summary_at:
+            self._summary_at = now + SUMMARY_S
             self._print_summary()
         super().now_and_then()
-        if moment > self._forget_at:
-            self._forget_at = moment + FORGET_S
+        if now > self._forget_at:
+            self._forget_at = now + FORGET_S
             self.ledger.forget_old()
 
     def _say_hello(self) -> None:
-        shown = "una cola efímera" if self._ephemeral else self._queue
+        queue = "una cola efímera" if self._ephemeral else self._queue
         console.print_line(
-            f"{console.clock()} {self.name}: escucha {shown} en"
+            f"{console.clock()} {self.name}: escucha {queue} en"
             f" {endpoints(self.settings.urls)}. Ctrl-C para terminar."
         )
         if class_vhost.in_class(self.settings):
             console.print_line(IN_CLASS)
 
     def _print_summary(self) -> None:
-        if self._summary and self._counts["done"] != self._summarized:
-            self._summarized = self._counts["done"]
+        if self._summary and self._outcomes["done"] != self._done_at_last_summary:
+            self._done_at_last_summary = self._outcomes["done"]
             summary = console.clean(self._summary(self.ledger.db))
             console.print_line(f"{console.clock()} {summary}", "bold")
 
 
 def announcement(settings: Settings) -> str:
-    """SQL that notes the delays in a consumer's file. setup_queues.py reads them there, to find the
-    retry queues of delays that are no longer set."""
+    """Return SQL that records the retry delays in a consumer's file.
+
+    setup_queues.py reads them there, to find the retry queues of delays that are no longer set.
+    """
     rows = ", ".join(f"({delay})" for delay in settings.retry_delays)
     return (
         "CREATE TABLE IF NOT EXISTS retry_delays (delay_s REAL PRIMARY KEY);"

@@ -149,7 +149,10 @@ HAD = {
         "ecomarket.events": "Event properties",
     },
     "common.subscribing": {
-        "common.errors": "BrokerUnavailable",
+        "common._receiver": "DECLARE_S FIRST_DECLARE_S SLOW",
+        "common._waiting": "Inbox in_background",
+        "common.connection": "Broker Connection",
+        "common.errors": "BrokerUnavailable ChannelLost MessageRefused",
         "common.publishing": "ACK NACK TIMEOUT Message",
         "common.retry": "attempt_of cut failed_copy headers_on_arrival next_delay_s now"
         " routing_key_of",

@@ -30,7 +30,8 @@ class Subscription(Subscriber):
         declare: Callable[[Any, Settings], object] | None,
         stop_wanted: Callable[[], bool],
     ) -> None:
-        self._ephemeral, self._is_stop_wanted = ephemeral, stop_wanted
+        self._ephemeral = ephemeral
+        self._stop_wanted = stop_wanted
         self._exchange = exchange.EXCHANGE  # to which an ephemeral queue is bound
         self._declarations: list[Callable[[Any], object]] = []
         if declare:
@@ -40,18 +41,19 @@ class Subscription(Subscriber):
     @property
     def connected_at(self) -> float:
         """Return the time.monotonic() of the last connection; 0 if there was none."""
-        return self._broker.connected_at
+        return self._receiver.broker.connected_at
 
     @property
     def problem(self) -> BaseException | None:
         """Return why the last connection was lost."""
-        return self._broker.problem
+        return self._receiver.broker.problem
 
     def connect(self, queue: str, prefetch: int) -> None:
         """Open a connection, declare and consume. Raises one of LOST."""
         is_first = not self.connected_at
-        self._queue, self._prefetch = queue, min(prefetch, self._prefetch)
-        self._broker.connect(self._declare_and_consume)
+        self._receiver.queue = queue
+        self._receiver.prefetch_count = min(prefetch, self._receiver.prefetch_count)
+        self._receiver.connect()
         if is_first:
             shown = "una cola efímera" if self._ephemeral else queue
             console.print_line(
@@ -61,35 +63,35 @@ class Subscription(Subscriber):
 
     def receive(self, timeout_s: float = 0) -> Delivery | None:
         """Return the next delivery; None if there is none in time. Raises one of LOST."""
-        return self._receive(timeout_s)
+        return self._receiver.receive(timeout_s)
 
     def check(self) -> None:
         """Raise one of LOST if the channel is closed."""
-        self._check()
+        self._receiver.check()
 
     def lost(self, error: BaseException) -> float:
         """Print why, and return how long to pause before the next connect()."""
-        return self._broker.lost(error)
+        return self._receiver.broker.lost(error)
 
     def return_what_waited(self) -> None:
-        self._return_what_waited()
+        self._return_waiting_events()
 
     def declare_again(self) -> None:
-        self._declare_again()
+        self._receiver.declare_again()
 
     def close(self) -> None:
         """Return to the queue what has no ack, and close the connection."""
         self._close()
 
-    def _stops(self) -> bool:
-        return self._is_stop_wanted()
+    def _is_stop_wanted(self) -> bool:
+        return self._stop_wanted()
 
     # ------------------------------------------------------------ declarations
 
     def source(self, channel: Any) -> str:
         if not self._ephemeral:
-            return self._queue
-        name = class_vhost.ephemeral_queue(self.settings, self._queue)
+            return self._receiver.queue
+        name = class_vhost.ephemeral_queue(self.settings, self._receiver.queue)
         queue = channel.queue_declare(name, exclusive=True).method.queue
         channel.queue_bind(queue, self._exchange)
         return queue
@@ -97,14 +99,16 @@ class Subscription(Subscriber):
     def _declare_and_bind(self, channel: Any, settings: Settings) -> None:
         if not class_vhost.in_class(settings):  # there the exchange is the teacher's
             self.declare(channel)
-        if self._ephemeral and channel is self._broker.channel:  # it consumes already
-            channel.queue_bind(self._source, self._exchange)
+        if self._ephemeral and channel is self._receiver.broker.channel:  # it consumes already
+            channel.queue_bind(self._receiver.source, self._exchange)
 
     def declare(self, channel: Any) -> None:
         """Run the declarations of the program."""
         if self._ephemeral:  # no queue that would fill up without its consumer
             exchange.declare_exchange(channel)
-            exchange.declare_queue(channel, exchange.topology(self.settings, self._queue)[0])
+            exchange.declare_queue(
+                channel, exchange.topology(self.settings, self._receiver.queue)[0]
+            )
         else:
             for declaration in self._declarations:
                 declaration(channel)

@@ -226,7 +226,7 @@ def test_an_error_while_a_message_is_read_is_raised_and_the_message_returns(kit,
     """In a callback of pika's it would only be logged, and the message stay unacked."""
     kit.declare()
     kit.publish_event(queue=QUEUE)
-    monkeypatch.setattr("common.subscribing.Delivery", lambda *_: 1 / 0)
+    monkeypatch.setattr("common._receiver.Delivery", lambda *_, **__: 1 / 0)
     with pytest.raises(ZeroDivisionError):
         kit.call(LOYALTY)
     kit.wait_for_depth(QUEUE, 1)

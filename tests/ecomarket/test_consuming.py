@@ -181,7 +181,7 @@ def test_an_event_whose_connection_is_lost_while_the_batch_before_it_ends_is_not
 @pytest.mark.any_broker
 def test_an_error_on_the_thread_of_pika_is_a_lost_connection(kit, capsys):
     with consuming(kit) as (consumer, loop, begun):
-        consumer._broker.call(lambda: [].pop())
+        consumer._receiver.broker.call(lambda: [].pop())
         wait_until(lambda: not begun.channel.is_open, "the thread to end")
         consumer.basic_ack(begun, consumer.once(begun, done))
         assert next(loop).channel.is_open

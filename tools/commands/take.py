@@ -22,6 +22,8 @@ SERVICE = ROOT / "tools" / "templates" / "service"
 # By name: a kit that was unpacked over an older one has more files in common/.
 HELPERS = (
     "__init__.py",
+    "_batch.py",
+    "_receiver.py",
     "connection.py",
     "_copies.py",
     "dead_letters.py",
