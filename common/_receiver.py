@@ -169,17 +169,19 @@ class Receiver:
     def _delivery_of(
         self, channel: Channel, method: Any, properties: pika.BasicProperties, body: bytes
     ) -> Delivery:
-        event_id = str(properties.message_id or "")
-        tag = method.delivery_tag
-        delivery = Delivery(channel, tag, method.redelivered, properties, body, event_id, attempt=1)
-        delivery.routing_key = method.routing_key
+        attempt = 1
+        routing_key = method.routing_key
         if properties.headers:  # they may hold the history of earlier attempts
             properties.headers = retry.headers_on_arrival(
                 properties.headers, self._settings.dead_letter_queue, self.queue
             )
-            delivery.attempt = retry.attempt_of(properties.headers)
+            attempt = retry.attempt_of(properties.headers)
             if not method.exchange:  # a retry or a replay, whose routing key is the queue's name
-                delivery.routing_key = retry.routing_key_of(properties.headers, method.routing_key)
+                routing_key = retry.routing_key_of(properties.headers, routing_key)
+        event_id = str(properties.message_id or "")
+        tag = method.delivery_tag
+        delivery = Delivery(channel, tag, method.redelivered, properties, body, event_id, attempt)
+        delivery.routing_key = routing_key
         return delivery
 
     def check(self) -> None:
