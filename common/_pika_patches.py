@@ -1,4 +1,4 @@
-"""Two things that pika 1.5 lacks."""
+"""Two things that pika 1.5 lacks: the reason for a closed channel, and deeply nested headers."""
 
 import struct
 from contextlib import suppress
@@ -7,17 +7,26 @@ from typing import Any
 import pika.data
 from pika.exceptions import ChannelClosedByBroker, InvalidFrameError
 
+# These bits of the property flags say that a message has a content type or a content encoding.
+_CONTENT_TYPE_FLAG = 1 << 15
+_CONTENT_ENCODING_FLAG = 1 << 14
+
 
 def closing_reason(channel: Any) -> ChannelClosedByBroker | None:
-    """Why the broker closed the channel. pika only logs it (docs/facts.md, pika 11)."""
+    """Return the error with which the broker closed the channel, or None if it did not.
+
+    pika only logs this error, so it is read from a private attribute (docs/facts.md, pika 11).
+    """
     reason = getattr(getattr(channel, "_channel", None), "_closing_reason", None)
     return reason if isinstance(reason, ChannelClosedByBroker) else None
 
 
 def leave_out_deep_headers(properties_class: Any) -> None:
-    """Make a message arrive without those of its headers that nest deeper than pika reads.
-    pika would reject it before any callback sees it (docs/facts.md, pika 10). If the queue has no
-    dead-letter exchange, that deletes the message."""
+    """Patch pika so that a message arrives without the headers that nest too deeply for it.
+
+    Unpatched, pika rejects such a message before any callback sees it (docs/facts.md, pika 10). If
+    the queue has no dead-letter exchange, that deletes the message.
+    """
     decode = properties_class.decode
 
     def tolerant_decode(self: Any, encoded: bytes, offset: int = 0) -> Any:
@@ -30,18 +39,23 @@ def leave_out_deep_headers(properties_class: Any) -> None:
 
 
 def without_deep_headers(encoded: bytes) -> bytes:
-    """The properties as AMQP 0-9-1 writes them (4.2.6.1): two bytes of flags, then content type and
-    content encoding if their flag is set, the table of headers, and what follows it."""
+    """Return the encoded properties without the headers that pika cannot decode.
+
+    AMQP 0-9-1 (section 4.2.6.1) encodes two bytes of flags, then the content type and the content
+    encoding if their flags are set, then the table of headers, and then the other properties.
+    """
     [flags] = struct.unpack_from(">H", encoded)
     table_at = 2
-    for flag in (1 << 15, 1 << 14):  # content type, content encoding: a length, then the text
+    for flag in (_CONTENT_TYPE_FLAG, _CONTENT_ENCODING_FLAG):
         if flags & flag:
-            table_at += 1 + encoded[table_at]
-    header_at, kept = table_at + 4, b""
+            table_at += 1 + encoded[table_at]  # One byte gives the length of the text that follows.
+    kept = b""
+    header_at = table_at + 4  # The table begins with four bytes that give its size.
     table_end = header_at + struct.unpack_from(">I", encoded, table_at)[0]
     while header_at < table_end:
         _, value_at = pika.data.decode_short_string(encoded, header_at)
-        if encoded[value_at] in b"FA":  # a table or an array: its type, its size, its content
+        if encoded[value_at] in b"FA":
+            # A table (F) or an array (A) has one byte for its type and four for its size.
             next_at = value_at + 5 + struct.unpack_from(">I", encoded, value_at + 1)[0]
         else:
             _, next_at = pika.data.decode_value(encoded, value_at)

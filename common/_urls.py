@@ -17,24 +17,42 @@ INVALID_URL = (
     "a URL is not valid: write amqp://user:password@host:5672/vhost, without quotes and"
     " with special characters percent-encoded"
 )
-# The options of pika.URLParameters, each with the function that reads its value
+# These are the options of pika.URLParameters, each with the function that reads its value.
 OPTIONS: dict[str, Callable[[str], Any]] = {
-    **dict.fromkeys(("heartbeat", "channel_max", "frame_max", "connection_attempts"), int),
-    **dict.fromkeys(("socket_timeout", "stack_timeout", "blocked_connection_timeout"), float),
-    **dict.fromkeys(("client_properties", "ssl_options", "tcp_options"), ast.literal_eval),
+    "heartbeat": int,
+    "channel_max": int,
+    "frame_max": int,
+    "connection_attempts": int,
+    "socket_timeout": float,
+    "stack_timeout": float,
+    "blocked_connection_timeout": float,
+    "client_properties": ast.literal_eval,
+    "ssl_options": ast.literal_eval,
+    "tcp_options": ast.literal_eval,
     "locale": str,
     "max_inbound_message_body_size": int,
     "retry_delay": float,
 }
-# None of these turns the verification of the broker's certificate off.
-SSL_OPTIONS = {"ca_certs", "cafile", "ca_path", "capath", "ca_data", "cadata"}
-SSL_OPTIONS |= {"certfile", "keyfile", "password", "ciphers", "server_hostname"}
+# A URL may have these ssl_options. None of them turns off the check of the broker's certificate.
+SSL_OPTIONS = {
+    "ca_certs",
+    "cafile",
+    "ca_path",
+    "capath",
+    "ca_data",
+    "cadata",
+    "certfile",
+    "keyfile",
+    "password",
+    "ciphers",
+    "server_hostname",
+}
 
 
 def split_url(url: str, schemes: Collection[str] = ("amqp", "amqps")) -> SplitResult:
     """Return the parts of a server's URL. Raises ValueError, whose text may quote the password."""
     parts = urlsplit(url)
-    (parts.hostname or "").encode("idna")
+    (parts.hostname or "").encode("idna")  # This raises a ValueError for an invalid host name.
     if (
         not url.lower().startswith(tuple(f"{scheme}://" for scheme in schemes))
         or (parts.netloc and not parts.hostname)
@@ -71,7 +89,8 @@ def options_of(url: str) -> dict[str, Any]:
 def tls_of(url: str, ca_file: Path | None) -> tuple[ssl.SSLContext, str] | None:
     """Return the TLS context and the name that the broker's certificate must have, or None for a
     URL without TLS. Raises ConfigError."""
-    options, parts = options_of(url).get("ssl_options"), urlsplit(url)
+    options = options_of(url).get("ssl_options")
+    parts = urlsplit(url)
     if parts.scheme == "amqp" and options is None:
         return None
     options = options or {}
@@ -84,10 +103,11 @@ def tls_of(url: str, ca_file: Path | None) -> tuple[ssl.SSLContext, str] | None:
             capath=options.get("ca_path") or options.get("capath"),
             cadata=options.get("ca_data") or options.get("cadata"),
         )
-        if ca_file:  # also beside an authority that the URL names
+        if ca_file:  # It is trusted even if the URL names another authority.
             context.load_verify_locations(ca_file)
         if "certfile" in options or "keyfile" in options:
-            password = options.get("password") or ""  # with none, OpenSSL would ask on the terminal
+            # With None as the password, OpenSSL would ask for one on the terminal.
+            password = options.get("password") or ""
             context.load_cert_chain(options.get("certfile", ""), options.get("keyfile"), password)
         if "ciphers" in options:
             context.set_ciphers(options["ciphers"])
@@ -98,5 +118,6 @@ def tls_of(url: str, ca_file: Path | None) -> tuple[ssl.SSLContext, str] | None:
 
 
 def without_login(url: str) -> str:
+    """Return the scheme, host and port of a URL, which are safe to show in a log."""
     parts = urlsplit(url)
     return f"{parts.scheme}://{parts.netloc.rpartition('@')[2]}"

@@ -1,4 +1,4 @@
-"""How the program's own thread waits for the broker: Ctrl-C ends each wait."""
+"""How the program's own thread waits for the broker, so that Ctrl-C can end each wait."""
 
 import threading
 from collections import deque
@@ -6,60 +6,73 @@ from collections.abc import Callable
 from concurrent.futures import Future, wait
 from typing import Any, TypeVar
 
+# A long wait is made of waits of this length, and notices Ctrl-C or a stop between them.
 POLL_S = 0.1
 Result = TypeVar("Result")
 
 
 def never() -> bool:
+    """Return False. This is the default for a condition such as give_up()."""
     return False
 
 
 def in_background(call: Callable[[], Result]) -> "Future[Result]":
-    """Make the call on a thread of its own."""
-    outcome: Future[Result] = Future()
+    """Start the call on a daemon thread, and return the Future of its result."""
+    future: Future[Result] = Future()
 
     def run() -> None:
         try:
-            outcome.set_result(call())
+            future.set_result(call())
         except BaseException as error:
-            outcome.set_exception(error)
+            future.set_exception(error)
 
     threading.Thread(target=run, daemon=True).start()
-    return outcome
+    return future
 
 
 def breakable(call: Callable[[], Result], give_up: Callable[[], bool] = never) -> Result:
-    """Return the result of a call that may wait long, or raise TimeoutError once give_up() is true.
-    Ctrl-C ends the wait, also on Windows, where it ends none of pika's own."""
-    outcome = in_background(call)
-    while not wait([outcome], POLL_S).done:
+    """Make a call that may block for long, and return its result or raise its error.
+
+    On Windows, Ctrl-C does not interrupt pika's waits. So the call runs on another thread, while
+    this thread waits in a way that Ctrl-C does interrupt. Raises TimeoutError as soon as give_up()
+    is true; the call itself then goes on in the background.
+    """
+    future = in_background(call)
+    while not wait([future], POLL_S).done:
         if give_up():
             raise TimeoutError
-    return outcome.result()
+    return future.result()
 
 
 class Inbox:
-    """What pika's threads put in, the program's thread takes out, in order. A callback does nothing
-    else: pika only logs an exception in one, and its message would stay without an ack.
-    arrived: set at each put(). If two inboxes share it, take() on one also wakes for the other."""
+    """A first-in, first-out queue from pika's threads to the program's thread.
+
+    A callback only puts its delivery here, and the program's thread does the work. If the work
+    raised within the callback, pika would only log the error, and the message would stay without an
+    ack.
+
+    put() sets the event `arrived`, for which take() waits. Whoever else sets that event also ends
+    the wait.
+    """
 
     def __init__(self, arrived: threading.Event | None = None) -> None:
         self._items: deque[Any] = deque()
-        # A SimpleQueue may miss its timeout (docs/facts.md, Python)
+        # This is no SimpleQueue, because its get() may miss its timeout (docs/facts.md, Python).
         self._arrived = arrived or threading.Event()
 
     def put(self, item: Any) -> None:
+        """Add an item, and wake the thread that waits in take()."""
         self._items.append(item)
-        if not self._arrived.is_set():  # set() takes a lock
+        if not self._arrived.is_set():  # The check is cheaper than set(), which takes a lock.
             self._arrived.set()
 
     def take(self, timeout_s: float = 0) -> Any:
-        """The oldest item; None if there is none in time."""
+        """Remove and return the oldest item, or return None if the wait ends without one."""
         if not self._items and timeout_s:
             self._arrived.wait(timeout_s)
             self._arrived.clear()
         return self._items.popleft() if self._items else None
 
     def peek(self) -> Any:
-        """The same, without taking it."""
+        """Return the oldest item without removing it, or None if the inbox is empty."""
         return self._items[0] if self._items else None
