@@ -1,27 +1,35 @@
-"""The errors. `code` names the reason for a program; __cause__ is the error behind it."""
+"""The errors that these helpers raise, and PermanentError, which a handler raises.
+
+Every error but PermanentError takes a text for a person and a `code`, which names the reason for a
+program. Its __cause__ is the underlying error, if there is one. `exit_code` is the status with
+which a script should exit after it, mostly as in sysexits.h.
+"""
 
 from types import AsyncGeneratorType, CoroutineType, GeneratorType
 from typing import TypeVar
 
 Result = TypeVar("Result")
+# A call that returns one of these types has not run the body of its function.
 _NOT_RUN = {CoroutineType, GeneratorType, AsyncGeneratorType}
 
 
 class PermanentError(Exception):
-    """No retry can help. If a handler raises it, its event becomes a dead letter at once."""
+    """Raise this in a handler if no retry can help. The event becomes a dead letter at once."""
 
 
 class FatalError(Exception):
-    """The program cannot go on, and no event is to blame: a full disk, a wrong setting. What has no
-    ack stays at the broker. A handler or a ledger may raise it, too. Its codes:
+    """The program cannot go on, and no event is to blame: the disk is full, or a setting is wrong.
 
-    batch        the commit of a batch failed, or an event was interrupted
-    ledger       the file of the ledger failed, or a handler committed
-    no_verb      the loop left a delivery without a verb
-    not_run      a function is `async def` or has a yield, so its body never ran
-    call_order   once(), a verb or finish() was called where it could lose the event
-    two_loops    one Subscriber was used for two loops at a time
-    forked       a child process used the Subscriber of its parent
+    The events that have no ack stay at the broker. A handler or a ledger may raise it too, to end
+    the Subscriber. Its subclasses have their own codes; these are the others:
+
+        batch        The commit of a batch failed, or an event was interrupted.
+        ledger       The file of the ledger failed, or a handler tried to commit.
+        no_verb      The loop did not call basic_ack(), retry() or dead_letter() for a delivery.
+        not_run      A function is `async def` or has a yield, so its body never ran.
+        call_order   once(), a verb or finish() was called where it could lose the event.
+        two_loops    One Subscriber was used for two loops at a time.
+        forked       A child process used the Subscriber of its parent.
     """
 
     exit_code = 1
@@ -33,13 +41,20 @@ class FatalError(Exception):
 
 
 class Stopped(FatalError):
-    """A stop was requested during the wait for a ledger. The Subscriber ends without an error."""
+    """A stop was requested while the ledger waited for another process to release its lock.
+
+    The `with` block of a Subscriber catches this, so the Subscriber ends without an error.
+    """
 
     exit_code = 0
 
 
 class BrokerUnavailable(FatalError):
-    """No broker answers ("unreachable"), or the connection broke ("lost")."""
+    """The broker cannot be reached, so trying again later may help.
+
+    The code is "unreachable" if no broker answers, and "lost" if the connection broke. `urls` holds
+    the URLs of the settings, including their passwords.
+    """
 
     exit_code = 69
 
@@ -49,15 +64,25 @@ class BrokerUnavailable(FatalError):
 
 
 class ConfigError(FatalError):
-    """A setting is wrong ("settings")."""
+    """A setting or an argument is wrong, and the text says which. The code is "settings"."""
 
     exit_code = 78
 
 
 class BrokerRefuses(ConfigError):
-    """A new connection would be refused, too: "login", "vhost", "certificate", "permission",
-    "exclusive" (another program has the queue), "arguments" (the queue exists with other ones),
-    "exchange" or "missing" (a publisher's exchange or a consumer's queue does not exist)."""
+    """The broker refuses something, and would refuse it on a new connection too.
+
+    `url` is the URL that was used, including its password, or "" if it is unknown. The codes are:
+
+        login         The user or the password is wrong.
+        vhost         The virtual host does not exist, or the user has no access to it.
+        certificate   The broker's TLS certificate cannot be verified.
+        permission    The user may not configure, write or read a queue or an exchange.
+        exclusive     Another program has exclusive use of the queue.
+        arguments     A queue or an exchange exists with other arguments, or one is invalid.
+        exchange      The exchange to which a message was published does not exist.
+        missing       A queue or an exchange that a consumer needs does not exist.
+    """
 
     def __init__(self, text: str = "", code: str = "", url: str = "") -> None:
         super().__init__(text, code)
@@ -65,8 +90,12 @@ class BrokerRefuses(ConfigError):
 
 
 class NotConfirmed(Exception):
-    """No queue took the message ("return"), or no confirm came in time ("timeout"). After a timeout
-    the broker may have it all the same: publish it again under the same id."""
+    """The broker has not confirmed a message.
+
+    The code is "return" if no queue took the message, and "timeout" if no confirm came in time.
+    After a timeout the broker may have the message all the same. Publish it again under the same
+    id, so that consumers can recognize a duplicate.
+    """
 
     exit_code = 3
 
@@ -76,40 +105,50 @@ class NotConfirmed(Exception):
 
 
 class MessageRefused(NotConfirmed):
-    """The broker refuses a message for good ("refused"): it is too large, or a property is wrong.
-    Publishing it again cannot help."""
+    """The broker refuses a message because it is too large, or because a property is wrong.
+
+    Publishing the same message again cannot help. The code is "refused".
+    """
 
     exit_code = 65
 
 
 class ChannelLost(ConnectionError):
-    """The channel is of no more use. The helpers catch this, and connect again.
+    """The channel can no longer be used. The helpers catch this error and connect again.
 
-    code        what happened                           about
-    closed      the broker closed it                    its reason
-    unacked     the broker closed that of a consumer
-    cancelled   the broker ended the consumer           the queue
-    silent      the broker confirms nothing             the seconds
-    pika        pika itself failed                      the type of its error
+    The attribute `about` adds a detail that depends on the code:
+
+        code        what happened                              about
+        closed      The broker closed the channel.             the broker's reason
+        unacked     The broker closed a consumer's channel.
+        cancelled   The broker cancelled the consumer.         the name of the queue
+        silent      The broker confirms nothing.               the seconds without a confirm
+        pika        pika itself failed.                        the type of pika's error
     """
 
     def __init__(self, text: str = "", code: str = "", about: object = "") -> None:
         super().__init__(text)
-        self.code, self.about = code, about
+        self.code = code
+        self.about = about
 
 
 def require_result(result: Result) -> Result:
-    """Return what a function of the program returned. Raise FatalError if its body never ran."""
+    """Return the result of a call to one of the program's functions, such as a handler.
+
+    Raises FatalError if the function is async or a generator. Its body has not run then, and an ack
+    would lose the event.
+    """
     if type(result) not in _NOT_RUN:
         return result
     if isinstance(result, CoroutineType):
-        result.close()  # or Python would warn that it was never awaited
+        result.close()  # Otherwise Python warns that it was never awaited.
     advice = "write a plain def without yield; it may call asyncio.run()"
     raise FatalError(f"{getattr(result, '__name__', '')}() has not run: {advice}", "not_run")
 
 
 def root_cause(error: BaseException) -> BaseException:
-    """Unwrap what pika wraps: workflow errors hold lists, connector errors hold one."""
-    held = (*getattr(error, "exceptions", ()), getattr(error, "exception", None), *error.args)
-    inner = [each for each in held if isinstance(each, BaseException)]
-    return root_cause(inner[-1]) if inner else error
+    """Return the innermost error that pika has wrapped in this one, or else the error itself."""
+    # pika keeps a wrapped error in `exceptions`, in `exception` or among the arguments.
+    values = (*getattr(error, "exceptions", ()), getattr(error, "exception", None), *error.args)
+    wrapped = [value for value in values if isinstance(value, BaseException)]
+    return root_cause(wrapped[-1]) if wrapped else error

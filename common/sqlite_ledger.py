@@ -1,7 +1,7 @@
-"""A ledger in SQLite: the effect of an event and the row "it is done" are written together.
+"""A ledger in SQLite, which writes the effect of an event and the row "it is done" together.
 
-A batch is one transaction, and each event is a savepoint in it. Processes that share the file write
-in turn. Source: https://www.sqlite.org/lang_transaction.html
+A batch of events is one transaction, and each event is a savepoint within it. Processes that share
+the file take turns to write. See https://www.sqlite.org/lang_transaction.html
 """
 
 import logging
@@ -18,30 +18,41 @@ from typing import Any
 from ._waiting import never
 from .errors import FatalError, Stopped, require_result
 
-LOCK_POLL_S = 0.1  # how soon a stop is noticed while another process writes
+# While another process has the lock, a stop is noticed within this time.
+LOCK_POLL_S = 0.1
+# A wait for the lock is logged after this many polls, because a shorter one is normal.
 WARN_AFTER_POLLS = 20
-# SQLite has no queue for its lock. So a process that has written for TURN_S leaves the file free
-# for PAUSE_S, and those that wait try at random moments, at least once in each such pause.
-TURN_S, PAUSE_S = 0.5, 0.005
-# The errors that no retry of the event can mend. Python 3.10 gives their text, but not their code.
+# SQLite has no queue for its lock, so one busy process could keep all others out. To prevent that,
+# a process pauses between two batches when it has written for this long.
+TURN_S = 0.5
+# The pause lasts this long. A waiting process tries at least once in this time, so it finds it.
+PAUSE_S = 0.005
+# No retry of the event can fix these errors. They are recognized by their text, because Python 3.10
+# does not give their code.
 _FATAL = re.compile(
     "not authorized|disk is full|image is malformed|not a database|readonly database"
     "|unable to open database|disk I/O error|locking protocol|is locked"
 )
-_DENIED = sqlite3.SQLITE_TRANSACTION, sqlite3.SQLITE_SAVEPOINT  # to handlers: a batch shares one
+# A handler may not begin or end a transaction or a savepoint, because its batch shares them.
+_DENIED = (sqlite3.SQLITE_TRANSACTION, sqlite3.SQLITE_SAVEPOINT)
 _UNDONE = "the transaction is lost (undone); if a handler has OR ROLLBACK, remove it"
 log = logging.getLogger(__name__)
 
 
 class SharedFile:
-    """An SQLite file that several processes write."""
+    """An SQLite file that several processes write. `db` is its sqlite3.Connection."""
 
     def __init__(self, path: Path, tables: str = "", stop_wanted: Callable[[], bool] = never):
-        self.path, self.stop_wanted = path, stop_wanted
+        self.path = path
+        self.stop_wanted = stop_wanted
         self.open(tables)
 
     def open(self, tables: str) -> None:
-        """Set self.db. With WAL no reader delays a commit; with FULL a commit is on disk."""
+        """Open or create the file as self.db, and run the SQL script `tables`.
+
+        The constructor calls this. It waits and raises as execute() does.
+        """
+        # With WAL, no reader delays a commit. With FULL, a commit is on disk when it returns.
         script = f"PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; {tables}"
         try:
             self.db = sqlite3.connect(self.path, timeout=LOCK_POLL_S, isolation_level=None)
@@ -50,15 +61,20 @@ class SharedFile:
             self._repeat_while_locked(error, lambda: self.db.executescript(script))
 
     def execute(self, sql: str, *values: object) -> sqlite3.Cursor:
-        """Run a statement of the ledger itself. It waits for other processes, and its failure is
-        never the event's fault."""
+        """Run one of the ledger's own statements with these values, and return its cursor.
+
+        It waits for as long as another process has the lock, and raises Stopped if a stop is
+        requested meanwhile. Any other failure raises FatalError, because the event is not to blame.
+        """
         try:
             return self.db.execute(sql, values)
         except sqlite3.Error as error:
             return self._repeat_while_locked(error, partial(self.db.execute, sql, values))
 
     def explain(self, error: sqlite3.Error) -> BaseException:
-        """Return what to raise for an error of the file, or for a handler's commit."""
+        """Return the FatalError to raise for an error of SQLite. A subclass may word it
+        differently.
+        """
         if "not authorized" in str(error):
             calls = "commit(), rollback(), executescript(), savepoints and `with db:`"
             return FatalError(f"the ledger commits, not the handler: remove {calls}", "ledger")
@@ -68,23 +84,30 @@ class SharedFile:
         self, error: sqlite3.Error, statement: Callable[[], sqlite3.Cursor]
     ) -> sqlite3.Cursor:
         """Run a statement again for as long as its error says that another process writes."""
-        polls, poll_at = 0, 0.0
+        polls = 0
+        next_poll_at = 0.0
         while "database is locked" in str(error):
-            if time.monotonic() > poll_at:
-                polls, poll_at = polls + 1, time.monotonic() + LOCK_POLL_S
+            if time.monotonic() > next_poll_at:
+                polls += 1
+                next_poll_at = time.monotonic() + LOCK_POLL_S
                 self.still_locked(error, polls)
             time.sleep(random.uniform(0, PAUSE_S))
-            self.db.execute("PRAGMA busy_timeout = 0")  # SQLite's own wait would miss a pause
+            # SQLite's own wait sleeps so long that it would miss the other process's pause.
+            self.db.execute("PRAGMA busy_timeout = 0")
             try:
                 return statement()
-            except sqlite3.Error as again:
-                error = again
+            except sqlite3.Error as next_error:
+                error = next_error
             finally:
                 self.db.execute(f"PRAGMA busy_timeout = {LOCK_POLL_S * 1000:.0f}")
         raise self.explain(error) from error
 
     def still_locked(self, error: sqlite3.Error, polls: int) -> None:
-        """Called every LOCK_POLL_S of a wait for the lock. It raises to end the wait."""
+        """Decide whether to go on waiting for the lock. This is called every LOCK_POLL_S.
+
+        `error` is SQLite's last error, and `polls` counts the calls of this wait. Raises Stopped to
+        end the wait if stop_wanted() is true.
+        """
         if self.stop_wanted():
             raise Stopped(f"stopped while another process had {self.path}") from error
         if polls == WARN_AFTER_POLLS:
@@ -92,32 +115,56 @@ class SharedFile:
 
 
 class SQLiteLedger(SharedFile, ABC):
-    """Open or create the file, and run the SQL of `tables`: CREATE … IF NOT EXISTS. A subclass says
-    how an event is stored, in note() and knows(). Raises FatalError if the file cannot be used, and
-    Stopped if stop_wanted() becomes true while another process has the lock."""
+    """Records which events are done, in the same SQLite file and transaction as their effects.
+
+    Give a Subscriber an instance of a subclass, which says in note() and knows() how an event is
+    identified and stored.
+
+    The constructor opens or creates the file at `path`, and runs the SQL script `tables`. That
+    script runs at every start, so write CREATE TABLE IF NOT EXISTS. While another process has the
+    lock, the ledger waits and calls stop_wanted() regularly.
+
+    The constructor and the methods raise FatalError if the file cannot be used, and Stopped if
+    stop_wanted() becomes true during a wait.
+    """
 
     def __init__(self, path: Path, tables: str = "", stop_wanted: Callable[[], bool] = never):
-        self._in_batch = self._in_handler = False
-        self._undoable: list[Any] = []  # the last event, while its savepoint is open
-        self._committed_at = self._turn_ends_at = 0.0  # of time.monotonic()
+        self._in_batch = False  # A transaction was begun, and the ledger has not ended it.
+        self._in_handler = False
+        # This holds the last event while its savepoint is open. It is a list because None is a
+        # valid event.
+        self._undoable: list[Any] = []
+        # These two are readings of time.monotonic().
+        self._committed_at = 0.0
+        self._turn_ends_at = 0.0
         super().__init__(path, tables, stop_wanted)
         self.db.set_authorizer(self._authorize)
 
     @abstractmethod
     def note(self, event: Any) -> bool:
-        """Write the row of the event, with execute(). Return False if it is done already."""
+        """Write the row which says that the event is done, and return True.
+
+        Return False instead if the event is done already. Write with execute(), and do not commit.
+        If this raises, once() undoes the event and raises the same error.
+        """
 
     @abstractmethod
     def knows(self, event: Any) -> bool:
-        """Return whether the event is done."""
+        """Return whether the event is done already, without writing anything."""
 
     def once(self, event: Any, handler: Callable[[Any, sqlite3.Connection], Any]) -> Any:
-        """Call handler(event, db) and note the event, both or neither. Return what the handler
-        returns, or None for a duplicate."""
+        """Call handler(event, db) and note the event, so that either both happen or neither does.
+
+        Returns what the handler returns. For a duplicate, it returns None and does not call the
+        handler. Nothing is on disk until commit().
+
+        If the handler raises, its event is undone and the error is raised again; the other events
+        of the batch stay. Raises FatalError if the transaction of the whole batch is lost.
+        """
         self.begin()
         if self._undoable:
             self.execute("RELEASE kit_event")
-        self.execute("SAVEPOINT kit_event")  # a failure undoes this event, not the batch
+        self.execute("SAVEPOINT kit_event")  # A failure undoes this event, but not the batch.
         self._undoable = [event]
         try:
             result = self.handle(event, handler) if self.note(event) else None
@@ -129,22 +176,30 @@ class SQLiteLedger(SharedFile, ABC):
         return result
 
     def handle(self, event: Any, handler: Callable[[Any, sqlite3.Connection], Any]) -> Any:
-        """Call the handler, which may write but may not end the transaction."""
+        """Call handler(event, db) for once(), and return its result.
+
+        The handler may write, but it may not end the transaction. Raises FatalError if it tries to,
+        if it is async or a generator, or if the file fails. Its other errors are raised unchanged.
+        """
         self._in_handler = True
         try:
             return require_result(handler(event, self.db))
         except sqlite3.Error as error:
             if _FATAL.search(str(error)):
                 raise self.explain(error) from error
-            raise  # a mistake in the handler's own SQL
+            raise  # The handler's own SQL is wrong, so only this event fails.
         finally:
             self._in_handler = False
 
     def _authorize(self, action: int, *_: str | None) -> int:
+        """Tell SQLite, which asks when it compiles a statement, whether an action is allowed."""
         return sqlite3.SQLITE_DENY if self._in_handler and action in _DENIED else sqlite3.SQLITE_OK
 
     def begin(self) -> None:
-        """Begin the transaction of a batch, unless it is open."""
+        """Begin the transaction of a batch and take the lock, unless the transaction is open.
+
+        once() calls this. Raises FatalError if SQLite has undone the previous batch.
+        """
         if not self.db.in_transaction:
             self._raise_if_undone()
             if turn_is_over := time.monotonic() > self._turn_ends_at:
@@ -156,7 +211,11 @@ class SQLiteLedger(SharedFile, ABC):
         self._in_batch = True
 
     def commit(self) -> None:
-        """All of the batch is on disk when this returns."""
+        """Commit the batch and release the lock. All its events are on disk when this returns.
+
+        Raises FatalError if a handler calls it, if the commit fails or if SQLite has undone the
+        batch.
+        """
         if self._in_handler:
             raise self.explain(sqlite3.DatabaseError("not authorized"))
         self._raise_if_undone()
@@ -164,23 +223,31 @@ class SQLiteLedger(SharedFile, ABC):
             # SQLite authorizes a statement when it compiles it, and Python reuses a compiled one
             # for the same text. The comment keeps a handler's COMMIT from passing as this one.
             self.execute("COMMIT /* kit */")
-            self._in_batch, self._committed_at = False, time.monotonic()
+            self._in_batch = False
+            self._committed_at = time.monotonic()
 
     def undo_event(self, event: Any) -> bool:
-        """Undo the last once(). Return False if that was of another event, or is committed."""
+        """Undo what the last once() wrote for this event, and return True.
+
+        Returns False, and changes nothing, if the last once() was given another object or is
+        already committed.
+        """
         if not (self.db.in_transaction and self._undoable and self._undoable[0] is event):
             return False
         self.execute("ROLLBACK TO kit_event")
         return True
 
     def rollback(self) -> None:
-        """Undo the batch and release the lock. The broker delivers its events again."""
+        """Undo the whole batch and release the lock. Its events have no ack, so they come again."""
         self.db.rollback()
         self._in_batch = False
 
     def _raise_if_undone(self, cause: BaseException | None = None) -> None:
-        """Raise if the transaction was begun and is gone. After some errors (a full disk, a
-        handler's OR ROLLBACK) SQLite undoes all of it: then nothing of the batch is done."""
+        """Raise FatalError if the transaction of the batch was begun and is gone.
+
+        SQLite undoes the whole transaction after some errors, such as a full disk or a handler's OR
+        ROLLBACK. No event of the batch is done then, so none may be acked.
+        """
         if self._in_batch and not self.db.in_transaction:
             if isinstance(cause, FatalError):
                 raise cause
