@@ -83,6 +83,26 @@ class Delivery:
         waits_since: The time.monotonic() at which that copy was published.
     """
 
+    __slots__ = (
+        "_outcome_for_the_log",
+        "attempt",
+        "body",
+        "channel",
+        "copy",
+        "error",
+        "event",
+        "event_id",
+        "line",
+        "noted",
+        "properties",
+        "redelivered",
+        "routing_key",
+        "state",
+        "tag",
+        "waits_since",
+        "why",
+    )
+
     def __init__(
         self,
         channel: Channel,
