@@ -1,8 +1,9 @@
-"""The number of rows of a table, without reading the table each time, as count(*) does.
+"""Keep the number of rows of a table, so that count(*) need not read the table each time.
 
 Temporary triggers count what this connection inserts and deletes, and a rollback undoes their
-counting too. They are not in the file, so what another program writes cannot make them wrong: after
-its commit, the rows are counted anew. Source: https://www.sqlite.org/pragma.html#pragma_data_version
+counting too. The triggers are not stored in the file, so they do not see what another program
+writes. After another program's commit, the rows are therefore counted again.
+Source: https://www.sqlite.org/pragma.html#pragma_data_version
 """
 
 import sqlite3
@@ -15,7 +16,7 @@ CREATE TEMP TABLE row_counts (name TEXT PRIMARY KEY, total INTEGER, data_version
 
 
 def count(db: sqlite3.Connection, table: str) -> int:
-    """Call it within a transaction, on a connection that has run SET_UP."""
+    """Return the number of rows. Call it in a transaction, on a connection that has run SET_UP."""
     [version] = db.execute("PRAGMA data_version").fetchone()
     query = "SELECT total FROM temp.row_counts WHERE name = ? AND data_version = ?"
     if row := db.execute(query, [table, version]).fetchone():

@@ -1,4 +1,4 @@
-"""An SQLite file in STATE_DIR: how it is opened, and what goes wrong with it, as one sentence.
+"""Open an SQLite file in STATE_DIR, and explain each of its errors in one sentence.
 
 Source: https://www.sqlite.org/pragma.html#pragma_synchronous
 """
@@ -20,8 +20,8 @@ from terminal.config import KitError
 from terminal.stopping import Stopped
 
 NO_DATA_LOST = "Lo que ya estaba en el broker o en STATE_DIR no se pierde."
-COMFORT = NO_DATA_LOST  # its released name
-_LOCK_TIMEOUT_S = 2  # a request waits no longer for another program that writes
+COMFORT = NO_DATA_LOST  # Programs of released versions import this name.
+_LOCK_TIMEOUT_S = 2  # how long a request waits while another program writes
 _CHECKPOINT_S = 1
 _ADVICE = {
     "disk is full": "el disco está lleno: libera espacio",
@@ -44,7 +44,7 @@ class StateError(KitError):
 
 
 class StateFile(SharedFile):
-    """A file that says in Spanish what goes wrong with it. Raises StateError, Stopped."""
+    """A SharedFile whose errors are explained in Spanish. Raises StateError or Stopped."""
 
     def open(self, tables: str) -> None:
         try:
@@ -64,12 +64,12 @@ class StateFile(SharedFile):
 
 
 class Database:
-    """The file of a service, which its threads use in turn. Without a folder, it is in memory.
+    """The database of a service, which its threads use in turn. Without a folder, it is in memory.
 
-    Within a `with` block, what is committed reaches the file itself within a second, and not only
-    its -wal. After the block, the file alone holds everything.
+    SQLite first writes each commit to the -wal file. Within a `with` block, a commit reaches the
+    main file within a second. After the block, the main file alone holds everything.
 
-    tables: SQL, CREATE … IF NOT EXISTS. Raises StateError."""
+    `tables` is SQL made of CREATE … IF NOT EXISTS statements. Raises StateError."""
 
     def __init__(self, folder: Path | None, name: str, tables: str) -> None:
         self._path = folder / name if folder else Path(":memory:")
@@ -119,8 +119,9 @@ class Database:
 
     @contextmanager
     def transaction(self) -> Iterator[sqlite3.Connection]:
-        """What the block writes is on disk at its end, in a file that is still in its place. If the
-        block raises, none of it is."""
+        """Commit what the block writes, or roll it back if the block raises.
+
+        Raises StateError if the file has been deleted, moved or replaced."""
         with self._lock, state_errors(self._path):
             self._check_file()
             with self._db:
@@ -134,7 +135,9 @@ class Database:
             return _row_counts.count(self._db, table)
 
     def _check_file(self) -> None:
-        """SQLite would go on writing to a file that nobody can find again."""
+        """Raise StateError if the file is closed or gone.
+
+        SQLite would go on writing to a deleted file."""
         if self._closed.is_set():
             raise StateError("El servicio está terminando: repite la petición cuando arranque.")
         if self._file and not self._file.is_in_place():
@@ -149,7 +152,9 @@ class Database:
                 self._checkpoint()
 
     def _checkpoint(self, timeout_s: float = 0) -> bool:
-        """Return whether it was made. Otherwise the commits stay in the -wal, and are not lost."""
+        """Copy the commits from the -wal file into the main file, and return whether that worked.
+
+        If it did not, the commits stay in the -wal file and are not lost."""
         with self._lock, suppress(sqlite3.Error, OSError):
             if self._file and not self._closed.is_set() and self._file.is_in_place():
                 self._db.execute(f"PRAGMA busy_timeout = {timeout_s * 1000:.0f}")
@@ -161,12 +166,13 @@ class Database:
 
 
 def _refuse_other_tables(path: Path, tables: str) -> None:
-    """Leave a file alone that another program has made: its rows are not the kit's to delete."""
+    """Raise StateError if another program has made the file: the kit must not delete its rows."""
     with closing(sqlite3.connect(":memory:")) as new, closing(sqlite3.connect(path)) as db:
         new.executescript(tables)
-        wanted, found = _columns_by_table(new), _columns_by_table(db)
-    shared = wanted.keys() & found.keys()
-    if found and (not shared or any(wanted[table] != found[table] for table in shared)):
+        expected = _columns_by_table(new)
+        actual = _columns_by_table(db)
+    shared = expected.keys() & actual.keys()
+    if actual and (not shared or any(expected[table] != actual[table] for table in shared)):
         raise StateError(
             f"Las tablas de {path} no son las de este script, y no se tocan: apártalo, sin"
             " borrarlo, o usa otro STATE_DIR."
@@ -182,18 +188,20 @@ def _columns_by_table(db: sqlite3.Connection) -> dict[str, list[str]]:
 
 
 def open_database(path: Path, tables: str, stop_wanted=lambda: False) -> sqlite3.Connection:
-    """Open or create a file that several processes share. tables: SQL, CREATE … IF NOT EXISTS."""
+    """Open or create a file that several processes share.
+
+    `tables` is SQL made of CREATE … IF NOT EXISTS statements."""
     return StateFile(path, tables, stop_wanted).db
 
 
 def problem(path: Path, error: BaseException) -> BaseException:
-    """A StateError for what the disk, or OR ROLLBACK, did; any other error stays what it is."""
+    """Return the kit's error for a known SQLite error, and any other error unchanged."""
     if not isinstance(error, sqlite3.Error):
         return error
-    if "not authorized" in str(error):  # Ledger.once()
+    if "not authorized" in str(error):  # Ledger.once() forbids commit and rollback.
         return PermanentError("el trabajo de un evento no hace commit ni rollback: los hace el kit")
-    for sign, advice in _ADVICE.items():
-        if sign in str(error).lower():
+    for symptom, advice in _ADVICE.items():
+        if symptom in str(error).lower():
             return StateError(
                 f"No se puede usar {path}: {advice} y arranca de nuevo. {NO_DATA_LOST}"
             )
@@ -202,7 +210,7 @@ def problem(path: Path, error: BaseException) -> BaseException:
 
 @contextmanager
 def state_errors(path: Path) -> Iterator[None]:
-    """Raise a StateError for what SQLite raises."""
+    """Replace an SQLite error of the block with the error that problem() returns for it."""
     try:
         yield
     except sqlite3.Error as error:
@@ -210,7 +218,9 @@ def state_errors(path: Path) -> Iterator[None]:
 
 
 def wait_longer(path: Path, error: sqlite3.Error, tries: int, stop_wanted: bool) -> None:
-    """Another process writes: return to try again, unless there is a reason not to."""
+    """Pause before the next try on a file that another process has locked.
+
+    Raises Stopped if the script has to stop, and the result of problem() for any other error."""
     if "locked" not in str(error):
         raise problem(path, error)
     if stop_wanted:
@@ -220,10 +230,11 @@ def wait_longer(path: Path, error: sqlite3.Error, tries: int, stop_wanted: bool)
             f"{console.clock()} Otro proceso está usando {path.name}: se espera a que termine.",
             "warn",
         )
-    if tries == 200:  # 20 s: on some shares each file is always locked
+    if tries == 200:  # That is 20 s. On some network drives, every file is always locked.
         console.print_line(
             f"{console.clock()} {path.name} sigue bloqueado: si nadie más lo usa, su"
             " disco, quizá de red, no sirve para SQLite; pon STATE_DIR en otro.",
             "warn",
         )
-    time.sleep(LOCK_POLL_S / 10)  # two that create the file: SQLite fails without a wait
+    # When two processes create the file together, SQLite fails without waiting.
+    time.sleep(LOCK_POLL_S / 10)

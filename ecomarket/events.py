@@ -3,8 +3,8 @@
 {"specversion": "1.0", "id": UUID, "source": "/ecomarket/usuarios", "type": "UsuarioCreado",
  "time": RFC 3339 in UTC, "data": {"user_id": UUID, "nombre": text, "email": address}}
 
-That is what the kit writes, unless it is asked for flat JSON. It reads all that CloudEvents allows,
-and flat JSON (ecomarket/formats/).
+That is what the kit writes, unless it is asked for flat JSON. It reads everything that CloudEvents
+allows, and flat JSON too (ecomarket/formats/).
 Source: https://github.com/cloudevents/spec/blob/v1.0.2/cloudevents/spec.md
 """
 
@@ -39,13 +39,13 @@ class InvalidUser(KitError):
 
 
 class Event(NamedTuple):
-    id: str  # any text; with `source` it names the event
+    id: str  # any text; `id` and `source` together identify the event
     type: str
     time: str  # RFC 3339, in the zone of its publisher
-    user_id: str = ""  # like the next two, empty unless type is UsuarioCreado
+    user_id: str = ""  # This field and the next two are empty unless the type is UsuarioCreado.
     nombre: str = ""
     email: str = ""
-    body: bytes = b""  # of an event that the outbox kept
+    body: bytes = b""  # the stored bytes, if the event comes from the outbox
     source: str = SOURCE  # flat.SOURCE for a flat event
 
     @property
@@ -54,26 +54,30 @@ class Event(NamedTuple):
 
     @property
     def key(self) -> str:
-        """What no other event has: two publishers may use the same id."""
+        """The text that identifies the event.
+
+        The id is not enough: two publishers may use the same."""
         if self.source == SOURCE or (self.is_flat and fields.UUID.fullmatch(self.id)):
             return self.id  # An event of the kit's publishers is the same one in both formats.
         return f"{self.id}\n{self.source}"
 
     @property
     def day(self) -> str:
-        """In UTC: one moment is one day, wherever it was written."""
+        """The date of the event in UTC, so that it does not depend on the publisher's time zone."""
         return utc_day(self.time)
 
 
 def user_created(nombre: str, email: str, event_format: str = "cloudevents") -> Event:
-    """A new UsuarioCreado of a new user, to be written in that format. Raises InvalidUser."""
+    """Return a UsuarioCreado event for a new user, in the given format. Raises InvalidUser."""
     check_user(nombre, email)
     source = flat.SOURCE if event_format == "flat" else SOURCE
     return Event(new_id(), USER_CREATED, now(), new_id(), nombre, email, b"", source)
 
 
 def new_id() -> str:
-    """A UUID of version 7 (RFC 9562, 5.7): ids of one time are neighbours in the ledger."""
+    """Return a UUID of version 7 (RFC 9562, 5.7).
+
+    It begins with the time, so ids that are made together are stored together in the ledger."""
     value = time.time_ns() // 1_000_000 << 80 | random.getrandbits(80)
     value = value & ~(0xF << 76 | 3 << 62) | 7 << 76 | 2 << 62  # the version and the variant
     digits = f"{value:032x}"
@@ -81,7 +85,7 @@ def new_id() -> str:
 
 
 def check_user(nombre: str, email: str) -> None:
-    """Raises InvalidUser with a sentence that says what to write instead."""
+    """Raise InvalidUser, with advice, if the name or the e-mail address is invalid."""
     if not NAME.fullmatch(nombre):
         raise InvalidUser(f'{fields.BAD_NAME}; ejemplo: --nombre "Juan".')
     if not EMAIL.fullmatch(email):
@@ -107,7 +111,7 @@ def user_in(request: dict) -> tuple[str, str]:
 
 
 def warnings_about(request: dict) -> list[str]:
-    """Return a sentence if an accepted request has no name, but a field that seems meant as one."""
+    """Return a warning if an accepted request has no name, but has a field that looks like one."""
     if flat.value_of(_trimmed(request), "nombre") is None and (
         field := _field_like(request, "nombre")
     ):
@@ -131,7 +135,7 @@ def _field_like(request: dict, name: str) -> str:
 
 
 def encode(event: Event) -> bytes:
-    """The body: JSON in UTF-8; of an event that the outbox kept, the very bytes it kept."""
+    """Return the body, as JSON in UTF-8. An event from the outbox keeps its stored bytes."""
     if event.body:
         return event.body
     user = {"user_id": event.user_id, "nombre": event.nombre, "email": event.email}
@@ -155,7 +159,7 @@ def encode(event: Event) -> bytes:
 def properties(
     event: Event, delivery_mode: int, headers: dict | None = None
 ) -> pika.BasicProperties:
-    """The AMQP properties of an event; delivery_mode 1 is transient, 2 persistent."""
+    """Return the AMQP properties of an event. delivery_mode 1 is transient, and 2 is persistent."""
     return pika.BasicProperties(
         content_type=_CONTENT_TYPES["flat" if event.is_flat else "cloudevents"],
         message_id=event.id,
@@ -176,56 +180,67 @@ _to_json = json.JSONEncoder(ensure_ascii=False, separators=(",", ":")).encode
 
 
 def decode(body: bytes, properties=None) -> Event:
-    """The event of a message, with its AMQP properties. Raises MalformedEvent, which says in
-    Spanish which field is wrong, and why. Unknown fields are ignored."""
-    try:  # as the kit writes it
+    """Return the event in a message, given its body and its AMQP properties.
+
+    Unknown fields are ignored. Raises MalformedEvent, which says in Spanish which field is wrong,
+    and why."""
+    try:  # First try the format that the kit writes.
         if len(body) <= MAX_BYTES:
             return _event_of(cloudevents.from_json(body.decode()))
     except Exception:
         pass
-    content = cloudevents.content_of(body, properties)  # in another form, or no event
+    # The message has another format, or it is not an event.
+    content = cloudevents.content_of(body, properties)
     if flat.is_flat(content, properties):
         return _flat_event_of(content, properties)
     return _event_of(cloudevents.event_in(content, properties))
 
 
-def _event_of(found: dict) -> Event:
-    fields.check(found, fields.ATTRIBUTES)
-    event_id, kind, at, source = found["id"], found["type"], found["time"], found["source"]
-    if kind != USER_CREATED:
-        return Event(event_id, kind, at, source=source)
-    data = found.get("data")
+def _event_of(attributes: dict) -> Event:
+    fields.check(attributes, fields.ATTRIBUTES)
+    event_id = attributes["id"]
+    event_type = attributes["type"]
+    event_time = attributes["time"]
+    source = attributes["source"]
+    if event_type != USER_CREATED:
+        return Event(event_id, event_type, event_time, source=source)
+    data = attributes.get("data")
     if not isinstance(data, dict):
         raise fields.no_object(data)
     fields.check(data, fields.USER, "data.")
     user_id = data["user_id"].lower()
-    if not fields.UUID.fullmatch(user_id):  # one user has one id, however it is written
+    if not fields.UUID.fullmatch(user_id):  # A user has one id, however it is written.
         user_id = str(fields.as_uuid(user_id))
-    return Event(event_id, kind, at, user_id, data["nombre"], data["email"], b"", source)
+    return Event(
+        event_id, event_type, event_time, user_id, data["nombre"], data["email"], b"", source
+    )
 
 
 def _flat_event_of(content: dict, properties) -> Event:
-    kind = flat.type_of(content)
-    if kind != USER_CREATED:  # It is skipped, whatever its other fields hold.
+    event_type = flat.type_of(content)
+    if event_type != USER_CREATED:  # It is skipped, whatever its other fields hold.
         event_id = ""
         with suppress(MalformedEvent):
             event_id = _as_id(flat.value_of(content, "event_id"))
-        return Event(event_id, kind, now(), source=flat.SOURCE)
+        return Event(event_id, event_type, now(), source=flat.SOURCE)
     user = flat.user_of(content, properties)
-    event_id, at = flat.id_of(content, properties), flat.time_of(content, properties)
-    return Event(event_id, kind, at, *user, source=flat.SOURCE)
+    event_id = flat.id_of(content, properties)
+    event_time = flat.time_of(content, properties)
+    return Event(event_id, event_type, event_time, *user, source=flat.SOURCE)
 
 
 def id_of(body: bytes, properties) -> str:
-    """The event's id, even if the event is refused. Without one, the `message_id`."""
-    found = ""
+    """Return the event's id, even if the event is invalid.
+
+    If it has none, return the message_id."""
+    event_id = ""
     with suppress(MalformedEvent):
         content = cloudevents.content_of(body, properties)
         if flat.is_flat(content, properties) and flat.type_of(content) == USER_CREATED:
-            found = flat.id_of(content, properties)
+            event_id = flat.id_of(content, properties)
         else:
-            found = _as_id(cloudevents.event_in(content, properties).get("id"))
-    return found or str(properties.message_id or "")
+            event_id = _as_id(cloudevents.event_in(content, properties).get("id"))
+    return event_id or str(properties.message_id or "")
 
 
 def _as_id(value: object) -> str:
@@ -235,10 +250,10 @@ def _as_id(value: object) -> str:
 
 
 def prepare_copy(body: bytes, properties: pika.BasicProperties) -> None:
-    """Give a flat event without a message_id one that is recognisably made up.
+    """Give a flat event that has no message_id one that the kit can recognise as made up.
 
-    Every copy needs a message_id. The random one that common/ would give it would be taken for the
-    publisher's, and the retry or the replay for another event."""
+    Every copy needs a message_id, and common/ would give it a random one. That id would be mistaken
+    for the publisher's, so a retry or a replay would look like a new event."""
     with suppress(MalformedEvent):
         if not properties.message_id and flat.is_flat(
             cloudevents.content_of(body, properties), properties

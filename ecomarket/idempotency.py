@@ -1,7 +1,7 @@
 """A client that got no answer repeats its request, with the same Idempotency-Key header.
 
 The key is stored in the transaction of the request, as a consumer stores the id of an event. So of
-all requests with one key, exactly one is committed, also if they arrive at the same time.
+all requests with one key, exactly one is committed, even if they arrive at the same time.
 Source: https://datatracker.ietf.org/doc/draft-ietf-httpapi-idempotency-key-header/
 """
 
@@ -29,7 +29,9 @@ class Repeated(Exception):
 
 
 def store_key(db: sqlite3.Connection, request: Request | None, event: Event) -> None:
-    """Store the request's key, if it has one. Raises Repeated, or Refusal for another body."""
+    """Store the request's key, if it has one.
+
+    If the key is already stored, raises Repeated for the same body and Refusal for another one."""
     if request is None or not request.idempotency_key:
         return
     key_hash = _hash(request.idempotency_key)
@@ -46,5 +48,5 @@ def store_key(db: sqlite3.Connection, request: Request | None, event: Event) -> 
 
 
 def _hash(value: object) -> str:
-    """Neither the order of the fields nor the spaces between them change it."""
+    """Return a hash of a JSON value. Spacing and the order of the fields do not change it."""
     return hashlib.sha256(json.dumps(value, sort_keys=True).encode()).hexdigest()

@@ -1,11 +1,13 @@
-"""What one consumer has done, in SQLite: an event done once is never done again, since its row is
-written in the transaction of the effect (common/sqlite_ledger.py).
+"""The record of the events that one consumer has processed, in SQLite.
+
+An event is not processed twice, because its row is written in the same transaction as its effect
+(common/sqlite_ledger.py).
 
 done_at is in seconds, by the ledger's own clock. Its fraction says which version wrote the row:
 
 | key of a row | done_at | which event is done |
 |---|---|---|
-| the 16 bytes of a UUID | whole | this id, whoever published it: earlier versions did not look |
+| the 16 bytes of a UUID | whole | this id, whoever published it: written by earlier versions |
 | the 16 bytes of a UUID | ends in .5 | this id of the kit's own publishers, or of a flat event |
 | Event.key | ends in .5 | this id of this source |
 """
@@ -20,16 +22,19 @@ from ecomarket.database import StateFile
 from ecomarket.events import SOURCE, Event
 from ecomarket.formats.fields import UUID, as_uuid
 
-KEEP_DAYS = 90  # a copy of an event that arrives later than this is done again
-JUMP_DAYS = 8  # a larger step of the machine's clock may be a wrong clock: it does not count
-DAY_S, TICK_S = 86_400, 3600
+KEEP_DAYS = 90  # A copy of an event that arrives later than this is processed again.
+JUMP_DAYS = 8  # A larger step of the system clock is ignored, because the clock may be wrong.
+DAY_S = 86_400
+TICK_S = 3600
 TABLE = """CREATE TABLE IF NOT EXISTS done (
     event_id BLOB PRIMARY KEY, done_at INTEGER NOT NULL) WITHOUT ROWID;"""
 
 
 class Ledger(StateFile, SQLiteLedger):
-    """One consumer's file, STATE_DIR/<consumer>.db, shared by all its processes. tables: SQL of the
-    handler's own. state_dir None: in memory. Raises StateError, Stopped."""
+    """One consumer's file, STATE_DIR/<consumer>.db, which all its processes share.
+
+    `tables` is the SQL that creates the handler's own tables. If `state_dir` is None, the ledger is
+    in memory. Raises StateError or Stopped."""
 
     def __init__(
         self,
@@ -39,11 +44,12 @@ class Ledger(StateFile, SQLiteLedger):
         stop_wanted: Callable[[], bool] = lambda: False,
     ):
         path = state_dir / f"{consumer}.db" if state_dir else Path(":memory:")
-        self._now, self._tick_at = 0, -1.0  # its own clock; when to advance it, of monotonic()
+        self._now = 0  # the ledger's own clock
+        self._tick_at = -1.0  # when to advance that clock, by time.monotonic()
         super().__init__(path, TABLE + tables, stop_wanted)
 
     def handle(self, event: Event, handler: Callable[[Event, sqlite3.Connection], str]) -> str:
-        return super().handle(event, handler) or "procesado"  # None would say: done before
+        return super().handle(event, handler) or "procesado"  # None would mean a duplicate.
 
     def note(self, event: Event) -> bool:
         if time.monotonic() > self._tick_at:
@@ -51,19 +57,19 @@ class Ledger(StateFile, SQLiteLedger):
         key = _row_key(event)
         if isinstance(key, str) and self._done_by_earlier_version(event):
             return False
-        done_at = self._now + 0.5  # .5: the table above
+        done_at = self._now + 0.5  # The table at the top of this file explains the .5.
         return self.execute("INSERT OR IGNORE INTO done VALUES (?, ?)", key, done_at).rowcount > 0
 
     def knows(self, event: Event) -> bool:
-        """Whether it is done."""
-        found = self.execute("SELECT 1 FROM done WHERE event_id = ?", _row_key(event)).fetchone()
-        return found is not None or self._done_by_earlier_version(event)
+        """Return whether the event has been processed."""
+        row = self.execute("SELECT 1 FROM done WHERE event_id = ?", _row_key(event)).fetchone()
+        return row is not None or self._done_by_earlier_version(event)
 
     def is_done(self, event_id: str, source: str = SOURCE) -> bool:
         return self.knows(Event(event_id, "", "", source=source))
 
     def _done_by_earlier_version(self, event: Event) -> bool:
-        """They did only events whose id is a UUID, however it was written."""
+        """Earlier versions processed only events whose id is a UUID, in any of its spellings."""
         uuid = as_uuid(event.id)
         return (
             uuid is not None
@@ -82,16 +88,17 @@ class Ledger(StateFile, SQLiteLedger):
             self.commit()
 
     def _tick(self) -> None:
-        """Advance the ledger's own clock by what the machine's has, unless that has jumped. It
-        starts at the newest row that is not dated in the future."""
+        """Advance the ledger's own clock along with the system clock, unless that has jumped.
+
+        The ledger's clock starts at the time of the newest row that is not dated in the future."""
         wall = int(time.time())
         self.execute("CREATE TABLE IF NOT EXISTS kit_clock (own INTEGER, wall INTEGER)")
-        own, wall_before = self.execute("SELECT own, wall FROM kit_clock").fetchone() or (
+        ledger_time, wall_before = self.execute("SELECT own, wall FROM kit_clock").fetchone() or (
             self._newest_before(wall + 1) or wall,
             wall,
         )
         step = wall - wall_before
-        self._now = int(own) + (step if abs(step) <= JUMP_DAYS * DAY_S else 0)
+        self._now = int(ledger_time) + (step if abs(step) <= JUMP_DAYS * DAY_S else 0)
         self.execute("REPLACE INTO kit_clock (rowid, own, wall) VALUES (1, ?, ?)", self._now, wall)
         self._tick_at = time.monotonic() + TICK_S
 
@@ -100,7 +107,7 @@ class Ledger(StateFile, SQLiteLedger):
 
 
 def _row_key(event: Event) -> bytearray | str:
-    """It begins with the id: events of one time are neighbours."""
+    """Return the key of the event's row. It begins with the id, so recent rows stay together."""
     key = event.key
     if UUID.fullmatch(key):
         # uuid.UUID().bytes is slow, and for bytes sqlite3 first looks for an adapter.

@@ -1,6 +1,7 @@
-"""The welcome e-mail as a message, and sending it over SMTP.
+"""Build the welcome e-mail, and send it over SMTP.
 
-A failure is the moment's (retry), the message's (dead letter) or the settings' (stop).
+A temporary failure is retried, a refused message becomes a dead letter, and wrong settings stop the
+consumer.
 Source: https://www.rfc-editor.org/rfc/rfc5321#section-4.2.1 (4yz, 5yz), RFC 4954
 """
 
@@ -32,35 +33,38 @@ from terminal.problems import describe
 from terminal.urls import LOCAL_HOSTS
 
 SENDER = "bienvenida@ecomarket.example"
-# What servers say of the sender where they refuse it after MAIL FROM: Postfix at the recipient,
-# Exchange at the end.
+# Some servers refuse the sender later than at MAIL FROM: Postfix at the recipient, and Exchange at
+# the end of the message. This matches their replies.
 SENDER_REFUSED = re.compile(
     r"5\.1\.[78] |.*(sender address rejected|SendAsDenied|send as this sender)", re.IGNORECASE
 )
-# RFC 3463: no such mailbox or domain, a message too large, its content
+# The codes of RFC 3463 that blame the message: no such mailbox or domain, too large, bad content.
 OF_THE_MESSAGE = re.compile(r"5\.(1\.([1-46]|10)|2\.3|3\.4|6\.\d+)\b")
-QUOTA = "5.4.5 "  # of the account, for a day (https://support.google.com/a/answer/3726730)
+QUOTA = "5.4.5 "  # the account's daily limit (https://support.google.com/a/answer/3726730)
 TEXT = "Hola, {nombre}:\n\nTu cuenta de Ecomarket está lista. ¡Te damos la bienvenida!\n"
 TIMEOUT_S = 10  # for each answer of the server
-DEADLINE_S = 30  # for all of them: a server may answer one byte at a time
-HELLO = "[127.0.0.1]"  # to look up this machine's own name may take seconds for each message
+DEADLINE_S = 30  # for the whole conversation, because a server may answer one byte at a time
+HELLO = "[127.0.0.1]"  # Looking up this machine's own name may take seconds for each message.
 
 
 class MailNotSent(Exception):
-    """Not this time: a retry may help."""
+    """The e-mail was not sent this time. A retry may help."""
 
 
 class ClientRefused(MailNotSent):
-    """A 5yz before the server knows of any message. It is no PermanentError, so a program that
-    calls send() itself retries the event."""
+    """The server replied 5yz before it knew of any message.
+
+    This is not a PermanentError, so a program that calls send() itself retries the event."""
 
 
 class MailRefused(PermanentError):
-    """A 5yz that may be about the account, this machine or the moment: mailer.py finds out."""
+    """The server replied 5yz, and the cause may be the account, this machine or a passing limit.
+
+    mailer.py finds out whether other messages are refused too."""
 
 
 def welcome(event: Event, smtp_url: str = "", smtp_from: str = "") -> bytes:
-    """A complete RFC 5322 message, the same bytes for the same event."""
+    """Return a complete RFC 5322 message. The same event always gives the same bytes."""
     name = encoded_words(event.nombre)
     made_at = clock_seconds(event.time)
     zone = "-0000" if event.time[-1] in "zZ" else event.time[-6:].replace(":", "")
@@ -77,16 +81,19 @@ def welcome(event: Event, smtp_url: str = "", smtp_from: str = "") -> bytes:
 
 
 def id_of(event: Event) -> str:
-    """The event's own UUID; of another publisher's event a digest, which is valid in a header
-    whatever the id holds."""
+    """Return the first part of the Message-ID: the event's key if it is a UUID, or else its hash.
+
+    Another publisher's id may hold characters that are not valid in a header."""
     if UUID.fullmatch(event.key):
         return event.id
     return hashlib.sha256(event.key.encode("utf-8", "surrogatepass")).hexdigest()
 
 
 def encoded_words(text: str) -> str:
-    """RFC 2047, in lines of at most 76: nothing of a name is read as an address. (EmailMessage
-    takes a name apart when it folds a line: github.com/python/cpython/issues/121284.)"""
+    """Encode a text as RFC 2047 words, in lines of at most 76 characters.
+
+    No part of an encoded name can be read as an address. EmailMessage is not used, because it takes
+    a name apart when it folds a line (github.com/python/cpython/issues/121284)."""
     words = []
     while text:
         word = cut(text, 39)
@@ -96,23 +103,26 @@ def encoded_words(text: str) -> str:
 
 
 def as_text(message: bytes) -> list[str]:
-    """Its header lines and its text, decoded, for people."""
-    read = email.message_from_bytes(message, policy=email.policy.default)
-    shown = [f"{name}: {read[name]}" for name in ("From", "To", "Subject", "Date")]
-    return [console.clean(line) for line in [*shown, "", *read.get_content().splitlines()]]
+    """Return the main headers and the text of a message, decoded, as lines for the screen."""
+    parsed = email.message_from_bytes(message, policy=email.policy.default)
+    headers = [f"{name}: {parsed[name]}" for name in ("From", "To", "Subject", "Date")]
+    return [console.clean(line) for line in [*headers, "", *parsed.get_content().splitlines()]]
 
 
 def sender(smtp_url: str) -> str:
-    """Without SMTP_FROM, the account's own address, if its user is one: most servers accept no
-    other sender."""
+    """Return the sender to use without SMTP_FROM.
+
+    That is the account's user if it is an address, because most servers accept no other sender."""
     user = unquote(urlsplit(smtp_url).username or "")
     return user if EMAIL.fullmatch(user) else SENDER
 
 
 def send(smtp_url: str, event: Event, smtp_from: str = "") -> None:
-    """Send the welcome; returns when the server has it. Raises MailNotSent (4yz; trouble with the
-    connection: the server may have it all the same), PermanentError (5yz to the message),
-    ConfigError (account, sender or certificate refused)."""
+    """Send the welcome e-mail, and return when the server has accepted it.
+
+    Raises MailNotSent for a 4yz reply or a broken connection; after a broken connection, the server
+    may have the message all the same. Raises PermanentError for a 5yz reply to the message, and
+    ConfigError if the account, the sender or the certificate is refused."""
     breakable(partial(_send, smtp_url, event, smtp_from or sender(smtp_url)))
 
 
@@ -124,11 +134,13 @@ def _send(smtp_url: str, event: Event, smtp_from: str) -> None:
             try:
                 server.sendmail(smtp_from, [event.email], welcome(event, smtp_url, smtp_from))
             except smtplib.SMTPRecipientsRefused as refused:
-                why = _refusal(smtp_url, smtp_from, *refused.recipients[event.email])
-                if isinstance(why, MailRefused) and _refuses_only(server, smtp_from, event.email):
-                    why = PermanentError(str(why))
-                raise why from None
-            with suppress(OSError):  # it has the message: a failing QUIT changes nothing
+                failure = _refusal(smtp_url, smtp_from, *refused.recipients[event.email])
+                if isinstance(failure, MailRefused) and _refuses_only(
+                    server, smtp_from, event.email
+                ):
+                    failure = PermanentError(str(failure))
+                raise failure from None
+            with suppress(OSError):  # The server has the message, so a failed QUIT does not matter.
                 server.quit()
     except smtplib.SMTPDataError as refused:
         raise _refusal(smtp_url, smtp_from, refused.smtp_code, refused.smtp_error) from None
@@ -138,12 +150,13 @@ def _send(smtp_url: str, event: Event, smtp_from: str) -> None:
             smtp_from,
             refused.smtp_code,
             refused.smtp_error,
-            of_sender=refused.smtp_code != 552,
-        ) from None  # that is the size
-    except smtplib.SMTPResponseException as refused:  # of the greeting, EHLO, HELO or STARTTLS
-        is_of_server = isinstance(refused.smtp_error, bytes)  # smtplib calls a long line a 500
-        kind = ClientRefused if refused.smtp_code >= 500 and is_of_server else MailNotSent
-        raise kind(_words(refused.smtp_code, refused.smtp_error)) from None
+            of_sender=refused.smtp_code != 552,  # 552 is about the size of the message.
+        ) from None
+    except smtplib.SMTPResponseException as refused:  # at the greeting, EHLO, HELO or STARTTLS
+        # smtplib makes up a 500 of its own, with a str, when a reply is too long.
+        is_of_server = isinstance(refused.smtp_error, bytes)
+        error_class = ClientRefused if refused.smtp_code >= 500 and is_of_server else MailNotSent
+        raise error_class(_words(refused.smtp_code, refused.smtp_error)) from None
     except ssl.SSLCertVerificationError as error:
         raise ConfigError(
             f"El certificado del servidor de correo ({masked(smtp_url)}) no vale"
@@ -155,14 +168,17 @@ def _send(smtp_url: str, event: Event, smtp_from: str) -> None:
             "la conexión con el servidor de correo no se pudo cifrar; smtps:// suele"
             " ir con el puerto 465, y smtp:// con el 587"
         ) from None
-    except (OSError, ValueError) as error:  # smtplib's own are OSErrors; ValueError: bad base64
+    # smtplib's errors are OSErrors. Bad base64 raises ValueError.
+    except (OSError, ValueError) as error:
         cause = "no responde a tiempo" if "timed out" in str(error) else describe(error)
         raise MailNotSent(f"no hay servidor de correo ({cause})") from None
 
 
 def _refuses_only(server: smtplib.SMTP, smtp_from: str, recipient: str) -> bool:
-    """Whether it accepts the postmaster of that domain, who always exists (RFC 5321, 4.5.1), and
-    then refuses the recipient again. No message is sent."""
+    """Return whether the server refuses this recipient in particular. No message is sent.
+
+    It must accept the domain's postmaster, who always exists (RFC 5321, 4.5.1), and then refuse the
+    recipient again."""
     with suppress(OSError):
         server.mail(smtp_from)
         return (
@@ -174,7 +190,7 @@ def _refuses_only(server: smtplib.SMTP, smtp_from: str, recipient: str) -> bool:
 
 @contextmanager
 def _connected(parts):
-    """A connection that ends after DEADLINE_S, once the server's name is looked up."""
+    """Yield a connection that is shut down after DEADLINE_S. A name lookup cannot be cut short."""
     if parts.scheme == "smtps":
         server: smtplib.SMTP = smtplib.SMTP_SSL(
             local_hostname=HELLO, timeout=TIMEOUT_S, context=ssl.create_default_context()
@@ -182,47 +198,49 @@ def _connected(parts):
     else:
         server = smtplib.SMTP(local_hostname=HELLO, timeout=TIMEOUT_S)
     keep_host(server, parts.hostname)
-    over = threading.Event()
-    threading.Thread(target=_shut_down_late, args=(server, over), daemon=True).start()
+    finished = threading.Event()
+    threading.Thread(target=_shut_down_late, args=(server, finished), daemon=True).start()
     try:
-        code, words = server.connect(parts.hostname, parts.port or SMTP_PORTS[parts.scheme])
+        code, reply = server.connect(parts.hostname, parts.port or SMTP_PORTS[parts.scheme])
         if code != 220:
-            raise smtplib.SMTPConnectError(code, words)
+            raise smtplib.SMTPConnectError(code, reply)
         yield server
     finally:
-        over.set()
+        finished.set()
         server.close()
 
 
-def _shut_down_late(server: smtplib.SMTP, over: threading.Event) -> None:
-    """After DEADLINE_S, again and again: while it connects there is no socket yet."""
-    ended = over.wait(DEADLINE_S)
+def _shut_down_late(server: smtplib.SMTP, finished: threading.Event) -> None:
+    """Shut the socket down after DEADLINE_S. Keep trying: there is none until it has connected."""
+    ended = finished.wait(DEADLINE_S)
     while not ended:
         with suppress(OSError, AttributeError):
             server.sock.shutdown(socket.SHUT_RDWR)  # type: ignore[union-attr]
-        ended = over.wait(0.5)
+        ended = finished.wait(0.5)
 
 
 def _say_hello(server: smtplib.SMTP) -> None:
     """Send EHLO, and HELO if that is refused. Unlike ehlo_or_helo_if_needed(), this keeps the
     answer of a server that refuses EHLO and hangs up."""
-    code, words = server.ehlo()
+    code, reply = server.ehlo()
     if code // 100 != 2:
         with suppress(smtplib.SMTPServerDisconnected):
-            second = server.helo()
-            if second[0] < 500 or code >= 500:  # a 4yz to either of them means "later"
-                code, words = second
+            helo_answer = server.helo()
+            if helo_answer[0] < 500 or code >= 500:  # a 4yz to either of them means "later"
+                code, reply = helo_answer
     if code // 100 != 2:
-        raise smtplib.SMTPHeloError(code, words)
+        raise smtplib.SMTPHeloError(code, reply)
 
 
 def _log_in(server: smtplib.SMTP, smtp_url: str, parts) -> None:
-    """STARTTLS if offered, then log in. Never print the answer: it may quote the password."""
+    """Use STARTTLS if it is offered, then log in.
+
+    Never print the reply: it may quote the password."""
     _say_hello(server)
     starttls = parts.scheme == "smtp" and server.has_extn("starttls")
     if starttls:
         server.starttls(context=ssl.create_default_context())
-        _say_hello(server)  # a refusal now is not one of the account
+        _say_hello(server)  # Otherwise login() would, and a refusal would be blamed on the account.
     if not parts.username:
         return
     if parts.scheme == "smtp" and not starttls and parts.hostname not in LOCAL_HOSTS:
@@ -239,7 +257,8 @@ def _log_in(server: smtplib.SMTP, smtp_url: str, parts) -> None:
         server.login(unquote(parts.username), unquote(parts.password or ""))
     except smtplib.SMTPServerDisconnected:
         raise
-    except smtplib.SMTPException as refused:  # no code: it offers no way that Python knows
+    # The error has no code if the server offers no login method that Python knows.
+    except smtplib.SMTPException as refused:
         code = getattr(refused, "smtp_code", 500)
         raise (
             _account_refused(smtp_url)
@@ -251,7 +270,7 @@ def _log_in(server: smtplib.SMTP, smtp_url: str, parts) -> None:
 def _refusal(
     smtp_url: str, smtp_from: str, code: int, text: bytes | str, of_sender: bool = False
 ) -> Exception:
-    """The error for an answer, by whose fault it is."""
+    """Return the error to raise for a reply. Its class says whether to retry, give up or stop."""
     if code in (530, 534, 535, 538):  # RFC 4954
         return _account_refused(smtp_url)
     if code < 500:
@@ -269,8 +288,8 @@ def _refusal(
             f" {NO_DATA_LOST}"
         )
     too_large = code == 552 and not _text(text).startswith("5.")
-    kind = PermanentError if too_large or OF_THE_MESSAGE.match(_text(text)) else MailRefused
-    return kind(_words(code, text))
+    error_class = PermanentError if too_large or OF_THE_MESSAGE.match(_text(text)) else MailRefused
+    return error_class(_words(code, text))
 
 
 def _account_refused(smtp_url: str) -> ConfigError:
@@ -285,6 +304,8 @@ def _words(code: int, text: bytes | str) -> str:
 
 
 def _text(text: bytes | str) -> str:
-    """One line. smtplib gives a str where one was too long."""
-    shown = text if isinstance(text, str) else text.decode("utf-8", "replace")
-    return " ".join(shown.split())
+    """Return a reply as one line.
+
+    smtplib gives a str instead of bytes if the reply was too long."""
+    decoded = text if isinstance(text, str) else text.decode("utf-8", "replace")
+    return " ".join(decoded.split())

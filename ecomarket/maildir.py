@@ -1,5 +1,7 @@
-"""E-mails that an earlier version kept as files of a Maildir, STATE_DIR/outbox, are taken into the
-table `outbox` of email.db. The files stay where they are."""
+"""Import the e-mails that an earlier version kept as files into the table `outbox` of email.db.
+
+The files are in a Maildir, STATE_DIR/outbox, and they stay there.
+"""
 
 import os
 from collections.abc import Iterator
@@ -11,7 +13,7 @@ from typing import NamedTuple
 from terminal import console
 from ecomarket.ledger import Ledger
 
-MARK = ".ecomarket"  # <event id>.ecomarket; a mail program adds its own marks behind it
+MARK = ".ecomarket"  # A file is named <event id>.ecomarket. A mail program appends its flags.
 
 
 class Email(NamedTuple):
@@ -22,19 +24,21 @@ class Email(NamedTuple):
 
 
 def add_from_files(ledger: Ledger, state_dir: Path) -> None:
-    """Add those that the table does not have yet. Its last row stays the newest e-mail, which is
-    the one that --report shows. Raises StateError, Stopped."""
+    """Add the e-mails that the table does not have yet. Raises StateError or Stopped.
+
+    The newest e-mail stays in the last row, because --report shows that row."""
     if not ledger.execute("SELECT 1 FROM sqlite_master WHERE name = 'outbox'").fetchone():
-        return  # a consumer of that version, which still writes files
-    found = sorted(_unknown(state_dir / "outbox", ledger))
-    if not found:
+        return  # The consumer is of that earlier version, and still writes files.
+    emails = sorted(_unknown(state_dir / "outbox", ledger))
+    if not emails:
         return
     ledger.begin()
     last = ledger.execute("SELECT event_id, message FROM outbox ORDER BY rowid DESC LIMIT 1")
     newest = [_parsed(*row) for row in last]
-    for email in found:  # or another process has just added it
+    for email in emails:
+        # Another process may have just added it.
         ledger.execute("INSERT OR IGNORE INTO outbox VALUES (?, ?, ?)", *email[1:])
-    if newest and newest[0] > found[-1]:
+    if newest and newest[0] > emails[-1]:
         ledger.execute(
             "UPDATE outbox SET rowid = (SELECT max(rowid) + 1 FROM outbox) WHERE event_id = ?",
             newest[0].event_id,
@@ -43,16 +47,17 @@ def add_from_files(ledger: Ledger, state_dir: Path) -> None:
 
 
 def _unknown(maildir: Path, ledger: Ledger) -> Iterator[Email]:
-    """The e-mails without a row. What cannot be read gets one sentence, and is tried again at the
-    next start."""
-    unread = []
-    for folder in (maildir / "new", maildir / "cur"):  # cur: a mail program has shown it
+    """Yield the e-mails that have no row.
+
+    Files that cannot be read are reported in one sentence, and tried again at the next start."""
+    unreadable = []
+    for folder in (maildir / "new", maildir / "cur"):  # A mail program moves what it shows to cur.
         try:
             names = os.listdir(folder)
         except (FileNotFoundError, NotADirectoryError):
             continue
         except OSError as error:
-            unread.append(f"{folder} ({console.reason(error)})")
+            unreadable.append(f"{folder} ({console.reason(error)})")
             continue
         for name in names:
             event_id, mark, _ = name.partition(MARK)
@@ -64,11 +69,11 @@ def _unknown(maildir: Path, ledger: Ledger) -> Iterator[Email]:
             try:
                 yield _parsed(event_id, (folder / name).read_bytes())
             except OSError as error:
-                unread.append(f"{folder / name} ({console.reason(error)})")
-    if unread:
+                unreadable.append(f"{folder / name} ({console.reason(error)})")
+    if unreadable:
         console.print_error(
             "Hay correos de una versión anterior que no se pueden leer, y no se"
-            f" cuentan: {unread[0]}{' y otros' * (len(unread) > 1)}. Da permiso de"
+            f" cuentan: {unreadable[0]}{' y otros' * (len(unreadable) > 1)}. Da permiso de"
             " lectura y arranca de nuevo."
         )
 

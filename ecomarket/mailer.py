@@ -1,9 +1,10 @@
-"""One e-mail after the other, through a server whose refusals may be about none of them.
+"""Send e-mails one after the other, through a server whose refusals may not be about the message.
 
-A server answers 5yz to too many messages a second, a daily limit or a blocked client, each in its
-own words. So the words are not read. The message is tried again after a pause, and then retried
-like any failed event. If several messages in a row end so, the consumer stops. It stops at the
-first one if the server refuses before it knows of the message, which then cannot be to blame.
+A server also replies 5yz to too many messages a second, to a daily limit or to a blocked client.
+Each server words that differently, so the text of the reply is not read. The message is tried again
+after a pause, and then retried like any failed event. If several messages in a row are refused, the
+consumer stops. It stops at the first one if the server refuses before it knows of the message,
+because then the message cannot be the cause.
 """
 
 import time
@@ -20,13 +21,19 @@ MOST_IN_A_ROW = 3  # different messages
 
 class Mailer:
     def __init__(self, smtp_url: str, smtp_from: str) -> None:
-        self._url, self._from = smtp_url, smtp_from
-        self._refused: set[str] = set()  # events, since the last one that the server took
-        self._suspects: set[str] = set()  # refused before that: the server takes others
+        self._url = smtp_url
+        self._from = smtp_from
+        # The keys of the events that were refused since the server last accepted one.
+        self._refused: set[str] = set()
+        # The events that were refused before that. The server has accepted others since, so their
+        # refusals do not count towards MOST_IN_A_ROW.
+        self._suspects: set[str] = set()
         self._has_warned = False
 
     def send(self, event: Event) -> None:
-        """Raises as mail.send(), but neither ClientRefused nor MailRefused."""
+        """Send the welcome e-mail.
+
+        Raises what mail.send() does, except ClientRefused and MailRefused."""
         try:
             self._send_patiently(event)
         except mail.ClientRefused as refused:

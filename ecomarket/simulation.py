@@ -1,7 +1,8 @@
-"""Failures on purpose, for the class: the instruction travels in the header x-simulate.
+"""Simulated failures for the class. simulate_fail_publisher.py asks for them in a header.
 
-x-simulate: a table {"consumer": email | loyalty | analytics | all, "mode": text, "number": int}:
-how often flaky fails, or how many milliseconds slow sleeps. Sent by simulate_fail_publisher.py.
+The header x-simulate is a table:
+{"consumer": email | loyalty | analytics | all, "mode": text, "number": int}.
+`number` is how often the mode flaky fails, or how many milliseconds the mode slow sleeps.
 """
 
 import os
@@ -15,7 +16,8 @@ MAX_NUMBER = 3_600_000
 CRASH_CODE = 70
 ALWAYS = "falla siempre"
 FOR_GOOD = f"{ALWAYS} (simulado)"
-# By mode, the --error of dead_letter_consumer.py that selects its dead letters and no real failure
+# For each mode, the value of dead_letter_consumer.py --error that selects its dead letters without
+# selecting any real failure.
 SELECTORS = {
     "transient": "SimulatedFailure",
     "permanent": f'"{FOR_GOOD}"',
@@ -27,24 +29,27 @@ class SimulatedFailure(Exception):
 
 
 def selector_of(error_type: str, error_message: str) -> str:
-    """Return the selector of a simulated failure that no replay can mend, and "" for any other."""
+    """Return the selector of a simulated failure that always recurs, and "" for any other."""
     if (error_type, error_message) == (SimulatedFailure.__name__, ALWAYS):
         return SELECTORS["transient"]
     return SELECTORS["permanent"] if error_message == FOR_GOOD else ""
 
 
 def stands_alone(headers: dict) -> bool:
-    """Whether it kills or delays the process: the events beside it must not suffer from it."""
+    """Return whether the event kills or delays the process, and so needs a batch of its own."""
     instruction = headers.get(HEADER)
     return isinstance(instruction, dict) and instruction.get("mode") in ("crash", "slow")
 
 
 def obey(headers: dict, consumer: str, attempts: int) -> None:
-    """Fail as the header says, if it names this consumer. attempts: how many each replay has."""
+    """Fail as the header says, if it names this consumer.
+
+    `attempts` is the number of attempts that an event gets before it becomes a dead letter."""
     instruction = headers.get(HEADER)
     if not isinstance(instruction, dict) or instruction.get("consumer") not in (consumer, "all"):
         return
-    mode, number = instruction.get("mode"), instruction.get("number")
+    mode = instruction.get("mode")
+    number = instruction.get("number")
     number = number if isinstance(number, int) and 0 <= number <= MAX_NUMBER else 0
     failed_before = replays_of(headers) * attempts + attempt_of(headers) - 1
     if mode == "transient":

@@ -1,5 +1,8 @@
-"""smtplib.SMTP.connect(), unlike the constructor, does not keep the host name, which TLS compares
-with the certificate (github.com/python/cpython/issues/80275, mended after 3.13)."""
+"""A workaround for smtplib: SMTP.connect(), unlike the constructor, does not keep the host name.
+
+TLS compares that name with the certificate. The bug was fixed after Python 3.13
+(github.com/python/cpython/issues/80275).
+"""
 
 import smtplib
 

@@ -1,4 +1,4 @@
-"""The forms in which a message may carry an event, as CloudEvents 1.0 has them over AMQP.
+"""The two modes in which an AMQP message may carry an event, according to CloudEvents 1.0.
 
 Structured: the body is a JSON object with all attributes and `data`, or `data_base64`.
 Binary: the attributes are headers, `cloudEvents:id` or `cloudEvents_id`, and the body is the data.
@@ -20,24 +20,26 @@ from datetime import datetime
 from ecomarket.formats import times
 from ecomarket.formats.fields import MalformedEvent, shown
 
-MAX_BYTES = 256 * 1024  # of a body, and of what comes out of a compressed one
+MAX_BYTES = 256 * 1024  # the largest body, both before and after it is decompressed
 _HEADER = re.compile("(?:cloudevents[:_]|ce-)(.+)", re.IGNORECASE)
-_GZIP = b"\x1f\x8b"  # how it begins, whatever content_encoding says
-# In front of what a client of AMQP 1.0 sent as a value, not as data (docs/facts.md, broker 30)
+_GZIP = b"\x1f\x8b"  # A body that begins with these bytes is gzip, whatever content_encoding says.
+# The prefix of a body that an AMQP 1.0 client sent as a value instead of as data (docs/facts.md,
+# broker 30).
 _AMQP_VALUE = re.compile(rb"\0Sw(?:[\xa0\xa1].|[\xb0\xb1].{4})", re.DOTALL)
 
-from_json = json.JSONDecoder(parse_constant=int).decode  # int("NaN") raises: no JSON
+from_json = json.JSONDecoder(parse_constant=int).decode  # NaN is not JSON, so let int() refuse it.
 
 
 def read(body: bytes, properties) -> dict:
-    """The attributes and `data`, named as in the JSON format. Each of them may be missing or wrong,
-    except `time`. Raises MalformedEvent for a body that is no JSON object, unless it is the data of
-    an event in binary mode."""
+    """Return the attributes and `data` of an event, under their names in the JSON format.
+
+    They are not checked, and any of them except `time` may be missing. Raises MalformedEvent if the
+    body is not a JSON object, unless the event is in binary mode."""
     return event_in(content_of(body, properties), properties)
 
 
 def content_of(body: bytes, properties) -> object:
-    """Return what the JSON of a body holds, or a MalformedEvent that says why it is no JSON.
+    """Return what the JSON of a body holds, or a MalformedEvent that says why it is not JSON.
 
     Raises MalformedEvent for a body that is too large, or compressed and damaged."""
     if len(body) > MAX_BYTES:
@@ -49,7 +51,7 @@ def content_of(body: bytes, properties) -> object:
 
 
 def event_in(content: object, properties) -> dict:
-    """Return what read() does, for the result of content_of()."""
+    """Like read(), but take the result of content_of() instead of the body."""
     in_headers = attributes_in(getattr(properties, "headers", None))
     if in_headers and not (isinstance(content, dict) and "specversion" in content):
         fields = in_headers | {"data": content}
@@ -65,16 +67,18 @@ def event_in(content: object, properties) -> dict:
 
 
 def attributes_in(headers: dict | None) -> dict:
-    """The attributes that the headers hold, by name."""
-    found = {}
+    """Return the CloudEvents attributes that the headers hold, by name."""
+    attributes = {}
     for name, value in (headers or {}).items():
         if isinstance(name, str) and (match := _HEADER.fullmatch(name)):
-            found[match[1].lower()] = times.as_text(value) if isinstance(value, datetime) else value
-    return found
+            attributes[match[1].lower()] = (
+                times.as_text(value) if isinstance(value, datetime) else value
+            )
+    return attributes
 
 
 def _data(fields: dict) -> object:
-    """`data`, or what `data_base64` holds."""
+    """Return `data`, or else the decoded content of `data_base64`."""
     encoded = fields.get("data_base64")
     if fields.get("data") is not None or not isinstance(encoded, str):
         return fields.get("data")
@@ -85,12 +89,14 @@ def _data(fields: dict) -> object:
 
 
 def _decompressed(body: bytes, encoding: str) -> bytes:
-    """At most MAX_BYTES come out, and no more are ever in memory."""
+    """Return the body, decompressed if necessary.
+
+    Stop at MAX_BYTES, so that memory cannot run out."""
     try:
         if body.startswith(_GZIP):
             plain = gzip.GzipFile(fileobj=io.BytesIO(body)).read(MAX_BYTES + 1)
         elif "deflate" in encoding:  # Spring writes deflate:UTF-8
-            # With the header of zlib (RFC 1950), as HTTP has it, or, as some send it, without
+            # HTTP's deflate begins with a zlib header (RFC 1950), but some clients leave it out.
             has_header = len(body) > 1 and body[0] & 15 == 8 and not (body[0] << 8 | body[1]) % 31
             inflater = zlib.decompressobj(zlib.MAX_WBITS if has_header else -zlib.MAX_WBITS)
             plain = inflater.decompress(body, MAX_BYTES + 1)
@@ -103,22 +109,24 @@ def _decompressed(body: bytes, encoding: str) -> bytes:
     return plain
 
 
-def _json_or_why(what: str, body: bytes) -> object:
-    """What the JSON holds, in UTF-8, also with a byte order mark. Or why it is none, which counts
-    only if the event is for the kit: the data of others may be an image."""
+def _json_or_why(subject: str, body: bytes) -> object:
+    """Parse JSON in UTF-8, with or without a byte order mark.
+
+    If that fails, return a MalformedEvent instead of raising it. The failure matters only for the
+    kit's type of event: the data of another type may be an image."""
     try:
         text = body.decode("utf-8-sig")
         return from_json(text)
     except UnicodeDecodeError as error:
         before = body[max(0, error.start - 20) : error.start].decode("utf-8", "ignore")
-        why = (
+        reason = (
             f"tras {shown(before)} hay una letra en otra codificación (¿Latin-1?)"
             if before
             else "está en otra codificación (¿UTF-16?)"
         )
     except json.JSONDecodeError as error:
         rest = text[max(0, error.pos - 10) :]
-        why = f"no se entiende {shown(rest)}" if text[error.pos :] else "está vacío o cortado"
+        reason = f"no se entiende {shown(rest)}" if text[error.pos :] else "está vacío o cortado"
     except (ValueError, RecursionError):  # 5,000 digits, 100,000 levels (docs/facts.md, Python)
-        why = "tiene NaN, un número enorme o demasiados niveles"
-    return MalformedEvent(f"{what} no es JSON en UTF-8: {why}")
+        reason = "tiene NaN, un número enorme o demasiados niveles"
+    return MalformedEvent(f"{subject} no es JSON en UTF-8: {reason}")

@@ -1,4 +1,4 @@
-"""What each field of an event holds, and the sentence for one that holds something else."""
+"""What each field of an event must hold, and the error messages for a field that does not."""
 
 import json
 import re
@@ -21,7 +21,7 @@ EMAIL = re.compile(
 )
 _GROUPS = [f"[0-9a-fA-F]{{{digits}}}" for digits in (8, 4, 4, 4, 12)]  # re.IGNORECASE is slower
 UUID = re.compile("-".join(_GROUPS))
-# Also without hyphens, in braces, or as a URN
+# This also matches a UUID without hyphens, in braces, or as a URN.
 ANY_UUID = re.compile(r"(?i:urn:uuid:)?\{?" + "-?".join(_GROUPS) + r"\}?", re.ASCII)
 TEXT = re.compile(r"[^\0-\x1f\x7f-\x9f\ud800-\udfff]+")
 _TIME = re.compile(  # RFC 3339, 5.6; also with a space, as its note allows, and without seconds
@@ -47,7 +47,7 @@ USER = {  # `data` of a UsuarioCreado
     "email": (EMAIL, BAD_EMAIL),
     "user_id": (ANY_UUID, "Debe ser un UUID, como 01890a5d-ac96-774b-bcce-b302099a8057"),
 }
-# What others call a field, in lower case and without separators: fields in camelCase, in English
+# Other names that publishers give each field, in lower case and without separators.
 _OTHER_NAMES = {
     "nombre": ("name", "username"),
     "email": ("mail", "correo"),
@@ -58,7 +58,7 @@ PAGE = "docs/publicar-desde-fuera.md"
 
 
 class MalformedEvent(PermanentError):
-    """A message that is no valid event: no retry can help."""
+    """The message is not a valid event, so no retry can help."""
 
 
 def as_uuid(text: str) -> uuid.UUID | None:
@@ -66,16 +66,18 @@ def as_uuid(text: str) -> uuid.UUID | None:
 
 
 def check(found: dict, forms: Mapping, inside: str = "") -> None:
-    """Raise MalformedEvent unless each field is a text of its form."""
-    for name, (form, _) in forms.items():
+    """Raise MalformedEvent unless each field in `forms` is a text that matches its pattern."""
+    for name, (pattern, _) in forms.items():
         value = found.get(name)
-        if not isinstance(value, str) or not form.fullmatch(value):
+        if not isinstance(value, str) or not pattern.fullmatch(value):
             raise refusal(found, name, forms, inside)
 
 
 def no_object(data: object) -> MalformedEvent:
-    """`data` as a text, for one: JSON.stringify() was called twice."""
-    if isinstance(data, MalformedEvent):  # why it cannot be read
+    """Return the error for `data` that is not an object.
+
+    For example, it is a text if the publisher has called JSON.stringify() twice."""
+    if isinstance(data, MalformedEvent):  # It already says why the data cannot be read.
         return data
     if data is None:
         return MalformedEvent(f"falta data, un objeto JSON con {_listed(list(USER))}")
@@ -86,16 +88,18 @@ def no_object(data: object) -> MalformedEvent:
 
 
 def refusal(fields: dict, name: str, forms: Mapping, inside: str = "") -> MalformedEvent:
-    """Why the field `name` is refused; of fields that are missing, all."""
+    """Return the error for the invalid field `name`. If it is missing, name all missing fields."""
     if fields.get(name) is not None:
         return MalformedEvent(f"{inside}{name} es {shown(fields[name])}. {forms[name][1]}")
-    missing = [inside + each + _meant(each, fields) for each in forms if fields.get(each) is None]
+    missing = [
+        inside + field + _meant(field, fields) for field in forms if fields.get(field) is None
+    ]
     page = "" if inside else f"; cómo se escribe un evento: {PAGE}"
     return MalformedEvent(f"{'falta' if len(missing) == 1 else 'faltan'} {_listed(missing)}{page}")
 
 
 def _meant(name: str, fields: dict) -> str:
-    """The field that was probably written instead."""
+    """Return a hint that names the key that was probably written instead of `name`, or ""."""
     for key in fields:
         plain = re.sub("[^a-z]", "", key.lower())
         if key != name and plain in (name, *_OTHER_NAMES.get(name, ())):
@@ -108,7 +112,7 @@ def _listed(names: list[str]) -> str:
 
 
 def shown(value: object) -> str:
-    """A value as a sentence may hold it: cut, and without what moves the cursor."""
+    """Return a value for an error message: shortened, and without control characters."""
     if isinstance(value, (dict, list)):
         return "un objeto" if isinstance(value, dict) else "una lista"
     text = value if isinstance(value, str) else json.dumps(value, default=str)

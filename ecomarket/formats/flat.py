@@ -17,10 +17,11 @@ from typing import Any, TypeGuard
 from ecomarket.formats import cloudevents, fields, times
 from ecomarket.formats.fields import PAGE, TEXT, USER_CREATED, MalformedEvent
 
-SOURCE = ""  # A flat event names none, and every CloudEvent does.
-MADE_UP = "sin-id-"  # how a message_id begins that the kit made up for a copy
+SOURCE = ""  # A flat event has no source, and every CloudEvent has one.
+MADE_UP = "sin-id-"  # the prefix of a message_id that the kit made up for a copy
 _NAMESPACE = uuid.UUID("5f1d0c52-7b0e-4c58-9a43-6e2b8d1f3a77")  # Ledgers hold ids derived from it.
-# Fields of an envelope, or of a type under another name. Such a body may be no UsuarioCreado.
+# These fields suggest an envelope, or a type under another name. A body that has one may not be a
+# UsuarioCreado.
 _NOT_FLAT = re.compile("(?i)data|data_base64|(event.?)?type|evento?|tipo")
 _ID = (re.compile(rf"(?=.*\S){TEXT.pattern}"), 'Debe ser un texto o un número entero, como "A-1"')
 _FORMS = {
@@ -42,7 +43,7 @@ _NO_ID = (
 
 
 def is_flat(content: object, properties) -> TypeGuard[dict]:
-    """Return whether a decoded body is a flat event. A malformed CloudEvent is none."""
+    """Return whether a decoded body is a flat event. A malformed CloudEvent is not one."""
     if not isinstance(content, dict) or "specversion" in content:
         return False
     if cloudevents.attributes_in(getattr(properties, "headers", None)):
@@ -62,10 +63,11 @@ def value_of(content: dict, name: str) -> Any:
     Raises MalformedEvent if two spellings of it have different values."""
     keys = [key for key in _spellings_in(content, name) if content[key] not in (None, "")]
     for key in keys[1:]:
-        one, other = content[keys[0]], content[key]
-        if _canonical(one) != _canonical(other):
+        first = content[keys[0]]
+        other = content[key]
+        if _canonical(first) != _canonical(other):
             raise MalformedEvent(
-                f"{keys[0]} es {fields.shown(one)} y {key} es {fields.shown(other)}, pero son el"
+                f"{keys[0]} es {fields.shown(first)} y {key} es {fields.shown(other)}, pero son el"
                 " mismo campo: escribe solo uno de los dos"
             )
     return content[keys[0]] if keys else None
@@ -113,7 +115,8 @@ def name_and_address_of(content: dict) -> dict[str, Any]:
     """Return `nombre` and `email`, not yet checked. Without a name, the address takes its place.
 
     Raises MalformedEvent."""
-    nombre, email = value_of(content, "nombre"), value_of(content, "email")
+    nombre = value_of(content, "nombre")
+    email = value_of(content, "email")
     if nombre is None:
         nombre = str(email)[: fields.MAX_NAME_LENGTH]
     return {"nombre": nombre, "email": email}
@@ -123,13 +126,14 @@ def time_of(content: dict, properties) -> str:
     """Return the time in RFC 3339. One without a zone counts as UTC. Raises MalformedEvent.
 
     A time that cannot be read is refused only under the exact name `timestamp`."""
-    written, (form, _) = value_of(content, "timestamp"), _FORMS["timestamp"]
-    if type(written) in (int, float) and 1 <= written < times.MAX_TIMESTAMP:
-        return times.of_timestamp(int(written))
-    if isinstance(written, str) and form.fullmatch(f"{written}Z"):
-        return f"{written}Z"
-    if isinstance(written, str) and form.fullmatch(written):
-        return written
+    timestamp = value_of(content, "timestamp")
+    pattern, _ = _FORMS["timestamp"]
+    if type(timestamp) in (int, float) and 1 <= timestamp < times.MAX_TIMESTAMP:
+        return times.of_timestamp(int(timestamp))
+    if isinstance(timestamp, str) and pattern.fullmatch(f"{timestamp}Z"):
+        return f"{timestamp}Z"
+    if isinstance(timestamp, str) and pattern.fullmatch(timestamp):
+        return timestamp
     if content.get("timestamp") not in (None, ""):
         raise fields.refusal(content, "timestamp", _FORMS)
     return times.of_timestamp(getattr(properties, "timestamp", None))

@@ -6,7 +6,9 @@ from datetime import datetime, timedelta, timezone
 from common.retry import now
 
 _EPOCH = datetime(1970, 1, 1, tzinfo=timezone.utc)
-_MILLISECONDS = 10**11  # a larger timestamp, of the year 5138, is JavaScript's Date.now()
+# A larger timestamp is in milliseconds, as from JavaScript's Date.now(). In seconds, it would be
+# after the year 5138.
+_MILLISECONDS = 10**11
 MAX_TIMESTAMP = 1000 * _MILLISECONDS
 
 
@@ -15,7 +17,7 @@ def as_text(moment: datetime) -> str:
 
 
 def of_timestamp(timestamp: object) -> str:
-    """The AMQP timestamp of a message; now, if it has none."""
+    """Return a message's AMQP timestamp in RFC 3339, or the current time if it has no valid one."""
     if not isinstance(timestamp, int) or not 0 < timestamp < MAX_TIMESTAMP:
         return now()
     seconds = timestamp / 1000 if timestamp > _MILLISECONDS else timestamp
@@ -23,8 +25,9 @@ def of_timestamp(timestamp: object) -> str:
 
 
 def clock_seconds(time: str) -> int:
-    """What the clock of its zone showed, in seconds since 1970. (The 31st of February, which no
-    calendar has, is a day in March, and a leap second the next one.)"""
+    """Return the date and time as they are written, without their zone, in seconds since 1970.
+
+    The 31st of February counts as a day in March, and a leap second as the next second."""
     seconds = int(time[17:19]) if time[16] == ":" else 0
     return calendar.timegm(
         (
@@ -39,9 +42,9 @@ def clock_seconds(time: str) -> int:
 
 
 def utc_day(time: str) -> str:
-    """`2026-01-31T23:30:00-05:00` is 2026-02-01."""
+    """Return the date in UTC. For `2026-01-31T23:30:00-05:00`, that is 2026-02-01."""
     if time[-1] in "zZ":
         return time[:10]
     offset = timedelta(hours=int(time[-5:-3]), minutes=int(time[-2:]))
-    at = _EPOCH + timedelta(seconds=clock_seconds(time))
-    return (at + offset if time[-6] == "-" else at - offset).date().isoformat()
+    local_time = _EPOCH + timedelta(seconds=clock_seconds(time))
+    return (local_time + offset if time[-6] == "-" else local_time - offset).date().isoformat()
