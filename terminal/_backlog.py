@@ -1,4 +1,4 @@
-"""Output that waits for a slow or paused terminal, so that the threads that print need not."""
+"""Hold output back while the terminal is slow or paused, so that no thread has to wait for it."""
 
 import threading
 from collections import deque
@@ -9,19 +9,22 @@ MAX_WRITES = 10_000  # a few megabytes of lines
 
 
 class Backlog:
-    """A thread makes the writes in their order. Beyond MAX_WRITES they are left out, and
-    report_gap(lines) is called in their place. Neither may raise."""
+    """A queue of writes, which a thread of its own carries out in order.
+
+    When MAX_WRITES are waiting, further writes are dropped, and report_gap(lines) is called in
+    their place. Neither a write nor report_gap() may raise."""
 
     def __init__(self, report_gap: Callable[[int], None]) -> None:
         self._report_gap = report_gap
-        self._waiting: deque[Callable[[], Any] | int] = deque()  # a number: lines left out
+        # A number in the queue stands for that many dropped lines.
+        self._waiting: deque[Callable[[], Any] | int] = deque()
         self._changed = threading.Condition()
         self._is_closed = False
         self._thread = threading.Thread(target=self._write_all, daemon=True)
         self._thread.start()
 
     def add(self, write: Callable[[], Any], lines: int) -> bool:
-        """Return False after close(): the caller has to write by itself."""
+        """Queue a write. After close(), return False instead: the caller then has to write it."""
         with self._changed:
             if self._is_closed:
                 return False

@@ -1,5 +1,4 @@
-"""argparse in Spanish: it has no translation, and gettext, which it asks, finds none on most
-machines."""
+"""Spanish messages for argparse, which has no translation on most machines."""
 
 import argparse
 from collections.abc import Collection
@@ -23,7 +22,7 @@ _SPANISH = {
         "%(value)r no vale (¿es %(closest)r?); elige entre %(choices)s"
     ),
 }
-_TRANSLATED_FLAGS = {  # what somebody may type in the other language, and the flag
+_TRANSLATED_FLAGS = {  # Somebody may type a flag in the other language.
     "--nivel": "--level",
     "--name": "--nombre",
     "--correo": "--email",

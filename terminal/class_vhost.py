@@ -1,5 +1,8 @@
-"""The vhost that a whole class shares: each consumer brings its own queue, nobody deletes anything.
-Each student also has a vhost, named as the user."""
+"""The vhost that a whole class shares.
+
+There each consumer declares its own queue, and nobody deletes anything. Each student also has a
+vhost of their own, with the same name as their user.
+"""
 
 import uuid
 from dataclasses import replace
@@ -14,7 +17,8 @@ from terminal.config import CLASS_VHOST, ConfigError, Settings, is_of_class
 from terminal.urls import BrokerUrl
 
 TEACHER = "profe"
-ACCESS_REFUSED, NOT_FOUND = 403, 404
+ACCESS_REFUSED = 403
+NOT_FOUND = 404
 
 
 def in_class(settings: Settings) -> bool:
@@ -22,7 +26,9 @@ def in_class(settings: Settings) -> bool:
 
 
 def refuse_in_class(settings: Settings) -> None:
-    """For what creates, shows or deletes the queues of a vhost. Raises ConfigError."""
+    """Raise ConfigError in the shared vhost.
+
+    Call it before creating, showing or deleting queues."""
     if in_class(settings):
         own_vhost = quote(BrokerUrl(settings.urls[0]).user, safe="")
         raise ConfigError(
@@ -32,15 +38,15 @@ def refuse_in_class(settings: Settings) -> None:
 
 
 def at_home(settings: Settings) -> Settings:
-    """The same broker and user, in the user's own vhost."""
+    """Return the settings for the user's own vhost, on the same broker."""
     brokers = map(BrokerUrl, settings.urls)
     return replace(settings, urls=tuple(broker.with_vhost(broker.user) for broker in brokers))
 
 
 def is_students_own(url: str) -> bool:
-    """Return whether the vhost is named as its user.
+    """Return whether the vhost has the same name as its user.
 
-    Hosting plans name theirs so too. Before deleting anything, use is_given_by_a_class()."""
+    Hosting plans do the same. Before deleting anything, use is_given_by_a_class()."""
     broker = BrokerUrl(url)
     return broker.vhost == broker.user
 
@@ -52,15 +58,16 @@ def is_given_by_a_class(settings: Settings) -> bool:
     name, and no others. The teacher may read all. Changes nothing. Raises BrokerUnavailable."""
     if not all(map(is_students_own, settings.urls)):
         return False
-    user, unique = BrokerUrl(settings.urls[0]).user, uuid.uuid4().hex
+    user = BrokerUrl(settings.urls[0]).user
+    unique = uuid.uuid4().hex
     urls = tuple(BrokerUrl(url).with_vhost(CLASS_VHOST) for url in settings.urls)
     try:
         with connect(replace(settings, urls=urls)) as connection:
-            own = _refusal_to_read(connection, f"probe.{user}.{unique}")
-            anybodys = _refusal_to_read(connection, f"probe.{unique}")
+            own_code = _refusal_to_read(connection, f"probe.{user}.{unique}")
+            other_code = _refusal_to_read(connection, f"probe.{unique}")
             if user == TEACHER:
-                return own == anybodys == NOT_FOUND and _has_exchange(connection)
-            return (own, anybodys) == (NOT_FOUND, ACCESS_REFUSED)
+                return own_code == other_code == NOT_FOUND and _has_exchange(connection)
+            return (own_code, other_code) == (NOT_FOUND, ACCESS_REFUSED)
     except BrokerRefuses:
         return False
 
@@ -83,8 +90,10 @@ def _has_exchange(connection: Connection) -> bool:
 
 
 def ephemeral_queue(settings: Settings, queue: str) -> str:
-    """The name of a queue that goes with its connection; "": the broker chooses. In the vhost of a
-    class it has the user's name: permissions go by it, so nobody else reads or deletes it."""
+    """Return the name for a queue that is deleted with its connection.
+
+    It is "" to let the broker choose. In the shared vhost, it includes the user's name: permissions
+    depend on the name, so nobody else can read or delete the queue."""
     if not in_class(settings):
         return ""
     return f"{queue}.{BrokerUrl(settings.urls[0]).user}.{uuid.uuid4().hex[:8]}"

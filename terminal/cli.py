@@ -18,7 +18,7 @@ from terminal import config, console, gone, problems, stopping, windows
 from common.errors import NotConfirmed
 from terminal.argparse_spanish import argparse_in_spanish, flag_meant
 from terminal.listening import listen
-from terminal.stopping import (  # noqa: F401  scripts import the last from here
+from terminal.stopping import (  # noqa: F401  Scripts import stop_on_signals from here.
     EXIT_INTERRUPTED,
     EXIT_OK,
     stop_on_signals,
@@ -31,7 +31,7 @@ EXIT_BAD_DATA = 65
 EXIT_NO_BROKER = 69
 EXIT_BAD_CONFIG = 78
 
-SETTINGS = (  # flag, setting, its value and its meaning in --help
+SETTINGS = (  # the flag, the setting, and its placeholder and description in --help
     ("--url", "RABBITMQ_URL", "URL", "; varias, separadas por comas, para un clúster"),
     ("--retry-delays", "RETRY_DELAYS", "S,S,…", ": segundos antes de cada reintento"),
     ("--state-dir", "STATE_DIR", "CARPETA", ": dónde se guarda lo procesado"),
@@ -61,7 +61,7 @@ argparse_in_spanish()
 
 
 def old_pika() -> str:
-    """A sentence if the pika that was imported is too old; else ""."""
+    """Return an error message if the imported pika is too old, and otherwise ""."""
     pika = sys.modules.get("pika")
     version = getattr(pika, "__version__", "0")
     if not pika or [int(part) for part in re.findall(r"\d+", version)] >= [1, 5, 2]:
@@ -77,17 +77,18 @@ def old_pika() -> str:
 
 
 def _before_run(kind, error, traceback) -> None:
-    """What ends a script in its imports: Ctrl-C, a missing module, a name of an earlier version.
-    Each script imports this module before pika."""
-    console.set_up()  # an old Windows console would show the codes of the colour
+    """Explain what ends a script during its imports: Ctrl-C, a missing module or a retired name.
+
+    This is sys.excepthook. Each script imports this module before pika."""
+    console.set_up()  # Otherwise an old Windows console shows the colour codes as text.
     stopped = isinstance(error, KeyboardInterrupt)
-    words = INTERRUPTED if stopped else ""
+    message = INTERRUPTED if stopped else ""
     if isinstance(error, ModuleNotFoundError):
-        words = MISSING.get(error.name or "", "")
-    words = words or old_pika()
-    if not words:
+        message = MISSING.get(error.name or "", "")
+    message = message or old_pika()
+    if not message:
         return gone.explain(kind, error, traceback)
-    console.print_error(words)
+    console.print_error(message)
     if not stopping.is_interactive():
         os._exit(EXIT_INTERRUPTED if stopped else EXIT_BAD_CONFIG)
 
@@ -96,7 +97,7 @@ sys.excepthook = _before_run
 
 
 class Parser(argparse.ArgumentParser):
-    """A parser with the flags of the settings; a wrong one is one sentence and exit code 2."""
+    """A parser with a flag for each setting. A usage error prints one sentence and exits with 2."""
 
     def __init__(self, description: str):
         super().__init__(
@@ -108,8 +109,8 @@ class Parser(argparse.ArgumentParser):
         self.color = False  # Python 3.14 would colour the help also where colours do not work
         self.switch("--json", "datos en la salida estándar, un JSON por línea")
         group = self.add_argument_group("ajustes (también por variable de entorno o en .env)")
-        for flag, setting, shown, words in SETTINGS:
-            group.add_argument(flag, dest=setting, metavar=shown, help=setting + words)
+        for flag, setting, metavar, help_text in SETTINGS:
+            group.add_argument(flag, dest=setting, metavar=metavar, help=setting + help_text)
 
     def value(self, flag: str, kind: Callable, shown: str, words: str, default=None) -> None:
         words += f" (por defecto, {default})" if default else ""
@@ -123,7 +124,8 @@ class Parser(argparse.ArgumentParser):
         processor or a chat, gets a sentence of its own."""
         flags = _long_flags(self)
         for word in filter(None, sys.argv[1:] if args is None else args):
-            first, last = unicodedata.category(word[0]), unicodedata.category(word[-1])
+            first = unicodedata.category(word[0])
+            last = unicodedata.category(word[-1])
             flag = "--" + re.sub(r"^\W+", "", word).partition("=")[0]
             if first == "Pd" and word[:2] != "--" and flag in flags:
                 self.error(f"{word} se escribe {flag}, con dos guiones cortos")
@@ -176,15 +178,15 @@ def service_options(description: str, argv: list[str] | None) -> argparse.Namesp
     parser.value("--port", whole(0, 65_535), "PUERTO", "su puerto; 0: uno libre", 8000)
     parser.switch("--report", "cuenta los usuarios y los eventos en espera, y termina")
     add_format(parser)
-    given = parser.parse_args(argv)
-    if not given.host:  # Python would take it for 0.0.0.0
+    options = parser.parse_args(argv)
+    if not options.host:  # Python would take it for 0.0.0.0
         parser.error("--host no puede estar vacío")
-    given.format = given.format or given.settings.event_format
-    return given
+    options.format = options.format or options.settings.event_format
+    return options
 
 
 def state_dir(options: argparse.Namespace, consumer: str) -> Path | None:
-    """None: a report of a file that is not there, as a report creates nothing."""
+    """Return STATE_DIR, or None if --report finds no file there: a report creates nothing."""
     folder = options.settings.state_dir
     if not options.report or os.path.isfile(folder) or os.path.lexists(folder / f"{consumer}.db"):
         return folder
@@ -197,7 +199,9 @@ def state_dir(options: argparse.Namespace, consumer: str) -> Path | None:
 
 
 def _check_folder(folder: Path) -> None:
-    """Its name may be mistyped: what only reads it does not create it."""
+    """Raise ConfigError if a STATE_DIR that is only to be read does not exist.
+
+    It may be mistyped."""
     if not os.path.exists(folder) and folder != config.ROOT / config.DEFAULTS["STATE_DIR"]:
         raise config.ConfigError(
             f"No hay nada que leer: la carpeta {folder} no existe, o falta"
@@ -226,28 +230,31 @@ def publisher_options(description: str, argv: list[str] | None) -> argparse.Name
         "--timeout", seconds(1, 86_400), "S", "nivel 3: se rinde tras S segundos sin respuesta", 60
     )
     add_format(parser)
-    given = parser.parse_args(argv)
-    missing = [f"--{name}" for name in ("level", "nombre", "email") if vars(given)[name] is None]
-    if given.resume:
-        if len(missing) < 3 or given.count != 1 or given.format:
+    options = parser.parse_args(argv)
+    missing = [f"--{name}" for name in ("level", "nombre", "email") if vars(options)[name] is None]
+    if options.resume:
+        if len(missing) < 3 or options.count != 1 or options.format:
             parser.error(
                 "--resume envía lo que quedó, con el nivel 3: no va junto con --level,"
                 " --nombre, --email, --count ni --format"
             )
-        given.level = 3
-        _check_folder(given.settings.state_dir)
+        options.level = 3
+        _check_folder(options.settings.state_dir)
     elif missing:
         parser.error(f"falta{'n' * (len(missing) > 1)} {', '.join(missing)}")
-    given.format = given.format or given.settings.event_format
-    return given
+    options.format = options.format or options.settings.event_format
+    return options
 
 
 def dead_letter_options(
     description: str, argv: list[str] | None, consumers: tuple[str, ...] | None = None
 ) -> argparse.Namespace:
-    """live, of what it returns: whether none of the script's actions was asked for.
+    """Parse the flags of dead_letter_consumer.py.
 
-    Without `consumers`, the flags name any service, and the script calls check_names()."""
+    The result's `live` is true if they ask for no action.
+
+    Without `consumers`, the flags may name any service, and the script has to call
+    check_names()."""
     parser = Parser(description)
     action = parser.add_mutually_exclusive_group()
     action.add_argument("--summary", action="store_true", help="cuántos por error y consumidor")
@@ -281,37 +288,37 @@ def dead_letter_options(
     parser.switch("--full", "en vivo: cada uno entero, con su historial; también con --id")
     parser.switch("--dry-run", "dice qué haría, sin hacerlo")
     parser.switch("--yes", "--discard: sin preguntar")
-    given = parser.parse_args(argv)
-    changes = given.replay or given.discard
-    given.live = not (given.summary or given.export is not None or changes)
-    if "" in (given.id, given.error, given.file):
+    options = parser.parse_args(argv)
+    changes_queue = options.replay or options.discard
+    options.live = not (options.summary or options.export is not None or changes_queue)
+    if "" in (options.id, options.error, options.file):
         parser.error("--id, --error y --from no pueden estar vacíos: elegirían todos los mensajes")
-    for flags, fit, words in (
+    for flags, allowed, message in (
         (
             "rate file max_replays force",
-            given.replay,
+            options.replay,
             "--rate, --from, --max-replays y --force van con --replay",
         ),
         (
             "consumer id error since limit",
-            not given.file,
+            not options.file,
             "--from elige los de su archivo:"
             " no va con --consumer, --id, --error, --since ni --limit",
         ),
-        ("yes", given.discard, "--yes va con --discard"),
-        ("dry_run", changes, "--dry-run va con --replay o --discard"),
-        ("idle_timeout full", given.live, "--idle-timeout y --full son de la vista en vivo"),
+        ("yes", options.discard, "--yes va con --discard"),
+        ("dry_run", changes_queue, "--dry-run va con --replay o --discard"),
+        ("idle_timeout full", options.live, "--idle-timeout y --full son de la vista en vivo"),
     ):
-        if not fit and any(vars(given)[flag] for flag in flags.split()):
-            parser.error(words)
-    given.max_replays = given.max_replays or 3
-    if consumers is None and given.queue:
-        given.settings = replace(given.settings, dead_letter_queue=given.queue)
-    return given
+        if not allowed and any(vars(options)[flag] for flag in flags.split()):
+            parser.error(message)
+    options.max_replays = options.max_replays or 3
+    if consumers is None and options.queue:
+        options.settings = replace(options.settings, dead_letter_queue=options.queue)
+    return options
 
 
 def amqp_name(text: str) -> str:
-    """An argparse type: what can be the name of a queue."""
+    """An argparse type: a valid name for a queue."""
     if not text.isprintable() or not 0 < len(text.encode()) <= config.NAME_BYTES:
         raise argparse.ArgumentTypeError(
             f"escribe un nombre de 1 a {config.NAME_BYTES} bytes, sin caracteres de control"
@@ -329,41 +336,49 @@ def seconds(least: float, most: float) -> Callable[[str], float]:
     return partial(_number, r"[0-9]*\.?[0-9]+", float, "un número", least, most)
 
 
-def _number(form: str, kind: Callable, words: str, least: float, most: float, text: str):
-    if not re.fullmatch(form, text) or not least <= kind(text) <= most:
-        raise argparse.ArgumentTypeError(f"escribe {words} de {least} a {most}")
-    return kind(text)
+def _number(
+    pattern: str, convert: Callable, description: str, minimum: float, maximum: float, text: str
+):
+    if not re.fullmatch(pattern, text) or not minimum <= convert(text) <= maximum:
+        raise argparse.ArgumentTypeError(f"escribe {description} de {minimum} a {maximum}")
+    return convert(text)
 
 
 def moment(text: str) -> str:
-    """An argparse type: how long ago (`10m`) or RFC 3339, as events.now() writes a moment."""
+    """An argparse type: an age such as `10m`, or a time in RFC 3339.
+
+    Return it as events.now() would."""
     try:
         if ago := re.fullmatch(r"([0-9]{1,6})([smhd])", text):
             seconds_ago = int(ago[1]) * {"s": 1, "m": 60, "h": 3600, "d": 86_400}[ago[2]]
-            at = datetime.now(timezone.utc) - timedelta(seconds=seconds_ago)
+            when = datetime.now(timezone.utc) - timedelta(seconds=seconds_ago)
         else:
-            at = datetime.fromisoformat(text.replace("Z", "+00:00")).astimezone(timezone.utc)
+            when = datetime.fromisoformat(text.replace("Z", "+00:00")).astimezone(timezone.utc)
     except (ValueError, OverflowError, OSError):
         raise argparse.ArgumentTypeError(
             "escribe 10m, 2h, 1d o una hora como 2026-01-31T09:00:00Z"
         ) from None
-    return at.isoformat(timespec="milliseconds").replace("+00:00", "Z")
+    return when.isoformat(timespec="milliseconds").replace("+00:00", "Z")
 
 
 def paced(items: Iterable, rate: float | None, sleep: Callable[[float], None]) -> Iterator:
-    """The items, at most `rate` a second; without a rate, as fast as they are taken."""
+    """Yield the items, at most `rate` a second. Without a rate, do not pause."""
     due_at = time.monotonic()
     for item in items:
-        if rate and (early := due_at - time.monotonic()) > 0:
-            sleep(early)
-        due_at = max(due_at, time.monotonic() - 0.1) + 1 / (rate or 1)  # no burst after a stall
+        if rate and (early_s := due_at - time.monotonic()) > 0:
+            sleep(early_s)
+        # The lower bound prevents a burst after a stall.
+        due_at = max(due_at, time.monotonic() - 0.1) + 1 / (rate or 1)
         yield item
 
 
 def run(main: Callable[[], int | None]) -> None:
-    """Run a script's main and exit; an error of the kit's own is one sentence, no traceback.
+    """Run a script's main() and exit.
 
-    Behind `| head`, the script finishes its work, so that its exit code is the true one."""
+    Print the kit's own errors as one sentence, without a traceback.
+
+    If a pipe such as `| head` is closed, the script still finishes its work, so that its exit code
+    is true."""
     try:
         console.set_up("--json" in sys.argv)
         listen()
@@ -374,8 +389,9 @@ def run(main: Callable[[], int | None]) -> None:
         finally:
             console.ends_at_closed_pipe = True
             with suppress(console.PipeClosed):
-                console.print_json()  # of no records: flushes stdout, also after argparse's --help
-    except BrokenPipeError:  # of a plain print()
+                # Without records, this only flushes stdout, also after argparse's --help.
+                console.print_json()
+    except BrokenPipeError:  # raised by a plain print()
         console.drop_output(sys.stdout)
         console.print_error(CUT_SHORT)
         code = EXIT_PARTLY
@@ -394,16 +410,16 @@ def run(main: Callable[[], int | None]) -> None:
 
 
 def at_terminal() -> bool:
-    """Whether a person can answer."""
+    """Return whether a person can answer a question."""
     return bool(sys.stdin) and windows.is_terminal(sys.stdin)
 
 
 def confirm(question: str) -> bool:
-    """Ask on the terminal; without one the answer is no."""
+    """Ask a yes-or-no question. Without a terminal, the answer is no."""
     if not at_terminal():
         return False
     console.print_question(f"{question} [s/N]")
     try:
         return sys.stdin.readline().strip().lower() in YES
-    except (OSError, ValueError):  # the terminal was closed, or it sent bytes that are no text
+    except (OSError, ValueError):  # The terminal was closed, or it sent bytes that are not text.
         return False

@@ -20,12 +20,12 @@ from terminal import windows
 from terminal._backlog import Backlog
 from terminal.config import KitError
 
-# Bold, neither light nor dark (of the 256 colours): readable on white and on black.
+# These are bold and neither light nor dark, so they are readable on white and on black.
 _COLOURS = {"ok": "1;38;5;28", "warn": "1;38;5;130", "error": "1;38;5;196", "bold": "1"}
 _HIDDEN = re.compile(
     "[\0-\x1f\x7f-\x9f\ud800-\udfff\u2028\u2029"  # C0, C1, surrogates, line ends
-    "\u061c\u200e\u200f\u202a-\u202e\u2066-\u2069]"
-)  # bidi
+    "\u061c\u200e\u200f\u202a-\u202e\u2066-\u2069]"  # marks that change the direction of text
+)
 _REASONS = {
     "EACCES": "sin permiso",
     "EPERM": "sin permiso",
@@ -49,39 +49,42 @@ OUTCOMES = {
 OUTCOME_COLOURS = {"done": "ok", "retry": "warn", "dead": "error"}
 _lock = threading.Lock()
 _dropped: list[TextIO] = []  # the streams that nobody reads any longer
-_backlog: Backlog | None = None  # within in_background()
+_backlog: Backlog | None = None  # It is set within in_background().
 json_mode = False
 # Whether a closed pipe raises PipeClosed. Otherwise the output is dropped and the work goes on.
 ends_at_closed_pipe = True
 
 
 class OutputError(KitError):
-    """stdout or stderr cannot be written: a full disk behind a redirection."""
+    """stdout or stderr cannot be written, for example because it is redirected to a full disk."""
 
     exit_code = 78
 
 
 class PipeClosed(OutputError):
-    """`… | head`: the reader has all it asked for, and the program has no end of its own."""
+    """The reader of a pipe, such as `| head`, has left.
+
+    This ends a program that would run forever."""
 
     exit_code = 0
 
 
 def set_up(as_json: bool = False) -> None:
-    """Call once at the start."""
+    """Prepare stdout and stderr. Call it once, at the start."""
     global json_mode
     json_mode = as_json
     for name in ("stdout", "stderr"):
-        if getattr(sys, name) is None:  # closed by who started the script
+        if getattr(sys, name) is None:  # Whoever started the script has closed it.
             setattr(sys, name, os.fdopen(os.open(os.devnull, os.O_WRONLY), "w", encoding="utf-8"))
         if hasattr(getattr(sys, name), "reconfigure"):
             getattr(sys, name).reconfigure(errors="replace")
             windows.choose_encoding(getattr(sys, name))
-    windows.is_terminal(sys.stdout, with_colours=True)  # also with NO_COLOR: --watch redraws
+    # This enables escape codes on Windows. --watch needs them to redraw, even with NO_COLOR.
+    windows.is_terminal(sys.stdout, with_colours=True)
 
 
 def clean(text: object) -> str:
-    """The text without what moves the cursor, hides or reorders."""
+    """Replace each character that could move the cursor, or hide or reorder text."""
     text = str(text)
     return text if text.isprintable() else _HIDDEN.sub("\ufffd", text)
 
@@ -93,12 +96,12 @@ def paint(text: str, colour: str | None, stream=None) -> str:
 
 
 def width(stream) -> int | None:
-    """The columns of the terminal; None without one, and with --json."""
+    """Return the number of columns of the terminal, or None without a terminal or with --json."""
     return shutil.get_terminal_size().columns if stream.isatty() and not json_mode else None
 
 
 def _wrapped(text: str, stream) -> str:
-    """The text, its long lines broken between words at the width of the terminal."""
+    """Return the text with its long lines broken between words, at the width of the terminal."""
     columns = width(stream)
     return (
         text
@@ -129,7 +132,7 @@ def _takes_colour(stream) -> bool:
 
 
 def out():
-    """The stream for people: with --json, stdout is for data alone."""
+    """Return the stream for messages to people. With --json that is stderr: stdout is for data."""
     return sys.stderr if json_mode else sys.stdout
 
 
@@ -139,7 +142,7 @@ def print_line(text: str, colour: str | None = None, end: str = "\n") -> None:
 
 
 def print_question(text: str) -> None:
-    """Where a person sees it: stdout may go to a file. Raises OutputError."""
+    """Print a question on the terminal, even if stdout goes to a file. Raises OutputError."""
     stream = sys.stderr if sys.stderr.isatty() and not out().isatty() else out()
     _write(stream, _wrapped(text, stream) + " ")
     if stream in _dropped:
@@ -147,13 +150,13 @@ def print_question(text: str) -> None:
 
 
 def print_notice(text: str) -> None:
-    """A line that no one misses if stdout is gone."""
+    """Print a line for people, and ignore a failure to print it."""
     with suppress(OutputError):
         print_line(text)
 
 
 def print_error(text: str) -> None:
-    """Print a line that says what went wrong and what to do; nobody hears it if stderr is gone."""
+    """Print on stderr what went wrong and what to do. Ignore a failure to print it."""
     with suppress(OutputError):
         lines = windows.as_typed_here(text).splitlines()
         shown = _wrapped("\n".join(map(clean, lines)), sys.stderr)
@@ -161,13 +164,14 @@ def print_error(text: str) -> None:
 
 
 def print_json(*records: dict) -> None:
-    """Print each object as one line on stdout, in ASCII, behind what is left in its buffer."""
+    """Print each object on stdout as one line of ASCII, and flush the stream."""
     _write(sys.stdout, "".join(json.dumps(record) + "\n" for record in records), is_data=True)
 
 
 def print_deliveries(consumer: str, deliveries: list) -> None:
-    """Print what became of each delivery, in one write: a line, and one more
-    for why it failed; with --json an object."""
+    """Print the outcome of each delivery, all in one write.
+
+    Each delivery gets a line, and a second one if it failed. With --json, it gets an object."""
     if json_mode:
         return print_json(
             *(
@@ -183,12 +187,13 @@ def print_deliveries(consumer: str, deliveries: list) -> None:
                 for delivery in deliveries
             )
         )
-    at, text = time.strftime("%H:%M:%S"), ""
+    now = time.strftime("%H:%M:%S")
+    text = ""
     colours = OUTCOME_COLOURS if _takes_colour(sys.stdout) else {}
     for delivery in deliveries:
         line = paint(clean(delivery.line), colours.get(delivery.outcome), sys.stdout)
         text += (
-            f"{at} {line} · id"
+            f"{now} {line} · id"
             f" {clean(delivery.event_id)[-SHORT_ID:] or '-'} · intento {delivery.attempt}\n"
         )
         if delivery.why:
@@ -197,17 +202,17 @@ def print_deliveries(consumer: str, deliveries: list) -> None:
 
 
 def print_totals(consumer: str, counts: Mapping[str, int]) -> None:
-    """One line with each outcome that there was."""
-    shown = [
-        f"{words} {counts[outcome]}"
-        for outcome, words in OUTCOMES.items()
+    """Print one line with the count of each outcome that occurred."""
+    totals = [
+        f"{label} {counts[outcome]}"
+        for outcome, label in OUTCOMES.items()
         if counts[outcome] or outcome == "done"
     ]
-    print_line(f"{consumer}: {', '.join(shown)}.")
+    print_line(f"{consumer}: {', '.join(totals)}.")
 
 
 def print_report(db, report: Callable, draw: Callable) -> None:
-    """What is on disk: report(db), an object with --json, else draw(db), lines."""
+    """Print what a consumer has stored: report(db) with --json, or else the lines of draw(db)."""
     if json_mode:
         return print_json(report(db))
     for line in draw(db):
@@ -216,11 +221,13 @@ def print_report(db, report: Callable, draw: Callable) -> None:
 
 @contextmanager
 def in_background() -> Iterator[None]:
-    """Within the block, printing never waits for the terminal, which a click can pause on Windows,
-    and never raises. The end of the block waits for what is still to be printed."""
+    """Print from another thread, so that within the block printing never waits and never raises.
+
+    On Windows, a click can pause the terminal. The end of the block waits until all is printed."""
     global _backlog
     previous = _backlog
-    _backlog = backlog = Backlog(_print_gap)
+    backlog = Backlog(_print_gap)
+    _backlog = backlog
     try:
         yield
     finally:
@@ -247,7 +254,7 @@ def _write_or_drop(stream, text: str, is_data: bool) -> None:
 
 def _write_now(stream, text: str, is_data: bool) -> None:
     try:
-        with _lock:  # two threads print
+        with _lock:  # Several threads may print.
             stream.write(text if is_data else windows.mark_for(stream) + text)
             stream.flush()
     except OSError as error:
@@ -262,14 +269,14 @@ def _write_now(stream, text: str, is_data: bool) -> None:
 
 
 def drop_output(stream: TextIO) -> None:
-    """Send the stream nowhere. What is left in its buffer would raise again when Python exits."""
+    """Redirect the stream to the null device. Otherwise its buffer would raise again at exit."""
     with open(os.devnull, "wb") as nowhere:
         os.dup2(nowhere.fileno(), stream.fileno())
     _dropped.append(stream)
 
 
 def reason(error: OSError) -> str:
-    """Why a file or folder cannot be used."""
+    """Return, in Spanish, why a file or folder cannot be used."""
     if isinstance(error.filename, str) and windows.is_bad_name(Path(error.filename)):
         return "Windows no admite ese nombre"
     name = errno.errorcode.get(error.errno or 0, "")
@@ -281,17 +288,17 @@ def clock() -> str:
 
 
 def short(identifier: object) -> str:
-    """The end of an id, enough to tell it from others; ids of one moment begin alike."""
+    """Return the end of an id. Ids that are made at the same time differ only there."""
     return clean(identifier or "-")[-SHORT_ID:]
 
 
 def bar(count: int, most: int, width: int = 24) -> str:
-    """A bar of `width` characters for the largest count; at least one for any count above 0."""
+    """Return a bar for `count`, on a scale where `most` fills `width`. Only 0 gets an empty bar."""
     return "█" * max(1, round(width * count / most)) if count else ""
 
 
 def bars(counts: dict[str, int]) -> list[str]:
-    """A line with a bar for each name."""
+    """Return a line with a bar for each name."""
     most = max(counts.values(), default=0)
     return table(
         [(f"  {name}", number, bar(number, most)) for name, number in counts.items()], right={1}
@@ -299,7 +306,9 @@ def bars(counts: dict[str, int]) -> list[str]:
 
 
 def table(rows: list[tuple], right: Collection[int] = ()) -> list[str]:
-    """Lines with the columns aligned; `right` holds the indexes of right-aligned columns."""
+    """Return the rows as lines with aligned columns.
+
+    `right` has the indexes of right-aligned ones."""
     cells = [[clean(cell) for cell in row] for row in rows]
     widths = [max(map(len, column)) for column in zip(*cells)]
     return [

@@ -60,7 +60,8 @@ class Greeting:
 
 def read_greeting(url: str, ca_file: Path | None = None) -> Greeting:
     """Ask the broker at this URL. The result is empty if no broker, or no trusted one, answers."""
-    tls, expires_at = tls_of(url, ca_file), None
+    tls = tls_of(url, ca_file)
+    expires_at = None
     try:
         with (
             socket.create_connection(BrokerUrl(url).address, TIMEOUT_S) as plain,
@@ -83,12 +84,14 @@ def read_greeting(url: str, ca_file: Path | None = None) -> Greeting:
 def speaks_tls(address: tuple[str, int]) -> bool:
     """Return whether a server answers a TLS handshake there. Nothing else is sent to it."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    context.check_hostname = False
+    context.verify_mode = ssl.CERT_NONE
     try:
         with socket.create_connection(address, TIMEOUT_S) as plain:
             context.wrap_socket(plain, server_hostname=address[0]).close()
     except (OSError, UnicodeError) as error:
-        return "ALERT" in str(getattr(error, "reason", ""))  # it wants the client's certificate
+        # A server that wants a client certificate answers with an alert.
+        return "ALERT" in str(getattr(error, "reason", ""))
     return True
 
 
@@ -121,6 +124,6 @@ def _read_method_frame(connection: socket.socket) -> bytes:
 
 def _text_field(frame: bytes, name: bytes) -> str:
     """A field is the length of its name, the name, the type S, a four-byte length and the text."""
-    found = re.search(re.escape(bytes([len(name)]) + name) + rb"S\0\0\0(.)", frame, re.DOTALL)
-    text = frame[found.end() :][: found[1][0]] if found else b""
+    match = re.search(re.escape(bytes([len(name)]) + name) + rb"S\0\0\0(.)", frame, re.DOTALL)
+    text = frame[match.end() :][: match[1][0]] if match else b""
     return console.clean(text.decode(errors="replace"))

@@ -1,7 +1,7 @@
-"""A student's queue.py or email.py beside the scripts hides Python's own module of that name. When
-the kit needs that module, it ends with one sentence instead of running the file.
+"""Detect a student's file, such as queue.py or email.py, that hides a module of the same name.
 
-It imports only what Python has loaded at its start: any other module may be the hidden one.
+When the kit needs that module, it ends with one sentence instead of running the file. This module
+imports only what Python loads at its start, because any other module may be the hidden one.
 """
 
 import os
@@ -13,7 +13,9 @@ KIT = {"common", "ecomarket", "terminal", "tools"}
 
 
 class Namesakes:
-    """For sys.meta_path. A program may import its own file of such a name."""
+    """A finder for sys.meta_path.
+
+    It stops the kit's and libraries' imports, but not a program's own."""
 
     def __init__(self, files: dict[str, str]) -> None:
         self._files = files
@@ -29,7 +31,7 @@ class Namesakes:
 
 
 def watch() -> None:
-    folder = os.path.abspath(sys.path[0])  # of the script
+    folder = os.path.abspath(sys.path[0])  # the script's folder
     try:
         names = {file[:-3] for file in os.listdir(folder) if file.endswith(".py")} & LIBRARIES
     except OSError:
@@ -39,13 +41,14 @@ def watch() -> None:
     }
     for name, file in files.items():
         if getattr(sys.modules.get(name), "__file__", "") == file:
-            del sys.modules[name]  # the script has imported it already: let the kit ask again
+            # The script has already imported it. Make the kit's import reach the finder.
+            del sys.modules[name]
     if files:
         sys.meta_path.insert(0, Namesakes(files))
 
 
 def _importer() -> str:
-    """The package whose import statement runs."""
+    """Return the name of the package whose import statement is running."""
     frame = sys._getframe(2)
     while frame.f_back and "importlib" in frame.f_code.co_filename:
         frame = frame.f_back

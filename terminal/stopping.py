@@ -1,7 +1,7 @@
-"""How Ctrl-C and SIGTERM end a script: what is under way is finished, and no wait goes on.
+"""How Ctrl-C and SIGTERM end a script: it finishes the work in progress, and stops waiting.
 
-A script may also run inside a Python that goes on afterwards, such as Jupyter's or IDLE's. It
-never ends that process, and it gives the signals back.
+A script may also run inside a Python that goes on afterwards, such as Jupyter's or IDLE's. It never
+ends that process, and it restores the signal handlers.
 """
 
 import os
@@ -15,9 +15,10 @@ from typing import Any
 from terminal import console
 from common.errors import Stopped as Stopped
 
-EXIT_OK, EXIT_INTERRUPTED = 0, 130
+EXIT_OK = 0
+EXIT_INTERRUPTED = 130
 EXIT_TERMINATED = 143  # what a shell reports for a process that SIGTERM has ended
-SLOW_STOP_S = 1  # a stop that takes longer says so
+SLOW_STOP_S = 1  # If stopping takes longer, SLOW_STOP is printed.
 SLOW_STOP = "Terminando lo que está en curso. Otro Ctrl-C lo corta; nada se pierde."
 SIGNALS = [
     getattr(signal, name)
@@ -41,7 +42,8 @@ def stop_on_signals(runner: Any, within_s: float | None = None) -> ExitStack:
     """Make Ctrl-C and SIGTERM set runner.stop_wanted, until the returned stack is closed.
 
     A second signal ends the script at once: the broker delivers again what has no ack.
-    within_s: a runner that has nothing to finish ends after that time, whatever it waits for."""
+    A runner that has nothing to finish may pass `within_s`. The process then ends that long after
+    the first signal, whatever it is waiting for."""
     undo = ExitStack()
 
     def on_signal(*_: object) -> None:
@@ -75,7 +77,8 @@ def signals_of_a_script() -> ExitStack:
 
 
 def _handle(number: int, handler: Callable | int | None, undo: ExitStack) -> None:
-    previous = signal.getsignal(number)  # None: it was not set from Python, and cannot be restored
+    # It is None if the handler was not set from Python, and then it cannot be restored.
+    previous = signal.getsignal(number)
     if previous is not None and threading.current_thread() is threading.main_thread():
         signal.signal(number, handler)
         undo.callback(signal.signal, number, previous)

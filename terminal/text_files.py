@@ -10,14 +10,15 @@ _LINE_IN_UTF16 = re.compile(rb"(?:\xff\xfe)?((?=[^\0]\0)(?:..)*?\n\0)", re.DOTAL
 
 
 def read_text(file: Path) -> str:
-    """The text of a file in UTF-8 or UTF-16, without its byte order mark; lines end with "\\n".
+    """Return the text of a UTF-8 or UTF-16 file, without byte order mark. Lines end in "\\n".
 
-    Nothing tells one ANSI code page from another, so letters in one stay unread: ask is_readable()
-    about the parts that matter (comments do not). Raises OSError, UnicodeError (UTF-16, cut)."""
+    One ANSI code page cannot be told from another, so letters in any of them become surrogates.
+    Call is_readable() on the parts that matter. Raises OSError, and UnicodeError for UTF-16 that is
+    cut short."""
     raw = in_one_encoding(file.read_bytes())
     encoding = (
         _MARKS.get(raw[:2])
-        or (  # or a first letter of two bytes, one of them NUL
+        or (  # Without a mark, UTF-16 shows in a NUL byte in the first letter.
             "utf-16-le" if raw[1:2] == b"\0" else "utf-16-be" if raw[:1] == b"\0" else ""
         )
     )
@@ -30,8 +31,9 @@ def read_text(file: Path) -> str:
 
 
 def in_one_encoding(raw: bytes) -> bytes:
-    """The `>>` of PowerShell 5.1 adds UTF-16 to any file, and that of cmd single bytes. A file with
-    both becomes UTF-8; any other stays as it is."""
+    """Convert a file that mixes UTF-16 with single bytes to UTF-8. Return any other unchanged.
+
+    Such files come from `>>`, which appends UTF-16 in PowerShell 5.1 and single bytes in cmd."""
     if b"\r\0\n\0" not in raw or raw.startswith((codecs.BOM_UTF16_BE, b"\0")):
         return raw
     if (raw.startswith(codecs.BOM_UTF16_LE) or raw[1] == 0) and b"\r\n" not in raw:
@@ -40,5 +42,5 @@ def in_one_encoding(raw: bytes) -> bytes:
 
 
 def is_readable(text: str) -> bool:
-    """Whether read_text() knew every letter of this part of its text."""
+    """Return whether read_text() could decode every letter in this part of its result."""
     return not any("\ud800" <= letter <= "\udfff" for letter in text)

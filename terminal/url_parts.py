@@ -1,4 +1,4 @@
-"""A broker's URL from its parts, under the names that other programs use for them."""
+"""Build a broker's URL from separate settings, which have the names that other programs use."""
 
 import re
 from collections.abc import Mapping
@@ -10,13 +10,17 @@ from common.errors import ConfigError
 from terminal.text_files import is_readable
 from terminal.urls import AMQP_PORTS, BrokerUrl
 
-HOST, PORT, VHOST = "RABBITMQ_HOST", "RABBITMQ_PORT", "RABBITMQ_VHOST"
-USER, PASSWORD, PASS = "RABBITMQ_USER", "RABBITMQ_PASSWORD", "RABBITMQ_PASS"
+HOST = "RABBITMQ_HOST"
+PORT = "RABBITMQ_PORT"
+VHOST = "RABBITMQ_VHOST"
+USER = "RABBITMQ_USER"
+PASSWORD = "RABBITMQ_PASSWORD"
+PASS = "RABBITMQ_PASS"
 DEFAULTS = {HOST: "127.0.0.1", PORT: "5672", USER: "guest", PASSWORD: "guest", VHOST: "/"}
 NAMES = (*DEFAULTS, PASS)
 LOGIN = (USER, PASSWORD, PASS)
 MANAGEMENT_PORT = 15672
-NAME_BYTES = 255  # of a queue or a vhost, in AMQP
+NAME_BYTES = 255  # the longest name of a queue or a vhost in AMQP
 _ADVICE = {
     HOST: "escribe solo el nombre o la dirección IP del servidor, sin amqp:// ni puerto;"
     " ejemplo: 127.0.0.1",

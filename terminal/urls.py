@@ -13,7 +13,8 @@ class BrokerUrl:
     """A URL that config.load() has accepted. Without a login, user and password are guest."""
 
     def __init__(self, url: str) -> None:
-        self._parts = parts = urlsplit(url)
+        parts = urlsplit(url)
+        self._parts = parts
         self.scheme = parts.scheme
         self.user = unquote(parts.username or "guest")
         self.password = unquote(parts.password or "guest")

@@ -15,11 +15,12 @@ from typing import Any
 
 IS_WINDOWS = sys.platform == "win32"
 ESCAPE_CODES = 0x0005  # ENABLE_PROCESSED_OUTPUT and ENABLE_VIRTUAL_TERMINAL_PROCESSING
-# For a code page without these signs
+# Replacements for a code page that lacks these signs.
 PLAIN = {"✔": "OK", "✘": "X", "→": "->", "←": "<-", "…": "...", "×": "x", "•": "*", "▶": ">"}
 NO_NAME = re.compile(r'.*[<>:"|?*\0-\x1f].*|(con|prn|aux|nul|(com|lpt)[1-9])(\..*)?', re.I | re.S)
 BAD_NAME = 'Windows no admite < > : " | ? * ni nombres como CON o AUX; elige otro nombre'
-# `python` opens the Store until .venv is active. But the Store's own Python may have no `py`.
+# Until .venv is active, `python` opens the Microsoft Store, so the kit advises `py`. But the
+# Store's own Python may have no `py`.
 PYTHON = "python" if "WindowsApps" in sys.base_prefix and not shutil.which("py") else "py"
 
 if sys.platform == "win32":
@@ -27,8 +28,11 @@ if sys.platform == "win32":
     import msvcrt
 
     def _console_mode(stream: Any, add: int = 0) -> bool:
-        """Whether it is a console, and has those modes now. Raises OSError."""
-        kernel, mode = ctypes.windll.kernel32, ctypes.c_ulong()
+        """Add modes to a console. Return False for any other stream, or if that fails.
+
+        Raises OSError."""
+        kernel = ctypes.windll.kernel32
+        mode = ctypes.c_ulong()
         handle = ctypes.c_void_p(msvcrt.get_osfhandle(stream.fileno()))
         return bool(
             kernel.GetConsoleMode(handle, ctypes.byref(mode))
@@ -48,20 +52,26 @@ else:
 
 
 def is_terminal(stream: Any, with_colours: bool = False) -> bool:
-    """Windows says isatty() of NUL, too. with_colours: switch them on, if it has them."""
+    """Return whether the stream is a terminal.
+
+    isatty() is not enough: on Windows it is true for NUL.
+
+    With `with_colours`, also enable escape codes, and return False if the terminal has none."""
     try:
         stream.fileno()
     except (OSError, AttributeError):
         # In IDLE a person reads and types, but escape codes are shown as text.
         return stream.isatty() and not with_colours
-    with suppress(OSError):  # it has no handle of Windows
+    with suppress(OSError):  # The stream may have no Windows handle.
         return stream.isatty() and _console_mode(stream, ESCAPE_CODES if with_colours else 0)
     return True
 
 
 def choose_encoding(stream: Any) -> None:
-    """Python would write redirected output in the ANSI code page, which nobody reads it in. A file
-    and Git Bash get UTF-8. PowerShell and `more` read a pipe in the code page of their console."""
+    """Choose the encoding of redirected output on Windows.
+
+    Python would use the ANSI code page, which no reader expects. A file and Git Bash get UTF-8. A
+    pipe gets the code page of the console, which is what PowerShell and `more` read."""
     if not IS_WINDOWS or stream.isatty() or sys.flags.utf8_mode or os.getenv("PYTHONIOENCODING"):
         return
     at_console = any(other and is_terminal(other) for other in (sys.stdin, sys.stdout, sys.stderr))
@@ -78,20 +88,20 @@ def _plain(error: Any) -> tuple[str, int]:
 
 
 def mark_for(stream: Any) -> str:
-    """The byte order mark at the start of a file: PowerShell reads one without it as ANSI."""
+    """Return a byte order mark at the start of a file. Without it, PowerShell assumes ANSI."""
     return "\ufeff" if IS_WINDOWS and stream.errors == "plain" and _size(stream) == 0 else ""
 
 
 def _size(stream: Any) -> int | None:
-    """Of the file that it leads to; None for a pipe."""
+    """Return the size of the file that the stream writes to, or None for a pipe."""
     with suppress(OSError):
-        found = os.fstat(stream.fileno())
-        return found.st_size if stat.S_ISREG(found.st_mode) else None
+        status = os.fstat(stream.fileno())
+        return status.st_size if stat.S_ISREG(status.st_mode) else None
     return None
 
 
 def as_typed_here(text: str) -> str:
-    """A sentence or a help, with the command that starts kit.py on this system."""
+    """Return the text with the command that starts kit.py on this system."""
     return re.sub(r"\bpython3?(?= kit\.py)", PYTHON, text) if IS_WINDOWS else text
 
 

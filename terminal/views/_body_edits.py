@@ -1,9 +1,10 @@
 """Apply to a dead letter's body what a person changed in its `body_json`, and nothing else.
 
 A program such as jq rewrites the numbers of the file that it edits, so a number that differs from
-the body's may not have been edited. To tell, a line has `body_controls`: each fragile value of the
-body as text, which no program changes, and beside it as a value, which changes as the one in
-`body_json` does. A value counts as edited if it differs from its control.
+the body's may not have been edited. To tell the two apart, each exported line has `body_controls`.
+It holds each fragile value of the body twice: as text, which no program changes, and as a JSON
+value, the control. A program changes the control just as it changes the value in `body_json`. So a
+value counts as edited only if it differs from its control.
 """
 
 import json
@@ -25,17 +26,18 @@ def controls_of(body: Any) -> list[list[Any]]:
 
 
 class Edits:
-    """The edits in one line. body: what its `body` holds; controls: its `body_controls`."""
+    """The edits in one exported line, given the contents of its `body` and its `body_controls`."""
 
     def __init__(self, body: Any, controls: list[list[Any]] | None) -> None:
         self._body = body
         self._has_controls = controls is not None
         self._ignores_spelling = False
-        if controls is None:  # earlier versions wrote none, and rounded as the json module does
+        # Earlier versions wrote no controls, and rounded as the json module does.
+        if controls is None:
             controls = [
                 [text, loads(json.dumps(json.loads(text)))] for text, _ in controls_of(body)
             ]
-            self._ignores_spelling = bool(controls)  # jq may have made 10 of 10.0
+            self._ignores_spelling = bool(controls)  # jq may have rewritten 10.0 as 10.
         self._exported = [loads(text) for text, _ in controls]
         self._controls = [control for _, control in controls]
         self._control_of = dict(zip(self._exported, self._controls))
@@ -46,11 +48,13 @@ class Edits:
         }
 
     def body_has_exported_values(self) -> bool:
-        """Whether the fragile values of `body` are unedited, which its checksum does not show."""
+        """Return whether the fragile values of `body` are unedited.
+
+        Its checksum does not show that."""
         return fragile_values(self._body) == self._exported
 
     def has_exported_values(self, body_json: Any) -> bool:
-        """The same for `body_json`."""
+        """Return whether the fragile values of `body_json` are unedited."""
         return not self._has_controls or fragile_values(body_json) == fragile_values(self._controls)
 
     def agrees_with_body(self, body_json: Any) -> bool:
@@ -76,7 +80,9 @@ class Edits:
         return edited
 
     def _merge_object(self, original: Object, edited: Object) -> Object:
-        """A repeated key stays repeated. If it is edited, it stands once, for every reader."""
+        """Keep a repeated key repeated, unless it is edited.
+
+        Then write it once, so all readers agree."""
         if not all(is_readable(key) for key in edited.keys() - original.keys()):
             raise MalformedEvent(OTHER_ENCODING)
         merged = {key: self._merge(original.get(key, _ABSENT), edited[key]) for key in edited}
@@ -90,7 +96,7 @@ class Edits:
         return Object(pairs + [pair for pair in merged.items() if pair[0] not in original])
 
     def _merge_array(self, original: list[Any], edited: list[Any]) -> list[Any]:
-        """An item that has only moved is found by its form. Any other is compared by its place."""
+        """Recognise an item that has only moved by its form. Compare any other by its position."""
         by_form: dict[Hashable, dict[str, Any]] = defaultdict(dict)
         for item in original:
             by_form[self._form(item, self._control_of)][dumps(item)] = item
@@ -121,7 +127,7 @@ class Edits:
 
 
 def _by_value(scalar: Any) -> Hashable:
-    """The same for 1.10 and 1.1, but not for 1 and true."""
+    """Return a key that is equal for 1.10 and 1.1, but not for 1 and true."""
     return (Number, Decimal(scalar.text)) if isinstance(scalar, Number) else scalar
 
 

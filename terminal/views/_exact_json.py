@@ -50,8 +50,9 @@ def dumps(value: Any, repeated_keys: bool = True) -> str:
 
 
 def _scalars(value: Any) -> list[Any]:
-    """Return the values inside that are no array or object. The order of keys does not matter."""
-    result, pending = [], [value]
+    """Return the nested values that are not arrays or objects, whatever the order of the keys."""
+    result = []
+    pending = [value]
     while pending:
         item = pending.pop()
         if isinstance(item, dict):

@@ -22,12 +22,12 @@ def show(found: DeadLetter, number: int, full: bool) -> None:
 
 
 def one_line(found: DeadLetter) -> str:
-    """It in one line, cut at the width of the terminal."""
-    at = f"{_local(found.failed_at):%H:%M:%S}" if found.failed_at else "--:--:--"
+    """Return a dead letter as one line, cut at the width of the terminal."""
+    failed_at = f"{_local(found.failed_at):%H:%M:%S}" if found.failed_at else "--:--:--"
     user = found.event.nombre or found.event.type
     replays = f"reenvíos {found.replays} · " if found.replays else ""
     text = console.clean(
-        f"{at} {console.short(found.id):8} {user:15.15} {found.consumer:10}"
+        f"{failed_at} {console.short(found.id):8} {user:15.15} {found.consumer:10}"
         f" ×{found.attempts} {replays}{found.error_type}: {found.error_message}"
     )
     columns = console.width(console.out()) or len(text) + 1
@@ -35,7 +35,7 @@ def one_line(found: DeadLetter) -> str:
 
 
 def lines(found: DeadLetter, number: int) -> list[str]:
-    """It for people, with its history as a timeline."""
+    """Return the lines that show a whole dead letter, with its history as a timeline."""
     error = console.paint(console.clean(f"{found.error_type}: {found.error_message}"), "error")
     event = found.event
     title = console.clean(f"mensaje fallido {number} · {found.consumer} · {event.type}")
@@ -56,21 +56,23 @@ def lines(found: DeadLetter, number: int) -> list[str]:
     ]
 
 
-def _headers_and_body(found: DeadLetter) -> list[str]:
-    """Return another library's error headers and, of what is no event, all that was published."""
-    error_headers = found.error_headers
+def _headers_and_body(dead_letter: DeadLetter) -> list[str]:
+    """Return another library's error headers.
+
+    If the message is not an event, add its other headers and its body."""
+    error_headers = dead_letter.error_headers
     headers = [_cut(f"{name}: {value}") for name, value in error_headers.items()]
-    is_event = found.event.email or (found.event.id and not found.event.is_flat)
+    is_event = dead_letter.event.email or (dead_letter.event.id and not dead_letter.event.is_flat)
     if is_event:
         return _titled("cabeceras", "\n".join(headers))
     others = "\n".join(
         f"{name}: {value}"
-        for name, value in kept_headers(found.headers).items()
+        for name, value in kept_headers(dead_letter.headers).items()
         if name not in error_headers
     )
     return [
         *_titled("cabeceras", "\n".join([*headers, _cut(others)])),
-        *_titled("cuerpo", _cut(found.body.decode("utf-8", "replace"))),
+        *_titled("cuerpo", _cut(dead_letter.body.decode("utf-8", "replace"))),
     ]
 
 
@@ -88,23 +90,26 @@ def _titled(title: str, text: str) -> list[str]:
 
 
 def _timeline(journey: list[dict]) -> list[str]:
-    """A line for each failed attempt, and between two where the event waited, and how long."""
-    shown = []
-    for stop, following in itertools.zip_longest(journey, journey[1:]):
-        failed_at, to = _local(stop["failed_at"]), console.clean(stop["to"])
-        shown.append(
+    """Return a line for each failed attempt.
+
+    Between two, say where the event waited and how long."""
+    timeline = []
+    for failure, following in itertools.zip_longest(journey, journey[1:]):
+        failed_at = _local(failure["failed_at"])
+        destination = console.clean(failure["to"])
+        timeline.append(
             f"{failed_at:%H:%M:%S}  {console.paint('✘', 'error')} intento"
-            f" {stop['attempt']}" + ("" if following else f" → {to}")
+            f" {failure['attempt']}" + ("" if following else f" → {destination}")
         )
         if following:
             waited_s = (_local(following["failed_at"]) - failed_at).total_seconds()
-            shown.append(f"   │      {waited_s:.1f} s en {to}")
-    return shown
+            timeline.append(f"   │      {waited_s:.1f} s en {destination}")
+    return timeline
 
 
 def _local(text: str) -> datetime:
-    """What now() wrote, in local time; the epoch for what is no time."""
+    """Convert a time that now() wrote to local time. Return the epoch if the text is not a time."""
     try:
         return datetime.fromisoformat(text.replace("Z", "+00:00")).astimezone()
-    except (ValueError, OverflowError, OSError):  # OSError: Windows, for a time before 1970
+    except (ValueError, OverflowError, OSError):  # Windows raises OSError for a time before 1970.
         return datetime.fromtimestamp(0, timezone.utc)

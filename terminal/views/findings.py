@@ -4,7 +4,10 @@ from dataclasses import dataclass, replace
 
 from terminal import cli, console
 
-OK, FAILED, WARNING, NOT_CHECKED = "ok", "failed", "warning", "not_checked"
+OK = "ok"
+FAILED = "failed"
+WARNING = "warning"
+NOT_CHECKED = "not_checked"
 MARKS = {OK: "✔", FAILED: "✘", WARNING: "!", NOT_CHECKED: "?"}
 COLOURS = {OK: "ok", FAILED: "error", WARNING: "warn", NOT_CHECKED: "warn"}
 

@@ -19,10 +19,13 @@ BAR_WIDTH = 24  # one block per message, until a queue has more messages
 
 
 class Flow:
-    """A picture on a terminal, otherwise a line per change; with --json an object per look."""
+    """Redraws a picture on a terminal, and prints a line for each change elsewhere.
+
+    With --json, it prints an object each time that it polls the broker."""
 
     def __init__(self, settings: Settings):
-        self.settings, self.stop_wanted = settings, False
+        self.settings = settings
+        self.stop_wanted = False
         self._management = Management(settings)
         self._waiting: dict[str, Waiting] = {}
         self._last_line = ""
@@ -33,7 +36,7 @@ class Flow:
 
     def look(self, connection) -> float:
         dead, *others = status.look(connection, self.settings, self._management)
-        self._show([*others, dead])  # the dead letters last
+        self._show([*others, dead])  # The dead letter queue is shown last.
         return REDRAW_S
 
     def _show(self, states: list[Found]) -> None:
@@ -61,7 +64,7 @@ class Flow:
             size = shutil.get_terminal_size()
             room = size.lines - 2  # print_line() ends with a line feed, which must not scroll
             states = [state for state in states if state.ready or not state.other]
-            if len(states) + 3 > room:  # with the two lines above, and one below
+            if len(states) + 3 > room:  # The picture also has two lines above, and one below.
                 states = [state for state in states if not state.is_retry]
             frame = picture(states, returns, size.columns, self._management.problem)[: max(room, 1)]
             console.print_line("\x1b[H" + "".join(f"{line}\x1b[K\n" for line in frame) + "\x1b[J")
@@ -86,11 +89,10 @@ class Flow:
 
 
 class Waiting:
-    """The messages of a retry queue, each with the time of the look that first saw it.
+    """The messages of a retry queue, each with the time of the poll that first counted it.
 
-    AMQP tells how many messages are ready, but not since when. Each message leaves delay_s after
-    its arrival, in that order; those of the first look arrived at an unknown time before it.
-    """
+    AMQP tells how many messages are ready, but not since when. Messages leave in order, each
+    delay_s after its arrival. Those that the first poll counts arrived at an unknown time."""
 
     def __init__(self, delay_s: float):
         self._delay_s = delay_s
@@ -103,7 +105,8 @@ class Waiting:
             self._first_look = at
         seen_at = self._seen_at
         while seen_at and (at - seen_at[0] >= self._delay_s or len(seen_at) > ready):
-            seen_at.popleft()  # also early, as it arrived before the look that saw it
+            # A message may leave early, because it arrived before the poll that counted it.
+            seen_at.popleft()
         seen_at.extend([at] * (ready - len(seen_at)))
         if not ready or seen_at[0] == self._first_look:
             return None
@@ -113,7 +116,9 @@ class Waiting:
 def picture(
     states: list[Found], returns: dict[str, float | None], columns: int, problem: str
 ) -> list[str]:
-    """Return the lines, none wider than the terminal. problem: why unacked is not known, or ""."""
+    """Return the lines, none wider than the terminal.
+
+    `problem` says why the unacked messages are not known, or is empty."""
     most = max(BAR_WIDTH, *(state.messages for state in states))
     width = max(len(_name(state)) for state in states)
     lines: list[tuple[str, str | None]] = [
@@ -138,7 +143,7 @@ def picture(
 
 
 def _name(state: Found) -> str:
-    """A retry queue is below the queue that its messages return to."""
+    """Return the label of a queue. A retry queue is indented below the queue that it returns to."""
     if state.is_retry:
         return "│    " + state.queue.name[state.queue.name.rindex("retry.") :]
     return f"├─ {state.queue.name}" if state.queue.bound else state.queue.name

@@ -24,10 +24,12 @@ from terminal.views import policies
 from terminal.views.findings import FAILED, NOT_CHECKED, WARNING, Finding
 from terminal.views.policies import policy_settings
 
-NOT_FOUND, ACCESS_REFUSED, RESOURCE_LOCKED = 404, 403, 405
+NOT_FOUND = 404
+ACCESS_REFUSED = 403
+RESOURCE_LOCKED = 405
 # What urllib raises, and what reading the answer of some other web server raises
 API_ERRORS = (OSError, HTTPException, ValueError, LookupError, TypeError, AttributeError, re.error)
-# RabbitMQ also says 404 of a queue that exists, if its node or its process is down.
+# RabbitMQ also answers 404 for a queue that exists, if its node or its process is down.
 NOT_ANSWERING = re.compile("home node|has crashed|process is stopped|due to timeout")
 CREATE = "Lo que falta lo crea python setup_queues.py."
 RESET = (
@@ -50,16 +52,19 @@ def ask(connection: Connection, question: Callable[[Channel], Any]) -> Any:
 
 
 class Inspection:
-    """What the broker has of the topology of `settings`. Raises one of LOST."""
+    """Compares the topology of `settings` with what the broker has.
+
+    Its methods raise one of LOST."""
 
     def __init__(self, connection: Connection, settings: Settings) -> None:
-        self._connection, self._settings = connection, settings
+        self._connection = connection
+        self._settings = settings
         self._channel = connection.channel()
         self._queues = exchange.topology(settings)
         self._answers = {
             queue.name: self._ask(partial(_passive, queue.name)) for queue in self._queues
         }
-        self.counts = {  # of the queues that exist
+        self.counts = {  # only for the queues that exist
             name: answer
             for name, answer in self._answers.items()
             if not isinstance(answer, ChannelClosedByBroker)
@@ -76,12 +81,14 @@ class Inspection:
 
     @property
     def finds_no_queue(self) -> bool:
-        return all(getattr(one, "reply_code", 0) == NOT_FOUND for one in self._answers.values())
+        return all(
+            getattr(answer, "reply_code", 0) == NOT_FOUND for answer in self._answers.values()
+        )
 
     def declarations(self) -> list[Finding]:
         """Check that each thing exists. Declaring it again then compares its arguments."""
         name = self._settings.exchange
-        found = [
+        results = [
             self._compare(
                 f"el exchange {name}",
                 self._ask(lambda channel: channel.exchange_declare(name, passive=True)),
@@ -91,8 +98,8 @@ class Inspection:
         for queue in self._queues:
             declare = partial(exchange.declare_queue, queue=queue)
             finding = self._compare(f"la cola {queue.name}", self._answers[queue.name], declare)
-            found.append(self._with_all_differences(finding, queue))
-        findings = [finding for finding in found if finding]
+            results.append(self._with_all_differences(finding, queue))
+        findings = [finding for finding in results if finding]
         refused = [finding.detail for finding in findings if finding.status == NOT_CHECKED]
         if not refused:
             return findings
@@ -104,21 +111,23 @@ class Inspection:
         )
         return [*(finding for finding in findings if finding.status != NOT_CHECKED), unchecked]
 
-    def _compare(self, what: str, answer: Any, declare: Callable[[Channel], Any]) -> Finding | None:
+    def _compare(
+        self, subject: str, answer: Any, declare: Callable[[Channel], Any]
+    ) -> Finding | None:
         if not isinstance(answer, ChannelClosedByBroker):
             answer = self._ask(declare)
         if not isinstance(answer, ChannelClosedByBroker):
             return None
         if answer.reply_code == ACCESS_REFUSED:
-            return Finding(NOT_CHECKED, "permission", what)
+            return Finding(NOT_CHECKED, "permission", subject)
         if answer.reply_code == RESOURCE_LOCKED:
-            detail = f"otro programa tiene {what} en exclusiva"
+            detail = f"otro programa tiene {subject} en exclusiva"
             return Finding(FAILED, "exclusive", detail, "Cierra ese programa.")
         if answer.reply_code == NOT_FOUND and NOT_ANSWERING.search(answer.reply_text):
-            detail = f"{what} existe y no responde ({answer.reply_text})"
+            detail = f"{subject} existe y no responde ({answer.reply_text})"
             return Finding(FAILED, "node", detail, "Arranca el nodo del broker que la tiene.")
         if answer.reply_code == NOT_FOUND:
-            return Finding(FAILED, "missing", f"falta {what}", CREATE)
+            return Finding(FAILED, "missing", f"falta {subject}", CREATE)
         advice = ALTERNATE_ADVICE if is_about_alternate_exchange(answer.reply_text) else RESET
         return Finding(FAILED, "arguments", difference(answer.reply_text), advice)
 
@@ -128,8 +137,8 @@ class Inspection:
         if not finding or finding.code != "arguments":
             return finding
         with Probe(self._connection) as probe:
-            said = probe.differences(Declaration(queue.name, arguments=queue.arguments))
-        return replace(finding, detail=differences(said)) if said else finding
+            reply_texts = probe.differences(Declaration(queue.name, arguments=queue.arguments))
+        return replace(finding, detail=differences(reply_texts)) if reply_texts else finding
 
     def bindings_and_policies(self) -> list[Finding]:
         """Check what only the management API shows."""
@@ -227,7 +236,8 @@ def running_queues(client: ManagementClient, vhost: str) -> set[str]:
 def bound_queues(client: ManagementClient, vhost: str, source: str) -> set[str]:
     """Return the queues that a fanout exchange reaches, also through other exchanges."""
     bindings = client.request("GET", f"bindings/{vhost}")
-    exchanges, queues = [source], set()
+    exchanges = [source]
+    queues = set()
     for name in exchanges:
         for binding in bindings:
             if binding["source"] != name:

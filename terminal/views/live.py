@@ -1,4 +1,4 @@
-"""Views that stay open, and wait for a broker that is away."""
+"""Views that stay open, and wait for the broker while it is down."""
 
 import time
 from contextlib import suppress
@@ -15,26 +15,32 @@ POLL_S = 0.1  # how soon Ctrl-C is noticed
 
 
 def keep_looking(view) -> None:
-    """Call view.look(connection), which returns how long to pause then, until view.done(); on a new
-    connection after each loss. Raises ConfigError, and BrokerUnavailable if there never was one."""
+    """Call view.look(connection) until view.done(), and reconnect whenever the connection is lost.
+
+    look() returns how many seconds to pause before the next call. Raises ConfigError, and
+    BrokerUnavailable if it could never connect."""
     console.ends_at_closed_pipe = True
     with cli.stop_on_signals(view, within_s=2):
         _look_until_done(view)
 
 
 def _look_until_done(view: Any) -> None:
-    failures, first_problem, connected = 0, None, False
+    failures = 0
+    first_problem = None
+    connected = False
     while not view.done():
         try:
             with connect(view.settings) as connection:
                 if failures:
                     console.print_line(f"{console.clock()} Conectado de nuevo con el broker.", "ok")
-                failures, connected, look_at = 0, True, 0.0
+                failures = 0
+                connected = True
+                look_at = 0.0
                 while True:  # look at least once, even if connecting outlasted the idle timeout
                     if time.monotonic() > look_at:
                         pause_s = view.look(connection)
                         look_at = time.monotonic() + pause_s
-                    with suppress(ChannelClosedByBroker):  # pika 1.5 raises a look's once more
+                    with suppress(ChannelClosedByBroker):  # pika re-raises the last channel error.
                         connection.sleep(POLL_S)
                     if view.done():
                         break

@@ -1,7 +1,8 @@
 """Look at the dead letters without losing any.
 
-A look takes each message and returns it. Before RabbitMQ 4.3 that counts as a delivery, and a
-policy with delivery-limit deletes what was delivered too often (docs/facts.md, broker 5 and 29).
+To show a message, the kit receives it and returns it to the queue. Before RabbitMQ 4.3 that counts
+as a delivery, and a policy with delivery-limit deletes a message that was delivered too often
+(docs/facts.md, broker 5 and 29).
 """
 
 import re
@@ -21,7 +22,8 @@ from terminal.urls import BrokerUrl
 from terminal.views.inspection import API_ERRORS
 from terminal.views.policies import policy_settings
 
-FIRST_WITHOUT_LIMIT = (4, 0)  # a negative limit means none; before, it deletes at the first return
+# From this version on, a negative limit means no limit. Earlier ones delete at the first return.
+FIRST_WITHOUT_LIMIT = (4, 0)
 FIRST_WITH_FREE_NACK = (4, 3)
 
 
@@ -35,17 +37,17 @@ def returns_messages(options: Namespace) -> bool:
 
 
 def refuse_under_delivery_limit(settings: Settings) -> bool:
-    """Raise ConfigError if a policy lets a look delete dead letters.
+    """Raise ConfigError if, because of a policy, looking at dead letters could delete them.
 
     Return whether the policies were read."""
     queue = Queue(settings.dead_letter_queue, dead_letter_arguments(settings))
-    if settings.queue_type == "classic":  # it counts no deliveries
+    if settings.queue_type == "classic":  # A classic queue does not count deliveries.
         return False
     for url in settings.urls:
         client = ManagementClient.for_settings(settings, url)
         with suppress(*API_ERRORS):
-            found = policy_settings(client, segment(BrokerUrl(url).vhost), [queue])[queue.name]
-            for setting in found:
+            in_effect = policy_settings(client, segment(BrokerUrl(url).vhost), [queue])[queue.name]
+            for setting in in_effect:
                 if setting.key == "delivery-limit" and _deletes(setting.value, client):
                     raise ConfigError(
                         f"La {console.clean(setting.source)} pone delivery-limit ="
@@ -68,9 +70,11 @@ def _deletes(limit: int, client: ManagementClient) -> bool:
 
 
 @contextmanager
-def counted(connection: Connection, settings: BaseSettings, **more: Any) -> Iterator[DeadLetters]:
+def counted(
+    connection: Connection, settings: BaseSettings, **options: Any
+) -> Iterator[DeadLetters]:
     """Yield the dead letters. Raises KitError afterwards if fewer are left than were returned."""
-    with DeadLetters(connection, settings, **more) as dead_letters:
+    with DeadLetters(connection, settings, **options) as dead_letters:
         yield dead_letters
     if dead_letters.missing:
         raise KitError(
@@ -82,7 +86,7 @@ def counted(connection: Connection, settings: BaseSettings, **more: Any) -> Iter
 
 
 @contextmanager
-def opened(settings: Settings, **more: Any) -> Iterator[DeadLetters]:
+def opened(settings: Settings, **options: Any) -> Iterator[DeadLetters]:
     """Like counted(), on a connection of its own."""
-    with connect(settings) as connection, counted(connection, settings, **more) as dead_letters:
+    with connect(settings) as connection, counted(connection, settings, **options) as dead_letters:
         yield dead_letters

@@ -18,7 +18,7 @@ NAMES_SHOWN = 10
 
 
 def check_names(options: Namespace) -> None:
-    """End the script if a name means nothing in this vhost."""
+    """End the script if --queue or --consumer names something that this vhost does not have."""
     if options.queue:
         with connect(options.settings) as connection:
             _check_queue(connection, options.settings)
@@ -49,10 +49,10 @@ def _check_consumer(connection: Connection, settings: Settings, name: str) -> No
         return
     others = set()
     with looking.counted(connection, settings) as dead_letters:
-        for found in dead_letters:
-            if found.is_of(name):
+        for dead_letter in dead_letters:
+            if dead_letter.is_of(name):
                 return
-            others.add(console.clean(found.consumer))
+            others.add(console.clean(dead_letter.consumer))
     names = [*CONSUMERS, *sorted(others - CONSUMERS.keys())[:NAMES_SHOWN]]
     cli.wrong_usage(
         f"--consumer: no hay ninguna cola ni ningún mensaje fallido de {name}; elige"

@@ -1,4 +1,4 @@
-"""What other programs have bound to the kit's exchange, which must survive what the kit deletes."""
+"""Other programs' bindings to the kit's exchange. The kit must not delete them."""
 
 from contextlib import suppress
 

@@ -1,4 +1,4 @@
-"""What became of each dead letter: a line, or an object, and at the end one account."""
+"""Print the outcome of each dead letter, as a line or a JSON object, and a summary at the end."""
 
 from collections import Counter
 
@@ -7,7 +7,8 @@ from ecomarket.dead_letters import DeadLetter
 from terminal.cli import EXIT_OK, EXIT_PARTLY
 from terminal.views.export import Key
 
-LINES_AT_MOST, EVERY = 20, 10_000  # of one outcome; beyond, a line every so many
+LINES_AT_MOST = 20  # for each outcome
+EVERY = 10_000  # After those lines, only one dead letter in this many is printed.
 OUTCOMES = {
     "replayed": ("reenviado a su cola", "ok"),
     "would_replay": ("se reenviaría a su cola", None),
@@ -31,23 +32,25 @@ class Outcomes:
     def add(self, found: DeadLetter | Key, outcome: str) -> None:
         self.counts[outcome] += 1
         number = self.counts[outcome]
-        words, colour = OUTCOMES[outcome]
+        label, colour = OUTCOMES[outcome]
         if outcome == "refused" and isinstance(found, DeadLetter) and not found.is_of_kit:
-            words = REFUSED_ELSEWHERE
-        self._account[words.partition(";")[0]] += 1
+            label = REFUSED_ELSEWHERE
+        self._account[label.partition(";")[0]] += 1
         if console.json_mode:
             console.print_json({"id": found.id, "outcome": outcome, "consumer": found.consumer})
         elif number <= LINES_AT_MOST or number % EVERY == 0:
             console.print_line(
-                f"{console.paint(words, colour)} · {console.clean(found.consumer)}"
+                f"{console.paint(label, colour)} · {console.clean(found.consumer)}"
                 f" · id {console.short(found.id)}"
             )
 
     def close(self, later: int) -> int:
-        """Print the account; the exit code. later: how many came after the start."""
+        """Print the summary, and return the exit code.
+
+        `later` is the number of dead letters that arrived after the start."""
         console.print_line(
             f"mensajes fallidos: {self.counts.total()}"
-            + "".join(f" · {words}: {number}" for words, number in self._account.items())
+            + "".join(f" · {label}: {number}" for label, number in self._account.items())
             + came_later(later)
         )
         return EXIT_PARTLY if any(OUTCOMES[name][1] == "error" for name in self.counts) else EXIT_OK

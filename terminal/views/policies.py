@@ -18,7 +18,8 @@ from terminal.views.findings import FAILED, Finding
 LENGTH_LIMITS = {"max-length": "messages_ready", "max-length-bytes": "message_bytes_ready"}
 RISKY_KEYS = ("message-ttl", "expires", "delivery-limit", *LENGTH_LIMITS)
 CLASSIC_ONLY_KEYS = ("ha-mode", "queue-mode", "queue-version")
-STATISTICS_LAG_S, POLL_S = 8, 0.25
+STATISTICS_LAG_S = 8
+POLL_S = 0.25
 ADVICE = "Quita ese ajuste de la política, o cambia su patrón para que no incluya estas colas."
 
 
@@ -47,7 +48,7 @@ def policy_settings(
     """Ask the broker which policy and which operator policy each queue has; return their settings.
 
     The patterns do not tell: the broker skips a policy with a key that the queue's type lacks.
-    Only for a queue that does not exist yet are they all there is to go by."""
+    They are used only for a queue that does not exist yet."""
     settings: dict[str, list[Setting]] = {queue.name: [] for queue in queues}
     listed = [queue for queue in client.live_queues(vhost) if queue["name"] in settings]
     for field, path in (("policy", "policies"), ("operator_policy", "operator-policies")):
@@ -87,11 +88,11 @@ def _from_statistics(
     Wait while a policy that could do harm may still be on its way to one of them."""
 
     def may_be_late(queue: dict) -> bool:
-        shown = operator_policies.get(queue.get("operator_policy", ""))
+        reported = operator_policies.get(queue.get("operator_policy", ""))
         return any(
             policy["definition"].keys() & RISKY_KEYS
             and re.search(policy["pattern"], queue["name"])
-            and (not shown or policy["priority"] > shown["priority"])
+            and (not reported or policy["priority"] > reported["priority"])
             for policy in operator_policies.values()
         )
 
@@ -133,12 +134,12 @@ def suspects(settings: dict[str, list[Setting]]) -> list[str]:
 def _harm(queue: Queue, setting: Setting, all_settings: list[Setting], version: str) -> str:
     if setting.key == "delivery-limit" and setting.value < 0 and not version.startswith("3."):
         return ""  # no limit; RabbitMQ 3 takes it literally (docs/facts.md, broker 4)
-    own = queue.arguments.get(f"x-{setting.key}")
-    if setting.key in ("message-ttl", "delivery-limit") and own and setting.value >= own:
-        return ""  # the lower of the two counts
-    if setting.key == "message-ttl" and own:
+    declared = queue.arguments.get(f"x-{setting.key}")
+    if setting.key in ("message-ttl", "delivery-limit") and declared and setting.value >= declared:
+        return ""  # The lower of the two values applies.
+    if setting.key == "message-ttl" and declared:
         return "los reintentos vuelven antes de tiempo"
-    if setting.key == "overflow" and own and not _refuses_when_full(queue, all_settings):
+    if setting.key == "overflow" and declared and not _refuses_when_full(queue, all_settings):
         # The queue falls back from at-least-once (docs/facts.md, broker 1).
         return "un reintento o un mensaje fallido puede perderse al pasar a otra cola"
     if setting.key in LENGTH_LIMITS and _refuses_when_full(queue, all_settings):

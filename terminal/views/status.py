@@ -1,4 +1,4 @@
-"""What the broker has of the topology: its queues, their depths, and what differs from ours."""
+"""The kit's queues on the broker: which exist, how many messages they hold, and what differs."""
 
 import sqlite3
 from contextlib import closing, suppress
@@ -20,9 +20,11 @@ LOSE_MESSAGES = RISKY_KEYS  # Programs of released versions import this name.
 
 @dataclass(frozen=True)
 class Found:
-    """A queue and its messages; ready and consumers are None if it does not exist, unacked if the
-    management API did not tell. other: not of these RETRY_DELAYS. is_bound: whether the exchange
-    routes to it; None if that is not known."""
+    """The state of one queue on the broker.
+
+    `ready` and `consumers` are None if the queue does not exist, and `unacked` is None if the
+    management API did not tell. `other` marks a retry queue of other RETRY_DELAYS. `is_bound` says
+    whether the exchange routes to the queue, and is None if that is not known."""
 
     queue: exchange.Queue
     ready: int | None
@@ -43,9 +45,11 @@ class Found:
 def look(
     connection, settings: Settings, management: Management, surely: bool = False, only: str = ""
 ) -> list[Found]:
-    """Each queue of the topology as it is now, and the retry queues that there are of other
-    RETRY_DELAYS: the management API lists them, and consumers announce them. Change nothing.
-    surely: for who deletes what is empty. only: one consumer's queue instead of the kit's."""
+    """Return the current state of each queue of the topology, without changing anything.
+
+    Retry queues of other RETRY_DELAYS are included if the management API lists them, or a consumer
+    has recorded their delay. With `surely`, count with sure_depth(). With `only`, look at that
+    consumer's queue instead of the kit's queues."""
     queues = (only,) if only else settings.queues
     unacked = management.queues()
     others = _announced(settings, queues) | {
@@ -54,31 +58,32 @@ def look(
     wider = replace(settings, retry_delays=(*settings.retry_delays, *sorted(filter(None, others))))
     names = {queue.name for queue in exchange.topology(settings, *queues)}
     bound = management.bound_queues()
-    found = []
+    states = []
     for queue in exchange.topology(wider, *queues):
-        counted = (sure_depth if surely else depth)(connection, queue.name)
-        ready, consumers = counted or (None, None)
+        counts = (sure_depth if surely else depth)(connection, queue.name)
+        ready, consumers = counts or (None, None)
         if bound is not None:
             is_bound: bool | None = queue.name in bound
         else:  # AMQP cannot show a binding
-            is_bound = None if queue.bound and counted else False
-        found.append(
+            is_bound = None if queue.bound and counts else False
+        states.append(
             Found(
                 queue, ready, consumers, unacked.get(queue.name), queue.name not in names, is_bound
             )
         )
-    return [state for state in found if state.ready is not None or not state.other]
+    return [state for state in states if state.ready is not None or not state.other]
 
 
 def _announced(settings: Settings, queues: tuple[str, ...]) -> set[float | None]:
-    """The delays that consumers of this STATE_DIR have used."""
+    """Return the delays that consumers of this STATE_DIR have used."""
     delays: set[float | None] = set()
     for consumer in {*CONSUMERS, *(queue.removesuffix("_queue") for queue in queues)}:
         file = settings.state_dir / f"{consumer}.db"
         with (
             suppress(sqlite3.Error),
+            # With mode=ro, SQLite would leave a -shm file behind.
             closing(sqlite3.connect(f"{file.as_uri()}?mode=rw", uri=True)) as db,
-        ):  # ro would leave -shm
+        ):
             delays |= {delay for [delay] in db.execute("SELECT delay_s FROM retry_delays")}
     return delays
 
@@ -86,21 +91,22 @@ def _announced(settings: Settings, queues: tuple[str, ...]) -> set[float | None]
 def depth(connection, queue: str) -> tuple[int, int] | None:
     """Return (messages ready, consumers) of a queue; None if it does not exist."""
     answer = ask(connection, lambda channel: channel.queue_declare(queue=queue, passive=True))
-    found = None if isinstance(answer, ChannelClosedByBroker) else answer.method
-    return found and (found.message_count, found.consumer_count)
+    declare_ok = None if isinstance(answer, ChannelClosedByBroker) else answer.method
+    return declare_ok and (declare_ok.message_count, declare_ok.consumer_count)
 
 
 def sure_depth(connection, queue: str) -> tuple[int, int] | None:
-    """The same for who deletes what is empty: a busy broker says 0 of all it has no time to count
-    (docs/facts.md, broker 31)."""
-    found = depth(connection, queue)
-    while found == (0, 0) and _holds_a_message(connection, queue):
-        found = depth(connection, queue)
-    return found
+    """Like depth(), but safe for deciding that a queue is empty and may be deleted.
+
+    A busy broker reports 0 for a queue that it has no time to count (docs/facts.md, broker 31)."""
+    counts = depth(connection, queue)
+    while counts == (0, 0) and _holds_a_message(connection, queue):
+        counts = depth(connection, queue)
+    return counts
 
 
 def _holds_a_message(connection, queue: str) -> bool:
-    """It returns with the channel, which is closed."""
+    """Try to get a message. It returns to the queue when ask() closes the channel."""
     answer = ask(connection, lambda channel: channel.basic_get(queue))
     return not isinstance(answer, ChannelClosedByBroker) and answer[0] is not None
 
@@ -139,5 +145,7 @@ def findings(connection, settings: Settings, management: Management) -> list[Fin
 def differences(connection, settings: Settings, management: Management) -> list[str]:
     """Return the sentence of each finding that is a failure."""
     return [
-        one.detail for one in findings(connection, settings, management) if one.status == FAILED
+        finding.detail
+        for finding in findings(connection, settings, management)
+        if finding.status == FAILED
     ]

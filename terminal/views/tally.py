@@ -1,4 +1,4 @@
-"""What became of published events: a line for each, or progress and one account of many."""
+"""Print the outcome of published events: a line for each or, for many, progress and a summary."""
 
 import sys
 import time
@@ -12,7 +12,7 @@ from terminal.cli import EXIT_NO_BROKER, EXIT_OK, EXIT_PARTLY, SETTINGS
 from terminal.config import CLASS_VHOST
 from terminal.problems import NO_BROKER_ADVICE, sentence
 
-LINES_AT_MOST = 20  # beyond, a progress line replaces the lines
+LINES_AT_MOST = 20  # With more events, one progress line replaces their lines.
 PROGRESS_S = 0.2
 WORDS = {
     "sent": ("enviado, sin confirmación", "ok"),
@@ -23,47 +23,56 @@ WORDS = {
 
 
 class Tally:
-    """options: of a publisher. channel, outbox: set at level 3."""
+    """Counts and prints the outcomes of a publisher, given its options.
+
+    At level 3, the publisher also sets `channel` and `outbox`."""
 
     def __init__(self, options):
-        self.options, self.counts = options, Counter[str]()
+        self.options = options
+        self.counts = Counter[str]()
         self._kind = {key: vars(options)[key] for key in ("level", "mode") if key in options}
         self.wanted = "returned" if self._kind.get("mode") == "unroutable" else "confirmed"
-        self.channel = self.outbox = None
-        self._broke_off, self._is_terminal = False, console.takes_escape_codes(sys.stderr)
-        self._started_at = self._shown_at = time.monotonic()
-        self._refusal: BrokerRefuses | None = None  # one that was printed here
-        self._progress = 0  # characters on the terminal
+        self.channel = None
+        self.outbox = None
+        self._broke_off = False
+        self._is_terminal = console.takes_escape_codes(sys.stderr)
+        self._started_at = time.monotonic()
+        self._shown_at = self._started_at
+        self._refusal: BrokerRefuses | None = None  # set if __exit__() has printed it
+        self._progress = 0  # the length of the progress line on the terminal
 
     def add(self, event_id: str, outcome: str, *notes: str) -> None:
         self.counts[outcome] += 1
         many = self.options.count > LINES_AT_MOST
-        words, colour = WORDS[outcome][0], "ok" if outcome == self.wanted else WORDS[outcome][1]
-        bad = colour == "error" and self.counts[outcome] <= LINES_AT_MOST
+        label = WORDS[outcome][0]
+        colour = "ok" if outcome == self.wanted else WORDS[outcome][1]
+        shows_error = colour == "error" and self.counts[outcome] <= LINES_AT_MOST
         if console.json_mode:
             console.print_json({"id": event_id, **self._kind, "outcome": outcome})
-        elif bad or not many:
+        elif shows_error or not many:
             console.print_line(
                 " · ".join(
                     filter(
                         None,
-                        (console.paint(words, colour), f"id {console.short(event_id)}", *notes),
+                        (console.paint(label, colour), f"id {console.short(event_id)}", *notes),
                     )
                 )
             )
         if many and self._is_terminal and time.monotonic() - self._shown_at > PROGRESS_S:
             self._shown_at = time.monotonic()
             copies = 2 if self._kind.get("mode") == "duplicate" else 1
-            shown = f"{self.counts.total()} de {self.options.count * copies} …"
-            self._progress = len(shown)
-            print(shown, end="\r", file=sys.stderr, flush=True)  # any line is longer: it covers it
+            progress = f"{self.counts.total()} de {self.options.count * copies} …"
+            self._progress = len(progress)
+            # The next line overwrites this one, because any other line is longer.
+            print(progress, end="\r", file=sys.stderr, flush=True)
 
     def __enter__(self):
         return self
 
     def __exit__(self, kind, error, _) -> bool:
-        """Print the account, also when it was interrupted."""
-        if self._progress:  # the account may go to a file
+        """Print the summary, even if the publisher was interrupted."""
+        # Erase it: the summary may go to a file, and then does not overwrite it.
+        if self._progress:
             print(" " * self._progress, end="\r", file=sys.stderr, flush=True)
         self._broke_off = kind is BrokerUnavailable and bool(self.counts)
         if isinstance(error, BrokerRefuses) and self.outbox:
@@ -81,13 +90,16 @@ class Tally:
         return self._broke_off or self._refusal is not None
 
     def _print_account(self, ended: bool) -> None:
-        """enviados is the sum of what follows it; all but confirmados are in the outbox."""
-        left = self.channel.left if self.channel else Counter[str]()  # interrupted before its line
+        """Print the summary. "enviados" is the sum of the other counts.
+
+        All events except the confirmed ones are still in the outbox."""
+        # `left` counts the events whose line was not printed because of an interruption.
+        left = self.channel.left if self.channel else Counter[str]()
         confirmed = self.counts["confirmed"] + left[ACK]
         returned = self.counts["returned"] + left[RETURN]
-        refused = left[NACK]  # by a queue that is full, and not sent again yet
-        silent = self.counts["unconfirmed"] + left[TIMEOUT]
-        unconfirmed = returned + refused + silent
+        refused = left[NACK]  # refused by a full queue, and not sent again yet
+        unanswered = self.counts["unconfirmed"] + left[TIMEOUT]
+        unconfirmed = returned + refused + unanswered
         total = self.counts["sent"] + confirmed + unconfirmed
         if not total:
             if ended:  # --resume found nothing
@@ -97,15 +109,15 @@ class Tally:
         answers = (
             f"confirmados {confirmed}, devueltos {returned}, "
             + f"rechazados {refused}, " * bool(refused)
-            + f"sin respuesta {silent}"
+            + f"sin respuesta {unanswered}"
             if self.channel
             else "sin confirmación"
         )
         if self.options.count > 1:
             console.print_line(f"enviados {total}, {answers} · {rate:.0f} eventos/s")
         if self.outbox and unconfirmed:
-            given = [flag for flag, name, *_ in SETTINGS if vars(self.options).get(name)]
-            same = f" y los mismos ajustes ({', '.join(given)})" * bool(given)
+            flags = [flag for flag, name, *_ in SETTINGS if vars(self.options).get(name)]
+            same = f" y los mismos ajustes ({', '.join(flags)})" * bool(flags)
             console.print_error(
                 f"Eventos sin confirmar: {unconfirmed}. Están en"
                 f" {self.outbox.path} y se envían con python"

@@ -1,4 +1,4 @@
-"""The topology drawn: as a tree, as JSON, as a Mermaid diagram."""
+"""Draw the topology as a tree, as JSON or as a Mermaid diagram."""
 
 from terminal import console
 from common.exchange import DEAD_LETTER_QUEUE, EXCHANGE, topology
@@ -8,14 +8,14 @@ from terminal.views.status import Found
 
 
 def tree(states: list[Found]) -> list[str]:
-    """The exchange, its queues with their retries below them, the dead letter queue."""
+    """Return the lines of a tree: the exchange, its queues and their retry queues, then the DLQ."""
     rows = [(f"{EXCHANGE} (fanout)", "", "", "")]
     names = list(CONSUMERS.values())
     for name in names:
         branch, below = ("└─ ", "   ") if name == names[-1] else ("├─ ", "│  ")
-        own, *others, last = (state for state in states if state.queue.name.startswith(name))
+        main, *others, last = (state for state in states if state.queue.name.startswith(name))
         rows += [
-            row(own, branch),
+            row(main, branch),
             *(row(state, f"{below}├─ ") for state in others),
             row(last, f"{below}└─ "),
         ]
@@ -23,7 +23,7 @@ def tree(states: list[Found]) -> list[str]:
 
 
 def row(state: Found, branch: str = "") -> tuple[str, str, str, str]:
-    """Its name and what is in it; "" for what is not known."""
+    """Return the cells for a queue: its name and its counts. A count that is not known is ""."""
     name = f"{branch}{state.queue.name}"
     if state.ready is None:
         return name, "no está", "", ""
@@ -55,7 +55,9 @@ def as_json(states) -> dict:
 
 
 def mermaid(settings: Settings) -> str:
-    """The diagram of docs/topologia.md. It needs no broker, so it cannot know who publishes."""
+    """Return the diagram of docs/topologia.md.
+
+    It asks no broker, so it cannot know who publishes."""
     lines = [
         "flowchart LR",
         f"  publisher([publicador]) --> {EXCHANGE}{{{{{EXCHANGE} · fanout}}}}",
@@ -63,7 +65,8 @@ def mermaid(settings: Settings) -> str:
     for queue in topology(settings, *CONSUMERS.values()):
         target = queue.arguments.get("x-dead-letter-routing-key")
         consumer = next(
-            (name for name, own in CONSUMERS.items() if own in (queue.name, target)), ""
+            (name for name, main_queue in CONSUMERS.items() if main_queue in (queue.name, target)),
+            "",
         )
         if queue.bound:
             lines += [

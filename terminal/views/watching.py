@@ -12,24 +12,31 @@ from terminal.views.dead_letters import show
 from terminal.views.status import depth
 
 POLL_S = 1
-# Each look returns every message once, which counts on 3.10 (docs/facts.md, broker 5): look when
-# the depth has changed, and else only this often, for a change that kept the depth.
+# Each look returns every message to the queue, and RabbitMQ 3.10 counts that as a delivery
+# (docs/facts.md, broker 5). So the view looks when the depth has changed, and otherwise only this
+# often, to catch a change that left the depth the same.
 LOOK_AGAIN_S = 30
 
 
 class Watcher:
-    """Shows each dead letter that is wanted(dead letter) once.
+    """Shows, once, each dead letter for which wanted(dead_letter) is true.
 
-    One may be in the queue more than once, and is shown as often: they are counted by digest.
-    all_are_back: whether the queue was seen to have them all again after each look.
-    """
+    Identical dead letters are counted by their digest, so each copy in the queue is shown.
+    `all_are_back` says whether the queue was seen to hold all its messages again after each
+    look."""
 
     def __init__(self, options, wanted: Callable[[DeadLetter], bool]):
-        self.settings, self.stop_wanted = options.settings, False
-        self._options, self._wanted = options, wanted
-        self.all_are_back = self._can_read_policies = True
-        self.shown, self._digests = 0, Counter[int]()
-        self._depth, self._look_at, self._new_at = -1, 0.0, time.monotonic()
+        self.settings = options.settings
+        self.stop_wanted = False
+        self._options = options
+        self._wanted = wanted
+        self.all_are_back = True
+        self._can_read_policies = True
+        self.shown = 0
+        self._digests = Counter[int]()
+        self._depth = -1
+        self._look_at = 0.0
+        self._new_at = time.monotonic()
 
     def done(self) -> bool:
         idle_s = time.monotonic() - self._new_at
@@ -47,25 +54,28 @@ class Watcher:
         self._depth = self._show_new(connection)
         took_s = time.monotonic() - started_at
         self._look_at = time.monotonic() + max(LOOK_AGAIN_S, 20 * took_s)
-        pause_s = max(POLL_S, min(30, 4 * took_s))  # other views have their turn
-        return pause_s * random.uniform(0.5, 1)  # two views out of step
+        pause_s = max(POLL_S, min(30, 4 * took_s))  # Give other views their turn.
+        return pause_s * random.uniform(0.5, 1)  # The jitter keeps two views out of step.
 
     def _show_new(self, connection) -> int:
-        """How many dead letters there are."""
+        """Show the dead letters that are new, and return how many the queue holds."""
         seen: Counter = Counter()
         # The script has read the policies before the first look. One may have been added since.
         if self._depth >= 0 and self._can_read_policies:
             self._can_read_policies = looking.refuse_under_delivery_limit(self.settings)
-        were_back, self.all_are_back = self.all_are_back, False  # if the connection is lost
+        were_back = self.all_are_back
+        self.all_are_back = False  # It stays so if the connection is lost.
         with looking.counted(connection, self.settings, wait=False) as dead_letters:
-            for found in dead_letters:
+            for dead_letter in dead_letters:
                 if self._must_stop():
                     break
-                seen[found.digest] += 1
-                if seen[found.digest] > self._digests[found.digest] and self._wanted(found):
-                    self._digests[found.digest] += 1
+                seen[dead_letter.digest] += 1
+                if seen[dead_letter.digest] > self._digests[dead_letter.digest] and self._wanted(
+                    dead_letter
+                ):
+                    self._digests[dead_letter.digest] += 1
                     self.shown += 1
                     self._new_at = time.monotonic()
-                    show(found, self.shown, self._options.full)
+                    show(dead_letter, self.shown, self._options.full)
         self.all_are_back = were_back and dead_letters.missing == 0
         return seen.total()
