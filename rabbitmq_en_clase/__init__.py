@@ -1,1 +1,1 @@
-"""The kit as an installed package: a command, and in `kit/` the files that it copies."""
+"""The kit as an installed package: a command, and the files that it copies, which are in `kit/`."""

@@ -16,7 +16,8 @@ from contextlib import redirect_stderr, redirect_stdout
 from importlib import metadata
 from pathlib import Path
 
-sys.path.insert(0, str(Path(__file__).parent / "kit"))  # here `common` and kit.py are installed
+# `common` and kit.py are installed in this folder.
+sys.path.insert(0, str(Path(__file__).parent / "kit"))
 
 import kit
 from terminal import cli, console
@@ -47,12 +48,13 @@ def run(argv: list[str]) -> int:
         return take.main(parsed(kit.parse, argv).folder)
     if command in ("--help", "-h"):
         parser = kit.parser()
-        parser.prog, parser.epilog = NAME, MORE_HELP
+        parser.prog = NAME
+        parser.epilog = MORE_HELP
         console.print_line(parser.format_help().rstrip())
         return cli.EXIT_OK
     folder = init.nearest()
     if folder is None:
-        parsed(kit.parse, argv)  # no folder is made for a wrong option, or for --help
+        parsed(kit.parse, argv)  # Parse first, so that a wrong option or --help creates no folder.
     kit.check_folder(folder or init.KIT, command)
     if folder is None:
         folder = Path(init.FOLDER)
@@ -64,16 +66,19 @@ def run(argv: list[str]) -> int:
 
 
 def lasting_python() -> Path:
-    """uvx and pipx delete the environment of this command; on Python 3.10 the folder's own .venv
-    would be links to it."""
+    """Return a Python that outlasts this command, whose environment uvx and pipx delete.
+
+    On Python 3.10, the folder's own .venv would otherwise link to that environment."""
     python = Path(sys.executable)
     return python.resolve() if sys.version_info < (3, 11) and os.name != "nt" else python
 
 
 def parsed(parse: Callable[[list[str]], Namespace], argv: list[str]) -> Namespace:
-    """What parse(argv) returns. If it prints instead, the help or an error, that is about this
-    command, not about kit.py."""
-    sys.argv[0], printed = "kit.py", io.StringIO()
+    """Return parse(argv).
+
+    If it prints the help or an error, name this command instead of kit.py."""
+    sys.argv[0] = "kit.py"
+    printed = io.StringIO()
     try:
         with redirect_stdout(printed), redirect_stderr(printed):
             return parse(argv)

@@ -18,13 +18,13 @@ from tools.system.own_files import set_aside
 
 KIT = Path(__file__).parent / "kit"
 FOLDER = "rabbitmq-en-clase"
-# What init wrote, as file -> SHA-256: a file that is still so has not been changed by a person.
+# The SHA-256 of each file that init wrote. A file that still matches has not been edited.
 WRITTEN = ".state/init.json"
 UNFINISHED = ".rabbitmq-en-clase.part"  # added to the name of a file while it is being written
 
 
 def parser() -> ArgumentParser:
-    made = Parser(
+    init_parser = Parser(
         prog="kit.py init",
         allow_abbrev=False,
         description=(
@@ -32,20 +32,20 @@ def parser() -> ArgumentParser:
             " archivo que ya esté ahí."
         ),
     )
-    made.add_argument(
+    init_parser.add_argument(
         "folder",
         nargs="?",
         type=Path,
         metavar="CARPETA",
         help=f"por defecto, la del kit que esté aquí o más arriba; si no hay ninguna, {FOLDER}",
     )
-    made.add_argument(
+    init_parser.add_argument(
         "--update",
         action="store_true",
         help="pone los archivos de esta versión; los que hayas cambiado quedan al"
         " lado, como NOMBRE.orig",
     )
-    return made
+    return init_parser
 
 
 def main(arguments: Namespace) -> int:
@@ -59,7 +59,7 @@ def main(arguments: Namespace) -> int:
 
 
 def nearest() -> Path | None:
-    """The kit's folder that is here or above, or the one that was made here without a name."""
+    """Return the kit's folder: this one, one above it, or the default one that init made here."""
     here = Path.cwd()
     return next(filter(is_kit, (here, *here.parents, here / FOLDER)), None)
 
@@ -69,7 +69,7 @@ def is_kit(folder: Path) -> bool:
 
 
 def copy(folder: Path, update: bool = False) -> list[str]:
-    """Copy the kit. Name and return the files that differ from it and stay as they are."""
+    """Copy the kit. Print and return the existing files that differ from it and were left alone."""
     try:
         differing = _copy(folder, update)
     except OSError as error:
@@ -88,25 +88,28 @@ def copy(folder: Path, update: bool = False) -> list[str]:
 
 def _copy(folder: Path, update: bool) -> list[str]:
     new = digests(KIT, kit_files())
-    there, written = digests(folder, new), read_written(folder)
-    differing = [name for name in there if there[name] != new[name]]
+    existing = digests(folder, new)
+    written = read_written(folder)
+    differing = [name for name in existing if existing[name] != new[name]]
     if is_kit(folder) and written != new and not update:
-        return differing  # another version: with some files of this one, neither would run
-    for name in [name for name in new if name not in there or (update and name in differing)]:
-        if name in there and there[name] != written.get(name):
+        return differing  # The folder has another version, and a mix of the two would not run.
+    for name in [name for name in new if name not in existing or (update and name in differing)]:
+        if name in existing and existing[name] != written.get(name):
             console.print_line(f"Tu {name} se llama ahora {set_aside(folder / name).name}.")
         write(folder / name, (KIT / name).read_bytes())
     if update:
-        gone = digests(folder, written.keys() - new.keys())
-        for name in gone:
-            if gone[name] == written[name]:
+        obsolete = digests(folder, written.keys() - new.keys())
+        for name in obsolete:
+            if obsolete[name] == written[name]:
                 remove(folder, name)
     write(folder / WRITTEN, json.dumps(new, indent=0).encode())
     return [] if update else differing
 
 
 def read_written(folder: Path) -> dict[str, str]:
-    """Without the record, or with a damaged one, all that differs is a person's."""
+    """Return the record of what init wrote.
+
+    If it is missing or damaged, return {}. Every file that differs then counts as edited."""
     try:
         return dict(json.loads((folder / WRITTEN).read_bytes()))
     except (OSError, ValueError, TypeError):
@@ -114,7 +117,9 @@ def read_written(folder: Path) -> dict[str, str]:
 
 
 def kit_files() -> list[str]:
-    """kit.py is the last: a folder that has it is complete."""
+    """Return the names of the kit's files.
+
+    kit.py is the last, so a folder that has it is complete."""
     names = [
         path.relative_to(KIT).as_posix()
         for path in KIT.rglob("*")
@@ -124,7 +129,7 @@ def kit_files() -> list[str]:
 
 
 def digests(folder: Path, names: Iterable[str]) -> dict[str, str]:
-    """Name -> SHA-256, of those that are there. A link whose target is missing has no digest."""
+    """Return the SHA-256 of each of these files that exists. A broken link gets ""."""
     return {
         name: hashlib.sha256(file.read_bytes()).hexdigest() if file.exists() else ""
         for name in names
@@ -133,7 +138,7 @@ def digests(folder: Path, names: Iterable[str]) -> dict[str, str]:
 
 
 def write(file: Path, content: bytes) -> None:
-    """All of it or nothing, whenever this is interrupted."""
+    """Write a file atomically: an interruption leaves it either complete or unchanged."""
     file.parent.mkdir(parents=True, exist_ok=True)
     part = file.with_name(file.name + UNFINISHED)
     part.write_bytes(content)
@@ -155,5 +160,5 @@ def remove(folder: Path, name: str) -> None:
 
 
 def quoted(folder: Path) -> str:
-    """For the shell: those of Windows know no single quotes, or no backslash before a space."""
+    """Quote a folder for the shell. On Windows that takes double quotes."""
     return f'"{folder}"' if os.name == "nt" else shlex.quote(str(folder))
