@@ -17,8 +17,13 @@ from tools.brokers.node import Node
 from tools.system.child import Script
 from tools.system.wait import wait_until
 
-COLUMNS, ROWS = 84, 24
-CHARACTER, LINE, MARGIN, TITLE = 9, 20, 14, 30  # in units of the picture
+COLUMNS = 84
+ROWS = 24
+# Sizes, in units of the picture
+CHARACTER = 9
+LINE = 20
+MARGIN = 14
+TITLE = 30
 WAIT_S = 60
 COLOUR = re.compile(r"\x1b\[([\d;]*)m")
 # The console's colours (terminal/console.py), lighter on the dark background of the picture.
@@ -120,7 +125,9 @@ def flow(broker: dict[str, str]) -> list[tuple[str, list[str]]]:
 
 def svg(terminals: list[tuple[str, list[str]]]) -> str:
     """The terminals one below the other: dark, so readable on a light and on a dark page."""
-    width, parts, top = COLUMNS * CHARACTER + 2 * MARGIN, [], 0
+    width = COLUMNS * CHARACTER + 2 * MARGIN
+    parts = []
+    top = 0
     for title, lines in terminals:
         height = TITLE + len(lines) * LINE + MARGIN
         parts += [
@@ -143,7 +150,10 @@ def svg(terminals: list[tuple[str, list[str]]]) -> str:
 
 
 def _line(line: str, y: int) -> str:
-    text, fill, shown, x = COLOUR.split(line), "#e6e8ec", "", MARGIN
+    text = COLOUR.split(line)
+    fill = "#e6e8ec"
+    shown = ""
+    x = MARGIN
     for number, part in enumerate(text):
         if number % 2:
             fill = FILLS.get(part, "#e6e8ec")

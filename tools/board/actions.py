@@ -89,9 +89,12 @@ class Actions:
         provide_queues: Callable[[Collection[str]], None] = lambda needed: None,
         extra_handlers: Mapping[str, RequestHandler] = MappingProxyType({}),
     ) -> None:
-        self._log, self._scripts = log, scripts
-        self._find_program, self._is_consuming = find_program, is_consuming
-        self._cut_connection, self._control_broker = cut_connection, control_broker
+        self._log = log
+        self._scripts = scripts
+        self._find_program = find_program
+        self._is_consuming = is_consuming
+        self._cut_connection = cut_connection
+        self._control_broker = control_broker
         self._provide_queues = provide_queues
         self._handlers: dict[str, RequestHandler] = {
             "publish": self._publish,
@@ -120,7 +123,8 @@ class Actions:
 
         An identical request within DOUBLE_CLICK_S is a double click. It is not executed, and gets
         the reply of the first one."""
-        now, key = time.monotonic(), json.dumps(request, sort_keys=True)
+        now = time.monotonic()
+        key = json.dumps(request, sort_keys=True)
         with self._recent_lock:
             self._recent = {
                 text: (at, reply)
@@ -139,8 +143,10 @@ class Actions:
     # ------------------------------------------------------------ events and dead letters
 
     def _publish(self, request: Request) -> str:
-        level, count = choice(request, "level", (1, 2, 3)), event_count(request)
-        names, outcomes = user_names(request), Counter[str]()
+        level = choice(request, "level", (1, 2, 3))
+        count = event_count(request)
+        names = user_names(request)
+        outcomes = Counter[str]()
         if level == 3:
             self._provide_queues(CONSUMERS.values())
         elif not self._has_other_receiver():  # these levels declare no queue, and any will do
@@ -162,7 +168,8 @@ class Actions:
         return any(queue.bound and queue.name not in CONSUMERS.values() for queue in shown)
 
     def _publish_failure(self, request: Request) -> str:
-        mode, count = choice(request, "mode", MODES), event_count(request)
+        mode = choice(request, "mode", MODES)
+        count = event_count(request)
         consumer = choice(request, "consumer", (*CONSUMERS, "all"), default="all")
         if mode == "slow":
             mode_flags = [f"--seconds={SLOW_FAILURE_S}"]

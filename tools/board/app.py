@@ -73,7 +73,8 @@ class Board:
 
         self.log = Log()
         self._notice = ""  # the one that is shown
-        self._exit_notice, self._exit_notice_until = "", 0.0
+        self._exit_notice = ""
+        self._exit_notice_until = 0.0
 
         self._tracker: LiveTracker | None = None  # of the virtual host that is shown
         self._retained_events = RetainedEvents()  # of all virtual hosts; replayed to a new tracker
@@ -349,7 +350,8 @@ class Board:
 
     def _drain_connections(self, is_cancelled: Callable[[], bool]) -> bool:
         """Wait until no connection passes through the relay, and return whether none does."""
-        started_at, announced = time.monotonic(), ""
+        started_at = time.monotonic()
+        announced = ""
 
         def is_drained() -> bool:
             return not self._call_relay(self._relay.open_connections)

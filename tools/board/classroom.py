@@ -53,14 +53,17 @@ class Students:
     ) -> None:
         self.actions = {"watch": self._watch, "cut student": self._disconnect}
         self.watched = ""  # the user whose virtual host is shown; "" for the teacher's
-        self._log, self._get_interception, self._show_vhost = log, get_interception, show_vhost
+        self._log = log
+        self._get_interception = get_interception
+        self._show_vhost = show_vhost
         self._cache_lock = threading.Lock()
         self._cached: list[StudentStatus] = []
         self._cached_at = 0.0
 
     def _find_class(self) -> tuple[Classroom, Interception] | None:
         """Return the class if it is on the intercepted broker. Raises KitError."""
-        classroom, interception = store.load(), self._get_interception()
+        classroom = store.load()
+        interception = self._get_interception()
         if not classroom or not interception:
             return None
         url = interception.programs_url if interception.is_managed else interception.url
@@ -71,14 +74,14 @@ class Students:
     def view(self, with_tiles: bool) -> dict[str, Any] | None:
         """Return the JSON for the page. Without a class, return None and query nothing."""
         try:
-            found = self._find_class()
-            titles = _titles(found[0]) if found else {}
+            running_class = self._find_class()
+            titles = _titles(running_class[0]) if running_class else {}
             if self.watched and self.watched not in titles:  # the class has been deleted
                 self._watch({})
-            if not found:
+            if not running_class:
                 return None
             view: dict[str, Any] = {"watched": titles.get(self.watched, "")}
-            return view | self._tiles(*found) if with_tiles else view
+            return view | self._tiles(*running_class) if with_tiles else view
         except KitError as error:
             return {"watched": "", "problem": str(error)}
 
@@ -90,7 +93,9 @@ class Students:
                 self._cached = status.query(_administrator(interception), classroom.students)
                 self._cached_at = time.monotonic()
             titles = _titles(classroom)
-            tiles = [_tile(each, titles.get(each.user, each.name)) for each in self._cached]
+            tiles = [
+                _tile(student, titles.get(student.user, student.name)) for student in self._cached
+            ]
         return {"problem": BROKER_DOWN if is_down else "", "students": tiles}
 
     # ------------------------------------------------------------ the buttons
@@ -110,9 +115,11 @@ class Students:
         return "Se ve otra vez el vhost del profesor, y los botones actúan en él."
 
     def _show(self, interception: Interception, student: Student | None) -> None:
-        url, programs_url = interception.url, interception.programs_url
+        url = interception.url
+        programs_url = interception.programs_url
         if student:
-            url, programs_url = student.url_at(url), student.url_at(programs_url)
+            url = student.url_at(url)
+            programs_url = student.url_at(programs_url)
         settings = replace(config.load(), urls=(url,), management_url=interception.management_url)
         self._show_vhost(settings, programs_url)
         self.watched = student.user if student else ""
@@ -130,8 +137,8 @@ class Students:
         )
 
     def _requested_student(self, request: dict[str, Any]) -> tuple[Student, Interception]:
-        if found := self._find_class():
-            classroom, interception = found
+        if running_class := self._find_class():
+            classroom, interception = running_class
             for student in classroom.students:
                 if student.user == request.get("user"):
                     return student, interception
@@ -140,10 +147,10 @@ class Students:
 
 def _titles(classroom: Classroom) -> dict[str, str]:
     """Map each user to the student's name, or to itself if two students share that name."""
-    names = [each.name for each in classroom.students]
+    names = [student.name for student in classroom.students]
     return {
-        each.user: each.name if names.count(each.name) == 1 else each.user
-        for each in classroom.students
+        student.user: student.name if names.count(student.name) == 1 else student.user
+        for student in classroom.students
     }
 
 

@@ -88,13 +88,13 @@ class Examples:
         return bool(self._port and self._service and not self._service.has_exited)
 
     def _start_service(self) -> None:
-        self._port, self._registered = 0, []
+        self._port = 0
+        self._registered = []
         if self._folder:
             self._folder.cleanup()
         self._folder = TemporaryDirectory(prefix="kit-lesson-", ignore_cleanup_errors=True)
-        run = self._service = self._scripts.start(
-            "users_service", "--port=0", STATE_DIR=self._folder.name
-        )
+        run = self._scripts.start("users_service", "--port=0", STATE_DIR=self._folder.name)
+        self._service = run
 
         def find_address() -> re.Match[str] | None:
             return LISTENING.search("\n".join(run.first_lines))  # warnings may come before it
@@ -129,7 +129,8 @@ def subscriber_command(request: Mapping[str, Any]) -> tuple[str, ...]:
 
 
 def _routing_flags(request: Mapping[str, Any]) -> tuple[str, str]:
-    exchange_type, key = choice(dict(request), "type", EXCHANGE_TYPES), request.get("key")
+    exchange_type = choice(dict(request), "type", EXCHANGE_TYPES)
+    key = request.get("key")
     if not isinstance(key, str) or not KEY.fullmatch(key):
         raise InvalidRequest("Una clave tiene hasta 100 letras, cifras, puntos, * y #.")
     return f"--type={exchange_type}", f"--key={key}"

@@ -35,7 +35,8 @@ def saved_page(
             "entries": [entry if isinstance(entry, dict) else as_json(entry) for entry in entries],
         }
     )
-    import_map, start = _import_map(), 'import "board.js";'
+    import_map = _import_map()
+    start = 'import "board.js";'
     scripts = (
         f'<script type="application/json" id="log">{data}</script>\n'
         f'<script type="importmap">{import_map}</script>\n'

@@ -79,7 +79,8 @@ class Interception:
         """Give the public port to the relay, and start emitting BrokerGone and BrokerBack.
 
         Raises KitError."""
-        self._relay, self._on_event = relay, on_event
+        self._relay = relay
+        self._on_event = on_event
         self._take_over_port()
         self._refresh()
         for thread in self._threads:
@@ -136,7 +137,8 @@ class Interception:
     def _stop_listening(self) -> None:
         with suppress(OSError):  # the relay's process may have exited
             self._relay.release()
-        self._is_listening, self._class_host = False, ""
+        self._is_listening = False
+        self._class_host = ""
 
     # ------------------------------------------------------------ the background threads
 
@@ -228,7 +230,8 @@ class Interception:
 
 def _with_configured_vhost(url: str) -> str:
     """Return the URL with the virtual host of the scripts, if they use this broker."""
-    configured, broker = BrokerUrl(configured_url()), BrokerUrl(url)
+    configured = BrokerUrl(configured_url())
+    broker = BrokerUrl(url)
     if configured.is_local and configured.port == broker.port:
         return broker.with_vhost(configured.vhost)
     return url

@@ -38,7 +38,8 @@ from tools.trace.entries import Entry, Snapshot, Step
 SETUP_TIMEOUT_S = 30
 EMPTY_TIMEOUT_S = 5  # for the tracker to notice that the deleted messages are gone
 # A lesson has the user run this program, which publishes an invented event to a queue of its own.
-EXAMPLE_PROGRAM, EXAMPLE_PLACE = "docs/broker_retries.py", "queue:broker_retry_queue"
+EXAMPLE_PROGRAM = "docs/broker_retries.py"
+EXAMPLE_PLACE = "queue:broker_retry_queue"
 
 
 class LessonSummary(TypedDict, total=False):
@@ -86,7 +87,9 @@ class Lessons:
             "leave": self._leave,
             "prepare": self._prepare_class,
         }
-        self._log, self._scripts, self._ensure_broker = log, scripts, ensure_broker
+        self._log = log
+        self._scripts = scripts
+        self._ensure_broker = ensure_broker
         self._work = work
         self._since = 0
         self.inventory = Inventory(work.published, lambda: self._snapshot)
@@ -99,7 +102,8 @@ class Lessons:
         self._has_chosen = False
         self._preparing = ""
         self._management_url = ""
-        self._player_lock, self._setup_lock = threading.Lock(), threading.Lock()
+        self._player_lock = threading.Lock()
+        self._setup_lock = threading.Lock()
 
     def handle(self, entry: Entry) -> None:
         """Pass an entry of the trace to the current step."""
@@ -162,7 +166,8 @@ class Lessons:
             if player := self._player:
                 player.advance()
                 result["playing"] = player.status()
-            result["since"], result["position"] = self._since, self._log.position
+            result["since"] = self._since
+            result["position"] = self._log.position
         if player and player.is_done:
             self._progress.mark_completed(player.lesson, player.number)
         if with_list:
@@ -326,13 +331,15 @@ class Lessons:
         unneeded = self._scripts.running()
 
         def keep(command: tuple[str, ...]) -> ScriptRun | None:
-            run = next((each for each in unneeded if each.command == command), None)
+            run = next((candidate for candidate in unneeded if candidate.command == command), None)
             if run:
                 unneeded.remove(run)
             return run
 
         consumers = [(action, keep(consumer_command(action))) for action in step.consumers]
-        subscribers = [(each, keep(each)) for each in map(subscriber_command, step.subscribers)]
+        subscribers = [
+            (command, keep(command)) for command in map(subscriber_command, step.subscribers)
+        ]
         self._scripts.stop(unneeded)  # first, because a subscriber's queue is exclusive
         needed = [run or self._scripts.start(*command) for command, run in subscribers]
         for action, run in consumers:

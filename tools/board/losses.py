@@ -96,7 +96,8 @@ class Inventory:
     `own_ids` holds the ids of the events that the board has published."""
 
     def __init__(self, own_ids: set[str], snapshot: Callable[[], Snapshot]) -> None:
-        self._own_ids, self._snapshot = own_ids, snapshot
+        self._own_ids = own_ids
+        self._snapshot = snapshot
         self._lock = threading.Lock()
         self._copies: dict[str, Step] = {}  # the last step of each live copy
         self._seen_arriving = set[str]()  # the live copies whose publish is in the trace
@@ -125,7 +126,7 @@ class Inventory:
         filled = {
             queue.name
             for queue in snapshot.queues
-            if any(each.ready or each.unacked for each in (queue, *queue.retries))
+            if any(row.ready or row.unacked for row in (queue, *queue.retries))
         }
         self._generations.update(self._filled - filled)
         self._filled = filled
@@ -151,7 +152,9 @@ class Inventory:
 
     def _located(self) -> dict[str, tuple[str, Step]]:
         """Return the queue and the last step of each live copy."""
-        held_from = {f"program:{each.id}": each.queue for each in self._snapshot().programs}
+        held_from = {
+            f"program:{program.id}": program.queue for program in self._snapshot().programs
+        }
         with self._lock:
             return {
                 copy: (held_from.get(step.place) or step.place.removeprefix("queue:"), step)
@@ -190,7 +193,8 @@ class Inventory:
         after = self._located()
         held = Counter(queue for queue, step in after.values() if step.state == HELD)
         own_consumers = self._unaffected_consumers(new_type)
-        losses, totals = Losses(seen_arriving=self._arrivals()), Counter[str]()
+        losses = Losses(seen_arriving=self._arrivals())
+        totals = Counter[str]()
         losses.was_moving = before != after
         with self._lock:
             losses.generations = self._generations.copy()
@@ -271,8 +275,10 @@ class Inventory:
         main_queues = main_queues - set(map(main_queue, counted.queues_with("queue")))
         names = [name for name in counted.counts if main_queue(name) in main_queues]
         ids = queues.read_ids(channel, sorted(names, reverse=True))  # retry queues come first
-        connected = {f"program:{each.id}" for each in self._snapshot().programs if not each.gone}
-        held = [each for each in self._located().values() if each[1].place in connected]
+        connected = {
+            f"program:{program.id}" for program in self._snapshot().programs if not program.gone
+        }
+        held = [location for location in self._located().values() if location[1].place in connected]
         with self._lock:
             self._consumed_at |= {main_queue(name): time.monotonic() for name in ids if ids[name]}
         losses = replace(counted, counts=counted.counts.copy(), seen_arriving=self._arrivals())
@@ -283,12 +289,12 @@ class Inventory:
                 if item.kind != "message" or item.queue not in main_queues
             }
         )
-        for queue, found in ids.items():
+        for queue, messages in ids.items():
             # A message that the trace shows in a consumer may have returned, and been read.
-            found |= Counter(step.message for source, step in held if source == queue)
-            found += Counter({UNKNOWN: counted.held_unseen[queue]})
-            losses.counts[queue] = found.total()
-            self._add_unless_own(losses, queue, found)
+            messages |= Counter(step.message for source, step in held if source == queue)
+            messages += Counter({UNKNOWN: counted.held_unseen[queue]})
+            losses.counts[queue] = messages.total()
+            self._add_unless_own(losses, queue, messages)
         return losses
 
     def _add_unless_own(self, losses: Losses, queue: str, ids: dict[str, int]) -> None:

@@ -98,8 +98,8 @@ def _question(strangers: set[str]) -> str:
             f"La página de gestión no contesta, y el tablero no sabe qué colas están enlazadas con"
             f" {EXCHANGE}. Si alguna es de otra persona, también recibirá estos eventos."
         )
-    more = f" y {len(names) - MAX_NAMED} más" if len(names) > MAX_NAMED else ""
+    and_others = f" y {len(names) - MAX_NAMED} más" if len(names) > MAX_NAMED else ""
     return (
         f"Estos eventos llegarán también a colas que no son del kit, porque están enlazadas con"
-        f" {EXCHANGE}: {', '.join(names[:MAX_NAMED])}{more}."
+        f" {EXCHANGE}: {', '.join(names[:MAX_NAMED])}{and_others}."
     )

@@ -80,7 +80,8 @@ class Scripts:
 
     def start(self, name: str, *arguments: str, **environment: str) -> ScriptRun:
         script = Script(name, arguments, self.environment | environment)
-        run = self._runs[script.script_pid] = ScriptRun(script, (name, *arguments))
+        run = ScriptRun(script, (name, *arguments))
+        self._runs[script.script_pid] = run
         self.pids.add(script.script_pid)
 
         def handle_line(line: str) -> None:

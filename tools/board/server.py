@@ -62,7 +62,8 @@ class Refused(Exception):
 
     def __init__(self, status: HTTPStatus, message: str = ""):
         super().__init__(status, message)
-        self.status, self.message = status, message
+        self.status = status
+        self.message = message
 
 
 class Server(ThreadingHTTPServer):
@@ -83,7 +84,10 @@ class Server(ThreadingHTTPServer):
         students: Callable[[bool], object] = lambda with_students: None,
         lessons: Callable[[bool], object] = lambda with_list: None,
     ) -> None:
-        self.log, self.do, self.students, self.lessons = log, do, students, lessons
+        self.log = log
+        self.do = do
+        self.students = students
+        self.lessons = lessons
         self.token = secrets.token_urlsafe()
         super().__init__((HOST, port), Handler)
         self.hosts = {f"{name}:{self.server_port}" for name in (HOST, "localhost")}
@@ -119,7 +123,8 @@ class Handler(BaseHTTPRequestHandler):
             request = self._read_request()
         except Refused as refused:
             return self._refuse(refused)
-        status, reply = HTTPStatus.OK, {}
+        status = HTTPStatus.OK
+        reply = {}
         try:
             reply["line"] = self.server.do(request)
         except ConfirmationRequired as question:

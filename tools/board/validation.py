@@ -31,7 +31,8 @@ class ConfirmationRequired(KitError):
     def __init__(self, message: str, title: str, yes: str, question_id: str) -> None:
         super().__init__(message)
         self.id = question_id
-        self.title, self.yes = title, yes  # of the dialog, and of the button that confirms
+        self.title = title  # of the dialog
+        self.yes = yes  # the label of the button that confirms
 
 
 def choice(request: Request, name: str, choices: Collection[Any], default: Any = None) -> Any:

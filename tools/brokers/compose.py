@@ -23,7 +23,8 @@ from tools.system.shell import failure_of
 from tools.system.wait import wait_until
 
 SERVICE = "rabbitmq"  # its name in docker-compose.yml
-AMQP_PORT, MANAGEMENT_PORT = AMQP_PORTS["amqp"], config.MANAGEMENT_PORT
+AMQP_PORT = AMQP_PORTS["amqp"]
+MANAGEMENT_PORT = config.MANAGEMENT_PORT
 EMPTY_ENV = Path(__file__).with_name("empty.env")
 
 STATE = config.ROOT / ".state"
@@ -230,7 +231,8 @@ def docker_compose(
 
     Compose cannot read UTF-16, and expands a $ in a password. It therefore gets the values of
     `.env` through its environment, and an empty file to read instead."""
-    command, environment = ["docker", "compose"], {**os.environ, **(variables or {})}
+    command = ["docker", "compose"]
+    environment = {**os.environ, **(variables or {})}
     if (config.ROOT / ".env").exists():
         command += ["--env-file", str(EMPTY_ENV)]
         environment = config.dotenv() | environment

@@ -42,7 +42,8 @@ class Container:
 
     def __init__(self) -> None:
         self.name = f"kit-broker-{secrets.token_hex(4)}"
-        self.port, self.management_port = free_port(), free_port()
+        self.port = free_port()
+        self.management_port = free_port()
         self.url = f"amqp://guest:guest@127.0.0.1:{self.port}/%2F"
         self.management_url = f"http://127.0.0.1:{self.management_port}"
         self.management = ManagementClient.for_url(
@@ -121,10 +122,10 @@ def new_container() -> Iterator[Container]:
 def image() -> str:
     """Return the image of RabbitMQ that docker-compose.yml names. Raises NodeError."""
     text = read_or_empty(COMPOSE_FILE)
-    found = re.search(r"""^\s*image:\s*["']?([^\s"']*rabbitmq[^\s"']*)""", text, re.MULTILINE)
-    if not found:
+    match = re.search(r"""^\s*image:\s*["']?([^\s"']*rabbitmq[^\s"']*)""", text, re.MULTILINE)
+    if not match:
         raise NodeError(f"{COMPOSE_FILE} falta o no nombra ninguna imagen de RabbitMQ.")
-    return found[1]
+    return match[1]
 
 
 def _docker(*arguments: str, timeout_s: float = 2 * STOP_TIMEOUT_S) -> None:

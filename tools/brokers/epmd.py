@@ -9,7 +9,8 @@ from tools.system.wait import wait_until
 
 DEFAULT_PORT = 4369
 TIMEOUT_S = 5
-KILL_REQUEST, NAMES_REQUEST = b"\x00\x01k", b"\x00\x01n"
+KILL_REQUEST = b"\x00\x01k"
+NAMES_REQUEST = b"\x00\x01n"
 
 
 def answers(port: int) -> bool:

@@ -52,7 +52,8 @@ class HealthCheck:
 
     def __init__(self, url: str) -> None:
         broker = BrokerUrl(url)
-        self._address, self._vhost = broker.address, broker.vhost
+        self._address = broker.address
+        self._vhost = broker.vhost
         self._login = f"\0{broker.user}\0{broker.password}"  # SASL PLAIN
         self._socket: socket.socket | None = None
         self._received = b""
@@ -77,7 +78,9 @@ class HealthCheck:
     def close(self) -> None:
         if self._socket:
             self._socket.close()
-        self._socket, self._received, self._unanswered = None, b"", 0
+        self._socket = None
+        self._received = b""
+        self._unanswered = 0
 
     def _connect(self) -> bool:
         """Open a connection and a channel. Return False if the broker rejects the login."""
@@ -122,14 +125,14 @@ class HealthCheck:
         assert self._socket is not None
         deadline = time.monotonic() + ANSWER_TIMEOUT_S
         while True:
-            size, found = frame.decode_frame(self._received)
-            if found:
+            size, decoded = frame.decode_frame(self._received)
+            if decoded:
                 self._received = self._received[size:]
-                if isinstance(found, frame.Method) and isinstance(found.method, answer):
+                if isinstance(decoded, frame.Method) and isinstance(decoded.method, answer):
                     return
-                if isinstance(found, frame.Heartbeat):
+                if isinstance(decoded, frame.Heartbeat):
                     continue
-                raise ConnectionError(f"unexpected frame: {found}")
+                raise ConnectionError(f"unexpected frame: {decoded}")
             self._socket.settimeout(max(deadline - time.monotonic(), 0.001))
             received = self._socket.recv(4096)
             if not received:

@@ -22,21 +22,21 @@ def find_server() -> Path | None:
 
 
 def _windows_candidates() -> Iterator[Path]:
-    for found in (portable.server(), shutil.which("rabbitmq-server.bat")):
-        if found:
-            yield Path(found)
+    for server in (portable.server(), shutil.which("rabbitmq-server.bat")):
+        if server:
+            yield Path(server)
     installed = Path(os.environ.get("PROGRAMFILES", r"C:\Program Files"), "RabbitMQ Server")
     yield from sorted(installed.glob("rabbitmq_server-*/sbin/rabbitmq-server.bat"), reverse=True)
 
 
 def _posix_candidates() -> Iterator[Path]:
-    found = shutil.which("rabbitmq-server")
+    on_path = shutil.which("rabbitmq-server")
     # Debian's wrapper in /usr/sbin rejects ordinary users (docs/facts.md, broker 22).
-    if found and Path(found).parent not in (Path("/usr/sbin"), Path("/sbin")):
-        yield Path(found)
+    if on_path and Path(on_path).parent not in (Path("/usr/sbin"), Path("/sbin")):
+        yield Path(on_path)
     yield Path("/usr/lib/rabbitmq/bin/rabbitmq-server")
-    if found:
-        yield Path(found)
+    if on_path:
+        yield Path(on_path)
     for prefix in ("/opt/homebrew", "/usr/local", "/home/linuxbrew/.linuxbrew"):
         yield Path(prefix, "opt/rabbitmq/sbin/rabbitmq-server")
 

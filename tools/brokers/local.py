@@ -98,10 +98,12 @@ def start_local_broker(url: str, yes: bool) -> LocalBroker:
 
 def _create_node(url: str) -> Node:
     """Use the ports at which the scripts look for the broker, if they are available."""
-    wanted = BrokerUrl(url)
-    port = free_port(wanted.port if wanted.scheme == "amqp" else AMQP_PORTS["amqp"])
+    configured = BrokerUrl(url)
+    port = free_port(configured.port if configured.scheme == "amqp" else AMQP_PORTS["amqp"])
     management_port = free_port(port + PORT_OFFSET)
-    return Node(nodes.LOCAL_NODE, port, management_port, user=wanted.user, password=wanted.password)
+    return Node(
+        nodes.LOCAL_NODE, port, management_port, user=configured.user, password=configured.password
+    )
 
 
 def _start(node: Node) -> LocalBroker:

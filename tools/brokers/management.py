@@ -36,7 +36,8 @@ class Administrator:
 
     def __init__(self, url: str, management_url: str, settings: Settings) -> None:
         self._client = ManagementClient.for_url(url, management_url, settings.ca_file, TIMEOUT_S)
-        self.user, self.address = self._client.user, management_url
+        self.user = self._client.user
+        self.address = management_url
 
     def request(self, method: str, path: str, body: dict | None = None) -> Any:
         """Return the JSON of the response. Raises KitError."""
@@ -61,7 +62,7 @@ class Administrator:
 
     def names(self, resource: str) -> set[str]:
         """Return the names of the broker's "vhosts" or "users"."""
-        return {each["name"] for each in self.request("GET", resource)}
+        return {item["name"] for item in self.request("GET", resource)}
 
     def has_account(self, user: str, password: str) -> bool:
         """Return whether the API accepts this login. Raises KitError if it does not answer."""

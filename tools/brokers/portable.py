@@ -17,7 +17,8 @@ from terminal import cli, console
 from terminal.config import ROOT, KitError
 
 FOLDER = ROOT / "paquetes"
-ERLANG, RABBITMQ = "otp_win64_*", "rabbitmq-server-windows-*"
+ERLANG = "otp_win64_*"
+RABBITMQ = "rabbitmq-server-windows-*"
 ADVICE = (
     f"sin permisos de administrador, pon {ERLANG}.zip y {RABBITMQ}.zip en la carpeta"
     f" {FOLDER.name} del kit (docs/plataformas.md)"
@@ -35,11 +36,11 @@ def archives() -> dict[str, Path]:
 
 def unpack() -> None:
     """Unpack each zip into a folder of the same name, as Explorer does. Raises NotUnpacked."""
-    found = archives()
-    for archive in found.values():
+    downloaded = archives()
+    for archive in downloaded.values():
         if not archive.with_suffix("").exists():
             _unpack(archive)
-    if found and not server():
+    if downloaded and not server():
         raise NotUnpacked(
             f"En {FOLDER} falta {RABBITMQ if _erl() else ERLANG}.zip: descárgalo como"
             " dice docs/plataformas.md y repite la orden."

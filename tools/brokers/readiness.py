@@ -46,7 +46,7 @@ def alarm(settings: Settings, url: str) -> Finding:
                 answers.append(refusal)
         finally:
             connection.close(CLOSE_TIMEOUT_S)
-    if blocked := next((one for one in answers if isinstance(one, Alarm.Blocked)), None):
+    if blocked := next((answer for answer in answers if isinstance(answer, Alarm.Blocked)), None):
         return alarm_finding(str(blocked.reason))
     if answers:
         return Finding(OK, "", "el broker no tiene ninguna alarma de memoria ni de disco")
@@ -70,9 +70,9 @@ def queues(settings: Settings) -> list[Finding]:
     try:
         with connect(settings) as connection:
             inspection = Inspection(connection, settings)
-            found = [*inspection.declarations(), *inspection.bindings_and_policies()]
+            findings = [*inspection.declarations(), *inspection.bindings_and_policies()]
     except KitError as problem:
         return [Finding(NOT_CHECKED, "lost", "no se han comprobado las colas", sentence(problem))]
-    found = [finding for finding in found if finding.code not in MENDED_BY_A_SCRIPT]
+    findings = [finding for finding in findings if finding.code not in MENDED_BY_A_SCRIPT]
     advice = HOW_TO_DECLARE.format(exchange=settings.exchange)
-    return found or [Finding(OK, "", NO_CONFLICT, advice)]
+    return findings or [Finding(OK, "", NO_CONFLICT, advice)]

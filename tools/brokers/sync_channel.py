@@ -36,7 +36,7 @@ class SyncChannel:
         self._reason: Exception | None = None
         self._connection = pika.Connection(parameters, on_close_callback=self._on_close)
         self._channel = self._connection.channel()
-        self._channel.add_on_return_callback(lambda _, method, *more: self._answers.put(method))
+        self._channel.add_on_return_callback(lambda _, method, *message: self._answers.put(method))
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._channel, name)

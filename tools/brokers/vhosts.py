@@ -154,8 +154,8 @@ def _refuse_if_anything_exists(connection: Connection, settings: Settings) -> No
 
 def _make_room(connection: Connection, settings: Settings, undo: ExitStack) -> None:
     """Delete a student's unused queues until `undo` ends, or they would collect events."""
-    found = demo_queues.existing(connection, settings)
-    if used := [state.queue.name for state in found if state.ready or state.consumers]:
+    existing = demo_queues.existing(connection, settings)
+    if used := [state.queue.name for state in existing if state.ready or state.consumers]:
         raise IsolationError(
             f"En tu vhost, {used[0]} tiene eventos o un consumidor: para la demo, detén tus"
             " consumidores y vacíalo con python setup_queues.py --reset --force."
@@ -163,7 +163,7 @@ def _make_room(connection: Connection, settings: Settings, undo: ExitStack) -> N
     others = bound_to_exchange(settings)
     if not others:
         undo.callback(_declare_as_usual, settings)
-        demo_queues.delete(connection, [state.queue.name for state in found])
+        demo_queues.delete(connection, [state.queue.name for state in existing])
     if status.has_exchange(connection):
         raise IsolationError(
             f"En tu vhost, {others[0] if others else 'otra cola'} tiene un enlace con {EXCHANGE},"

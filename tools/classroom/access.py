@@ -162,35 +162,35 @@ def _external(settings: Settings, host: str | None) -> ClassBroker:
 
 def _same_external(classroom: Classroom, settings: Settings, host: str) -> ClassBroker:
     """Like _external(), but raise KitError if the settings now name another broker."""
-    found = _external(settings, host)
-    endpoint = endpoints([found.broker.url])
+    target = _external(settings, host)
+    endpoint = endpoints([target.broker.url])
     if endpoint != classroom.reached:
         raise KitError(
             f"La clase está en {classroom.reached} y RABBITMQ_URL nombra otro broker,"
             f" {endpoint}: pon ahí el enlace de un administrador del primero."
         )
-    return found
+    return target
 
 
 def _external_at_current_address(
     classroom: Classroom, settings: Settings, host: str | None
 ) -> ClassBroker:
     """Choose a new host if the broker is on this computer and its address has changed."""
-    found = _same_external(classroom, settings, host or classroom.host)
-    if host or not BrokerUrl(found.broker.url).is_local:
-        return found
-    if accepts(*BrokerUrl(found.address).address):
-        return found
-    return ClassBroker(found.broker, choose_host(None))
+    target = _same_external(classroom, settings, host or classroom.host)
+    if host or not BrokerUrl(target.broker.url).is_local:
+        return target
+    if accepts(*BrokerUrl(target.address).address):
+        return target
+    return ClassBroker(target.broker, choose_host(None))
 
 
-def _check_reachable(found: ClassBroker) -> ClassBroker:
+def _check_reachable(target: ClassBroker) -> ClassBroker:
     """Raise KitError if the broker does not listen at the students' address."""
-    host, port = BrokerUrl(found.address).address
+    host, port = BrokerUrl(target.address).address
     if not accepts(host, port):
         raise KitError(
             f"El broker no escucha en {host}:{port}, adonde irán los alumnos: ábrelo a"
             " la red (listeners.tcp.default en rabbitmq.conf, y el cortafuegos), o"
             " páralo y el kit arrancará el suyo."
         )
-    return found
+    return target

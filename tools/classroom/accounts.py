@@ -37,21 +37,22 @@ def enrol(
 
     A known student keeps the same account. A new one gets no user name that is in `taken`.
     """
-    people, unlisted = list(people), list(known)
-    found: dict[int, Student] = {}  # by position in the list
+    people = list(people)
+    unlisted = list(known)
+    enrolled: dict[int, Student] = {}  # by position in the list
     used = {*RESERVED, *taken, *(student.user for student in unlisted)}
     # Match exact names first, so that Ana Pena and Ana Peña do not swap accounts.
     for form in str, _without_accents:
         for index, person in enumerate(people):
             same = [student for student in unlisted if form(student.name) == form(person.name)]
-            if same and index not in found:
-                found[index] = same[0]
+            if same and index not in enrolled:
+                enrolled[index] = same[0]
                 unlisted.remove(same[0])
     for index, person in enumerate(people):
-        if index not in found:
-            found[index] = new_student(person, used)
-            used.add(found[index].user)
-    return [found[index] for index in range(len(people))], unlisted
+        if index not in enrolled:
+            enrolled[index] = new_student(person, used)
+            used.add(enrolled[index].user)
+    return [enrolled[index] for index in range(len(people))], unlisted
 
 
 def _without_accents(name: str) -> str:
@@ -62,7 +63,8 @@ def _without_accents(name: str) -> str:
 
 def new_student(person: Person, used: Collection[str]) -> Student:
     """Create an account: «Ana López» becomes ana-lopez or, if that is used, ana-lopez-2."""
-    user = first = _letters(person.short).replace(" ", "-") or "alumno"
+    first = _letters(person.short).replace(" ", "-") or "alumno"
+    user = first
     number = 1
     while user in used:
         number += 1

@@ -41,6 +41,6 @@ def _ready_now(url: str, queues: list[str]) -> dict[str, int]:
     counts = {}
     with suppress(KitError), connect(config.load({"RABBITMQ_URL": url})) as connection:
         for queue in queues:
-            if found := sure_depth(connection, queue):
-                counts[queue] = found[0]
+            if depth := sure_depth(connection, queue):
+                counts[queue] = depth[0]
     return counts

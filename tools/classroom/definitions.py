@@ -33,7 +33,8 @@ OWN_NAMES = r"[^.]+\.{user}(\..+)?"
 
 def class_definitions(classroom: Classroom, full: Collection[str] = ()) -> dict[str, Any]:
     """Return the definitions to import. No queue is added to the virtual hosts in `full`."""
-    teacher, students = classroom.teacher, classroom.students
+    teacher = classroom.teacher
+    students = classroom.students
     definitions: dict[str, list[dict]] = {
         "vhosts": [{"name": vhost} for vhost in classroom.vhosts],
         "users": [_user(teacher, {}), *(_user(student, _user_limits()) for student in students)],
@@ -79,8 +80,12 @@ def _permission(student: Student, vhost: str, rights: dict[str, str]) -> dict:
 
 def rights_in_class(user: str) -> dict[str, str]:
     """Return permissions to use one's own queues and to bind them to the teacher's exchange."""
-    own = OWN_NAMES.replace("{user}", user)
-    return {"configure": f"^{own}$", "write": f"^{own}$", "read": f"^({EXCHANGE}|{own})$"}
+    own_names = OWN_NAMES.replace("{user}", user)
+    return {
+        "configure": f"^{own_names}$",
+        "write": f"^{own_names}$",
+        "read": f"^({EXCHANGE}|{own_names})$",
+    }
 
 
 def _limits(vhost: str, value: dict[str, int]) -> dict:

@@ -31,28 +31,28 @@ WINDOWS_ROUTE = re.compile(r"^ *([\d.]+) +[\d.]+ +\S.* (\d+(?:\.\d+){3}) +\d+ *$
 RULE = "RabbitMQ en clase"  # the name of the rule in Windows' firewall
 
 
-def choose_host(wanted: str | None, previous: str = "") -> str:
-    """Return the address for the students: `wanted`, else `previous`, else the likeliest one.
+def choose_host(requested: str | None, previous: str = "") -> str:
+    """Return the address for the students: `requested`, else `previous`, else the likeliest.
 
     `previous` is the address on their cards, used if this computer still has it.
     Raises KitError."""
-    own = own_addresses()
-    if wanted and not _is_one_of(own, wanted):
-        known = f"las suyas son {', '.join(own)}" if own else "no está en ninguna red"
-        cli.wrong_usage(f"--host {wanted} no es una dirección de este equipo: {known}")
-    if wanted or _is_one_of(own, previous):
-        return wanted or previous
-    if not own:
+    addresses = own_addresses()
+    if requested and not _is_one_of(addresses, requested):
+        known = f"las suyas son {', '.join(addresses)}" if addresses else "no está en ninguna red"
+        cli.wrong_usage(f"--host {requested} no es una dirección de este equipo: {known}")
+    if requested or _is_one_of(addresses, previous):
+        return requested or previous
+    if not addresses:
         raise KitError(
             "Este equipo no está en ninguna red: conéctalo a la del aula, o di su"
             " dirección con --host."
         )
-    return own[0]
+    return addresses[0]
 
 
-def _is_one_of(own: list[str], address: str) -> bool:
+def _is_one_of(addresses: list[str], address: str) -> bool:
     with suppress(AddressValueError):
-        return address in own or IPv4Address(address).is_loopback
+        return address in addresses or IPv4Address(address).is_loopback
     return False
 
 

@@ -73,7 +73,8 @@ def create(
 
 def inventory(administrator: Administrator, classroom: Classroom) -> Inventory:
     """Return what delete() would remove. Raises KitError."""
-    all_vhosts, all_users = administrator.names("vhosts"), administrator.names("users")
+    all_vhosts = administrator.names("vhosts")
+    all_users = administrator.names("users")
     users = _own_users(administrator, classroom, all_users)
     own_vhosts = {*users, *([CLASS_VHOST, classroom.teacher.user] if users else [])}
     own_vhosts.update(  # of a student whose user was deleted by hand
@@ -108,10 +109,10 @@ def _own_users(administrator: Administrator, classroom: Classroom, names: set[st
     return users
 
 
-def delete(target: ClassBroker, administrator: Administrator, found: Inventory) -> None:
+def delete(target: ClassBroker, administrator: Administrator, contents: Inventory) -> None:
     """Close the class, and delete it from the broker and from this computer. Raises KitError."""
     target.close()
-    for resource, names in ("vhosts", found.vhosts), ("users", found.users):
+    for resource, names in ("vhosts", contents.vhosts), ("users", contents.users):
         for name in names:
             administrator.request("DELETE", f"{resource}/{segment(name)}")
     store.delete()

@@ -45,10 +45,11 @@ def typing_error(url: str) -> str:
 
 
 def _server_error(server: str) -> str:
-    found = re.fullmatch(r"(\[.*\]|[^:]*)(?::(.*))?", server)
-    if not found or not found[1]:
+    match = re.fullmatch(r"(\[.*\]|[^:]*)(?::(.*))?", server)
+    if not match or not match[1]:
         return "no dice bien el servidor, que va detrás de la @"
-    host, port = found[1], found[2]
+    host = match[1]
+    port = match[2]
     if port == str(config.MANAGEMENT_PORT):
         return (
             f"tiene el puerto de la página de gestión, {port}; el de los programas suele ser 5672"
@@ -57,7 +58,7 @@ def _server_error(server: str) -> str:
         return f"tiene un puerto que no vale, «{port}»; suele ser 5672"
     numbers = host.split(".")
     if re.fullmatch("[0-9.]+", host) and not (
-        len(numbers) == 4 and all(each and int(each) < 256 for each in numbers)
+        len(numbers) == 4 and all(number and int(number) < 256 for number in numbers)
     ):
         return f"tiene una dirección que no vale, «{host}»: son cuatro números de 0 a 255"
     return ""
@@ -98,13 +99,13 @@ def _explain(host: str, port: int, error: OSError | UnicodeError) -> str:
     return f"No se pudo conectar con {host}:{port} ({console.reason(error)})."
 
 
-def explain_timeout(host: str, port: int, own: str, theirs: str) -> str:
+def explain_timeout(host: str, port: int, own_ip: str, server_ip: str) -> str:
     """Explain a timeout, which is caused by a firewall or by being in another network.
 
-    `own` and `theirs` are the IP addresses of the two computers, or "" if unknown."""
-    if not _in_same_subnet(own, theirs):
+    The two addresses are IP addresses, or "" if unknown."""
+    if not _in_same_subnet(own_ip, server_ip):
         return (
-            f"{host} no responde, y este equipo ({own}) parece estar en otra red: conéctate a"
+            f"{host} no responde, y este equipo ({own_ip}) parece estar en otra red: conéctate a"
             " la del aula, sin datos móviles ni VPN. Si ya lo estás, díselo a quien da la"
             " clase."
         )
@@ -115,9 +116,9 @@ def explain_timeout(host: str, port: int, own: str, theirs: str) -> str:
     )
 
 
-def explain_no_route(host: str, own: str, theirs: str) -> str:
+def explain_no_route(host: str, own_ip: str, server_ip: str) -> str:
     """Explain an error with which the network reports that the host is unreachable."""
-    if own and _in_same_subnet(own, theirs):
+    if own_ip and _in_same_subnet(own_ip, server_ip):
         return (
             f"En esta red no hay ningún equipo {host}: revisa la dirección, o pregunta si el"
             " equipo de la clase está encendido."
@@ -128,8 +129,8 @@ def explain_no_route(host: str, own: str, theirs: str) -> str:
     )
 
 
-def _in_same_subnet(own: str, theirs: str) -> bool:
-    return own.split(".")[:3] == theirs.split(".")[:3]
+def _in_same_subnet(own_ip: str, server_ip: str) -> bool:
+    return own_ip.split(".")[:3] == server_ip.split(".")[:3]
 
 
 def _addresses(host: str) -> tuple[str, str]:

@@ -31,7 +31,9 @@ OTHER_FORMATS = {  # the first two bytes of other kinds of files, in lower case
     b"<!": "una página web",
 }
 # Column headers as _plain() normalises them, in the languages of Spanish schools.
-GIVEN, SURNAMES, WHOLE = "given", "surnames", "whole"
+GIVEN = "given"
+SURNAMES = "surnames"
+WHOLE = "whole"
 HEADERS = {
     GIVEN: {
         "nombre",
@@ -158,10 +160,10 @@ def read_names(file: Path) -> list[Person]:
         if len(header.cells) == 1 and delimiter == ",":
             # Spanish Excel saves one column without quotes, so the commas belong to the names.
             delimiter = "\t"
-        found = _below(header, _lines(text, delimiter))
+        names = _below(header, _lines(text, delimiter))
     else:
-        found = _without_header(_lines(text, delimiter), delimiter)
-    people = list(islice(found, MAX_STUDENTS + 1))  # the rest of a longer list is not parsed
+        names = _without_header(_lines(text, delimiter), delimiter)
+    people = list(islice(names, MAX_STUDENTS + 1))  # the rest of a longer list is not parsed
     if not people:
         raise WrongList(f"En {file} no hay ningún nombre: escribe uno en cada línea.")
     if len(people) > MAX_STUDENTS:
@@ -280,7 +282,8 @@ def _below(best: Line, all_lines: Iterable[Line]) -> Iterator[Person]:
     Begin at the first header that is like `best`, because a Teams report has several tables."""
     lines = dropwhile(lambda line: not _is_like(best, line), all_lines)
     first = next(lines, best)
-    header, attendance = first, _is_attendance(first)
+    header = first
+    attendance = _is_attendance(first)
     seen: dict[str, set[str]] = {}  # the e-mail addresses seen with each name
     for line in lines:
         if _is_like(first, line):  # the header of the next page or table
@@ -326,15 +329,17 @@ def _name_in(line: Line, header: Line) -> str:
             "sobra: la cabecera tiene menos columnas; si es"
             " parte de un nombre con coma, pon el nombre entre comillas",
         )
-    found = dict.fromkeys(HEADERS, "")
+    parts = dict.fromkeys(HEADERS, "")
     for kind, cell in zip(map(_kind, header.cells), line.cells):
         if kind:
-            found[kind] = f"{found[kind]} {cell}".strip()
-    if "name" in map(_plain, header.cells) and found[SURNAMES] not in found[WHOLE]:
-        found[GIVEN], found[WHOLE] = found[GIVEN] or found[WHOLE], ""  # «Name;Surname»
-    if found[WHOLE] or not (found[GIVEN] and found[SURNAMES]):
-        return found[WHOLE] or found[GIVEN] or found[SURNAMES]
-    return f"{found[SURNAMES]}, {found[GIVEN]}"
+            parts[kind] = f"{parts[kind]} {cell}".strip()
+    if "name" in map(_plain, header.cells) and parts[SURNAMES] not in parts[WHOLE]:
+        # In «Name;Surname», the column Name holds only the given name.
+        parts[GIVEN] = parts[GIVEN] or parts[WHOLE]
+        parts[WHOLE] = ""
+    if parts[WHOLE] or not (parts[GIVEN] and parts[SURNAMES]):
+        return parts[WHOLE] or parts[GIVEN] or parts[SURNAMES]
+    return f"{parts[SURNAMES]}, {parts[GIVEN]}"
 
 
 def _is_repeated(earlier: set[str], address: str, attendance: bool) -> bool:

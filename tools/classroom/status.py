@@ -30,8 +30,10 @@ class StudentStatus:
     @property
     def problems(self) -> str:
         """A short summary for the teacher, or "" if there is nothing to look at."""
-        found = {"sin consumidor": self.without_consumer, "muchos sin ack": self.many_unacked}
-        parts = [f"{problem}: {', '.join(queues)}" for problem, queues in found.items() if queues]
+        by_label = {"sin consumidor": self.without_consumer, "muchos sin ack": self.many_unacked}
+        parts = [
+            f"{problem}: {', '.join(queues)}" for problem, queues in by_label.items() if queues
+        ]
         if self.dead:
             parts.append("mensajes fallidos")
         return "; ".join(parts).replace("_queue", "")
@@ -45,7 +47,7 @@ def query(administrator: Administrator, students: Iterable[Student]) -> list[Stu
         _status(
             student,
             [queue for queue in queues if queue["vhost"] == student.user],
-            [each for each in connections if each.get("user") == student.user],
+            [connection for connection in connections if connection.get("user") == student.user],
         )
         for student in students
     ]
@@ -61,8 +63,11 @@ def short_name(program: str) -> str:
 def _status(
     student: Student, queues: list[dict[str, Any]], connections: list[dict]
 ) -> StudentStatus:
-    waiting = unacked = dead = 0
-    without_consumer, many_unacked = [], []
+    waiting = 0
+    unacked = 0
+    dead = 0
+    without_consumer = []
+    many_unacked = []
     has_consumer = any(queue.get("consumers") for queue in queues)
     for queue in queues:
         ready = queue.get("messages_ready") or 0
@@ -94,7 +99,7 @@ def _programs(connections: list[dict]) -> list[str]:
     """List each program once. Two processes of one program appear as `email (2)`."""
     processes = {
         (str(properties.get("connection_name") or "sin nombre"), str(properties.get("pid")))
-        for properties in (each.get("client_properties") or {} for each in connections)
+        for properties in (connection.get("client_properties") or {} for connection in connections)
     }
     counts = Counter(name for name, _ in processes)
     return [name if count == 1 else f"{name} ({count})" for name, count in sorted(counts.items())]

@@ -15,7 +15,8 @@ from tools.system import own_files
 from tools.system.files import write_private
 
 FOLDER = ROOT / ".state" / "classroom"
-FILE, SHEET = "class.json", "hoja.html"
+FILE = "class.json"
+SHEET = "hoja.html"
 SHEET_MARK = b"<title>Clase de RabbitMQ</title>"  # in the sheets of all releases
 
 
@@ -64,7 +65,7 @@ def load() -> Classroom | None:
     try:
         fields = json.loads(file.read_text(encoding="utf-8"))
         fields["teacher"] = Student(**fields["teacher"])
-        fields["students"] = [Student(**each) for each in fields["students"]]
+        fields["students"] = [Student(**student) for student in fields["students"]]
         return Classroom(**fields)
     except FileNotFoundError:
         return None

@@ -163,14 +163,16 @@ def _print_first_answer(judge: StageJudge, stage: int) -> None:
 
 def _report(build: Build, result: BuildResult, new_hints: int, fingerprint: str) -> int:
     """Store and print a result, and return the exit code."""
-    fields, code = result.as_json(), cli.EXIT_OK
+    fields = result.as_json()
+    code = cli.EXIT_OK
     if result.undecided:
         code = cli.EXIT_PARTLY
         console.print_line(f"\nSin resultado: {result.why_undecided}.", "warn")
     else:
         stored = progress.update(build.progress_file, build.name, result, new_hints, fingerprint)
         if failure := result.failure:
-            code, passed_before = cli.EXIT_CHECK_FAILED, stored.best >= failure.stage
+            code = cli.EXIT_CHECK_FAILED
+            passed_before = stored.best >= failure.stage
             hints = REASONS[failure.why].hints(failure.stage, build.is_node)
             hints = hints[: stored.hints] if new_hints else []
             fields |= {"passed_before": passed_before, "hints": hints}

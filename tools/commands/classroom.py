@@ -73,7 +73,10 @@ def up(
     provisioning.create(target, administrator, classroom, listed, existing)
     if console.json_mode:
         console.print_json(
-            *({"name": each.name, "user": each.user, "url": classroom.url(each)} for each in listed)
+            *(
+                {"name": student.name, "user": student.user, "url": classroom.url(student)}
+                for student in listed
+            )
         )
     _print_students(classroom, existing, listed)
     _print_next_steps(classroom, existing)
@@ -211,20 +214,21 @@ def down(yes: bool, url: str | None = None, management_url: str | None = None) -
         raise NoBroker(f"{error} Si ese broker ya no existe, borra {store.FOLDER}.") from None
     administrator = _administrator(target, settings)
     administrator.check_rights()
-    found, messages = _look(target, administrator, classroom)
-    _print_what_is_deleted(classroom, found, messages)
+    inventory, messages = _look(target, administrator, classroom)
+    _print_what_is_deleted(classroom, inventory, messages)
     while not yes:
         if not cli.confirm("¿Borrarlo todo?"):
             raise KitError("No se borra nada. Para no preguntar: --yes.")
         # A yes covers only what was named, and the class may have gone on meanwhile.
-        named, named_messages = found, messages
+        named = inventory
+        named_messages = messages
         classroom = store.load() or classroom
-        found, messages = _look(target, administrator, classroom)
-        if found == named and messages <= named_messages:
+        inventory, messages = _look(target, administrator, classroom)
+        if inventory == named and messages <= named_messages:
             break
         console.print_line("La clase ha cambiado desde la pregunta; aún no se borra nada.", "warn")
-        _print_what_is_deleted(classroom, found, messages)
-    provisioning.delete(target, administrator, found)
+        _print_what_is_deleted(classroom, inventory, messages)
+    provisioning.delete(target, administrator, inventory)
     console.print_line("La clase está quitada.", "ok")
     if classroom.where == LocalBroker.kind:
         for command in network.close_firewall_commands(classroom.ports):
@@ -237,21 +241,22 @@ def down(yes: bool, url: str | None = None, management_url: str | None = None) -
 def _look(
     target: ClassBroker, administrator: Administrator, classroom: Classroom
 ) -> tuple[Inventory, Counter]:
-    found = provisioning.inventory(administrator, classroom)
-    return found, count_messages(administrator, target.broker.url, classroom, found.vhosts)
+    inventory = provisioning.inventory(administrator, classroom)
+    return inventory, count_messages(administrator, target.broker.url, classroom, inventory.vhosts)
 
 
-def _print_what_is_deleted(classroom: Classroom, found: Inventory, messages: Counter) -> None:
+def _print_what_is_deleted(classroom: Classroom, inventory: Inventory, messages: Counter) -> None:
     notice = (
-        f"En {classroom.server} se borran {len(found.vhosts)} vhosts, con sus colas y"
-        f" {messages.total()} eventos, y {len(found.users)} usuarios: los de la clase, y nada más."
-        " También la hoja y las contraseñas de este equipo."
+        f"En {classroom.server} se borran {len(inventory.vhosts)} vhosts, con sus colas y"
+        f" {messages.total()} eventos, y {len(inventory.users)} usuarios: los de la clase, y"
+        " nada más. También la hoja y las contraseñas de este equipo."
     )
     if classroom.started:
         notice += " Y se para el broker, que se arrancó para la clase."
     console.print_line(notice)
-    if found.namesakes:
+    if inventory.namesakes:
         console.print_line(
-            f"Se quedan, porque no consta que los creara esta clase: {', '.join(found.namesakes)}.",
+            "Se quedan, porque no consta que los creara esta clase:"
+            f" {', '.join(inventory.namesakes)}.",
             "warn",
         )

@@ -83,7 +83,8 @@ class DemoRunner:
         self, url: str, folder: Path, delays: str, queue_type: str, full: bool, pauses: bool
     ):
         self.has_failed = False
-        self._full, self._pauses = full, pauses
+        self._full = full
+        self._pauses = pauses
         self._acts = 0
         self._scripts: list[ShownScript] = []
         self._environment = os.environ | {

@@ -187,12 +187,12 @@ def alarms_and_queues(loaded: config.Settings) -> Iterator[Finding]:
     from tools.brokers import readiness
 
     advised = set()
-    for found in [readiness.alarm(loaded, loaded.urls[0]), *readiness.queues(loaded)]:
-        text = found.detail
-        if found.advice and found.advice not in advised:
-            advised.add(found.advice)
-            text += f". {found.advice}"
-        yield found.status, console.clean(text)
+    for finding in [readiness.alarm(loaded, loaded.urls[0]), *readiness.queues(loaded)]:
+        text = finding.detail
+        if finding.advice and finding.advice not in advised:
+            advised.add(finding.advice)
+            text += f". {finding.advice}"
+        yield finding.status, console.clean(text)
 
 
 def what_is_there(host: str, port: int) -> str:
@@ -260,7 +260,8 @@ def mail_server(loaded: config.Settings) -> Iterator[Finding]:
     if not loaded.smtp_url:
         return
     parts = urlsplit(loaded.smtp_url)
-    host, port = parts.hostname or "", parts.port or config.SMTP_PORTS[parts.scheme]
+    host = parts.hostname or ""
+    port = parts.port or config.SMTP_PORTS[parts.scheme]
     if accepts(host, port):
         yield OK, f"el servidor de correo acepta conexiones en {host}:{port}"
     else:

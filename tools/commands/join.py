@@ -23,7 +23,8 @@ from tools.system import dotenv_file
 EXAMPLE = "amqp://ana-lopez:luna-mesa-472@192.168.1.20:5672/ana-lopez"
 HTTP_TIMEOUT_S = 2
 MAX_CLOCK_GAP_S = 120
-URL, MANAGEMENT_URL = "RABBITMQ_URL", "RABBITMQ_MANAGEMENT_URL"
+URL = "RABBITMQ_URL"
+MANAGEMENT_URL = "RABBITMQ_MANAGEMENT_URL"
 
 
 def run(arguments: Namespace) -> int:
@@ -36,8 +37,8 @@ def main(url: str, management_url: str | None, yes: bool) -> int:
     The checks come first, so that a typing error is reported before anything is installed.
     """
     url = url.strip().strip("\"'").replace("${", "%24{")  # .env would expand it
-    if wrong := typing_error(url):
-        raise config.ConfigError(f"La URL {wrong}. Cópiala de tu hoja; es como {EXAMPLE}")
+    if typo := typing_error(url):
+        raise config.ConfigError(f"La URL {typo}. Cópiala de tu hoja; es como {EXAMPLE}")
     check_network(url)
     try:
         environment.enter(yes)
@@ -48,17 +49,18 @@ def main(url: str, management_url: str | None, yes: bool) -> int:
     log_in(settings, url)
     if clock := clock_problem(url, management_url):
         console.print_line(clock, "warn")
-    wanted = {URL: url, MANAGEMENT_URL: management_setting(url, management_url or "")}
-    save(wanted)
-    warn_of_variables(wanted)
+    values = {URL: url, MANAGEMENT_URL: management_setting(url, management_url or "")}
+    save(values)
+    warn_of_variables(values)
     print_next(url)
     return cli.EXIT_OK
 
 
-def save(wanted: dict[str, str]) -> None:
-    file, shown = config.ROOT / ".env", config.masked(wanted[URL])
+def save(values: dict[str, str]) -> None:
+    file = config.ROOT / ".env"
+    shown = config.masked(values[URL])
     had_another = file.exists() and URL in config.dotenv()
-    if not dotenv_file.write(file, wanted):
+    if not dotenv_file.write(file, values):
         console.print_line(f"{file} ya usaba {shown}: no cambia nada.")
     elif had_another:
         console.print_line(
@@ -79,8 +81,8 @@ def log_in(settings: config.Settings, url: str) -> None:
     except LOST as error:
         if problems.reached_limit(error):
             raise BrokerUnavailable("no broker answers", "unreachable", (url,)) from error
-        if wrong := login_error(url, repr(error)):
-            raise config.ConfigError(wrong) from None
+        if problem := login_error(url, repr(error)):
+            raise config.ConfigError(problem) from None
         raise refusal(error, url) or Unreachable(
             f"No se puede entrar en el broker de {config.endpoints([url])}:"
             f" {problems.describe(error)}."
@@ -90,7 +92,8 @@ def log_in(settings: config.Settings, url: str) -> None:
 def login_error(url: str, answer: str) -> str:
     """Explain a rejected user, password or virtual host. Return "" for any other error."""
     broker = BrokerUrl(url)
-    user, vhost = broker.user, broker.vhost
+    user = broker.user
+    vhost = broker.vhost
     names_vhost = vhost != "/" or "/%2f" in url.rpartition("@")[2].lower()
     if "(530)" in answer and not names_vhost:
         return f"A la URL le falta el final: detrás del puerto va /{user}"
@@ -124,8 +127,8 @@ def management_setting(url: str, given: str) -> str:
     """Return the value for `.env`, or "" if the scripts find the management API without it."""
     default = default_address(url)
     usual = f"{default.rpartition(':')[0]}:{config.MANAGEMENT_PORT}"
-    found = given or next(filter(management_date, (default, usual)), default)
-    return "" if found == default else found
+    address = given or next(filter(management_date, (default, usual)), default)
+    return "" if address == default else address
 
 
 def clock_problem(url: str, management_url: str | None) -> str:
@@ -164,8 +167,8 @@ def management_date(address: str) -> str:
 # ---------------------------------------------------------------- the next steps
 
 
-def warn_of_variables(wanted: dict[str, str]) -> None:
-    for name, value in wanted.items():
+def warn_of_variables(values: dict[str, str]) -> None:
+    for name, value in values.items():
         if os.environ.get(name, "").strip().strip("\"'") not in ("", value):
             unset = f"Remove-Item Env:{name}" if os.name == "nt" else f"unset {name}"
             console.print_line(

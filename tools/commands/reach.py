@@ -82,8 +82,8 @@ class Reach:
 
     def _tests_that_use(self, names: Iterable[str]) -> set[str]:
         users = set(names)
-        while more := {name for name, used in self._uses.items() if used & users} - users:
-            users |= more
+        while new_users := {name for name, used in self._uses.items() if used & users} - users:
+            users |= new_users
         return users & self.tests
 
     def _readers_of_pages(self) -> set[str]:

@@ -34,7 +34,8 @@ def show(step: Step) -> None:
 def verdict(steps: list[Step]) -> tuple[int, str]:
     """Return the exit code and the last line."""
     findings = [step.finding for step in steps]
-    statuses, codes = [one.status for one in findings], {one.code for one in findings}
+    statuses = [finding.status for finding in findings]
+    codes = {finding.code for finding in findings}
     if not any(step.name == "connect" and step.finding.status == OK for step in steps):
         if "login" in codes:
             return cli.EXIT_BAD_CONFIG, "El broker no deja entrar: no se ha probado nada."

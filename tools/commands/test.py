@@ -111,12 +111,12 @@ def is_quick(arguments: Namespace) -> bool:
 
 def install_tools(arguments: Namespace) -> None:
     """Install what this run needs besides RabbitMQ, with --yes or after asking."""
-    wanted = dev_tools.XDIST | (dev_tools.RERUNS if arguments.rerun_failed else {})
+    required = dev_tools.XDIST | (dev_tools.RERUNS if arguments.rerun_failed else {})
     programs = []
     if arguments.all or arguments.only_broker:
-        wanted |= dev_tools.EXTRAS
+        required |= dev_tools.EXTRAS
         programs = dev_tools.missing_programs()
-    packages = dev_tools.missing_packages(wanted)
+    packages = dev_tools.missing_packages(required)
     if programs:
         console.print_line(f"Estas pruebas instalan con apt-get: {', '.join(programs)}.")
     if packages:

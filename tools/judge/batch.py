@@ -137,7 +137,7 @@ def find_jobs(folder: Path, challenges: list[int] | None) -> list[Job]:
             continue
         elif name.endswith(submission.PYTHON):
             reason = _skip_reason(file, has_challenge=bool(challenges or number))
-            jobs += [Job(file, each, reason) for each in challenges or [number]]
+            jobs += [Job(file, challenge, reason) for challenge in challenges or [number]]
         elif not name.endswith(SUPPORT_FILES) and file not in mentioned:
             jobs.append(Job(file, number, submission.why_cannot_run(file) or NO_PYTHON))
     return jobs
@@ -196,10 +196,10 @@ def _programs_by_mention(folder: Path, names: Collection[str]) -> dict[str, list
         if program.name[0] == "." or not (text := submission.text_of(program)):
             continue
         pieces = {
-            text[max(0, found.end(1) - length) : found.end(1)]
+            text[max(0, match.end(1) - length) : match.end(1)]
             for ending in lengths
             if ending in text
-            for found in re.finditer(f"(?=({re.escape(ending)}))", text)
+            for match in re.finditer(f"(?=({re.escape(ending)}))", text)
             for length in lengths[ending]
         }
         for name in programs.keys() & pieces:

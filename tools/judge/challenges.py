@@ -74,7 +74,8 @@ def settle(harness: Harness) -> None:
 
     def observe(what: str, state: object) -> None:
         if seen.get(what) != state:
-            seen[what], changed[what] = state, harness.now
+            seen[what] = state
+            changed[what] = harness.now
 
     def last_process_has_consumed() -> bool:
         """Return whether the newest process has received a message."""
@@ -166,10 +167,10 @@ def kill_at_commit(harness: Harness) -> None:
     harness.announce(f"proceso {harness.program.number} matado justo tras un commit")
 
 
-def kill_before_ack(harness: Harness, *more: Event) -> None:
+def kill_before_ack(harness: Harness, *other_events: Event) -> None:
     """Let the program commit, and kill it before its ack reaches the broker."""
     breakpoint = harness.proxy.catch("ack", harness.rng.randrange(2))
-    harness.publish(*(harness.new_event() for _ in range(4)), *more)
+    harness.publish(*(harness.new_event() for _ in range(4)), *other_events)
     caught = harness.wait(
         breakpoint.caught.is_set, _ack_timeout_s(harness), "retiene el próximo ack"
     )
@@ -256,12 +257,14 @@ def _ack_timeout_s(harness: Harness) -> float:
 
 def _startup_s(harness: Harness) -> float:
     """Return the longest time that a process took from its start to its first delivery."""
-    longest, began = 0.0, None
+    longest = 0.0
+    began = None
     for entry in list(harness.history.journal):
         if entry.kind == "started":
             began = entry.at
         elif entry.kind == "delivered" and began is not None:
-            longest, began = max(longest, entry.at - began), None
+            longest = max(longest, entry.at - began)
+            began = None
     return longest
 
 

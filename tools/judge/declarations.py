@@ -33,7 +33,8 @@ class Declarations:
     def track(self, request: Any) -> None:
         match request:
             case Queue.Declare(passive=False):
-                self._last_queue = name = str(request.queue)
+                name = str(request.queue)
+                self._last_queue = name
                 arguments = request.arguments or {}
                 self.queues[name] = DeclaredQueue(
                     name,
@@ -50,15 +51,15 @@ class Declarations:
                     self._bindings.append(binding)
             case Queue.Unbind() | Exchange.Unbind():
                 removed = self._binding_of(request)
-                self._bindings = [each for each in self._bindings if each != removed]
+                self._bindings = [binding for binding in self._bindings if binding != removed]
             case Queue.Delete():
                 name = str(request.queue) or self._last_queue
                 self.queues.pop(name, None)
-                self._bindings = [each for each in self._bindings if each.target != name]
+                self._bindings = [binding for binding in self._bindings if binding.target != name]
             case Exchange.Delete():
                 self._exchanges.pop(str(request.exchange), None)
                 self._bindings = [
-                    each for each in self._bindings if each.source != request.exchange
+                    binding for binding in self._bindings if binding.source != request.exchange
                 ]
 
     def topology(self) -> Topology:
@@ -77,7 +78,8 @@ class Declarations:
         return set(self.route(EXCHANGE, "", {})) & set(self.queues.copy())
 
     def _binding_of(self, request: Any) -> Binding:
-        key, arguments = str(request.routing_key), request.arguments or {}
+        key = str(request.routing_key)
+        arguments = request.arguments or {}
         if isinstance(request, (Exchange.Bind, Exchange.Unbind)):
             return Binding(str(request.source), key, str(request.destination), True, arguments)
         queue = str(request.queue) or self._last_queue

@@ -5,7 +5,9 @@ import textwrap
 from terminal import console
 from tools.judge.results import Evidence, HistoryItem
 
-SHOWN_FIRST, SHOWN_LAST = 7, 4  # entries of a long history
+# How many entries of a long history are shown
+SHOWN_FIRST = 7
+SHOWN_LAST = 4
 GAP = "     …"
 WIDTH = 78
 

@@ -44,7 +44,8 @@ class Accounts:
 
     def __init__(self, work: Path) -> None:
         self.totals: dict[str, int] = {}
-        self._folder, self._copy = work / "state", work / "copy"
+        self._folder = work / "state"
+        self._copy = work / "copy"
         self._folder.mkdir()
         self._path = self._folder / "loyalty.db"
         self.environment = {"STATE_DIR": str(self._folder)}
@@ -54,11 +55,11 @@ class Accounts:
             if points == self.totals.get(user):
                 continue
             self.totals[user] = points
-            own = {event.id for event in events if event.user == user}
+            user_events = {event.id for event in events if event.user == user}
             text = f"efecto: la cuenta tiene {points} puntos"
-            if len(own) > 1:
-                text += f" (de {len(own)} eventos de su usuario)"
-            yield from ((event, text) for event in own)
+            if len(user_events) > 1:
+                text += f" (de {len(user_events)} eventos de su usuario)"
+            yield from ((event, text) for event in user_events)
 
     def check_size(self) -> None:
         if _megabytes(self._path) + self._journal_megabytes() > MAX_DATABASE_MB:
@@ -73,8 +74,8 @@ class Accounts:
         for file in self._files():
             with suppress(OSError):
                 shutil.copy(file, self._copy)
-        found = _read_accounts(self._copy / self._path.name, "rw")
-        return self.totals if found is None else found
+        accounts = _read_accounts(self._copy / self._path.name, "rw")
+        return self.totals if accounts is None else accounts
 
     def wait_for_commits(self, count: int, seconds: float) -> None:
         """Return right after `count` more commits, whatever they wrote."""
@@ -112,7 +113,8 @@ class EffectsFile:
 
     def __init__(self, work: Path) -> None:
         self.totals: dict[str, int] = {}
-        self._path, self._content = work / "efectos.txt", b""
+        self._path = work / "efectos.txt"
+        self._content = b""
         self._path.touch()
         self.environment = {"EFFECTS_FILE": str(self._path), "STATE_DIR": str(work)}
 
@@ -121,7 +123,7 @@ class EffectsFile:
         if self._content == before:
             return
         lines = _count_lines(self._content)
-        for event in dict.fromkeys([*(each.id for each in events), NO_EVENT]):
+        for event in dict.fromkeys([*(published.id for published in events), NO_EVENT]):
             while self.totals.get(event, 0) < min(lines[event], MAX_LINES_COUNTED):
                 self.totals[event] = self.totals.get(event, 0) + 1
                 yield event, "efecto: una línea con su id"
@@ -146,7 +148,7 @@ def _count_lines(content: bytes) -> Counter[str]:
     """Count the lines in which each id occurs. An unfinished line may not have its id yet."""
     lines: Counter[str] = Counter()
     for line in content.splitlines(keepends=True):
-        if ids := {found.decode() for found in UUID.findall(line)}:
+        if ids := {match.decode() for match in UUID.findall(line)}:
             lines.update(ids)
         elif line.endswith(b"\n") and line.strip():
             lines[NO_EVENT] += 1

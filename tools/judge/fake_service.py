@@ -21,8 +21,11 @@ class FakeService:
         self.failing: dict[str, float] = {}  # event id -> seconds of failure from its first call
         self.calls: dict[str, list[tuple[float, int]]] = {}  # event id -> (monotonic time, status)
         self.is_holding = threading.Event()
-        self._held_event, self._released = "", threading.Event()
-        self._on_call, self._max_calls, self._lock = on_call, max_calls, threading.Lock()
+        self._held_event = ""
+        self._released = threading.Event()
+        self._on_call = on_call
+        self._max_calls = max_calls
+        self._lock = threading.Lock()
         service = self
 
         class Handler(BaseHTTPRequestHandler):

@@ -133,8 +133,8 @@ class History:
         """
         event = violation.events[0] if violation.events else None
         entries = sorted(self.journal, key=lambda entry: entry.at)
-        own = [entry for entry in entries if entry.event == event]
-        first, last = (own[0].at, own[-1].at) if own else (0, 0)
+        event_entries = [entry for entry in entries if entry.event == event]
+        first, last = (event_entries[0].at, event_entries[-1].at) if event_entries else (0, 0)
         later = [entry.at for entry in entries if entry.event is None and entry.at > last]
         shown = [
             entry

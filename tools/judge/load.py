@@ -14,7 +14,8 @@ class LoadMeter:
 
     def __init__(self) -> None:
         self.slowdown = 1.0  # how many times longer than on an idle machine a computation takes
-        self._longest_pause_s, self._ticked_at = 0.0, time.monotonic()
+        self._longest_pause_s = 0.0
+        self._ticked_at = time.monotonic()
         self._closed = threading.Event()
         threading.Thread(target=self._tick, daemon=True).start()
 
@@ -29,7 +30,8 @@ class LoadMeter:
 
     def measure(self) -> None:
         """Update `slowdown` from the share of a core that this process gets."""
-        started_at, used_before = time.perf_counter(), time.process_time()
+        started_at = time.perf_counter()
+        used_before = time.process_time()
         while (elapsed := time.perf_counter() - started_at) < SAMPLE_S:
             pass
         used = max(time.process_time() - used_before, elapsed / MAX_SLOWDOWN)

@@ -44,7 +44,8 @@ class PrefixingProxy(AmqpProxy):
         self.created_queues: set[str] = set()
         self.created_exchanges: set[str] = set()
         self.unanswered: set[int] = set()  # channels with a request that waits for the broker
-        self._prefix, self._on_request = prefix, on_request
+        self._prefix = prefix
+        self._on_request = on_request
         super().__init__(target, on_message, on_event)
 
     def cut(self) -> None:
@@ -54,7 +55,8 @@ class PrefixingProxy(AmqpProxy):
     def for_broker(self, frame: bytes) -> bytes:
         if frame[0] != METHOD or frame[1:3] == b"\0\0":
             return frame
-        request, sent = _decoded(frame).method, _decoded(frame)
+        request = _decoded(frame).method
+        sent = _decoded(frame)
         if isinstance(request, Queue.Declare) and not request.queue and not request.passive:
             # The broker would choose a name without the prefix.
             request.queue = sent.method.queue = SERVER_NAMED + secrets.token_hex(8)
@@ -98,9 +100,9 @@ class PrefixingProxy(AmqpProxy):
 
     def _without_prefix(self, value: Any) -> Any:
         if isinstance(value, dict):
-            return {name: self._without_prefix(each) for name, each in value.items()}
+            return {name: self._without_prefix(item) for name, item in value.items()}
         if isinstance(value, list):
-            return [self._without_prefix(each) for each in value]
+            return [self._without_prefix(item) for item in value]
         return value.replace(self._prefix, "") if isinstance(value, str) else value
 
 

@@ -46,9 +46,11 @@ class Program:
         self.killed = False  # whether the judge killed the current process
         self.claims: dict[str, str] = {}  # event id -> outcome
         self._marker = secrets.token_hex(8)
-        self._command, self._folder, self._on_claim = command, folder, on_claim
+        self._command = command
+        self._folder = folder
+        self._on_claim = on_claim
         # The kit's folder is there because the program may import `common`.
-        path = [str(each) for each in (modules, os.environ.get("PYTHONPATH"), ROOT) if each]
+        path = [str(entry) for entry in (modules, os.environ.get("PYTHONPATH"), ROOT) if entry]
         self._environment = (
             os.environ
             | environment
@@ -125,12 +127,13 @@ class Program:
 
     def _stray_children(self) -> list[int]:
         """Return the processes that have the marker. Only Linux exposes their environment."""
-        marker, found = f"{MARKER}={self._marker}".encode(), []
+        marker = f"{MARKER}={self._marker}".encode()
+        pids = []
         for file in Path("/proc").glob("[0-9]*/environ"):
             with suppress(OSError):
                 if marker in file.read_bytes():
-                    found.append(int(file.parent.name))
-        return found
+                    pids.append(int(file.parent.name))
+        return pids
 
     def _read_claim(self, line: bytes) -> None:
         """Read a line {"id": …, "outcome": …}, as `events_publisher_levels.py --json` prints it.
@@ -142,6 +145,7 @@ class Program:
             return
         with suppress(ValueError, RecursionError, KeyError, TypeError):
             claim = json.loads(brace + rest)
-            event, outcome = str(claim["id"]).lower(), str(claim["outcome"])
+            event = str(claim["id"]).lower()
+            outcome = str(claim["outcome"])
             self.claims[event] = outcome
             self._on_claim(event, outcome)

@@ -25,7 +25,8 @@ def update(
 ) -> Progress:
     """Store a result. Requests for hints add up for as long as the failure stays the same."""
     failure = [result.failure.stage, result.failure.why] if result.failure else [None, None]
-    best, hints = result.passed, new_hints
+    best = result.passed
+    hints = new_hints
     stored = _load(file)
     with suppress(*DAMAGED):
         best = max(best, stored[program]["best"])
@@ -62,7 +63,8 @@ def last_failure(file: Path, program: str, fingerprint: str) -> BuildResult | No
     """
     with suppress(*DAMAGED):
         record = json.loads(file.read_bytes())[program]
-        result, failure = record["result"], record["result"]["failure"]
+        result = record["result"]
+        failure = record["result"]["failure"]
         if fingerprint and record["fingerprint"] == fingerprint and failure["evidence"]:
             failure["evidence"] = Evidence(**failure["evidence"])
             return BuildResult(**result | {"failure": StageFailure(**failure)})

@@ -48,14 +48,17 @@ class Recorder:
     """The listener of a sandbox, of the program's claims and of the fake service."""
 
     def __init__(self, declared: Declarations, effects: Effects, observed: Observed) -> None:
-        self.history, self.recording = History(declared), Recording()
+        self.history = History(declared)
+        self.recording = Recording()
         self.connections = 0
         self.consuming: set[str] = set()  # the queues that the newest process takes messages from
         self.active_at = 0.0
-        self._effects, self._observed = effects, observed
+        self._effects = effects
+        self._observed = observed
         self._started_at = time.perf_counter()  # on Windows, monotonic() is too coarse for an order
         self._ids: dict[bytes, str] = {}  # body -> event id
-        self._effects_lock, self._effect_seen_at = threading.Lock(), 0.0
+        self._effects_lock = threading.Lock()
+        self._effect_seen_at = 0.0
         self._unsettled: dict[Tag, tuple[str, Delivery]] = {}
         self._unconfirmed: dict[Tag, Copy] = {}
         self._uses_transactions = False
@@ -65,13 +68,18 @@ class Recorder:
         return time.perf_counter() - self._started_at
 
     def record(
-        self, kind: str, text: str, event: str | None = None, at: float | None = None, **more: Any
+        self,
+        kind: str,
+        text: str,
+        event: str | None = None,
+        at: float | None = None,
+        **details: Any,
     ) -> None:
-        """Add an entry to the journal, unless it is full. `more` has other fields of the entry."""
+        """Add an entry to the journal, unless it is full. `details` are its other fields."""
         self.active_at = self.now
         if len(self.history.journal) < MAX_ENTRIES:
             at = self.now if at is None else at
-            self.history.journal.append(JournalEntry(at, event, kind, text, **more))
+            self.history.journal.append(JournalEntry(at, event, kind, text, **details))
 
     def read_effects(self, at: float = 0) -> None:
         """Record the new effects as having happened at `at`, by default now."""
@@ -79,7 +87,7 @@ class Recorder:
             for event, text in self._effects.read_new(self.history.events + self.history.poison):
                 # The file is read after `at`, and the event may have been delivered meanwhile.
                 deliveries = self.history.deliveries.get(event, [])
-                is_in_order = at and all(each.at < at for each in deliveries)
+                is_in_order = at and all(delivery.at < at for delivery in deliveries)
                 self._effect_seen_at = at if is_in_order else self.now
                 self.record("effect", text, event, self._effect_seen_at)
 
@@ -88,7 +96,10 @@ class Recorder:
         if event := self._exact_id_of(body):
             return event
         known = set(self._ids.copy().values())
-        return next((each for each in map(bytes.decode, UUID.findall(body)) if each in known), None)
+        return next(
+            (event_id for event_id in map(bytes.decode, UUID.findall(body)) if event_id in known),
+            None,
+        )
 
     def _exact_id_of(self, body: bytes) -> str | None:
         if body in self._ids:
@@ -127,7 +138,8 @@ class Recorder:
 
         Effects are read first, because whatever is written by now preceded the ack.
         """
-        at, event = self.now - (time.monotonic() - moment), self.id_of(body)
+        at = self.now - (time.monotonic() - moment)
+        event = self.id_of(body)
         if kind in (FIRST_DELIVERY, REDELIVERY):
             return self._record_delivery(kind == REDELIVERY, event, at)
         if kind != ACK_LOST:
@@ -213,17 +225,19 @@ class Recorder:
     def _settle(self, settled: Settled) -> None:
         outcome = "ack" if settled.verb == "ack" else "requeue" if settled.requeue else "reject"
         for tag in _tags(settled):
-            if not (found := self._unsettled.pop(tag, None)):
+            if not (unsettled := self._unsettled.pop(tag, None)):
                 continue
-            event, delivery = found
+            event, delivery = unsettled
             if outcome == "reject":
                 topology = self.history.declared.topology()
-                queue, key = delivery.queue, delivery.routing_key
+                queue = delivery.queue
+                key = delivery.routing_key
                 if target := topology.dead_letter_target(queue, key, rejected=True):
                     moved = Copy(self.now, (target,), settled.connection, confirmed_at=self.now)
                     self.history.copies.setdefault(event, []).append(moved)
             delivery.transaction = self._transaction_of(settled)
-            delivery.settled_at, delivery.outcome = self.now, outcome
+            delivery.settled_at = self.now
+            delivery.outcome = outcome
 
     def _add_copy(self, published: Published) -> None:
         message = published.message
@@ -247,7 +261,8 @@ class Recorder:
             connection, channel, _ = tag
             if connection == closed.connection and channel == getattr(closed, "channel", channel):
                 self._unsettled.pop(tag, None)
-                delivery.settled_at, delivery.outcome = self.now, "closed"
+                delivery.settled_at = self.now
+                delivery.outcome = "closed"
 
     def _transaction_of(self, wire_event: WireEvent) -> float:
         """Identify a commit by its time, which the decoder gives to all of its events."""

@@ -50,7 +50,8 @@ def _render(harness: Harness, violation: Violation, title: str) -> str:
         for message in harness.recording.messages()
         if harness.recorder.id_of(message.body) == event
     }
-    entries, chosen = trace_of(harness), ""
+    entries = trace_of(harness)
+    chosen = ""
     if not ids and event in harness.program.claims:
         ids = {event}
         entries.append(_never_sent(harness, event))
@@ -59,7 +60,8 @@ def _render(harness: Harness, violation: Violation, title: str) -> str:
         entries.sort(key=lambda entry: entry.at)
         steps = _steps_of(entries, ids)[:MAX_STEPS]
         last = _violating_step(steps, violation.rule)
-        entries, chosen = _between(entries, steps[0], last), last.message
+        entries = _between(entries, steps[0], last)
+        chosen = last.message
     return saved_page(entries, message=chosen, title=title)
 
 
@@ -119,7 +121,8 @@ def _journal_steps(
         at = _wall_time(harness, entry.at)
         if entry.event == event and entry.kind in LABELS and at >= steps[0].at:
             before = [step for step in steps if step.at <= at][-1]
-            label, why = LABELS[entry.kind], _sentence(entry.text)
+            label = LABELS[entry.kind]
+            why = _sentence(entry.text)
             reason = EFFECT if entry.kind == "effect" else ""
             yield replace(before, at=at, word=label, why=why, reason=reason)
         elif entry.kind == violation.rule == "ended":

@@ -78,11 +78,12 @@ HINTS = {
 def check_rules(history: History, challenge: Challenge) -> dict[str, Violation | bool | None]:
     """Map each rule to its violation, to True if it holds, or to None if it cannot be judged."""
     if challenge.is_for_publisher:
-        found, is_incomplete = list(_check_publisher(history)), bool(history.exit_code)
+        violations = list(_check_publisher(history))
+        is_incomplete = bool(history.exit_code)
     else:  # a program that did not consume from the queue has not been put to the test
-        found = list(_check_consumer(history))
+        violations = list(_check_consumer(history))
         is_incomplete = history.ended or QUEUE not in history.consumed_queues
-    first_violations = {violation.rule: violation for violation in reversed(found)}
+    first_violations = {violation.rule: violation for violation in reversed(violations)}
     default = None if is_undecided(history) or is_incomplete else True
     return {rule: first_violations.get(rule, default) for rule in challenge.rules}
 
@@ -132,15 +133,15 @@ def _doubled(history: History, points: dict[str, int]) -> Iterator[Violation]:
         user for user, expected in history.expected().items() if points.get(user, 0) > expected
     }
     if users:
-        found = _clearest_first(
+        event_ids = _clearest_first(
             history, [event.id for event in history.events if event.user in users]
         )
         duplicates = _acked_duplicates(history)
-        remembers = duplicates and not duplicates & set(found)
+        remembers = duplicates and not duplicates & set(event_ids)
         yield Violation(
             "doubled",
             _count(users, "usuario con puntos de más", "usuarios con puntos de más"),
-            found,
+            event_ids,
             "doubled: remembers" if remembers else "",
         )
 
@@ -202,15 +203,15 @@ def _lost(
 
 def _why_lost(history: History, event: str, points: dict[str, int], dead: set[str | None]) -> str:
     """Return the key of the hint for a lost event."""
-    own = [entry for entry in history.journal if entry.event == event]
-    kinds = [entry.kind for entry in own]
+    entries = [entry for entry in history.journal if entry.event == event]
+    kinds = [entry.kind for entry in entries]
     if event in dead:
         return "lost: dead"
-    if any(points.get(each.user) for each in history.events if each.id == event):
+    if any(points.get(published.user) for published in history.events if published.id == event):
         return "lost: user"
     if "ack" not in kinds:
         return "lost: no ack"
-    acked_at = own[kinds.index("ack")].at
+    acked_at = entries[kinds.index("ack")].at
     redelivered = kinds.count("delivered") > 1
     # A second process may have skipped a redelivered event, and been killed soon afterwards.
     near_s = 0.05 if redelivered else 1
@@ -243,7 +244,9 @@ def _poison(history: History) -> Iterator[Violation]:
 
 def _service(history: History) -> Iterator[Violation]:
     owner = {event.id: event.user for event in history.events}
-    accepted, hasty = set(), set()  # users
+    # Both are sets of users.
+    accepted = set()
+    hasty = set()
     for entry in history.journal:
         user = owner.get(entry.event or "")
         if entry.kind == "call" and entry.status == 200:
@@ -283,7 +286,7 @@ def _hot(history: History) -> Iterator[Violation]:
 
 def _peak_per_second(times: list[float]) -> int:
     """Return the largest number of these times that fall within one second."""
-    return max(sum(start <= each < start + 1 for each in times) for start in times)
+    return max(sum(start <= moment < start + 1 for moment in times) for start in times)
 
 
 def _late_events(history: History) -> dict[str, float]:
@@ -319,7 +322,8 @@ def _first_times(history: History, event: str) -> dict[str, float]:
 
 
 def _check_publisher(history: History) -> Iterator[Violation]:
-    claims, in_queue = history.claims, set(history.left[QUEUE])
+    claims = history.claims
+    in_queue = set(history.left[QUEUE])
     no_queue = {entry.event for entry in history.journal if entry.kind == "unroutable"} - in_queue
     answered = [
         event
@@ -360,14 +364,15 @@ def _check_publisher(history: History) -> Iterator[Violation]:
 
 def _was_answered(history: History, event: str) -> bool:
     """Return whether the event reached the broker, with no fault before the program's claim."""
-    own = [entry for entry in history.journal if entry.event == event]
-    if not any(entry.kind in ("copied", "unroutable") for entry in own):
+    entries = [entry for entry in history.journal if entry.event == event]
+    if not any(entry.kind in ("copied", "unroutable") for entry in entries):
         return False
-    first, last = min(entry.at for entry in own), max(entry.at for entry in own)
+    first = min(entry.at for entry in entries)
+    last = max(entry.at for entry in entries)
     return not any(
         entry.kind in ("cut", "binding") and first < entry.at < last for entry in history.journal
     )
 
 
-def _count(what: Collection, one: str, many: str) -> str:
-    return f"{len(what)} {one if len(what) == 1 else many}"
+def _count(items: Collection, singular: str, plural: str) -> str:
+    return f"{len(items)} {singular if len(items) == 1 else plural}"

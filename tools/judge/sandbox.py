@@ -30,7 +30,8 @@ from tools.wire.proxy import AmqpProxy
 
 QUEUE = CONSUMERS["loyalty"]
 # The program's login. It has no management rights, so it cannot reach the judge's own queue.
-USER = PASSWORD = "alumno"
+USER = "alumno"
+PASSWORD = "alumno"
 FIREHOSE = "amq.rabbitmq.trace"
 TIMEOUT_S = 30
 FIREHOSE_POLL_S = 0.1
@@ -121,13 +122,15 @@ class PrivateVhost:
     is_answering = False
 
     def __init__(self, node: DisposableBroker, seed: int) -> None:
-        self.node, self.declared = node, Declarations()
+        self.node = node
+        self.declared = Declarations()
         self._is_created = False
         self._vhost = f"reto-{seed}-{uuid.uuid4().hex[:6]}"
         self.url = BrokerUrl(node.url).with_vhost(self._vhost)
         self.queues = tuple(CONSUMERS.values())
         self._traced = 0  # how many of the program's messages the firehose has reported
-        self._closed, self._tracing = threading.Event(), threading.Event()
+        self._closed = threading.Event()
+        self._tracing = threading.Event()
         self._watcher = threading.Thread(target=self._consume_firehose, daemon=True)
 
     def open_proxy(self, listener: SandboxListener) -> AmqpProxy:
@@ -160,14 +163,14 @@ class PrivateVhost:
     def message_counts(self, depth: Callable[[str], int]) -> dict[str, int]:
         """Read the counts from the management API. They are up to one second old."""
         others = {exchange.DEAD_LETTER_QUEUE, *self.queues} - {QUEUE}
-        found = self._manage(
+        queues = self._manage(
             "GET",
             f"queues/{self._vhost}?columns=name,exclusive,messages"
             "&disable_stats=true&enable_queue_totals=true",
         )
         return {
             queue["name"]: queue.get("messages", 0)
-            for queue in found
+            for queue in queues
             if queue["name"] not in others and not queue.get("exclusive")
         }
 
@@ -227,8 +230,10 @@ class SharedVhost:
     """
 
     def __init__(self, url: str, queues: tuple[str, ...] = ()) -> None:
-        self.queues, self.declared = queues, Declarations()
-        self._broker_url, self._address = url, BrokerUrl(url).address
+        self.queues = queues
+        self.declared = Declarations()
+        self._broker_url = url
+        self._address = BrokerUrl(url).address
         self._prefix = f"juez{secrets.token_hex(8)}."
         self._proxies = [PrefixingProxy(self._address, self._prefix, self.declared.track)]
         self.url = self.program_url(self._proxies[0].port)
@@ -267,7 +272,8 @@ class SharedVhost:
 
     def add_neighbour(self, on_body: Callable[[bytes], None]) -> None:
         """Subscribe to the exchange, with a queue that the program cannot reach."""
-        self._neighbour = channel = SyncChannel(parameters(self._broker_url, None))
+        channel = SyncChannel(parameters(self._broker_url, None))
+        self._neighbour = channel
         queue = channel.queue_declare("", exclusive=True).method.queue
         channel.queue_bind(queue, self._prefix + exchange.EXCHANGE)
         channel.basic_consume(queue, lambda *message: on_body(message[-1]), auto_ack=True)
@@ -282,14 +288,14 @@ class SharedVhost:
         return depth(QUEUE) >= self._copied
 
     def message_counts(self, depth: Callable[[str], int]) -> dict[str, int]:
-        found = {
+        counts = {
             name: depth(name)
             for name, queue in self.declared.queues.copy().items()
             if name != exchange.DEAD_LETTER_QUEUE and not queue.exclusive
         }
-        if QUEUE in found:
-            found[QUEUE] += self._proxy.unacked
-        return found
+        if QUEUE in counts:
+            counts[QUEUE] += self._proxy.unacked
+        return counts
 
     def is_bound(self) -> bool:
         return QUEUE in self.declared.subscribed

@@ -25,8 +25,8 @@ REORDERING_S = 0.1  # by how much the proxy may misorder the frames of two conne
 
 def first_violation(history: History, stage: int) -> Violation | None:
     for first_stage, rule in RULES:
-        if stage >= first_stage and (found := next(rule(history), None)):
-            return found
+        if stage >= first_stage and (violation := next(rule(history), None)):
+            return violation
     return None
 
 
@@ -35,11 +35,13 @@ def first_violation(history: History, stage: int) -> Violation | None:
 
 def work_queues(history: History) -> set[str]:
     """Return the queues that get the events, and any other whose deliveries have had an effect."""
-    found = history.declared.subscribed
+    queues = history.declared.subscribed
     for entry in history.journal:
         if entry.kind == "effect":
-            found |= {each.queue for each in _unsettled_at(history, entry.event or "", entry.at)}
-    return found
+            queues |= {
+                delivery.queue for delivery in _unsettled_at(history, entry.event or "", entry.at)
+            }
+    return queues
 
 
 def retry_queues(history: History) -> set[str]:
@@ -63,7 +65,7 @@ def attempts(history: History) -> dict[str, list[Delivery]]:
     """Return each event's deliveries, except those to a program that reads its dead letters."""
     queues = work_queues(history)
     return {
-        event: [each for each in deliveries if each.queue in queues]
+        event: [delivery for delivery in deliveries if delivery.queue in queues]
         for event, deliveries in history.deliveries.copy().items()
     }
 
@@ -92,11 +94,17 @@ def _rescue_copies(history: History) -> Iterator[tuple[str, Copy]]:
 
 
 def _unsettled_at(history: History, event: str, at: float) -> list[Delivery]:
-    return [each for each in history.deliveries.get(event, []) if each.at < at < each.settled_at]
+    return [
+        delivery
+        for delivery in history.deliveries.get(event, [])
+        if delivery.at < at < delivery.settled_at
+    ]
 
 
 def _last_delivery_before(history: History, event: str, at: float) -> Delivery | None:
-    return next((each for each in history.deliveries.get(event, [])[::-1] if each.at < at), None)
+    return next(
+        (delivery for delivery in history.deliveries.get(event, [])[::-1] if delivery.at < at), None
+    )
 
 
 # ---------------------------------------------------------------- rules
@@ -120,7 +128,7 @@ def _queue_is_durable_and_its_own(history: History) -> Iterator[Violation]:
 
 def _acks_are_manual(history: History) -> Iterator[Violation]:
     for event, deliveries in attempts(history).items():
-        if not all(each.manual_ack for each in deliveries):
+        if not all(delivery.manual_ack for delivery in deliveries):
             yield violation("auto ack", event)
 
 
@@ -128,8 +136,12 @@ def _effect_precedes_ack(history: History) -> Iterator[Violation]:
     """The ack of a duplicate may come early, as long as another delivery is still unsettled."""
     for event in history.events:
         for at in history.times(event.id, "effect")[:1]:
-            before = [each for each in history.deliveries.get(event.id, []) if each.at < at]
-            if before and all(each.outcome == "ack" and each.settled_at < at for each in before):
+            before = [
+                delivery for delivery in history.deliveries.get(event.id, []) if delivery.at < at
+            ]
+            if before and all(
+                delivery.outcome == "ack" and delivery.settled_at < at for delivery in before
+            ):
                 yield violation("early ack", event.id)
 
 
@@ -173,26 +185,26 @@ def _retries_are_delayed(history: History) -> Iterator[Violation]:
     by_event = attempts(history)
     for event in history.events + history.poison:
         tries = by_event.get(event.id, []) if event.failures else []
-        for one, following in pairwise(tries):
+        for attempt, following in pairwise(tries):
             if (
-                one.process == following.process
-                and _delay_s(history, event.id, one, following) < MIN_DELAY_S
+                attempt.process == following.process
+                and _delay_s(history, event.id, attempt, following) < MIN_DELAY_S
             ):
                 yield violation("no delay", event.id)
 
 
-def _delay_s(history: History, event: str, one: Delivery, following: Delivery) -> float:
+def _delay_s(history: History, event: str, attempt: Delivery, following: Delivery) -> float:
     """Return the delay between two attempts, without the time that a busy broker has added."""
-    queue = history.declared.queues.get(one.queue)
-    if one.outcome == "requeue" and queue and "x-delayed-retry-type" not in queue.arguments:
-        return one.settled_at - one.at
-    way_back = retry_queues(history) | {one.queue}
+    queue = history.declared.queues.get(attempt.queue)
+    if attempt.outcome == "requeue" and queue and "x-delayed-retry-type" not in queue.arguments:
+        return attempt.settled_at - attempt.at
+    way_back = retry_queues(history) | {attempt.queue}
     planned = [
-        copy.at - one.at + lifetime_s(history, copy)
+        copy.at - attempt.at + lifetime_s(history, copy)
         for copy in history.copies.get(event, [])
-        if one.at < copy.at < following.at and way_back.intersection(copy.queues)
+        if attempt.at < copy.at < following.at and way_back.intersection(copy.queues)
     ]
-    return min([following.at - one.at, *planned])
+    return min([following.at - attempt.at, *planned])
 
 
 def _retries_outlive_the_process(history: History) -> Iterator[Violation]:
@@ -262,7 +274,7 @@ def held_up(history: History, failing: str, other: str, slack_s: float) -> bool:
 def was_set_aside(history: History, event: str, dead: set[str]) -> bool:
     """Return whether a message was sent to one of the `dead` queues, or was delivered from one."""
     sent = any(dead.intersection(copy.queues) for copy in history.copies.get(event, []))
-    return sent or any(each.queue in dead for each in history.deliveries.get(event, []))
+    return sent or any(delivery.queue in dead for delivery in history.deliveries.get(event, []))
 
 
 def taken_for_events(history: History) -> set[str]:
@@ -279,7 +291,7 @@ def taken_for_events(history: History) -> set[str]:
         if event.body.endswith((b"]", b"}"))
         and not event.failures
         and event.id not in history.copies
-        and [each.outcome for each in history.deliveries.get(event.id, [])] == ["ack"]
+        and [delivery.outcome for delivery in history.deliveries.get(event.id, [])] == ["ack"]
     }
 
 
@@ -289,7 +301,7 @@ def missing_dead_letters(history: History) -> Iterator[Violation]:
     excused = {event for event, _ in history.dead_letters} | taken_for_events(history)
     excused |= {event for event, _ in _expiring_dead_letters(history)}
     for event in history.poison:
-        was_read = any(each.queue in dead for each in history.deliveries.get(event.id, []))
+        was_read = any(delivery.queue in dead for delivery in history.deliveries.get(event.id, []))
         if event.id not in excused and not was_read:
             why = "vanishes" if was_set_aside(history, event.id, dead) else "not aside"
             yield violation(why, event.id)
@@ -297,7 +309,8 @@ def missing_dead_letters(history: History) -> Iterator[Violation]:
 
 def _expiring_dead_letters(history: History) -> Iterator[tuple[str, str]]:
     """Yield the event and the queue of each dead letter that the broker may delete."""
-    dead, queues = dead_letter_queues(history), history.declared.queues.copy()
+    dead = dead_letter_queues(history)
+    queues = history.declared.queues.copy()
     for event, copy in _rescue_copies(history):
         for name in dead.intersection(copy.queues, queues):
             if lifetime_s(history, copy) or "x-expires" in queues[name].arguments:
@@ -337,6 +350,6 @@ def _is_unconfirmed(history: History, event: str, copy: Copy) -> bool:
         return not copy.transaction
     confirmed_at = copy.confirmed_at
     return any(
-        each.outcome == "ack" and each.settled_at < confirmed_at
-        for each in _unsettled_at(history, event, copy.at)
+        delivery.outcome == "ack" and delivery.settled_at < confirmed_at
+        for delivery in _unsettled_at(history, event, copy.at)
     )

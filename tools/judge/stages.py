@@ -45,8 +45,9 @@ USER = str(uuid.uuid4())  # all events have the same user, so the user does not 
 class StageFailed(Exception):
     """The program fails the stage. With `by_timeout`, a busy machine could be the cause."""
 
-    def __init__(self, found: Violation, by_timeout: bool = False) -> None:
-        self.violation, self.by_timeout = found, by_timeout
+    def __init__(self, violation: Violation, by_timeout: bool = False) -> None:
+        self.violation = violation
+        self.by_timeout = by_timeout
 
 
 class MachineBusy(Exception):
@@ -60,7 +61,9 @@ class Scenario:
     """
 
     def __init__(self, harness: Harness, max_idle_s: float) -> None:
-        self.harness, self.history, self._max_idle_s = harness, harness.history, max_idle_s
+        self.harness = harness
+        self.history = harness.history
+        self._max_idle_s = max_idle_s
         harness.load.measure()
 
     @property
@@ -116,7 +119,9 @@ class Scenario:
 
         Raises ProgramEnded if the program exits first.
         """
-        harness, started_at, is_met = self.harness, self.harness.now, False
+        harness = self.harness
+        started_at = self.harness.now
+        is_met = False
         pinged_at = started_at
 
         def has_waited(limit_s: float) -> bool:
@@ -162,13 +167,15 @@ class Scenario:
             event
             for event, deliveries in rules.attempts(self.history).items()
             if any(
-                not each.outcome and each.process == self.history.processes for each in deliveries
+                not delivery.outcome and delivery.process == self.history.processes
+                for delivery in deliveries
             )
         ]
 
     def delay_s(self, event: Event) -> float:
         """Return the delay of the retry queue in which the event is waiting, or 0."""
-        deliveries, queues = self.history.deliveries.get(event.id), rules.retry_queues(self.history)
+        deliveries = self.history.deliveries.get(event.id)
+        queues = rules.retry_queues(self.history)
         return max(
             (
                 rules.lifetime_s(self.history, copy)
@@ -184,7 +191,8 @@ class Scenario:
         """Wait for the condition as long as one of the failing events may still come back."""
 
         def patience_s() -> float:
-            delays, by_event = [0.0], rules.attempts(self.history)
+            delays = [0.0]
+            by_event = rules.attempts(self.history)
             for event in failing:
                 if (delay_s := self.delay_s(event)) > MAX_DELAY_S:
                     details = {"seconds": f"{delay_s:g}", "limit": MAX_DELAY_S}
@@ -292,7 +300,8 @@ def is_killed_at_work(scenario: Scenario) -> None:
 
 def gets_it_twice(scenario: Scenario) -> None:
     scenario.start_consumer()
-    first, slow = scenario.event(), scenario.event(tarda=scenario.slow_work_s / 2)
+    first = scenario.event()
+    slow = scenario.event(tarda=scenario.slow_work_s / 2)
     others = [scenario.event() for _ in range(EVENTS_BETWEEN_DUPLICATES)]
     for events in [first], [first], [slow, slow], others, [first]:
         scenario.publish_together(*events)
@@ -312,7 +321,8 @@ def gets_it_twice(scenario: Scenario) -> None:
 def retries(scenario: Scenario) -> None:
     history = scenario.history
     scenario.start_consumer()
-    failing, other = scenario.event(falla=1), scenario.event()
+    failing = scenario.event(falla=1)
+    other = scenario.event()
     scenario.publish_together(failing, other)
     scenario.expect_delivery(failing)
     scenario.wait_for_retries(
@@ -362,7 +372,8 @@ def sets_poison_aside(scenario: Scenario) -> None:
     scenario.publish_together(*hopeless, scenario.event(), *flaky, scenario.event())
 
     def is_all_over() -> bool:
-        dead, accepted = rules.dead_letter_queues(history), rules.taken_for_events(history)
+        dead = rules.dead_letter_queues(history)
+        accepted = rules.taken_for_events(history)
         return all(map(scenario.is_done, history.events)) and all(
             event.id in accepted or rules.was_set_aside(history, event.id, dead)
             for event in hopeless
@@ -403,8 +414,8 @@ def _expect_dead_letters(scenario: Scenario) -> None:
         return not any(rules.missing_dead_letters(history))
 
     scenario.wait(are_all_found, STEP_TIMEOUT_S)
-    for found in rules.missing_dead_letters(history):
-        raise StageFailed(found, by_timeout=True)
+    for missing in rules.missing_dead_letters(history):
+        raise StageFailed(missing, by_timeout=True)
 
 
 def cut_the_connection(scenario: Scenario) -> None:

@@ -20,7 +20,8 @@ NODE = ".js", ".mjs", ".cjs"
 SOURCES = (*PYTHON, *NODE, ".java")
 DEPENDENCY_FOLDERS = {"venv", "env", "node_modules", "site-packages"}  # also .venv, __pycache__
 # Limits of the copy: the program may be in a large folder, such as Downloads.
-MAX_FILES, MAX_BYTES = 500, 50_000_000
+MAX_FILES = 500
+MAX_BYTES = 50_000_000
 MAX_SOURCE_MB = 1
 NOTEBOOK = "lleva órdenes de un cuaderno (las que empiezan por ! o %), que no son Python: quítalas"
 NOT_PROGRAMS = {
@@ -59,7 +60,8 @@ def _is_too_large(file: Path) -> bool:
 
 def fingerprint(file: Path) -> str:
     """Return a digest of the file, and of the sources beside it that it mentions."""
-    digest, text = hashlib.sha256(), text_of(file)
+    digest = hashlib.sha256()
+    text = text_of(file)
     with suppress(OSError):  # some editors remove the file for a moment when they save it
         for other in sorted(file.parent.iterdir()):
             if other.name == file.name or (other.name.endswith(SOURCES) and other.stem in text):
@@ -75,7 +77,8 @@ def is_for_build(file: Path) -> bool:
 
 def command_for(file: Path) -> list[str]:
     """Return the command that runs the file. Raises ValueError with a sentence for the user."""
-    name, file = file.name.lower(), file.resolve()
+    name = file.name.lower()
+    file = file.resolve()
     if name.endswith(PYTHON):
         return [sys.executable, str(file)]
     if not name.endswith(SOURCES):
@@ -132,7 +135,8 @@ def run_from_copy(
     The program finds its own files there, and what it writes affects neither the next run nor
     another student. The copy of a .env file gives the judge's `variables` their values.
     """
-    file, copy = file.resolve(), work / "carpeta"
+    file = file.resolve()
+    copy = work / "carpeta"
     _copy_folder(file, copy)
     if (dotenv := copy / ".env").is_file():
         # The last line for a name wins, also with load_dotenv(override=True).
@@ -152,8 +156,8 @@ def _escaped(value: str) -> str:
 
 def _link_node_modules(file: Path, copy: Path) -> bool:
     """Let Node find the program's packages from the copy. Return False if that is impossible."""
-    found = [parent / "node_modules" for parent in file.parents if file.name.endswith(NODE)]
-    for modules in filter(Path.is_dir, found):
+    candidates = [parent / "node_modules" for parent in file.parents if file.name.endswith(NODE)]
+    for modules in filter(Path.is_dir, candidates):
         try:
             (copy / "node_modules").symlink_to(modules, target_is_directory=True)
         except OSError:  # Windows allows links only to some users
@@ -164,8 +168,10 @@ def _link_node_modules(file: Path, copy: Path) -> bool:
 
 def _copy_folder(file: Path, copy: Path) -> None:
     """Copy the file, then what its source mentions, and then the rest, up to the limits."""
-    source, text = file.parent, text_of(file)
-    pending, bytes_left = deque([source]), MAX_BYTES
+    source = file.parent
+    text = text_of(file)
+    pending = deque([source])
+    bytes_left = MAX_BYTES
     for _ in range(MAX_FILES):
         if not pending:
             break

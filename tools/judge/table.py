@@ -31,7 +31,8 @@ class Table:
         `state` is the folder in which the kit records what it has written."""
         if path and path.suffix.lower() != ".csv":
             cli.wrong_usage(f"el archivo de --csv tiene que acabar en .csv, y es {path.name}")
-        self._path, self._state = path, state
+        self._path = path
+        self._state = state
         if path:
             with self._explain_errors():
                 self._check(path)
@@ -59,7 +60,8 @@ class Table:
         self._stream.close()
 
     def add(self, file: str, result: ChallengeResult, sentence: str) -> None:
-        first_rule, stages = next(iter(result.broken), ""), result.stages
+        first_rule = next(iter(result.broken), "")
+        stages = result.stages
         self._write(
             (
                 file,

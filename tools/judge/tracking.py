@@ -34,7 +34,8 @@ def trace_of(harness: Harness) -> list[Entry]:
 def _replay(wire_events: list[WireEvent], bound: Topology, unbound: Topology) -> list[Entry]:
     """Return the tracker's entries. `bound` and `unbound` are the two states of the topology."""
     entries: list[Entry] = []
-    tracker, shown_at = Tracker(VHOST, entries.append), 0.0
+    tracker = Tracker(VHOST, entries.append)
+    shown_at = 0.0
     tracker.state.emit_snapshot(wire_events[0].at)
     tracker.handle_topology(bound, wire_events[0].at)
     for wire_event in wire_events:
@@ -68,8 +69,8 @@ def _topologies(harness: Harness, wire_events: list[WireEvent]) -> tuple[Topolog
     """Return the topology that this program uses, with and without its bindings."""
     exchange_types = {exchange.EXCHANGE: "fanout"}
     if not isinstance(harness.sandbox, PrivateVhost):
-        found = harness.history.declared.topology()
-        return found, Topology(found.queues.values(), exchange_types, asked_at=inf)
+        topology = harness.history.declared.topology()
+        return topology, Topology(topology.queues.values(), exchange_types, asked_at=inf)
     taken_from = {
         wire_event.queue for wire_event in wire_events if isinstance(wire_event, Delivered)
     }
@@ -84,17 +85,19 @@ def _topologies(harness: Harness, wire_events: list[WireEvent]) -> tuple[Topolog
         - sent_to
         - {queue.name for queue in exchange.topology(harness.settings, QUEUE)}
     )
-    found = assumed_topology(harness.settings, inf, "", QUEUE)
+    topology = assumed_topology(harness.settings, inf, "", QUEUE)
     with suppress(OSError):  # the broker may be down
         address = harness.sandbox.node.management.address
-        found = topology_of(replace(harness.settings, management_url=address), inf, others)
-    found.queues = {name: queue for name, queue in found.queues.items() if not queue.exclusive}
-    if gone := taken_from - found.queues.keys():  # deleted when the program ended
-        bound = found.bound(exchange.EXCHANGE) | gone
-        found = Topology(
-            [*found.queues.values(), *map(BrokerQueue, gone)],
+        topology = topology_of(replace(harness.settings, management_url=address), inf, others)
+    topology.queues = {
+        name: queue for name, queue in topology.queues.items() if not queue.exclusive
+    }
+    if gone := taken_from - topology.queues.keys():  # deleted when the program ended
+        bound = topology.bound(exchange.EXCHANGE) | gone
+        topology = Topology(
+            [*topology.queues.values(), *map(BrokerQueue, gone)],
             exchange_types,
             [Binding(exchange.EXCHANGE, "", name) for name in bound],
             asked_at=inf,
         )
-    return found, Topology(found.queues.values(), exchange_types, asked_at=inf)
+    return topology, Topology(topology.queues.values(), exchange_types, asked_at=inf)

@@ -156,7 +156,8 @@ def _parse_routing(do: str, words: list[str], text: str) -> Action:
     name, _, key = " ".join(words).partition("=")
     if fold(name) not in EXCHANGE_TYPES or not KEY.fullmatch(key):
         raise Mistake(f"en {quoted(text)} falta una clave, como direct=pago o topic=pago.*")
-    action["type"], action["key"] = fold(name), key
+    action["type"] = fold(name)
+    action["key"] = key
     return action
 
 
@@ -188,7 +189,8 @@ def _parse_option(do: str, word: str, warn: Warn) -> tuple[str, object]:
 
 def label(action: Action) -> str:
     """Return the label of the button that performs the action, or "" if it needs a terminal."""
-    do, count = action["do"], action.get("count", 1)
+    do = action["do"]
+    count = action.get("count", 1)
     if do == "publish":
         return "Publicar un evento" if count == 1 else f"Publicar {count} eventos"
     if do == "fail":
@@ -231,7 +233,8 @@ def mismatch_hint(request: Mapping[str, Any], expected: Action) -> str:
     """Explain how a button's request differs from the expected action, and how to continue.
 
     Return "" if the request matches."""
-    do, consumer = request["do"], request.get("consumer")
+    do = request["do"]
+    consumer = request.get("consumer")
     if do == "rate":
         return ""  # the slider sends intermediate values while it is dragged
     if (

@@ -33,9 +33,12 @@ STATE_KEYWORDS = {
     entries.LOST: "perdido",
     entries.GONE: "borrado",
 }
-REQUEUED, REPLAYED, SURVIVED_RESTART = "vuelve", "reenviado", "sigue"
+REQUEUED = "vuelve"
+REPLAYED = "reenviado"
+SURVIVED_RESTART = "sigue"
 KEYWORDS = (*STATE_KEYWORDS.values(), REQUEUED, REPLAYED, SURVIVED_RESTART)
-ACKED, DEAD = STATE_KEYWORDS[entries.DONE], STATE_KEYWORDS[entries.DEAD]
+ACKED = STATE_KEYWORDS[entries.DONE]
+DEAD = STATE_KEYWORDS[entries.DEAD]
 FAILURE_KEYWORDS = {STATE_KEYWORDS[entries.WAITING], DEAD}
 
 PATH = re.compile(rf"([^\s:]\S*?) ?: ?((?:(?:{'|'.join(KEYWORDS)})(?: |$))+)", re.IGNORECASE)
@@ -44,7 +47,8 @@ COUNT = re.compile(
     re.IGNORECASE,
 )
 EVENTS = re.compile(r"(\d{1,9}) eventos?", re.IGNORECASE)
-DEAD_LETTERS, EPHEMERAL = "fallidos", "efímera"
+DEAD_LETTERS = "fallidos"
+EPHEMERAL = "efímera"
 EXCHANGE = "exchange"  # stands for a queue in the path of a message that reaches none
 OUTBOX = "bandeja"
 KIT_ALIASES = (*CONSUMERS, DEAD_LETTERS, EPHEMERAL)
@@ -170,7 +174,8 @@ class Observer:
 
     def note_outbox(self, waiting: int) -> None:
         """The trace does not show this count, because the broker knows nothing of it."""
-        self._outbox = self._counts[OUTBOX] = waiting
+        self._outbox = waiting
+        self._counts[OUTBOX] = waiting
 
     def satisfies(self, conditions: Conditions) -> bool:
         """Return whether all the conditions are true now."""
@@ -197,12 +202,12 @@ class Observer:
             stopped=conditions.stopped and self.snapshot.broker != "down",
         )
 
-    def matching_messages(self, wanted: dict[str, list[str]]) -> int:
+    def matching_messages(self, criteria: dict[str, list[str]]) -> int:
         """Return how many messages have taken all of these paths."""
         return sum(
             all(
                 _is_subsequence(keywords, paths.get(alias, []))
-                for alias, keywords in wanted.items()
+                for alias, keywords in criteria.items()
             )
             for paths in self._paths.values()
         )
@@ -223,13 +228,16 @@ class Observer:
 
         It is a dead letter although its path asks for an ack, or the other way round."""
         for alias, step in self._latest_steps.items():
-            ending, keywords = STATE_KEYWORDS.get(step.state), conditions.paths.get(alias, [])
+            ending = STATE_KEYWORDS.get(step.state)
+            keywords = conditions.paths.get(alias, [])
             if {ending, *keywords[-1:]} == {ACKED, DEAD} and ending not in keywords:
                 return alias, step
         return None
 
     def _handle_snapshot(self, snapshot: Snapshot) -> None:
-        self.snapshot, self._counts = snapshot, _counts(snapshot)
+        counts = _counts(snapshot)
+        self.snapshot = snapshot
+        self._counts = counts
         self._counts[OUTBOX] = self._outbox
         self.was_down |= snapshot.broker == "down"
         for name, count in self._counts.items():

@@ -75,7 +75,8 @@ class Excerpt:
 
     def read(self) -> ShownExcerpt:
         lines: list[ShownLine] = []
-        moment, open_brackets = "", 0
+        moment = ""
+        open_brackets = 0
         for text in textwrap.dedent("\n".join(self._find())).splitlines():
             if open_brackets <= 0:  # otherwise the statement of the previous line continues
                 moment = next((name for call, name in MOMENTS.items() if call in text), "")

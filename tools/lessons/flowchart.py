@@ -14,7 +14,8 @@ from tools.lessons.spelling import Mistake
 
 ARROW = re.compile("->|→")
 OUTCOMES = {"*": "good", "!": "bad"}
-MIN_BOXES, MAX_BOXES = 2, 4
+MIN_BOXES = 2
+MAX_BOXES = 4
 MAX_ROWS = 3
 MAX_TEXT_LENGTH = 60  # of a title or a box, in characters
 

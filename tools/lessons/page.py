@@ -18,8 +18,8 @@ def update(page: str) -> str:
     lessons = {f"# {lesson.title}": lesson.texts for lesson in map(parser.read, parser.files())}
     texts = lessons[page.partition("\n")[0]]
     for key, marker in MARKERS.items():
-        before, found, rest = page.partition(marker)
-        if found and key in texts:
+        before, separator, rest = page.partition(marker)
+        if separator and key in texts:
             page = before + marker + texts[key] + rest[rest.index("\n\n") :]
     return page
 

@@ -61,7 +61,8 @@ MAX_CONSUMERS = 50  # that a step starts; each is a process
 MAX_SUBSCRIBERS = 8
 MAX_EXCERPTS = 4
 MAX_CACHED_LESSONS = 64
-MIN_CHOICES, MAX_CHOICES = 2, 4
+MIN_CHOICES = 2
+MAX_CHOICES = 4
 
 T = TypeVar("T")
 
@@ -175,10 +176,10 @@ def _parse_lesson(file: Path, text: str) -> Lesson:
     text = unicodedata.normalize("NFC", text)
 
     def parse(*, indented_keys: bool, indented_titles: bool) -> Lesson:
-        found = sections.split(
+        by_title = sections.split(
             text, KEYS_BY_SPELLING, indented_keys=indented_keys, indented_titles=indented_titles
         )
-        return _parse_sections(file, found)
+        return _parse_sections(file, by_title)
 
     try:
         return parse(indented_keys=True, indented_titles=False)
@@ -194,10 +195,10 @@ def _parse_lesson(file: Path, text: str) -> Lesson:
         raise
 
 
-def _parse_sections(file: Path, found: dict[str, Section]) -> Lesson:
-    of_steps = dict(found)
+def _parse_sections(file: Path, by_title: dict[str, Section]) -> Lesson:
+    of_steps = dict(by_title)
     defaults = of_steps.pop(DEFAULT_SECTION, {})
-    header = of_steps.pop(_header_title(found), {})
+    header = of_steps.pop(_header_title(by_title), {})
     _check_keys(header, HEADER_KEYS, f"va en un paso, no en [{HEADER_SECTION}]")
     texts = {key: value.text for key, value in header.items()}
     queues = conditions.QueueNames(texts.get("otras colas", "").replace(",", " ").split())
@@ -212,18 +213,20 @@ def _parse_sections(file: Path, found: dict[str, Section]) -> Lesson:
         raise MistakeInLine("no hay ningún paso")
     steps[0].question = steps[0].question or texts.get("predice", "")
     steps += _closing_steps(header, sources)
-    return Lesson(file.name, texts.get("título", file.stem), texts, steps, sections.warnings(found))
+    return Lesson(
+        file.name, texts.get("título", file.stem), texts, steps, sections.warnings(by_title)
+    )
 
 
-def _header_title(found: dict[str, Section]) -> str:
+def _header_title(by_title: dict[str, Section]) -> str:
     """Return the title of the header as the file spells it, or "" if there is no header.
 
     A section such as [Lección] is a step if it only makes sense as one."""
-    if HEADER_SECTION in found:
+    if HEADER_SECTION in by_title:
         return HEADER_SECTION
-    title = find(HEADER_SECTION, found)
-    keys = found.get(title, {}).keys()
-    is_alone = found.keys() <= {title, DEFAULT_SECTION}
+    title = find(HEADER_SECTION, by_title)
+    keys = by_title.get(title, {}).keys()
+    is_alone = by_title.keys() <= {title, DEFAULT_SECTION}
     is_step = keys <= STEP_KEYS and (is_alone or not keys <= HEADER_KEYS)
     return "" if is_step else title
 

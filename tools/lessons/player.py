@@ -86,7 +86,9 @@ class StepPlayer:
     """Tracks the user's progress through the tasks of step `number` of a lesson."""
 
     def __init__(self, lesson: Lesson, number: int, snapshot: Snapshot) -> None:
-        self.lesson, self.number, self.step = lesson, number, lesson.steps[number]
+        self.lesson = lesson
+        self.number = number
+        self.step = lesson.steps[number]
         self._observer = Observer(snapshot)
         self._completed_tasks = 0
         self._is_answer_hidden = bool(self.step.question and not self.step.tasks)
@@ -172,11 +174,13 @@ class StepPlayer:
             self._is_restarting = request.get("act") == self.task.action.get("act") == "restart"
         remedies = ("kill",) if self._needs_broker_down else ("start", "thaw")
         if request.get("act") in remedies and request["act"] != self.task.action.get("act"):
-            self._button_hint, self._pressed_at = "", None
+            self._button_hint = ""
+            self._pressed_at = None
             return request
         missing = self._missing_consumer()
         if missing and request["do"] == "start" and request.get("consumer") == missing["consumer"]:
-            self._button_hint, self._pressed_at = "", None
+            self._button_hint = ""
+            self._pressed_at = None
             return {**missing, **request}
         expected = self.task.action
         consumer = self._consumer_of(request.get("program"))
@@ -190,7 +194,8 @@ class StepPlayer:
         return {**expected, **request}
 
     def status(self) -> StepStatus:
-        step, task = self.step, self.task
+        step = self.step
+        task = self.task
         status: StepStatus = {
             "lesson": self.lesson.name,
             "step": self.number,
@@ -221,7 +226,8 @@ class StepPlayer:
             status["has_ended_wrong"] = bool(self._wrong_ending_hint()[0])
             action = remedy or task.action
             is_command_repeated = remedy and remedy["do"] == "type"
-            status["order"], status["next_order"] = task.action, action
+            status["order"] = task.action
+            status["next_order"] = action
             status["instruction"] = actions.instruction(action)
             status["command"] = with_venv_python(action.get("command", ""))
             status["button"] = actions.label(action)
@@ -251,7 +257,8 @@ class StepPlayer:
         self._begin_task()
 
     def _begin_task(self) -> None:
-        self._button_hint, self._pressed_at = "", None
+        self._button_hint = ""
+        self._pressed_at = None
         self._acted_at = None
         self._is_restarting = False
         self._observer.begin_task()
@@ -335,7 +342,7 @@ class StepPlayer:
         ]
         for name in sorted(self._with_options & CONSUMERS.keys()):
             programs = [program for program in connected if queue_alias(program.queue) == name]
-            if len(programs) > self._starts[name] and not all(each.ours for each in programs):
+            if len(programs) > self._starts[name] and not all(program.ours for program in programs):
                 return (
                     f"Hay otro {name} en una terminal, y se lleva los eventos de este paso. Detenlo"
                     " allí con Ctrl-C. Después, pulsa «Repetir»."
@@ -349,10 +356,10 @@ class StepPlayer:
         task = self.task
         if not (task and task.until and task.action["do"] in ("publish", "replay")):
             return "", None
-        found = self._observer.wrong_ending(task.until)
-        if not found or (task.action["do"] == "replay" and not found[1].replays):
+        wrong_ending = self._observer.wrong_ending(task.until)
+        if not wrong_ending or (task.action["do"] == "replay" and not wrong_ending[1].replays):
             return "", None
-        name, ending = found
+        name, ending = wrong_ending
         if ending.state == DONE:
             return (
                 f"El evento salió bien en {name}, pero este paso necesita que falle. Pulsa"

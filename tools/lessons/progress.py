@@ -28,7 +28,8 @@ class Progress:
         return [step.title in self._titles.get(lesson.name, ()) for step in lesson.steps]
 
     def mark_completed(self, lesson: Lesson, number: int) -> None:
-        titles, title = self._titles.setdefault(lesson.name, set()), lesson.steps[number].title
+        titles = self._titles.setdefault(lesson.name, set())
+        title = lesson.steps[number].title
         if title not in titles:
             titles.add(title)
             try:

@@ -71,7 +71,8 @@ def split(
     value: Value | None = None
     key_indent = 0
     for number, raw in enumerate(text.split("\n"), 1):
-        line, indent = Line(number, raw.strip()), len(raw) - len(raw.lstrip())
+        line = Line(number, raw.strip())
+        indent = len(raw) - len(raw.lstrip())
         if line.text.startswith(("#", ";")) or not (line.text or value):
             continue
         name, equals, rest = line.text.partition("=")
@@ -85,7 +86,8 @@ def split(
             elif match := SECTION.match(line.text):
                 if match[1] in sections and match[1] != DEFAULT_SECTION:
                     raise Mistake(f"el título {quoted(match[1])} está repetido")
-                section, value = sections.setdefault(match[1], {}), None
+                section = sections.setdefault(match[1], {})
+                value = None
             elif section is None:
                 raise Mistake("falta antes el título de un paso, entre corchetes")
             elif not key:
@@ -96,7 +98,8 @@ def split(
                 if value:
                     _warn_of_indented_title(value)
                 key_indent = min(indent, key_indent) if value else indent
-                value = section[key] = Value([Line(number, rest.strip())])
+                value = Value([Line(number, rest.strip())])
+                section[key] = value
     return sections
 
 

@@ -22,7 +22,7 @@ def fold(text: str) -> str:
 def find(word: str, known: Iterable[str]) -> str:
     """Return the known word that this one spells, or "" if there is none."""
     folded = fold(word)
-    return next((each for each in known if fold(each) == folded), "")
+    return next((candidate for candidate in known if fold(candidate) == folded), "")
 
 
 def quoted(text: str) -> str:

@@ -45,7 +45,8 @@ NO_OBSTACLE = "Si no avanza, pulsa «Repetir»."
 
 def awaited(conditions: Conditions, observer: Observer) -> str:
     """Return a sentence about the conditions that are not true yet, or "" if all are."""
-    unmet, snapshot = observer.unmet(conditions), observer.snapshot
+    unmet = observer.unmet(conditions)
+    snapshot = observer.snapshot
     clauses = [
         _count_clause(name, expected, observer.count(name), snapshot)
         for name, expected in unmet.counts.items()
@@ -91,7 +92,9 @@ def _obstacles(unmet: Conditions, snapshot: Snapshot) -> Iterator[str]:
             yield f"Nadie lee de {queue}: arranca su consumidor."
         if needs_work and (slow := [program.name for program in readers if program.slow]):
             yield f"El tablero frena a {listed(slow)}. {NO_OBSTACLE}"
-    publishers = [each.name for each in connected if each.role == "publisher" and not each.ours]
+    publishers = [
+        program.name for program in connected if program.role == "publisher" and not program.ours
+    ]
     if publishers and unmet.counts:
         yield (
             f"Fuera del tablero hay quien publica: {listed(publishers)}. Si este paso no lo pide,"

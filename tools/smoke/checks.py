@@ -24,7 +24,10 @@ from tools.smoke import cluster, diagnosis
 from tools.smoke.round_trip import DELAY_S, EXPIRES_S, RoundTrip
 
 # The part of the time limit after which each phase is given up
-CONNECT_BY, ROUND_TRIP_BY, CLEAN_UP_BY, INSPECT_BY = 0.3, 0.65, 0.8, 1.0
+CONNECT_BY = 0.3
+ROUND_TRIP_BY = 0.65
+CLEAN_UP_BY = 0.8
+INSPECT_BY = 1.0
 API_WITHIN = 0.15  # the part that one request to the management API may take
 CLOSE_S = 0.3
 SHOW_POLICIES = "Las políticas se ven con rabbitmqctl list_policies y list_operator_policies."
@@ -58,7 +61,9 @@ class SmokeTest:
     """Iterating over it runs the test, and yields each step as soon as it has ended."""
 
     def __init__(self, settings: Settings, prefix: str, timeout_s: float) -> None:
-        self._settings, self._prefix, self._timeout_s = settings, prefix, timeout_s
+        self._settings = settings
+        self._prefix = prefix
+        self._timeout_s = timeout_s
         self._started_at = time.monotonic()
         self._connections: dict[str, Connection] = {}
         self._greetings: dict[str, Greeting] = {}
@@ -91,7 +96,10 @@ class SmokeTest:
         return breakable(call, lambda: give_up() or time.monotonic() > deadline)
 
     def _close(self) -> None:
-        closing = [in_background(partial(one.close, CLOSE_S)) for one in self._connections.values()]
+        closing = [
+            in_background(partial(connection.close, CLOSE_S))
+            for connection in self._connections.values()
+        ]
         self._connections = {}
         wait(closing, CLOSE_S)
 
@@ -131,34 +139,37 @@ class SmokeTest:
         return open_connection(url, self._settings.ca_file), ms_since(self._started_at)
 
     def _round_trip(self) -> Iterator[Step]:
-        trip = RoundTrip(self._connection, self._settings, self._prefix)
-        troubles, has_failed = diagnosis.Troubles(), False
+        round_trip = RoundTrip(self._connection, self._settings, self._prefix)
+        troubles = diagnosis.Troubles()
+        has_failed = False
         with troubles.listening():
             try:
                 for name, title in ROUND_TRIP.items():
                     if has_failed:
                         yield Step(name, title, Finding(NOT_CHECKED, "skipped", "no se ha probado"))
                         continue
-                    started_at, finding = time.monotonic(), Finding(OK)
+                    started_at = time.monotonic()
+                    finding = Finding(OK)
                     try:
                         self._within(
-                            ROUND_TRIP_BY, getattr(trip, name), lambda: troubles.is_hopeless
+                            ROUND_TRIP_BY, getattr(round_trip, name), lambda: troubles.is_hopeless
                         )
                     except STEP_ERRORS as error:
-                        finding, has_failed = diagnosis.of_step(error, troubles, trip.alarm), True
+                        finding = diagnosis.of_step(error, troubles, round_trip.alarm)
+                        has_failed = True
                     ms = ms_since(started_at)
                     if name == "declare":
                         if finding.status == FAILED and self._is_too_old:
                             finding = diagnosis.of_old_broker(self._greetings[self._url])
                         self._nodes = in_background(
-                            partial(self._check_nodes, trip.declared_queues)
+                            partial(self._check_nodes, round_trip.declared_queues)
                         )
-                    yield Step(name, title, self._with_policy(finding, trip), ms)
+                    yield Step(name, title, self._with_policy(finding, round_trip), ms)
                 with suppress(*API_ERRORS):  # _inspect() reports it
                     self._within(ROUND_TRIP_BY, self._nodes.result)
             finally:  # also at Ctrl-C
-                cleaned = self._clean_up(trip)
-        if trip.declared_queues:
+                cleaned = self._clean_up(round_trip)
+        if round_trip.declared_queues:
             yield cleaned
 
     @property
@@ -166,11 +177,13 @@ class SmokeTest:
         is_quorum = self._settings.queue_type == "quorum"
         return is_quorum and self._greetings[self._url].is_too_old_for_quorum
 
-    def _with_policy(self, finding: Finding, trip: RoundTrip) -> Finding:
+    def _with_policy(self, finding: Finding, round_trip: RoundTrip) -> Finding:
         """If a message was late, early or lost, name the policies that apply to the queues."""
         if finding.code not in ("timeout", "unexpected"):
             return finding
-        read = partial(policies.policy_settings, self._client, segment(self._vhost), trip.queues)
+        read = partial(
+            policies.policy_settings, self._client, segment(self._vhost), round_trip.queues
+        )
         with suppress(*API_ERRORS):
             settings = self._within((ROUND_TRIP_BY + CLEAN_UP_BY) / 2, read)
             if suspects := policies.suspects(settings):
@@ -179,13 +192,14 @@ class SmokeTest:
             return finding
         return replace(finding, advice=f"Puede ser una política. {SHOW_POLICIES} {finding.advice}")
 
-    def _clean_up(self, trip: RoundTrip) -> Step:
-        started_at, finding = time.monotonic(), Finding(OK)
+    def _clean_up(self, round_trip: RoundTrip) -> Step:
+        started_at = time.monotonic()
+        finding = Finding(OK)
         try:
-            self._within(CLEAN_UP_BY, trip.clean_up)
+            self._within(CLEAN_UP_BY, round_trip.clean_up)
         except LOST:
             detail = (
-                f"no se pudo borrar {trip.name}.*; si el broker funciona, lo borrará tras"
+                f"no se pudo borrar {round_trip.name}.*; si el broker funciona, lo borrará tras"
                 f" {EXPIRES_S} s sin uso"
             )
             finding = Finding(WARNING, "left_over", detail)
@@ -230,15 +244,15 @@ class SmokeTest:
             return [Finding(NOT_CHECKED, "class", "en el vhost de la clase no hay colas comunes")]
         if self._is_too_old:
             return [Finding(NOT_CHECKED, "version", "este broker no admite sus colas quorum")]
-        found = Inspection(self._connection, self._settings)
+        kit_inspection = Inspection(self._connection, self._settings)
         api_error = self._nodes.exception() if self._nodes.done() else TimeoutError()
         if api_error:
             from_api = [inspection.without_api(self._client, api_error)]
         else:
-            from_api = found.bindings_and_policies()
-        if found.finds_no_queue:
+            from_api = kit_inspection.bindings_and_policies()
+        if kit_inspection.finds_no_queue:
             return from_api or [Finding(OK, "none", "todavía no hay ninguna")]
-        findings = [*found.declarations(), *from_api, *found.consumers()]
+        findings = [*kit_inspection.declarations(), *from_api, *kit_inspection.consumers()]
         # Each script creates what it needs, so a missing queue is not a fault of the broker.
         missing = [finding.detail for finding in findings if finding.code == "missing"]
         findings = [finding for finding in findings if finding.code != "missing"]

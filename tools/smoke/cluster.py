@@ -55,8 +55,8 @@ def permissions(client: ManagementClient, vhost: str, settings: Settings) -> lis
     for permission, resources in needed.items():
         pattern = patterns[permission] or "^$"  # to RabbitMQ, an empty pattern allows nothing
         if lacking := [name for name in resources if not re.search(pattern, name)]:
-            more = f" y {len(lacking) - 1} más" if lacking[1:] else ""
-            detail = f"al usuario le falta el permiso {permission} sobre {lacking[0]}{more}"
+            and_others = f" y {len(lacking) - 1} más" if lacking[1:] else ""
+            detail = f"al usuario le falta el permiso {permission} sobre {lacking[0]}{and_others}"
             findings.append(
                 Finding(FAILED, "permission", detail, "Dáselo con rabbitmqctl set_permissions.")
             )

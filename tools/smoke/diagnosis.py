@@ -56,7 +56,8 @@ class Troubles(logging.Handler):
     def listening(self) -> Iterator[None]:
         logger = logging.getLogger("common")
         before = logger.handlers, logger.propagate
-        logger.handlers, logger.propagate = [self], False
+        logger.handlers = [self]
+        logger.propagate = False
         try:
             yield
         finally:
@@ -85,16 +86,16 @@ def of_step(error: BaseException, troubles: Troubles, alarm: str) -> Finding:
     if isinstance(error, Unexpected):
         return Finding(FAILED, "unexpected", str(error), READ_THE_LOG)
     cause = root_cause(error.__cause__ or error)
-    said = str(getattr(cause, "reply_text", "") or getattr(cause, "about", ""))
+    reply_text = str(getattr(cause, "reply_text", "") or getattr(cause, "about", ""))
     if limit := _limit(cause):
         return limit
     refused = refusal(error, "") or error
     if isinstance(refused, BrokerRefuses) and refused.code == "permission":
         # After the declarations, it only publishes and consumes.
-        return _permission("read" if is_about_a_queue(said) else "write", said)
+        return _permission("read" if is_about_a_queue(reply_text) else "write", reply_text)
     if isinstance(error, MessageRefused):
-        advice = "Sube max_message_size en el broker." if "size" in said else READ_THE_LOG
-        return Finding(FAILED, "message", f"el broker rechaza el mensaje ({said})", advice)
+        advice = "Sube max_message_size en el broker." if "size" in reply_text else READ_THE_LOG
+        return Finding(FAILED, "message", f"el broker rechaza el mensaje ({reply_text})", advice)
     if isinstance(error, NotConfirmed) and error.code == RETURN:
         return Finding(FAILED, "unexpected", "ninguna cola recibió el mensaje", READ_THE_LOG)
     if troubles.is_refused:
@@ -112,8 +113,8 @@ def of_old_broker(greeting: Greeting) -> Finding:
 
 def is_about_a_queue(reply_text: str) -> bool:
     """Return whether a refusal names a queue. Its reply code is the same for an exchange."""
-    found = RESOURCE.search(reply_text)
-    return found is not None and found[1] == "queue"
+    match = RESOURCE.search(reply_text)
+    return match is not None and match[1] == "queue"
 
 
 def _limit(error: BaseException) -> Finding | None:
@@ -123,10 +124,10 @@ def _limit(error: BaseException) -> Finding | None:
 
 
 def _permission(permission: str, reply_text: str) -> Finding:
-    found = RESOURCE.search(reply_text)
+    match = RESOURCE.search(reply_text)
     resource = reply_text
-    if found:
-        resource = f"{'la cola' if found[1] == 'queue' else 'el exchange'} {found[2]}"
+    if match:
+        resource = f"{'la cola' if match[1] == 'queue' else 'el exchange'} {match[2]}"
     detail = f"al usuario le falta el permiso {permission} sobre {resource}"
     if permission == "configure":
         advice = "Sin nombres propios no se puede probar: elige con --prefix unos que pueda crear."

@@ -68,9 +68,11 @@ class RoundTrip:
     """Each public method is a step. They are called in the order in which they stand here."""
 
     def __init__(self, connection: Connection, settings: Settings, prefix: str) -> None:
-        self.name = name = f"{prefix}.{secrets.token_hex(4)}"
+        name = f"{prefix}.{secrets.token_hex(4)}"
+        self.name = name
         self._connection = connection  # it never publishes, so an alarm does not block it
-        self._failing_queue, self._other_queue = f"{name}.a", f"{name}.b"
+        self._failing_queue = f"{name}.a"
+        self._other_queue = f"{name}.b"
         self._settings = replace(
             settings,
             exchange=name,
@@ -95,7 +97,8 @@ class RoundTrip:
 
     def declare(self) -> None:
         dead_letter_queue, *others = self.queues
-        self._channel = channel = self._connection.channel()
+        channel = self._connection.channel()
+        self._channel = channel
         with needs(queue="configure", exchange="configure"):
             self._declare_queue(channel, dead_letter_queue)
         with needs(queue="read", exchange="write"):  # they dead-letter through amq.default
@@ -138,16 +141,19 @@ class RoundTrip:
         self._failing.retry(self._delivery, SmokeFailure())  # there is no second delay
         self._failing.wait_for_ack(self._delivery)
         with self._dead_letters() as dead_letters:
-            found = next(iter(dead_letters), None)
-        if not found or (found.body, found.source_queue) != (self._body, self._failing_queue):
+            dead_letter = next(iter(dead_letters), None)
+        if not dead_letter or (dead_letter.body, dead_letter.source_queue) != (
+            self._body,
+            self._failing_queue,
+        ):
             raise Unexpected("el mensaje no está en la cola de mensajes fallidos")
 
     def replay(self) -> None:
         with self._dead_letters() as dead_letters:
-            found = next(iter(dead_letters), None)
-            if not found:
+            dead_letter = next(iter(dead_letters), None)
+            if not dead_letter:
                 raise Unexpected("el mensaje fallido desapareció de su cola después de mirarlo")
-            if not dead_letters.replay(found):
+            if not dead_letters.replay(dead_letter):
                 raise Unexpected("el broker no confirmó el reenvío del mensaje fallido")
         with self._failing:
             delivery = self._receive(self._failing, attempt=1)

@@ -58,8 +58,8 @@ def has_driver() -> bool:
 def find_postgres() -> Path | None:
     """Return the folder with PostgreSQL's initdb and postgres."""
     debian = sorted(Path("/usr/lib/postgresql").glob("*/bin/initdb"))
-    found = debian[-1] if debian else shutil.which("initdb")
-    return Path(found).parent if found else None
+    initdb = debian[-1] if debian else shutil.which("initdb")
+    return Path(initdb).parent if initdb else None
 
 
 def has_smtp_server() -> bool:
@@ -72,19 +72,19 @@ def missing_programs() -> list[str]:
     if not has_apt():
         return []
     is_debian = platform.freedesktop_os_release()["ID"] == "debian"  # Ubuntu has only "chromium"
-    found = {
+    installed = {
         HEADLESS_SHELL if is_debian else "chromium": find_browser(),
         "firefox-esr": find_firefox(),
         "postgresql": find_postgres(),
         SMTP_PACKAGE: has_smtp_server(),
     }
-    return [package for package, is_there in found.items() if not is_there]
+    return [package for package, is_there in installed.items() if not is_there]
 
 
-def missing_packages(wanted: dict[str, str]) -> list[str]:
+def missing_packages(required: dict[str, str]) -> list[str]:
     """Return those of the Python packages that are not installed."""
     importlib.invalidate_caches()
-    return [package for package, module in wanted.items() if not importlib.util.find_spec(module)]
+    return [package for package, module in required.items() if not importlib.util.find_spec(module)]
 
 
 def install(programs: list[str], packages: list[str]) -> None:

@@ -14,12 +14,12 @@ from terminal.text_files import in_one_encoding
 CTRL_Z = b"\x1a"  # MS-DOS's end-of-file marker
 
 
-def write(file: Path, wanted: dict[str, str]) -> bool:
+def write(file: Path, values: dict[str, str]) -> bool:
     """Set these values; "" removes a setting. Return whether the file changed.
 
     Raises ConfigError."""
     current = config.dotenv() if file.exists() else {}
-    changes = {name: value for name, value in wanted.items() if current.get(name, "") != value}
+    changes = {name: value for name, value in values.items() if current.get(name, "") != value}
     if not changes:
         return False
     try:
@@ -39,7 +39,8 @@ def decoded(raw: bytes) -> tuple[str, str, bytes]:
     """Return the encoding, the text and the trailing bytes of a file.
 
     Encoding the text again and appending the trailing bytes gives the original content."""
-    encoding, body = "utf-8", raw.rstrip(CTRL_Z)
+    encoding = "utf-8"
+    body = raw.rstrip(CTRL_Z)
     if raw[:2] == codecs.BOM_UTF16_LE or raw[1:2] == b"\0":
         encoding = "utf-16-le"
     elif raw[:2] == codecs.BOM_UTF16_BE or raw[:1] == b"\0":
@@ -57,17 +58,21 @@ def with_setting(text: str, name: str, value: str) -> str:
     # Each parsed line includes the empty lines above it.
     lines = [*parse_stream(StringIO(text.removeprefix("\ufeff")))]
     present = {line.original.string.strip() for line in lines}
-    before, after = "", ""  # the new line goes between them
+    # The new line goes between these two.
+    before = ""
+    after = ""
     for line in lines:
         string = line.original.string
         if line.key == name:
             comment = _commented(string)
             empty = string[: -len(string.lstrip())]
-            before, after = before + after + (empty if comment.strip() in present else comment), ""
+            before = before + after + (empty if comment.strip() in present else comment)
+            after = ""
         else:
             after += string
     if all(line.key != name for line in lines):
-        before, after = after, ""
+        before = after
+        after = ""
     if value:
         [line_end, *_] = re.findall(r"\r\n|\n|\r", text) or [os.linesep]
         if before and not before.endswith(("\r", "\n")):

@@ -69,13 +69,13 @@ def add_pauses() -> None:
 
     once = Consumer.once
 
-    def slowly(consumer: Consumer, *arguments: Any, **more: Any) -> Any:
+    def slowly(consumer: Consumer, *arguments: Any, **options: Any) -> Any:
         if pause_s:
             consumer.finish()  # commit and acknowledge finished events before the pause
         began_at = time.monotonic()
         # The pace may change during the pause, so pause_s is read again at each check.
         wait_until(lambda: consumer.stop_wanted or time.monotonic() >= began_at + pause_s, math.inf)
-        return once(consumer, *arguments, **more)
+        return once(consumer, *arguments, **options)
 
     Consumer.once = slowly  # type: ignore[assignment, method-assign]
 
@@ -90,9 +90,9 @@ def number_users() -> None:
     user_created = events.user_created
     users = enumerate(itertools.cycle(NAMES), 1)
 
-    def next_user_created(nombre: str, email: str, *more: Any) -> events.Event:
+    def next_user_created(nombre: str, email: str, *arguments: Any) -> events.Event:
         number, name = next(users)
-        return user_created(f"{name} {number}", f"{name.lower()}{number}@eco.com", *more)
+        return user_created(f"{name} {number}", f"{name.lower()}{number}@eco.com", *arguments)
 
     events.user_created = next_user_created  # type: ignore[assignment]
 

@@ -40,7 +40,8 @@ def _is_ready(descriptor: int) -> bool:
         import ctypes
         import msvcrt
 
-        handle, waiting = ctypes.c_void_p(msvcrt.get_osfhandle(descriptor)), ctypes.c_ulong()
+        handle = ctypes.c_void_p(msvcrt.get_osfhandle(descriptor))
+        waiting = ctypes.c_ulong()
         peek = ctypes.windll.kernel32.PeekNamedPipe
         # It fails for a file, for NUL, and for a pipe that has been closed.
         is_open_pipe = peek(handle, None, 0, None, ctypes.byref(waiting), None)

@@ -22,12 +22,12 @@ class NoFreePort(KitError):
     exit_code = EXIT_NO_BROKER
 
 
-def free_port(wanted: int | None = None) -> int:
+def free_port(preferred: int | None = None) -> int:
     """Return a free TCP port on 127.0.0.1: the wanted one if possible, or else a reserved one.
 
     No reserved port is returned twice while this process runs, so its server may start later."""
-    if wanted and is_free(wanted):
-        return wanted
+    if preferred and is_free(preferred):
+        return preferred
     for port in _own_ports:
         if is_free(port):
             return port
@@ -36,7 +36,8 @@ def free_port(wanted: int | None = None) -> int:
 
 def _ports_of_this_process() -> Iterator[int]:
     """Yield each port once. A process reserves a block of ports by binding the first of them."""
-    blocks, bound = PORTS[::PORTS_AT_ONCE], []
+    blocks = PORTS[::PORTS_AT_ONCE]
+    bound = []
     for first in random.sample(blocks, len(blocks)):
         bound.append(socket.socket())  # stays open until the process exits
         try:

@@ -20,8 +20,12 @@ STOPPED_STATES = "TtZX"  # in /proc: stopped, traced, zombie, dead
 if sys.platform == "win32":
     import ctypes
 
-    TERMINATE, SUSPEND_RESUME, QUERY = 0x0001, 0x0800, 0x1000  # access rights for OpenProcess()
-    STILL_ACTIVE, ALL_PROCESSES = 259, 2
+    # Access rights for OpenProcess()
+    TERMINATE = 0x0001
+    SUSPEND_RESUME = 0x0800
+    QUERY = 0x1000
+    STILL_ACTIVE = 259
+    ALL_PROCESSES = 2
 
     class Entry(ctypes.Structure):
         """PROCESSENTRY32W"""
@@ -39,7 +43,7 @@ if sys.platform == "win32":
             ("file", ctypes.c_wchar * 260),
         )
 
-    def _call(access: int, pid: int, library: str, name: str, *more: object) -> None:
+    def _call(access: int, pid: int, library: str, name: str, *arguments: object) -> None:
         """Call a Windows function with the process's handle. Raises ProcessLookupError."""
         kernel = ctypes.WinDLL("kernel32")
         kernel.OpenProcess.restype = ctypes.c_void_p
@@ -47,7 +51,7 @@ if sys.platform == "win32":
         if not process:
             raise ProcessLookupError(pid)
         try:
-            getattr(ctypes.WinDLL(library), name)(process, *more)
+            getattr(ctypes.WinDLL(library), name)(process, *arguments)
         finally:
             kernel.CloseHandle(process)
 
@@ -67,7 +71,8 @@ if sys.platform == "win32":
 
     def kill(pid: int) -> None:
         """Kill the process and its descendants. A school may forbid taskkill, so avoid it."""
-        family, parents = [pid], _parents()
+        family = [pid]
+        parents = _parents()
         for member in family:
             # Ids are reused: a process older than this one belongs to an earlier owner of the id.
             family += [
@@ -89,15 +94,17 @@ if sys.platform == "win32":
         return times[0].value
 
     def _parents() -> dict[int, int]:
-        kernel, entry, found = ctypes.WinDLL("kernel32"), Entry(ctypes.sizeof(Entry)), {}
+        kernel = ctypes.WinDLL("kernel32")
+        entry = Entry(ctypes.sizeof(Entry))
+        parents = {}
         kernel.CreateToolhelp32Snapshot.restype = ctypes.c_void_p
         snapshot = ctypes.c_void_p(kernel.CreateToolhelp32Snapshot(ALL_PROCESSES, 0))
-        more = kernel.Process32FirstW(snapshot, ctypes.byref(entry))
-        while more:
-            found[entry.pid] = entry.parent
-            more = kernel.Process32NextW(snapshot, ctypes.byref(entry))
+        has_entry = kernel.Process32FirstW(snapshot, ctypes.byref(entry))
+        while has_entry:
+            parents[entry.pid] = entry.parent
+            has_entry = kernel.Process32NextW(snapshot, ctypes.byref(entry))
         kernel.CloseHandle(snapshot)
-        return found
+        return parents
 
 else:
 
@@ -149,13 +156,13 @@ def own_group(outlives_terminal: bool = False) -> dict[str, Any]:
     return {"start_new_session": True}
 
 
-def raise_open_file_limit(wanted: int) -> None:
+def raise_open_file_limit(needed: int) -> None:
     """Let this process and its future children open this many files, or as many as are allowed."""
     if sys.platform != "win32":
         import resource
 
         soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-        if soft != resource.RLIM_INFINITY and soft < wanted:
-            limit = wanted if hard == resource.RLIM_INFINITY else min(wanted, hard)
+        if soft != resource.RLIM_INFINITY and soft < needed:
+            limit = needed if hard == resource.RLIM_INFINITY else min(needed, hard)
             with suppress(ValueError, OSError):  # macOS has a further limit, kern.maxfilesperproc
                 resource.setrlimit(resource.RLIMIT_NOFILE, (limit, hard))

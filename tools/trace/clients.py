@@ -154,7 +154,8 @@ class Processes:
     def opened(self, event: Opened, is_ours: bool = False) -> None:
         """Add a connection to its process. A process that reconnects keeps its identity."""
         new = Process.of_client(event.connection, event.name, event.library)
-        new.pid, new.user = event.pid, event.user
+        new.pid = event.pid
+        new.user = event.user
         new.is_foreign &= not is_ours
         process = self._find(new)
         if not process:
@@ -263,7 +264,8 @@ class Processes:
 
     def mark_publisher(self, event: Published) -> None:
         """Record where a message was published to."""
-        process, message = self.of(event.connection), event.message
+        process = self.of(event.connection)
+        message = event.message
         if process.role == "other" and process.is_foreign:
             process = self._identify_publisher(process, event)
         is_new = remember(process.exchanges, message.exchange)

@@ -39,7 +39,7 @@ def with_death(headers: Mapping | None, queue: str, rejected: bool) -> Mapping |
     if headers is None:
         return None
     death = {"queue": queue, "reason": "rejected" if rejected else "expired"}
-    earlier = [each for each in _deaths(headers) if each != death]
+    earlier = [entry for entry in _deaths(headers) if entry != death]
     return {**headers, "x-death": [death, *earlier]}
 
 
@@ -59,9 +59,13 @@ def _envelope(queue: BrokerQueue, routing_key: str, headers: Mapping | None) -> 
 
 def _left_without_reject(headers: Mapping | None) -> set[str]:
     """Return the queues that have dead-lettered the message although nobody had rejected it."""
-    return {str(each.get("queue")) for each in _deaths(headers) if each.get("reason") != "rejected"}
+    return {
+        str(death.get("queue")) for death in _deaths(headers) if death.get("reason") != "rejected"
+    }
 
 
 def _deaths(headers: Mapping | None) -> list[dict]:
     listed = (headers or {}).get("x-death")
-    return [each for each in listed if isinstance(each, dict)] if isinstance(listed, list) else []
+    return (
+        [death for death in listed if isinstance(death, dict)] if isinstance(listed, list) else []
+    )

@@ -19,7 +19,9 @@ class Deliveries:
         self._inference = inference
 
     def delivered(self, event: Delivered) -> None:
-        state, queue, headers = self._state, event.queue, event.message.headers
+        state = self._state
+        queue = event.queue
+        headers = event.message.headers
         process = state.processes.of(event.connection)
         state.processes.mark_consumer(process, queue)
         copy = self._take_copy(event, process)
@@ -46,7 +48,9 @@ class Deliveries:
 
     def _take_copy(self, event: Delivered, process: Process) -> Copy | None:
         """Return the copy that was delivered, or None if no more copies can be tracked."""
-        state, queue, message = self._state, event.queue, event.message
+        state = self._state
+        queue = event.queue
+        message = event.message
         # A stream keeps the messages that it delivers, so each delivery is a new copy.
         if not state.topology.is_stream(queue):
             if copy := self._find_copy(event):
@@ -66,8 +70,10 @@ class Deliveries:
 
     def _find_copy(self, event: Delivered) -> Copy | None:
         """Return the best match among the copies that are in the queue or may have reached it."""
-        state, headers = self._state, event.message.headers
-        attempt, replays = attempt_of(headers), replays_of(headers)
+        state = self._state
+        headers = event.message.headers
+        attempt = attempt_of(headers)
+        replays = replays_of(headers)
 
         def is_candidate(copy: Copy) -> bool:
             if copy.delivery and not copy.release_cause:

@@ -102,7 +102,8 @@ class Inference:
 
     def _compare(self, queue: str, counts: Counts, at: float) -> None:
         """Compare the count of one queue with the copies that are ready in it."""
-        copies, asked_at = self._copies.ready_in(queue), counts.asked_at
+        copies = self._copies.ready_in(queue)
+        asked_at = counts.asked_at
         missing = len(copies) - counts.ready[queue]
         for copy in copies:
             if not copy.due or copy.due >= asked_at:
@@ -124,10 +125,10 @@ class Inference:
             self._remove_missing(queue, counts.ready[queue], short_since, at)
 
     def _grace_s(self, queue: str) -> float:
-        found = self._state.topology.queues.get(queue)
-        if found and found.exclusive:
+        definition = self._state.topology.queues.get(queue)
+        if definition and definition.exclusive:
             return EXCLUSIVE_GRACE_S
-        may_be_quorum = not found or found.kind == "quorum"
+        may_be_quorum = not definition or definition.kind == "quorum"
         return RESTART_GRACE_S if queue in self._recovering and may_be_quorum else GRACE_S
 
     def _remove_missing(self, queue: str, ready: int, short_since: float, at: float) -> None:
@@ -136,11 +137,11 @@ class Inference:
         Copies that arrived after `short_since` are kept, because they may not be counted yet."""
         candidates = [copy for copy in self._copies.ready_in(queue) if copy.since < short_since]
         missing = max(0, len(candidates) - ready)
-        found = self._state.topology.queues.get(queue)
+        definition = self._state.topology.queues.get(queue)
         if queue in self._recovering:
             # A restart loses the copies with the fewest guarantees first, and of those the newest.
             candidates.sort(key=lambda copy: (sum((copy.persistent, copy.confirmed)), -copy.since))
-        elif found and found.rejects_when_full:
+        elif definition and definition.rejects_when_full:
             # Such a queue rejects the newest of the copies that arrived while it was full.
             candidates.sort(key=lambda copy: -copy.since if copy.exceeded_limit else 0)
         for copy in candidates[:missing]:
@@ -166,7 +167,8 @@ class Inference:
 
     def requeue(self, copy: Copy, at: float) -> None:
         """Put a released copy back in its queue."""
-        queue, cause = copy.queue, copy.release_cause
+        queue = copy.queue
+        cause = copy.release_cause
         if self._state.topology.is_dead_letter_queue(queue) and cause != "broker":
             self._state.enqueue(copy, queue, sentences.only_looked_at(copy.holder_name, queue), at)
             return
@@ -199,8 +201,8 @@ class Inference:
 
     def _is_at_delivery_limit(self, copy: Copy) -> bool:
         """Return whether one more failed delivery would exceed the limit of the copy's queue."""
-        found = self._state.topology.queues.get(copy.queue)
-        limit = found.delivery_limit if found else None
+        definition = self._state.topology.queues.get(copy.queue)
+        limit = definition.delivery_limit if definition else None
         return limit is not None and copy.failures >= limit
 
     # ------------------------------------------------------------ copies that leave a queue
@@ -219,33 +221,34 @@ class Inference:
 
     def _explain_departure(self, copy: Copy, at: float) -> Departure:
         """Use the arguments of its queue to explain why a copy has left it."""
-        queue, topology = copy.queue, self._state.topology
-        found = topology.queues.get(queue)
-        if not found:
+        queue = copy.queue
+        topology = self._state.topology
+        definition = topology.queues.get(queue)
+        if not definition:
             return self._explain_missing_queue(copy)
         if self.purged_at.get(queue, 0) >= copy.since:
             return Departure(sentences.purged(queue))
         targets = departures.dead_letter_targets(topology, copy)
-        if found.ttl_s and copy.since + found.ttl_s < at + TTL_MARGIN_S:
+        if definition.ttl_s and copy.since + definition.ttl_s < at + TTL_MARGIN_S:
             if targets and topology.is_retry_queue(queue):
-                return Departure(sentences.waited(found.ttl_s, targets, copy.attempt), targets)
-            return Departure(sentences.queue_ttl_expired(queue, found.ttl_s, targets), targets)
+                return Departure(sentences.waited(definition.ttl_s, targets, copy.attempt), targets)
+            return Departure(sentences.queue_ttl_expired(queue, definition.ttl_s, targets), targets)
         if copy.expires_s and copy.since + copy.expires_s < at + TTL_MARGIN_S:
             return Departure(sentences.message_ttl_expired(queue, copy.expires_s, targets), targets)
-        if found.delivery_limit is not None and copy.failures > found.delivery_limit:
+        if definition.delivery_limit is not None and copy.failures > definition.delivery_limit:
             cause = copy.release_cause or copy.last_release_cause
             why = sentences.over_limit(
-                copy.holder_name, cause, queue, found.delivery_limit, targets
+                copy.holder_name, cause, queue, definition.delivery_limit, targets
             )
             return Departure(why, targets)
         if queue in self._recovering and copy.since < self._restarted_at:
             why = sentences.lost_by_restart(queue, copy.persistent, copy.confirmed)
             loss = risks.UNCONFIRMED if copy.persistent else risks.TRANSIENT
             return Departure(why, state=LOST, loss=loss)
-        if found.rejects_when_full and copy.exceeded_limit:
+        if definition.rejects_when_full and copy.exceeded_limit:
             return departures.overflow(topology, copy)
         limit = max((other.exceeded_limit for other in self._copies.ready_in(queue)), default="")
-        if limit and not found.rejects_when_full:
+        if limit and not definition.rejects_when_full:
             return Departure(sentences.pushed_out(queue, limit, targets), targets)
         if self._state.unseen_consumers[queue]:
             return departures.unknown(sentences.taken_unseen(queue))

@@ -44,8 +44,12 @@ def links_of(
     names = rows | _retry_queues_in(queues)
     bindings = [
         *(Binding("", name, name) for name in sorted(names & addressed)),
-        *(each for each in topology.bindings if each.to_exchange or each.target in rows),
-        *(each for each in topology.alternate_bindings if each.target != UNKNOWN_EXCHANGE),
+        *(
+            binding
+            for binding in topology.bindings
+            if binding.to_exchange or binding.target in rows
+        ),
+        *(binding for binding in topology.alternate_bindings if binding.target != UNKNOWN_EXCHANGE),
     ]
     links = dict.fromkeys(link_of(binding, topology) for binding in bindings)
     return (*dead_lettering, *links)[:MAX_LINKS]
@@ -80,7 +84,9 @@ def exchanges_of(
     declared = {name for name in topology.exchanges if name and not name.startswith("amq.")}
     used = linked | set(filter(topology.has_exchange, published))
     retry_queues = _retry_queues_in(queues)
-    for_retries = {each.source for each in topology.bindings if each.target in retry_queues}
+    for_retries = {
+        binding.source for binding in topology.bindings if binding.target in retry_queues
+    }
     names = [*sorted(used), *sorted(declared - used - for_retries)][:MAX_EXCHANGES]
     return tuple(
         Exchange(name, topology.exchange_type(name) if topology.has_exchange(name) else "")

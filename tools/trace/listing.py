@@ -63,16 +63,16 @@ def probed_topology(
 
     Their arguments cannot be read. A consumer queue is assumed to be the kit's if the kit's retry
     queues for it exist too. Of any other queue, nothing is known but its name."""
-    found = list(filter(exists, [*CONSUMERS.values(), DEAD_LETTER_QUEUE]))
+    existing = list(filter(exists, [*CONSUMERS.values(), DEAD_LETTER_QUEUE]))
     of_the_kit = [
         queue
         for queue in CONSUMERS.values()
-        if queue in found
+        if queue in existing
         and all(exists(retry_queue(queue, delay_s)) for delay_s in settings.retry_delays)
     ]
     kit = assumed_topology(settings, asked_at, problem, *of_the_kit) if of_the_kit else Topology()
-    queues = {name: BrokerQueue(name, kind="") for name in found} | kit.queues
-    if DEAD_LETTER_QUEUE not in found:
+    queues = {name: BrokerQueue(name, kind="") for name in existing} | kit.queues
+    if DEAD_LETTER_QUEUE not in existing:
         queues.pop(DEAD_LETTER_QUEUE, None)
     return Topology(
         queues.values(), kit.exchanges, kit.bindings, asked_at=asked_at, problem=problem
@@ -115,7 +115,7 @@ def _list_queues(client: ManagementClient, vhost: str) -> list[dict]:
         return queues
     columns = f"name,policy,operator_policy,delivery_limit,{EFFECTIVE_POLICY}"
     full = {
-        each["name"]: each for each in client.request("GET", f"queues/{vhost}?columns={columns}")
+        queue["name"]: queue for queue in client.request("GET", f"queues/{vhost}?columns={columns}")
     }
     for queue in queues:
         details = full.get(queue["name"], {})
@@ -144,8 +144,12 @@ def _parse_queue(queue: dict[str, Any], policies: Policies) -> BrokerQueue:
         effective = {}  # It adds nothing, and may be from before the policy was edited.
     arguments = dict(queue["arguments"])
     for key, value in (*named.items(), *effective.items()):
-        own = arguments.setdefault(f"x-{key}", value)
-        if isinstance(own, int) and isinstance(value, int) and (0 <= value < own or own < 0):
+        declared = arguments.setdefault(f"x-{key}", value)
+        if (
+            isinstance(declared, int)
+            and isinstance(value, int)
+            and (0 <= value < declared or declared < 0)
+        ):
             arguments[f"x-{key}"] = value
     arguments.setdefault("x-delivery-limit", queue.get("delivery_limit"))
     return BrokerQueue(

@@ -44,8 +44,8 @@ def headers_match(
     matches = {
         None
         if headers is None or name in uncertain
-        else name in headers and _value_matches(_as_text(wanted), _as_text(headers[name]))
-        for name, wanted in arguments.items()
+        else name in headers and _value_matches(_as_text(expected), _as_text(headers[name]))
+        for name, expected in arguments.items()
         if name != "x-match" and (mode.endswith("-with-x") or not name.startswith("x-"))
     }
     needs_all = mode.startswith("all")
@@ -56,25 +56,25 @@ def headers_match(
     return None if None in matches else needs_all
 
 
-def _value_matches(wanted: Any, value: Any) -> bool | None:
+def _value_matches(expected: Any, value: Any) -> bool | None:
     """Compare an argument of a binding with the header of the same name."""
-    if wanted is None:  # An argument without a value asks only that the header is there.
+    if expected is None:  # An argument without a value asks only that the header is there.
         return True
-    if wanted == LISTED_VOID:
+    if expected == LISTED_VOID:
         return True if value == LISTED_VOID else None
-    if isinstance(wanted, str) and wanted.startswith(LISTED_BINARY):
+    if isinstance(expected, str) and expected.startswith(LISTED_BINARY):
         return None
-    if isinstance(wanted, (list, dict)):  # The broker compares the types of their items too.
+    if isinstance(expected, (list, dict)):  # The broker compares the types of their items too.
         return None if isinstance(value, (list, dict)) else False
-    if isinstance(wanted, bool) or isinstance(value, bool):
-        return wanted is value
+    if isinstance(expected, bool) or isinstance(value, bool):
+        return expected is value
     if isinstance(value, Decimal):  # A decimal is listed as a float with other digits.
-        return None if isinstance(wanted, (float, Decimal)) else False
+        return None if isinstance(expected, (float, Decimal)) else False
     if isinstance(value, datetime):  # Only 3.10 says that it is its number of seconds.
-        return None if isinstance(wanted, (int, float, datetime)) else False
-    if isinstance(wanted, float) or isinstance(value, float):  # Only 3.10 says that 1 is 1.0.
-        return None if wanted == value else False
-    return bool(wanted == value)
+        return None if isinstance(expected, (int, float, datetime)) else False
+    if isinstance(expected, float) or isinstance(value, float):  # Only 3.10 says that 1 is 1.0.
+        return None if expected == value else False
+    return bool(expected == value)
 
 
 def _as_text(value: Any) -> Any:

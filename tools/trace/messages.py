@@ -75,10 +75,12 @@ class SubjectCache:
 def subject_of(message: Message) -> Subject:
     """Decode the event in a message."""
     properties = SimpleNamespace(headers=message.headers, message_id=message.id)
-    name = problem = ""
+    name = ""
+    problem = ""
     try:
         event = decode(message.body, properties)
-        event_id, name = event.id, event.nombre
+        event_id = event.id
+        name = event.nombre
     except MalformedEvent as error:
         event_id = id_of(message.body, properties)
         if len(message.body) < MAX_BODY_BYTES:  # Otherwise the capture may have truncated it.
@@ -101,7 +103,8 @@ def preview(message: Message) -> str:
 def failure_in(message: Message) -> Failure | None:
     """Return the failure headers, or None unless a consumer of the kit republished the message."""
     headers = message.headers
-    queue, consumer = headers.get("x-source-queue"), headers.get("x-consumer")
+    queue = headers.get("x-source-queue")
+    consumer = headers.get("x-consumer")
     if message.exchange or not isinstance(queue, str) or not isinstance(consumer, str):
         return None
     error_type = str(headers.get("x-error-type") or "")

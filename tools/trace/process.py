@@ -40,7 +40,9 @@ LANGUAGES = {
     "lapin": "Rust",
 }
 # What a process without a connection name is called, by the first thing that it does
-UNKNOWN_ROLE, CONSUMER, PUBLISHER = "programa", "consumidor", "publicador"
+UNKNOWN_ROLE = "programa"
+CONSUMER = "consumidor"
+PUBLISHER = "publicador"
 
 
 @dataclass(eq=False)
@@ -73,7 +75,8 @@ class Process:
         """Return a new process, given these fields of an Opened event."""
         process = cls(f"p{connection}", language=LANGUAGES.get(library or name, ""))
         if name not in ("", library, *LANGUAGES):
-            process.label, process.is_named = displayable(name, MAX_NAME), True
+            process.label = displayable(name, MAX_NAME)
+            process.is_named = True
             process.is_foreign = name not in KIT_NAMES
         return process
 

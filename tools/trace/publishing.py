@@ -106,7 +106,8 @@ class Publishing:
 
         A queue that has delivered the message counts too, because it may have been deleted before
         it was listed."""
-        state, message = self._state, event.message
+        state = self._state
+        message = event.message
         if _is_direct_reply(event):
             return {}
         if paths := state.topology.paths(message.exchange, message.routing_key, message.headers):
@@ -139,7 +140,8 @@ class Publishing:
         )
         copies: list[Copy] = []
         for queue, path in paths.items():
-            copy, first = first, None  # Only the first queue gets the existing copy.
+            copy = first
+            first = None  # Only the first queue gets the existing copy.
             if not copy and self._state.copies.has_capacity(queue):
                 copy = self._create_copy(event, copies[0].id if copies else "")
                 if copy and shows_exchange:
@@ -187,16 +189,21 @@ class Publishing:
     def _route_copy(self, copy: Copy, queue: str, event: Published) -> None:
         """Put the copy in its queue, or keep it at the exchange if the outcome is still open."""
         state = self._state
-        found = state.topology.queues.get(queue)
-        if found:
-            copy.exceeded_limit = self._limit_exceeded_by(copy, found)
+        definition = state.topology.queues.get(queue)
+        if definition:
+            copy.exceeded_limit = self._limit_exceeded_by(copy, definition)
         if state.topology.alarm or event.connection in self._blocked_connections:
             copy.queue = queue
             self._block(copy, event, event.at)
         elif queue in state.topology.omitted:
             copy.location = "exchange"
             self._lose_track(copy, sentences.in_omitted_queue(queue), event.at)
-        elif found and found.rejects_when_full and copy.exceeded_limit and event.delivery_tag:
+        elif (
+            definition
+            and definition.rejects_when_full
+            and copy.exceeded_limit
+            and event.delivery_tag
+        ):
             copy.queue = queue  # The confirm will show whether the queue accepted it.
             if not copy.state:
                 self._show_at_exchange(copy, event)
@@ -235,7 +242,8 @@ class Publishing:
         subject = self._state.subjects.of(message)
         process = self._state.processes.of(event.connection)
         copy = self._state.copies.create(subject, message, event.persistent, process)
-        copy.publisher, copy.first_copy = process.id, first_copy
+        copy.publisher = process.id
+        copy.first_copy = first_copy
         copy.attempt = attempt_of(message.headers)
         copy.replays = replays_of(message.headers)
         copy.mandatory = event.mandatory
@@ -245,7 +253,8 @@ class Publishing:
         return copy
 
     def _show_at_exchange(self, copy: Copy, event: Published) -> None:
-        process, exchange = self._state.processes.of(event.connection), event.message.exchange
+        process = self._state.processes.of(event.connection)
+        exchange = event.message.exchange
         if process.is_foreign or exchange not in ("", EXCHANGE):
             why = sentences.published_with_key(process.name, exchange, copy.key)
         else:
@@ -257,7 +266,8 @@ class Publishing:
         self, event: Published, queue: str, path: list[Binding], is_duplicate: bool
     ) -> str:
         """Return the sentence that says why the message enters this queue."""
-        message, topology = event.message, self._state.topology
+        message = event.message
+        topology = self._state.topology
         if failure := failure_in(message):
             if topology.is_dead_letter_queue(queue) or not topology.ttl_s(queue):
                 return sentences.dead(failure)
@@ -346,10 +356,12 @@ class Publishing:
         """Take the connection's last message back to the exchange.
 
         If the tracker did not know about the alarm yet, it has enqueued that message too early."""
-        own = [recent for recent in self._recent if recent[0].connection == event.connection]
-        if not own:
+        of_connection = [
+            recent for recent in self._recent if recent[0].connection == event.connection
+        ]
+        if not of_connection:
             return
-        publish, copies = own[-1]
+        publish, copies = of_connection[-1]
         if publish.at <= event.at - MAX_BLOCK_DELAY_S:
             return
         for copy in copies:
@@ -380,7 +392,8 @@ class Publishing:
                     self._confirm_copy(copy, event)
 
     def _confirm_copy(self, copy: Copy, event: Confirmed) -> None:
-        state, publisher = self._state, self._publisher_name(event)
+        state = self._state
+        publisher = self._publisher_name(event)
         if copy.state == PUBLISHED and copy.exceeded_limit and not event.confirmed:
             state.depart(copy, departures.overflow(state.topology, copy, publisher), event.at)
             return

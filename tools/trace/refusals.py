@@ -85,7 +85,8 @@ class Refusal(NamedTuple):
         """Return the sentences for the page. They are empty once the queue in the way is gone.
 
         `login` is a user and a password that the broker accepts and that anybody may see."""
-        declaration, reply_text = self.event.declaration, self.event.text
+        declaration = self.event.declaration
+        reply_text = self.event.text
         opening = f"El broker rechazó a {self.program} con el código {self.event.code}:"
         if login and re.search(REFUSED_LOGIN, reply_text):
             user, password = login
@@ -120,11 +121,11 @@ def _differences(queue: BrokerQueue, declaration: Declaration, reported: str) ->
 
     The broker reports only the first difference that it finds, whose name is `reported`."""
     existing = _properties(queue, queue.declared_arguments) | {"x-queue-type": queue.kind}
-    wanted = {"x-queue-type": "classic"} | _properties(declaration, declaration.arguments)
+    requested = {"x-queue-type": "classic"} | _properties(declaration, declaration.arguments)
     different = [
         name
         for name in dict.fromkeys((*COMPARED, reported))
-        if _as_text(existing.get(name)) != _as_text(wanted.get(name))
+        if _as_text(existing.get(name)) != _as_text(requested.get(name))
     ]
     present = [f"{name} = «{_as_text(existing[name])}»" for name in different if name in existing]
     absent = [displayable(name, MAX_TEXT) for name in different if name not in existing]

@@ -32,7 +32,9 @@ class Republishing:
 
     def mark_kit_original(self, event: Published) -> Copy | None:
         """Return the original of a retry, a dead letter or a replay that common/ has published."""
-        state, message, target = self._state, event.message, event.message.routing_key
+        state = self._state
+        message = event.message
+        target = event.message.routing_key
         process = state.processes.of(event.connection)
         failure = failure_in(message)
         if failure:
@@ -69,7 +71,8 @@ class Republishing:
 
     def may_be_retry(self, event: Published) -> bool:
         """Return False if mark_foreign_original() will find nothing. This needs no topology."""
-        process, message = self._state.processes.of(event.connection), event.message
+        process = self._state.processes.of(event.connection)
+        message = event.message
         if not process.is_foreign or process.role == "publisher" or failure_in(message):
             return False
         message_id = self._state.subjects.of(message).id
@@ -118,7 +121,8 @@ class Republishing:
         self, event: Published, sender: Process, targets: Collection[str]
     ) -> Copy | None:
         """Return the oldest copy that fits, or None if copies of several consumers do."""
-        copies, message = self._state.copies, event.message
+        copies = self._state.copies
+        message = event.message
         message_id = self._state.subjects.of(message).id
         body_hash = hash(message.body)
         just_acked = [copy for copy in copies.last_acked if event.at < copy.since + MAX_ACK_LEAD_S]

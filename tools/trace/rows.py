@@ -43,14 +43,14 @@ class Rows:
         with_own_row = self._queues_with_own_row(topology)
         rows = []
         retries: dict[str, list[Queue]] = {}
-        for found in sorted(topology.queues.values(), key=lambda queue: queue.ttl_s):
-            name = found.name
+        for definition in sorted(topology.queues.values(), key=lambda queue: queue.ttl_s):
+            name = definition.name
             queue = Queue(
                 name=name,
                 ready=max(0, ready[name]),
                 unacked=unacked[name],
-                delay_s=found.ttl_s if topology.is_retry_queue(name) else 0.0,
-                kind=found.kind,
+                delay_s=definition.ttl_s if topology.is_retry_queue(name) else 0.0,
+                kind=definition.kind,
                 kit=topology.is_kit_queue(name),
                 dead_letters=topology.receives_dead_letters(name),
             )

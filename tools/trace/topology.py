@@ -215,8 +215,11 @@ class Topology:
 
         A requeued message is then not ready for a while, and no count includes it (docs/facts.md,
         broker 19)."""
-        found = self.queues.get(queue)
-        return bool(found and found.arguments.get("x-delayed-retry-type", "disabled") != "disabled")
+        definition = self.queues.get(queue)
+        return bool(
+            definition
+            and definition.arguments.get("x-delayed-retry-type", "disabled") != "disabled"
+        )
 
     def is_stream(self, queue: str) -> bool:
         return queue in self.queues and self.queues[queue].kind == "stream"

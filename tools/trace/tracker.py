@@ -203,7 +203,8 @@ class Tracker:
         self, event: events.Closed | events.ChannelClosed | events.Cancelled
     ) -> None:
         """Forget the consumers that end with this event, and note the queues that end with them."""
-        processes, removals = self.state.processes, self.state.removals
+        processes = self.state.processes
+        removals = self.state.removals
         consumed = processes.consumer_counts().keys()
         if isinstance(event, events.Closed):
             processes.closed(event)
@@ -217,9 +218,11 @@ class Tracker:
     def _closed(self, event: events.Closed | events.ChannelClosed) -> None:
         """Release the unacknowledged deliveries, and stop waiting for publisher confirms."""
         if isinstance(event, events.ChannelClosed):
-            channel, cause = event.channel, "channel"
+            channel = event.channel
+            cause = "channel"
         else:
-            channel, cause = None, self.state.processes.cause_of(event)
+            channel = None
+            cause = self.state.processes.cause_of(event)
         unacked = self.state.copies.unacked_on(event.connection, channel)
         self.inference.release(unacked, cause, event.at)
         self._publishing.closed(event.at, event.connection, channel)

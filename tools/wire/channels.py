@@ -345,7 +345,8 @@ class ChannelDecoder:
         if not pending or not pending.add_frame(frame_type, payload, length):
             return
         del self._partial[from_client]
-        method, message = pending.method, pending.to_message()
+        method = pending.method
+        message = pending.to_message()
         match method:
             case Basic.Publish():
                 self._unconfirmed.add(pending.delivery_tag, has_event=True)

@@ -91,7 +91,10 @@ class ConnectionDecoder:
     def __init__(self, emitter: Emitter, connection: int) -> None:
         self._emitter = emitter
         self._connection = connection
-        self._name = self._library = self._user = self._vhost = ""
+        self._name = ""
+        self._library = ""
+        self._user = ""
+        self._vhost = ""
         self._pid = 0
         self._needs_closed_event = False  # Opened or Unreadable was emitted, and Closed was not.
         self._is_finished = False  # Further frames are ignored.

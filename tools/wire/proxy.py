@@ -208,7 +208,11 @@ class AmqpProxy:
         """Wait for the connections up to this number to close, and cut those that do not."""
 
         def still_open() -> list[ProxiedConnection]:
-            return [each for each in list(self._connections) if each.number <= last_number]
+            return [
+                connection
+                for connection in list(self._connections)
+                if connection.number <= last_number
+            ]
 
         wait_until(lambda: not still_open(), timeout_s)
         for connection in still_open():
