@@ -21,7 +21,11 @@ from terminal.urls import BrokerUrl
 from users_service import TABLES
 
 # The larger sizes. In a bench with fewer than EVENTS events, they shrink in proportion.
-AWAY_S, HELD_ROWS, DENIED_ROWS, STORED_ROWS, REQUESTS = 70, 20_000, 1_000, 500_000, 1_000
+AWAY_S = 70
+HELD_ROWS = 20_000
+DENIED_ROWS = 1_000
+STORED_ROWS = 500_000
+REQUESTS = 1_000
 FEWEST_REQUESTS = 50  # they must take some ticks of the CPU's clock
 VHOST = "backlog"
 

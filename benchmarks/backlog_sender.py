@@ -19,9 +19,12 @@ from urllib.parse import urlsplit
 from common import OutboxSender, Settings, connect
 
 NAME = "backlog"  # of the topic exchange, and of its queue
-GOOD, OTHER = "good", "other"  # routing keys; only GOOD is bound from the start, and permitted
+# Routing keys. Only GOOD is permitted, and bound from the start.
+GOOD = "good"
+OTHER = "other"
 BODY = b"x" * 250  # about the size of the kit's event
-AWAY_ROWS, AWAY_BODY = 200, b"x" * 50_000
+AWAY_ROWS = 200
+AWAY_BODY = b"x" * 50_000
 DENIED_S = 40  # the longest wait for the row behind the denied ones
 
 
@@ -128,7 +131,8 @@ def denied(settings: Settings, folder: Path, rows: float) -> dict:
 
 def stopwatch() -> Callable[[], dict]:
     """Return a function that gives the CPU time of all threads, and the time, from now on."""
-    cpu_s, started_at = time.process_time(), time.monotonic()
+    cpu_s = time.process_time()
+    started_at = time.monotonic()
     return lambda: {"cpu_s": time.process_time() - cpu_s, "seconds": time.monotonic() - started_at}
 
 

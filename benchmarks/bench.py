@@ -116,7 +116,7 @@ def board(bench: Bench) -> dict:
     kept = [with_it / alone for alone, with_it in zip(*rates.values())]
     return {
         "events": bench.events,
-        **{f"{name} the board, events/s": list(map(round, each)) for name, each in rates.items()},
+        **{f"{name} the board, events/s": list(map(round, runs)) for name, runs in rates.items()},
         "kept with it, median": round(statistics.median(kept), 2),
         "board and relay, MB at most": round(max(peaks)),
     }

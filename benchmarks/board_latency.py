@@ -80,7 +80,8 @@ def main(argv: list[str] | None = None) -> int:
 
 def stream_latency_ms() -> float:
     """Return the median time from Log.add() until a client of the server has the entry."""
-    log, snapshot = Log(), Snapshot(0, 0, "up", "", (), ())
+    log = Log()
+    snapshot = Snapshot(0, 0, "up", "", (), ())
     log.add(snapshot)
     delays_s = []
     with Server(0, log, lambda request: "") as server:

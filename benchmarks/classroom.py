@@ -42,7 +42,8 @@ class Listeners:
     """The consumers of the whole class. `arrived` counts their deliveries from the teacher."""
 
     def __init__(self, classroom: Classroom) -> None:
-        self._classroom, self.arrived = classroom, threading.Semaphore(0)
+        self._classroom = classroom
+        self.arrived = threading.Semaphore(0)
         self.connections: list[SyncChannel] = []
 
     def start(self) -> None:
@@ -50,13 +51,14 @@ class Listeners:
             list(laptops.map(self._start, self._classroom.students))
 
     def _start(self, student: Student) -> None:
-        own = config.load({"RABBITMQ_URL": self._classroom.url(student)})
+        student_settings = config.load({"RABBITMQ_URL": self._classroom.url(student)})
         for queue in CONSUMERS.values():
-            channel = self._channel(own)
-            exchange.declare(channel, own, queue)
+            channel = self._channel(student_settings)
+            exchange.declare(channel, student_settings, queue)
             channel.basic_consume(queue, lambda *_: None)
         in_class = config.load({"RABBITMQ_URL": self._classroom.url(student, CLASS_VHOST)})
-        channel, name = self._channel(in_class), ephemeral_queue(in_class, "email_queue")
+        channel = self._channel(in_class)
+        name = ephemeral_queue(in_class, "email_queue")
         channel.queue_declare(name, exclusive=True)
         channel.queue_bind(name, EXCHANGE)
         channel.basic_consume(name, lambda *_: self.arrived.release(), auto_ack=True)

@@ -22,7 +22,8 @@ BARE_LOOPS = sys.executable, HERE / "peers" / "letters_with_pika.py"
 
 def letters(bench: Bench) -> dict:
     """Dead letters counted, exported and replayed, by the kit and by a bare pika loop."""
-    count, file = bench.events, bench.folder / "fallidos.jsonl"
+    count = bench.events
+    file = bench.folder / "fallidos.jsonl"
     peaks: dict[tuple[str, str], float] = defaultdict(float)
 
     def rate(action: str, name: str) -> float:
@@ -32,7 +33,8 @@ def letters(bench: Bench) -> dict:
             fill_dead_letters(bench, count)
         file.unlink(missing_ok=True)
         target = [file] if action == "export" else []
-        kit, bare = (SCRIPT, f"--{action}"), (*BARE_LOOPS, bench.node.url, count, action)
+        kit = (SCRIPT, f"--{action}")
+        bare = (*BARE_LOOPS, bench.node.url, count, action)
         started_at = time.monotonic()
         peak = peak_mb(bench, *(kit if name == report.KIT else bare), *target)
         seconds = time.monotonic() - started_at
@@ -54,12 +56,13 @@ def letters(bench: Bench) -> dict:
         races[action].run(name, rate, action, name)
     for (action, name), peak in peaks.items():
         races[action].add(name, dict, {"peak_mb": peak})
-    found: dict[str, object] = {"dead letters": count}
+    results: dict[str, object] = {"dead letters": count}
     for action, race in races.items():
-        found[action] = rows = race.results()
-        found[f"{action}, MB at most"] = rows[report.KIT]["peak_mb"]
-        found[f"{action}, messages/s"] = rows[report.KIT]["events_per_s"]
-    return found
+        rows = race.results()
+        results[action] = rows
+        results[f"{action}, MB at most"] = rows[report.KIT]["peak_mb"]
+        results[f"{action}, messages/s"] = rows[report.KIT]["events_per_s"]
+    return results
 
 
 def fill_dead_letters(bench: Bench, count: int) -> None:
@@ -76,7 +79,8 @@ def fill_dead_letters(bench: Bench, count: int) -> None:
 
 
 def headers_after_last_attempt(delays: tuple[float, ...]) -> dict | None:
-    copy, error = pika.BasicProperties(), SimulatedFailure("falla siempre")
+    copy = pika.BasicProperties()
+    error = SimulatedFailure("falla siempre")
     for delay in (*delays, None):
         _, copy = failed_copy(
             copy, error, delay, consumer="loyalty", source_queue=QUEUE, failed_at=now()

@@ -35,7 +35,9 @@ from tools.brokers.node import Node
 from tools.brokers.probes import answers_amqp
 from tools.system.ports import free_port
 
-EACH, MULTIPLE = "each", "multiple"  # the modes of the programs in peers/
+# The modes of the programs in peers/
+EACH = "each"
+MULTIPLE = "multiple"
 SLOW_SHARE = 60  # a program that waits at each event handles 1/60 of a round's events
 FLOW_SHARE = 6  # the flow, with its three consumers, handles 1/6 of them
 FLOW_PEERS = ("aio-pika", "kombu")
@@ -54,7 +56,8 @@ def apart(bench: Bench) -> dict:
     """The same, with broker and publisher on one CPU each, as on two machines."""
     if sys.platform != "linux" or len(os.sched_getaffinity(0)) < 2:
         return {}
-    first, second, *_ = all_cpus = sorted(os.sched_getaffinity(0))
+    all_cpus = sorted(os.sched_getaffinity(0))
+    first, second, *_ = all_cpus
 
     def pin(broker_cpus: Iterable[int], own_cpus: Iterable[int]) -> None:
         for thread in Path(f"/proc/{bench.node.pid}/task").iterdir():
@@ -77,13 +80,13 @@ def publish_rates(bench: Bench, peers: list[Peer]) -> dict:
         bench.purge()
         before = cpu_us(bench.node)
         if peer:
-            found = count / bench.peer_seconds(peer, "publish", count, bench.body)
+            rate = count / bench.peer_seconds(peer, "publish", count, bench.body)
         else:
-            found = bench.publish_rate()
+            rate = bench.publish_rate()
         after = cpu_us(bench.node)
         costs[name].append([(end - start) / count for end, start in zip(after, before)])
         bench.expect(count, name)
-        return found
+        return rate
 
     def median_costs(name: str) -> dict:
         medians = (round(statistics.median(cost)) for cost in zip(*costs[name]))
@@ -204,7 +207,8 @@ def outbox(bench: Bench) -> dict:
 
 
 def outbox_rate(bench: Bench, racer: Racer) -> float:
-    peer, count = racer.peer, bench.events
+    peer = racer.peer
+    count = bench.events
     bench.purge()
     with bench.state() as folder:
         if not peer:

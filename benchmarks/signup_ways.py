@@ -30,7 +30,8 @@ def with_a_connection_each(settings: Settings) -> Publish:
         with pika.BlockingConnection(pika.URLParameters(settings.urls[0])) as connection:
             channel = connection.channel()
             channel.exchange_declare(settings.exchange, "fanout", durable=True)
-            body, properties = events.encode(event), events.properties(event, 2)
+            body = events.encode(event)
+            properties = events.properties(event, 2)
             channel.basic_publish(settings.exchange, "", body, properties)
 
     return publish

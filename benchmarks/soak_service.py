@@ -13,7 +13,8 @@ from tests.support.running import Running
 from tools.system.ports import accepts
 
 USER = {"nombre": "Juan", "email": "juan@eco.com"}
-LARGE_EVENTS, LARGE_BYTES = 200, 50_000  # one round of the sender is then 10 MB
+LARGE_EVENTS = 200
+LARGE_BYTES = 50_000  # one round of the sender is then 10 MB
 REQUEST_TIMEOUT_S = 60
 
 

@@ -18,7 +18,9 @@ from typing import Any
 import pika
 
 QUEUE = "dead_letter_queue"
-PREFETCH, WINDOW = 5000, 1000  # as the kit
+# The same values as in the kit
+PREFETCH = 5000
+WINDOW = 1000
 
 
 def look(url: str, count: int, see: Callable[[dict, bytes], object]) -> None:
@@ -94,8 +96,11 @@ def replay(url: str, count: int) -> None:
             nonlocal count
             if not isinstance(frame.method, pika.spec.Basic.Ack):
                 sys.exit("a copy was refused")
-            tag, multiple = frame.method.delivery_tag, frame.method.multiple
-            confirmed = {each for each in unconfirmed if each <= tag} if multiple else {tag}
+            tag = frame.method.delivery_tag
+            multiple = frame.method.multiple
+            confirmed = (
+                {sent_tag for sent_tag in unconfirmed if sent_tag <= tag} if multiple else {tag}
+            )
             channel.basic_ack(tag, multiple)
             unconfirmed.difference_update(confirmed)
             count -= len(confirmed)

@@ -17,7 +17,8 @@ from coolamqp.objects import Message, MessageProperties, NodeDefinition, Queue
 
 def connect(url):
     """The cluster, and the seconds of its start, mostly a sleep: they are not counted."""
-    parts, started = urlsplit(url), time.perf_counter()
+    parts = urlsplit(url)
+    started = time.perf_counter()
     cluster = Cluster(
         NodeDefinition(
             host=parts.hostname,

@@ -27,7 +27,9 @@ from ecomarket import ledger
 from ecomarket.database import open_database
 from ecomarket.events import decode, encode, user_created
 
-PREFETCH, WINDOW = 200, 1000  # as the kit
+# The same values as in the kit
+PREFETCH = 200
+WINDOW = 1000
 BATCH = 100  # half of what is prefetched: the other half arrives meanwhile
 HANDLERS = {
     "loyalty": loyalty.open_account,
@@ -43,15 +45,18 @@ class Acks:
     """A consumer that only acks. batch: events in a commit, which are acked together."""
 
     def __init__(self, count: int, batch: int, consumer: str = "loyalty"):
-        self.queue, self.batch = f"{consumer}_queue", batch
-        self.pending, self.left = 0, count
+        self.queue = f"{consumer}_queue"
+        self.batch = batch
+        self.pending = 0
+        self.left = count
 
     @property
     def full(self) -> bool:
         return self.pending >= self.batch
 
     def do(self, body: bytes) -> None:
-        self.pending, self.left = self.pending + 1, self.left - 1
+        self.pending = self.pending + 1
+        self.left = self.left - 1
 
     def commit(self) -> None:
         self.pending = 0
@@ -86,7 +91,9 @@ class Repeated:
     """A publisher without an outbox. window: how many events may wait for their confirms."""
 
     def __init__(self, count: int, window: int, body: bytes = b""):
-        self.count, self.window, self.body = count, window, body
+        self.count = count
+        self.window = window
+        self.body = body
 
     def events(self) -> Iterator[tuple[str, bytes]]:
         return ((str(number), self.body) for number in range(self.count))
