@@ -1,73 +1,108 @@
-"""The one loop that sends messages, matches the broker's answers with them, and sends again.
+"""The loop that sends messages, matches the broker's answers with them, and sends again.
 
-A message is first in _unsent, and then in _sent until its answer. After a lost connection, those
-of _sent are published again, so they may arrive twice. Whichever thread waits for an answer turns
-the loop with poll(); pika's thread gives each answer to its message."""
+A message waits in _unsent, and then in _sent until its confirm; _message.py has its states. After
+a lost connection, the messages of _sent are published again, so they may arrive twice.
+
+The loop has no thread of its own. Whichever thread waits for an answer calls poll(), which connects
+and declares. pika's thread writes the messages, and gives each answer to its message.
+"""
 
 import logging
 import time
 from collections.abc import Callable
+from enum import Enum, auto
 from functools import partial
 from itertools import chain
 from threading import Event, RLock
 from typing import Any
 
+import pika
 from pika.spec import Basic
 
 from ._in_flight import InFlight
-from ._message import ACK, NACK, RETURN, TIMEOUT, Message
+from ._message import NACK, Message
 from ._waiting import POLL_S, breakable
 from .connection import LOST, Broker, Channel, Connection
 from .errors import BrokerRefuses, ChannelLost, require_result
 from .settings import Settings
 
-CONFIRM_TIMEOUT_S = 10  # without an ack: a new connection (docs/facts.md, broker 13 and 24)
+# After so long without an ack, the loop opens a new connection (docs/facts.md, broker 13 and 24).
+CONFIRM_TIMEOUT_S = 10
 AGAIN_S = 0.5  # the pause before a message is sent again
+NOT_FOUND = 404  # the code with which the broker closes a channel that publishes to no exchange
 log = logging.getLogger(__name__)
 
 
-def _needs_same_permission(message: Message, other: Message) -> bool:
-    """A permission is for an exchange and for routing keys, of which a header may add more."""
-    return (
-        message.exchange == other.exchange
-        and message.routing_key == other.routing_key
-        and message.properties.headers == other.properties.headers
-    )
+class ChannelState(Enum):
+    """What has to happen before the next message is published."""
+
+    DISCONNECTED = auto()  # The loop has to open a new connection.
+    MUST_DECLARE = auto()  # The loop has to call declare(channel) again.
+    READY = auto()
 
 
 class ConfirmLoop:
-    """Any thread may call it. declare(channel) runs on each new connection."""
+    """Publishes messages until each has an answer. Any thread may call it.
 
-    def __init__(self, settings: Settings, declare: Callable[[Channel], object], quiet: bool):
-        self.broker, self._declare = Broker(settings, quiet=quiet), declare
-        self.connection: Connection | None = None  # the newest, also after its end
-        self.error: Exception | None = None  # of the messages that do not own theirs
-        self._sending = RLock()  # held during a connect, too
-        self._lock = RLock()  # of the messages; never held for long
+    declare(channel) runs on each new connection. `quiet` is passed on to the Broker."""
+
+    def __init__(
+        self, settings: Settings, declare: Callable[[Channel], object], quiet: bool
+    ) -> None:
+        self.broker = Broker(settings, quiet=quiet)
+        self.connection: Connection | None = None  # the newest one, even after it has closed
+        self.error: Exception | None = None  # for the messages that do not own their errors
+        self._declare = declare
+        self._sending = RLock()  # One thread at a time connects, declares and sends.
+        self._lock = RLock()  # It guards the state and the messages, and is never held for long.
+        self._state = ChannelState.DISCONNECTED
         self._unsent: list[Message] = []
         self._sent = InFlight()
-        self._is_connected = self._has_answered = self._must_declare = False
-        self._pause_until = self._silent_since = 0.0  # of time.monotonic()
-        self._written_by = 0.0  # until then, _write() is about to run and takes all that waits
+        # poll() sends nothing before these two times, which are of time.monotonic().
+        self._pause_until = 0.0
+        self._write_expected_until = 0.0  # A _write() is scheduled, and will take all that waits.
+
+    # ------------------------------------------------------------ what the publishers call
 
     @property
     def blocked(self) -> bool:
+        """Whether the broker has stopped reading because of an alarm."""
         connection = self.broker.connection
-        return bool(self._is_connected and connection and connection.blocked)
+        return bool(self._is_connected() and connection and connection.blocked)
 
     def is_idle(self) -> bool:
+        """Return whether no caller waits for a message any more."""
         with self._lock:
             return all(message.abandoned for message in chain(self._sent, self._unsent))
 
-    def add(self, messages: list[Message], pause: bool = False) -> None:
-        """Send them at the next turn of the loop, which may come after a pause."""
-        if pause:
-            self._pause_until = time.monotonic() + AGAIN_S
+    def add(self, messages: list[Message]) -> None:
+        """Let the messages wait for the next poll()."""
         with self._lock:
+            for message in messages:
+                message.mark_unsent()
             self._unsent += messages
+
+    def pause(self) -> None:
+        """Send nothing for a moment, so that a queue that refuses messages can recover."""
+        self._pause_until = time.monotonic() + AGAIN_S
+
+    def poll(self, answered: Event, give_up: Callable[[], bool], timeout_s: float = POLL_S) -> None:
+        """Send what waits, on a new connection if the last one is lost. Then wait for an answer."""
+        is_due = time.monotonic() > max(self._pause_until, self._write_expected_until)
+        if is_due and self._sending.acquire(timeout=timeout_s):  # Another thread may be connecting.
+            try:
+                if not self.is_idle():
+                    self._send(lambda: self.is_idle() or give_up())
+            except Exception as error:
+                self._fail(error)
+            finally:
+                self._sending.release()
+        if timeout_s and answered.wait(timeout_s):
+            answered.clear()
 
     def confirm(self, messages: list[Message], gives_up: Callable[[float], bool]) -> None:
         """Wait for the answers of messages that were added, and abandon those that get none.
+
         gives_up(since) says whether the wait since the last answer has been too long."""
         try:
             for message in messages:
@@ -80,191 +115,234 @@ class ConfirmLoop:
             for message in messages:
                 message.abandoned = True
             if not all(message.answer for message in messages):
-                self._drop_abandoned()  # or they would pile up while the broker is away
-
-    def reconnect(self) -> None:
-        """Publish the next message on a new connection."""
-        with self._lock:
-            self._take_back()
-
-    def declare_again(self) -> None:
-        """Run declare(channel) before the next message is published."""
-        self._must_declare = True
-
-    def poll(self, answered: Event, give_up: Callable[[], bool], timeout_s: float = POLL_S) -> None:
-        """Send what waits, on a new connection if the last one is lost. Then wait for an answer."""
-        is_due = time.monotonic() > max(self._pause_until, self._written_by)
-        if is_due and self._sending.acquire(timeout=timeout_s):  # another thread may be connecting
-            try:
-                if not self.is_idle():
-                    self._send(lambda: self.is_idle() or give_up())
-            except Exception as error:
-                self._fail(error)
-            finally:
-                self._sending.release()
-        if timeout_s and answered.wait(timeout_s):
-            answered.clear()
+                self._drop_abandoned()  # Otherwise they would pile up while the broker is away.
 
     def time_out(self, messages: list[Message]) -> None:
         """Answer TIMEOUT for those that have no answer. The next message gets a new connection."""
         with self._lock:
             for message in messages:
-                message.answer = message.answer or TIMEOUT
-                message.answered.set()
-            self._take_back()
+                message.time_out()
+                message.wake_caller()
+            self.reconnect()
 
     def close(self) -> None:
-        """An answer that comes during the close still counts."""
+        """Close the connection. An answer that arrives meanwhile still counts."""
         with self._sending:
             self.broker.close()
 
-    def _send(self, give_up: Callable[[], bool]) -> None:
-        try:
-            with self._lock:  # if all have timed out, another node may answer sooner
-                is_stale = self._sent and all(message.abandoned for message in self._sent)
-            if is_stale or not (self._is_connected and self.broker.connection):
-                self._connect(give_up)
-            self.broker.check()
-            self._check_silence()
-            if self._unsent and not self.blocked:  # in an alarm pika would keep them in memory
-                self._publish(give_up)
-        except LOST as error:
-            self._is_connected = False
-            # An exchange that was deleted later is declared again by the next connection.
-            not_found = getattr(error.__cause__, "reply_code", 0) == 404  # of a publish
-            if not_found and self._sent and not self._has_answered:
-                raise BrokerRefuses(f"{error}: declare it first", "exchange") from error
-            self._pause_until = time.monotonic() + self.broker.lost(error)
+    # ------------------------------------------------------------ the transitions of the channel
 
-    def _connect(self, give_up: Callable[[], bool]) -> None:
-        sent = InFlight()  # of this channel alone: a late answer finds no message
-
-        def prepare(connection: Connection, channel: Channel) -> None:
-            require_result(self._declare(channel))
-            connection.watch_alarms()
-            channel.add_on_return_callback(lambda _, *frame: self._on_return(sent, *frame))
-            channel.confirm_delivery(lambda frame: self._dispatch(sent, frame.method))
-
-        self._is_connected = False
-        self.broker.connect(prepare, give_up)
+    def reconnect(self) -> None:
+        """Give the channel up. What has no answer yet is sent again on the next connection."""
         with self._lock:
-            self._take_back()
+            self._state = ChannelState.DISCONNECTED
+            messages = chain(self._sent, self._unsent)
+            unanswered = [message for message in messages if not message.answer]
+            for message in unanswered:
+                message.mark_unsent()
+            self._unsent = unanswered
+            self._sent.clear()
+
+    def declare_again(self) -> None:
+        """Run declare(channel) before the next message is published."""
+        with self._lock:
+            if self._state is ChannelState.READY:  # A new connection declares anyway.
+                self._state = ChannelState.MUST_DECLARE
+
+    def _mark_lost(self) -> None:
+        """Publish no more on this channel. Its confirms count until the next one is open."""
+        with self._lock:
+            self._state = ChannelState.DISCONNECTED
+
+    def _mark_connected(self, sent: InFlight) -> None:
+        """Change to the channel that was just opened, whose messages go into `sent`."""
+        with self._lock:
+            self.reconnect()
             for message in self._unsent:
                 message.refused_at = 0
             self.connection = self.broker.connection
             self._sent = sent
-            self._is_connected = True
-            self._has_answered = self._must_declare = False
+            self._state = ChannelState.READY
 
-    def _take_back(self) -> None:
-        """Give the channel up. What is still without an answer is to be sent on the next one."""
-        self._unsent = [message for message in (*self._sent, *self._unsent) if not message.answer]
-        self._sent.clear()
-        self._is_connected = False
-
-    def _drop_abandoned(self) -> None:
+    def _mark_declaring(self) -> None:
         with self._lock:
-            self._unsent = [message for message in self._unsent if not message.abandoned]
+            if self._state is ChannelState.MUST_DECLARE:
+                self._state = ChannelState.READY
+
+    def _is_connected(self) -> bool:
+        return self._state is not ChannelState.DISCONNECTED
+
+    # ------------------------------------------------------------ on the thread that polls
+
+    def _send(self, give_up: Callable[[], bool]) -> None:
+        """Connect and declare if that is needed, and have pika's thread write what waits."""
+        try:
+            if self._needs_connection():
+                self._connect(give_up)
+            self.broker.check()
+            self._check_silence()
+            if self._unsent and not self.blocked:  # During an alarm, pika would only buffer them.
+                self._drop_abandoned()
+                self._declare_if_needed(give_up)
+                self._write_expected_until = time.monotonic() + POLL_S
+                self.broker.call(partial(self._write, self.broker.channel))
+        except LOST as error:
+            self._mark_lost()
+            if self._is_unknown_exchange(error):
+                raise BrokerRefuses(f"{error}: declare it first", "exchange") from error
+            self._pause_until = time.monotonic() + self.broker.lost(error)
+
+    def _needs_connection(self) -> bool:
+        with self._lock:
+            # If every message in flight has timed out, another node may answer sooner.
+            is_stale = bool(self._sent) and all(message.abandoned for message in self._sent)
+        return is_stale or not (self._is_connected() and self.broker.connection)
+
+    def _connect(self, give_up: Callable[[], bool]) -> None:
+        sent = InFlight()  # Each channel has its own, so that a late answer finds no message.
+
+        def prepare(connection: Connection, channel: Channel) -> None:
+            require_result(self._declare(channel))
+            connection.watch_alarms()
+            channel.add_on_return_callback(partial(self._on_return, sent))
+            channel.confirm_delivery(partial(self._on_confirm, sent))
+
+        self._mark_lost()
+        self.broker.connect(prepare, give_up)
+        self._mark_connected(sent)
 
     def _check_silence(self) -> None:
         """Raise ChannelLost if a message has had no answer, or only nacks, for CONFIRM_TIMEOUT_S.
         The time of an alarm does not count."""
         too_old = time.monotonic() - CONFIRM_TIMEOUT_S
         if self._sent and self.connection:
-            is_silent = max(self._silent_since, self.connection.unblocked_at) < too_old
+            is_silent = max(self._sent.oldest_since, self.connection.unblocked_at) < too_old
         else:
             is_silent = any(0 < message.refused_at < too_old for message in self._unsent)
         if is_silent and not self.blocked:
             raise ChannelLost(f"no ack for {CONFIRM_TIMEOUT_S} s", "silent", CONFIRM_TIMEOUT_S)
 
-    def _publish(self, give_up: Callable[[], bool]) -> None:
+    def _drop_abandoned(self) -> None:
         with self._lock:
-            self._drop_abandoned()
-            returned = [message for message in self._unsent if message.failed == RETURN]
+            self._unsent = [message for message in self._unsent if not message.abandoned]
+
+    def _declare_if_needed(self, give_up: Callable[[], bool]) -> None:
+        """Declare again after a return, because somebody may have deleted a queue."""
+        with self._lock:
+            returned = [message for message in self._unsent if message.awaits_queue]
         if returned:
             problem = "no queue for routing key %r: declaring again"
             log.warning(problem, returned[0].routing_key, extra={"code": "queue_gone"})
-        if returned or self._must_declare:
-            self._must_declare = False
+        if returned or self._state is ChannelState.MUST_DECLARE:
+            self._mark_declaring()
             breakable(partial(self._declare, self.broker.channel), give_up)
-        for message in returned:
-            message.failed = ""
-        self._written_by = time.monotonic() + POLL_S
-        self.broker.call(partial(self._write, self.broker.channel))
+            with self._lock:
+                for message in returned:
+                    message.mark_queues_declared()
+
+    def _is_unknown_exchange(self, error: BaseException) -> bool:
+        """Return whether the first messages of a channel went to an exchange that does not exist.
+        An exchange that is deleted later is declared again by the next connection."""
+        is_not_found = getattr(error.__cause__, "reply_code", 0) == NOT_FOUND
+        return is_not_found and bool(self._sent) and not self._sent.has_had_confirm
+
+    # ------------------------------------------------------------ on pika's thread
 
     def _write(self, channel: Channel) -> None:
-        """It runs on pika's thread, where basic_publish() never waits, not even in an alarm."""
-        self._written_by, publish = 0.0, channel.basic_publish
+        """Publish the next batch. On this thread pika never waits, not even during an alarm."""
+        self._write_expected_until = 0.0
+        if channel is not self.broker.channel:  # It was replaced after this call was scheduled.
+            return
         try:
-            for one in self._next_batch() if channel is self.broker.channel else ():
-                publish(one.exchange, one.routing_key, one.body, one.encoded, one.mandatory)
-        except Exception as error:  # a body or a name that pika cannot write
-            if channel.is_open:  # else it is the loss, which the next check() raises
+            for message in self._next_batch():
+                channel.basic_publish(
+                    message.exchange,
+                    message.routing_key,
+                    message.body,
+                    message.encoded,
+                    message.mandatory,
+                )
+        except Exception as error:  # pika cannot write a body or a name.
+            if channel.is_open:  # Otherwise the connection is lost, which the next poll() notices.
                 self._fail(error)
 
     def _next_batch(self) -> list[Message]:
-        """Move the messages that may travel together from _unsent to _sent."""
+        """Move the messages that may travel together from _unsent to _sent, and return them."""
         with self._lock:
             oldest = self._sent.oldest()
-            if not self._is_connected or (oldest and oldest.alone):
+            if not self._is_connected() or (oldest and oldest.alone):
                 return []
-            if not self._sent:
-                self._silent_since = time.monotonic()
             batch: list[Message] = []
             for message in self._unsent:
-                if message.failed == RETURN or (message.alone and self._sent):
+                if message.awaits_queue or (message.alone and self._sent):
                     break
                 if not self._sent.add(message):
                     break
-                message.failed = ""
+                message.mark_sent()
                 batch.append(message)
                 if message.alone:
                     break
             del self._unsent[: len(batch)]
             return batch
 
-    def _fail(self, error: Exception) -> None:
-        """Give the error to the messages that may have caused it. The broker does not say which
-        one it refuses, so those that own their error are first tried again one by one."""
-        with self._lock:
-            suspects = set(self._sent)
-            is_permission = isinstance(error, BrokerRefuses) and error.code == "permission"
-            denied = self._sent.oldest() if is_permission and len(suspects) == 1 else None
-            self._take_back()
-            for message in self._unsent:
-                is_denied_too = denied and _needs_same_permission(message, denied)
-                if message.owns_error and suspects - {message} and not is_denied_too:
-                    message.alone = message.alone or message in suspects
-                elif not message.abandoned:
-                    message.error = error
-                    self.error = self.error if message.owns_error else error
-            self.time_out([message for message in self._unsent if message.error])
-
-    def _on_return(self, sent: InFlight, frame: Basic.Return, properties: Any, body: bytes) -> None:
-        """The ack of a returned message follows (docs/facts.md, broker 12)."""
+    def _on_return(
+        self,
+        sent: InFlight,
+        _channel: object,
+        frame: Basic.Return,
+        properties: pika.BasicProperties,
+        body: bytes,
+    ) -> None:
         with self._lock:
             if message := sent.take_return(frame, properties, body):
-                message.failed = RETURN
+                message.mark_returned()
 
-    def _dispatch(self, sent: InFlight, frame: Basic.Ack | Basic.Nack) -> None:
+    def _on_confirm(self, sent: InFlight, frame: Any) -> None:
         """Give an ack or a nack to its message, or to all messages up to it."""
+        confirm = frame.method
+        is_nack = isinstance(confirm, Basic.Nack)
         with self._lock:
-            oldest = sent.oldest()
-            for message in sent.take_confirm(frame.delivery_tag, frame.multiple):
-                self._has_answered = True
-                self._settle(message, is_nack=isinstance(frame, Basic.Nack))
-            if sent.oldest() is not oldest:
-                self._silent_since = time.monotonic()
+            for message in sent.take_confirm(confirm.delivery_tag, confirm.multiple):
+                if not message.confirm(is_nack):
+                    if message.failed == NACK:
+                        self.pause()
+                    self.add([message])
+                message.wake_caller()
 
-    def _settle(self, message: Message, is_nack: bool) -> None:
-        if is_nack:
-            message.failed = message.failed or NACK
-            message.refused_at = message.refused_at or time.monotonic()
-        if message.failed in message.resend_after:
-            if message.failed == RETURN:  # a second return is final
-                message.resend_after -= {RETURN}
-            self.add([message], pause=message.failed == NACK)
-        else:
-            message.answer = message.failed or ACK
-        if not message.answered.is_set():  # set() takes a lock
-            message.answered.set()
+    # ------------------------------------------------------------ on either thread
+
+    def _fail(self, error: Exception) -> None:
+        """End the messages that an error concerns, when a new connection would not cure it.
+
+        The broker does not say which message it refuses. So a message that owns its error gets it
+        only if no other message was in flight. Otherwise the suspects are sent again one by one."""
+        with self._lock:
+            suspects = set(self._sent)
+            denied = self._denied_message(error)
+            self.reconnect()
+            for message in self._unsent:
+                may_be_innocent = bool(suspects - {message})
+                if denied and _needs_same_permission(message, denied):
+                    may_be_innocent = False
+                if message.owns_error and may_be_innocent:
+                    if message in suspects:
+                        message.alone = True
+                elif not message.abandoned:
+                    message.error = error
+                    if not message.owns_error:
+                        self.error = error
+            self.time_out([message for message in self._unsent if message.error])
+
+    def _denied_message(self, error: Exception) -> Message | None:
+        """Return the message for which a permission is missing, if that is certain."""
+        is_permission = isinstance(error, BrokerRefuses) and error.code == "permission"
+        return self._sent.oldest() if is_permission and len(self._sent) == 1 else None
+
+
+def _needs_same_permission(message: Message, other: Message) -> bool:
+    """A permission covers an exchange and routing keys, and a header may add routing keys."""
+    return (
+        message.exchange == other.exchange
+        and message.routing_key == other.routing_key
+        and message.properties.headers == other.properties.headers
+    )

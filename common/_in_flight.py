@@ -1,37 +1,38 @@
 """The messages that were published on one channel and have no confirm yet.
 
-A confirm names its message by a delivery tag, but a return has no tag. It repeats the message, and
-not faithfully: the broker removes the header BCC, and may add others (docs/facts.md, broker 12).
-So a return is matched by what the broker leaves alone, its _Likeness. Two messages that have the
-same likeness and different properties never travel together, because headers may route them
-differently. Two that are equal in everything do: either one stands for the other.
+A confirm names its message by a delivery tag, but a return has no tag: it repeats the message. As
+long as no two messages in flight have the same id, the id tells which one was returned.
+
+Once two have, a return is matched by all that the broker leaves unchanged: the exchange, the
+routing key, the id and the body. That excludes the headers, because the broker removes BCC and may
+add others (docs/facts.md, broker 12). Headers can decide the route, so two messages that differ
+only in their properties never travel together. Two that are equal in everything do, because either
+one stands for the other.
 """
 
-from collections.abc import Iterator
+import time
+from collections.abc import Hashable, Iterator
 from itertools import count, takewhile
 from typing import Any
 
+import pika
+from pika.spec import Basic
+
 from ._message import Message, as_text
-
-_Likeness = tuple[str, str, str, bytes]  # the exchange, the routing key, the id and the body
-
-
-def _likeness(exchange: object, routing_key: object, message_id: object, body: Any) -> _Likeness:
-    if isinstance(body, str):
-        body = body.encode(errors="replace")
-    elif not isinstance(body, bytes):  # pika sends a bytearray or a memoryview, and nothing else
-        body = bytes(body) if isinstance(body, bytearray | memoryview) else b""
-    return as_text(exchange), as_text(routing_key), as_text(message_id), body
 
 
 class InFlight:
     """Finds the message of each confirm and of each return. It iterates from the oldest."""
 
     def __init__(self) -> None:
-        self._tags = count(1)  # as the broker numbers them
+        self.has_had_confirm = False
+        self.oldest_since = 0.0  # When the oldest message became the oldest, by time.monotonic().
+        self._tags = count(1)  # The broker numbers the messages of a channel in the same way.
         self._messages: dict[int, Message] = {}  # by tag
-        self._likenesses: dict[int, _Likeness] = {}  # by tag, of those that may still be returned
-        self._tags_by_likeness: dict[_Likeness, list[int]] = {}
+        # The messages that may still be returned, by the key that their return would have
+        self._tags_by_key: dict[Hashable, list[int]] = {}
+        self._key_by_tag: dict[int, Hashable] = {}
+        self._ids_are_unique = True
 
     def __len__(self) -> int:
         return len(self._messages)
@@ -40,30 +41,36 @@ class InFlight:
         return iter(self._messages.values())
 
     def oldest(self) -> Message | None:
-        return next(iter(self), None)
+        return next(iter(self._messages.values()), None)
 
     def add(self, message: Message) -> bool:
         """Note a message that is about to be published. Return False if it has to wait, because
         its return could be taken for that of another message."""
-        if not message.mandatory:  # the broker never returns it
-            self._messages[next(self._tags)] = message
-            return True
-        likeness = _likeness(message.exchange, message.routing_key, message.id, message.body)
-        alike = self._tags_by_likeness.setdefault(likeness, [])
-        if alike and self._messages[alike[0]].encoded.encode() != message.encoded.encode():
-            return False
+        key: Hashable = None
+        if message.mandatory:  # The broker returns no other message.
+            if self._ids_are_unique and message.id in self._tags_by_key:
+                self._match_by_content()
+            key = self._key(message, message.id, message.body)
+            if key in self._tags_by_key:
+                look_alike = self._messages[self._tags_by_key[key][0]]
+                if look_alike.encoded.encode() != message.encoded.encode():
+                    return False
+        if not self._messages:
+            self.oldest_since = time.monotonic()
         tag = next(self._tags)
         self._messages[tag] = message
-        self._likenesses[tag] = likeness
-        alike.append(tag)
+        if message.mandatory:
+            self._expect_return(tag, key)
         return True
 
-    def take_return(self, frame: Any, properties: Any, body: bytes) -> Message | None:
+    def take_return(
+        self, frame: Basic.Return, properties: pika.BasicProperties, body: bytes
+    ) -> Message | None:
         """Return the message of a basic.return. It stays here, because its confirm follows."""
-        likeness = _likeness(frame.exchange, frame.routing_key, properties.message_id, body)
-        if likeness not in self._tags_by_likeness:  # the channel was given up
+        key = self._key(frame, as_text(properties.message_id), body)
+        if key not in self._tags_by_key:  # The channel was given up.
             return None
-        tag = self._tags_by_likeness[likeness][0]
+        tag = self._tags_by_key[key][0]
         self._expect_no_return(tag)
         return self._messages[tag]
 
@@ -73,6 +80,11 @@ class InFlight:
             tags = list(takewhile(lambda tag: tag <= last_tag, self._messages))
         else:
             tags = [last_tag] if last_tag in self._messages else []
+        if not tags:
+            return []
+        self.has_had_confirm = True
+        if tags[0] == next(iter(self._messages)):
+            self.oldest_since = time.monotonic()
         for tag in tags:
             self._expect_no_return(tag)
         return [self._messages.pop(tag) for tag in tags]
@@ -80,12 +92,40 @@ class InFlight:
     def clear(self) -> None:
         """Forget all messages, so that a late answer finds none."""
         self._messages.clear()
-        self._likenesses.clear()
-        self._tags_by_likeness.clear()
+        self._tags_by_key.clear()
+        self._key_by_tag.clear()
+
+    def _key(self, address: Message | Basic.Return, message_id: str, body: object) -> Hashable:
+        """Return what a message has in common with its return."""
+        if self._ids_are_unique:
+            return message_id
+        return as_text(address.exchange), as_text(address.routing_key), message_id, _as_bytes(body)
+
+    def _match_by_content(self) -> None:
+        """Stop relying on ids, also for the messages that are already in flight."""
+        self._ids_are_unique = False
+        self._tags_by_key.clear()
+        for tag in list(self._key_by_tag):
+            message = self._messages[tag]
+            self._expect_return(tag, self._key(message, message.id, message.body))
+
+    def _expect_return(self, tag: int, key: Hashable) -> None:
+        self._key_by_tag[tag] = key
+        self._tags_by_key.setdefault(key, []).append(tag)
 
     def _expect_no_return(self, tag: int) -> None:
-        if likeness := self._likenesses.pop(tag, None):
-            alike = self._tags_by_likeness[likeness]
-            alike.remove(tag)
-            if not alike:
-                del self._tags_by_likeness[likeness]
+        if tag in self._key_by_tag:
+            key = self._key_by_tag.pop(tag)
+            tags = self._tags_by_key[key]
+            tags.remove(tag)
+            if not tags:
+                del self._tags_by_key[key]
+
+
+def _as_bytes(body: Any) -> bytes:
+    """Return a body as the broker would return it."""
+    if isinstance(body, bytes):
+        return body
+    if isinstance(body, str):
+        return body.encode(errors="replace")
+    return bytes(body) if isinstance(body, bytearray | memoryview) else b""  # pika sends no other.

@@ -1,7 +1,14 @@
-"""A message that is published with confirms, and the answers that it can get."""
+"""A message that is published with confirms: its states, and each step from one to the next.
 
+    NEW -> UNSENT -> SENT -> ACKED, NACKED, RETURNED or TIMED_OUT
+
+A message goes back to UNSENT to be published again: after a lost connection, a nack, or a call of
+publish_again(). If the broker has returned it, it goes through AWAITS_QUEUE first.
+"""
+
+import time
 from collections.abc import Set
-from dataclasses import dataclass, field
+from enum import Enum
 from threading import Event
 from typing import Any
 
@@ -9,7 +16,32 @@ import pika
 
 from .retry import without_history
 
-ACK, NACK, RETURN, TIMEOUT = "ack", "nack", "return", "timeout"
+ACK = "ack"
+NACK = "nack"
+RETURN = "return"
+TIMEOUT = "timeout"
+
+
+class State(str, Enum):
+    """Where a message is."""
+
+    NEW = "new"  # It is not yet in the outbox, nor in the ConfirmLoop.
+    UNSENT = "unsent"  # It waits for its turn to be published.
+    AWAITS_QUEUE = "awaits queue"  # It was returned, and waits until the queues are declared again.
+    SENT = "sent"  # It waits for its confirm.
+    ACKED = "acked"
+    NACKED = "nacked"
+    RETURNED = "returned"
+    TIMED_OUT = "timed out"
+
+
+_STATE_OF_ANSWER = {
+    ACK: State.ACKED,
+    NACK: State.NACKED,
+    RETURN: State.RETURNED,
+    TIMEOUT: State.TIMED_OUT,
+}
+_ANSWER_OF_STATE = {state: answer for answer, state in _STATE_OF_ANSWER.items()}
 
 
 class EncodedProperties(pika.BasicProperties):
@@ -22,40 +54,144 @@ class EncodedProperties(pika.BasicProperties):
         return [self._encoded]
 
 
-@dataclass(slots=True, eq=False)
 class Message:
-    """A message and the future of its answer: `answered` is set when it has one."""
+    """A message that ConfirmedChannel.basic_publish() has accepted.
 
-    id: str
-    exchange: str
-    routing_key: str
-    body: bytes
-    properties: pika.BasicProperties
-    mandatory: bool
-    noted: bool = False  # in the outbox, if there is one
-    answer: str = ""
-    failed: str = ""  # NACK or RETURN, until it is sent again
-    refused_at: float = 0.0  # its first nack on this connection; 0: none
-    abandoned: bool = False  # the caller no longer waits for it, so it is not sent again
-    answered: Event = field(default_factory=Event)
-    resend_after: Set[str] = frozenset()  # the loop resends it after each NACK, or one RETURN
-    owns_error: bool = False  # its caller gets an error only if this message has caused it
-    error: Exception | None = None  # why its answer is TIMEOUT before its time
-    alone: bool = False  # it may be one that the broker refuses, so no other travels with it
-    encoded: EncodedProperties = field(init=False, repr=False)
+    Its id, exchange, routing_key, body, properties and mandatory are those of that call. `answer`
+    is the outcome. `failed` is NACK or RETURN from such a refusal until the message is sent again.
+    The methods are for ConfirmedChannel and its loop."""
 
-    def __post_init__(self) -> None:
-        self.id = as_text(self.id)
-        self.encoded = EncodedProperties(self.properties)  # raises for a wrong property
+    def __init__(
+        self,
+        id: str,
+        exchange: str,
+        routing_key: str,
+        body: bytes,
+        properties: pika.BasicProperties,
+        mandatory: bool,
+        noted: bool = False,
+        answer: str = "",
+        failed: str = "",
+        refused_at: float = 0.0,
+        abandoned: bool = False,
+        answered: Event | None = None,
+        resend_after: Set[str] = frozenset(),
+        owns_error: bool = False,
+        error: Exception | None = None,
+        alone: bool = False,
+    ) -> None:
+        self.id = as_text(id)
+        self.exchange = exchange
+        self.routing_key = routing_key
+        self.body = body
+        self.properties = properties
+        self.mandatory = mandatory
+        self.encoded = EncodedProperties(properties)  # This raises for a wrong property.
+        self._state = _STATE_OF_ANSWER.get(answer, State.UNSENT if noted else State.NEW)
+
+        # What its caller wants
+        self.answered = answered or Event()  # It is set at each confirm, and at a timeout.
+        self.resend_after = resend_after  # The loop resends it after each NACK, or one RETURN.
+        self.owns_error = owns_error  # Its caller gets an error only if this message caused it.
+        self.abandoned = abandoned  # Its caller no longer waits, so it is not sent again.
+
+        # What has gone wrong so far
+        self.failed = failed
+        self.refused_at = refused_at  # The time of its first nack on this connection, or 0.
+        self.alone = alone  # The broker may be refusing it, so no other travels with it.
+        self.error = error  # The error that has ended it with TIMEOUT, if any.
 
     @classmethod
-    def of_event(cls, exchange: str, key: str, body: bytes, id: str, **more: Any) -> "Message":
-        """It is persistent, and begins at its first attempt, whatever headers were passed on."""
-        new = pika.BasicProperties(message_id=id, delivery_mode=2, **more)
-        new.headers = new.headers and without_history(new.headers)
-        return cls(id, exchange, key, body, new, True, resend_after={NACK, RETURN}, owns_error=True)
+    def of_event(
+        cls, exchange: str, key: str, body: bytes, id: str, **properties: Any
+    ) -> "Message":
+        """Return a persistent, mandatory message that the loop resends until a queue has it.
+
+        It begins at its first attempt, even if the headers of a failed event were passed on."""
+        persistent = pika.BasicProperties(message_id=id, delivery_mode=2, **properties)
+        if persistent.headers:
+            persistent.headers = without_history(persistent.headers)
+        return cls(
+            id,
+            exchange,
+            key,
+            body,
+            persistent,
+            mandatory=True,
+            resend_after={NACK, RETURN},
+            owns_error=True,
+        )
+
+    def __repr__(self) -> str:
+        address = f"exchange={self.exchange!r}, routing_key={self.routing_key!r}"
+        return f"Message(id={self.id!r}, {address}, state={self._state.name})"
+
+    @property
+    def answer(self) -> str:
+        """ACK, NACK, RETURN or TIMEOUT. It is empty while the message has no answer."""
+        return _ANSWER_OF_STATE.get(self._state, "")
+
+    @property
+    def noted(self) -> bool:
+        """Whether the message has been written to the outbox, if there is one."""
+        return self._state is not State.NEW
+
+    @property
+    def awaits_queue(self) -> bool:
+        """Whether the queues have to be declared again before the message is sent."""
+        return self._state is State.AWAITS_QUEUE
+
+    # The transitions. Nothing else changes the state.
+
+    def restart(self) -> None:
+        """Forget the answer, because the caller publishes the message again."""
+        self.error = None
+        self.abandoned = False
+        if self._state is not State.NEW:
+            self.mark_unsent()
+
+    def mark_unsent(self) -> None:
+        """Let the message wait to be published, for the first time or again."""
+        self._state = State.AWAITS_QUEUE if self.failed == RETURN else State.UNSENT
+
+    def mark_queues_declared(self) -> None:
+        """Let a returned message be published again, unless it has timed out meanwhile."""
+        self.failed = ""
+        if self._state is State.AWAITS_QUEUE:
+            self._state = State.UNSENT
+
+    def mark_sent(self) -> None:
+        """Note that the message is being published."""
+        self.failed = ""
+        self._state = State.SENT
+
+    def mark_returned(self) -> None:
+        """Note a return. The message stays SENT, as an ack follows (docs/facts.md, broker 12)."""
+        self.failed = RETURN
+
+    def confirm(self, is_nack: bool) -> bool:
+        """Take the broker's ack or nack. Return False if the loop has to send the message again."""
+        if is_nack:
+            self.failed = self.failed or NACK
+            self.refused_at = self.refused_at or time.monotonic()
+        if self.failed not in self.resend_after:
+            self._state = _STATE_OF_ANSWER[self.failed or ACK]
+            return True
+        if self.failed == RETURN:  # A second return is final.
+            self.resend_after = self.resend_after - {RETURN}
+        return False
+
+    def time_out(self) -> None:
+        """Give the message the answer TIMEOUT, unless it has an answer already."""
+        if not self.answer:
+            self._state = State.TIMED_OUT
+
+    def wake_caller(self) -> None:
+        """Wake the thread that waits for the answer."""
+        if not self.answered.is_set():  # set() takes a lock, which is slow.
+            self.answered.set()
 
 
 def as_text(name: object) -> str:
-    """pika sends a name that is given as bytes, and returns it as text."""
+    """Return a name as text. pika sends a name that is given as bytes, but returns it as text."""
     return name.decode(errors="replace") if isinstance(name, bytes) else str(name)
