@@ -1,14 +1,15 @@
-"""The dead letters: look at all of them without taking them away, replay them, remove them.
+"""The dead letters: read all of them without taking them away, replay them, remove them.
 
-A replay has three steps: publish a copy, wait for its confirm, ack the original. A crash between
-them may leave both, but never neither."""
+AMQP cannot browse a queue. So DeadLetters consumes each message without an ack, and returns them
+all at the end. A replay has three steps: publish a copy, wait for its confirm, ack the original.
+A crash between them may leave both messages, but never neither."""
 
-import itertools
 import logging
 import time
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from datetime import datetime
+from enum import Enum, auto
 from typing import Any, TypeVar
 
 import pika
@@ -22,73 +23,127 @@ from .publishing import ACK, ConfirmedChannel
 from .retry import EDITED, attempt_of, copied_properties, cut, now, replay_headers, replays_of
 from .settings import Settings
 
-WINDOW = 5000  # messages that wait to be read, at most; a consumer's prefetch has 16 bits
+WINDOW = 5000  # the prefetch of each consumer; AMQP allows 16 bits
 POLL_S = 0.05
-PATIENCE_S = 2  # for what another consumer holds: it may return
-ALONE_PATIENCE_S = 0.3  # when there is no other
+PATIENCE_S = 2  # how long to wait for messages that another consumer holds and may return
+ALONE_PATIENCE_S = 0.3  # the same, if the queue has no other consumer
 REPLAY_TIMEOUT_S = 10
-RETURN_TIMEOUT_S = 2  # without one more of the returned messages being counted
-LOCK_QUEUE = f"{DEAD_LETTER_QUEUE}.turn"  # exclusive: the program that has it looks, others wait
+RETURN_TIMEOUT_S = 2  # how long to wait for the queue to count one more returned message
+LOCK_QUEUE = f"{DEAD_LETTER_QUEUE}.turn"  # It is exclusive: its owner reads, and others wait.
 TURN = LOCK_QUEUE  # its released name
 DEATHS = "delivery_limit", "rejected", "expired", "maxlen"  # the reasons in x-death
-REPLY_TO = "amq.rabbitmq.reply-to"  # no queue: the broker may confirm a message and drop it
+REPLY_TO = "amq.rabbitmq.reply-to"  # This is no queue: the broker may confirm a copy and drop it.
+_RESOURCE_LOCKED = 405
+_LOCK_PAUSE_S = 0.2
+_LOCK_ATTEMPTS_BEFORE_WARNING = 10
+_STOP_CHECK_S = 0.2
 Self = TypeVar("Self", bound="DeadLetters")
 log = logging.getLogger(__name__)
 
 
 def can_be_source(queue: str, dead_letter_queue: str = DEAD_LETTER_QUEUE) -> bool:
-    """Whether a replay may go there. The lock queue is deleted when the look ends."""
+    """Return whether a replay may go to this queue. The lock queue would be deleted with it."""
     is_name = cut(queue, 255) == queue and not queue.startswith(REPLY_TO)
     return is_name and queue not in ("", dead_letter_queue, f"{dead_letter_queue}.turn")
 
 
-def trip(queue: str, body: bytes, properties: pika.BasicProperties) -> int:
+def _fingerprint(queue: str, body: bytes, properties: pika.BasicProperties) -> int:
     """Return a number that a replayed copy keeps if it comes back as a dead letter."""
     return hash((queue, body, properties.message_id, replays_of(properties.headers)))
 
 
+trip = _fingerprint  # its released name
+
+
 class DeadLetter:
-    """A dead letter and its failure, from the headers of retry.py or from the broker's x-death."""
+    """A message of the dead letter queue, and why it is there.
+
+    The failure is read from the headers that a Subscriber wrote, or from the broker's x-death.
+    A text attribute is empty if the headers do not say.
+
+    Attributes:
+        body, properties, headers, message_id: Those of the message.
+        source_queue: The queue in which it failed. A replay goes there.
+        consumer: The name of the Subscriber that gave up on it.
+        reason: Why the broker gave up on it, such as "rejected" or "delivery_limit".
+        error_type, error_message: The handler's last exception, or else `reason` and no message.
+        failed_at: The time of the last failure, in RFC 3339 and UTC.
+        attempts: How often it was tried.
+        replays: How often it was replayed before.
+    """
 
     def __init__(self, properties: pika.BasicProperties, body: bytes, tag: int = 0) -> None:
-        self.properties, self.body, self.tag = properties, body, tag
-        self.channel: Channel | None = None  # the only one on which its tag is valid
+        """Read the failure from a message. `tag` is the delivery tag with which it arrived."""
+        self.properties = properties
+        self.body = body
+        self.tag = tag
+        self.channel: Channel | None = None  # the only channel on which its tag is valid
         self.headers = properties.headers or {}
         self.message_id = str(properties.message_id or "")
-        self.attempts, self.replays = attempt_of(self.headers), replays_of(self.headers)
-        deaths = self.headers.get("x-death")  # none if a Subscriber wrote this message
-        newest = deaths[0] if isinstance(deaths, list) and deaths else {}
-        death = newest if isinstance(newest, dict) else {}
-        self.reason = str(death.get("reason", ""))  # of the broker: rejected, delivery_limit, …
+        self.attempts = attempt_of(self.headers)
+        self.replays = replays_of(self.headers)
+
+        death = _newest_death(self.headers)
+        self.reason = str(death.get("reason", ""))
         self.source_queue = self.text("x-source-queue") or str(death.get("queue", ""))
         self.consumer = self.text("x-consumer")
         died_in = death.get("queue") if self.reason in DEATHS else None
         if isinstance(died_in, str) and died_in != self.source_queue and not retry_delay_s(died_in):
             # The broker knows the queue. The other headers may be forwarded from another service.
-            self.source_queue, self.consumer = died_in, ""
+            self.source_queue = died_in
+            self.consumer = ""
         self.error_type = self.reason or self.text("x-error-type")
         self.error_message = "" if self.reason else self.text("x-error-message")
-        at = death.get("time")
-        died_at = f"{at:%Y-%m-%dT%H:%M:%S.000Z}" if isinstance(at, datetime) else ""
-        self.failed_at = died_at or self.text("x-failed-at")
+        died_at = death.get("time")
+        if isinstance(died_at, datetime):
+            self.failed_at = f"{died_at:%Y-%m-%dT%H:%M:%S.000Z}"
+        else:
+            self.failed_at = self.text("x-failed-at")
 
     def text(self, name: str) -> str:
-        """A header; empty if it is missing or no text."""
+        """Return the header of this name, or an empty string if it is missing or is not text."""
         value = self.headers.get(name)
         return value if isinstance(value, str) else ""
 
 
-class DeadLetters:
-    """The dead letters that are there now. Those without an ack return at the end of the `with`.
+def _newest_death(headers: dict[Any, Any]) -> dict[Any, Any]:
+    """Return the newest entry of x-death. A message that a Subscriber wrote has none."""
+    deaths = headers.get("x-death")
+    if isinstance(deaths, list) and deaths and isinstance(deaths[0], dict):
+        return deaths[0]
+    return {}
 
-    wait: for another program that looks at them now; without it, there are none to see then.
-    timeout_s: how long a replay waits for a confirm.
-    arguments: those of the queue, if it was declared with others than exchange.py gives it.
-    on_idle(): called when none has come for a moment.
-    later: how many died after the start, perhaps of a replay just made. They are left alone.
-    missing: how many of those that returned are not in the queue, as under a policy with a
-        delivery-limit (docs/facts.md, broker 29). None until they are counted, and if the queue has
-        another consumer."""
+
+class _State(Enum):
+    """Where a dead letter is, once it has been received."""
+
+    HELD = auto()  # It has no ack, so it returns to the queue at the end.
+    REPLAYING = auto()  # Its copy has no answer yet. An ack makes it REMOVED, any other HELD again.
+    REMOVED = auto()  # It has its ack.
+
+
+class DeadLetters:
+    """Reads the dead letter queue, and replays or removes the messages that the caller chooses.
+
+        with connect(settings) as connection, DeadLetters(connection, settings) as dead_letters:
+            for dead_letter in dead_letters:
+                if dead_letter.error_type == "TimeoutError":
+                    dead_letters.replay(dead_letter)
+
+    Reading removes nothing: whatever is neither replayed nor acked returns to the queue at the end
+    of the `with` block. Only one program at a time reads the queue.
+
+    Attributes:
+        later: How many messages failed after the iteration began. They are not yielded.
+        missing: After close(), how many of the returned messages are not in the queue, as can
+            happen under a policy with a delivery-limit. It is None before that, and if another
+            consumer makes the count uncertain.
+        on_idle: Set it to a function, which the iteration calls whenever no message has arrived
+            for a moment.
+        stop_wanted: Set it to True, for example in a signal handler, to make the iteration or
+            sleep() raise KeyboardInterrupt. That never happens between a confirm and its ack.
+        kind: The class of the objects that are yielded. A subclass may replace it.
+    """
 
     kind = DeadLetter
 
@@ -101,209 +156,362 @@ class DeadLetters:
         *,
         arguments: Arguments | None = None,
     ) -> None:
-        self._connection, self._settings, self._wait, self.later = connection, settings, wait, 0
-        self._queue = settings.dead_letter_queue
-        self._arguments = arguments or dead_letter_arguments(settings)
-        self._lock_queue = f"{self._queue}.turn"
+        """Prepare to read. Nothing is asked of the broker before the `with` block.
+
+        Args:
+            connection: An open connection, as connect() gives it.
+            settings: They name the dead letter queue. A replay opens a second connection with them.
+            wait: Whether to wait while another program reads the queue. If it is false, the
+                iteration yields nothing in that case.
+            timeout_s: How long a replay waits for its confirm.
+            arguments: The arguments of the queue, if it was not declared by this package.
+        """
+        self.later = 0
         self.missing: int | None = None
         self.on_idle: Callable[[], object] = lambda: None
-        self.stop_wanted = False  # raises KeyboardInterrupt, but not between a copy and its ack
-        self._replays = ConfirmedChannel(settings, timeout_s, declare=lambda _: None)
-        self._replayed: set[int] = set()  # the trip() of each copy
+        self.stop_wanted = False
+        self._connection = connection
+        self._settings = settings
+        self._wait = wait
+        self._arguments = arguments or dead_letter_arguments(settings)
+        self._reader = _QueueReader(connection, settings.dead_letter_queue, self._arguments)
+        self._copies = ConfirmedChannel(settings, timeout_s, declare=lambda _: None)
         self._originals: dict[int, DeadLetter] = {}  # by the id() of their copy's properties
-        self._copied: set[int] = set()  # the tags of those whose copy has no answer yet
-        self._inbox = Inbox()
-        self._received = self._ready_at_start = 0
-        self._is_shared = False  # the queue had another consumer at the start
-        self._held: set[int] = set()  # the tags of those that have no ack
-        self._consumer_tags: list[str] = []
+        self._replaying: set[int] = set()  # the tags of those originals
+        self._fingerprints: set[int] = set()  # of all copies that were published
 
     def __enter__(self: Self) -> Self:
-        """Declare the lock queue, because two programs would hide messages from each other."""
-        for tries in itertools.count(1):
-            self._channel = open_channel(self._connection)  # a refusal closes it
-            try:
-                self._channel.queue_declare(self._lock_queue, exclusive=True)
-                return self
-            except ChannelClosedByBroker as refusal:
-                if refusal.reply_code != 405:  # RESOURCE_LOCKED
-                    raise
-            if not self._wait:
-                self.missing = 0
-                return self  # its channel is closed: there are none to see
-            if tries == 10:
-                log.warning("waiting for another reader of dead letters", extra={"code": "no_turn"})
-            self._pause(0.2)
-        raise AssertionError  # count() has no end
+        """Wait until no other program reads the queue, and return this object."""
+        if not self._reader.lock(self._wait):
+            self.missing = 0
+        return self
 
     def __exit__(self, kind: object, *_: object) -> None:
+        """Call close(). After an error, return the messages without waiting for any confirm."""
         if kind is None:
-            return self.close()
-        with suppress(Exception):  # the first error says why
-            self._return_all()
+            self.close()
+        else:
+            with suppress(Exception):  # It must not hide the error of the block.
+                self._return_all(count=False)
 
-    def close(self) -> None:
-        """Return those without an ack and count them, as the end of the `with` block does."""
-        try:
-            list(self.ack_confirmed())  # or a copy and its original would both stay
-        finally:
-            self._return_all(count=True)
+    def __iter__(self) -> Iterator[DeadLetter]:
+        """Yield a DeadLetter for each message that had failed when the iteration began.
 
-    def _return_all(self, count: bool = False) -> None:
-        self._replays.give_all_up()  # the dead letter of a copy without a confirm stays
-        self._replays.close()
-        if self._channel.is_open:
-            for tag in self._consumer_tags:
-                self._channel.basic_cancel(tag)
-            if self._held or self._inbox.peek():  # LavinMQ refuses a nack of nothing
-                self._channel.basic_nack(0, multiple=True, requeue=True)
-            elif self._consumer_tags:  # a message that is still on its way returns with the channel
-                self._channel.close()
-                self._channel = open_channel(self._connection)
-            if count:  # while no other program can take them
-                self.missing = self._count_missing()
-            self._channel.queue_delete(self._lock_queue)
-            self._channel.close()
-
-    def _count_missing(self) -> int | None:
-        """Wait until the queue counts all that was returned, or until its count stops rising."""
-        acked = self._received - len(self._held)
-        expected = max(self._ready_at_start, self._received) - acked
-        most, counted_at = 0, time.monotonic()
-        while most < expected:
-            found = self._look()
-            if (found.message_count or 0) > most:
-                most, counted_at = found.message_count or 0, time.monotonic()
-            elif self._is_shared:
-                return None
-            elif time.monotonic() > counted_at + RETURN_TIMEOUT_S:
-                if found.consumer_count:  # not ours, which 3.10 counts until all have returned
-                    return None
-                return max(0, expected - (most or self._sure_count()))
+        Raises:
+            KeyboardInterrupt: stop_wanted was set.
+            ConnectionError, pika.exceptions.AMQPError: The connection or the channel was lost.
+                connect() turns these into BrokerUnavailable.
+        """
+        if not self._reader.has_lock:
+            return
+        started_at = now()
+        self._reader.start()
+        quiet_since = time.monotonic()
+        later_at_last_check = 0
+        while True:
+            dead_letter = self._receive()
+            self._check_stop()
+            if dead_letter is None:
+                self.on_idle()
+                if time.monotonic() > quiet_since + self._reader.patience_s():
+                    # While new failures keep arriving, the queue may never be empty.
+                    if self._reader.is_drained(need_empty_queue=self.later <= later_at_last_check):
+                        return
+                    quiet_since = time.monotonic()
+                    later_at_last_check = self.later
+            elif self._has_failed_since(started_at, dead_letter):
+                self.later += 1
             else:
-                self._pause(POLL_S)
-        return 0
-
-    def _sure_count(self) -> int:
-        """A busy broker reports 0 messages, but basic.get waits (docs/facts.md, broker 31)."""
-        method: Any = self._channel.basic_get(self._queue)[0]  # pika's type leaves out None
-        if method:
-            self._channel.basic_nack(method.delivery_tag, requeue=True)
-        return int(method.message_count) + 1 if method else 0
-
-    def basic_ack(self, found: DeadLetter) -> None:
-        """Remove it, unless it is removed already."""
-        if self._holds(found):
-            self._channel.basic_ack(found.tag)
-            self._held.remove(found.tag)
+                yield dead_letter
+                quiet_since = time.monotonic()
 
     def replay(self, found: DeadLetter) -> bool:
-        """Publish it to the queue that it came from, as a first attempt, and remove it when the
-        broker has confirmed that. False: the queue is unknown, gone or full, and the dead letter
-        stays; or it is removed already. Raises BrokerRefuses, MessageRefused."""
+        """Send a dead letter back to its queue as a first attempt, and remove it after the confirm.
+
+        Args:
+            found: A dead letter that was yielded in this `with` block.
+
+        Returns:
+            True if it was replayed and removed. False if it was removed or being replayed already,
+            or if it stays: its queue is unknown, gone or full, or no confirm came in time.
+
+        Raises:
+            MessageRefused: The broker refuses the copy, for example for its size.
+            BrokerRefuses: The login or a permission is wrong.
+            FatalError: The dead letter belongs to another `with` block.
+        """
         return self.publish_copy(found) and dict(self.ack_confirmed())[found] == ACK
 
     def publish_copy(self, found: DeadLetter, body: bytes | None = None) -> bool:
-        """Begin a replay, with a corrected body if one is given. Return False if nothing is sent:
-        its queue is unknown, it is removed already, or a copy of it is under way."""
-        is_free = self._holds(found) and found.tag not in self._copied
-        if not is_free or not can_be_source(found.source_queue, self._queue):
+        """Begin a replay without waiting for its confirm. ack_confirmed() finishes it.
+
+        Args:
+            found: A dead letter that was yielded in this `with` block.
+            body: A corrected body for the copy. The default is the body of the dead letter.
+
+        Returns:
+            False if nothing is sent, because the dead letter's queue is unknown, or because it is
+            removed or being replayed already. Otherwise True.
+
+        Raises:
+            MessageRefused, BrokerRefuses, FatalError: As for replay().
+        """
+        if self._state_of(found) is not _State.HELD:
+            return False
+        if not can_be_source(found.source_queue, self._settings.dead_letter_queue):
             return False
         body = found.body if body is None else body
         headers = replay_headers(found.headers)
         if body != found.body:
             headers[EDITED] = now()
         properties = copied_properties(found.properties, headers)
+        # The copy is noted first, because basic_publish() may raise after it has accepted it.
         self._originals[id(properties)] = found
-        self._copied.add(found.tag)
-        self._replayed.add(trip(found.source_queue, body, properties))
+        self._replaying.add(found.tag)
+        self._fingerprints.add(_fingerprint(found.source_queue, body, properties))
         # The default exchange routes to the queue of that name alone.
-        self._replays.basic_publish("", found.source_queue, body, properties, mandatory=True)
+        self._copies.basic_publish("", found.source_queue, body, properties, mandatory=True)
         return True
 
     def ack_confirmed(self, most_unanswered: int = 0) -> Iterator[tuple[DeadLetter, str]]:
-        """Wait until at most so many copies have no answer, and ack the original of each confirmed
-        one. Yield (dead letter, answer); with any answer but ACK, the dead letter stays."""
-        for copy, answer in self._replays.answers(most_unanswered):
-            found = self._originals.pop(id(copy.properties))
-            self._copied.remove(found.tag)
-            if answer == ACK:
-                self.basic_ack(found)
-            yield found, answer
+        """Wait for the answers to publish_copy(), and remove each dead letter whose copy is acked.
 
-    def _holds(self, found: DeadLetter) -> bool:
-        """Whether it has no ack yet. On another channel, its tag would remove another message."""
-        if found.channel not in (None, self._channel):
-            raise FatalError("use a dead letter within the `with` block of its look", "call_order")
-        check(self._connection, self._channel)
-        return found.tag in self._held
+        This is a generator, so it does nothing until the caller iterates over it.
+
+        Args:
+            most_unanswered: The iteration ends when at most so many copies have no answer.
+
+        Yields:
+            Pairs of a dead letter and the answer to its copy: ACK, NACK, RETURN or TIMEOUT. With
+            any answer but ACK, the dead letter stays.
+
+        Raises:
+            MessageRefused, BrokerRefuses: As for replay().
+        """
+        for copy, answer in self._copies.answers(most_unanswered):
+            original = self._originals.pop(id(copy.properties))
+            self._replaying.remove(original.tag)
+            if answer == ACK:
+                self.basic_ack(original)
+            yield original, answer
+
+    def basic_ack(self, found: DeadLetter) -> None:
+        """Remove the dead letter `found` for good, unless it is removed already.
+
+        Raises:
+            FatalError: The dead letter belongs to another `with` block.
+        """
+        if self._state_of(found) is not _State.REMOVED:
+            self._reader.ack(found.tag)
 
     def sleep(self, seconds: float) -> None:
+        """Wait for so many seconds, for example to limit the rate of replays.
+
+        It raises what the iteration does, as soon as stop_wanted is set or the connection is lost.
+        """
         ends_at = time.monotonic() + seconds
         while (left_s := ends_at - time.monotonic()) > 0:
             self._check_stop()
-            self._pause(min(left_s, 0.2))
+            self._reader.pause(min(left_s, _STOP_CHECK_S))
 
-    def __iter__(self) -> Iterator[DeadLetter]:
-        if not self._channel.is_open:  # another program has the lock queue
-            return
-        started_at, later = now(), 0
-        at_start, quiet_since = self._look(), time.monotonic()
-        self._ready_at_start = max(self._ready_at_start, at_start.message_count or 0)
-        self._is_shared = (at_start.consumer_count or 0) > len(self._consumer_tags)
-        self._channel.basic_qos(prefetch_count=WINDOW)
-        while True:
-            if len(self._held) >= WINDOW * len(self._consumer_tags):
-                # Add a consumer when every prefetch window is full.
-                tag = self._channel.basic_consume(self._queue, lambda *got: self._inbox.put(got))
-                self._consumer_tags.append(tag)
-            found = self._receive()
-            self._check_stop()
-            if found:
-                # One that was replayed here and failed again may have the time of a wrong clock.
-                is_back = trip(found.source_queue, found.body, found.properties) in self._replayed
-                if is_back or started_at < found.failed_at <= now():
-                    self.later += 1
-                else:
-                    yield found
-                    quiet_since = time.monotonic()
-                continue
-            self.on_idle()
-            alone = self._received >= (at_start.message_count or 0) and not at_start.consumer_count
-            if time.monotonic() > quiet_since + (ALONE_PATIENCE_S if alone else PATIENCE_S):
-                is_empty = self._is_empty()
-                self._pause(POLL_S)  # what came before the answer is handed over by then
-                if not self._inbox.peek() and (self.later > later or is_empty):
-                    return  # only new ones come, or none
-                quiet_since, later = time.monotonic(), self.later
+    def close(self) -> None:
+        """Finish the replays under way, return the other messages to the queue, and set `missing`.
+
+        The end of the `with` block calls it. A second call does nothing.
+
+        Raises:
+            MessageRefused, BrokerRefuses: As for replay().
+        """
+        try:
+            list(self.ack_confirmed())  # Otherwise a copy and its original would both stay.
+        finally:
+            self._return_all(count=True)
+
+    def _return_all(self, count: bool) -> None:
+        self._copies.give_all_up()  # The original of a copy without a confirm stays.
+        self._copies.close()
+        if self._reader.has_lock:
+            self._reader.return_unacked()
+            if count:  # The lock keeps other programs from taking them meanwhile.
+                self.missing = self._reader.count_missing()
+            self._reader.unlock()
+
+    def _receive(self) -> DeadLetter | None:
+        delivery = self._reader.receive()
+        if delivery is None:
+            return None
+        tag, properties, body = delivery
+        dead_letter = self.kind(properties, body, tag)
+        dead_letter.channel = self._reader.channel
+        return dead_letter
+
+    def _has_failed_since(self, started_at: str, dead_letter: DeadLetter) -> bool:
+        if started_at < dead_letter.failed_at <= now():
+            return True
+        if not self._fingerprints:
+            return False
+        # A copy that failed again is recognised even if its consumer's clock is wrong.
+        queue = dead_letter.source_queue
+        return _fingerprint(queue, dead_letter.body, dead_letter.properties) in self._fingerprints
+
+    def _state_of(self, dead_letter: DeadLetter) -> _State:
+        # On another channel, its tag would remove another message.
+        if dead_letter.channel not in (None, self._reader.channel):
+            raise FatalError("use a dead letter within the `with` block of its look", "call_order")
+        check(self._connection, self._reader.channel)
+        if dead_letter.tag not in self._reader.unacked:
+            return _State.REMOVED
+        return _State.REPLAYING if dead_letter.tag in self._replaying else _State.HELD
 
     def _check_stop(self) -> None:
         if self.stop_wanted:
             raise KeyboardInterrupt
 
-    def _pause(self, seconds: float) -> None:
+
+class _QueueReader:
+    """Takes all messages of a queue without an ack, and gives them back. The calls come in this
+    order: lock(), start(), receive() and ack(), return_unacked(), count_missing(), unlock()."""
+
+    channel: Channel  # lock() opens it.
+
+    def __init__(self, connection: pika.Connection, queue: str, arguments: Arguments) -> None:
+        self.unacked: set[int] = set()  # delivery tags
+        self._connection = connection
+        self._queue = queue
+        self._arguments = arguments
+        self._lock_queue = f"{queue}.turn"
+        self._inbox = Inbox()
+        self._consumer_tags: list[str] = []
+        self._received = 0
+        self._at_start = pika.spec.Queue.DeclareOk()  # the counts at the last start()
+        self._most_ready = 0  # the most messages that any start() has counted
+        self._is_shared = False  # whether the queue had another program's consumer at the start
+
+    @property
+    def has_lock(self) -> bool:
+        """The channel is closed after unlock(), and if the broker has refused the lock."""
+        return self.channel.is_open
+
+    def lock(self, wait: bool) -> bool:
+        """Declare the exclusive lock queue, because two readers would hide messages from each
+        other. Return False if another program has it and `wait` is false."""
+        attempts = 0
+        while True:
+            self.channel = open_channel(self._connection)  # Each refusal closes the channel.
+            try:
+                self.channel.queue_declare(self._lock_queue, exclusive=True)
+                return True
+            except ChannelClosedByBroker as refusal:
+                if refusal.reply_code != _RESOURCE_LOCKED:
+                    raise
+            if not wait:
+                return False
+            attempts += 1
+            if attempts == _LOCK_ATTEMPTS_BEFORE_WARNING:
+                log.warning("waiting for another reader of dead letters", extra={"code": "no_turn"})
+            self.pause(_LOCK_PAUSE_S)
+
+    def start(self) -> None:
+        """Note what the queue holds before an iteration."""
+        self._at_start = self._counts()
+        self._most_ready = max(self._most_ready, self._at_start.message_count or 0)
+        self._is_shared = (self._at_start.consumer_count or 0) > len(self._consumer_tags)
+        self.channel.basic_qos(prefetch_count=WINDOW)
+
+    def receive(self) -> tuple[int, pika.BasicProperties, bytes] | None:
+        """Return the tag, the properties and the body of the next message, if one comes soon."""
+        if len(self.unacked) >= WINDOW * len(self._consumer_tags):
+            # The prefetch of each consumer is used up, so only a new consumer gets more.
+            consumer_tag = self.channel.basic_consume(self._queue, self._on_message)
+            self._consumer_tags.append(consumer_tag)
+        delivery = self._inbox.take(POLL_S)
+        check(self._connection, self.channel)
+        if delivery is None:
+            return None
+        method, properties, body = delivery
+        self._received += 1
+        self.unacked.add(method.delivery_tag)
+        return method.delivery_tag, properties, body
+
+    def ack(self, tag: int) -> None:
+        self.channel.basic_ack(tag)
+        self.unacked.remove(tag)
+
+    def patience_s(self) -> float:
+        """Return how long a silence has to last before it may mean the end."""
+        has_all = self._received >= (self._at_start.message_count or 0)
+        return ALONE_PATIENCE_S if has_all and not self._at_start.consumer_count else PATIENCE_S
+
+    def is_drained(self, need_empty_queue: bool) -> bool:
+        """Return whether no message is left to receive."""
+        # Ask twice, because a message may still arrive after the first answer.
+        is_empty = self._is_empty() and self._is_empty()
+        self.pause(POLL_S)  # By then, pika has handed over what arrived before the answer.
+        return not self._inbox.peek() and (is_empty or not need_empty_queue)
+
+    def return_unacked(self) -> None:
+        """Stop consuming, and give every message without an ack back to the queue."""
+        for consumer_tag in self._consumer_tags:
+            self.channel.basic_cancel(consumer_tag)
+        if self.unacked or self._inbox.peek():  # LavinMQ refuses a nack of nothing.
+            self.channel.basic_nack(0, multiple=True, requeue=True)
+        elif self._consumer_tags:  # Closing the channel returns a message that is still on its way.
+            self.channel.close()
+            self.channel = open_channel(self._connection)
+
+    def count_missing(self) -> int | None:
+        """Return how many of the returned messages are not in the queue, or None if another
+        consumer may have them. A delivery-limit deletes some (docs/facts.md, broker 29)."""
+        acked = self._received - len(self.unacked)
+        expected = max(self._most_ready, self._received) - acked
+        counted = 0
+        counted_at = time.monotonic()
+        while counted < expected:  # The count rises while the messages return.
+            counts = self._counts()
+            ready = counts.message_count or 0
+            if ready > counted:
+                counted = ready
+                counted_at = time.monotonic()
+            elif self._is_shared:
+                return None
+            elif time.monotonic() > counted_at + RETURN_TIMEOUT_S:
+                # RabbitMQ 3.10 also counts this program's consumer until all have returned.
+                if counts.consumer_count:
+                    return None
+                return max(0, expected - (counted or self._count_with_get()))
+            else:
+                self.pause(POLL_S)
+        return 0
+
+    def unlock(self) -> None:
+        self.channel.queue_delete(self._lock_queue)
+        self.channel.close()
+
+    def pause(self, seconds: float) -> None:
+        """Sleep, and then raise if the connection was lost."""
         time.sleep(seconds)
         check_connection(self._connection)
 
+    def _on_message(
+        self, _channel: object, method: object, properties: object, body: bytes
+    ) -> None:
+        self._inbox.put((method, properties, body))
+
+    def _counts(self) -> pika.spec.Queue.DeclareOk:
+        """Ask how many messages are ready, and how many consumers there are."""
+        reply = self.channel.queue_declare(self._queue, durable=True, arguments=self._arguments)
+        return reply.method
+
     def _is_empty(self) -> bool:
-        """Ask twice: a message may still arrive after the first answer. A busy broker reports 0
-        messages and 0 consumers, although this program is one (docs/facts.md, broker 31)."""
-        looks = (self._look() for _ in range(2))
-        return all(found.consumer_count and not found.message_count for found in looks)
+        """A busy broker reports 0 messages, but then it also reports 0 consumers, although this
+        program is one (docs/facts.md, broker 31)."""
+        counts = self._counts()
+        return bool(counts.consumer_count) and not counts.message_count
 
-    def _look(self) -> pika.spec.Queue.DeclareOk:
-        """How many messages are ready, how many consumers there are."""
-        found = self._channel.queue_declare(self._queue, durable=True, arguments=self._arguments)
-        return found.method
-
-    def _receive(self) -> DeadLetter | None:
-        arrived = self._inbox.take(POLL_S)
-        check(self._connection, self._channel)
-        if not arrived:
-            return None
-        self._received += 1
-        _, method, properties, body = arrived
-        self._held.add(method.delivery_tag)
-        found = self.kind(properties, body, method.delivery_tag)
-        found.channel = self._channel
-        return found
+    def _count_with_get(self) -> int:
+        """A busy broker reports 0 messages, but basic.get waits (docs/facts.md, broker 31)."""
+        method: Any = self.channel.basic_get(self._queue)[0]  # pika's annotation leaves out None.
+        if not method:
+            return 0
+        self.channel.basic_nack(method.delivery_tag, requeue=True)
+        return int(method.message_count) + 1

@@ -42,7 +42,7 @@ class NoDeadLetterQueue(ConfigError):
 
 
 class DeadLetter(dead_letters.DeadLetter):
-    """Its body is read when it is asked for."""
+    """A dead letter with the kit's Spanish names. Its body is parsed only when it is needed."""
 
     def __init__(self, properties, body: bytes, tag: int = 0) -> None:
         super().__init__(properties, body, tag)
@@ -74,7 +74,7 @@ class DeadLetter(dead_letters.DeadLetter):
 
     @cached_property
     def id(self) -> str:
-        """As the consumer printed it."""
+        """The id of its event, as the consumer printed it."""
         if self.event.id and not self.event.is_flat:
             return self.event.id  # of a valid CloudEvent, whose body is thus read only once
         return id_of(self.body, self.properties)
@@ -92,12 +92,12 @@ class DeadLetter(dead_letters.DeadLetter):
     def error_headers(self) -> dict[str, str]:
         """What another library wrote about the failure. The longest value comes last."""
         names = kept_headers(dict.fromkeys(self.headers, ""))  # not the kit's or the broker's
-        found = [
+        headers = [
             (name, _as_text(self.headers[name]))
             for name in names
             if isinstance(name, str) and _OF_AN_ERROR.search(name)
         ]
-        return dict(sorted(found, key=lambda header: len(header[1])))
+        return dict(sorted(headers, key=lambda header: len(header[1])))
 
     @property
     def digest(self) -> int:
@@ -117,7 +117,7 @@ class DeadLetter(dead_letters.DeadLetter):
         )
 
     def as_json(self) -> dict:
-        """body is text, or base64 under body_base64 when it is not UTF-8."""
+        """Return its fields for --json. A body that is not UTF-8 is given as `body_base64`."""
         shown = {
             "id": self.id,
             "type": self.event.type,
@@ -143,6 +143,8 @@ def _as_text(value: object) -> str:
 
 
 class DeadLetters(dead_letters.DeadLetters):
+    """The dead letters of a queue that exists and that really is a dead letter queue."""
+
     kind = DeadLetter
 
     def __iter__(self) -> Iterator[DeadLetter]:
@@ -155,14 +157,14 @@ class DeadLetters(dead_letters.DeadLetters):
                 return
         # No argument tells a classic dead letter queue from a queue of work. Its messages do.
         may_hold_work = queue != DEAD_LETTER_QUEUE and self._settings.queue_type == "classic"
-        for found in cast(Iterator[DeadLetter], super().__iter__()):
-            if may_hold_work and not found.died_into(queue):
+        for dead_letter in cast(Iterator[DeadLetter], super().__iter__()):
+            if may_hold_work and not dead_letter.died_into(queue):
                 raise NoDeadLetterQueue(self._settings)
-            if not dead_letters.can_be_source(found.source_queue, queue):
-                found.source_queue = ""
-            yield found
+            if not dead_letters.can_be_source(dead_letter.source_queue, queue):
+                dead_letter.source_queue = ""
+            yield dead_letter
 
     def publish_copy(self, found: dead_letters.DeadLetter, body: bytes | None = None) -> bool:
-        """A dead letter that the broker made may have no message_id yet."""
+        """Begin a replay. A dead letter that the broker made may need a message_id first."""
         prepare_copy(found.body if body is None else body, found.properties)
         return super().publish_copy(found, body)

@@ -315,7 +315,7 @@ def test_ctrl_c_in_the_midst_of_a_look_ends_it_with_130_and_removes_nothing(kit,
         def broken(_):
             raise ConnectionError("it is gone")
 
-        looking._channel.basic_cancel = broken
+        looking._reader.channel.basic_cancel = broken
         raise KeyboardInterrupt
 
     monkeypatch.setattr(dead_letters.DeadLetters, "_receive", interrupted)
@@ -766,7 +766,7 @@ def test_a_look_that_the_broker_breaks_off_gives_its_turn_back(kit):
             dead_letters.DeadLetters(connection, kit.settings) as there,
         ):
             for _ in there:
-                there._channel.queue_declare("no-such-queue", passive=True)
+                there._reader.channel.queue_declare("no-such-queue", passive=True)
 
     dead_letter(kit)
     with pytest.raises(BrokerUnavailable) as kept:  # so is the connection: nothing collects it
