@@ -4,6 +4,15 @@ data, so that both exist or neither does. OutboxSender publishes the rows, in ro
     read the oldest rows -> try the held-back ones that are due -> publish the new ones
 
 A row is deleted only after its confirm. One that cannot be sent stays, and the others go on.
+Each row is in one of these states, and one method takes it there:
+
+    new          read() has returned it                                     _send_round()
+    held back    it waits in a Hold, which says why and for how long        _hold_back()
+    confirmed    the broker has it, and delete() has not yet succeeded      _mark_confirmed()
+    deleted      the next read() must not return it                         _delete_confirmed()
+
+A row is also held back without an attempt: if its routing key has a hold, or if it was deleted and
+read() still returns it.
 """
 
 import logging
@@ -49,14 +58,17 @@ class _RoundEnds(Exception):
 
 
 class OutboxSender:
-    """Publishes each row, and deletes it after its confirm. A crash between the two, or a second
-    sender, causes a duplicate. Call run(), or start it as a thread with a `with` block.
+    """Publishes the events that a service has stored as rows in its own database.
 
-    read(count)   returns the `count` oldest rows, each as (id, body) or (id, body, routing_key)
-    delete(ids)   deletes those rows, and commits
-    properties    of each message, such as content_type
+    It deletes each row after the broker has confirmed its message. A crash between the two, or a
+    second sender, causes a duplicate, but never a loss. A row that cannot be sent stays in the
+    table and is logged, and the other rows go on.
 
-    The id of a row is its message_id, so it must never be used again for another row."""
+    A `with` block runs the sender as a thread. In a program of its own, call run() instead.
+
+        with OutboxSender(settings, read, delete, content_type="application/json") as sender:
+            ...  # Store a row, commit, and call sender.wake().
+    """
 
     def __init__(
         self,
@@ -65,7 +77,21 @@ class OutboxSender:
         delete: Callable[[list[Any]], object],
         **properties: Any,
     ) -> None:
-        Message.of_event("", "", b"", "", **properties)  # raises for a wrong property
+        """Prepare the sender. It does not start yet.
+
+        Args:
+            settings: Where the broker is, and which exchange gets the events.
+            read: read(count) returns the `count` oldest rows, each as (id, body) or as
+                (id, body, routing_key). The id becomes the message_id, by which consumers
+                recognise a duplicate, so it must never be used again for another row.
+            delete: delete(ids) deletes the rows with those ids, and commits.
+                The sender calls both functions on the thread on which it runs.
+            **properties: Other arguments of pika.BasicProperties, for every message.
+
+        Raises:
+            TypeError: A property does not exist. pika also raises for a value that it cannot send.
+        """
+        Message.of_event("", "", b"", "", **properties)  # This raises for a wrong property.
         self._settings = settings
         self._properties = properties
         self._read = read
@@ -82,54 +108,71 @@ class OutboxSender:
         call_after_fork(self._reset)
 
     def _reset(self) -> None:
+        """Begin without a connection and without a thread. After a fork, both are the parent's."""
         declare = partial(exchange.declare, settings=self._settings)
         self._loop = ConfirmLoop(self._settings, declare, quiet=False)
         self._thread: threading.Thread | None = None
         self._woken = threading.Event()
-        self._stopped_at = math.inf
+        self._stopped_at = math.inf  # when stop() was first called, by time.monotonic()
 
     def __enter__(self) -> "OutboxSender":
+        """Start sending on a thread, and return the sender. The thread logs each error and tries
+        again, also after one at which run() would end."""
         self._reset()
-        self._thread = threading.Thread(target=self._send_all, args=[()], daemon=True)
+        self._thread = threading.Thread(target=self._send_all, daemon=True)
         self._thread.start()
         return self
 
     def __exit__(self, *_: object) -> None:
+        """Call stop(), and wait until the thread has ended."""
         self.stop()
         if self._thread:
             self._thread.join()
 
     def run(self) -> None:
-        """Send until Ctrl-C, SIGTERM or stop(). Raises FatalError if only a person can help, as
-        with a wrong password; the thread logs that instead, and goes on trying."""
+        """Send on the calling thread, and return after Ctrl-C, SIGTERM or stop().
+
+        A lost connection, or an ordinary error of read() or delete(), is logged and tried again.
+
+        Raises:
+            FatalError: Only a person can help, as with a wrong password (BrokerRefuses).
+        """
         with stop_on_signals(self.stop):
-            self._send_all(ends_at=FatalError)
+            self._send_all(raise_fatal_errors=True)
 
     def stop(self, *_: object) -> None:
-        """End after the batch under way. The rows that are left are sent at the next start."""
+        """Ask the sender to end after the batch under way, and return at once.
+
+        The rows that are left are sent at the next start. Any thread may call this. It ignores its
+        arguments, so that it can be a signal handler.
+        """
         self._stopped_at = min(self._stopped_at, time.monotonic())
 
     def wake(self) -> None:
-        """Look for rows at once. It saves the moment until the next look."""
+        """Make the sender read the table now, instead of after its pause. Any thread may call this,
+        usually after it has committed a row. It is optional, and only shortens the delay."""
         self._woken.set()
 
-    def _send_all(self, ends_at: type[Exception] | tuple[()]) -> None:
+    def _is_stopping(self) -> bool:
+        return self._stopped_at != math.inf
+
+    def _send_all(self, raise_fatal_errors: bool = False) -> None:
         with closing(self._loop):
-            while self._stopped_at == math.inf:
+            while not self._is_stopping():
                 self._woken.clear()
                 try:
                     if not self._send_round():
                         self._pause(IDLE_S + IDLE_S_PER_ROW * self._staying)
-                except ends_at:
-                    raise
                 except Exception as error:
+                    if raise_fatal_errors and isinstance(error, FatalError):
+                        raise
                     log.error("the outbox failed: %r", error, extra={"code": "outbox_failed"})
                     time.sleep(FAILED_S)
 
     def _pause(self, seconds: float) -> None:
         """Wait until the time is up, or until wake() or stop() is called."""
         ends_at = time.monotonic() + seconds
-        while self._stopped_at == math.inf and time.monotonic() < ends_at:
+        while not self._is_stopping() and time.monotonic() < ends_at:
             if self._woken.wait(IDLE_S):
                 return
 
@@ -204,7 +247,7 @@ class OutboxSender:
     def _publish(self, rows: list[Row], were_held: bool = False) -> set[Cause]:
         """Publish the rows together, delete the confirmed ones, and hold back those that fail.
         Return the causes of the failures. Raises _RoundEnds, and errors that no row has caused."""
-        if self._stopped_at != math.inf:
+        if self._is_stopping():
             raise _RoundEnds
         answered = threading.Event()
         messages = [self._message_of(row) for row in rows]
@@ -218,9 +261,7 @@ class OutboxSender:
         failed = []
         for row, message in zip(rows, messages):
             if message.answer == ACK:
-                self._confirmed.append(row.id)
-                self._message_ids.remember(row, message.id)
-                self._holds.note_confirmed(row)
+                self._mark_confirmed(row, message)
             else:
                 failed.append((row, message))
         self._delete_confirmed()
@@ -240,7 +281,13 @@ class OutboxSender:
         is_late = now > waiting_since + CONFIRM_TIMEOUT_S and not self._loop.blocked
         return is_late or now > self._stopped_at + STOP_TIMEOUT_S
 
+    def _mark_confirmed(self, row: Row, message: Message) -> None:
+        self._confirmed.append(row.id)
+        self._message_ids.remember(row, message.id)
+        self._holds.note_confirmed(row)
+
     def _delete_confirmed(self) -> None:
+        """If delete() fails, the ids are kept, and the next round deletes them before it reads."""
         if self._confirmed:
             require_result(self._delete(self._confirmed))
             self._deleted.update(self._confirmed)

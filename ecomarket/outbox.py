@@ -1,4 +1,6 @@
-"""What publishers wrote down and the broker has not confirmed: --resume sends it, same ids
+"""The events that publishers have stored and the broker has not confirmed yet.
+
+--resume sends them again, under the same ids
 (https://microservices.io/patterns/data/transactional-outbox.html)."""
 
 import sqlite3
@@ -14,7 +16,7 @@ TABLE = """CREATE TABLE IF NOT EXISTS unconfirmed
 
 
 class Outbox:
-    """STATE_DIR/publisher.db, shared by all publishers. Raises StateError."""
+    """The file STATE_DIR/publisher.db, which all publishers share. It raises StateError."""
 
     def __init__(self, state_dir: Path):
         self.path = state_dir / "publisher.db"
@@ -34,9 +36,11 @@ class Outbox:
 
     def left(self) -> Iterator[Event]:
         """The events that are there now, oldest first, with the bytes that were written."""
+        # A connection of its own does not see later writes. After an error, another thread may be
+        # the one that closes it.
         with (
             state_errors(self.path),
             closing(sqlite3.connect(self.path, check_same_thread=False)) as snapshot,
-        ):  # an error may end it on another
+        ):
             for [body] in snapshot.execute("SELECT body FROM unconfirmed ORDER BY rowid"):
-                yield decode(body)._replace(body=body)  # what is written later is not among them
+                yield decode(body)._replace(body=body)
