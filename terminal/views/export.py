@@ -29,12 +29,17 @@ from terminal.views import _exact_json
 from terminal.views._body_edits import OTHER_ENCODING, Edits, controls_of
 
 CONTEXT_CHARACTERS = 30  # shown before a syntax error
+_BOTH_EDITED = "body y body_json se han editado, y dicen cosas distintas; quita uno"
+_SAFE_DIGITS = 15  # Every program reads an integer of so many digits exactly.
+_SURROGATE_ESCAPE = re.compile(r"\\u[dD][89a-fA-F]")
 _DECODER = json.JSONDecoder()
 # json.dumps() with an option makes a new encoder at each call.
 _as_line = json.JSONEncoder(ensure_ascii=False, default=str).encode
 _as_strict_json = json.JSONEncoder(allow_nan=False).encode
 _as_sorted_json = json.JSONEncoder(sort_keys=True).encode
-_NOT_BLANK, _IN_ARRAY = re.compile(r"\S"), re.compile(r"[^\s,\[\]]")  # where an object begins
+# Where an object begins
+_NOT_BLANK = re.compile(r"\S")
+_IN_ARRAY = re.compile(r"[^\s,\[\]]")
 
 
 class EditError(KitError):
@@ -94,15 +99,18 @@ class Bodies:
 
 
 def write(target: Path, letters: Iterable[DeadLetter]) -> int:
-    """Write all, or leave no file; how many. Raises ConfigError; KitError, if the file is there."""
+    """Write all dead letters, or leave no file. Return how many were written.
+
+    Raises ConfigError if the file cannot be written, and KitError if it exists already."""
     if windows.is_bad_name(target):
         raise ConfigError(f"No se puede escribir {target}: {windows.BAD_NAME}.")
-    draft, number = Path(f"{target}.{os.getpid()}.tmp"), 0
+    draft = Path(f"{target}.{os.getpid()}.tmp")
+    number = 0
     try:
         # A lone surrogate is written as \ud800, which JSON reads again
         with draft.open("w", encoding="utf-8", errors="backslashreplace") as file:
-            for found in letters:
-                file.write(_line_of(found) + "\n")
+            for dead_letter in letters:
+                file.write(_line_of(dead_letter) + "\n")
                 number += 1
         if os.path.lexists(target):  # since the script looked
             raise KitError(f"{target} ya existe: elige otro nombre.")
@@ -120,49 +128,100 @@ def write(target: Path, letters: Iterable[DeadLetter]) -> int:
     return number
 
 
-def _line_of(found: DeadLetter) -> str:
-    fields = found.as_json()
+def _line_of(dead_letter: DeadLetter) -> str:
+    fields = dead_letter.as_json()
     # What read() needs for a body that is no event by itself
-    if found.properties.content_encoding:
-        fields["content_encoding"] = found.properties.content_encoding
-    if attributes := cloudevents.attributes_in(found.headers):
+    if dead_letter.properties.content_encoding:
+        fields["content_encoding"] = dead_letter.properties.content_encoding
+    if attributes := cloudevents.attributes_in(dead_letter.headers):
         fields["attributes"] = attributes
-    body = _object_of(found)
-    if (checksum := _checksum_of(found, body)) is not None:
+
+    simple_body = _simple_object_of(dead_letter)
+    body = simple_body or _object_of(dead_letter)
+    if (checksum := _checksum_of(dead_letter, body)) is not None:
         fields["body_checksum"] = checksum
     if body is None:
         return _as_line(fields)
-    exact = _exact_json.loads(found.body.decode())
-    if not (controls := controls_of(exact)):
+    if simple_body:
         return _as_line(fields | {"body_json": body})
-    line = _as_line(fields)
-    with suppress(RecursionError):  # a body of hundreds of levels is edited in `body`
-        line = (
-            f'{line.removesuffix("}")}, "body_controls": {_exact_json.dumps(controls)},'
-            f' "body_json": {_exact_json.dumps(exact, repeated_keys=False)}}}'
-        )
-    return line
+    try:
+        return _line_with_controls(fields, dead_letter.body.decode())
+    except RecursionError:  # The body has hundreds of levels: see _edited_deep_body().
+        if _json_module_keeps(dead_letter.body.decode()):
+            fields["body_json"] = body
+        return _as_line(fields)
 
 
-def _checksum_of(found: DeadLetter, body: dict | None) -> int | None:
+def _line_with_controls(fields: dict, body: str) -> str:
+    """Return a line whose `body_json` has each number as the body writes it."""
+    exact = _exact_json.loads(body)
+    line = _as_line(fields).removesuffix("}")
+    if controls := controls_of(exact):
+        line += f', "body_controls": {_exact_json.dumps(controls)}'
+    return f'{line}, "body_json": {_exact_json.dumps(exact, repeated_keys=False)}}}'
+
+
+def _short_integer(text: str) -> int:
+    if len(text) > _SAFE_DIGITS or text == "-0" or not text.lstrip("-").isdigit():
+        raise ValueError(text)
+    return int(text)
+
+
+_decode_simple = json.JSONDecoder(
+    parse_int=_short_integer, parse_float=_short_integer, parse_constant=_short_integer
+).decode
+
+
+def _simple_object_of(dead_letter: DeadLetter) -> dict | None:
+    """Return the body if it is a JSON object that certainly needs no `body_controls`.
+
+    Most bodies are, and this finds it out while it parses them."""
+    try:
+        text = dead_letter.body.decode()
+        body = _decode_simple(text)
+    except (ValueError, RecursionError):
+        return None
+    return body if isinstance(body, dict) and not _SURROGATE_ESCAPE.search(text) else None
+
+
+def _json_module_keeps(body: str) -> bool:
+    """Return whether the json module reads and writes this body without changing a value."""
+
+    def check_keys(pairs: list[tuple[str, object]]) -> None:
+        if len(dict(pairs)) < len(pairs):
+            raise ValueError("a key is repeated")
+
+    try:
+        json.loads(body.removeprefix("\ufeff"), object_pairs_hook=check_keys)
+        return _json_module_keeps_values(_exact_json.loads(body))
+    except (ValueError, RecursionError):
+        return False
+
+
+def _json_module_keeps_values(exact: object) -> bool:
+    texts = [_exact_json.dumps(value) for value in _exact_json.fragile_values(exact)]
+    return all(_as_line(json.loads(text)) == text for text in texts)
+
+
+def _checksum_of(dead_letter: DeadLetter, body: dict | None) -> int | None:
     """body: as a JSON object, if it is one. Another service may send any bytes, and no id."""
     if body is not None:
         return _checksum(body)
-    return None if found.is_of_kit else zlib.crc32(found.body)
+    return None if dead_letter.is_of_kit else zlib.crc32(dead_letter.body)
 
 
-def _object_of(found: DeadLetter) -> dict | None:
+def _object_of(dead_letter: DeadLetter) -> dict | None:
     with suppress(UnicodeDecodeError):
-        return _object_in(found.body.decode())
+        return _object_in(dead_letter.body.decode())
     return None
 
 
 def _object_in(body: str) -> dict | None:
     with suppress(ValueError, RecursionError):
-        found = cloudevents.from_json(body.removeprefix("\ufeff"))
-        _as_strict_json(found)  # 1e999 is read as Infinity, which is no JSON
-        if isinstance(found, dict):
-            return found
+        content = cloudevents.from_json(body.removeprefix("\ufeff"))
+        _as_strict_json(content)  # 1e999 is read as Infinity, which is no JSON
+        if isinstance(content, dict):
+            return content
     return None
 
 
@@ -175,14 +234,15 @@ def _checksum(body: object) -> int:
 
 
 def read(file: Path) -> Bodies:
-    """Raises EditError: then nothing may be replayed."""
+    """Return the bodies of an exported file. After an EditError, nothing may be replayed."""
     try:
         text = read_text(file)
     except (OSError, UnicodeError) as error:
         why = console.reason(error) if isinstance(error, OSError) else "está cortado"
         raise EditError(f"No se puede leer {file} ({why}): da el archivo de --export.") from None
     bodies = Bodies()
-    line, end = 1, 0
+    line = 1
+    end = 0
     start = _IN_ARRAY if re.match(r"\s*\[\s*\{", text) else _NOT_BLANK  # jq -s writes an array
     while begin := start.search(text, end):  # jq writes an object in many lines
         line += text.count("\n", end, begin.start())
@@ -265,7 +325,7 @@ def _body_in(fields: dict, exact: dict) -> bytes:
     try:
         return _edited_body(fields, exact["body_json"], exact.get("body_controls"))
     except RecursionError:
-        raise MalformedEvent("body_json tiene demasiados niveles; quítalo y edita body") from None
+        return _edited_deep_body(fields, exact["body_json"])
 
 
 def _edited_body(fields: dict, body_json: object, controls: list | None) -> bytes:
@@ -281,7 +341,25 @@ def _edited_body(fields: dict, body_json: object, controls: list | None) -> byte
         return edits.applied(body_json).encode()
     if _checksum(fields["body_json"]) == checksum and edits.has_exported_values(body_json):
         return body
-    raise MalformedEvent("body y body_json se han editado, y dicen cosas distintas; quita uno")
+    raise MalformedEvent(_BOTH_EDITED)
+
+
+def _edited_deep_body(fields: dict, body_json: object) -> bytes:
+    """Return the edited body if it has more levels than Edits can compare.
+
+    The json module reaches deeper. It writes the whole of `body_json` anew, so it is used only if
+    that changes no value."""
+    checksum = fields.get("body_checksum")
+    if "body" in fields:
+        in_body = _checksum(_object_in(fields["body"]))
+        is_unedited = _checksum(fields["body_json"]) in (checksum, in_body)
+        if is_unedited and _json_module_keeps_values(body_json):
+            return _in_utf8(fields["body"])
+        if in_body != checksum:
+            raise MalformedEvent(_BOTH_EDITED)
+    if not (_json_module_keeps(fields.get("body", "{}")) and _json_module_keeps_values(body_json)):
+        raise MalformedEvent("body_json tiene demasiados niveles; quítalo y edita body")
+    return _in_utf8(_as_line(fields["body_json"]))
 
 
 def _in_utf8(text: str) -> bytes:

@@ -83,6 +83,36 @@ def test_a_body_that_other_programs_cannot_read_is_edited_as_text(replayed, valu
     assert replayed(order(value), last("XX", "MX")) == order(value, "MX")
 
 
+def deep(value):
+    return '[{"a": ' * 300 + value + "}]" * 300
+
+
+@pytest.mark.parametrize("value", ["1", "1.5", HUGE, '"ñ"'])
+def test_a_body_of_hundreds_of_levels_is_edited_in_body_json_or_in_body(replayed, value):
+    def in_body_json(line):
+        assert '"country": "XX"' in line  # In `body`, the quotes are escaped.
+        return line.replace('"country": "XX"', '"country": "MX"')
+
+    body = order(deep(value))
+    edited = order(deep(value), "MX")
+    assert replayed(body, in_body_json) == edited
+    assert replayed(body, in_body_json, without("body")) == edited
+    assert replayed(body, first("XX", "MX")) == edited
+    assert replayed(f" {body}\n") == f" {body}\n"
+    with pytest.raises(export.EditError, match="dicen cosas distintas"):
+        replayed(body, in_body_json, first("XX", "AR"))
+
+
+@pytest.mark.parametrize("value", ["1.10", LONG, '{"k": 1, "k": 2}'])
+def test_an_edit_of_a_deep_body_json_is_refused_if_it_would_change_another_value(replayed, value):
+    def as_released_with_an_edit(line):
+        fields = json.loads(line)
+        return json.dumps(fields | {"body_json": json.loads(fields["body"]) | {"country": "MX"}})
+
+    with pytest.raises(export.EditError, match="demasiados niveles"):
+        replayed(order(deep(value)), as_released_with_an_edit)
+
+
 @pytest.mark.parametrize("place", [first, last])
 @pytest.mark.parametrize(
     "old, new",
