@@ -6,6 +6,7 @@ The test decides what the broker answers, and when: what a real one does only no
 import _thread
 import threading
 import time
+from dataclasses import replace
 from functools import partial
 from itertools import chain
 from types import SimpleNamespace
@@ -16,6 +17,7 @@ from pika.exceptions import StreamLostError
 
 from terminal import config
 from common import _confirms, connection, publishing
+from common.errors import NotConfirmed
 from common.publishing import ACK, NACK, RETURN, TIMEOUT, ConfirmedChannel
 from ecomarket.outbox import Outbox
 from terminal.listening import listen
@@ -492,3 +494,44 @@ def test_a_publisher_goes_on_once_its_window_has_room(broker, channel):
     broker.on_wait = lambda: broker.answer(Ack, 1)
     assert answers(channel, 2) == [("1", ACK)]
     assert len(channel.unanswered) == 2
+
+
+def test_a_multiple_ack_confirms_no_message_after_its_tag(broker, channel):
+    publish(channel, 1, 2, 3)
+    broker.answer(Ack, 2, multiple=True)
+    assert [message.answer for message in channel.unanswered] == [ACK, ACK, ""]
+
+
+def test_a_return_finds_a_message_that_was_sent_before_two_others_shared_an_id(broker, channel):
+    publish(channel, 1, 2, 2)
+    broker.give_back(1)
+    broker.answer(Ack, 3, multiple=True)
+    assert answers(channel, 0) == [("1", RETURN), ("2", ACK), ("2", ACK)]
+
+
+def test_a_message_whose_publish_has_timed_out_is_not_sent_with_the_next_one(broker):
+    settings = replace(config.load({"RABBITMQ_URL": "amqp://h"}), exchange="")
+    gives_up = [True]
+    with ConfirmedChannel(
+        settings, declare=lambda _: None, give_up=lambda: gives_up[-1]
+    ) as channel:
+        with pytest.raises(NotConfirmed):
+            channel.publish(b"1", "1")
+        gives_up.append(False)
+        broker.ack_all()
+        channel.publish(b"2", "2")
+    assert broker.published[-1] == [b"2"]
+
+
+def test_a_message_is_in_the_outbox_from_before_it_is_sent_until_its_ack(broker, tmp_path):
+    outbox = Outbox(tmp_path)
+    stored_when_sent = []
+    broker.on_publish = lambda: stored_when_sent.append(outbox.count())
+    with new_channel(outbox=outbox) as channel:
+        publish(channel, 1, 2, 3)
+        broker.answer(Nack, 1)
+        broker.give_back(2)
+        broker.answer(Ack, 3, multiple=True)
+        assert answers(channel, 0) == [("1", NACK), ("2", RETURN), ("3", ACK)]
+    assert stored_when_sent == [1, 2, 3]
+    assert outbox.db.execute("SELECT event_id FROM unconfirmed").fetchall() == [("1",), ("2",)]

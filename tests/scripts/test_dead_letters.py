@@ -435,6 +435,13 @@ def test_a_dead_letter_is_removed_only_after_its_copy_is_confirmed(kit):
     assert kit.depth("email_queue") == 1
 
 
+def test_a_dead_letter_is_not_replayed_to_the_lock_queue(kit):
+    """That queue would confirm the copy, and be deleted with it."""
+    kit.publish_event(queue=DLQ, headers={"x-source-queue": f"{DLQ}.turn"})
+    assert kit.call(SCRIPT, "--replay").returncode == 3
+    kit.wait_for_depth(DLQ, 1)
+
+
 def test_a_dead_letter_of_unknown_origin_stays_and_is_reported(kit):
     kit.publish_event(queue=DLQ)
     kit.publish_event(queue=DLQ, headers={"x-source-queue": "somebody_elses_queue"})
