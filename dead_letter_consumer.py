@@ -28,6 +28,7 @@ from terminal.class_vhost import refuse_in_class
 from terminal.config import KitError
 from terminal.views import export as exported
 from terminal.views import looking
+from terminal.views._agreement import only_agreed
 from terminal.views.dead_letters import HEADING
 from terminal.views.live import keep_looking
 from terminal.views.names import check_names
@@ -88,14 +89,15 @@ def why_not(found, options):
 
 def discard(dead_letters, options, asked=None):
     """Ack without a copy; only what the question was about."""
+    def keep(dead_letter):
+        if not options.limit:  # with it, others were there before too
+            dead_letters.later += 1  # after the question
+
     outcomes = Outcomes()
-    for found in chosen(dead_letters, options, every=asked is not None):
-        if asked is not None:
-            asked[found.digest] -= 1
-            if asked[found.digest] < 0:
-                if not options.limit:  # with it, others were there before too
-                    dead_letters.later += 1  # after the question
-                continue
+    to_delete = chosen(dead_letters, options, every=asked is not None)
+    if asked is not None:
+        to_delete = only_agreed(to_delete, asked, keep)
+    for found in to_delete:
         if not options.dry_run:
             dead_letters.basic_ack(found)
         outcomes.add(

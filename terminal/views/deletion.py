@@ -8,6 +8,7 @@ from common import exchange
 from common.connection import Connection, connect
 from terminal.config import NAME_BYTES, KitError, Settings
 from terminal.views import status, topology
+from terminal.views._agreement import Agreement
 from terminal.views.management import Management
 from terminal.views.status import Found
 
@@ -23,60 +24,63 @@ def delete_queues(
     A question is asked without a connection, which would not outlive a long silence. If the queues
     hold more after the answer, it is asked again. Raises KitError if nothing is deleted."""
     force = options.force or are_kits
-    named: list[Found] | None = None
+    agreed: Agreement | None = None
     while True:
         with connect(options.settings) as connection:
-            found = [state for state in look(connection) if state.ready is not None]
-            if not force and _print_busy(found):
+            states = [state for state in look(connection) if state.ready is not None]
+            if not force and _print_busy(states):
                 raise KitError(
                     "No se borra nada: esas colas tienen mensajes o consumidores. Para borrarlas"
                     " con todo, --force."
                 )
-            needs_no_question = are_kits and not any(state.messages for state in found)
-            if options.yes or needs_no_question or (named is not None and _covers(named, found)):
-                return _delete(connection, found, with_arrivals=options.yes and force)
-            of_others = status.of_others(connection, options.settings, found)
-        if named is not None:
+            needs_no_question = are_kits and not any(state.messages for state in states)
+            is_covered = agreed is not None and _losses(states) <= agreed
+            if options.yes or needs_no_question or is_covered:
+                return _delete(connection, states, with_arrivals=options.yes and force)
+            of_others = status.of_others(connection, options.settings, states)
+        if agreed is not None:
             console.print_line("Las colas han cambiado desde la pregunta.", "warn")
         if of_others:
             console.print_line(of_others, "warn")
-        _ask(found)
-        named = found
+        _ask(states)
+        agreed = _losses(states)
 
 
-def _print_busy(found: list[Found]) -> bool:
+def _print_busy(states: list[Found]) -> bool:
     """Print the queues that have messages or consumers, and return whether there are any."""
-    busy = [state for state in found if state.messages or state.consumers]
+    busy = [state for state in states if state.messages or state.consumers]
     for state in busy:
         name, *counts = filter(None, topology.row(state))
         console.print_line(f"{name} · {', '.join(counts)}", "warn")
     return bool(busy)
 
 
-def _ask(found: list[Found]) -> None:
-    _print_busy(found)
-    if any(state.consumers for state in found):  # AMQP does not count them, and the API is late
+def _ask(states: list[Found]) -> None:
+    """Return if the answer is yes. Otherwise, raise KitError."""
+    _print_busy(states)
+    if any(state.consumers for state in states):  # AMQP does not count them, and the API is late
         console.print_line("Se borra también todo lo que sus consumidores tengan sin ack.", "warn")
-    messages = sum(state.messages for state in found)
-    if not cli.confirm(f"Colas: {len(found)}, mensajes: {messages}. ¿Borrarlo todo?"):
+    messages = sum(state.messages for state in states)
+    if not cli.confirm(f"Colas: {len(states)}, mensajes: {messages}. ¿Borrarlo todo?"):
         raise KitError("No se borra nada. Para no preguntar: --yes.")
 
 
-def _covers(named: list[Found], found: list[Found]) -> bool:
-    """Return whether each queue was named, with at least its messages and consumers."""
-    earlier = {state.queue.name: state for state in named}
-    return all(
-        (before := earlier.get(state.queue.name))
-        and state.messages <= before.messages
-        and (state.consumers or 0) <= (before.consumers or 0)
-        for state in found
-    )
+def _losses(states: list[Found]) -> Agreement:
+    """Return what a question about these queues names: each queue, its messages and consumers."""
+    losses = Agreement()
+    for state in states:
+        losses["queue", state.queue.name] = 1
+        losses["message", state.queue.name] = state.messages
+        losses["consumer", state.queue.name] = state.consumers or 0
+    return losses
 
 
-def _delete(connection: Connection, found: list[Found], with_arrivals: bool) -> int:
+def _delete(connection: Connection, states: list[Found], with_arrivals: bool) -> int:
     """Quorum queues do not support if_empty, so each one is counted right before it is deleted."""
-    channel, deleted, kept = connection.channel(), [], []
-    for state in found:
+    channel = connection.channel()
+    deleted = []
+    kept = []
+    for state in states:
         ready, _ = status.depth(connection, state.queue.name) or (0, 0)
         if ready > state.messages and not with_arrivals:
             kept.append(state.queue.name)
@@ -99,7 +103,8 @@ def queues_of_consumer(connection: Connection, settings: Settings, name: str) ->
     `name` is that of the queue, with or without "_queue". Raises KitError if there is none, or if
     something would create it again."""
     for queue in (name, f"{name}_queue"):
-        if any(len(one.name.encode()) > NAME_BYTES for one in exchange.topology(settings, queue)):
+        needed = exchange.topology(settings, queue)
+        if any(len(declared.name.encode()) > NAME_BYTES for declared in needed):
             break  # AMQP cannot even ask for its retry queues
         if queue in settings.queues:
             raise KitError(
@@ -109,12 +114,12 @@ def queues_of_consumer(connection: Connection, settings: Settings, name: str) ->
         if queue == settings.dead_letter_queue or exchange.retry_delay_s(queue) is not None:
             raise KitError(f"No se borra nada: {queue} no es la cola de un consumidor.")
         states = status.look(connection, settings, Management(settings), surely=True, only=queue)
-        found = [state for state in states if state.queue.name != settings.dead_letter_queue]
-        if any(state.consumers for state in found):
+        states = [state for state in states if state.queue.name != settings.dead_letter_queue]
+        if any(state.consumers for state in states):
             raise KitError(
                 f"No se borra nada: un consumidor lee de {queue}, y la crearía otra vez. Detenlo y"
                 " repite la orden."
             )
-        if any(state.ready is not None for state in found):
-            return found
+        if any(state.ready is not None for state in states):
+            return states
     raise KitError(f"No hay ninguna cola {name} en este vhost: revisa su nombre y RABBITMQ_URL.")

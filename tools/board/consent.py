@@ -6,24 +6,22 @@ import secrets
 import threading
 from collections import Counter
 from functools import reduce
-from typing import Any
 
+from terminal.views._agreement import Agreement
 from tools.board.validation import ConfirmationRequired, Request
 
 MAX_OPEN = 100  # A yes to an older question covers nothing, and the board asks again.
-
-Named = Counter[Any]  # the things that a question is about, and how many of each
 
 
 class Consent:
     """The questions that have had no yes. The board never hears of a no."""
 
     def __init__(self) -> None:
-        self._open: dict[str, tuple[str, Named]] = {}  # id -> the request, and what was named
+        self._open: dict[str, tuple[str, Agreement]] = {}  # id -> the request, and what was named
         self._lock = threading.Lock()
 
     def question(
-        self, request: Request, named: Named, text: str, *, title: str, yes: str
+        self, request: Request, named: Agreement, text: str, *, title: str, yes: str
     ) -> ConfirmationRequired:
         """Return the exception that makes the page ask about these things."""
         question_id = secrets.token_hex(8)
@@ -33,7 +31,7 @@ class Consent:
                 del self._open[next(iter(self._open))]
         return ConfirmationRequired(text, title, yes, question_id)
 
-    def take(self, request: Request) -> Named:
+    def take(self, request: Request) -> Agreement:
         """Return what the request's yes covers, and close the question that it answers.
 
         A yes without "asked" may answer any open question about the same request, so it covers

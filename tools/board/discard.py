@@ -1,14 +1,15 @@
 """«Descartar»: delete the dead letters that the question has named, as `--discard` does."""
 
-from collections import Counter
 from dataclasses import replace
 from urllib.parse import urlencode
 
 from common.exchange import DEAD_LETTER_QUEUE
+from ecomarket.dead_letters import DeadLetter
 from terminal.class_vhost import refuse_in_class
 from terminal.config import KitError, Settings
 from terminal.views import looking
-from tools.board.consent import Consent, Named
+from terminal.views._agreement import Agreement, only_agreed
+from tools.board.consent import Consent
 from tools.board.validation import Request
 
 NAME_OPTION = urlencode({"client_properties": {"connection_name": "El tablero"}})  # on the page
@@ -20,27 +21,28 @@ def discard(request: Request, settings: Settings, consent: Consent) -> str:
     Raises ConfirmationRequired if it covers none of the dead letters, and KitError."""
     refuse_in_class(settings)
     looking.refuse_under_delivery_limit(settings)
-    agreed, deleted = consent.take(request), 0
-    left: Named = Counter()
+    agreed = consent.take(request)
+    kept = Agreement()
+    deleted = 0
+
+    def keep(dead_letter: DeadLetter) -> None:
+        kept[dead_letter.digest] += 1
+
     [url] = settings.urls
     named_url = url + ("&" if "?" in url else "?") + NAME_OPTION
     with looking.opened(replace(settings, urls=(named_url,))) as dead_letters:
-        for found in dead_letters:
-            if agreed[found.digest] > 0:
-                agreed[found.digest] -= 1
-                dead_letters.basic_ack(found)
-                deleted += 1
-            else:
-                left[found.digest] += 1
+        for dead_letter in only_agreed(dead_letters, agreed, keep):
+            dead_letters.basic_ack(dead_letter)
+            deleted += 1
     if deleted:
-        return _describe(deleted, left.total() + dead_letters.later)
-    if not left:
+        return _describe(deleted, kept.total() + dead_letters.later)
+    if not kept:
         raise KitError("No hay mensajes fallidos que borrar.")
     raise consent.question(
         request,
-        left,
+        kept,
         f"Mensajes que se borran de {DEAD_LETTER_QUEUE}, sean del servicio que sean:"
-        f" {left.total()}. Nadie los procesará nunca.",
+        f" {kept.total()}. Nadie los procesará nunca.",
         title="¿Descartar?",
         yes="Sí, borrarlos",
     )

@@ -14,9 +14,9 @@ from common.exchange import DEAD_LETTER_QUEUE
 from terminal.config import ConfigError, Settings
 from terminal.ownership import Probe, main_queue
 from terminal.views import looking
+from terminal.views._agreement import Agreement
 from terminal.views.status import Found
 from tools.board import queues
-from tools.board.consent import Named
 from tools.board.queues import UNKNOWN
 from tools.system.wait import wait_until
 from tools.trace.copies import MAX_COPIES_PER_QUEUE
@@ -44,7 +44,7 @@ class Losses:
     """What is affected if the kit's queues are deleted."""
 
     counts: Counter[str] = field(default_factory=Counter)  # all messages, for each existing queue
-    of_others: Named = field(default_factory=Counter)  # each Item that the board did not make
+    of_others: Agreement = field(default_factory=Counter)  # each Item that the board did not make
     seen_arriving: set[str] = field(default_factory=set)  # ids whose publish is in the trace
     held_unseen: Counter[str] = field(default_factory=Counter)  # by programs outside the trace
     generations: Counter[str] = field(default_factory=Counter)  # Item.generation, by main queue
@@ -54,7 +54,7 @@ class Losses:
         queue = main_queue(queue)
         return Item("message", queue, message_id, 0 if message_id else self.generations[queue])
 
-    def is_covered_by(self, agreed: Named) -> bool:
+    def is_covered_by(self, agreed: Agreement) -> bool:
         """Return whether a yes to these items covers all that the board did not make.
 
         A message that was only counted may be known by its id now, and the other way round."""
@@ -167,7 +167,9 @@ class Inventory:
 
     # ------------------------------------------------------------ before the question
 
-    def estimate(self, settings: Settings, find: Finder, agreed: Named, new_type: str) -> Losses:
+    def estimate(
+        self, settings: Settings, find: Finder, agreed: Agreement, new_type: str
+    ) -> Losses:
         """Return what deleting the queues would affect now. Raises KitError.
 
         `new_type` is that of the queues that replace them, or "" if none do."""
