@@ -297,9 +297,9 @@ def _keyword(step: Step, previous_state: str) -> str:
         return SURVIVED_RESTART
     if step.state == previous_state:
         return ""  # the step only adds information, such as a publisher confirm
-    if step.state == entries.QUEUED and step.again:
+    if step.comeback == entries.REQUEUED:
         return REQUEUED
-    if step.state == entries.QUEUED and step.replays and step.attempt == 1:
+    if step.comeback == entries.REPLAYED:
         return REPLAYED
     return STATE_KEYWORDS.get(step.state, "")
 

@@ -33,6 +33,10 @@ REJECTED = "rejected"  # Its consumer rejected it without requeue.
 DUPLICATE = "duplicate"  # The same event has been acknowledged in this queue before.
 UNKNOWN = "unknown"  # The copy is GONE from the page because its whereabouts are unknown.
 
+# Values of Step.comeback: why a copy is QUEUED in a queue in which its message has been before.
+REQUEUED = "again"  # Its consumer did not acknowledge it, so the broker delivers it again.
+REPLAYED = "replayed"  # Somebody has sent the dead letter back.
+
 # Values of Link.kind. An ordinary binding has none.
 ALTERNATE = "alternate"  # From an exchange to its alternate exchange.
 DEAD_LETTERS = "dead-letters"  # From a queue to its dead-letter exchange.
@@ -75,6 +79,18 @@ class Step:
     publisher: str = ""  # Program.id, if the publish was seen.
     first_copy: str = ""  # Id of the first copy of the same publish, or "" if this is that one.
     via: tuple[Link, ...] = ()  # The links that have just brought the copy to its queue.
+    comeback: str = field(init=False)  # Derived here, so that the page and the lessons agree.
+
+    def __post_init__(self) -> None:
+        object.__setattr__(self, "comeback", _comeback(self))  # The class is frozen.
+
+
+def _comeback(step: Step) -> str:
+    if step.state != QUEUED:
+        return ""
+    if step.again:
+        return REQUEUED
+    return REPLAYED if step.replays > 0 and step.attempt == 1 else ""
 
 
 @dataclass(frozen=True)

@@ -29,7 +29,7 @@ export function lookOf(step) {
   if (step.reason === "unknown") {
     return "unknown";
   }
-  return step.state === "queued" && step.again ? "again" : step.state;
+  return step.comeback === "again" ? "again" : step.state;
 }
 
 export function tagOf(step) {

@@ -205,7 +205,7 @@ export class Dots {
     if (dot.step?.place !== step.place) {
       this._detach(dot);
       // The broker puts a requeued message back in front of the others.
-      dot.order = step.again && step.state === "queued" ? step.n - ALL : step.n;
+      dot.order = step.comeback === "again" ? step.n - ALL : step.n;
       const here = this._byPlace.get(step.place) ?? [];
       const index = here.findLastIndex((other) => other.order < dot.order);
       here.splice(index + 1, 0, dot);

@@ -38,7 +38,7 @@ function readStep(raw) {
     attempt: number(raw.attempt) || 1, replays: number(raw.replays), origin: text(raw.origin),
     word: text(raw.word), reason: text(raw.reason), exchange, key: text(raw.key),
     text: text(raw.text), publisher: text(raw.publisher), via: readLinks(raw.via),
-    firstCopy: text(raw.first_copy) || text(raw.copy),
+    firstCopy: text(raw.first_copy) || text(raw.copy), comeback: text(raw.comeback),
   };
 }
 

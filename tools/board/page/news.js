@@ -101,7 +101,7 @@ export class News {
 }
 
 function weightOf(step) {
-  if (step.again || (step.state === "queued" && step.replays && step.attempt === 1)) {
+  if (step.again || step.comeback === "replayed") {
     return WEIGHT_RETURNED;
   }
   return step.state === "queued" && step.attempt > 1 ? WEIGHT_RETRIED : WEIGHTS[step.state];

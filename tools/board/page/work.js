@@ -196,8 +196,8 @@ export class Work {
       return ""; // a remark on the previous step
     }
     if (step.state === "queued") {
-      const isReplayed = step.replays > 0 && step.attempt === 1 && before?.copy !== step.copy;
-      return step.again ? "again" : isReplayed ? "replayed" : "";
+      const isCounted = step.comeback === "replayed" && before?.copy === step.copy;
+      return isCounted ? "" : step.comeback;
     }
     return ["published", "held"].includes(step.state) ? "" : step.state;
   }
