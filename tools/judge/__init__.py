@@ -10,6 +10,7 @@ Rules are functions of the history. `grade` and `build` differ only in their sce
     hints         rules.py         hints.py, with the solution in reference.py
 
 The harness:
+    _driver.py                 opens it for one run, and collects the evidence at the end
     harness.py                 runs, publishes, kills and waits
     recorder.py, history.py    write and hold the history
     program.py                 the program's process

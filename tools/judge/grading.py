@@ -1,7 +1,6 @@
 """Grade one program in one challenge: run it, inject the faults, and check the rules."""
 
 import json
-import tempfile
 from pathlib import Path
 from statistics import median
 
@@ -10,7 +9,8 @@ from pika.exceptions import AMQPChannelError, AMQPError
 from common.exchange import topology
 from terminal.problems import describe
 from tools.brokers.node import NodeError
-from tools.judge import address, report, submission
+from tools.judge import address
+from tools.judge._driver import collect_evidence, end_program, open_harness
 from tools.judge.challenges import (
     CHALLENGES,
     TIME_LIMIT_S,
@@ -20,7 +20,7 @@ from tools.judge.challenges import (
 )
 from tools.judge.effects import Accounts, LimitExceeded
 from tools.judge.harness import COUNT, Harness, ProgramEnded
-from tools.judge.results import Cause, ChallengeResult, Evidence, Verdict, Violation, cannot_run
+from tools.judge.results import Cause, ChallengeResult, Verdict, Violation, cannot_run
 from tools.judge.rules import HINTS, RULES, check_rules, is_undecided
 from tools.judge.sandbox import QUEUE, DisposableBroker, PrivateVhost, SharedVhost
 
@@ -51,34 +51,26 @@ def grade(
     """
     if isinstance(broker, str) and CHALLENGES[number].kills_broker:
         return ChallengeResult(number, seed, "ungraded", "needs own broker", NEEDS_OWN_BROKER)
-    with (
-        tempfile.TemporaryDirectory(prefix="kit-grade-", ignore_cleanup_errors=True) as work,
-        Harness(
-            SharedVhost(broker, (QUEUE,))
-            if isinstance(broker, str)
-            else PrivateVhost(broker, seed),
-            Accounts(Path(work)),
-            command,
-            file,
-            Path(work),
-            seed,
-        ) as harness,
-    ):
-        harness.verbose, harness.time_limit_s = verbose, TIME_LIMIT_S
+    sandbox = (
+        SharedVhost(broker, (QUEUE,)) if isinstance(broker, str) else PrivateVhost(broker, seed)
+    )
+    with open_harness(sandbox, Accounts, command, file, seed) as harness:
+        harness.verbose = verbose
+        harness.time_limit_s = TIME_LIMIT_S
         rules, cause, reason = _run(harness, number, in_student_vhost=isinstance(broker, str))
-        harness.program.end()
-        harness.program.drain_output()  # its last lines may be quoted
-        if (harness.history.ended or cause) and (why := _why_it_could_not_run(harness)):
+        known_error = end_program(harness)
+        if (harness.history.ended or cause) and (why := _why_refused(harness) or known_error):
             return cannot_run(number, seed, why)
-        broken = {rule: found for rule, found in rules.items() if isinstance(found, Violation)}
+        broken = {rule: result for rule, result in rules.items() if isinstance(result, Violation)}
         first = next(iter(broken.values()), None)
         hint = (first.hint or first.rule) if first else ""
-        title = f"No se cumple «{RULES[first.rule]}»: {first.detail}" if first else ""
-        evidence = Evidence(
-            event=first.events[0] if first and first.events else "",
+        evidence = collect_evidence(
+            harness,
+            first,
             history=harness.history.excerpt(first) if first else [],
-            output=harness.program.last_lines() if cause or hint in HINTS_WITH_OUTPUT else [],
-            page=report.write(harness, first, title, page_file) if page_file else "",
+            with_output=bool(cause) or hint in HINTS_WITH_OUTPUT,
+            page_file=page_file,
+            page_title=f"No se cumple «{RULES[first.rule]}»: {first.detail}" if first else "",
         )
     return ChallengeResult(
         number,
@@ -86,7 +78,7 @@ def grade(
         _verdict(cause, broken),
         cause,
         reason,
-        rules={rule: None if found is None else found is True for rule, found in rules.items()},
+        rules={rule: None if result is None else result is True for rule, result in rules.items()},
         broken=broken,
         hint=HINTS[hint] if hint else "",
         evidence=evidence,
@@ -117,7 +109,7 @@ def _run(
         return unchecked, "judge failed", f"falló el broker del juez ({detail}): califica otra vez"
     rules = check_rules(harness.history, challenge)
     if is_undecided(harness.history) and not any(
-        isinstance(found, Violation) for found in rules.values()
+        isinstance(result, Violation) for result in rules.values()
     ):
         return rules, "timeout", _why_timed_out(harness)
     return rules, None, ""
@@ -162,7 +154,8 @@ def _why_timed_out(harness: Harness) -> str:
     own effect.
     """
     delivered: dict[str | None, float] = {}
-    paces, before = [], 0.0
+    paces = []
+    before = 0.0
     for entry in harness.history.journal:
         if entry.kind == "delivered":
             delivered[entry.event] = entry.at
@@ -177,8 +170,8 @@ def _why_timed_out(harness: Harness) -> str:
     return TOO_BUSY
 
 
-def _why_it_could_not_run(harness: Harness) -> str:
-    """Explain a known mistake that kept the program from working, or return an empty string."""
+def _why_refused(harness: Harness) -> str:
+    """Explain that the program declares one of the kit's queues differently, or return ""."""
     for queue in topology(harness.settings):
         if (
             "inequivalent arg" in harness.proxy.refusal
@@ -189,4 +182,4 @@ def _why_it_could_not_run(harness: Harness) -> str:
                 " declares, o hazlo con durable=True y"
                 f" arguments={json.dumps(queue.arguments)}"
             )
-    return submission.explain_error(harness.program.tail)
+    return ""

@@ -1,17 +1,17 @@
 """Check a program against the stages of `kit.py build`."""
 
 import math
-import tempfile
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
 from terminal import console
-from tools.judge import report, stage_rules, submission
+from tools.judge import stage_rules, submission
+from tools.judge._driver import collect_evidence, end_program, open_harness
 from tools.judge.effects import EffectsFile, LimitExceeded
 from tools.judge.harness import Harness, ProgramEnded
 from tools.judge.hints import violation
-from tools.judge.results import BuildResult, Evidence, StageFailure, StageResult, Violation
+from tools.judge.results import BuildResult, StageFailure, StageResult, Violation
 from tools.judge.sandbox import SharedVhost
 from tools.judge.stages import STAGES, MachineBusy, Scenario, StageFailed, cut_the_connection
 
@@ -56,37 +56,33 @@ class StageJudge:
 
     def _run(self, number: int, max_idle_s: float) -> StageResult:
         sandbox = SharedVhost(self.url)
-        with (
-            tempfile.TemporaryDirectory(prefix="kit-build-", ignore_cleanup_errors=True) as work,
-            Harness(
-                sandbox, EffectsFile(Path(work)), self.command, self.file, Path(work)
-            ) as harness,
-        ):
+        with open_harness(sandbox, EffectsFile, self.command, self.file) as harness:
             harness.prepare()
             sandbox.add_neighbour(harness.recorder.on_neighbour)
             scenario = Scenario(harness, max_idle_s)
             try:
-                found = self._play(scenario, number)
+                broken = self._play(scenario, number)
             except MachineBusy:
                 return StageResult(undecided=True)
-            if not found and number == len(STAGES):
+            if not broken and number == len(STAGES):
                 harness.on_poll = self.on_poll
                 cut_the_connection(scenario)
             harness.ping()  # no result counts if the broker has failed meanwhile
             warnings = [*dict.fromkeys(stage_rules.warnings(harness.history))]
-            return StageResult(self._explain(harness, number, found) if found else None, warnings)
+            return StageResult(self._explain(harness, number, broken) if broken else None, warnings)
 
     def _play(self, scenario: Scenario, number: int) -> Violation | None:
         """Run the stage while its rules are checked. Raises MachineBusy."""
-        harness, checked_at = scenario.harness, -1.0
+        harness = scenario.harness
+        checked_at = -1.0
 
         def check_rules() -> None:
             nonlocal checked_at
             self.on_poll()
             if checked_at != (active_at := harness.recorder.active_at):
                 checked_at = active_at
-                if found := stage_rules.first_violation(harness.history, number):
-                    raise StageFailed(found)
+                if broken := stage_rules.first_violation(harness.history, number):
+                    raise StageFailed(broken)
             if refusal := harness.proxy.refusal:
                 raise StageFailed(violation("refused", _last_event(harness), refusal=refusal))
 
@@ -107,19 +103,21 @@ class StageJudge:
             return violation("too large", sentence=limit)
         return None
 
-    def _explain(self, harness: Harness, number: int, found: Violation) -> StageFailure:
-        harness.program.end()
-        harness.program.drain_output()
-        if reason := submission.explain_error(harness.program.tail):
-            return StageFailure(number, "cannot run", reason)
-        history, page = harness.history.excerpt(found) if found.events else [], ""
-        if found.rule != "to everybody":
+    def _explain(self, harness: Harness, number: int, broken: Violation) -> StageFailure:
+        if known_error := end_program(harness):
+            return StageFailure(number, "cannot run", known_error)
+        history = harness.history.excerpt(broken) if broken.events else []
+        if broken.rule != "to everybody":
             history = [entry for entry in history if entry["kind"] != "neighbour"]
-        if self.page_file and history:
-            title = f"No pasa la etapa: {found.detail}."
-            page = report.write(harness, found, title, self.page_file)
-        evidence = Evidence("".join(found.events), history, harness.program.last_lines(), page)
-        return StageFailure(number, found.rule, console.clean(found.detail), evidence)
+        evidence = collect_evidence(
+            harness,
+            broken,
+            history,
+            with_output=True,
+            page_file=self.page_file if history else None,
+            page_title=f"No pasa la etapa: {broken.detail}.",
+        )
+        return StageFailure(number, broken.rule, console.clean(broken.detail), evidence)
 
 
 def _is_overloaded(harness: Harness) -> bool:
