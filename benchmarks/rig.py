@@ -10,8 +10,8 @@ import tempfile
 import threading
 import time
 from collections import defaultdict, deque
-from collections.abc import Callable, Iterable, Iterator
-from contextlib import contextmanager
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, contextmanager
 from datetime import datetime
 from pathlib import Path
 from typing import Any, TypeVar
@@ -26,6 +26,7 @@ from ecomarket import CONSUMERS
 from ecomarket.events import encode, properties, user_created
 from tools.brokers.node import Node
 from tools.system import wait
+from tools.system._supervisor import Supervised, kill_all, killing_new
 
 PUBLISHER = (
     "events_publisher_levels.py",
@@ -62,7 +63,7 @@ class Bench:
     def __init__(self, node: Node, folder: Path, peers: list[Peer], rounds: int, events: int):
         self.node, self.folder, self.peers = node, folder, peers
         self.rounds, self.events = rounds, events
-        self.started: list[subprocess.Popen] = []
+        self.started: list[Supervised] = []
         self.environment = os.environ | {
             "RABBITMQ_URL": node.url,
             "STATE_DIR": str(folder / "state"),
@@ -93,14 +94,9 @@ class Bench:
             finally:
                 self.environment["STATE_DIR"] = previous
 
-    @contextmanager
-    def ending_programs(self) -> Iterator[None]:
+    def ending_programs(self) -> AbstractContextManager[None]:
         """Kill the programs that start inside this block and still run at its end."""
-        first = len(self.started)
-        try:
-            yield
-        finally:
-            kill(self.started[first:])
+        return killing_new(self.started)
 
     def start(self, *command: object, out: Path = Path(os.devnull)) -> subprocess.Popen:
         """Start a script, or a program given by its absolute path. Its stderr goes to the log."""
@@ -108,23 +104,14 @@ class Bench:
             str, command if Path(str(command[0])).is_absolute() else (sys.executable, *command)
         )
         with out.open("wb") as target, self.log.open("ab") as log:
-            self.started.append(
-                subprocess.Popen(
-                    [*program],
-                    stdin=subprocess.DEVNULL,
-                    stdout=target,
-                    stderr=log,
-                    env=self.environment,
-                    cwd=config.ROOT,
-                )
-            )
-        return self.started[-1]
+            self.started.append(Supervised([*program], self.environment, config.ROOT, target, log))
+        return self.started[-1].process
 
     def __enter__(self) -> "Bench":
         return self
 
     def __exit__(self, *_: object) -> None:
-        kill(self.started)  # a part that failed leaves its processes running
+        kill_all(self.started)  # a part that failed leaves its processes running
 
     def wait(self, process: subprocess.Popen, who: object) -> None:
         """Wait for a program, and raise BenchError unless it ends well within TIMEOUT_S.
@@ -237,12 +224,6 @@ class Race:
                 ratio = round(kit / statistics.median(rates), 2)
                 rows[name] = rated(rates) | {"kit_is": ratio} | self._figures[name]
         return rows | {name: {report.FAILED: why} for name, why in self._failures.items()}
-
-
-def kill(processes: Iterable[subprocess.Popen]) -> None:
-    for process in processes:
-        process.kill()
-        process.wait()
 
 
 def peak_mb(bench: Bench, *command: object) -> float:

@@ -75,14 +75,11 @@ def signup(bench: Bench) -> dict:
 @contextmanager
 def running(bench: Bench, way: str, *flags: str) -> Iterator[Service]:
     port = free_port()
-    process = bench.start(*WAYS[way], "--port", port, *flags)
-    try:
+    with bench.ending_programs():
+        process = bench.start(*WAYS[way], "--port", port, *flags)
         wait_until(lambda: accepts("127.0.0.1", port) or process.poll() is not None)
         bench.check_exit_code(process.poll() or 0, way)
         yield Service(process, port)
-    finally:
-        process.kill()
-        process.wait()
 
 
 def register(service: Service, count: int) -> None:

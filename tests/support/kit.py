@@ -27,6 +27,7 @@ from tests.support.running import Running
 from tests.support.waiting import WAIT_S, wait_until
 from tools.brokers.node import Node
 from tools.brokers.sync_channel import SyncChannel
+from tools.system._supervisor import kill_all
 
 PATIENCE_S = 0.2
 DELAYS = "0.3,0.6,0.9"
@@ -337,8 +338,7 @@ class Kit:
         return event
 
     def close(self) -> None:
-        for running in self.started:
-            running.kill()
+        kill_all(self.started)
 
 
 def succeeded(result):

@@ -10,13 +10,13 @@ from pathlib import Path
 
 from tests.support.paths import ROOT, WINDOWS
 from tests.support.waiting import WAIT_S, wait_until
-from tools.system import processes
+from tools.system._supervisor import Supervised
 
 KEYBOARD = ROOT / "tests" / "windows" / "keyboard.py"
 SILENT = "The process has printed nothing"
 
 
-class Running:
+class Running(Supervised):
     """A script as a process. Threads read its output line by line.
 
     With `together`, stderr goes to `out` too, in the order in which a terminal shows it.
@@ -29,16 +29,8 @@ class Running:
         if WINDOWS and command[0] == sys.executable and command[1].endswith(".py"):
             command = [command[0], str(KEYBOARD), *command[1:]]
         stdin = subprocess.PIPE if str(KEYBOARD) in command else subprocess.DEVNULL
-        self.process = subprocess.Popen(
-            command,
-            env=environment,
-            cwd=folder,
-            stdin=stdin,
-            stdout=subprocess.PIPE,
-            text=True,
-            encoding="utf-8",
-            stderr=subprocess.STDOUT if together else subprocess.PIPE,
-        )
+        stderr = subprocess.STDOUT if together else subprocess.PIPE
+        super().__init__(command, environment, folder, subprocess.PIPE, stderr, stdin)
         self.readers = [
             threading.Thread(target=_read_lines, args=pair, daemon=True)
             for pair in ((self.process.stdout, self.out), (self.process.stderr, self.err))
@@ -53,14 +45,14 @@ class Running:
     def wait_for(self, words: str, count: int = 1, timeout: float = WAIT_S) -> list[str]:
         """Wait for `count` lines that contain the words and return them."""
 
-        def found() -> list[str]:
+        def matching() -> list[str]:
             return [line for line in [*self.out, *self.err] if words in line]
 
         def printed() -> str:
             return self.text() or f"{SILENT}. Its exit code is {self.process.poll()}."
 
-        wait_until(lambda: len(found()) >= count, f"{count} × {words!r}", printed, timeout)
-        return found()
+        wait_until(lambda: len(matching()) >= count, f"{count} × {words!r}", printed, timeout)
+        return matching()
 
     def ctrl_c(self) -> None:
         if not WINDOWS:
@@ -73,17 +65,12 @@ class Running:
         self.ctrl_c()
         return self.end(timeout)
 
-    def end(self, timeout: float = WAIT_S) -> int:
+    def end(self, timeout: float | None = WAIT_S) -> int:
         """Wait until the process exits and all its lines are read. Return the exit code."""
-        code = self.process.wait(timeout)
+        code = super().end(timeout)
         for reader in self.readers:
             reader.join(timeout)
         return code
-
-    def kill(self) -> None:
-        if self.process.poll() is None:
-            processes.kill(self.process.pid) if WINDOWS else self.process.kill()
-        self.end()
 
 
 def _read_lines(stream, lines: list[str]) -> None:
