@@ -1,10 +1,18 @@
-"""Keep an SQLite file and its -wal together.
+"""Notice when an SQLite database file and its write-ahead log no longer belong together.
 
-A commit goes to FILE-wal, and a checkpoint moves it into FILE. SQLite does not check that the two
-belong to each other: beside a restored backup, it reads the old -wal as part of the backup.
+SQLite writes each commit to a log beside the database file, such as users.db-wal for users.db. A
+checkpoint later moves the commits into users.db. SQLite never checks that the two files are a pair.
+If somebody copies a backup over users.db, SQLite applies the old log to the backup, and corrupts
+it. Source: https://www.sqlite.org/wal.html
 
-So each checkpoint writes a new random mark into FILE, and FILE-mark names the mark that FILE must
-have. A backup has an older mark, or none. Source: https://www.sqlite.org/wal.html
+This module adds that check with a *mark*, a random text that changes at each checkpoint:
+
+    users.db        holds its mark in the table kit_mark
+    users.db-wal    holds the commits since the last checkpoint
+    users.db-mark   lists the marks that users.db may have; usually, just one
+
+A backup has an older mark, or none. So if users.db-mark does not list the mark of users.db, then
+users.db has been replaced, and the log belongs to the earlier file.
 """
 
 import os
@@ -13,39 +21,51 @@ import uuid
 from contextlib import closing, suppress
 from pathlib import Path
 
-_NO_MARK = "none"
+_NO_MARK = "none"  # stands for the mark of a file that has none
 
 
 class WalFile:
-    """The three files. One thread uses it at a time; other processes may use the same files."""
+    """A database file with its log and its mark file.
+
+    Call has_foreign_wal() before SQLite opens the database, and note_opened() afterwards. Only one
+    thread may use this object at a time, but other processes may use the same files."""
 
     def __init__(self, path: Path) -> None:
-        self._path = Path(os.path.realpath(path))  # the -wal lies beside the target of a link
-        self.wal = Path(f"{self._path}-wal")
-        self.mark_file = Path(f"{self._path}-mark")
-        self._mark: str | None = None  # of the last look at the file
-        self._inode = 0
-        self._size_and_time = (0, 0)
+        self._path = Path(os.path.realpath(path))  # SQLite puts the log beside a link's target
+        self._wal = Path(f"{self._path}-wal")
+        self._mark_file = Path(f"{self._path}-mark")
+        # What the database file was like when it last passed a check
+        self._known_mark: str | None = None
+        self._known_inode = 0
+        self._known_size_and_time = (0, 0)
 
-    def has_commits(self) -> bool:
-        """Return whether the -wal may hold something that the file lacks."""
-        return _size(self.wal) > 0
+    # ------------------------------------------------------------ opening
 
     def has_foreign_wal(self) -> bool:
-        """Return whether the -wal continues another file. Ask before SQLite opens the two."""
-        if _size(self._path) > 0:  # otherwise SQLite drops the -wal
-            if self._has_expected_mark():
-                return False
-            if self.has_commits():
-                return self.mark_file.exists()
-        with suppress(OSError):  # it is about a file that is gone
-            self.mark_file.unlink()
-        return False
+        """Return whether the log holds commits of a database file that has been replaced.
+
+        A mark file that has become useless is deleted."""
+        if _size(self._path) == 0:  # SQLite discards the log of a missing or empty database
+            self._delete_mark_file()
+            return False
+        if self._has_accepted_mark():
+            return False
+        if not self.has_commits():  # the file may be another one, but no log can corrupt it
+            self._delete_mark_file()
+            return False
+        # Without a mark file, nothing speaks against the log. Earlier versions wrote none.
+        return self._mark_file.exists()
 
     def note_opened(self) -> None:
         """Remember which file SQLite has opened."""
-        self._inode = self._path.stat().st_ino
-        self._mark = self._stored_mark()
+        self._known_inode = self._path.stat().st_ino
+        self._known_mark = self._mark_on_disk()
+
+    # ------------------------------------------------------------ while it is open
+
+    def has_commits(self) -> bool:
+        """Return whether the log may hold commits that the database file lacks."""
+        return _size(self._wal) > 0
 
     def is_in_place(self) -> bool:
         """Return False if the opened file has been deleted, moved or overwritten."""
@@ -53,95 +73,138 @@ class WalFile:
             status = self._path.stat()
         except OSError:
             return False
-        if status.st_ino != self._inode:
+        if status.st_ino != self._known_inode:
             return False
+        # Every transaction asks, and reading the mark is slow. So it is read only after a change.
         size_and_time = status.st_size, status.st_mtime_ns
-        if size_and_time != self._size_and_time and not self._has_expected_mark():
+        if size_and_time != self._known_size_and_time and not self._has_accepted_mark():
             return False
-        self._size_and_time = size_and_time
+        self._known_size_and_time = size_and_time
         return True
 
     def checkpoint(self, db: sqlite3.Connection) -> bool:
-        """Move all commits into the file, and give it a new mark. Return False if another program
-        is in the way. After a crash at any point, FILE-mark names the file's mark."""
-        if not _empty_wal(db):
+        """Move all commits into the database file, and give it a new mark.
+
+        Return False if another program keeps the commits from being moved.
+
+        The two files cannot change at the same instant. So the mark file accepts the old marks as
+        well as the new one until the new one is in the database file, and a crash may come at any
+        point. SQLite's write lock also keeps other processes from writing the mark file."""
+        if not _move_commits_to_database(db):
             return False
-        mark = uuid.uuid4().hex
-        with db:
-            db.execute("BEGIN IMMEDIATE")  # also keeps other processes from writing FILE-mark
-            db.execute("CREATE TABLE IF NOT EXISTS kit_mark (mark TEXT)")
-            self._expect(self._stored_mark() or _NO_MARK, _mark_in(db), mark)
-            db.execute("REPLACE INTO kit_mark (rowid, mark) VALUES (1, ?)", [mark])
-        if _empty_wal(db):
-            self._mark = mark
-            with db:
-                db.execute("BEGIN IMMEDIATE")
-                if _mark_in(db) == mark:
-                    self._expect(mark)
+        new_mark = uuid.uuid4().hex
+        self._commit_mark(db, new_mark)
+        if _move_commits_to_database(db):  # the new mark is a commit like any other
+            self._known_mark = new_mark
+            self._reject_old_marks(db, new_mark)
         return True
+
+    def _commit_mark(self, db: sqlite3.Connection, new_mark: str) -> None:
+        """Accept the new mark beside the old ones, and only then commit it to the log."""
+        with db:
+            db.execute("BEGIN IMMEDIATE")
+            db.execute("CREATE TABLE IF NOT EXISTS kit_mark (mark TEXT)")
+            # These two differ if the mark of an unfinished checkpoint is still in the log.
+            mark_on_disk = self._mark_on_disk() or _NO_MARK
+            committed_mark = _select_mark(db)
+            self._write_accepted_marks(mark_on_disk, committed_mark, new_mark)
+            db.execute("REPLACE INTO kit_mark (rowid, mark) VALUES (1, ?)", [new_mark])
+
+    def _reject_old_marks(self, db: sqlite3.Connection, new_mark: str) -> None:
+        with db:
+            db.execute("BEGIN IMMEDIATE")
+            if _select_mark(db) == new_mark:  # otherwise, another process has set a newer one
+                self._write_accepted_marks(new_mark)
+
+    # ------------------------------------------------------------ closing
 
     def close(self, db: sqlite3.Connection) -> None:
-        """Close the connection. The last one to close also removes the -wal."""
-        if self.is_in_place():
-            db.close()
-            if not self.wal.exists():
-                with suppress(OSError):
-                    self.mark_file.unlink()
+        """Close the connection. The last one to close removes the log, and so the mark file."""
+        if not self.is_in_place():
+            self._close_without_checkpoint(db)
             return
-        # The last connection to close would write the -wal into the file that is there now, unless
-        # it is read-only.
-        with closing(db), suppress(sqlite3.Error), closing(self._connect("mode=ro")) as last:
-            with suppress(sqlite3.Error):
-                last.execute("PRAGMA schema_version")
-            db.close()
+        db.close()
+        if not self._wal.exists():
+            self._delete_mark_file()
 
-    def _has_expected_mark(self) -> bool:
-        before = self._expected_marks()
-        mark = self._stored_mark()
-        after = self._expected_marks()  # another process may have made a checkpoint meanwhile
-        if mark is None or before == [] or after == []:  # one of the files is half written
+    def _close_without_checkpoint(self, db: sqlite3.Connection) -> None:
+        """Keep SQLite from writing the log into the file that has replaced the opened one.
+
+        The last connection to close makes a checkpoint, unless it is read-only. So a read-only
+        connection is opened here, and closed after `db`."""
+        try:
+            with suppress(sqlite3.Error), closing(self._connect("mode=ro")) as read_only:
+                with suppress(sqlite3.Error):
+                    read_only.execute("PRAGMA schema_version")  # it counts only once it has read
+                db.close()
+        finally:
+            db.close()  # also if the read-only connection could not be opened
+
+    # ------------------------------------------------------------ the marks
+
+    def _has_accepted_mark(self) -> bool:
+        """Return whether the database file's mark is the known one, or one of the mark file.
+
+        Another process may be making a checkpoint. So the mark file is read both before and after
+        the mark, and a half-written file counts as no sign of a replacement."""
+        accepted_before = self._read_accepted_marks()
+        mark = self._mark_on_disk()
+        accepted_after = self._read_accepted_marks()
+        is_half_written = mark is None or accepted_before == [] or accepted_after == []
+        if is_half_written:
             return True
-        if mark not in (self._mark, *(before or ()), *(after or ())):
+        if mark not in (self._known_mark, *(accepted_before or []), *(accepted_after or [])):
             return False
-        self._mark = mark
+        self._known_mark = mark
         return True
 
-    def _expected_marks(self) -> list[str] | None:
+    def _read_accepted_marks(self) -> list[str] | None:
+        """Return the marks of the mark file: [] if it is half written, and None without one."""
         try:
-            return self.mark_file.read_text("ascii", "ignore").replace("\0", "").split()
+            text = self._mark_file.read_text("ascii", "ignore")
         except OSError:
             return None
+        return text.replace("\0", "").split()  # a power cut can leave a file full of zeros
 
-    def _expect(self, *marks: str) -> None:
-        with self.mark_file.open("w", encoding="ascii") as file:
+    def _write_accepted_marks(self, *marks: str) -> None:
+        with self._mark_file.open("w", encoding="ascii") as file:
             file.write(" ".join(marks))
             file.flush()
             os.fsync(file.fileno())
 
-    def _stored_mark(self) -> str | None:
-        """Return the mark in the file without its -wal, or None in the middle of a checkpoint."""
+    def _delete_mark_file(self) -> None:
+        with suppress(OSError):
+            self._mark_file.unlink()
+
+    def _mark_on_disk(self) -> str | None:
+        """Return the mark in the database file itself, whatever the log holds.
+
+        Return None if the file cannot be read, as in the middle of a checkpoint."""
         try:
+            # With `immutable`, SQLite ignores the log and takes no lock.
             with closing(self._connect("mode=ro&immutable=1")) as db:
-                return _mark_in(db)
+                return _select_mark(db)
         except sqlite3.Error as error:
-            is_other_file = "no such table" in str(error) or "not a database" in str(error)
-            return _NO_MARK if is_other_file else None
+            has_no_mark = "no such table" in str(error) or "not a database" in str(error)
+            return _NO_MARK if has_no_mark else None
 
-    def _connect(self, option: str) -> sqlite3.Connection:
-        return sqlite3.connect(f"{self._path.as_uri()}?{option}", uri=True)
+    def _connect(self, options: str) -> sqlite3.Connection:
+        return sqlite3.connect(f"{self._path.as_uri()}?{options}", uri=True)
 
 
-def _mark_in(db: sqlite3.Connection) -> str:
+def _select_mark(db: sqlite3.Connection) -> str:
     row = db.execute("SELECT mark FROM kit_mark").fetchone()
     return row[0] if row else _NO_MARK
 
 
-def _empty_wal(db: sqlite3.Connection) -> bool:
+def _move_commits_to_database(db: sqlite3.Connection) -> bool:
+    """Run SQLite's own checkpoint, which empties the log. Return False if it was blocked."""
     [is_blocked, *_] = db.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchone()
     return not is_blocked
 
 
 def _size(path: Path) -> int:
+    """Return the size of a file, or 0 if there is none."""
     try:
         return path.stat().st_size
     except OSError:
