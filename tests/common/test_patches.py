@@ -204,7 +204,7 @@ def test_with_its_host_smtplib_gets_as_far_as_the_handshake(smtp_port):
 
 DOCUMENTED = {"os._exit", "sys._getframe", "_replace", "_fields"}  # public all the same
 OWN = "self", "cls", "super()"
-OWN_MODULES = {path.stem for name in PACKAGES for path in (ROOT / name).rglob("_*.py")}
+OWN_MODULES = {path.stem for name in (*PACKAGES, "tools") for path in (ROOT / name).rglob("_*.py")}
 SOURCES = [
     path
     for pattern in ("*.py", *(f"{name}/**/*.py" for name in (*PACKAGES, "tools")))
