@@ -1,10 +1,11 @@
 """An event is acked only when it is done, or when a queue has its copy."""
 
+from contextlib import suppress
 from dataclasses import replace
 
 import pytest
 
-from common import PermanentError, Settings, Subscriber
+from common import FatalError, PermanentError, Settings, Subscriber
 from tests.support.orders import MemoryLedger, ids_in, publish_orders
 from tests.support.waiting import wait_until
 
@@ -119,3 +120,80 @@ def test_a_copy_whose_queue_was_deleted_is_published_again(kit, settings):
     assert kit.depth(DEAD) == 1
     assert ids_in(kit, DEAD) == ["last"]
     assert ids_left_in(kit, QUEUE) == []
+
+
+def test_an_event_of_a_closed_channel_gets_no_copy_because_it_comes_again(kit, settings):
+    publish_orders(settings, ["1"])
+    with Subscriber("billing", settings) as subscriber:
+        delivery = next(subscriber.basic_consume(QUEUE))
+        subscriber.dead_letter(delivery, OSError())
+        delivery.channel.close()
+        subscriber.finish()
+        # The copies travel in order, so once this one has arrived, so has any earlier one.
+        again = next(subscriber.basic_consume(QUEUE))
+        subscriber.dead_letter(again, OSError())
+    assert ids_in(kit, DEAD) == ["1"]
+    assert ids_left_in(kit, QUEUE) == []
+
+
+class LosesItsFirstCommit(MemoryLedger):
+    has_failed = False
+
+    def commit(self):
+        if not self.has_failed:
+            self.has_failed = True
+            self.pending.clear()
+            raise OSError("the database is gone")
+        super().commit()
+
+
+def test_an_event_whose_commit_fails_is_not_acked(kit, settings):
+    publish_orders(settings, ["1"])
+    with pytest.raises(FatalError):
+        Subscriber("billing", settings, LosesItsFirstCommit(), limit=1).run(QUEUE, lambda *_: None)
+    assert ids_left_in(kit, QUEUE) == ["1"]
+
+
+def test_finish_after_a_fatal_error_commits_and_acks_nothing(kit, settings):
+    ledger = MemoryLedger()
+    publish_orders(settings, ["1"])
+    with Subscriber("billing", settings, ledger) as subscriber:
+        delivery = next(subscriber.basic_consume(QUEUE))
+        subscriber.basic_ack(delivery, subscriber.once(delivery, lambda *_: None))
+        with suppress(FatalError):
+            subscriber.retry(delivery, FatalError("the transaction is lost"))
+        with suppress(FatalError):
+            subscriber.finish()
+    assert ids_left_in(kit, QUEUE) == ["1"]
+    assert ledger.committed == []
+
+
+def test_an_event_without_a_verb_is_not_covered_by_the_ack_of_the_next(kit, settings):
+    publish_orders(settings, ["forgotten", "last"])
+    with suppress(FatalError), Subscriber("billing", settings, limit=2) as subscriber:
+        for delivery in subscriber.basic_consume(QUEUE):
+            if delivery.event_id == "last":
+                subscriber.basic_ack(delivery)
+    assert ids_left_in(kit, QUEUE) == ["forgotten", "last"]
+
+
+def test_a_failure_after_an_ack_without_once_leaves_the_event_in_its_queue(kit, settings):
+    publish_orders(settings, ["1"])
+    with suppress(FatalError), Subscriber("billing", settings) as subscriber:
+        delivery = next(subscriber.basic_consume(QUEUE))
+        subscriber.basic_ack(delivery)
+        subscriber.retry(delivery, OSError("the program's own commit has failed"))
+    assert ids_left_in(kit, QUEUE) == ["1"]
+
+
+def test_without_a_ledger_a_crash_repeats_no_event_that_was_done(kit, settings):
+    def crash_at_the_last(event):
+        if event["id"] == "first":  # The next two then arrive together.
+            kit.wait_for_depth(QUEUE, 0)
+        if event["id"] == "last":
+            raise FatalError
+
+    publish_orders(settings, ["first", "second", "last"])
+    with pytest.raises(FatalError):
+        Subscriber("billing", settings).run(QUEUE, crash_at_the_last)
+    assert ids_left_in(kit, QUEUE) == ["last"]
