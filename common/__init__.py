@@ -8,18 +8,20 @@
     DeadLetters        reads, replays and deletes the events that failed for good
     connect, exchange  open a plain connection, and declare the topology
 
-The other names of __all__ are the errors. Copy the folder into your project, under any name. It
-prints nothing: what happens goes to the logger of that name, and each record has a `code`.
+ACK, NACK, RETURN and TIMEOUT are the answers that a published message can get. The other names of
+__all__ are the errors. Copy the folder into your project, under any name. It prints nothing: what
+happens goes to the logger of that name, and each record has a `code`.
 """
 
 import importlib
+import importlib.util
 import logging
-import os  # in the kit only
-from types import MethodType, ModuleType  # in the kit only
+import sys
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
     from . import exchange
+    from ._message import ACK, NACK, RETURN, TIMEOUT
     from ._outbox import OutboxSender
     from .connection import connect
     from .dead_letters import DeadLetters
@@ -30,48 +32,67 @@ if TYPE_CHECKING:
     from .subscribing import Delivery, Subscriber
 
 __all__ = [
-    "BrokerRefuses", "BrokerUnavailable", "ConfigError", "ConfirmedChannel", "DeadLetters",
-    "Delivery", "FatalError", "MessageRefused", "NotConfirmed", "OutboxSender", "PermanentError",
-    "SQLiteLedger", "Settings", "Subscriber", "connect", "exchange",
-]  # fmt: skip
+    "ACK",
+    "NACK",
+    "RETURN",
+    "TIMEOUT",
+    "BrokerRefuses",
+    "BrokerUnavailable",
+    "ConfigError",
+    "ConfirmedChannel",
+    "DeadLetters",
+    "Delivery",
+    "FatalError",
+    "MessageRefused",
+    "NotConfirmed",
+    "OutboxSender",
+    "PermanentError",
+    "SQLiteLedger",
+    "Settings",
+    "Subscriber",
+    "connect",
+    "exchange",
+]
 _MODULE_OF = {
-    "Settings": ".settings", "connect": ".connection", "ConfirmedChannel": ".publishing",
-    "Subscriber": ".subscribing", "Delivery": ".delivery", "SQLiteLedger": ".sqlite_ledger",
-    "OutboxSender": "._outbox", "DeadLetters": ".dead_letters",
-}  # fmt: skip
-logging.getLogger(__name__).addHandler(logging.NullHandler())
+    "Settings": ".settings",
+    "Subscriber": ".subscribing",
+    "Delivery": ".delivery",
+    "SQLiteLedger": ".sqlite_ledger",
+    "ConfirmedChannel": ".publishing",
+    "OutboxSender": "._outbox",
+    "DeadLetters": ".dead_letters",
+    "connect": ".connection",
+    "ACK": "._message",
+    "NACK": "._message",
+    "RETURN": "._message",
+    "TIMEOUT": "._message",
+    "BrokerRefuses": ".errors",
+    "BrokerUnavailable": ".errors",
+    "ConfigError": ".errors",
+    "FatalError": ".errors",
+    "MessageRefused": ".errors",
+    "NotConfirmed": ".errors",
+    "PermanentError": ".errors",
+}
 
 
 def __getattr__(name: str) -> Any:
     """Import a name at its first use, so that Settings can be read before pika is installed."""
     if name == "exchange":
         return importlib.import_module(".exchange", __name__)
-    if name in __all__:
-        return getattr(importlib.import_module(_MODULE_OF.get(name, ".errors"), __name__), name)
+    if name in _MODULE_OF:
+        return getattr(importlib.import_module(_MODULE_OF[name], __name__), name)
     raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
 
 
-# In the kit only: two ways to ecomarket/released/, for the programs of its earlier versions.
-def _earlier(owner: object, name: str) -> Any:
-    if name.startswith("_") and name != "__all__":  # every import tries such names
-        return object.__getattribute__(owner, name)
-    return importlib.import_module("ecomarket.released").earlier_value(owner, name)
+def __dir__() -> list[str]:
+    """Show dir() and help() the names that the package offers, although none is imported yet."""
+    special_names = [name for name in globals() if name.startswith("__")]
+    return [*__all__, *special_names]
 
 
-class _Package(ModuleType):
-    def __setattr__(self, name: str, value: Any) -> None:  # `import` sets each module that it loads
-        super().__setattr__(name, value)
-        if isinstance(value, ModuleType) and getattr(value.__spec__, "parent", "") == self.__name__:
-            vars(value).setdefault("__getattr__", MethodType(_earlier, value))
-            if value.__name__ == "common.dead_letters":
-                value.DeadLetter.__getattr__ = _earlier
+logging.getLogger(__name__).addHandler(logging.NullHandler())
 
-    def __getattr__(self, name: str) -> Any:  # `import common` once gave common.terminal too
-        had = self.__name__ == "common" and f"{name}.py" in os.listdir(_EARLIER)
-        return importlib.import_module(f"common.{name}") if had else self.__getattribute__(name)
-
-
-_EARLIER = os.path.join(os.path.dirname(__path__[0]), "ecomarket", "released", "common")
-if __name__ == "common" and os.path.isdir(_EARLIER):
-    __path__.insert(0, _EARLIER)  # first, because an older kit may have left its files here
-    importlib.import_module(__name__).__class__ = _Package
+# The kit has one more file, for the programs of its earlier versions. A copy does not need it.
+if importlib.util.find_spec("._earlier_names", __name__):
+    importlib.import_module("._earlier_names", __name__).install(sys.modules[__name__])

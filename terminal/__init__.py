@@ -15,7 +15,6 @@ except ImportError:  # before cli.py, which needs it
     )
     sys.exit(namesakes.EXIT_BAD_CONFIG)
 
-import common  # noqa: E402  only now does a file that hides a module get its sentence
-
-# As in common/, each module answers to the names that it had in released versions.
-sys.modules[__name__].__class__ = type(common)
+# The finder of common/ serves the earlier names of this package too. The import comes last, so that
+# a file that hides one of its modules gets its sentence.
+import common  # noqa: E402, F401

@@ -17,8 +17,8 @@ def _as_it_is(name: str) -> str:
     return name
 
 
-# Returns a name as the program wrote it. ecomarket/released/ replaces this function as soon as a
-# program imports a module of an earlier version.
+# Returns a name as the program wrote it. common/_earlier_names.py replaces this function as soon as
+# a program imports a module of an earlier version.
 earlier_name: Callable[[str], str] = _as_it_is
 
 

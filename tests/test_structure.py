@@ -9,9 +9,9 @@ from importlib.util import resolve_name
 
 import pytest
 
-from ecomarket.released import MOVED, RENAMED
+from common._earlier_names import EARLIER_MODULES
 from tests.support.paths import PACKAGES, ROOT
-from tools.commands.take import HELPERS
+from tools.commands.take import helper_files
 
 SCRIPTS = [
     "email_consumer_simple.py",
@@ -38,11 +38,12 @@ def text_of(name: str) -> str:
 
 
 SHARED = python_files(*PACKAGES)
-EARLIER_MODULES = {".".join(name.split(".")[:2]) for name in [*MOVED, *RENAMED]}
 
 
 def test_common_has_the_helpers_that_people_take_and_nothing_else():
-    assert python_files("common") == sorted(f"common/{name}" for name in HELPERS)
+    """But for the one file that only the kit needs."""
+    taken = [f"common/{file.name}" for file in helper_files()]
+    assert sorted(python_files("common")) == sorted([*taken, "common/_earlier_names.py"])
 
 
 # ---------------------------------------------------------------- imports
@@ -186,7 +187,7 @@ def test_what_runs_before_the_packages_are_installed_imports_none_of_them(flags)
 
 
 def test_the_kit_itself_uses_no_module_by_the_name_that_it_had_before():
-    for module in MODULES.keys() - {"ecomarket.released"}:
+    for module in MODULES:
         names = {
             f"{prefix}{alias.name}"
             for node in import_statements(module)

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from ecomarket.released import GONE, MOVED, RENAMED
+from common._earlier_names import GONE, HAD, MOVED, RENAMED
 from tests.support.environments import run
 from tests.support.kit import succeeded
 from tests.support.paths import PACKAGES, ROOT, copy_packages
@@ -35,7 +35,7 @@ def printed(*arguments, folder: Path = ROOT) -> str:
 @pytest.mark.slow
 @pytest.mark.parametrize("version", ACCEPTED)
 def test_each_module_has_its_names_also_with_import_star_and_takes_the_same_calls(version):
-    """A name that is missing goes into HAD, in ecomarket/released/__init__.py."""
+    """A name that is missing goes into HAD, in common/_earlier_names.py."""
     file = RELEASED / version / "names.json"
     left_out = *OWN_COMPATIBILITY, *NEVER_OFFERED
     modules = [
@@ -117,15 +117,27 @@ def test_a_program_prints_what_it_did_with_its_release(program, expected):
 
 # ---------------------------------------------------------------- earlier modules
 
-STAND_INS = ROOT / "ecomarket" / "released" / "common"
 EARLIER_MODULES = sorted({*MOVED, *RENAMED, *GONE})
 
 
-def test_each_earlier_module_has_its_file_and_hides_none_of_todays():
-    files = {file.stem: file.read_text(encoding="utf-8") for file in STAND_INS.glob("*.py")}
-    assert set(files) == {name.split(".")[1] for name in EARLIER_MODULES}
-    assert set(files.values()) == {files["cli"]}
-    assert [name for name in files if (ROOT / "common" / f"{name}.py").exists()] == []
+def test_no_earlier_module_hides_one_of_todays():
+    names = {name.split(".")[1] for name in EARLIER_MODULES}
+    assert [name for name in names if (ROOT / "common" / f"{name}.py").exists()] == []
+
+
+ASK_FOR_EACH = """
+import importlib
+from common._earlier_names import HAD
+for module, sources in HAD.items():
+    for name in " ".join(sources.values()).split():
+        if not hasattr(importlib.import_module(module), name):
+            print(module, name)
+"""
+
+
+@pytest.mark.slow
+def test_every_row_of_the_table_leads_to_a_name_of_today():
+    assert HAD and printed("-c", ASK_FOR_EACH) == ""
 
 
 IMPORT_EACH = """
@@ -152,7 +164,7 @@ def test_no_file_that_an_older_kit_left_in_common_is_read(tmp_path):
 # ---------------------------------------------------------------- programs of today
 
 # Runs a program, and prints at its end what it has loaded of released/ and whether Python still
-# looks for modules as before.
+# looks for modules as before, apart from the one finder of the earlier names.
 WATCHED = f"""
 import atexit, runpy, sys
 
@@ -161,7 +173,9 @@ before = sys.meta_path[:], sys.path_hooks[:]
 @atexit.register
 def report():
     loaded = [name for name in sys.modules if name.startswith("ecomarket.released")]
-    print(loaded, (sys.meta_path, sys.path_hooks) == before)
+    ours, *others = sys.meta_path
+    assert type(ours).__name__ == "EarlierNamesFinder"
+    print(loaded, (others, sys.path_hooks) == before)
 
 del sys.argv[0]
 sys.path[0] = {str(ROOT)!r}
@@ -170,7 +184,7 @@ runpy.run_path(sys.argv[0], run_name="__main__")
 UNTOUCHED = "[] True"
 
 
-def test_no_import_of_todays_names_loads_the_earlier_ones_or_adds_a_finder(tmp_path):
+def test_no_import_of_todays_names_loads_the_earlier_code_or_adds_a_second_finder(tmp_path):
     files = [file.relative_to(ROOT) for name in PACKAGES for file in (ROOT / name).rglob("*.py")]
     lines = [
         f"from {'.'.join(file.parent.parts)} import {file.stem}"
@@ -182,7 +196,7 @@ def test_no_import_of_todays_names_loads_the_earlier_ones_or_adds_a_finder(tmp_p
 
 
 @pytest.mark.any_broker
-def test_none_of_the_seven_scripts_loads_the_earlier_names_or_adds_a_finder(kit, tmp_path):
+def test_none_of_the_seven_scripts_loads_the_earlier_code_or_adds_a_second_finder(kit, tmp_path):
     (tmp_path / "watched.py").write_text(WATCHED, encoding="utf-8")
     for script, *arguments in (
         ["setup_queues.py"],

@@ -4,6 +4,7 @@ The files of service/ are written as they are, with the package's name in the pl
 Standard library only.
 """
 
+import ast
 import keyword
 import os
 import re
@@ -19,35 +20,6 @@ from terminal.config import ROOT, ConfigError, KitError
 # That of pyproject.toml, which an installed kit does not have. A test compares the two.
 VERSION = "6.0"
 SERVICE = ROOT / "tools" / "templates" / "service"
-# By name: a kit that was unpacked over an older one has more files in common/.
-HELPERS = (
-    "__init__.py",
-    "_batch.py",
-    "_receiver.py",
-    "connection.py",
-    "_copies.py",
-    "dead_letters.py",
-    "delivery.py",
-    "errors.py",
-    "exchange.py",
-    "_confirms.py",
-    "_in_flight.py",
-    "_message.py",
-    "_outbox.py",
-    "_outbox_holds.py",
-    "_outbox_ids.py",
-    "_outbox_rows.py",
-    "_pika_patches.py",
-    "_process.py",
-    "publishing.py",
-    "retry.py",
-    "settings.py",
-    "sqlite_ledger.py",
-    "subscribing.py",
-    "_urls.py",
-    "_waiting.py",
-)
-KIT_ONLY = re.compile(r"[^\n]*  # in the kit only\n|\n\n# In the kit only.*", re.S)
 # The kit's pages are not copied, so the comments lose what cites them.
 CITATION = re.compile(r"(\s+#)?\s+\(docs/[^)]*\)|\n+The kit's page docs/.*")
 # What a package beside the service must not hide, apart from the standard library
@@ -96,11 +68,8 @@ def package_name(folder_name: str) -> str:
 
 
 def files(package: str) -> dict[str, str]:
-    """The text of each file, by its path in the folder."""
-    texts = {
-        f"{package}/{name}": CITATION.sub("", _read(ROOT / "common" / name)) for name in HELPERS
-    }
-    texts[f"{package}/__init__.py"] = KIT_ONLY.sub("", texts[f"{package}/__init__.py"])
+    """Return the text of each file, by its path in the folder."""
+    texts = {f"{package}/{file.name}": CITATION.sub("", _read(file)) for file in helper_files()}
     texts[f"{package}/__init__.py"] += f'\n\n__version__ = "{VERSION}"  # of rabbitmq-en-clase\n'
     texts[f"{package}/LICENSE"] = _read(ROOT / "LICENSE")
     return texts | {
@@ -108,6 +77,25 @@ def files(package: str) -> dict[str, str]:
         for file in sorted(SERVICE.iterdir())
         if file.suffix in (".py", ".md", ".txt")
     }
+
+
+def helper_files() -> list[Path]:
+    """Return common/__init__.py and every module that its import statements lead to.
+
+    The folder is not listed, because a kit that was unpacked over an older one has more files."""
+    helpers = [ROOT / "common" / "__init__.py"]
+    for file in helpers:  # the list grows meanwhile
+        helpers += sorted(_imported_files(file) - set(helpers))
+    return helpers
+
+
+def _imported_files(file: Path) -> set[Path]:
+    """Return the files beside this one that it imports."""
+    modules: set[str] = set()
+    for node in ast.walk(ast.parse(_read(file))):
+        if isinstance(node, ast.ImportFrom) and node.level:
+            modules.update([node.module] if node.module else [alias.name for alias in node.names])
+    return {file.with_name(f"{module}.py") for module in modules}
 
 
 def _read(file: Path) -> str:

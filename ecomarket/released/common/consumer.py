@@ -1,3 +1,0 @@
-from ecomarket.released import stand_in
-
-stand_in(__name__)
