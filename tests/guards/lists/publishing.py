@@ -28,8 +28,16 @@ GUARDS = [
     Guard(
         promise="A lost connection's unconfirmed messages are sent again.",
         file="common/_confirms.py",
-        text="self.reconnect()\n            for message in self._unsent:\n                message.refused_at",
-        broken="self.time_out(list(self._sent))\n            for message in self._unsent:\n                message.refused_at",
+        text=(
+            "self.reconnect()\n"
+            "            for message in self._unsent:\n"
+            "                message.refused_at"
+        ),
+        broken=(
+            "self.time_out(list(self._sent))\n"
+            "            for message in self._unsent:\n"
+            "                message.refused_at"
+        ),
         test=LOOP + "test_unconfirmed_messages_of_a_lost_connection_are_sent_again_in_order",
     ),
     Guard(
