@@ -96,7 +96,7 @@ class InFlight:
         self._key_by_tag.clear()
 
     def _key(self, address: Message | Basic.Return, message_id: str, body: object) -> Hashable:
-        """Return what a message has in common with its return."""
+        """Return the fields that a message shares with its return."""
         if self._ids_are_unique:
             return message_id
         return as_text(address.exchange), as_text(address.routing_key), message_id, _as_bytes(body)
