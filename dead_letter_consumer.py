@@ -21,8 +21,8 @@ from functools import partial
 from pathlib import Path
 
 from terminal import cli, console
+from common import ACK, TIMEOUT
 from common.dead_letters import trip as trip  # programs import it from here
-from common.publishing import ACK, TIMEOUT, WINDOW
 from ecomarket.simulation import selector_of
 from terminal.class_vhost import refuse_in_class
 from terminal.config import KitError
@@ -36,6 +36,7 @@ from terminal.views.outcomes import Outcomes, came_later
 from terminal.views.watching import Watcher
 
 GIVE_UP_S = 10  # without a confirm of a copy
+WINDOW = 1000  # at most so many copies wait for their confirm
 ANSWERS = {ACK: "replayed", TIMEOUT: "unconfirmed"}  # else "refused"
 
 

@@ -9,10 +9,10 @@ Las cuentas quedan en STATE_DIR/loyalty.db (SQLite).
 """
 
 from terminal import cli, console
-from common.exchange import EXCHANGE, declare_retries, work_arguments
-from common.retry import PermanentError
+from common import PermanentError, exchange
 from ecomarket.consumer import Consumer
 
+EXCHANGE = exchange.EXCHANGE  # "user_events"
 QUEUE = "loyalty_queue"
 WELCOME_POINTS = 100
 TABLES = """
@@ -47,9 +47,10 @@ def declare(channel, settings):
     """Runs on each new connection, and now and then. What is there already
     stays as it is. durable: it is still there when the broker restarts."""
     channel.exchange_declare(EXCHANGE, exchange_type="fanout", durable=True)
-    declare_retries(channel, settings, QUEUE)  # 5, 30, 120 s; dead_letter_queue
+    # The retry queues of 5, 30 and 120 s, and dead_letter_queue.
+    exchange.declare_retries(channel, settings, QUEUE)
     channel.queue_declare(
-        QUEUE, durable=True, arguments=work_arguments(settings))
+        QUEUE, durable=True, arguments=exchange.work_arguments(settings))
     channel.queue_bind(QUEUE, EXCHANGE, routing_key="")  # a copy of each event
 
 

@@ -15,9 +15,7 @@ Verás cada cola con sus mensajes listos y sus consumidores.
 from functools import partial
 
 from terminal import cli, console
-from common import exchange
-from common.connection import connect
-from common.exchange import DEAD_LETTER_QUEUE, EXCHANGE
+from common import connect, exchange
 from ecomarket import CONSUMERS
 from terminal.class_vhost import refuse_in_class
 from terminal.greeting import require_quorum_queues
@@ -29,6 +27,9 @@ from terminal.views.flow import Flow
 from terminal.views.freeing import free_names
 from terminal.views.live import keep_looking
 from terminal.views.management import Management
+
+EXCHANGE = exchange.EXCHANGE  # "user_events"
+DEAD_LETTER_QUEUE = exchange.DEAD_LETTER_QUEUE  # "dead_letter_queue"
 
 
 def declare(channel, settings):

@@ -16,8 +16,7 @@ import random
 import time
 
 from terminal import cli, console
-from common.exchange import EXCHANGE
-from common.publishing import ConfirmedChannel
+from common import ConfirmedChannel, exchange
 from ecomarket import CONSUMERS
 from ecomarket.events import encode, properties, user_created
 from ecomarket.simulation import HEADER, SELECTORS
@@ -61,7 +60,7 @@ def address(options):
         return {"exchange": "", "routing_key": "cola_que_no_existe"}
     if options.mode in ("malformed", "duplicate") and options.consumer != "all":
         return {"exchange": "", "routing_key": CONSUMERS[options.consumer]}
-    return {"exchange": EXCHANGE, "routing_key": ""}
+    return {"exchange": exchange.EXCHANGE, "routing_key": ""}
 
 
 def main(argv=None):

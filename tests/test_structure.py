@@ -9,6 +9,7 @@ from importlib.util import resolve_name
 
 import pytest
 
+import common
 from common._earlier_names import EARLIER_MODULES
 from tests.support.paths import PACKAGES, ROOT
 from tools.commands.take import helper_files
@@ -128,6 +129,23 @@ def test_imports_run_one_way():
         for imported in imports_of(module)
         if layer_of(imported) < layer_of(module)
     ] == []
+
+
+def test_the_scripts_import_from_common_only_what_it_offers():
+    imported = {
+        (script, f"{getattr(node, 'module', '')}.{alias.name}".lstrip("."))
+        for script in SCRIPTS
+        for node in import_statements(script.removesuffix(".py"))
+        for alias in node.names
+    }
+    offered = {f"common.{name}" for name in common.__all__}
+    not_offered = [
+        (script, name)
+        for script, name in imported
+        if name.partition(".")[0] == "common" and name not in offered
+    ]
+    # The script does not use this name. It keeps it because earlier versions defined it there.
+    assert not_offered == [("dead_letter_consumer.py", "common.dead_letters.trip")]
 
 
 def test_no_test_imports_from_another_test_or_from_conftest():
