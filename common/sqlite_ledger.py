@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Any
 
 from ._waiting import never
-from .errors import FatalError, Stopped, require_result
+from .errors import FatalError, PermanentError, Stopped, require_result
 
 # While another process has the lock, a stop is noticed within this time.
 LOCK_POLL_S = 0.1
@@ -72,12 +72,13 @@ class SharedFile:
             return self._repeat_while_locked(error, partial(self.db.execute, sql, values))
 
     def explain(self, error: sqlite3.Error) -> BaseException:
-        """Return the FatalError to raise for an error of SQLite. A subclass may word it
-        differently.
+        """Return the error to raise for an error of SQLite. A subclass may word it differently.
+
+        It is a PermanentError if a handler has tried to commit, and otherwise a FatalError.
         """
         if "not authorized" in str(error):
             calls = "commit(), rollback(), executescript(), savepoints and `with db:`"
-            return FatalError(f"the ledger commits, not the handler: remove {calls}", "ledger")
+            return PermanentError(f"the ledger commits, not the handler: remove {calls}")
         return FatalError(f"the ledger {self.path} failed: {error}", "ledger")
 
     def _repeat_while_locked(
@@ -178,8 +179,9 @@ class SQLiteLedger(SharedFile, ABC):
     def handle(self, event: Any, handler: Callable[[Any, sqlite3.Connection], Any]) -> Any:
         """Call handler(event, db) for once(), and return its result.
 
-        The handler may write, but it may not end the transaction. Raises FatalError if it tries to,
-        if it is async or a generator, or if the file fails. Its other errors are raised unchanged.
+        The handler may write, but it may not end the transaction. Raises PermanentError if it tries
+        to, and FatalError if it is async or a generator, or if the file fails. Its other errors are
+        raised unchanged.
         """
         self._in_handler = True
         try:
@@ -213,8 +215,8 @@ class SQLiteLedger(SharedFile, ABC):
     def commit(self) -> None:
         """Commit the batch and release the lock. All its events are on disk when this returns.
 
-        Raises FatalError if a handler calls it, if the commit fails or if SQLite has undone the
-        batch.
+        Raises PermanentError if a handler calls it, and FatalError if the commit fails or if SQLite
+        has undone the batch.
         """
         if self._in_handler:
             raise self.explain(sqlite3.DatabaseError("not authorized"))

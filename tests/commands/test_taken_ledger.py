@@ -4,7 +4,8 @@ import shutil
 
 import pytest
 
-from common.errors import ConfigError, FatalError
+from common import DeadLetters, connect
+from common.errors import ConfigError
 from common.settings import Settings
 from common.subscribing import Subscriber
 from tests.support.orders import billed, publish_orders
@@ -48,16 +49,19 @@ def test_a_file_of_an_earlier_version_keeps_its_bills_and_its_events(kit, tmp_pa
     assert (billed(file), kit.depth("dead_letter_queue")) == ([1, 2, 3, 4], 0)
 
 
-def test_the_event_of_a_handler_that_commits_stays_in_its_queue(kit, tmp_path):
+def test_the_event_of_a_handler_that_commits_becomes_a_dead_letter(kit, tmp_path):
     def committing(event, db):
         with db:
             bill(event, db)
 
     settings, file = Settings((kit.url,), queues=("one",)), tmp_path / "f.db"
     publish_orders(settings, [1])
-    with pytest.raises(FatalError, match="with db:"):
-        consume(settings, "one", file, 1, committing)
-    kit.wait_for_depth("one", 1)
+    consume(settings, "one", file, 1, committing)
+    kit.wait_for_depth("dead_letter_queue", 1)
+    assert kit.depth("one") == 0
+    with connect(settings) as connection, DeadLetters(connection, settings) as dead_letters:
+        [dead_letter] = dead_letters
+    assert "with db:" in dead_letter.error_message
     assert billed(file) == [] and not Ledger(file).knows({"id": 1})
 
 

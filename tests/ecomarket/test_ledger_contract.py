@@ -150,7 +150,7 @@ def test_a_handler_that_ends_the_transaction_is_refused(ledger, event, stored, e
 
 @every
 def test_a_commit_in_sql_does_not_note_the_event(kind, ledger, event, stored):
-    with pytest.raises((FatalError, PermanentError), match="commit"):
+    with pytest.raises(FatalError if kind == "postgres" else PermanentError, match="commit"):
         ledger.once(event(1), work_and(lambda db: db.execute("COMMIT")))
     ledger.commit()
     assert stored() == (1 if kind == "postgres" else 0, [])  # only SQLite can forbid the statement
@@ -161,7 +161,7 @@ def test_a_handler_cannot_commit_with_a_script_or_through_the_ledger(ledger, eve
     ledger.once(event(1), work)
     ledger.commit()
     for ending in (lambda db: db.executescript("SELECT 1"), lambda _: ledger.commit()):
-        with pytest.raises((FatalError, PermanentError), match="commit"):
+        with pytest.raises(PermanentError, match="commit"):
             ledger.once(event(2), work_and(ending))
     ledger.commit()
     assert stored() == (1, [1])
