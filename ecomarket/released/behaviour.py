@@ -78,7 +78,6 @@ substitute(
     declare=parameters.declare,
     declare_queue=parameters.declare_queue,
     retry_arguments=parameters.retry_arguments,
-    retry_delay_s=parameters.retry_delay_s,
 )
 connection.prepare_pika()  # also for a connection that the program opens by itself
 listening.listen()

@@ -46,12 +46,6 @@ def _in_class(settings: Settings) -> bool:
     return isinstance(settings, config.Settings) and class_vhost.in_class(settings)
 
 
-def retry_delay_s(queue: str) -> float | None:
-    """Up to 710ba27, only the retry queues of the kit's three consumers had a delay."""
-    is_of_kit = queue.rpartition(".retry.")[0] in CONSUMERS.values()
-    return today.retry_delay_s(queue) if is_of_kit else None
-
-
 def declare_queue(channel: Any, queue: exchange.Queue) -> None:
     """cb83851 also bound it. Without that, its events would be lost without a word."""
     today.declare_queue(channel, queue)

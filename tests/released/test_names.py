@@ -100,7 +100,7 @@ PROGRAMS = {  # a program, and what it printed with its release
     ),
     "the vhost of a class, 710ba27": (
         IN_CLASS.format(package="common.terminal"),
-        "7 exchange_declare\n5.0 None",
+        "7 exchange_declare\n5.0 5.0",
     ),
     "the vhost of a class, 80d967d": (
         IN_CLASS.format(package="terminal"),
