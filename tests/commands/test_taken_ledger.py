@@ -5,7 +5,7 @@ import shutil
 import pytest
 
 from common import DeadLetters, connect
-from common.errors import ConfigError
+from common.errors import ConfigError, FatalError
 from common.settings import Settings
 from common.subscribing import Subscriber
 from tests.support.orders import billed, publish_orders

@@ -71,12 +71,12 @@ def publish(settings, state):
 
 
 def consume(settings, state):
-    """Leave the loop after each event, give two verbs, and end with a handler that commits."""
+    """Leave the loop after each event, settle it twice, and end with a handler's FatalError."""
 
     def bill(event, db):
         db.execute("INSERT INTO bills VALUES (?)", [event["id"]])
         if event.get("commits") and not (state / "mended").exists():
-            db.commit()
+            consumer.finish()  # A handler may not commit the batch.
         if event.get("fails") or delivery.routing_key != KEY:
             raise OSError("the bank does not answer")
 
