@@ -123,16 +123,19 @@ def test_a_copy_whose_queue_was_deleted_is_published_again(kit, settings):
 
 
 def test_an_event_of_a_closed_channel_gets_no_copy_because_it_comes_again(kit, settings):
-    publish_orders(settings, ["1"])
+    publish_orders(settings, ["0", "1"])
     with Subscriber("billing", settings) as subscriber:
-        delivery = next(subscriber.basic_consume(QUEUE))
+        deliveries = subscriber.basic_consume(QUEUE)
+        subscriber.dead_letter(next(deliveries), OSError())  # This opens the copies' connection.
+        wait_until(lambda: subscriber.finish() or not subscriber._copies.originals, "the ack of 0")
+        delivery = next(deliveries)
         subscriber.dead_letter(delivery, OSError())
         delivery.channel.close()
         subscriber.finish()
         # The copies travel in order, so once this one has arrived, so has any earlier one.
         again = next(subscriber.basic_consume(QUEUE))
         subscriber.dead_letter(again, OSError())
-    assert ids_in(kit, DEAD) == ["1"]
+    assert ids_in(kit, DEAD) == ["0", "1"]
     assert ids_left_in(kit, QUEUE) == []
 
 
