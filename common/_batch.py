@@ -1,4 +1,4 @@
-"""Finish the deliveries that have their verb: commit, then ack, then copy."""
+"""Finish the deliveries that the program has settled: commit, then ack, then copy."""
 
 import logging
 import sys
@@ -20,7 +20,7 @@ def log_step(step: str, delivery: Delivery) -> None:
 
 
 class Batch:
-    """The deliveries that have a verb but no ack yet. Every ack of a Subscriber is sent from here.
+    """The deliveries that are settled but have no ack yet. A Subscriber sends every ack from here.
 
     A delivery that is done is acked after the commit of the ledger. A delivery that has failed is
     acked after the broker has confirmed its copy, which may be several batches later.
@@ -28,7 +28,7 @@ class Batch:
     Args:
         broker: The consumer's connection, on which the acks are sent.
         copies: Publishes the copies of the failed events.
-        on_acked: Is called with the deliveries whose acks have just been sent.
+        on_acked: Is called with the deliveries whose acks were sent, or lost with their channel.
     """
 
     def __init__(

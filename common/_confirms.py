@@ -4,7 +4,8 @@ A message waits in _unsent, and then in _sent until its confirm; _message.py has
 a lost connection, the messages of _sent are published again, so they may arrive twice.
 
 The loop has no thread of its own. Whichever thread waits for an answer calls poll(), which connects
-and declares. pika's thread writes the messages, and gives each answer to its message.
+and declares. pika's I/O thread publishes the messages, and its worker thread handles the confirms
+and the returns.
 """
 
 import logging
@@ -51,7 +52,8 @@ class ConfirmLoop:
     ) -> None:
         self.broker = Broker(settings, quiet=quiet)
         self.connection: Connection | None = None  # the newest one, even after it has closed
-        self.error: Exception | None = None  # for the messages that do not own their errors
+        # The error of a message without owns_error. ConfirmedChannel raises it to its caller.
+        self.error: Exception | None = None
         self._declare = declare
         self._sending = RLock()  # One thread at a time connects, declares and sends.
         self._lock = RLock()  # It guards the state and the messages, and is never held for long.
@@ -246,7 +248,7 @@ class ConfirmLoop:
         is_not_found = getattr(error.__cause__, "reply_code", 0) == NOT_FOUND
         return is_not_found and bool(self._sent) and not self._sent.has_had_confirm
 
-    # ------------------------------------------------------------ on pika's thread
+    # ------------------------------------------------------------ on pika's threads
 
     def _write(self, channel: Channel) -> None:
         """Publish the next batch. On this thread pika never waits, not even during an alarm."""

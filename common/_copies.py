@@ -1,8 +1,9 @@
 """The copies of failed events, on their way to a retry queue or to the dead letter queue.
 
-If that queue is full, the broker answers the copy with a nack. The copy is then published again
-after a pause, for as long as it takes. Meanwhile the original has no ack, so the broker keeps it
-and it uses one place of the prefetch_count. Other events go on while there is a place left.
+If that queue is full and rejects publishes, the broker answers the copy with a nack. The copy is
+published again after a pause, until it is confirmed, the subscriber stops, or its channel is lost.
+Meanwhile the original has no ack, so the broker keeps it and it counts against the prefetch count.
+Other events are delivered and handled until that count is reached.
 """
 
 import logging

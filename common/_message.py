@@ -91,8 +91,10 @@ class Message:
 
         # What its caller wants
         self.answered = answered or Event()  # It is set at each confirm, and at a timeout.
-        self.resend_after = resend_after  # The loop resends it after each NACK, or one RETURN.
-        self.owns_error = owns_error  # Its caller gets an error only if this message caused it.
+        # The loop publishes it again after any of these answers, but only once after a RETURN.
+        self.resend_after = resend_after
+        # If this is true, an error that it causes is stored on the message, for its own caller.
+        self.owns_error = owns_error
         self.abandoned = abandoned  # Its caller no longer waits, so it is not sent again.
 
         # What has gone wrong so far
@@ -133,7 +135,7 @@ class Message:
 
     @property
     def noted(self) -> bool:
-        """Whether the message has been written to the outbox, if there is one."""
+        """Whether it has been passed to the ConfirmLoop, after being written to any outbox."""
         return self._state is not State.NEW
 
     @property

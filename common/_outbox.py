@@ -179,17 +179,18 @@ class OutboxSender:
     def _send_round(self) -> bool:
         """Publish the oldest rows that are due. Return whether more rows may be waiting."""
         self._delete_confirmed()
-        # read() cannot skip the rows that stay. Twice their number gets past them in a few rounds.
+        # read() always returns the oldest rows, including those that are held back. Asking for
+        # twice their number in addition reaches the newer rows within a few rounds.
         count = BATCH + 2 * self._staying
         items = self._read_items(count)
         rows = self._check_rows(items)
-        new_rows = [row for row in rows.values() if not self._holds.take(row)]
+        new_rows = [row for row in rows.values() if not self._holds.hold_if_blocked(row)]
         self._staying = len(items) - len(new_rows)
         with suppress(_RoundEnds):
             self._try_holds(rows)
             for start in range(0, len(new_rows), BATCH):
                 batch = new_rows[start : start + BATCH]
-                self._publish([row for row in batch if not self._holds.take(row)])
+                self._publish([row for row in batch if not self._holds.hold_if_blocked(row)])
         return bool(new_rows) or len(items) >= count
 
     def _read_items(self, count: int) -> list[Any]:

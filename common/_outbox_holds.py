@@ -62,15 +62,17 @@ class Holds:
         name = cause, row.routing_key
         first_pause_s, _ = PAUSES_S[cause]
         hold = self._holds.get(name) or Hold(cause, row.routing_key, first_pause_s)
+        # A row that is held for its routing key keeps its position. For any other cause, the row
+        # moves to the end, so that the next attempt tries a different row.
         if cause is Cause.ROUTING_KEY and row.id in hold.row_ids:
-            return  # it keeps its place. With another cause, the next attempt is another row's.
+            return
         self._remove(row.id)
         self._holds[name] = hold
         self._hold_of_row[row.id] = hold
         hold.row_ids[row.id] = None
 
-    def take(self, row: Row) -> bool:
-        """Return whether the row has to wait. A new one joins the hold of its routing key."""
+    def hold_if_blocked(self, row: Row) -> bool:
+        """Hold the row back if its routing key is blocked. Return whether the row is held back."""
         if row.id not in self._hold_of_row and (Cause.ROUTING_KEY, row.routing_key) in self._holds:
             self.add(row, Cause.ROUTING_KEY)
         return row.id in self._hold_of_row

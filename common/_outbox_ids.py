@@ -71,7 +71,8 @@ class MessageIds:
             problem = "the outbox has used id %s for two events, so message ids now get a suffix"
             log.warning(f"{problem}: {ADVICE}", row.id, extra={"code": "reused_id"})
         elif row.id in (1, "1") and not self._has_seen_id_1:
-            # The only sign of a reuse that a restart or a second sender hides from this one
+            # This sender cannot see the ids that were used before a restart or by another sender.
+            # A row with id 1 is then the only sign that the table may reuse ids.
             self._has_seen_id_1 = True
             problem = "the outbox has a row with id 1. Unless it is its first row ever, it reuses"
             log.warning(f"{problem} ids, which loses events: {ADVICE}", extra={"code": "first_id"})

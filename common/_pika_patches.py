@@ -1,4 +1,4 @@
-"""Two things that pika 1.5 lacks: the reason for a closed channel, and deeply nested headers."""
+"""Workarounds for pika 1.5: read why a channel was closed, and drop too deeply nested headers."""
 
 import struct
 from contextlib import suppress

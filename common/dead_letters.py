@@ -30,7 +30,7 @@ ALONE_PATIENCE_S = 0.3  # the same, if the queue has no other consumer
 REPLAY_TIMEOUT_S = 10
 RETURN_TIMEOUT_S = 2  # how long to wait for the queue to count one more returned message
 LOCK_QUEUE = f"{DEAD_LETTER_QUEUE}.turn"  # It is exclusive: its owner reads, and others wait.
-TURN = LOCK_QUEUE  # its released name
+TURN = LOCK_QUEUE  # This alias is kept for backward compatibility.
 DEATHS = "delivery_limit", "rejected", "expired", "maxlen"  # the reasons in x-death
 REPLY_TO = "amq.rabbitmq.reply-to"  # This is no queue: the broker may confirm a copy and drop it.
 _RESOURCE_LOCKED = 405
@@ -42,7 +42,10 @@ log = logging.getLogger(__name__)
 
 
 def can_be_source(queue: str, dead_letter_queue: str = DEAD_LETTER_QUEUE) -> bool:
-    """Return whether a replay may go to this queue. The lock queue would be deleted with it."""
+    """Return whether a dead letter may be replayed to this queue.
+
+    The lock queue is excluded because it is deleted after reading, which would lose the message.
+    """
     is_name = cut(queue, 255) == queue and not queue.startswith(REPLY_TO)
     return is_name and queue not in ("", dead_letter_queue, f"{dead_letter_queue}.turn")
 
@@ -52,7 +55,7 @@ def _fingerprint(queue: str, body: bytes, properties: pika.BasicProperties) -> i
     return hash((queue, body, properties.message_id, replays_of(properties.headers)))
 
 
-trip = _fingerprint  # its released name
+trip = _fingerprint  # This alias is kept for backward compatibility.
 
 
 class DeadLetter:
@@ -357,7 +360,8 @@ class DeadLetters:
     def _state_of(self, dead_letter: DeadLetter) -> _State:
         # On another channel, its tag would remove another message.
         if dead_letter.channel not in (None, self._reader.channel):
-            raise FatalError("use a dead letter within the `with` block of its look", "call_order")
+            advice = "a dead letter can be used only in the `with` block that yielded it"
+            raise FatalError(advice, "call_order")
         check(self._connection, self._reader.channel)
         if dead_letter.tag not in self._reader.unacked:
             return _State.REMOVED
@@ -389,7 +393,7 @@ class _QueueReader:
 
     @property
     def has_lock(self) -> bool:
-        """The channel is closed after unlock(), and if the broker has refused the lock."""
+        """Whether this reader holds the lock, which is true while its channel is open."""
         return self.channel.is_open
 
     def lock(self, wait: bool) -> bool:
@@ -503,13 +507,19 @@ class _QueueReader:
         return reply.method
 
     def _is_empty(self) -> bool:
-        """A busy broker reports 0 messages, but then it also reports 0 consumers, although this
-        program is one (docs/facts.md, broker 31)."""
+        """Return whether the queue is empty.
+
+        A busy broker wrongly reports 0 messages. It then also reports 0 consumers, although this
+        program is one, so such a reply does not count (docs/facts.md, broker 31).
+        """
         counts = self._counts()
         return bool(counts.consumer_count) and not counts.message_count
 
     def _count_with_get(self) -> int:
-        """A busy broker reports 0 messages, but basic.get waits (docs/facts.md, broker 31)."""
+        """Return the number of ready messages, counted with basic.get.
+
+        A busy broker wrongly reports 0 messages, but basic.get waits (docs/facts.md, broker 31).
+        """
         method: Any = self.channel.basic_get(self._queue)[0]  # pika's annotation leaves out None.
         if not method:
             return 0

@@ -34,9 +34,9 @@ class Ledger(Protocol):
 
 
 class State(Enum):
-    """Where a delivery is. Each state has a meaning, an outcome, and says whether it has a verb.
+    """Where a delivery is. Each state has a meaning, an outcome, and says whether it is settled.
 
-    The verbs are basic_ack(), retry() and dead_letter(). A delivery needs exactly one of them.
+    The program settles each delivery with one call of basic_ack(), retry() or dead_letter().
     """
 
     # once() moves a delivery through these states.
@@ -45,7 +45,7 @@ class State(Enum):
     WORKED = "once() has called the handler.", "done", False
     SKIPPED = "once() had no reason to call the handler.", "duplicate", False
     FAILED = "once() has raised an error.", "", False
-    # A verb moves it to one of these, in which it stays.
+    # Settling moves it to one of these, in which it stays.
     ENDED = "basic_ack() has followed the handler.", "done", True
     DUPLICATE = "basic_ack() has followed a once() that skipped it.", "duplicate", True
     TRUSTED = "basic_ack() was called without once().", "done", True
@@ -74,11 +74,11 @@ class Delivery:
         event_id: Its message_id, or "" if it has none.
         attempt: 1 for the first attempt, 2 for the first retry, and so on.
         event: The decoded body. It is None until once() or run() decodes it.
-        noted: The event as the ledger gets it, without the changes that `before` makes.
+        noted: The decoded event that is passed to the ledger. It is copied before `before` runs.
         state: Where the delivery is. `outcome` and `has_verb` follow from it.
         line: The text that basic_ack() was given.
         error: What once() raised, or what retry() or dead_letter() was given.
-        why: That error as text, once the delivery has its verb.
+        why: That error as text, once the delivery is settled.
         copy: For a failed event, the queue to which its copy goes and the copy's properties.
         waits_since: The time.monotonic() at which that copy was published.
     """
@@ -146,7 +146,7 @@ class Delivery:
 
     @property
     def has_verb(self) -> bool:
-        """Whether basic_ack(), retry() or dead_letter() has been called for it."""
+        """Whether it is settled: basic_ack(), retry() or dead_letter() has been called for it."""
         return self.state.has_verb
 
     @has_verb.setter
@@ -158,7 +158,8 @@ class Delivery:
     def outcome(self) -> str:
         """One word for the log: "done", "duplicate", "retry" or "dead", or "" if it is too early.
 
-        You may set another word for an event that has not failed. That does not change its state.
+        You may set another word for an event that has not failed. If your own run_handler() does
+        not use the ledger, any word but "done" marks the event as skipped.
         """
         if self.error is not None and self.state.outcome:
             return self.state.outcome

@@ -27,7 +27,7 @@ class FatalError(Exception):
         ledger       The file of the ledger failed.
         no_verb      The loop did not call basic_ack(), retry() or dead_letter() for a delivery.
         not_run      A function is `async def` or has a yield, so its body never ran.
-        call_order   once(), a verb or finish() was called where it could lose the event.
+        call_order   A method of Subscriber was called where it could lose the event.
         two_loops    One Subscriber was used for two loops at a time.
         forked       A child process used the Subscriber of its parent.
     """
@@ -114,7 +114,10 @@ class MessageRefused(NotConfirmed):
 
 
 class ChannelLost(ConnectionError):
-    """The channel can no longer be used. The helpers catch this error and connect again.
+    """The channel can no longer be used.
+
+    Subscriber, ConfirmedChannel and OutboxSender catch this error and connect again. In a connect()
+    block it becomes one of the errors above, so it needs no exit_code.
 
     The attribute `about` adds a detail that depends on the code:
 

@@ -25,7 +25,8 @@ WARN_AFTER_POLLS = 20
 # SQLite has no queue for its lock, so one busy process could keep all others out. To prevent that,
 # a process pauses between two batches when it has written for this long.
 TURN_S = 0.5
-# The pause lasts this long. A waiting process tries at least once in this time, so it finds it.
+# The pause lasts this long. A waiting process retries at least this often, so it can take the lock
+# during the pause.
 PAUSE_S = 0.005
 # No retry of the event can fix these errors. They are recognized by their text, because Python 3.10
 # does not give their code.
