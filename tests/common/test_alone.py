@@ -159,11 +159,15 @@ def test_a_loop_that_is_left_with_a_break_keeps_what_it_has_done(kit):
 
 @pytest.mark.parametrize("verb", [Subscriber.retry, Subscriber.dead_letter])
 def test_no_verb_blames_an_event_for_a_transaction_that_is_lost(kit, verb):
+    def lose_transaction(_event, db):
+        db.execute("CREATE TABLE bills (id NOT NULL)")
+        db.execute("INSERT OR ROLLBACK INTO bills VALUES (NULL)")
+
     publish_orders(settings_of(kit), range(5))
     with Subscriber("billing", settings_of(kit), Ledger(":memory:")) as consumer:
         delivery = next(consumer.basic_consume(QUEUE))
         with pytest.raises(FatalError) as lost:
-            consumer.once(delivery, lambda _, db: db.rollback())
+            consumer.once(delivery, lose_transaction)
         with pytest.raises(FatalError):
             verb(consumer, delivery, lost.value)
     kit.wait_for_depth(QUEUE, 5)

@@ -244,7 +244,7 @@ def test_a_dead_letter_of_an_earlier_look_removes_no_other(kit, settings):
             stale = next(iter(first_look))
         with DeadLetters(connection, settings) as second_look:
             next(iter(second_look))
-            with pytest.raises(FatalError, match="within the `with` block"):
+            with pytest.raises(FatalError, match="only in the `with` block"):
                 second_look.basic_ack(stale)
     kit.wait_for_depth(DEAD, 2)
 

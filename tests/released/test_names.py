@@ -17,6 +17,7 @@ from tests.support.releases import FIFTH, FOURTH, RELEASED, SEVENTH, SIXTH
 # The modules by which a release served programs of its own earlier versions. No program names them.
 OWN_COMPATIBILITY = ("common.released", "common.released.channels", "ecomarket.released")
 NEVER_OFFERED = ("common.publish_calls",)
+PRIVATE = ("common._", "ecomarket.released.common.")  # The latter only led to other modules.
 ACCEPTED = {
     FOURTH: (
         "Settings(",  # in the modules of common/, 80d967d gave this name to another class
@@ -41,7 +42,7 @@ def test_each_module_has_its_names_also_with_import_star_and_takes_the_same_call
     modules = [
         name
         for name in json.loads(file.read_bytes())
-        if name not in left_out and not name.startswith("common._")  # these are private
+        if name not in left_out and not name.startswith(PRIVATE)
     ]
     with ThreadPoolExecutor(2) as pool:  # a process each: one import may bring another's names
         answers = pool.map(lambda module: printed(RELEASED / "names.py", module, file), modules)
