@@ -61,6 +61,25 @@ class Message:
     is the outcome. `failed` is NACK or RETURN from such a refusal until the message is sent again.
     The methods are for ConfirmedChannel and its loop."""
 
+    __slots__ = (
+        "_state",
+        "abandoned",
+        "alone",
+        "answered",
+        "body",
+        "encoded",
+        "error",
+        "exchange",
+        "failed",
+        "id",
+        "mandatory",
+        "owns_error",
+        "properties",
+        "refused_at",
+        "resend_after",
+        "routing_key",
+    )
+
     def __init__(
         self,
         id: str,

@@ -15,7 +15,12 @@ from tests.support.paths import PACKAGES, ROOT, copy_packages
 from tests.support.releases import FIFTH, FOURTH, RELEASED, SEVENTH, SIXTH
 
 # The modules by which a release served programs of its own earlier versions. No program names them.
-OWN_COMPATIBILITY = ("common.released", "common.released.channels", "ecomarket.released")
+OWN_COMPATIBILITY = (
+    "common.released",
+    "common.released.channels",
+    "ecomarket.released",
+    "ecomarket.released.parameters",
+)
 NEVER_OFFERED = ("common.publish_calls",)
 PRIVATE = ("common._", "ecomarket.released.common.")  # The latter only led to other modules.
 ACCEPTED = {
