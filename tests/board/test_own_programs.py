@@ -309,7 +309,7 @@ def test_the_list_of_risks_leads_to_a_lesson_and_is_part_of_the_saved_page(stude
     requests = []
     page.route("**/do", lambda route: requests.append(route), times=1)  # the board has to wait
     page.get_by_role("button", name="Verlo en el experimento 4").click()
-    expect(page.locator("#preparing")).to_contain_text("4. El broker se va mientras publicas")
+    expect(page.locator("#preparing")).to_contain_text("4. El broker se cae mientras publicas")
     expect(page.get_by_role("button", name="Guardar")).to_be_hidden()
     wait_until(lambda: page.title() and requests, "the request")  # a call lets Playwright notice it
     requests[0].continue_()
