@@ -381,9 +381,13 @@ def test_the_reliability_page_names_exactly_the_existing_fault_tests():
 
 
 @pytest.mark.parametrize("name", GUARANTEES)
-def test_every_guarantee_names_a_test(name):
-    guarantees = rows(section(PAGES[name], GUARANTEES[name]))[1:]
-    assert guarantees and all("::test_" in row[1] for row in guarantees)
+def test_the_reliability_page_names_a_test_for_every_guarantee(name):
+    lists = re.findall(r"(?:^(?:\d+\.|  ) .*\n)+", section(PAGES[name], GUARANTEES[name]), re.M)
+    numbers = re.findall(r"^\d+", lists[0], re.MULTILINE)
+    table = rows(section(PAGES["docs/dev/reliability.md"], "Which test proves what"))
+    tested = [row[0].partition(".")[0] for row in table if "::test_" in row[1]]
+    assert len(numbers) > 10
+    assert [number for number in tested if number.isdigit()] == numbers
 
 
 def test_the_example_env_file_lists_the_settings_and_defaults():
