@@ -20,7 +20,9 @@ from tools.commands.arguments import COMMANDS
 
 PAGES = {
     path.relative_to(ROOT).as_posix(): read(path)
-    for path in sorted([*ROOT.glob("*.md"), *(ROOT / "docs").rglob("*.md")])
+    for path in sorted(
+        [*ROOT.glob("*.md"), *ROOT.glob("docs/**/*.md"), *ROOT.glob("soluciones/*.md")]
+    )
 }
 TWINS = [
     (name, twin.relative_to(ROOT).as_posix())

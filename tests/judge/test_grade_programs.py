@@ -9,21 +9,18 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.grading import judged, judged_file
-from tests.support.paths import ROOT
-from tests.support.student_programs import (
+from tests.judge.variants import (
     COUNTS_A_MULTIPLE_ACK_ONCE,
     HOSTILE,
     NEVER_ASKS,
-    NUMBERS,
     SIMILAR,
     STARTER_FAILS,
     WRONG,
-    changed,
     kit_with_service,
-    solution,
-    starter,
 )
+from tests.support.grading import judged, judged_file
+from tests.support.paths import ROOT
+from tests.support.student_programs import NUMBERS, changed, solution, starter
 from tools.judge.harness import Harness
 from tools.judge.program import Program
 from tools.judge.recorder import Recorder
