@@ -50,8 +50,8 @@ GUARDS = [
     Guard(
         promise="A message that has timed out is not sent again.",
         file="common/_confirms.py",
-        text="in messages if not message.answer]",
-        broken="in messages]",
+        text="self._unsent = unanswered",
+        broken="self._unsent = [*self._sent, *self._unsent]",
         test=LOOP + "test_a_message_that_was_given_up_is_not_sent_by_a_later_connection",
     ),
     Guard(
