@@ -14,15 +14,14 @@ from terminal import cli, config, url_parts
 from common import exchange
 from tests.support.kit import Kit
 from tests.support.pages import blocks, english_twin, pattern, read
-from tests.support.paths import PACKAGES, ROOT
+from tests.support.paths import PACKAGES, ROOT, is_withheld
 from tools import pictures
 from tools.commands.arguments import COMMANDS
 
 PAGES = {
     path.relative_to(ROOT).as_posix(): read(path)
-    for path in sorted(
-        [*ROOT.glob("*.md"), *ROOT.glob("docs/**/*.md"), *ROOT.glob("soluciones/*.md")]
-    )
+    for pages in ("*.md", "docs/**/*.md", "soluciones/*.md")
+    for path in sorted(ROOT.glob(pages))
 }
 TWINS = [
     (name, twin.relative_to(ROOT).as_posix())
@@ -42,7 +41,8 @@ LINKED_PAGES = PAGES | {f"retos/{path.name}": read(path) for path in ROOT.glob("
 # A path from the repository's root. It may have a wildcard.
 PATH = re.compile(
     r"(?<![\w./-])"
-    r"(?:benchmarks|common|docs|ecomarket|lecciones|retos|terminal|tests|tools|\.ci|\.github)"
+    r"(?:benchmarks|common|docs|ecomarket|lecciones|retos|soluciones|terminal|tests|tools"
+    r"|\.ci|\.github)"
     r"/[\w./*-]*"
 )
 # Each index, with the pages that belong to the other language alone
@@ -98,7 +98,7 @@ def links(name: str) -> list[tuple[Path, str]]:
     return [
         ((page.parent / file).resolve() if file else page, anchor)
         for file, anchor in targets
-        if "://" not in file
+        if "://" not in file and not is_withheld((page.parent / file).resolve())
     ]
 
 
@@ -198,7 +198,8 @@ def test_links_to_local_files_and_their_headings_resolve(name):
 def test_every_path_of_the_repository_that_a_page_names_exists(name):
     page = LINKED_PAGES[name]
     named = {path for text in commands(page) + spans(page) for path in PATH.findall(text)}
-    assert sorted(path for path in named if not any(ROOT.glob(path.rstrip("/.")))) == []
+    missing = [path for path in named if not any(ROOT.glob(path.rstrip("/.")))]
+    assert sorted(path for path in missing if not is_withheld(ROOT / path)) == []
 
 
 @pytest.mark.parametrize("index", INDEXES)
@@ -368,7 +369,8 @@ def test_every_failure_mode_is_documented(page):
 @every_page
 def test_every_test_named_on_a_page_exists(page):
     for file, name in re.findall(r"`(tests/[\w/]+\.py)::(test_\w+)`", page):
-        assert f"\ndef {name}(" in read(ROOT / file), f"{file}::{name}"
+        if not is_withheld(ROOT / file):
+            assert f"\ndef {name}(" in read(ROOT / file), f"{file}::{name}"
 
 
 def test_the_reliability_page_names_exactly_the_existing_fault_tests():

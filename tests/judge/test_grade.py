@@ -17,7 +17,7 @@ import pytest
 from tests.judge.variants import FAKE, STARTER_FAILS
 from tests.support.grading import judged
 from tests.support.paths import ROOT
-from tests.support.student_programs import NUMBERS, solution, starter
+from tests.support.student_programs import NUMBERS, page_of_solutions, solution, starter
 from tests.support.waiting import wait_until
 from tools.commands.grade import print_result
 from tools.judge.batch import challenge_of
@@ -54,7 +54,7 @@ def test_the_table_of_challenges_links_each_number_to_its_starter(number, page):
 @pytest.mark.parametrize("number", NUMBERS)
 def test_a_solution_has_the_title_of_its_challenge_and_changes_the_code_of_its_starter(number):
     """test_grade_programs.py has the judge grade it."""
-    page = (ROOT / "soluciones" / "README.md").read_text("utf-8")
+    page = page_of_solutions()
     assert f"\n## Reto {number}: {CHALLENGES[number].title}\n" in page
     before, after = map(ast.parse, (starter(number).read_text("utf-8"), solution(number)))
     assert ast.dump(after) != ast.dump(before)

@@ -16,7 +16,7 @@ from tests.judge.variants import BLOCKING
 from tests.support.grading import checked, judge_of, outcome
 from tests.support.pages import blocks, read
 from tests.support.paths import ROOT
-from tests.support.student_programs import changed, skeleton_with, stage_solution
+from tests.support.student_programs import changed, page_of_solutions, skeleton_with, stage_solution
 from tests.support.waiting import wait_until
 from tools.judge import reference, stages
 from tools.judge.declarations import Declarations
@@ -32,7 +32,7 @@ from tools.trace import risks
 
 pytestmark = pytest.mark.slow
 
-SOLUTIONS = dict(blocks(read(ROOT / "soluciones" / "README.md").partition("## Las etapas")[2]))
+SOLUTIONS = dict(blocks(page_of_solutions().partition("## Las etapas")[2]))
 ACK = "channel.basic_ack(method.delivery_tag)"
 NACK = "channel.basic_nack(method.delivery_tag)"
 WORK = "work(json.loads(body), properties)"

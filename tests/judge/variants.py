@@ -1,4 +1,4 @@
-"""Wrong and unusual programs for the judge. Some give a solution away, so they are in this folder."""
+"""Wrong and unusual programs for the judge. They are here because some give a solution away."""
 
 from tests.support.paths import ROOT
 from tests.support.student_programs import Changes, changed, solution

@@ -7,6 +7,13 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[2]
 PACKAGES = ("common", "ecomarket", "terminal")  # what the scripts import
 WINDOWS = os.name == "nt"
+SOLUTION_FOLDERS = ("soluciones", "tests/judge")  # A teacher may hand out the kit without them.
+
+
+def is_withheld(path: Path) -> bool:
+    """Return whether the path is in a folder with solutions that this copy of the kit lacks."""
+    folders = [ROOT / name for name in SOLUTION_FOLDERS]
+    return any(path.is_relative_to(folder) and not folder.exists() for folder in folders)
 
 
 def copy_packages(target: Path, *more: str) -> None:

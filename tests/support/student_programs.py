@@ -6,7 +6,9 @@ A solution is a starter with parts of its text replaced, as a student would edit
 import re
 from pathlib import Path
 
-from tests.support.paths import ROOT
+import pytest
+
+from tests.support.paths import ROOT, is_withheld
 from tools.judge import reference
 from tools.judge.skeleton import SKELETONS
 
@@ -26,9 +28,17 @@ def changed(text: str, changes: Changes) -> str:
     return text
 
 
+def page_of_solutions() -> str:
+    """Return the page, or skip the test in a kit that was handed out without it."""
+    page = ROOT / "soluciones" / "README.md"
+    if is_withheld(page):
+        pytest.skip("this kit has no folder soluciones", allow_module_level=True)
+    return page.read_text("utf-8")
+
+
 def solution(number: int) -> str:
     """Return the starter with its diff from soluciones/README.md applied."""
-    page = (ROOT / "soluciones" / "README.md").read_text("utf-8")
+    page = page_of_solutions()
     [section] = re.findall(rf"^## Reto {number}: (.*?)(?=^## |\Z)", page, re.DOTALL | re.MULTILINE)
     [diff] = re.findall(r"```diff\n(.*?)```", section, re.DOTALL)
     return changed(

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.paths import ROOT
+from tests.support.paths import ROOT, is_withheld
 from tests.support.running import SILENT
 from tools.brokers.node import find_server
 
@@ -36,7 +36,7 @@ def has_tests_for_windows(file: Path) -> bool:
 
 
 def mark_whole_files(items: list) -> None:
-    if missing := [path for path in WHOLE_FILES if not path.exists()]:
+    if missing := [path for path in WHOLE_FILES if not (path.exists() or is_withheld(path))]:
         raise pytest.UsageError(f"tests/windows/choice.py names a missing file: {missing[0]}")
     for item in items:
         if reason := WHOLE_FILES.get(item.path):
