@@ -20,12 +20,18 @@ from typing import NamedTuple, NoReturn
 from terminal import console, stopping
 from terminal.config import ROOT, KitError
 from tools.system.own_files import set_aside
-from tools.system.packages import PIP_TIMEOUT_S, apt_install, has_apt, pip_install
+from tools.system.packages import (
+    OFFLINE_FOLDER,
+    PIP_TIMEOUT_S,
+    apt_install,
+    has_apt,
+    pip_install,
+    pip_install_offline,
+)
 from tools.system.shell import failure_of, output_of
 
 VENV = ROOT / ".venv"
 REQUIREMENTS = ROOT / "requirements.txt"
-PACKAGES = ROOT / "paquetes"  # for installing without Internet (docs/broker-de-clase.md)
 OLDEST_PYTHON = 3, 10
 THIS_PYTHON = f"{sys.version_info.major}.{sys.version_info.minor}"
 # What `python -m venv` writes: at the top of an environment, and in its folder of scripts
@@ -296,16 +302,14 @@ def _install_venv_module(version: str, yes: bool) -> None:
 
 def _install(python: Path, wanted: list[str], requirements: Path) -> None:
     """Install from the folder `paquetes` if it has every package, or else from the Internet."""
-    in_folder: str | None = ""
-    if PACKAGES.is_dir():
-        in_folder = pip_install(python, *wanted, "--no-index", "--find-links", str(PACKAGES))
+    in_folder = pip_install_offline(python, *wanted)
     if in_folder is None or (failure := pip_install(python, *wanted)) is None:
         return
     if missing := re.search(r"No matching distribution found for ([^\s;]+)", in_folder):
         raise VenvError(
-            f"En la carpeta {PACKAGES.name} falta {missing[1]}, y pip no pudo"
+            f"En la carpeta {OFFLINE_FOLDER.name} falta {missing[1]}, y pip no pudo"
             " descargarlo: añádelo desde un equipo con Internet, con pip download"
-            f' "{missing[1]}" -d {PACKAGES.name}'
+            f' "{missing[1]}" -d {OFFLINE_FOLDER.name}'
         )
     raise VenvError(
         f"pip no pudo instalar {requirements.name} (¿hay conexión a Internet?):\n{failure}"

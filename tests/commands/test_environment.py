@@ -9,7 +9,9 @@ import zipfile
 
 import pytest
 
+from tests.support.environments import new_environment
 from tools import environment
+from tools.system import dev_tools, packages
 
 pytestmark = pytest.mark.slow  # each test creates or copies a virtual environment
 NAME, INFO = "kit_prueba", "kit_prueba-1.0.dist-info"
@@ -45,12 +47,20 @@ def folder(prepared, tmp_path, monkeypatch):
 
 def without_internet(patch, folder):
     patch.setattr(environment, "ROOT", folder)
-    patch.setattr(environment, "PACKAGES", folder / "paquetes")
+    patch.setattr(packages, "OFFLINE_FOLDER", folder / "paquetes")
     patch.setenv("PIP_NO_INDEX", "1")
 
 
 def said_by(python) -> str:
     return subprocess.run([python, "-B", "-m", NAME], capture_output=True, text=True).stdout
+
+
+def test_a_tool_of_the_tests_is_installed_from_the_folder_too(prepared, tmp_path, monkeypatch):
+    python = new_environment(tmp_path / "venv")
+    without_internet(monkeypatch, prepared)
+    monkeypatch.setattr(sys, "executable", str(python))
+    dev_tools.install([], [NAME])
+    assert said_by(python) == "hola\n"
 
 
 def test_a_folder_with_the_packages_is_enough(prepared):

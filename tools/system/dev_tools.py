@@ -8,7 +8,13 @@ from pathlib import Path
 
 from terminal import console
 from terminal.config import ROOT
-from tools.system.packages import InstallError, apt_install, has_apt, pip_install
+from tools.system.packages import (
+    InstallError,
+    apt_install,
+    has_apt,
+    pip_install,
+    pip_install_offline,
+)
 from tools.system.shell import failure_of
 
 HEADLESS_SHELL = "chromium-headless-shell"  # Chromium without its windows: it needs half the CPU
@@ -90,6 +96,7 @@ def missing_packages(required: dict[str, str]) -> list[str]:
 def install(programs: list[str], packages: list[str]) -> None:
     """Install Debian packages, and Python packages in the versions of requirements-dev.txt.
 
+    If the folder `paquetes` has all of these Python packages, its versions are installed instead.
     A failure is only printed: each test that lacks something says so itself."""
     for program in programs:
         try:
@@ -98,6 +105,9 @@ def install(programs: list[str], packages: list[str]) -> None:
             console.print_error(str(error))
     if packages:
         console.print_line(f"Instalando en .venv: {', '.join(packages)}…")
+        python = Path(sys.executable)
+        if pip_install_offline(python, *packages) is None:
+            return
         constraints = str(ROOT / "requirements-dev.txt")
-        if failure := pip_install(Path(sys.executable), "-c", constraints, *packages):
+        if failure := pip_install(python, "-c", constraints, *packages):
             console.print_error(f"pip no pudo instalarlo:\n{failure}")

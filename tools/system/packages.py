@@ -9,10 +9,11 @@ from contextlib import suppress
 from pathlib import Path
 
 from terminal import console
-from terminal.config import KitError
+from terminal.config import ROOT, KitError
 from tools.system.shell import failure_of
 
 PIP_TIMEOUT_S = 600
+OFFLINE_FOLDER = ROOT / "paquetes"  # for installing without Internet (docs/broker-de-clase.md)
 # The machine's pip settings that say how to reach packages. The others are dropped, because they
 # might install the packages somewhere else.
 INHERITED_SETTINGS = {
@@ -55,6 +56,13 @@ def pip_install(python: Path, *arguments: str) -> str | None:
         PIP_TIMEOUT_S,
         environment=environment | {"PIP_CONFIG_FILE": os.devnull},
     )
+
+
+def pip_install_offline(python: Path, *packages: str) -> str | None:
+    """Install from OFFLINE_FOLDER alone, as pip_install() does. Without that folder, return ""."""
+    if not OFFLINE_FOLDER.is_dir():
+        return ""
+    return pip_install(python, *packages, "--no-index", "--find-links", str(OFFLINE_FOLDER))
 
 
 def _configured_settings(pip: list[str]) -> dict[str, str]:
