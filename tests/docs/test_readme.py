@@ -35,7 +35,7 @@ ONLY_ENGLISH = "In English only"
 SCRIPTS = sorted(path.name for path in ROOT.glob("*.py"))
 FLAG = re.compile(r"(?<![\w-])--[a-z][a-z-]*")
 # Flags of other programs that pages name alone.
-OTHERS: set[str] = {"--policy", "--profile"}
+OTHERS: set[str] = {"--policy", "--profile", "--remove-orphans"}
 # Links and paths are checked on the pages of the challenges, too.
 LINKED_PAGES = PAGES | {f"retos/{path.name}": read(path) for path in ROOT.glob("retos/*.md")}
 # A path from the repository's root. It may have a wildcard.

@@ -184,6 +184,11 @@ def test_the_workshop_works_in_containers(compose):
 
     compose.run(stop)
     assert [compose.inspect(service)["State"]["ExitCode"] for service in SCRIPTS] == [0] * 4
+    abandoned = compose.start(coupons)  # as if its terminal were closed
+    abandoned.wait_for("escucha", timeout=BUILD_S)
+    abandoned.kill()
     compose.run(down)
+    containers = f"docker ps --all --quiet --filter name={compose.project}"
+    wait_until(lambda: not compose.run(containers), "every container to be removed")
     kept = "docker compose run --rm --no-deps loyalty python loyalty_consumer_simple.py --report"
     assert compose.run(kept).endswith("cuentas: 5, puntos: 500")
