@@ -9,13 +9,14 @@ Sin --type, se suscribe a user_events. Su cola es exclusiva: desaparece con
 
 import sys
 import time
+from argparse import Namespace
 from pathlib import Path
 from typing import Any
 
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent))
 
 from terminal import cli, console
-from common import connect
+from common import BrokerRefuses, ConfigError, connect
 
 
 def subscribe_to_all(channel: Any, queue: str) -> None:
@@ -46,6 +47,19 @@ def main() -> None:
         parser.error("--type y --key van juntos")
     queue = f"{options.nombre}_queue"
     sys.argv[0] = options.nombre  # connect() names the connection after it
+    try:
+        listen(options, queue)
+    except BrokerRefuses as refusal:
+        if refusal.code != "exclusive":
+            raise
+        # The broker answers the same whether that queue is exclusive or not.
+        raise ConfigError(
+            f"Ya existe una cola {queue}, y este suscriptor necesita crear la"
+            " suya: cierra el programa que la usa y, si sigue ahí, bórrala en"
+            " la página de gestión.") from None
+
+
+def listen(options: Namespace, queue: str) -> None:
     with connect(options.settings) as connection:
         channel = connection.channel()
         if options.type:
