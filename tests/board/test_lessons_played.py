@@ -349,6 +349,8 @@ def test_a_command_is_copied_and_a_key_reaches_a_button_that_is_put_away(reader)
     assert page.evaluate("navigator.clipboard.readText()") == reader.panel()["command"]
     has_caught_up = "log.last >= (await (await fetch('lesson')).json()).since"
     wait_until(lambda: on_board(page, has_caught_up), "the reloaded page to have read the log")
+    button_of_key = page.locator(':not([inert] *, [hidden])[data-key="a"]').first
+    expect(button_of_key).to_have_attribute("aria-label", "Arrancar loyalty")  # It is drawn later.
     page.keyboard.press("a")
     expect(page.get_by_role("button", name="Arrancar loyalty")).to_be_focused()
 
