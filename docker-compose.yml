@@ -14,7 +14,7 @@ services:
       # gestión, y setup_queues.py con ella, tiene un segundo como mucho, en vez de cinco.
       RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS: >-
         -rabbit loopback_users [] -rabbit collect_statistics_interval 1000 -rabbit quorum_tick_interval 1000
-      # Acepta también el usuario del curso, user con la contraseña pass (docs/instalar.md#el-usuario-del-curso).
+      # Acepta también el usuario del curso, user con la contraseña pass (docs/estudiantes/instalar.md#el-usuario-del-curso).
       # Solo el servidor tiene la opción -rabbit: rabbitmqctl no carga nada.
       ERL_AFLAGS: >-
         -eval 'catch begin {ok, _} = init:get_argument(rabbit),

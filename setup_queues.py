@@ -33,7 +33,8 @@ DEAD_LETTER_QUEUE = exchange.DEAD_LETTER_QUEUE  # "dead_letter_queue"
 
 
 def declare(channel, settings):
-    """The whole topology, as exchange.declare(); why so: docs/topologia.md."""
+    """Declare the whole topology, as exchange.declare() does. The reasons for
+    its arguments are in docs/estudiantes/topologia.md."""
     channel.exchange_declare(
         exchange=EXCHANGE, exchange_type="fanout", durable=True)
     channel.queue_declare(queue=DEAD_LETTER_QUEUE, durable=True,

@@ -29,7 +29,7 @@ def explain(kind: type[BaseException], error: BaseException, trace: TracebackTyp
         return sys.__excepthook__(kind, error, trace)
     console.print_error(
         f"{_place(trace)}: esta versión del kit no tiene {name}; usa el script de esta versión o,"
-        " si el programa es tuyo, escríbelo como explica docs/nuevo-consumidor.md."
+        " si el programa es tuyo, escríbelo como explica docs/estudiantes/nuevo-consumidor.md."
     )
     if not stopping.is_interactive():
         sys.exit(EXIT_BAD_CONFIG)

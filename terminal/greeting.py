@@ -20,7 +20,7 @@ METHOD_FRAME = 1
 MAX_FRAME_BYTES = 8192
 TIMEOUT_S = 2
 OLDEST_FOR_QUORUM = (3, 10)  # docs/facts.md, broker 41
-NEWER_BROKER = "usa un RabbitMQ más nuevo (docs/instalar.md dice cómo)"
+NEWER_BROKER = "usa un RabbitMQ más nuevo (docs/estudiantes/instalar.md dice cómo)"
 
 
 @dataclass(frozen=True)

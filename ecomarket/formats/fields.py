@@ -54,7 +54,7 @@ _OTHER_NAMES = {
     "user_id": ("userid", "id", "usuarioid"),
 }
 _SHOWN = 60  # characters of a value
-PAGE = "docs/publicar-desde-fuera.md"
+PAGE = "docs/servicios/publicar-desde-fuera.md"
 
 
 class MalformedEvent(PermanentError):

@@ -55,7 +55,7 @@ def as_json(states) -> dict:
 
 
 def mermaid(settings: Settings) -> str:
-    """Return the diagram of docs/topologia.md.
+    """Return the diagram of docs/estudiantes/topologia.md.
 
     It asks no broker, so it cannot know who publishes."""
     lines = [

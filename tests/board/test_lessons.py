@@ -17,7 +17,9 @@ from tools.lessons.player import StepPlayer
 from tools.lessons.progress import Progress
 from tools.trace.entries import DEAD, DONE, QUEUED, SURVIVED, Program, Queue, Snapshot, Step
 
-[EXAMPLE] = re.findall(r"```ini\n(.*?)```", (ROOT / "docs/lecciones.md").read_text("utf-8"), re.S)
+[EXAMPLE] = re.findall(
+    r"```ini\n(.*?)```", (ROOT / "docs/docentes/lecciones.md").read_text("utf-8"), re.S
+)
 
 
 def lesson_of(tmp_path, text, encoding="utf-8"):

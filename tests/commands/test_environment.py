@@ -11,7 +11,7 @@ import pytest
 
 from tests.support.environments import new_environment
 from tools import environment
-from tools.system import dev_tools, packages
+from tools.system import dev_tools
 
 pytestmark = pytest.mark.slow  # each test creates or copies a virtual environment
 NAME, INFO = "kit_prueba", "kit_prueba-1.0.dist-info"
@@ -47,7 +47,7 @@ def folder(prepared, tmp_path, monkeypatch):
 
 def without_internet(patch, folder):
     patch.setattr(environment, "ROOT", folder)
-    patch.setattr(packages, "OFFLINE_FOLDER", folder / "paquetes")
+    patch.setattr("tools.system.packages.OFFLINE_FOLDER", folder / "paquetes")
     patch.setenv("PIP_NO_INDEX", "1")
 
 

@@ -206,7 +206,8 @@ def test_the_five_minute_demo_runs_from_the_wheel_alone_without_pytest(
 def test_the_page_says_how_uv_runs_it(wheel, tmp_path):
     if shutil.which("uvx") is None:
         pytest.skip("no uv on this machine")
-    line = re.search(r"^uvx .*", read(ROOT / "docs" / "instalar.md"), re.MULTILINE)[0]
+    page = read(ROOT / "docs" / "estudiantes" / "instalar.md")
+    line = re.search(r"^uvx .*", page, re.MULTILINE)[0]
     words = line.removesuffix("demo --yes").split()
     command = [str(wheel) if word == "URL" else word for word in words]
     assert run(*command, "--version", folder=tmp_path).stdout.startswith("rabbitmq-en-clase ")

@@ -22,7 +22,7 @@ FILES = {
     "tests/a/test_board.py": 'run("kit.py", "board")',
     "tests/a/test_broken.py": "def (",
     "tests/a/test_grade.py": 'shell("python kit.py grade mine.py")',
-    "tests/a/test_page.py": 'read("docs/taller.md")',
+    "tests/a/test_page.py": 'read("docs/estudiantes/taller.md")',
     "tests/a/test_program.py": 'run("-c", "from tools.judge import x; tools.judge.rules.check()")',
     "tests/b/conftest.py": 'start(FOLDER / "server.py")',
     "tests/b/test_mail.py": '"""It has nothing to do with tools.judge.rules."""',
@@ -44,7 +44,7 @@ def root(tmp_path):
         ("tools/board/page/layout.js", ["a/test_board", "b/test_mail"]),  # both name a server.py
         ("tests/support/server.py", ["b/test_mail"]),
         ("tests/a/test_broken.py", ["a/test_broken"]),
-        ("docs/taller.md", ["a/test_page"]),
+        ("docs/estudiantes/taller.md", ["a/test_page"]),
     ],
 )
 def test_a_change_reaches_the_tests_that_use_the_file(root, changed, expected):

@@ -28,7 +28,7 @@ def handout(tmp_path_factory):
 
 
 def test_the_guide_names_the_folders_that_the_tests_can_do_without():
-    guide = " ".join(read(ROOT / "docs" / "guia-docente.md").split())
+    guide = " ".join(read(ROOT / "docs" / "docentes" / "guia-docente.md").split())
     assert re.search(r"las carpetas `(\S+)` y `(\S+)`", guide).groups() == SOLUTION_FOLDERS
 
 

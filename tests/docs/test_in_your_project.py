@@ -1,4 +1,4 @@
-"""Each example of docs/en-tu-proyecto.md, in a folder of `kit.py take`, on real servers."""
+"""The examples of docs/servicios/en-tu-proyecto.md, in a folder of `take`, on real servers."""
 
 import importlib.util
 import json

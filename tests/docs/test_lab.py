@@ -25,11 +25,13 @@ from tests.support.paths import ROOT, copy_packages
 from tests.support.smoke import definitions
 
 README = ROOT / "README.md"
-LAB = ROOT / "docs" / "laboratorio.md"
-EXPERIMENTS = sorted(ROOT.glob("docs/laboratorio/*.md"))
-[NATIVE] = ROOT.glob("docs/laboratorio/10-*.md")  # the experiment that needs RabbitMQ 4.3
-NEW_CONSUMER = ROOT / "docs" / "nuevo-consumidor.md"
-WORKSHOP = ROOT / "docs" / "taller.md"
+LAB = ROOT / "docs" / "estudiantes" / "laboratorio.md"
+EXPERIMENTS = sorted(ROOT.glob("docs/estudiantes/laboratorio/*.md"))
+[NATIVE] = ROOT.glob(
+    "docs/estudiantes/laboratorio/10-*.md"
+)  # the experiment that needs RabbitMQ 4.3
+NEW_CONSUMER = ROOT / "docs" / "estudiantes" / "nuevo-consumidor.md"
+WORKSHOP = ROOT / "docs" / "estudiantes" / "taller.md"
 PLAYED = [README, LAB, *EXPERIMENTS, NEW_CONSUMER, WORKSHOP]
 TEXT_BLOCK = re.compile(r"^```text\n.*?^```$", re.MULTILINE | re.DOTALL)
 

@@ -28,9 +28,17 @@ TWINS = [
     for name in PAGES
     if (twin := english_twin(ROOT / name))
 ]
-REFERENCE = {name: PAGES[name] for name in ("docs/referencia.md", "docs/en/reference.md")}
-GUARANTEES = {"docs/niveles.md": "Qué se garantiza", "docs/en/levels.md": "What is guaranteed"}
-TOPOLOGY = {name: PAGES[name] for name in ("docs/topologia.md", "docs/en/topology.md")}
+REFERENCE = {
+    name: PAGES[name]
+    for name in ("docs/estudiantes/referencia.md", "docs/en/students/reference.md")
+}
+GUARANTEES = {
+    "docs/estudiantes/niveles.md": "Qué se garantiza",
+    "docs/en/students/levels.md": "What is guaranteed",
+}
+TOPOLOGY = {
+    name: PAGES[name] for name in ("docs/estudiantes/topologia.md", "docs/en/students/topology.md")
+}
 ONLY_ENGLISH = "In English only"
 SCRIPTS = sorted(path.name for path in ROOT.glob("*.py"))
 FLAG = re.compile(r"(?<![\w-])--[a-z][a-z-]*")

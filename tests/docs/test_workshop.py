@@ -1,4 +1,4 @@
-"""docs/taller.md in PowerShell and in containers. test_lab.py follows it in bash."""
+"""docs/estudiantes/taller.md in PowerShell and in containers. test_lab.py follows it in bash."""
 
 import json
 import os
@@ -20,7 +20,7 @@ from tests.support.signups import column, curl, request, start_service
 from tests.support.waiting import wait_until
 from tools.system.ports import free_port
 
-PAGE = read(ROOT / "docs" / "taller.md")
+PAGE = read(ROOT / "docs" / "estudiantes" / "taller.md")
 CURLS = [body for _, body in blocks(PAGE) if body.startswith("curl ")]
 [CONTAINERS] = [part for part in parts(PAGE) if "--profile services" in part]
 SCRIPTS = "users", "email", "loyalty", "analytics"

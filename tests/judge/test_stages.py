@@ -307,5 +307,5 @@ def test_the_solution_in_java_passes_all(kit, tmp_path, class_path):
 
 def test_the_same_service_on_common_passes_all(kit, tmp_path):
     (tmp_path / "mi_consumidor.py").write_text(skeleton_with(""), encoding="utf-8")
-    text = dict(blocks(read(ROOT / "docs" / "construir.md")))["python"]
+    text = dict(blocks(read(ROOT / "docs" / "estudiantes" / "construir.md")))["python"]
     assert outcome(judge_of(kit.url, tmp_path / "mío.py", text)) == (None, [])

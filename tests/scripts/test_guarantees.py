@@ -1,4 +1,7 @@
-"""Guarantees of docs/niveles.md, whatever a handler does (tests/support/scripted_consumer.py)."""
+"""The guarantees of docs/estudiantes/niveles.md hold, whatever a handler does.
+
+The handlers are in tests/support/scripted_consumer.py.
+"""
 
 import json
 import sqlite3

@@ -18,9 +18,12 @@ from tools.system.dev_tools import find_postgres
 from tools.system.packages import has_apt
 from tools.system.ports import free_port
 
-PAGES = [ROOT / "docs" / "en-tu-proyecto.md", *sorted(ROOT.glob("docs/recetas/*.md"))]
+PAGES = [
+    ROOT / "docs" / "servicios" / "en-tu-proyecto.md",
+    *sorted(ROOT.glob("docs/servicios/recetas/*.md")),
+]
 BLOCKS = [block for page in PAGES for block in blocks(read(page))]
-OUTBOX_BLOCKS = blocks(read(ROOT / "docs" / "outbox.md"))
+OUTBOX_BLOCKS = blocks(read(ROOT / "docs" / "servicios" / "outbox.md"))
 EXAMPLES = {
     body.split()[1]: body for language, body in BLOCKS + OUTBOX_BLOCKS if language == "python"
 }

@@ -12,7 +12,7 @@ import pytest
 from tests.support.pages import blocks, read
 from tests.support.paths import ROOT
 
-PROGRAMS = dict(blocks(read(ROOT / "docs" / "publicar-desde-fuera.md")))
+PROGRAMS = dict(blocks(read(ROOT / "docs" / "servicios" / "publicar-desde-fuera.md")))
 DEBIAN_JARS = "usr/share/java"
 TIMEOUT_S = 60
 

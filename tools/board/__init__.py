@@ -32,7 +32,7 @@ page/                     the HTML, CSS and JavaScript; .ci/eslint/ has their li
 
 To add a button, put its label, key and request in page/actions.js, and its handler in
 actions.Actions. The two forms that publish are in page/index.html and page/buttons.js. List the key
-in docs/tablero.md. A new question needs a row in tests/board/test_questions.py.
+in docs/estudiantes/tablero.md. A new question needs a row in tests/board/test_questions.py.
 
 To add an explanation of what happens to a message, write a function in tools/trace/sentences.py.
 Call it where the copy changes state: in publishing.py, in deliveries.py (which includes acks), or

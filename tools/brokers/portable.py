@@ -21,7 +21,7 @@ ERLANG = "otp_win64_*"
 RABBITMQ = "rabbitmq-server-windows-*"
 ADVICE = (
     f"sin permisos de administrador, pon {ERLANG}.zip y {RABBITMQ}.zip en la carpeta"
-    f" {FOLDER.name} del kit (docs/instalar.md)"
+    f" {FOLDER.name} del kit (docs/estudiantes/instalar.md)"
 )
 
 
@@ -43,7 +43,7 @@ def unpack() -> None:
     if downloaded and not server():
         raise NotUnpacked(
             f"En {FOLDER} falta {RABBITMQ if _erl() else ERLANG}.zip: descárgalo como"
-            " dice docs/instalar.md y repite la orden."
+            " dice docs/estudiantes/instalar.md y repite la orden."
         )
 
 

@@ -1,4 +1,4 @@
-"""`kit.py build`: check a student's own consumer, stage by stage (docs/construir.md)."""
+"""`kit.py build`: check a student's consumer, stage by stage (docs/estudiantes/construir.md)."""
 
 import math
 from argparse import Namespace
@@ -23,7 +23,7 @@ from tools.system.wait import wait_until
 
 ALL_PASSED = (
     "Tu programa pasa las ocho etapas.\n"
-    "El mismo servicio, escrito con common/, está al final de docs/construir.md."
+    "El mismo servicio, escrito con common/, está al final de docs/estudiantes/construir.md."
 )
 UNCHANGED = "El programa no ha cambiado: este es su último resultado. Sin --hint, se comprueba."
 WATCHING = "Guarda el archivo para comprobarlo otra vez; Ctrl-C termina."
@@ -97,7 +97,7 @@ def _create_if_empty(file: Path) -> None:
         write_skeleton(file)
         console.print_line(
             f"{file} es nuevo: ábrelo, escribe lo que falta y repite esta orden. Las"
-            " etapas están en docs/construir.md."
+            " etapas están en docs/estudiantes/construir.md."
         )
 
 

@@ -57,7 +57,8 @@ def shared_warning(rule: risks.Rule, queue: str = "") -> str:
 NEW_FILE = "Un archivo nuevo trae un programa que arranca: dale otro nombre."
 WHERE_TO_WAIT = (
     "Un evento puede esperar en el broker: en una cola sin consumidor, cuyos mensajes caducan y"
-    " pasan a la tuya (docs/topologia.md). Busca los argumentos de {declare}, y {publish}."
+    " pasan a la tuya (docs/estudiantes/topologia.md). Busca los argumentos de {declare},"
+    " y {publish}."
 )
 SHORTER_DELAYS = (
     "Lee los retardos de la variable de entorno RETRY_DELAYS: el juez pone 1,2,4, y fuera de él"

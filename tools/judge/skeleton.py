@@ -14,7 +14,7 @@ def write_skeleton(file: Path) -> None:
     if not skeleton.exists():
         cli.wrong_usage(
             f"solo hay esqueleto para .py y .js: escribe tú {file.name}, como dice"
-            " docs/construir.md"
+            " docs/estudiantes/construir.md"
         )
     try:
         file.parent.mkdir(parents=True, exist_ok=True)

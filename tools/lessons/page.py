@@ -1,9 +1,9 @@
-"""Copy the text of each experiment into docs/laboratorio/: python -m tools.lessons.page"""
+"""Copy the text of each experiment into its page: python -m tools.lessons.page"""
 
 from terminal.config import ROOT
 from tools.lessons import parser
 
-PAGES = sorted(ROOT.glob("docs/laboratorio/*.md"))
+PAGES = sorted(ROOT.glob("docs/estudiantes/laboratorio/*.md"))
 # The markup that precedes each paragraph on the page, by its key in the lesson file
 MARKERS = {
     "predice": "**Predice.** ",

@@ -161,7 +161,7 @@ def read(file: Path) -> Lesson:
         raise KitError(f"El archivo {file.name} no está en UTF-8: guárdalo así.") from None
     except MistakeInLine as mistake:
         raise KitError(
-            f"En {file.name}, {mistake}. La página docs/lecciones.md dice cómo se escribe."
+            f"En {file.name}, {mistake}. La página docs/docentes/lecciones.md dice cómo se escribe."
         ) from None
 
 

@@ -1,4 +1,4 @@
-"""`kit.py smoke`: does this broker work? (docs/prueba-de-humo.md)
+"""`kit.py smoke`: does this broker work? (docs/servicios/prueba-de-humo.md)
 
 checks.py       the steps in their order, each with a deadline
 round_trip.py   one message through publish, fanout, ack, retry, dead letter and replay

@@ -1,4 +1,4 @@
-"""A Django project for the application of docs/outbox.md: its manage.py, and its WSGI module."""
+"""The manage.py and the WSGI module for the Django application of docs/servicios/outbox.md."""
 
 import json
 import os
