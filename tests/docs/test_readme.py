@@ -18,10 +18,23 @@ from tests.support.paths import PACKAGES, ROOT, is_withheld
 from tools import pictures
 from tools.commands.arguments import COMMANDS
 
+# Released kits print these paths. Each is now one line with a link to the page.
+MOVED_PAGES = {
+    ROOT / "docs" / f"{name}.md"
+    for name in (
+        "construir",
+        "en-tu-proyecto",
+        "lecciones",
+        "nuevo-consumidor",
+        "plataformas",
+        "publicar-desde-fuera",
+        "topologia",
+    )
+}
 PAGES = {
     path.relative_to(ROOT).as_posix(): read(path)
     for pages in ("*.md", "docs/**/*.md", "soluciones/*.md")
-    for path in sorted(ROOT.glob(pages))
+    for path in sorted(set(ROOT.glob(pages)) - MOVED_PAGES)
 }
 TWINS = [
     (name, twin.relative_to(ROOT).as_posix())
@@ -218,6 +231,12 @@ def test_links_lead_from_the_index_to_every_page_of_its_language(index):
     while to_read:
         to_read += [unreached.pop(file) for file, _ in links(to_read.pop()) if file in unreached]
     assert sorted(unreached.values()) == []
+
+
+@pytest.mark.parametrize("file", sorted(MOVED_PAGES), ids=lambda file: file.name)
+def test_a_path_that_a_released_kit_prints_leads_to_a_page_of_today(file):
+    [target] = re.findall(r"\]\((.+)\)", read(file))
+    assert f"docs/{target}" in PAGES
 
 
 def test_every_page_that_the_source_names_or_prints_exists():
