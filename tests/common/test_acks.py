@@ -132,7 +132,8 @@ def test_an_event_of_a_closed_channel_gets_no_copy_because_it_comes_again(kit, s
         subscriber.dead_letter(delivery, OSError())
         delivery.channel.close()
         subscriber.finish()
-        # The copies travel in order, so once this one has arrived, so has any earlier one.
+        # A copy would be given up at once, so only now and then would it reach the queue.
+        assert not subscriber._copies.originals
         again = next(subscriber.basic_consume(QUEUE))
         subscriber.dead_letter(again, OSError())
     assert ids_in(kit, DEAD) == ["0", "1"]
