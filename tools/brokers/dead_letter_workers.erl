@@ -3,8 +3,9 @@
 %%
 %% Each queue with at-least-once dead-lettering has a worker that moves its messages. A worker can
 %% crash while its queue is being deleted. It is restarted, finds no queue, and crashes again, until
-%% the supervisor stops for good, with all workers of the node (docs/facts.md, broker 38). This tells
-%% the supervisor not to restart workers. After a crash, the queues that still exist start their own.
+%% the supervisor stops for good, with all workers of the node (docs/facts.md, broker 38). This
+%% tells the supervisor not to restart workers. After a crash, the queues that still exist start
+%% their own.
 fun() ->
     Supervisor = rabbit_fifo_dlx_sup,
     %% The supervisor's state is private, so search it for the restart type of its children.
