@@ -6,7 +6,7 @@
 tests/released/<version>/ gets:
 
   *.py, state/, *.json(l)   its scripts, their STATE_DIR and queues, and what they sent and exported
-  release.json, names.json  the version in its pyproject.toml, and its public names (names.py)
+  release.json, names.json  the version in its pyproject.toml, and its names that are offered
   kit/                      what kit.py keeps of a broker, a class, a lesson and `build`
   taken/                    a service of `kit.py take`, without its copy of common/
   lecciones/, lessons.json  its lessons, and what it read in them (lessons.py)
@@ -39,6 +39,7 @@ from tests.support.releases import (  # noqa: E402
     KIT_FOLDER,
     PASSWORD,
     RELEASED,
+    VERSIONS,
     KitFolder,
     unpack,
 )
@@ -64,6 +65,8 @@ QUEUES = (
     " queue.arguments for queue in exchange.topology(config.load())}, indent=1))"
 )
 USERS = (("Juan", "juan@eco.com"), ("Zoë Ñandú", "zoe@eco.com"), ("Ana", "ana@mar.org"))
+# A new name is public only if one of these files uses it.
+OFFERING = ("*.py", "README*.md", "docs/**/*.md", "docs/*.py", "tools/templates/**/*.*")
 KEPT = (
     ".env",
     ".state/broker/ports.json",
@@ -100,7 +103,38 @@ def record_names(kit: Path, python: str, target: Path) -> None:
     version = re.search(r'^version = "(.+)"$', project, re.MULTILINE)[1]
     (target / "release.json").write_text(json.dumps({"version": version}) + "\n")
     names = subprocess.check_output([python, RELEASED / "names.py"], cwd=kit)
+    if target.name not in VERSIONS:
+        earlier = [json.loads(file.read_bytes()) for file in RELEASED.glob("*/names.json")]
+        files = [
+            file for pattern in OFFERING for file in kit.glob(pattern) if file.suffix != ".pyc"
+        ]
+        text = "\n".join(file.read_text(encoding="utf-8") for file in files)
+        offered = offered_names(json.loads(names), earlier, text)
+        names = json.dumps(offered, indent=1, sort_keys=True).encode() + b"\n"
     (target / "names.json").write_bytes(names)
+
+
+def offered_names(names: dict, earlier: list[dict], text: str) -> dict:
+    """Keep the names that an earlier release has, and the new ones that the text uses.
+
+    Both `names` and each earlier release map a module to its names. A new name counts only if the
+    text also imports its module, or, for a member of a class, if the class is kept."""
+    words = set(re.findall(r"\w+", text))
+    imported = set(re.findall(r"^\s*(?:from|import) ([\w.]+)", text, re.MULTILINE))
+    for package, children in re.findall(r"from ([\w.]+) import (\([^)]*\)|.*)", text):
+        imported.update(f"{package}.{child}" for child in re.findall(r"\w+", children))
+    offered = {}
+    for module, its_names in names.items():
+        if "._" in module:
+            continue
+        kept = {name for release in earlier for name in release.get(module, ())}
+        for name in sorted(its_names):  # A class comes before its members.
+            owner, _, last = name.rpartition(".")
+            if last in words and (owner in kept if owner else module in imported):
+                kept.add(name)
+        if kept:
+            offered[module] = {name: its_names[name] for name in kept & its_names.keys()}
+    return offered
 
 
 def record_lessons(kit: Path, python: str, target: Path) -> None:

@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from common._earlier_names import GONE, HAD, MOVED, RENAMED
+from tests.released.record import offered_names
 from tests.support.environments import run
 from tests.support.kit import succeeded
 from tests.support.paths import PACKAGES, ROOT, copy_packages
@@ -66,6 +67,20 @@ def test_the_comparison_reports_a_missing_name_and_a_changed_call(tmp_path):
         "lost is missing",
         "cut(words, most=) is now cut(text, most=)",
     ]
+
+
+def test_a_release_records_the_earlier_names_and_only_those_new_ones_that_a_page_uses():
+    names = {
+        "common": {"ACK": None, "unused": None},
+        "common.retry": dict.fromkeys(["cut", "Step", "Step.shown", "Step.hidden", "ACK"]),
+        "common._batch": {"Batch": None},
+        "terminal.new": {"shown": None},
+    }
+    earlier = [{"common.retry": {"cut": None, "Step": None}, "common._batch": {"Batch": None}}]
+    assert offered_names(names, earlier, "from common import ACK\nstep.shown()") == {
+        "common": {"ACK": None},
+        "common.retry": dict.fromkeys(["cut", "Step", "Step.shown"]),
+    }
 
 
 DEAD_LETTER = """
