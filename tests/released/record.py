@@ -105,10 +105,8 @@ def record_names(kit: Path, python: str, target: Path) -> None:
     names = subprocess.check_output([python, RELEASED / "names.py"], cwd=kit)
     if target.name not in VERSIONS:
         earlier = [json.loads(file.read_bytes()) for file in RELEASED.glob("*/names.json")]
-        files = [
-            file for pattern in OFFERING for file in kit.glob(pattern) if file.suffix != ".pyc"
-        ]
-        text = "\n".join(file.read_text(encoding="utf-8") for file in files)
+        files = [file for pattern in OFFERING for file in kit.glob(pattern)]
+        text = "\n".join(file.read_text("utf-8") for file in files if file.suffix != ".pyc")
         offered = offered_names(json.loads(names), earlier, text)
         names = json.dumps(offered, indent=1, sort_keys=True).encode() + b"\n"
     (target / "names.json").write_bytes(names)
