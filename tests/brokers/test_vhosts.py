@@ -1,12 +1,14 @@
 """The demo on a broker that others use: what it deletes, and what it leaves alone."""
 
 import sys
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
+from urllib.error import HTTPError
 
 import pytest
 
 from terminal import config
 from ecomarket import simulation
+from terminal.management import ManagementClient
 from terminal.urls import BrokerUrl
 from tests.support.paths import ROOT
 from tests.support.running import Running
@@ -152,6 +154,36 @@ def test_only_the_vhost_of_a_killed_demo_that_nobody_uses_is_deleted(own_kit):
         assert vhosts() == kept
     for vhost in kept:
         api.delete_vhost(vhost)
+
+
+@pytest.mark.any_broker
+@pytest.mark.parametrize(
+    "failing_method, error",
+    [
+        ("PUT", KeyboardInterrupt()),
+        ("PUT", TimeoutError()),
+        ("DELETE", HTTPError("", 500, "", {}, None)),
+    ],
+    ids=["Ctrl-C while it is created", "created too late", "not deleted at first"],
+)
+def test_the_demo_leaves_no_vhost_after_one_request_has_failed(
+    own_kit, monkeypatch, failing_method, error
+):
+    api, request, paths = own_kit.node.management, ManagementClient.request, []
+
+    def failing_once(client, method, path, *more):
+        if paths or method != failing_method or not path.startswith("vhosts/kit-demo-"):
+            return request(client, method, path, *more)
+        paths.append(path)
+        if method == "PUT":
+            request(client, method, path, *more)
+        raise error
+
+    monkeypatch.setattr(ManagementClient, "request", failing_once)
+    with suppress(KeyboardInterrupt), isolated_url(own_kit.url, api.address, DELAYS):
+        pass
+    [path] = paths
+    assert path not in [f"vhosts/{vhost['name']}" for vhost in api.request("GET", "vhosts")]
 
 
 @pytest.mark.any_broker

@@ -11,6 +11,7 @@ import secrets
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import replace
+from http import HTTPStatus
 from urllib.error import HTTPError
 
 from terminal import config, console
@@ -32,6 +33,7 @@ NAME = re.compile("kit-demo-[0-9a-f]{8}")
 DESCRIPTION = "Creado por kit.py demo, que lo borra"  # it proves that a demo made the vhost
 # Another demo may take a new vhost for a killed demo's, in the moment before it is locked.
 MAX_CREATE_ATTEMPTS = 3
+MAX_DELETE_ATTEMPTS = 3
 REMOVED = "Se ha borrado lo que dejó una demo interrumpida"
 
 
@@ -57,13 +59,16 @@ def _enter_new_vhost(stack: ExitStack, settings: Settings, management: Managemen
         return ""
     for _ in range(MAX_CREATE_ATTEMPTS):
         vhost = f"kit-demo-{secrets.token_hex(4)}"
-        try:
-            management.request("PUT", f"vhosts/{vhost}", {"description": DESCRIPTION})
-        except API_ERRORS:  # no management plugin, no administrator, or another program answers
-            return ""
         inside = _in_vhost(settings, vhost)
         with ExitStack() as attempt:
+            # This comes first: the broker finishes creating a vhost after a Ctrl-C or a timeout.
             attempt.callback(_delete_vhost, management, vhost)
+            try:
+                management.request("PUT", f"vhosts/{vhost}", {"description": DESCRIPTION})
+            except API_ERRORS as error:
+                if not (isinstance(error, TimeoutError) or _is_server_error(error)):
+                    attempt.pop_all()  # There is no management API, or no administrator.
+                return ""
             try:
                 path = f"permissions/{vhost}/{segment(management.user)}"
                 management.request("PUT", path, ALL_PERMISSIONS)
@@ -82,11 +87,22 @@ def _in_vhost(settings: Settings, vhost: str) -> Settings:
 
 
 def _delete_vhost(management: ManagementClient, vhost: str) -> None:
-    try:
-        management.delete_vhost(vhost)
-    except API_ERRORS as error:  # the broker may have stopped
-        if not (isinstance(error, HTTPError) and error.code == 404):
-            console.print_notice(f"Quizá queda el vhost {vhost}: la próxima demo lo borra.")
+    for _ in range(MAX_DELETE_ATTEMPTS):
+        try:
+            management.delete_vhost(vhost)
+        except API_ERRORS as error:
+            if isinstance(error, HTTPError) and error.code == HTTPStatus.NOT_FOUND:
+                return
+            if not _is_server_error(error):  # The broker may have stopped.
+                break
+        else:
+            return
+    console.print_notice(f"Quizá queda el vhost {vhost}: la próxima demo lo borra.")
+
+
+def _is_server_error(error: Exception) -> bool:
+    """Return whether the broker has failed in the middle of a request."""
+    return isinstance(error, HTTPError) and error.code == HTTPStatus.INTERNAL_SERVER_ERROR
 
 
 def _delete_abandoned_vhosts(settings: Settings, management: ManagementClient) -> None:
