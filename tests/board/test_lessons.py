@@ -410,6 +410,17 @@ def test_an_event_that_ends_the_wrong_way_is_named(tmp_path, task, state, replay
     assert not player.is_done and not player.status()["command"]
 
 
+def test_a_task_is_not_overdue_when_the_user_has_just_repeated_the_command(tmp_path, monkeypatch):
+    lesson = lesson_of(tmp_path, "[a]\nhaz = $ arregla\n  reenviar -> email: reenviado ack")
+    player = StepPlayer(lesson, 0, Snapshot(0, 0, "up", "", (), ()))
+    player.confirm()
+    player.on_button({"do": "replay"})
+    player.handle(Step(0, 0, "c", "m", "m", "", DEAD, "queue:email_queue", "", replays=1))
+    monkeypatch.setattr("tools.lessons.player.TASK_TIMEOUT_S", 0)  # The command takes a while.
+    player.confirm()
+    assert not player.status()["detour"]
+
+
 @pytest.mark.parametrize(
     "changed, words",
     [({"consumer": "all"}, "para todos; repítelo solo para email"), ({"count": 2}, "«Cuántos»")],

@@ -161,6 +161,7 @@ class StepPlayer:
             self._complete_task()
         elif self._wrong_ending_hint()[1]:  # the user has repeated the command before this task
             self._pressed_at = None
+            self._acted_at = None
             self._observer.begin_task()
 
     def on_button(self, request: dict[str, Any]) -> dict[str, Any]:
