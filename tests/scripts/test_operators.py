@@ -301,7 +301,7 @@ def test_a_full_queue_of_another_program_is_thought_of_when_no_confirm_comes(kit
             "tutorial", durable=True, arguments={"x-max-length": 1, "x-overflow": "reject-publish"}
         )
         channel.queue_bind("tutorial", "user_events")
-    refused = kit.call(PUBLISHER, "--level", "3", *USER, "--count", "3", "--timeout", "1")
+    refused = kit.call(PUBLISHER, "--level", "3", *USER, "--count", "3", "--timeout", "5")
     assert refused.returncode == 3 and "mira si hay colas llenas" in refused.stderr
     assert "Eventos sin confirmar: 2" in refused.stderr
     assert kit.depth("email_queue") >= 3
