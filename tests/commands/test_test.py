@@ -226,9 +226,9 @@ def changes(monkeypatch):
 
 @pytest.mark.slow
 def test_a_run_of_what_changed_ends_with_what_it_left_out(planned, changes):
-    changes.append("tools/smoke/__init__.py")
+    changes.append("tools/judge/rules.py")
     [options], printed = planned("--changed")
-    assert "tests/smoke/test_nodes.py" in options and "-m" not in options
+    assert "tests/brokers/test_docker.py" in options and "-m" not in options
     assert not [file for file in options if file.startswith("tests/wire/")]
     assert " de tests/wire/\n" in printed and "--faults" in printed
 
