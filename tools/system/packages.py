@@ -13,9 +13,8 @@ from terminal.config import ROOT, KitError
 from tools.system.shell import failure_of
 
 PIP_TIMEOUT_S = 600
-OFFLINE_FOLDER = (
-    ROOT / "paquetes"
-)  # for installing without Internet (docs/docentes/broker-de-clase.md)
+# The packages for a computer without Internet (docs/docentes/broker-de-clase.md)
+OFFLINE_FOLDER = ROOT / "paquetes"
 # The machine's pip settings that say how to reach packages. The others are dropped, because they
 # might install the packages somewhere else.
 INHERITED_SETTINGS = {
