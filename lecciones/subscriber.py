@@ -56,7 +56,7 @@ def main() -> None:
         raise ConfigError(
             f"Ya existe una cola {queue}, y este suscriptor necesita crear la"
             " suya: cierra el programa que la usa y, si sigue ahí, bórrala en"
-            " la página de gestión.") from None
+            " la página de gestión. Con ella se borran sus mensajes.") from None
 
 
 def listen(options: Namespace, queue: str) -> None:
