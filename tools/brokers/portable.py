@@ -14,9 +14,10 @@ import zlib
 from pathlib import Path
 
 from terminal import cli, console
-from terminal.config import ROOT, KitError
+from terminal.config import KitError
+from tools.system.packages import OFFLINE_FOLDER
 
-FOLDER = ROOT / "paquetes"
+FOLDER = OFFLINE_FOLDER
 ERLANG = "otp_win64_*"
 RABBITMQ = "rabbitmq-server-windows-*"
 ADVICE = (
