@@ -10,7 +10,7 @@ from types import SimpleNamespace
 import pytest
 
 import kit as kit_py
-from tests.support.paths import ROOT
+from tests.support.paths import ROOT, is_withheld
 from tools.commands import test as command
 from tools.system import dev_tools
 
@@ -229,6 +229,7 @@ def test_a_run_of_what_changed_ends_with_what_it_left_out(planned, changes):
     changes.append("tools/judge/rules.py")
     [options], printed = planned("--changed")
     assert "tests/brokers/test_docker.py" in options and "-m" not in options
+    assert "tests/judge/test_grade.py" in options or is_withheld(ROOT / "tests" / "judge")
     assert not [file for file in options if file.startswith("tests/wire/")]
     assert " de tests/wire/\n" in printed and "--faults" in printed
 
