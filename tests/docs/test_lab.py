@@ -27,9 +27,8 @@ from tests.support.smoke import definitions
 README = ROOT / "README.md"
 LAB = ROOT / "docs" / "estudiantes" / "laboratorio.md"
 EXPERIMENTS = sorted(ROOT.glob("docs/estudiantes/laboratorio/*.md"))
-[NATIVE] = ROOT.glob(
-    "docs/estudiantes/laboratorio/10-*.md"
-)  # the experiment that needs RabbitMQ 4.3
+# The experiment that needs RabbitMQ 4.3
+[NATIVE] = ROOT.glob("docs/estudiantes/laboratorio/10-*.md")
 NEW_CONSUMER = ROOT / "docs" / "estudiantes" / "nuevo-consumidor.md"
 WORKSHOP = ROOT / "docs" / "estudiantes" / "taller.md"
 PLAYED = [README, LAB, *EXPERIMENTS, NEW_CONSUMER, WORKSHOP]

@@ -6,7 +6,7 @@
 tests/released/<version>/ gets:
 
   *.py, state/, *.json(l)   its scripts, their STATE_DIR and queues, and what they sent and exported
-  release.json, names.json  the version in its pyproject.toml, and its names that are offered
+  release.json, names.json  the version in its pyproject.toml, and the names that it offers
   kit/                      what kit.py keeps of a broker, a class, a lesson and `build`
   taken/                    a service of `kit.py take`, without its copy of common/
   lecciones/, lessons.json  its lessons, and what it read in them (lessons.py)

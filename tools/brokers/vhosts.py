@@ -33,7 +33,7 @@ NAME = re.compile("kit-demo-[0-9a-f]{8}")
 DESCRIPTION = "Creado por kit.py demo, que lo borra"  # it proves that a demo made the vhost
 # Another demo may take a new vhost for a killed demo's, in the moment before it is locked.
 MAX_CREATE_ATTEMPTS = 3
-MAX_DELETE_ATTEMPTS = 3
+MAX_DELETE_ATTEMPTS = 3  # Only a deletion that ends in a server error is repeated.
 REMOVED = "Se ha borrado lo que dejó una demo interrumpida"
 
 
