@@ -124,7 +124,7 @@ class ConfirmLoop:
         with self._lock:
             for message in messages:
                 message.time_out()
-                message.wake_caller()
+                message.answered.set()
             self.reconnect()
 
     def close(self) -> None:
@@ -309,7 +309,7 @@ class ConfirmLoop:
                     if message.failed == NACK:
                         self.pause()
                     self.add([message])
-                message.wake_caller()
+                message.answered.set()
 
     # ------------------------------------------------------------ on either thread
 

@@ -14,6 +14,7 @@ from typing import Any
 
 import pika
 
+from ._waiting import InterruptibleEvent
 from .retry import without_history
 
 ACK = "ack"
@@ -109,7 +110,7 @@ class Message:
         self._state = _STATE_OF_ANSWER.get(answer, State.UNSENT if noted else State.NEW)
 
         # What its caller wants
-        self.answered = answered or Event()  # It is set at each confirm, and at a timeout.
+        self.answered = answered or InterruptibleEvent()  # Each confirm sets it, as does a timeout.
         # The loop publishes it again after any of these answers, but only once after a RETURN.
         self.resend_after = resend_after
         # If this is true, an error that it causes is stored on the message, for its own caller.
@@ -206,11 +207,6 @@ class Message:
         """Give the message the answer TIMEOUT, unless it has an answer already."""
         if not self.answer:
             self._state = State.TIMED_OUT
-
-    def wake_caller(self) -> None:
-        """Wake the thread that waits for the answer."""
-        if not self.answered.is_set():  # set() takes a lock, which is slow.
-            self.answered.set()
 
 
 def as_text(name: object) -> str:

@@ -31,6 +31,7 @@ from ._outbox_holds import Cause, Hold, Holds
 from ._outbox_ids import MessageIds
 from ._outbox_rows import EXTRA_COLUMNS, SHAPE, Row, WrongRow, parse_rows
 from ._process import call_after_fork, stop_on_signals
+from ._waiting import InterruptibleEvent
 from .errors import BrokerRefuses, FatalError, MessageRefused, NotConfirmed, require_result
 from .settings import Settings
 
@@ -112,7 +113,7 @@ class OutboxSender:
         declare = partial(exchange.declare, settings=self._settings)
         self._loop = ConfirmLoop(self._settings, declare, quiet=False)
         self._thread: threading.Thread | None = None
-        self._woken = threading.Event()
+        self._woken = InterruptibleEvent()
         self._stopped_at = math.inf  # when stop() was first called, by time.monotonic()
 
     def __enter__(self) -> "OutboxSender":
@@ -250,7 +251,7 @@ class OutboxSender:
         Return the causes of the failures. Raises _RoundEnds, and errors that no row has caused."""
         if self._is_stopping():
             raise _RoundEnds
-        answered = threading.Event()
+        answered = InterruptibleEvent()
         messages = [self._message_of(row) for row in rows]
         for message in messages:
             message.answered = answered

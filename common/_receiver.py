@@ -2,7 +2,6 @@
 
 import logging
 import sys
-import threading
 import time
 from collections.abc import Callable
 from concurrent.futures import Future
@@ -13,7 +12,7 @@ from typing import Any
 import pika
 
 from . import exchange, retry
-from ._waiting import Inbox, in_background
+from ._waiting import Inbox, InterruptibleEvent, in_background
 from .connection import LOST, Broker, Channel, Connection
 from .delivery import Delivery
 from .errors import ChannelLost, require_result
@@ -53,7 +52,7 @@ class Receiver:
         self.source = ""  # the queue that is consumed: normally the same one
         self.prefetch_count = sys.maxsize
         self.is_consuming = False
-        self.wake_up = threading.Event()  # setting it ends the wait in receive()
+        self.wake_up = InterruptibleEvent()  # setting it ends the wait in receive()
         self.has_own_declare = declare is not None
         self._settings = settings
         self._own_declare = declare

@@ -4,6 +4,7 @@ import threading
 from collections import deque
 from collections.abc import Callable
 from concurrent.futures import Future, wait
+from contextlib import suppress
 from typing import Any, TypeVar
 
 # A long wait is made of waits of this length, and notices Ctrl-C or a stop between them.
@@ -44,6 +45,39 @@ def breakable(call: Callable[[], Result], give_up: Callable[[], bool] = never) -
     return future.result()
 
 
+class InterruptibleEvent(threading.Event):
+    """An Event that goes on working after Ctrl-C has interrupted one of its methods.
+
+    A plain Event may keep its inner lock then, and the next set() blocks pika's thread for ever
+    (docs/facts.md, Python). This one is a single lock, which is free while the event is set, so
+    set() never waits.
+    """
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self.clear()
+
+    def __repr__(self) -> str:
+        return f"InterruptibleEvent(is_set={self.is_set()})"
+
+    def is_set(self) -> bool:
+        return not self._lock.locked()
+
+    def set(self) -> None:
+        if self._lock.locked():
+            with suppress(RuntimeError):  # Another thread has just set it.
+                self._lock.release()
+
+    def clear(self) -> None:
+        self._lock.acquire(blocking=False)
+
+    def wait(self, timeout: float | None = None) -> bool:
+        was_set = self._lock.acquire(timeout=-1 if timeout is None else max(0, timeout))
+        if was_set:
+            self.set()  # Acquiring the lock has cleared the event.
+        return was_set
+
+
 class Inbox:
     """A first-in, first-out queue from pika's threads to the program's thread.
 
@@ -58,13 +92,12 @@ class Inbox:
     def __init__(self, arrived: threading.Event | None = None) -> None:
         self._items: deque[Any] = deque()
         # This is no SimpleQueue, because its get() may miss its timeout (docs/facts.md, Python).
-        self._arrived = arrived or threading.Event()
+        self._arrived = arrived or InterruptibleEvent()
 
     def put(self, item: Any) -> None:
         """Add an item, and wake the thread that waits in take()."""
         self._items.append(item)
-        if not self._arrived.is_set():  # The check is cheaper than set(), which takes a lock.
-            self._arrived.set()
+        self._arrived.set()
 
     def take(self, timeout_s: float = 0) -> Any:
         """Remove and return the oldest item, or return None if the wait ends without one."""

@@ -535,12 +535,7 @@ def test_a_full_disk_exits_with_78_and_the_event_is_done_once_there_is_space(kit
             )
             for level in "123"
         ),
-        pytest.param(
-            SIMULATOR,
-            ("--count", "1000000", "--json"),
-            '"outcome"',
-            marks=pytest.mark.flaky(reason="it has outlived a Ctrl-C under load; cause unknown"),
-        ),
+        (SIMULATOR, ("--count", "1000000", "--json"), '"outcome"'),
     ],
 )
 def test_ctrl_c_in_a_one_shot_script_exits_with_130(kit, script, flags, words):
