@@ -22,7 +22,6 @@ from pathlib import Path
 
 from terminal import cli, console
 from common import ACK, TIMEOUT
-from common.dead_letters import trip as trip  # programs import it from here
 from ecomarket.simulation import selector_of
 from terminal.class_vhost import refuse_in_class
 from terminal.config import KitError

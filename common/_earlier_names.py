@@ -162,6 +162,7 @@ HAD = {
         "common.exchange": "dead_letter_arguments",
         "common.retry": "attempt_of now replays_of",
     },
+    "dead_letter_consumer": {"common.dead_letters": "trip"},
     "ecomarket.ledger": {
         "common.sqlite_ledger": "LOCK_POLL_S",
         "ecomarket.database": "open_database problem wait_longer",

@@ -144,8 +144,7 @@ def test_the_scripts_import_from_common_only_what_it_offers():
         for script, name in imported
         if name.partition(".")[0] == "common" and name not in offered
     ]
-    # The script does not use this name. It keeps it because earlier versions defined it there.
-    assert not_offered == [("dead_letter_consumer.py", "common.dead_letters.trip")]
+    assert not_offered == []
 
 
 def test_no_test_imports_from_another_test_or_from_conftest():

@@ -110,6 +110,16 @@ PROGRAMS = {  # a program, and what it printed with its release
         " print(common.waiting.Inbox.__name__, sys.excepthook is sys.__excepthook__)",
         "Inbox True",
     ),
+    "a name of a script, before common/ is imported": (
+        "from dead_letter_consumer import trip; from common import dead_letters;"
+        " print(trip is dead_letters.trip)",
+        "True",
+    ),
+    "a name of a script, after common/ is imported": (
+        "from common import dead_letters; from dead_letter_consumer import *;"
+        " print(trip is dead_letters.trip, replay.__name__)",
+        "True replay",
+    ),
     "import * first": ("from common.exchange import *; print(CONSUMERS['email'])", "email_queue"),
     "a dead letter as JSON": (
         DEAD_LETTER + "print(found.as_json()['consumer'], found.id, hasattr(found, 'nothing'))",
