@@ -1,13 +1,16 @@
 """What a yes to a deletion covers: the things that the question named, and no more of each.
 
-The scripts and the board ask in different ways, and both keep the answer as an Agreement.
+The scripts and the board ask in different ways, but both keep the answer as an Agreement, and both
+delete through these functions.
 """
 
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any
 
+from common.connection import Connection
 from ecomarket.dead_letters import DeadLetter
+from terminal.views import status
 
 Agreement = Counter[Any]  # the things that a question names, and how many of each
 
@@ -25,3 +28,26 @@ def only_agreed(
             yield dead_letter
         else:
             keep(dead_letter)
+
+
+def delete_agreed_queues(connection: Connection, most_ready: Mapping[str, float]) -> list[str]:
+    """Delete each queue that has at most its number of ready messages, and return the other ones.
+
+    Quorum queues do not support if_empty, so each one is counted right before it is deleted."""
+    channel = connection.channel()
+    kept = []
+    for queue, agreed in most_ready.items():
+        ready, _consumers = status.depth(connection, queue) or (0, 0)
+        if ready > agreed:
+            kept.append(queue)
+        else:
+            channel.queue_delete(queue=queue)
+    return kept
+
+
+def why_kept(queues: list[str]) -> str:
+    """Return the sentence about the queues that delete_agreed_queues() has kept."""
+    return (
+        f"Han llegado más mensajes a {', '.join(queues)}, y por eso no se ha borrado: detén a"
+        " quien publica y repite la orden."
+    )

@@ -1,5 +1,6 @@
 """Delete queues, but no more messages than a person has agreed to by name and count."""
 
+import math
 from argparse import Namespace
 from collections.abc import Callable
 
@@ -8,7 +9,7 @@ from common import exchange
 from common.connection import Connection, connect
 from terminal.config import NAME_BYTES, KitError, Settings
 from terminal.views import status, topology
-from terminal.views._agreement import Agreement
+from terminal.views._agreement import Agreement, delete_agreed_queues, why_kept
 from terminal.views.management import Management
 from terminal.views.status import Found
 
@@ -76,24 +77,15 @@ def _losses(states: list[Found]) -> Agreement:
 
 
 def _delete(connection: Connection, states: list[Found], with_arrivals: bool) -> int:
-    """Quorum queues do not support if_empty, so each one is counted right before it is deleted."""
-    channel = connection.channel()
-    deleted = []
-    kept = []
-    for state in states:
-        ready, _ = status.depth(connection, state.queue.name) or (0, 0)
-        if ready > state.messages and not with_arrivals:
-            kept.append(state.queue.name)
-        else:
-            channel.queue_delete(queue=state.queue.name)
-            deleted.append(state)
+    most_ready = {
+        state.queue.name: math.inf if with_arrivals else state.messages for state in states
+    }
+    kept = delete_agreed_queues(connection, most_ready)
+    deleted = [state for state in states if state.queue.name not in kept]
     messages = sum(state.messages for state in deleted)
     console.print_notice(f"Colas borradas: {len(deleted)}, mensajes: {messages}.")
     if kept:
-        console.print_error(
-            f"Han llegado más mensajes a {', '.join(kept)}, y por eso no se ha borrado: detén a"
-            " quien publica y repite la orden."
-        )
+        console.print_error(why_kept(kept))
     return cli.EXIT_PARTLY if kept else cli.EXIT_OK
 
 

@@ -4,13 +4,21 @@ These tests send the page's requests. test_questions.py has the ways of answerin
 """
 
 import uuid
+from functools import partial
 
 import pytest
 
 from common.exchange import DEAD_LETTER_QUEUE, EXCHANGE
+from terminal.config import KitError
 from tests.support.board_process import Board
 from tests.support.kit import Kit, own_vhost
 from tests.support.waiting import wait_until
+from tests.support.watched_broker import watched
+from tools.board import queues
+from tools.board.deletion import Deletion
+from tools.board.losses import Inventory
+from tools.board.scripts import Scripts
+from tools.board.validation import ConfirmationRequired
 from tools.brokers.node import new_node
 from tools.trace.copies import MAX_COPIES_PER_QUEUE
 
@@ -81,6 +89,31 @@ def test_a_yes_does_not_cover_what_arrived_after_its_question(beside, request_, 
     kit.wait_for_depth(queue, 4)
     assert "line" in yes(board, request_, again)
     assert kit.depth(queue) == 0
+
+
+@pytest.mark.parametrize("action", ["replace", "free"])
+def test_a_queue_that_gets_a_message_after_the_board_has_read_it_is_kept(kit, monkeypatch, action):
+    read_ids = queues.read_ids
+
+    def read_and_publish(*arguments):
+        ids = read_ids(*arguments)
+        kit.publish(b"later", queue=QUEUE)
+        return ids
+
+    kit.declare()
+    kit.publish(b"agreed", queue=QUEUE)
+    kit.publish(b"agreed", queue="email_queue")
+    with watched(kit) as board:
+        deletion = Deletion(Inventory(set(), board.snapshot), Scripts(lambda run: None))
+        delete = partial(getattr(deletion, action), direct=kit.settings, relayed=kit.settings)
+        with pytest.raises(ConfirmationRequired):
+            delete({})
+        monkeypatch.setattr(queues, "read_ids", read_and_publish)
+        with pytest.raises(KitError, match=f"más mensajes a {QUEUE}, y"):
+            delete({"sure": True})
+    kit.wait_for_depth(QUEUE, 2)
+    assert sorted(body for _, body in kit.messages(QUEUE)) == [b"agreed", b"later"]
+    assert kit.depth("email_queue") == 0
 
 
 @pytest.mark.any_broker

@@ -1,14 +1,16 @@
 """Delete the kit's queues, to replace them for a lesson or to free their names.
 
-The user is asked first about all that the board itself did not make.
+The user is asked first about all that the board itself did not make. The exchange is never deleted,
+because other people's queues would lose their bindings with it.
 """
 
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from collections.abc import Callable
 
+from common.connection import connect
 from terminal.class_vhost import refuse_in_class
-from terminal.config import Settings
+from terminal.config import KitError, Settings
 from terminal.views import freeing
+from terminal.views._agreement import delete_agreed_queues, why_kept
 from tools.board import queues
 from tools.board.consent import Consent
 from tools.board.losses import Finder, Inventory, Losses
@@ -26,7 +28,8 @@ class Deletion:
     the queues go."""
 
     def __init__(self, inventory: Inventory, scripts: Scripts) -> None:
-        self._inventory, self._scripts = inventory, scripts
+        self._inventory = inventory
+        self._scripts = scripts
         self._consent = Consent()
 
     def replace(
@@ -48,14 +51,20 @@ class Deletion:
             )
 
         refuse_in_class(relayed)
-        find, new_type = freeing.with_kit_names, relayed.queue_type
-        with self._agreed(request, direct, find, ask, new_type, always_confirm) as names:
-            self._scripts.environment.update(
-                RETRY_DELAYS=",".join(map(str, relayed.retry_delays)),
-                QUEUE_TYPE=relayed.queue_type,
-            )
-            queues.delete(names, relayed)
-            queues.declare(relayed)
+        self._delete(
+            request,
+            direct,
+            relayed,
+            freeing.with_kit_names,
+            ask,
+            relayed.queue_type,
+            always_confirm,
+        )
+        self._scripts.environment.update(
+            RETRY_DELAYS=",".join(map(str, relayed.retry_delays)),
+            QUEUE_TYPE=relayed.queue_type,
+        )
+        queues.declare(relayed)
 
     def free(self, request: Request, direct: Settings, relayed: Settings) -> bool:
         """Delete the queues that are provably the kit's. Return whether there were any."""
@@ -72,30 +81,32 @@ class Deletion:
         if not freeing.has_kit_queues(direct):
             return False
         freeing.refuse_if_in_use(direct, (), self._scripts.pids)
-        with self._agreed(request, direct, freeing.kit_queues, ask) as names:
-            queues.delete(names, relayed)
+        self._delete(request, direct, relayed, freeing.kit_queues, ask)
         return True
 
-    @contextmanager
-    def _agreed(
+    def _delete(
         self,
         request: Request,
-        settings: Settings,
+        direct: Settings,
+        relayed: Settings,
         find: Finder,
         ask: Ask,
         new_type: str = "",
         always_confirm: bool = False,
-    ) -> Iterator[list[str]]:
-        """Stop the board's scripts, and yield the queues of find() for the block to delete."""
+    ) -> None:
+        """Stop the board's scripts, and delete the queues of find() as far as that is agreed."""
         agreed = self._consent.take(request)
-        losses = self._inventory.estimate(settings, find, agreed, new_type)
+        losses = self._inventory.estimate(direct, find, agreed, new_type)
         if not losses.is_covered_by(agreed) or (always_confirm and request.get("sure") is not True):
             raise ask(losses)
         self._scripts.stop_all(timeout_s=1)
-        with self._inventory.hold(settings, losses) as losses:
+        with self._inventory.hold(direct, losses) as losses:
             if not losses.is_covered_by(agreed):
                 raise ask(losses)
-            yield list(losses.counts)
+            with connect(relayed) as connection:
+                kept = delete_agreed_queues(connection, losses.most_ready())
+        if kept:
+            raise KitError(f"Colas borradas: {len(losses.counts) - len(kept)}. {why_kept(kept)}")
         self._inventory.start_empty(losses.counts.keys())
 
 

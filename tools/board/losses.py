@@ -47,6 +47,7 @@ class Losses:
     of_others: Agreement = field(default_factory=Counter)  # each Item that the board did not make
     seen_arriving: set[str] = field(default_factory=set)  # ids whose publish is in the trace
     held_unseen: Counter[str] = field(default_factory=Counter)  # by programs outside the trace
+    taken: Counter[str] = field(default_factory=Counter)  # by the board, to read their ids
     generations: Counter[str] = field(default_factory=Counter)  # Item.generation, by main queue
     was_moving: bool = False  # messages moved while they were counted, so some count twice
 
@@ -70,6 +71,10 @@ class Losses:
             else:
                 spare_ids[item.queue] -= count
         return not (-spare or -spare_ids)
+
+    def most_ready(self) -> dict[str, int]:
+        """Return how many of each queue's messages can be ready while the board holds the rest."""
+        return {queue: count - self.taken[queue] for queue, count in self.counts.items()}
 
     def queues_with(self, kind: str) -> list[str]:
         return [item.queue for item in self.of_others if item.kind == kind]
@@ -291,7 +296,9 @@ class Inventory:
                 if item.kind != "message" or item.queue not in main_queues
             }
         )
+        losses.taken = Counter()
         for queue, messages in ids.items():
+            losses.taken[queue] = messages.total() - messages[UNKNOWN]
             # A message that the trace shows in a consumer may have returned, and been read.
             messages |= Counter(step.message for source, step in held if source == queue)
             messages += Counter({UNKNOWN: counted.held_unseen[queue]})

@@ -1,7 +1,4 @@
-"""Declare and delete the kit's queues, and read which messages they hold.
-
-The exchange is never deleted, because other people's queues would lose their bindings with it.
-"""
+"""Declare the kit's queues, and read which messages they hold."""
 
 from collections import Counter
 from collections.abc import Collection, Iterable
@@ -39,14 +36,6 @@ def declare(settings: Settings) -> None:
     """Declare the exchange and all the queues of the settings, or none. Raises KitError."""
     with connect(settings) as connection:
         AllOrNone(settings)(connection.channel())
-
-
-def delete(names: Iterable[str], settings: Settings) -> None:
-    """Raises KitError."""
-    with connect(settings) as connection:
-        channel = connection.channel()
-        for name in names:
-            channel.queue_delete(queue=name)
 
 
 def read_ids(channel: Any, names: Iterable[str]) -> dict[str, Counter[str]]:
