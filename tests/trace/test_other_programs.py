@@ -27,7 +27,7 @@ from tools.trace.entries import (
 )
 from tools.trace.topology import Binding, BrokerQueue, Topology
 from tools.trace.tracker import TOPOLOGY_TIMEOUT_S
-from tools.wire.events import Cancelled, Message, TopologyChanged
+from tools.wire.events import Cancelled, Message, Published, TopologyChanged
 
 pytestmark = pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")
 
@@ -293,6 +293,30 @@ def test_whether_a_message_reached_a_queue_that_was_deleted_unseen_is_not_known(
     publish_and_leave(wire, addressed(TEXT, "", "q"))
     wire.set_topology(Topology())
     assert (wire.steps[-1].state, wire.steps[-1].reason) == (GONE, UNKNOWN)
+
+
+def test_a_message_is_not_called_lost_by_a_listing_that_has_overtaken_the_wire(wire):
+    program = wire.connect("amqplib")
+    in_transit = Published(wire.at, program, 1, addressed(TEXT, "", "q"), True, 0)
+    wire.set_topology(Topology())  # The deletion of "q" is in transit too, behind the message.
+    wire.tracker.handle(in_transit, wire.at)
+    assert (wire.steps[-1].state, wire.steps[-1].reason) == (GONE, UNKNOWN)
+    publish_and_leave(wire, addressed(TEXT, "", "q"))
+    assert wire.steps[-1].state == LOST
+
+
+def test_a_full_queue_has_refused_the_later_of_two_messages_that_were_sent_together():
+    limit = {"x-max-length": 1, "x-overflow": "reject-publish"}
+    wire = WrittenWire(Topology([BrokerQueue("q", limit, "classic")]))
+    program = wire.connect("amqplib")
+    sent_at = wire.at
+    wire.count(q=1)  # This count has overtaken both messages.
+    for name in "first", "second":
+        message = Message(name, "", "q", {}, b"Hola")
+        wire.tracker.handle(Published(sent_at, program, 1, message, True, 0), wire.at)
+    wire.count(q=1)
+    wire.count(after_s=2, q=1)
+    assert [step.message for step in wire.steps if step.state == LOST] == ["second"]
 
 
 def test_a_waiting_message_is_promised_to_no_consumer(wire):

@@ -206,8 +206,9 @@ def test_a_message_is_called_unroutable_only_once_the_bindings_are_known(wire):
     assert "mandatory=True" in risk.text
 
 
-def test_a_message_is_unroutable_although_an_equal_one_with_another_key_was_delivered(wire):
+def test_a_message_is_unroutable_although_an_equal_one_with_another_key_was_delivered():
     """Without a message_id, two messages with the same body have the same id."""
+    wire = WrittenWire(Topology())
     connection = wire.consume("amqplib", "q")
     wire.handle(TopologyChanged, connection, "/")
     for key in "nowhere", "q":

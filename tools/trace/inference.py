@@ -72,6 +72,8 @@ class Inference:
         """Store the new topology, and remove the copies whose queue no longer exists."""
         self._previous_topology = self._state.topology
         self._state.topology = topology
+        unlisted = self._previous_topology.queues.keys() - topology.queues.keys()
+        self._state.removals.no_longer_listed(unlisted, at)
         self.purged_at = {
             queue: purged_at
             for queue, purged_at in self.purged_at.items()
@@ -143,7 +145,9 @@ class Inference:
             candidates.sort(key=lambda copy: (sum((copy.persistent, copy.confirmed)), -copy.since))
         elif definition and definition.rejects_when_full:
             # Such a queue rejects the newest of the copies that arrived while it was full.
-            candidates.sort(key=lambda copy: -copy.since if copy.exceeded_limit else 0)
+            # Their order decides, because messages that are sent together have the same time.
+            excess = [copy for copy in reversed(candidates) if copy.exceeded_limit]
+            candidates = excess + [copy for copy in candidates if not copy.exceeded_limit]
         for copy in candidates[:missing]:
             self._depart(copy, at)
 

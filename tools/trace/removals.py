@@ -1,4 +1,4 @@
-"""Note when queues and bindings are removed, which the wire shows before any listing does."""
+"""Note when queues and bindings are removed, which the wire usually shows before a listing does."""
 
 import math
 from collections.abc import Iterable
@@ -13,6 +13,7 @@ class Removals:
 
     def __init__(self) -> None:
         self.last_at = -math.inf  # When a queue, a binding or an exchange was last removed.
+        self.unexplained_at = -math.inf  # When a listing last lost a queue before the wire did.
         self.deleted_at: dict[str, float] = {}  # By queue.
         self._temporary: dict[str, TopologyChanged] = {}  # The declarations of such queues.
 
@@ -38,6 +39,11 @@ class Removals:
         for queue in queues:
             if queue in self._temporary and self._temporary[queue].auto_delete:
                 self._note_deletion(queue, at)
+
+    def no_longer_listed(self, queues: Iterable[str], at: float) -> None:
+        """Unless the wire has shown their deletion, these queues may have existed until now."""
+        if any(queue not in self.deleted_at for queue in queues):
+            self.unexplained_at = at
 
     def _note_deletion(self, queue: str, at: float) -> None:
         self.last_at = at

@@ -77,7 +77,8 @@ class State:
 
     def is_topology_certain_at(self, at: float) -> bool:
         """Return whether a route that the topology lacks was missing at that time too."""
-        return self.is_topology_listed_at(at) and self.removals.last_at <= at
+        last_removal_at = max(self.removals.last_at, self.removals.unexplained_at)
+        return self.is_topology_listed_at(at) and last_removal_at <= at
 
     @property
     def has_unlisted_removal(self) -> bool:
