@@ -15,10 +15,7 @@ from tools.trace import listing
 from tools.trace.entries import DEAD, DONE, GONE, HELD, LOST, PUBLISHED, QUEUED
 
 # These tests use BlockingConnection, as RabbitMQ's tutorials do. Only it supports transactions.
-pytestmark = [
-    pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated"),
-    pytest.mark.flaky(reason="if a count overtakes the wire, the tracker says it does not know"),
-]
+pytestmark = pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")
 
 
 @pytest.fixture
@@ -85,6 +82,10 @@ def test_messages_that_were_there_before_it_are_counted_in_two_snapshots_as_the_
 
 @pytest.mark.parametrize("known", [True, False], ids=["known before", "reported by the broker"])
 def test_in_an_alarm_the_event_waits_at_the_exchange_and_then_enters(own_kit, monkeypatch, known):
+    def last_steps(board) -> list[tuple[str, bool]]:
+        last = {step.copy: step for step in board.steps()}.values()
+        return [(step.state, "espera." in step.why) for step in last]
+
     if not known:
         monkeypatch.setattr(listing, "_has_alarm", lambda _: False)
     own_kit.declare()
@@ -95,9 +96,10 @@ def test_in_an_alarm_the_event_waits_at_the_exchange_and_then_enters(own_kit, mo
             wait_until(lambda: not known or "alarma" in board.snapshot().notice, "the notice")
             publisher = board.kit.start("simulate_fail_publisher.py")
             publisher.wait_for("alarma")
+            waiting = [(PUBLISHED, True)] * 3
+            wait_until(lambda: last_steps(board) == waiting, "three waiting copies", board.text)
             wait_for_topology(board)
-            last = {step.copy: step for step in board.steps()}.values()
-            assert [(step.state, "espera." in step.why) for step in last] == [(PUBLISHED, True)] * 3
+            assert last_steps(board) == waiting
             assert own_kit.depth("email_queue") == 0 and not (known and board.steps(state=QUEUED))
         finally:
             own_kit.node.ctl("set_disk_free_limit", "50MB")
@@ -219,6 +221,9 @@ def test_an_exclusive_queue_goes_with_its_connection(board, channel):
         channel.queue_declare("q", exclusive=True)
         wait_for_topology(board)
         send(channel, "mine")
+        # If a listing overtook the message, the tracker could not know that it entered.
+        board.wait_for(state=QUEUED)
+        wait_for_topology(board)
     assert "se ha ido con su conexión" in board.wait_for(state=GONE)[0].why
 
 
