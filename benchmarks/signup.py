@@ -31,7 +31,10 @@ EVENTS_PER_REQUEST = 20  # a round has this many times fewer requests than the b
 LATENCY_RATE = 20  # requests a second
 LATENCY_REQUESTS, LATENCY_S = 60, 3  # the measurement ends at the first of these limits
 BODY = b'{"nombre": "Juan", "email": "juan@eco.com"}'
-HEAD = b"POST /users HTTP/1.1\r\nContent-Type: application/json\r\nContent-Length: %d\r\n\r\n"
+HEAD = (
+    b"POST /users HTTP/1.1\r\nHost: localhost\r\n"
+    b"Content-Type: application/json\r\nContent-Length: %d\r\n\r\n"
+)
 
 
 @dataclass
