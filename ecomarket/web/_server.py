@@ -2,13 +2,13 @@
 
 import errno
 import os
-import queue
 import socket
 import socketserver
 import sys
 import threading
 import time
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, suppress
 from typing import Any
 
@@ -20,6 +20,7 @@ from terminal.config import ConfigError
 
 POLL_S = 0.05
 STOP_TIMEOUT_S = 0.3  # for the answers that are under way
+_MAX_THREADS = 1000  # With more connections at once, the others wait for their turn.
 _REACHED_AS_LOCALHOST = "127.0.0.1", "localhost", "0.0.0.0"
 
 
@@ -47,23 +48,29 @@ class _Server(socketserver.ThreadingTCPServer):
         self.address_family = socket.AF_INET6 if ":" in host else socket.AF_INET
         self.routes = routes
         self.answering: set[Handler] = set()
-        self._accepted: queue.SimpleQueue[tuple[Any, Any]] = queue.SimpleQueue()
-        self._idle_threads = threading.Semaphore(0)
+        self._pool = ThreadPoolExecutor(_MAX_THREADS)
+        self._connections: set[socket.socket] = set()
         super().__init__((host, port), Handler)
 
     def process_request(self, request: Any, client_address: Any) -> None:
-        """Use an idle thread if there is one, because a new one costs a third of a request's time.
+        """Use an idle thread if there is one, because starting a thread delays the answer."""
+        self._connections.add(request)
+        self._pool.submit(self.process_request_thread, request, client_address)
 
-        A ThreadPoolExecutor would not do: Python waits for its threads at exit, and a client that
-        sends nothing would delay the stop."""
-        if not self._idle_threads.acquire(blocking=False):
-            threading.Thread(target=self._serve_accepted, daemon=True).start()
-        self._accepted.put((request, client_address))
+    def close_request(self, request: Any) -> None:
+        self._connections.discard(request)
+        super().close_request(request)
 
-    def _serve_accepted(self) -> None:
-        while True:
-            self.process_request_thread(*self._accepted.get())
-            self._idle_threads.release()
+    def server_close(self) -> None:
+        """Hang up on the clients that are left, because Python waits for their threads at exit."""
+        super().server_close()
+        self._pool.shutdown(wait=False, cancel_futures=True)
+        for connection in list(self._connections):
+            with suppress(OSError):
+                if os.name == "nt":  # There, only closing a socket wakes the thread that reads it.
+                    socket.close(connection.detach())
+                else:
+                    connection.shutdown(socket.SHUT_RDWR)
 
     def handle_error(self, request: Any, client_address: Any) -> None:
         """Print one line instead of a traceback, and none for a client that has hung up."""
