@@ -1,11 +1,13 @@
 """Hold output back while the terminal is slow or paused, so that no thread has to wait for it."""
 
 import threading
+import time
 from collections import deque
 from collections.abc import Callable
 from typing import Any
 
 MAX_WRITES = 10_000  # a few megabytes of lines
+PAUSE_S = 0.02  # Lines gather for this long, because waking the writer for each one is slow.
 
 
 class Backlog:
@@ -50,6 +52,12 @@ class Backlog:
                 self._changed.wait_for(lambda: self._waiting or self._is_closed)
                 if not self._waiting:
                     return
+            time.sleep(PAUSE_S)
+            self._write_waiting()
+
+    def _write_waiting(self) -> None:
+        while self._waiting:
+            with self._changed:
                 entry = self._waiting.popleft()
             if isinstance(entry, int):
                 self._report_gap(entry)

@@ -19,12 +19,15 @@ def print_no_broker(error: BrokerUnavailable) -> None:
 
 
 def print_stored(event: Event, waiting: int) -> None:
-    _print_outcome(
-        f"usuario guardado: {console.clean(event.nombre)} · id {console.short(event.id)}"
-        f" · eventos en espera: {waiting}",
-        None,
-        {"outcome": "stored", "event_id": event.id, "user_id": event.user_id, "waiting": waiting},
-    )
+    with suppress(console.OutputError):
+        if console.json_mode:
+            user = {"user_id": event.user_id, "waiting": waiting}
+            console.print_json(_record("stored", event.id) | user)
+        else:
+            console.print_line(
+                f"{console.clock()} usuario guardado: {console.clean(event.nombre)}"
+                f" · id {console.short(event.id)} · eventos en espera: {waiting}"
+            )
 
 
 def print_repeated(event_id: str) -> None:
@@ -33,12 +36,14 @@ def print_repeated(event_id: str) -> None:
 
 
 def print_confirmed(event_ids: list[str]) -> None:
-    for event_id in event_ids:
-        _print_outcome(
-            f"confirmado por el broker · id {console.short(event_id)}",
-            "ok",
-            {"outcome": "confirmed", "event_id": event_id},
-        )
+    """Print a line for each event, all in one write."""
+    with suppress(console.OutputError):
+        if console.json_mode:
+            console.print_json(*(_record("confirmed", event_id) for event_id in event_ids))
+        elif event_ids:
+            start = f"{console.clock()} confirmado por el broker · id "
+            lines = [start + console.short(event_id) for event_id in event_ids]
+            console.print_line("\n".join(console.paint(line, "ok") for line in lines))
 
 
 def print_end(counts: dict[str, int]) -> None:
@@ -57,9 +62,5 @@ def _counted(counts: dict[str, int]) -> str:
     return f"usuarios: {counts['users']}, eventos en espera: {counts['waiting']}"
 
 
-def _print_outcome(line: str, colour: str | None, record: dict[str, object]) -> None:
-    with suppress(console.OutputError):
-        if console.json_mode:
-            console.print_json({"time": now(), **record})
-        else:
-            console.print_line(f"{console.clock()} {line}", colour)
+def _record(outcome: str, event_id: str) -> dict[str, object]:
+    return {"time": now(), "outcome": outcome, "event_id": event_id}
