@@ -38,6 +38,8 @@ from .settings import Settings
 BATCH = 200  # rows that are published together, at most
 IDLE_S = 0.2  # the pause when there is nothing to send
 IDLE_S_PER_ROW = 0.00004  # more for each row that stays, because each round reads it again
+# A round with several rows is a sign of load. This pause after it makes the next batch larger.
+GATHER_S = 0.05
 FAILED_S = 1  # the pause after a failure
 STOP_TIMEOUT_S = 0.5  # for the confirms of the last batch
 # If there are many holds, a round tries them only for so long, and then leaves them alone.
@@ -150,8 +152,8 @@ class OutboxSender:
         self._stopped_at = min(self._stopped_at, time.monotonic())
 
     def wake(self) -> None:
-        """Make the sender read the table now, instead of after its pause. Any thread may call this,
-        usually after it has committed a row. It is optional, and only shortens the delay."""
+        """Make an idle sender read the table now. Any thread may call this, usually after it has
+        committed a row. It is optional, and only shortens the delay."""
         self._woken.set()
 
     def _is_stopping(self) -> bool:
@@ -192,7 +194,10 @@ class OutboxSender:
             for start in range(0, len(new_rows), BATCH):
                 batch = new_rows[start : start + BATCH]
                 self._publish([row for row in batch if not self._holds.hold_if_blocked(row)])
-        return bool(new_rows) or len(items) >= count
+        has_read_all = len(items) < count
+        if has_read_all and len(new_rows) > 1:
+            time.sleep(GATHER_S)
+        return bool(new_rows) or not has_read_all
 
     def _read_items(self, count: int) -> list[Any]:
         result = self._read(count)
