@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterator
 from contextlib import suppress
 from datetime import datetime
 from enum import Enum, auto
+from functools import lru_cache
 from typing import Any, TypeVar
 
 import pika
@@ -41,6 +42,7 @@ Self = TypeVar("Self", bound="DeadLetters")
 log = logging.getLogger(__name__)
 
 
+@lru_cache  # Thousands of dead letters name the same few queues.
 def can_be_source(queue: str, dead_letter_queue: str = DEAD_LETTER_QUEUE) -> bool:
     """Return whether a dead letter may be replayed to this queue.
 

@@ -34,8 +34,8 @@ GUARDS = [
     Guard(
         promise="A copy is persistent.",
         file="common/retry.py",
-        text="copied.delivery_mode = 2",
-        broken="copied.delivery_mode = 1",
+        text="delivery_mode=2",
+        broken="delivery_mode=1",
         test=(
             "tests/common/test_retry.py::"
             "test_a_copy_is_persistent_and_keeps_what_says_what_it_is_but_not_what_acts"
@@ -44,8 +44,8 @@ GUARDS = [
     Guard(
         promise="A copy does not expire.",
         file="common/retry.py",
-        text="copied.expiration = None",
-        broken="pass",
+        text="expiration=None",
+        broken="expiration=original.expiration",
         test=(
             "tests/common/test_retry.py::"
             "test_a_copy_is_persistent_and_keeps_what_says_what_it_is_but_not_what_acts"
