@@ -52,6 +52,14 @@ def test_the_end_of_the_block_sends_and_confirms_what_is_left(kit, settings, err
     assert (ids_in(kit, QUEUE), channel.left) == (IDS, {ACK: 100})
 
 
+@pytest.mark.any_broker
+def test_close_connects_and_sends_a_batch_that_nothing_else_has_sent(kit, settings, monkeypatch):
+    monkeypatch.setattr("common.publishing.BATCH_S", float("inf"))
+    with ConfirmedChannel(settings) as channel:
+        send(channel, IDS)
+    assert (ids_in(kit, QUEUE), channel.left) == (IDS, {ACK: 100})
+
+
 def test_close_raises_once_for_what_has_no_confirm():
     channel = ConfirmedChannel(NO_BROKER, timeout_s=0.2)
     send(channel, IDS)

@@ -143,7 +143,7 @@ GUARDS = [
         file="common/publishing.py",
         text="self._loop.confirm(pending, self.gives_up)",
         broken="pass",
-        test=CHANNEL + "test_the_end_of_the_block_sends_and_confirms_what_is_left",
+        test=CHANNEL + "test_close_connects_and_sends_a_batch_that_nothing_else_has_sent",
     ),
     Guard(
         promise="A message is in the outbox before it is sent.",
