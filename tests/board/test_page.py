@@ -33,8 +33,8 @@ def shown(page):
     """Open the page of a log; everything stands still there when this returns."""
     boards = []
 
-    def show(log: WrittenLog) -> WrittenBoard:
-        log.snapshot()
+    def show(log: WrittenLog, **changes) -> WrittenBoard:
+        log.snapshot(**changes)
         boards.append(WrittenBoard(log))
         page.goto(boards[-1].url)
         expect(page.get_by_role("heading", name="user_events")).to_be_visible()
@@ -457,6 +457,21 @@ def test_every_button_has_a_key_of_its_own_that_rests_while_one_types(page, show
     page.keyboard.press("p")
     wait_until(lambda: board.requests, "the request")
     assert board.requests == [{"do": "publish", "level": 3, "count": 1, "nombre": "Anapx"}]
+
+
+def test_the_keys_of_a_row_follow_it_when_the_rows_change_their_order(page, shown):
+    log = WrittenLog()
+    names = sorted([*CONSUMERS.values(), "dead_letter_queue"])
+    board = shown(log, queues=tuple(Queue(name, 0, 0) for name in names))  # none is the kit's
+    expect(page.locator('[data-key="q"]')).to_have_attribute("aria-label", "Arrancar analytics")
+    log.snapshot()
+    board.flush()
+    expect(page.get_by_role("button", name="Arrancar loyalty")).to_be_visible()
+    for key, consumer in zip("qaz", CONSUMERS, strict=True):
+        button = page.locator(f'[data-key="{key}"]')
+        expect(button).to_have_attribute("aria-label", f"Arrancar {consumer}")
+    page.keyboard.press("a")
+    expect(page.get_by_role("button", name="Arrancar loyalty")).to_be_focused()
 
 
 @pytest.mark.parametrize("name", ["Lucía", "pablo gil"])

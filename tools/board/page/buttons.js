@@ -144,7 +144,19 @@ export class Buttons {
       act.button.update(act.now(scene));
     }
     const rows = scene.queues.filter((queue) => !isKitDeadLetterQueue(queue));
-    rows.forEach((queue, index) => this._showRow(queue, CONSUMER_KEYS[index] ?? ""));
+    const keys = new Map(rows.map(({name}, index) => [name, CONSUMER_KEYS[index] ?? ""]));
+    this._removeMovedRows(keys);
+    rows.forEach((queue) => this._showRow(queue, keys.get(queue.name)));
+  }
+
+  // The keys belong to a position in the diagram, so a row that has moved needs new buttons.
+  _removeMovedRows(keys) {
+    for (const [queue, row] of this._rows) {
+      if (row.map(({element}) => element.dataset.key).join("") !== keys.get(queue)) {
+        row[0].element.parentElement.remove();
+        this._rows.delete(queue);
+      }
+    }
   }
 
   _showRow(queue, keys) {
