@@ -474,6 +474,19 @@ def test_the_keys_of_a_row_follow_it_when_the_rows_change_their_order(page, show
     expect(page.get_by_role("button", name="Arrancar loyalty")).to_be_focused()
 
 
+def test_retry_queues_that_outlive_their_work_queue_take_no_consumers_keys(page, shown):
+    """The log has such moments whenever a lesson replaces the queues."""
+    log = WrittenLog()
+    orphans = [Queue(f"email_queue.retry.{delay}s", 0, 0, kit=True) for delay in (5, 30, 120)]
+    board = shown(log, queues=tuple(orphans))
+    button = page.locator('[data-key="a"]')
+    expect(button).to_have_attribute("aria-label", "Arrancar loyalty")
+    log.snapshot()
+    board.flush()
+    expect(box(page, orphans[0].name)).to_have_count(0)
+    expect(button).to_have_attribute("aria-label", "Arrancar loyalty")
+
+
 @pytest.mark.parametrize("name", ["Lucía", "pablo gil"])
 def test_a_name_typed_beside_its_field_does_nothing_and_a_letter_with_enter_acts(page, shown, name):
     board = shown(WrittenLog())

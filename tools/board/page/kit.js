@@ -36,7 +36,8 @@ export function withKitQueues(queues) {
 
 // The queues of the kit's consumers come first, and its dead letter queue is the last.
 export function inRowOrder(queues) {
-  const rank = (queue) => (isKitConsumerQueue(queue) ? CONSUMER_QUEUES.indexOf(queue.name)
+  const rank = (queue) => (queue.kit && CONSUMER_QUEUES.includes(queue.name)
+    ? CONSUMER_QUEUES.indexOf(queue.name)
     : CONSUMER_QUEUES.length + isKitDeadLetterQueue(queue));
   return queues.toSorted((one, other) => rank(one) - rank(other));
 }
