@@ -226,6 +226,8 @@ def test_after_the_demo_one_button_lets_the_courses_project_run(kit, page):
     check_layout(page, "name-taken", PROJECTOR)
     free = page.get_by_role("button", name="Liberar los nombres")
     free.click()
+    # The button goes with the first queue, but the counts start again only after the last one.
+    expect(page.locator("#line")).to_contain_text("tu programa ya puede usar sus nombres")
     expect(free).to_be_hidden()
     student.start("consume", "email_queue")
     student.run("publish", "Ana")
