@@ -140,10 +140,10 @@ class Bench:
         """Run the publisher and return the rate that it reports.
 
         Like the peers, it measures from just before it connects until it has disconnected."""
-        found = re.search(r"(\d+) eventos/s", self.output(PUBLISHER[0], *PUBLISHER, self.events))
-        if not found:
+        match = re.search(r"(\d+) eventos/s", self.output(PUBLISHER[0], *PUBLISHER, self.events))
+        if not match:
             raise BenchError(f"{PUBLISHER[0]} no dijo a cuántos eventos/s publicó.")
-        return float(found[1])
+        return float(match[1])
 
     def peer_seconds(self, peer: Peer, role: str, *arguments: object) -> float:
         """Run a peer; return the time that it measured."""
@@ -177,10 +177,10 @@ class Bench:
 
     def expect(self, queued: int, who: str, queue: str = QUEUE) -> None:
         """Raise BenchError unless exactly this many events are in the queue."""
-        found = self.look(queue).message_count
-        if found != queued:
+        count = self.look(queue).message_count
+        if count != queued:
             raise BenchError(
-                f"Con {who} quedan {found} eventos en {queue}, y no {queued}: la medida no vale."
+                f"Con {who} quedan {count} eventos en {queue}, y no {queued}: la medida no vale."
             )
 
 
@@ -245,8 +245,8 @@ def peak_mb(bench: Bench, *command: object) -> float:
 
 def peak_kb(pid: int) -> int:
     """Return the peak resident memory of a process, or 0 if it has just exited."""
-    found = re.search(r"VmHWM:\s+(\d+) kB", Path(f"/proc/{pid}/status").read_text(encoding="utf-8"))
-    return int(found[1]) if found else 0
+    match = re.search(r"VmHWM:\s+(\d+) kB", Path(f"/proc/{pid}/status").read_text(encoding="utf-8"))
+    return int(match[1]) if match else 0
 
 
 def cpu_seconds(pid: int | None) -> float:

@@ -144,7 +144,7 @@ def kill_under_load(service: Service, users: int) -> None:
 
 
 def published_users(channel: Any) -> set[str]:
-    found = set()
+    user_ids = set()
     while body := channel.basic_get(QUEUE, auto_ack=True)[2]:
-        found.add(decode(body).user_id)
-    return found
+        user_ids.add(decode(body).user_id)
+    return user_ids

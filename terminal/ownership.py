@@ -119,13 +119,13 @@ class Probe:
         while refusal := self._refusal(**vars(wanted)):
             if not OF_ARGUMENTS.search(refusal.reply_text):
                 break
-            found = problems.parse_difference(refusal.reply_text)
-            if not found:  # the text is cut off, or it is not RabbitMQ's
+            difference = problems.parse_difference(refusal.reply_text)
+            if not difference:  # the text is cut off, or it is not RabbitMQ's
                 return [*said.values()] or [refusal.reply_text]
-            if found.argument in said:  # its value has a type that the text does not show
+            if difference.argument in said:  # its value has a type that the text does not show
                 break
-            said[found.argument] = refusal.reply_text
-            wanted = wanted.with_value(found.argument, found.current)
+            said[difference.argument] = refusal.reply_text
+            wanted = wanted.with_value(difference.argument, difference.current)
         return [*said.values()]
 
     def refuse_differences(self, settings: Settings, wanted: Iterable[Declaration]) -> None:

@@ -37,10 +37,10 @@ def free_names(options: Namespace) -> int:
     settings = options.settings
 
     def look(connection: Connection) -> list[Found]:
-        found = kit_queues(connection, settings)
-        if found:
-            refuse_if_in_use(settings, [state.queue.name for state in found if state.consumers])
-        return found
+        states = kit_queues(connection, settings)
+        if states:
+            refuse_if_in_use(settings, [state.queue.name for state in states if state.consumers])
+        return states
 
     had_any = has_kit_queues(settings)
     if had_any and (code := delete_queues(options, look, are_kits=True)):
@@ -62,9 +62,9 @@ def with_kit_names(connection: Connection, settings: Settings, surely: bool = Tr
 
 def kit_queues(connection: Connection, settings: Settings, surely: bool = True) -> list[Found]:
     """Return the existing queues that have the kit's names and arguments."""
-    found = with_kit_names(connection, settings, surely)
+    states = with_kit_names(connection, settings, surely)
     with Probe(connection) as probe:
-        return [state for state in found if probe.is_kits(settings, state.queue.name)]
+        return [state for state in states if probe.is_kits(settings, state.queue.name)]
 
 
 def has_kit_queues(settings: Settings) -> bool:

@@ -44,7 +44,7 @@ def read_ids(channel: Any, names: Iterable[str]) -> dict[str, Counter[str]]:
     The messages return, marked as redelivered, when the channel closes."""
     ids: dict[str, list[str]] = {name: [] for name in names}
     for _ in range(2):  # the second pass finds what has arrived or left a retry queue meanwhile
-        unread = {name: _take_ready(channel, name, found) for name, found in ids.items()}
+        unread = {name: _take_ready(channel, name, read) for name, read in ids.items()}
     return {name: Counter(ids[name]) + Counter({UNKNOWN: unread[name]}) for name in ids}
 
 

@@ -74,8 +74,8 @@ def existing(connection: Connection, settings: Settings) -> list[status.Found]:
     usual = config.load({"RABBITMQ_URL": settings.urls[0]})
     default = map(float, config.DEFAULTS["RETRY_DELAYS"].split(","))
     wider = replace(settings, retry_delays=(*settings.retry_delays, *usual.retry_delays, *default))
-    found = status.look(connection, wider, Management(settings), surely=True)
-    return [state for state in found if state.ready is not None]
+    states = status.look(connection, wider, Management(settings), surely=True)
+    return [state for state in states if state.ready is not None]
 
 
 def is_used_by_others(connection: Connection, settings: Settings) -> bool:
@@ -86,9 +86,9 @@ def is_used_by_others(connection: Connection, settings: Settings) -> bool:
         return not any((status.depth(connection, name) or (0, 0))[1] for name in names)
 
     wait_until(has_no_consumer, EXIT_TIMEOUT_S)
-    found = existing(connection, settings)
-    return any(state.consumers or state.queue.name not in names for state in found) or any(
-        _holds_a_real_event(connection, state.queue.name) for state in found if state.ready
+    states = existing(connection, settings)
+    return any(state.consumers or state.queue.name not in names for state in states) or any(
+        _holds_a_real_event(connection, state.queue.name) for state in states if state.ready
     )
 
 

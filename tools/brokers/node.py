@@ -291,8 +291,8 @@ class Node:
         if self._legacy_start_call.exists():
             # Earlier releases stored the whole call, with the path of a source file that has since
             # moved. Only the address in it is still valid.
-            found = ERLANG_ADDRESS.search(read_or_empty(self._legacy_start_call))
-            return ".".join(found.groups()) if found else ""
+            match = ERLANG_ADDRESS.search(read_or_empty(self._legacy_start_call))
+            return ".".join(match.groups()) if match else ""
         return read_or_empty(self._class_host_file).strip()
 
     def listen_for_class(self, host: str) -> None:

@@ -332,8 +332,8 @@ class Harness:
 
     def _message_and_consumer_count(self, queue: str) -> tuple[int, int]:
         try:
-            found = self.channel().queue_declare(queue, passive=True).method
-            return found.message_count, found.consumer_count
+            reply = self.channel().queue_declare(queue, passive=True).method
+            return reply.message_count, reply.consumer_count
         except ChannelClosedByBroker:
             return 0, 0
 
@@ -353,14 +353,14 @@ class Harness:
 
     def drain(self, queue: str) -> list[tuple[str | None, bytes]]:
         """Remove all messages of a queue, and return the event's id and the body of each."""
-        channel, found = self.channel(), []
+        channel, messages = self.channel(), []
         with suppress(ChannelClosedByBroker):
             while True:
                 method, _, body = channel.basic_get(queue, auto_ack=True)
                 if method is None:
                     break
-                found.append((self.recorder.id_of(body), body))
-        return found
+                messages.append((self.recorder.id_of(body), body))
+        return messages
 
     def working_queues(self) -> list[str]:
         return list(self.sandbox.message_counts(self.depth))

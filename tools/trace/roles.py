@@ -38,7 +38,9 @@ class Roles:
         self.dead_letter_queues = dead_letter_queues(queues)
         self.kit_queues = kit_queues(queues)
         # By retry queue, the queue to which its messages return.
-        self.work_queues = {name: found for name in queues if (found := self._returns_to(name))}
+        self.work_queues = {
+            name: work_queue for name in queues if (work_queue := self._returns_to(name))
+        }
         self.dead_letter_receivers = self.dead_letter_queues | {
             target
             for queue in queues.keys() - self.work_queues.keys()
@@ -65,10 +67,12 @@ class Roles:
             return True
         if _is_named_retry_of(target, name):
             return False
-        found = self._queues.get(target)
-        if found and found.ttl_s and name in self._targets[target]:
-            return self._queues[name].ttl_s < found.ttl_s  # They dead-letter to each other.
-        if target in self._subscribed or (found and found.dead_letter_exchange is not None):
+        definition = self._queues.get(target)
+        if definition and definition.ttl_s and name in self._targets[target]:
+            return self._queues[name].ttl_s < definition.ttl_s  # They dead-letter to each other.
+        if target in self._subscribed or (
+            definition and definition.dead_letter_exchange is not None
+        ):
             return True
         gets_rejected_messages = any(
             target in self._targets[other.name]
@@ -87,7 +91,7 @@ def _is_named_retry_of(name: str, work_queue: str) -> bool:
 
 def kit_queues(queues: Mapping[str, BrokerQueue]) -> set[str]:
     """Return the queues that have one of the kit's names, and the kit's arguments for that name."""
-    found = {
+    names = {
         name
         for name, queue in queues.items()
         if (name in CONSUMERS.values() and _dead_letter_queue_of(queue) == DEAD_LETTER_QUEUE)
@@ -96,14 +100,14 @@ def kit_queues(queues: Mapping[str, BrokerQueue]) -> set[str]:
     if dead_letters := queues.get(DEAD_LETTER_QUEUE):
         # A classic one has no argument of its own, so only its senders show whose it is.
         has_kit_sender = any(
-            _is_declared_with(queues[name], exchange.work_arguments(CLASSIC)) for name in found
+            _is_declared_with(queues[name], exchange.work_arguments(CLASSIC)) for name in names
         )
         if _is_declared_with(dead_letters, exchange.dead_letter_arguments(QUORUM)) or (
             _is_declared_with(dead_letters, exchange.dead_letter_arguments(CLASSIC))
             and has_kit_sender
         ):
-            found.add(DEAD_LETTER_QUEUE)
-    return found
+            names.add(DEAD_LETTER_QUEUE)
+    return names
 
 
 def dead_letter_queues(queues: Mapping[str, BrokerQueue]) -> set[str]:

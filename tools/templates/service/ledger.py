@@ -32,8 +32,8 @@ class Ledger(SQLiteLedger):
         self.queue, self.stop_wanted = queue, stop_wanted
 
     def note(self, event: object) -> bool:
-        if found := self._rows_of(event):
-            require_same(event, found[0][0])
+        if rows := self._rows_of(event):
+            require_same(event, rows[0][0])
             return False
         self.execute(
             "INSERT INTO done_events VALUES (?, ?, ?)", id_of(event), self.queue, digest_of(event)
@@ -44,14 +44,14 @@ class Ledger(SQLiteLedger):
         return bool(self._rows_of(event))
 
     def _rows_of(self, event: object) -> list[tuple[str | None]]:
-        found = self.execute(
+        rows = self.execute(
             "SELECT digest FROM done_events WHERE id = ? AND (queue = '' OR ? IN (queue, ''))",
             id_of(event),
             self.queue,
         ).fetchall()
-        if not found and self._has_bare_ids:
+        if not rows and self._has_bare_ids:
             return self.execute("SELECT NULL FROM done WHERE id = ?", id_of(event)).fetchall()
-        return found
+        return rows
 
 
 def locate(path: Path) -> Path:
