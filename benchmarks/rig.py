@@ -61,8 +61,11 @@ class Bench:
     """A private broker with the kit's queues, and the programs that run against it."""
 
     def __init__(self, node: Node, folder: Path, peers: list[Peer], rounds: int, events: int):
-        self.node, self.folder, self.peers = node, folder, peers
-        self.rounds, self.events = rounds, events
+        self.node = node
+        self.folder = folder
+        self.peers = peers
+        self.rounds = rounds
+        self.events = events
         self.started: list[Supervised] = []
         self.environment = os.environ | {
             "RABBITMQ_URL": node.url,
@@ -190,7 +193,8 @@ class Race:
     A peer that fails loses its row and does not run again. A failure of the kit ends the run."""
 
     def __init__(self, bench: Bench, kit: str = report.KIT) -> None:
-        self._bench, self._kit = bench, kit
+        self._bench = bench
+        self._kit = kit
         self._rates: dict[str, list[float]] = defaultdict(list)
         self._figures: dict[str, dict] = defaultdict(dict)
         self._failures: dict[str, str] = {}
@@ -218,7 +222,8 @@ class Race:
 
     def results(self) -> dict:
         """Return a row for each program. `kit_is` is the kit's rate divided by the program's."""
-        kit, rows = statistics.median(self._rates[self._kit]), {}
+        kit = statistics.median(self._rates[self._kit])
+        rows = {}
         for name, rates in self._rates.items():
             if name not in self._failures:
                 ratio = round(kit / statistics.median(rates), 2)
@@ -231,7 +236,8 @@ def peak_mb(bench: Bench, *command: object) -> float:
 
     The value that wait4() returns would include this process's own memory at the fork.
     """
-    process, peak = bench.start(*command), 0
+    process = bench.start(*command)
+    peak = 0
 
     def has_ended() -> bool:
         nonlocal peak

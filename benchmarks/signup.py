@@ -29,7 +29,9 @@ WAYS = {
 CLIENTS = 8
 EVENTS_PER_REQUEST = 20  # a round has this many times fewer requests than the bench has events
 LATENCY_RATE = 20  # requests a second
-LATENCY_REQUESTS, LATENCY_S = 60, 3  # the measurement ends at the first of these limits
+# The measurement of the latency ends at the first of these two limits.
+LATENCY_REQUESTS = 60
+LATENCY_S = 3
 BODY = b'{"nombre": "Juan", "email": "juan@eco.com"}'
 HEAD = (
     b"POST /users HTTP/1.1\r\nHost: localhost\r\n"

@@ -20,7 +20,8 @@ def main() -> None:
     parser.add_argument("--type", choices=("direct", "topic"), required=True)
     parser.add_argument("--key", required=True, help="la clave del mensaje")
     options = parser.parse_args()
-    exchange, key = f"leccion_{options.type}", options.key
+    exchange = f"leccion_{options.type}"
+    key = options.key
     body = f"Un aviso con la clave {key}"
     properties = pika.BasicProperties(message_id=str(uuid.uuid4()))
     with connect(options.settings) as connection:

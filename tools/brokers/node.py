@@ -119,7 +119,8 @@ class Node:
         self.inner_port: int = saved["inner"]  # it listens here after release_port()
         self.management_port: int = saved["management"]
         self.name = f"kit-{self.port}"
-        self._user, self._password = saved.get("user", "guest"), saved.get("password", "guest")
+        self._user = saved.get("user", "guest")
+        self._password = saved.get("password", "guest")
         self.url = BrokerUrl(f"amqp://127.0.0.1:{self.port}/%2F").with_login(
             self._user, self._password
         )

@@ -63,7 +63,8 @@ class Harness:
         work: Path,
         seed: int | None = None,
     ):
-        self.sandbox, self.effects = sandbox, effects
+        self.sandbox = sandbox
+        self.effects = effects
         self.rng = random.Random(seed)
         self.verbose = False
         self.time_limit_s = float("inf")  # no wait goes on beyond this time of the run
@@ -73,7 +74,8 @@ class Harness:
         self._printed_at = time.monotonic()
         self._channel: SyncChannel | None = None
         self.recorder = Recorder(sandbox.declared, effects, self)
-        self.history, self.recording = self.recorder.history, self.recorder.recording
+        self.history = self.recorder.history
+        self.recording = self.recorder.recording
         self.record = self.recorder.record
         self.service = FakeService(self.recorder.on_call, MAX_CALLS)
         self.proxy = sandbox.open_proxy(self.recorder)
@@ -167,7 +169,8 @@ class Harness:
     def _progress(self) -> str:
         if not self.history.events:
             return f"respuestas: {len(self.program.claims)}"
-        expected, totals = self.history.expected(), self.effects.totals
+        expected = self.history.expected()
+        totals = self.effects.totals
         done = sum(min(points, totals.get(user, 0)) for user, points in expected.items())
         return f"efectos: {done // POINTS} de {sum(expected.values()) // POINTS}"
 
@@ -188,7 +191,8 @@ class Harness:
         """Start the program again after kill(), and wait until it consumes."""
         self.program.end()
         self.poll()
-        accepted, activity = self.proxy.accepted, "el programa arranca otra vez"
+        accepted = self.proxy.accepted
+        activity = "el programa arranca otra vez"
         self.start()
         self.wait(lambda: self.proxy.accepted > accepted, START_TIMEOUT_S, activity)
         # Under Wine, the socket of a killed process sometimes stays open. The broker would keep
@@ -240,7 +244,8 @@ class Harness:
         event_id, fresh = (
             str(uuid.UUID(int=self.rng.getrandbits(128), version=4)) for _ in range(2)
         )
-        user, name = user or fresh, self.rng.choice(NAMES)
+        user = user or fresh
+        name = self.rng.choice(NAMES)
         body = events.encode(
             events.Event(
                 event_id, events.USER_CREATED, events.now(), user, name, f"u{event_id[:6]}@eco.com"
@@ -353,7 +358,8 @@ class Harness:
 
     def drain(self, queue: str) -> list[tuple[str | None, bytes]]:
         """Remove all messages of a queue, and return the event's id and the body of each."""
-        channel, messages = self.channel(), []
+        channel = self.channel()
+        messages = []
         with suppress(ChannelClosedByBroker):
             while True:
                 method, _, body = channel.basic_get(queue, auto_ack=True)

@@ -42,7 +42,10 @@ PROTOCOL_HEADER = b"AMQP\x00\x00\x09\x01"  # The first bytes that a client sends
 FRAME_HEADER = struct.Struct(">BHI")  # Frame type, channel and payload length.
 FRAME_END = 0xCE  # The byte after the payload.
 FRAME_OVERHEAD = FRAME_HEADER.size + 1
-METHOD, HEADER, BODY = 1, 2, 3  # Frame types.
+# Frame types.
+METHOD = 1
+HEADER = 2
+BODY = 3
 MAX_FRAME_BYTES = 1024 * 1024  # The broker's default frame_max is 128 KiB.
 MAX_BODY_BYTES = 16 * 1024  # The capture truncates longer body frames.
 
@@ -95,7 +98,9 @@ class FrameSplitter:
         pieces = []
         start = offset  # The frames in data[start:offset] are captured unchanged, as one piece.
         # The loop runs once for every frame, and local names are faster than global ones.
-        size, overhead, unpack = len(data), FRAME_OVERHEAD, FRAME_HEADER.unpack_from
+        size = len(data)
+        overhead = FRAME_OVERHEAD
+        unpack = FRAME_HEADER.unpack_from
         while offset + overhead <= size:
             frame_type, _, length = unpack(data, offset)
             if length > MAX_FRAME_BYTES:

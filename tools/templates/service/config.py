@@ -17,7 +17,8 @@ def broker_urls() -> tuple[str, ...]:
     # An empty URL with no host in its place is a mistake, which Settings reports.
     if urls or (urls == "" and not part("HOST")):
         return tuple(urls.split(","))
-    host, port = part("HOST", "127.0.0.1").strip("[]"), part("PORT", "5672")
+    host = part("HOST", "127.0.0.1").strip("[]")
+    port = part("PORT", "5672")
     if port.startswith("tcp://"):  # Kubernetes sets it for a service named rabbitmq
         port = "5672"
     if host.count(":") > 1:  # IPv6

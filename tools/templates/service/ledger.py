@@ -29,7 +29,8 @@ class Ledger(SQLiteLedger):
 
     def attach(self, queue: str, stop_wanted: Callable[[], bool]) -> None:
         """Subscriber.once() calls this."""
-        self.queue, self.stop_wanted = queue, stop_wanted
+        self.queue = queue
+        self.stop_wanted = stop_wanted
 
     def note(self, event: object) -> bool:
         if rows := self._rows_of(event):
