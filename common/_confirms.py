@@ -237,7 +237,12 @@ class ConfirmLoop:
             log.warning(problem, returned[0].routing_key, extra={"code": "queue_gone"})
         if returned or self._state is ChannelState.MUST_DECLARE:
             self._mark_declaring()
-            breakable(partial(self._declare, self.broker.channel), give_up)
+            try:
+                breakable(partial(self._declare, self.broker.channel), give_up)
+            except LOST:
+                if self._sent:  # The broker may have closed the channel because of a message.
+                    self.broker.check()
+                raise
             with self._lock:
                 for message in returned:
                     message.mark_queues_declared()

@@ -13,12 +13,13 @@ import pytest
 
 from common.connection import connect
 from common.errors import BrokerRefuses, BrokerUnavailable, MessageRefused, NotConfirmed
-from common.publishing import ACK, RETURN, TIMEOUT, ConfirmedChannel
+from common.publishing import ACK, RETURN, TIMEOUT, ConfirmedChannel, Message
 from common.settings import Settings
 from tests.support.fault_proxy import Proxy
 from tests.support.orders import ids_in, start, through
 from tests.support.paths import ROOT
 from tests.support.waiting import wait_until
+from tools.wire.proxy import AmqpProxy
 
 QUEUE = "billing_queue"
 PUBLISHER = "events_publisher_levels.py", "--nombre", "Ana", "--email", "ana@eco.com", "--level"
@@ -29,6 +30,10 @@ IDS = [f"{number:02}" for number in range(100)]
 @pytest.fixture
 def settings(kit):
     return Settings((kit.url,), retry_delays=(), queues=(QUEUE,))
+
+
+def ignore(*_):
+    pass
 
 
 def send(channel, ids, queue=QUEUE, **more):
@@ -238,6 +243,30 @@ def test_a_refused_message_in_a_batch_multiplies_no_other(kit, settings):
     arrived = ids_in(kit, QUEUE)
     assert len(arrived) == len(set(arrived))
     assert {one.id for one in channel.unanswered if one.answer == ACK} <= set(arrived)
+
+
+def test_a_refusal_that_arrives_during_a_declaration_multiplies_no_message(
+    kit, settings, monkeypatch
+):
+    """A return makes the channel declare again. The proxy holds the other messages until then."""
+    monkeypatch.setattr("common.publishing.BATCH_S", float("inf"))  # The three are one batch.
+
+    def declare(pika_channel):
+        if proxy.published:
+            proxy.release()
+        pika_channel.queue_declare(QUEUE, durable=True)
+
+    def publish_batch():
+        with ConfirmedChannel(through(proxy, settings), timeout_s=60, declare=declare) as channel:
+            channel.enqueue(Message.of_event("", "nowhere", b"{}", "returned"))
+            send(channel, ["right"], delivery_mode=2)
+            send(channel, ["wrong"], expiration="60s")
+
+    with closing(AmqpProxy(("127.0.0.1", kit.node.port), ignore, ignore)) as proxy:
+        proxy.catch("publish", skip=1)
+        with pytest.raises(MessageRefused, match="expiration"):
+            publish_batch()
+    assert (ids_in(kit, QUEUE), proxy.accepted) == (["right"], 1)
 
 
 def test_only_the_thread_whose_message_is_refused_gets_the_error(kit, settings):

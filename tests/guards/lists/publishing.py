@@ -76,6 +76,13 @@ GUARDS = [
         test=LOOP + "test_a_returned_message_is_sent_again_to_a_queue_that_is_declared_again",
     ),
     Guard(
+        promise="A refusal that arrives during a declaration is not taken for a lost connection.",
+        file="common/_confirms.py",
+        text="if self._sent:  # The broker may have closed",
+        broken="if False:  # The broker may have closed",
+        test=CHANNEL + "test_a_refusal_that_arrives_during_a_declaration_multiplies_no_message",
+    ),
+    Guard(
         promise="A single confirm covers no earlier message.",
         file="common/_in_flight.py",
         text="if multiple:",
