@@ -14,6 +14,7 @@ from pika.exceptions import ChannelClosedByBroker
 
 from terminal import problems
 from common import exchange
+from common._waiting import in_background
 from common.connection import OF_ARGUMENTS, Channel, Connection
 from common.settings import Settings
 
@@ -57,7 +58,7 @@ class Probe:
 
     def __exit__(self, kind: object, *_: object) -> None:
         if self._channel and kind is None:  # after an error, it goes with its connection
-            self._channel.close()
+            in_background(self._channel.close)  # pika may sleep first (docs/facts.md, pika 19)
 
     def _refusal(self, **declaration: Any) -> ChannelClosedByBroker | None:
         self._channel = self._channel or self._connection.channel()

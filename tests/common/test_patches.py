@@ -17,8 +17,11 @@ from pika.adapters.thread_safe_connection import Channel
 
 from common import _waiting as waiting
 from common._waiting import breakable
+from common.connection import connect
+from terminal.ownership import check_queues
 from tests.support.hostile_messages import nested, raw_values
 from tests.support.paths import PACKAGES, ROOT
+from tests.support.waiting import WAIT_S, wait_until
 
 PATCHES = {
     "terminal/argparse_spanish.py": {"_"},
@@ -146,6 +149,28 @@ def test_the_main_thread_waits_for_no_broker_longer_than_a_moment_at_a_time(monk
         breakable(lambda: answer.wait(60), give_up=lambda: len(waits) == 3)
     answer.set()
     assert waits and max(waits) <= 0.2
+
+
+def test_the_check_of_the_queues_closes_its_channel_without_waiting_for_pika(kit, monkeypatch):
+    may_close = threading.Event()
+    closed = []
+    close = Channel.close
+
+    def close_late(channel):
+        may_close.wait(WAIT_S)
+        close(channel)
+        closed.append(channel)
+
+    kit.declare()
+    with connect(kit.settings) as connection, monkeypatch.context() as patch:
+        patch.setattr(Channel, "close", close_late)
+        channel = connection.channel()
+        check_queues(channel, kit.settings)
+        assert not closed
+        may_close.set()
+        wait_until(lambda: closed, "the channel of the check to close")
+        assert channel.is_open
+        assert not closed[0].is_open
 
 
 # ---------------------------------------------------------------- smtplib
