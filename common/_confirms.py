@@ -22,6 +22,7 @@ from pika.spec import Basic
 
 from ._in_flight import InFlight
 from ._message import NACK, Message
+from ._pika_patches import inner_channel
 from ._waiting import POLL_S, breakable
 from .connection import LOST, Broker, Channel, Connection
 from .errors import BrokerRefuses, ChannelLost, require_result
@@ -262,7 +263,7 @@ class ConfirmLoop:
             return
         try:
             for message in self._next_batch():
-                channel.basic_publish(
+                inner_channel(channel).basic_publish(
                     message.exchange,
                     message.routing_key,
                     message.body,

@@ -1,4 +1,5 @@
-"""Workarounds for pika 1.5: read why a channel was closed, and drop too deeply nested headers."""
+"""Workarounds for pika 1.5: read why a channel was closed, publish on pika's own thread without a
+detour, and drop too deeply nested headers."""
 
 import struct
 from contextlib import suppress
@@ -19,6 +20,16 @@ def closing_reason(channel: Any) -> ChannelClosedByBroker | None:
     """
     reason = getattr(getattr(channel, "_channel", None), "_closing_reason", None)
     return reason if isinstance(reason, ChannelClosedByBroker) else None
+
+
+def inner_channel(channel: Any) -> Any:
+    """Return the channel that pika's thread-safe channel wraps. Only pika's I/O thread may use it.
+
+    The thread-safe channel hands each message to that thread with a system call, even when that
+    thread is the caller (docs/facts.md, pika 20). If pika ever renames the private attribute, this
+    returns the thread-safe channel itself, which is only slower.
+    """
+    return getattr(channel, "_channel", channel)
 
 
 def leave_out_deep_headers(properties_class: Any) -> None:

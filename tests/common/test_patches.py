@@ -16,6 +16,7 @@ import pytest
 from pika.adapters.thread_safe_connection import Channel
 
 from common import _waiting as waiting
+from common._pika_patches import inner_channel
 from common._waiting import breakable
 from common.connection import connect
 from terminal.ownership import check_queues
@@ -97,6 +98,25 @@ connection.close()
 """
     assert run_unpatched(program) == ""
     assert kit.depth(queue) == 0
+
+
+# ---------------------------------------------------------------- pika's own thread
+
+
+def test_on_its_own_thread_pika_itself_postpones_a_publish_and_its_inner_channel_does_not(kit):
+    """If the thread-safe channel publishes at once one day, inner_channel() can go."""
+    queue = "dead_letter_queue"
+    kit.declare()
+
+    def publish_two():
+        channel.basic_publish("", queue, b"first")
+        inner_channel(channel).basic_publish("", queue, b"second")
+
+    with pika.Connection(pika.URLParameters(kit.url)) as connection:
+        channel = connection.channel()
+        connection.add_callback_threadsafe(publish_two)
+        kit.wait_for_depth(queue, 2)
+    assert [body for _, body in kit.messages(queue)] == [b"second", b"first"]
 
 
 # ---------------------------------------------------------------- pika's first look
