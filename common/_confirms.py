@@ -261,9 +261,10 @@ class ConfirmLoop:
         self._write_expected_until = 0.0
         if channel is not self.broker.channel:  # It was replaced after this call was scheduled.
             return
+        basic_publish = inner_channel(channel).basic_publish
         try:
             for message in self._next_batch():
-                inner_channel(channel).basic_publish(
+                basic_publish(
                     message.exchange,
                     message.routing_key,
                     message.body,

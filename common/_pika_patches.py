@@ -18,16 +18,16 @@ def closing_reason(channel: Any) -> ChannelClosedByBroker | None:
 
     pika only logs this error, so it is read from a private attribute (docs/facts.md, pika 11).
     """
-    reason = getattr(getattr(channel, "_channel", None), "_closing_reason", None)
+    reason = getattr(inner_channel(channel), "_closing_reason", None)
     return reason if isinstance(reason, ChannelClosedByBroker) else None
 
 
 def inner_channel(channel: Any) -> Any:
-    """Return the channel that pika's thread-safe channel wraps. Only pika's I/O thread may use it.
+    """Return the channel that pika's thread-safe channel wraps.
 
-    The thread-safe channel hands each message to that thread with a system call, even when that
-    thread is the caller (docs/facts.md, pika 20). If pika ever renames the private attribute, this
-    returns the thread-safe channel itself, which is only slower.
+    Only pika's I/O thread may publish on it. That saves a system call for each message
+    (docs/facts.md, pika 20). If pika ever renames the private attribute, this returns the
+    thread-safe channel itself.
     """
     return getattr(channel, "_channel", channel)
 
