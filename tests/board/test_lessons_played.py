@@ -57,7 +57,7 @@ PICTURES = {
     "14-03": ("última clave: pago.tarjeta.fallido", "1 sin cola"),
     "15-01": ("1 usuario guardado", "Bandeja de salida vacía", "1 procesado"),
 }
-# The binding keys that must be highlighted at the end of a step
+# The binding keys that must be highlighted at the end of a step, from top to bottom
 MATCHED_KEYS = {
     "14-00": ["pago.hecho"],
     "14-01": ["usuario.creado", "usuario.#"],
@@ -126,6 +126,20 @@ class Reader:
         assert not (boxes and diagram.is_visible())
         for pattern in patterns:
             expect(diagram).to_contain_text(re.compile(pattern), use_inner_text=True)
+
+    def sees_highlighted(self, keys):
+        """Check the highlighted binding keys in the order of the screen.
+
+        The document has the queues in the order in which their subscribers happened to start."""
+        highlighted = self.page.locator(".key.lit")
+
+        def shown():
+            placed = highlighted.evaluate_all(
+                "keys => keys.map(key => [key.getBoundingClientRect().top, key.textContent])"
+            )
+            return [key for _, key in sorted(placed)]
+
+        wait_until(lambda: shown() == keys, f"the keys {keys}", lambda: f"Shown: {shown()}")
 
     def look_on_all_screens(self, name):
         for screen in reversed(SCREENS):
@@ -250,7 +264,7 @@ def test_a_lesson_is_played_to_its_end_and_can_be_read_on_every_screen(
                 expect(reader.page.locator("#code .captioned")).to_contain_text(CAPTIONS[name])
             reader.sees(step, *PICTURES.get(name, ()))
             if step.tasks:
-                expect(reader.page.locator(".key.lit")).to_have_text(MATCHED_KEYS.get(name, []))
+                reader.sees_highlighted(MATCHED_KEYS.get(name, []))
             reader.look_on_all_screens(f"{name}-end")
             assert reader.press(panel["button"]) is None  # all that it deletes is its own
     expect(reader.page.get_by_role("dialog")).to_contain_text("Lo que has aprendido")
