@@ -98,7 +98,6 @@ def test_a_slow_machine_changes_no_verdict_on_a_publisher(
 
 
 @pytest.mark.any_broker
-@pytest.mark.skipif(SEEDS == 1, reason="it is slow, so it runs only with KIT_SEEDS")
 @pytest.mark.parametrize("is_right", [False, True], ids=["wrong", "right"])
 @pytest.mark.long(reason="the judge publishes at a quarter of its pace")
 def test_a_slow_machine_changes_no_verdict_on_a_retry_that_waits_in_memory(
