@@ -21,7 +21,8 @@ class Outbox:
     def __init__(self, state_dir: Path):
         self.path = state_dir / "publisher.db"
         self.db = open_database(self.path, TABLE)
-        self.db.execute("PRAGMA busy_timeout = 10000")  # other publishers write in turn
+        with state_errors(self.path):
+            self.db.execute("PRAGMA busy_timeout = 10000")  # other publishers write in turn
 
     def write(self, events: Iterable[tuple[str, bytes]], confirmed: Iterable[str] = ()) -> None:
         """In one transaction, add events, as (id, body), and remove the ids that have an ack."""
