@@ -45,6 +45,7 @@ SERVICE, SIGNUPS = "tests/faults/service.py", "tests/faults/signups.py"
 IMPORTED_AT_ONCE = 25  # lines that run on import: so many deaths before one account
 AT_ONCE = 3  # deaths at other lines; MAX_STARTS in crash_loop.py allows no more
 WORKERS = 3 * (os.cpu_count() or 1)
+FROZEN_WORKERS = 3 * WORKERS  # a frozen script uses no CPU
 PAUSE_S = 0.2
 EVENTS = 60  # three windows
 DRAINS_AT_MOST = 15
@@ -379,7 +380,9 @@ def search(mortal_node, tmp_path, capsys):
     find(name, rng): lists of orders; each list has one account. sample: how many of them are drawn.
     """
 
-    def in_parallel(names, find, codes: set[int], sample: int, idle: str = IDLE_S) -> Counter:
+    def in_parallel(
+        names, find, codes: set[int], sample: int, idle: str = IDLE_S, workers: int = WORKERS
+    ) -> Counter:
         mortal_node.start()
         seed = int(os.environ.get("KIT_SEED") or random.randrange(2**32))
         rng, wanted = random.Random(seed), os.environ.get("KIT_LINES", sample)
@@ -408,7 +411,7 @@ def search(mortal_node, tmp_path, capsys):
                 with capsys.disabled():
                     print(f"\nFAILED {failures[-1]}", flush=True)
 
-        with ThreadPoolExecutor(WORKERS) as pool:
+        with ThreadPoolExecutor(workers) as pool:
             for name, orders in drawn:
                 pool.submit(take, name, orders)
         with capsys.disabled():
@@ -459,6 +462,7 @@ def test_a_script_frozen_at_any_line_for_longer_than_the_heartbeat_loses_and_dou
         {0, EXIT_NO_BROKER},
         sample=WORKERS,
         idle="5",
+        workers=FROZEN_WORKERS,
     )
 
 
