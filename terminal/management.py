@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import quote
 
+from terminal import _safe_deletion
 from terminal.config import MANAGEMENT_PORT, Settings
 from terminal.urls import BrokerUrl, url_host
 
@@ -85,7 +86,7 @@ class ManagementClient:
 
     def delete_vhost(self, name: str) -> None:
         """Delete a virtual host and everything in it."""
-        self.request("DELETE", f"vhosts/{segment(name)}")
+        _safe_deletion.delete_vhost(self.request, self.user, name)
 
 
 def default_address(url: str) -> str:

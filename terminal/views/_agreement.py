@@ -10,6 +10,7 @@ from typing import Any
 
 from common.connection import Connection
 from ecomarket.dead_letters import DeadLetter
+from terminal._safe_deletion import delete_queues
 from terminal.views import status
 
 Agreement = Counter[Any]  # the things that a question names, and how many of each
@@ -34,14 +35,17 @@ def delete_agreed_queues(connection: Connection, most_ready: Mapping[str, float]
     """Delete each queue that has at most its number of ready messages, and return the other ones.
 
     Quorum queues do not support if_empty, so each one is counted right before it is deleted."""
-    channel = connection.channel()
     kept = []
-    for queue, agreed in most_ready.items():
-        ready, _consumers = status.depth(connection, queue) or (0, 0)
-        if ready > agreed:
-            kept.append(queue)
-        else:
-            channel.queue_delete(queue=queue)
+
+    def agreed_queues() -> Iterator[str]:
+        for queue, agreed in most_ready.items():
+            ready, _consumers = status.depth(connection, queue) or (0, 0)
+            if ready > agreed:
+                kept.append(queue)
+            else:
+                yield queue
+
+    delete_queues(connection, agreed_queues())
     return kept
 
 

@@ -17,6 +17,7 @@ from common import exchange
 from common.connection import Connection, connect
 from common.exchange import DEAD_LETTER_QUEUE, EXCHANGE
 from ecomarket import simulation
+from terminal._safe_deletion import delete_queues
 from terminal.cli import EXIT_NO_BROKER
 from terminal.config import KitError, Settings
 from terminal.views import status
@@ -117,8 +118,5 @@ def remove_marked(connection: Connection, settings: Settings) -> bool:
 
 def delete(connection: Connection, queues: list[str]) -> None:
     """Delete these queues, and the exchange unless another queue is bound to it."""
-    channel = connection.channel()
-    for queue in queues:
-        channel.queue_delete(queue=queue)
-    channel.close()
+    delete_queues(connection, queues)
     ask(connection, lambda channel: channel.exchange_delete(EXCHANGE, if_unused=True))

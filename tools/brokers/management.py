@@ -4,6 +4,7 @@ Standard library only.
 """
 
 import json
+from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import replace
 from http.client import HTTPException
@@ -41,11 +42,15 @@ class Administrator:
 
     def request(self, method: str, path: str, body: dict | None = None) -> Any:
         """Return the JSON of the response. Raises KitError."""
-        return self._send(self._client, method, path, body)
+        return self._call(lambda: self._client.request(method, path, body))
 
-    def _send(self, client: ManagementClient, method: str, path: str, body: dict | None) -> Any:
+    def delete_vhost(self, name: str) -> None:
+        """Delete a virtual host and everything in it. Raises KitError."""
+        self._call(lambda: self._client.delete_vhost(name))
+
+    def _call(self, requests: Callable[[], Any]) -> Any:
         try:
-            return breakable(lambda: client.request(method, path, body))
+            return breakable(requests)
         except HTTPError as error:
             if error.code == 401:
                 raise self._not_an_administrator() from None
@@ -66,8 +71,9 @@ class Administrator:
 
     def has_account(self, user: str, password: str) -> bool:
         """Return whether the API accepts this login. Raises KitError if it does not answer."""
+        client = replace(self._client, user=user, password=password)
         try:
-            self._send(replace(self._client, user=user, password=password), "GET", "whoami", None)
+            self._call(lambda: client.request("GET", "whoami"))
         except ConfigError:
             return False
         return True

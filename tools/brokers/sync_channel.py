@@ -34,8 +34,8 @@ class SyncChannel:
         self._answers: Queue[Any] = Queue()
         self._closed = threading.Event()
         self._reason: Exception | None = None
-        self._connection = pika.Connection(parameters, on_close_callback=self._on_close)
-        self._channel = self._connection.channel()
+        self.connection = pika.Connection(parameters, on_close_callback=self._on_close)
+        self._channel = self.connection.channel()
         self._channel.add_on_return_callback(lambda _, method, *message: self._answers.put(method))
 
     def __getattr__(self, name: str) -> Any:
@@ -50,7 +50,7 @@ class SyncChannel:
     def close(self) -> None:
         with suppress(AMQPError):  # already closed
             # Close from pika's own thread. From any other thread it takes 50 ms longer.
-            self._connection.add_callback_threadsafe(self._connection.close)
+            self.connection.add_callback_threadsafe(self.connection.close)
         if not self._closed.wait(CLOSE_TIMEOUT_S):
             raise TimeoutError("the broker did not close the connection")
 

@@ -112,9 +112,10 @@ def _own_users(administrator: Administrator, classroom: Classroom, names: set[st
 def delete(target: ClassBroker, administrator: Administrator, contents: Inventory) -> None:
     """Close the class, and delete it from the broker and from this computer. Raises KitError."""
     target.close()
-    for resource, names in ("vhosts", contents.vhosts), ("users", contents.users):
-        for name in names:
-            administrator.request("DELETE", f"{resource}/{segment(name)}")
+    for vhost in contents.vhosts:
+        administrator.delete_vhost(vhost)
+    for user in contents.users:
+        administrator.request("DELETE", f"users/{segment(user)}")
     store.delete()
 
 

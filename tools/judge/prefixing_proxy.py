@@ -11,6 +11,7 @@ from typing import Any
 from pika.frame import decode_frame
 from pika.spec import Basic, Exchange, Queue
 
+from terminal._safe_deletion import is_at_least_once
 from tools.judge.declarations import SERVER_NAMED
 from tools.trace.topology import REPLY_TO
 from tools.wire.events import WireEvent
@@ -42,6 +43,7 @@ class PrefixingProxy(AmqpProxy):
     ) -> None:
         # What was declared, by its name at the broker. Every one of them has the prefix.
         self.created_queues: set[str] = set()
+        self.at_least_once_queues: set[str] = set()
         self.created_exchanges: set[str] = set()
         self.unanswered: set[int] = set()  # channels with a request that waits for the broker
         self._prefix = prefix
@@ -94,6 +96,8 @@ class PrefixingProxy(AmqpProxy):
             case Queue.Declare(passive=False, exclusive=False):  # the broker deletes the others
                 if str(method.queue).startswith(self._prefix):
                     self.created_queues.add(str(method.queue))
+                    if is_at_least_once(method.arguments):
+                        self.at_least_once_queues.add(str(method.queue))
             case Exchange.Declare(passive=False):
                 if str(method.exchange).startswith(self._prefix):
                     self.created_exchanges.add(str(method.exchange))

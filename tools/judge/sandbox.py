@@ -19,6 +19,7 @@ from pika.spec import Basic
 from common import exchange
 from common.connection import parameters
 from ecomarket import CONSUMERS
+from terminal._safe_deletion import delete_queues
 from terminal.management import ALL_PERMISSIONS, ManagementClient
 from terminal.urls import BrokerUrl
 from tools.brokers.sync_channel import SyncChannel
@@ -311,8 +312,8 @@ class SharedVhost:
             SyncChannel(parameters(self._broker_url, None)) as channel,
         ):
             for proxy in self._proxies:
-                for name in proxy.created_queues.copy():
-                    channel.queue_delete(name)
+                queues = proxy.created_queues.copy()
+                delete_queues(channel.connection, queues, expiring=proxy.at_least_once_queues)
                 for name in proxy.created_exchanges.copy():
                     channel.exchange_delete(name)
 

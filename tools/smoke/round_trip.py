@@ -20,6 +20,7 @@ from common.publishing import ConfirmedChannel
 from common.retry import replays_of
 from common.settings import Settings
 from common.subscribing import Delivery, Subscriber
+from terminal._safe_deletion import delete_queues
 from tools.smoke.diagnosis import Refused, Unexpected, is_about_a_queue
 
 DELAY_S = 0.5
@@ -170,11 +171,9 @@ class RoundTrip:
         self._other.stop()
         if not self.declared_queues:
             return
-        channel = self._connection.channel()  # a refusal may have closed the other one
-        for queue in reversed(self.declared_queues):
-            channel.queue_delete(queue)
+        delete_queues(self._connection, reversed(self.declared_queues))
         if self._has_exchange:
-            channel.exchange_delete(self.name)
+            self._connection.channel().exchange_delete(self.name)
 
     @property
     def alarm(self) -> str:

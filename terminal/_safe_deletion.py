@@ -1,0 +1,57 @@
+"""Delete queues and virtual hosts in an order that does not break the broker.
+
+If a queue is deleted while its messages expire, RabbitMQ may stop all retries on that node until it
+restarts (docs/facts.md, broker 38). Such a queue is therefore purged right before it is deleted.
+
+Standard library only: the callers bring the connection.
+"""
+
+from collections.abc import Callable, Collection, Iterable
+from contextlib import suppress
+from typing import Any
+from urllib.error import HTTPError
+from urllib.parse import quote
+
+from common.exchange import retry_delay_s
+
+# A purge is refused without the read permission, and for a missing queue. A deletion is not.
+PURGE_REFUSALS = (403, 404)
+MAY_PURGE_AND_DELETE = {"configure": ".*", "write": "", "read": ".*"}
+
+
+def delete_queues(connection: Any, queues: Iterable[str], expiring: Collection[str] = ()) -> None:
+    """Delete these queues, one after the other. Raises pika's errors.
+
+    `expiring` names those whose messages may expire, besides the kit's retry queues. No other queue
+    is purged, because the broker closes the connection of a program that purges a stream."""
+    channel = connection.channel()
+    for queue in queues:
+        if queue in expiring or retry_delay_s(queue) is not None:
+            try:
+                channel.queue_purge(queue)
+            except Exception as error:
+                if getattr(error, "reply_code", None) not in PURGE_REFUSALS:
+                    raise
+                channel = connection.channel()
+        channel.queue_delete(queue)
+    channel.close()
+
+
+def delete_vhost(request: Callable[..., Any], user: str, name: str) -> None:
+    """Delete a virtual host with the request() of a ManagementClient, whose errors it raises."""
+    vhost = quote(name, safe="")
+    listed = request("GET", f"queues/{vhost}?disable_stats=true&columns=name,arguments")
+    at_risk = [queue["name"] for queue in listed if is_at_least_once(queue.get("arguments"))]
+    if at_risk:  # Even an administrator needs a permission to purge.
+        request("PUT", f"permissions/{vhost}/{quote(user, safe='')}", MAY_PURGE_AND_DELETE)
+    for queue in at_risk:
+        path = f"queues/{vhost}/{quote(queue, safe='')}"
+        with suppress(HTTPError):  # A queue that has stopped is deleted with the virtual host.
+            request("DELETE", f"{path}/contents")
+            request("DELETE", path)
+    request("DELETE", f"vhosts/{vhost}")
+
+
+def is_at_least_once(arguments: dict[str, Any] | None) -> bool:
+    """Return whether a queue with these arguments has the kind of dead-lettering that can fail."""
+    return (arguments or {}).get("x-dead-letter-strategy") == "at-least-once"
