@@ -303,7 +303,7 @@ def main(parts: list[str], rounds: int, quick: bool, out: Path, yes: bool) -> in
     discovery.require_server(yes)
     with (
         tempfile.TemporaryDirectory(prefix="kit-bench-") as name,
-        Node(Path(name) / "node") as node,
+        Node(Path(name) / "node", stock=True) as node,
     ):
         node.start()
         peers = available(Path(name), yes) if beside_peers else []

@@ -460,7 +460,7 @@ def main(argv: list[str] | None = None) -> int:
         signal.signal(number, signal.default_int_handler)
     with (
         tempfile.TemporaryDirectory(prefix="soak-") as folder,
-        Node(Path(folder, "node")) as node,
+        Node(Path(folder, "node"), stock=True) as node,
     ):
         node.start()
         kit = Kit(node.url, Path(folder, "state"), "0.5,1,2", node=node)

@@ -182,14 +182,16 @@ def shared_node(request, tmp_path_factory):
             yield node
     else:
         request.getfixturevalue("server")
-        with new_node(tmp_path_factory.mktemp("node")) as own, perhaps_relayed(own) as node:
+        folder = tmp_path_factory.mktemp("node")
+        with new_node(folder, stock=True) as own, perhaps_relayed(own) as node:
             yield node
 
 
 @pytest.fixture(scope="session")
 def mortal_node(server, tmp_path_factory):
     """Return a node for the tests that kill, freeze and restart it, one after the other."""
-    with new_node(tmp_path_factory.mktemp("mortal-node")) as own, perhaps_relayed(own) as node:
+    folder = tmp_path_factory.mktemp("mortal-node")
+    with new_node(folder, stock=True) as own, perhaps_relayed(own) as node:
         yield node
 
 

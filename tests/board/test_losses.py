@@ -34,7 +34,7 @@ LEAVE = {"do": "leave"}
 @pytest.fixture(scope="module")
 def board_in_front(server, tmp_path_factory):
     folder = tmp_path_factory.mktemp("in-front")
-    with new_node(folder / "node") as node:
+    with new_node(folder / "node", stock=True) as node:
         kit = Kit(node.url, folder / "state", node=node)
         yield kit, Board(kit)
         kit.close()

@@ -340,7 +340,7 @@ def test_every_question_of_the_page_is_in_the_table():
 @pytest.fixture(scope="module")
 def board(server, tmp_path_factory):
     folder = tmp_path_factory.mktemp("questions")
-    with new_node(folder / "node") as node:
+    with new_node(folder / "node", stock=True) as node:
         kit = Kit(node.url, folder / "state", node=node)
         page = shutil.copytree(BOARD / "page", folder / "page")
         (page / "exposed.js").write_text(EXPOSED, encoding="utf-8")

@@ -27,7 +27,7 @@ class Cluster:
             f"cluster_formation.classic_config.nodes.{number} = kit-{port}@localhost\n"
             for number, port in enumerate(ports, 1))
         self.nodes = [Node(folder / str(port), port, epmd_port=epmd_port,
-                           configuration=configuration)
+                           configuration=configuration, stock=True)
                       for port in ports]
         for node in self.nodes:
             cookie = node.folder / ".erlang.cookie"

@@ -57,7 +57,7 @@ def shared_node() -> Iterator[Node]:
     if folder := os.environ.get(SHARED_NODE):
         yield SharedNode(Path(folder))
     else:
-        with new_node(folder_for_shared_node()) as node:
+        with new_node(folder_for_shared_node(), stock=True) as node:
             yield node
 
 

@@ -31,7 +31,7 @@ def tls_node(server, tmp_path_factory):
     folder = tmp_path_factory.mktemp("tls")
     made = certificates(folder / "certificates", "DNS:localhost")
     port = free_port()
-    with Node(folder / "node", configuration=f"""
+    with Node(folder / "node", stock=True, configuration=f"""
 listeners.ssl.1 = 127.0.0.1:{port}
 ssl_options.cacertfile = {made}/ca.pem
 ssl_options.certfile = {made}/server.pem

@@ -75,7 +75,7 @@ ssl_options.verify = verify_none
         " persistent_term:put(max_message_size, 900)."
     )
     with (
-        new_node(tmp_path / "node", configuration) as node,
+        new_node(tmp_path / "node", configuration, stock=True) as node,
         own_vhost(node, tmp_path) as kit,
         beside_a_team(kit) as team,
     ):

@@ -20,7 +20,7 @@ ROOM = "127.0.0.2"  # its address in the classroom's network
 def teachers_computer(folder: Path) -> Iterator[Kit]:
     if sys.platform == "darwin":
         pytest.skip("macOS has no 127.0.0.2")
-    with pytest.MonkeyPatch.context() as patch, new_node(folder / "node") as own:
+    with pytest.MonkeyPatch.context() as patch, new_node(folder / "node", stock=True) as own:
         patch.setattr(node, "LOCAL_NODE", own.folder)
         patch.setattr(compose, "STATE", folder)
         patch.setattr(store, "FOLDER", folder / "classroom")

@@ -32,7 +32,7 @@ def on_linux(*arguments: str) -> int:
         copy = shutil.copytree(
             ROOT, Path(folder, "mi código"), ignore=shutil.ignore_patterns(*NOT_COPIED)
         )
-        with new_node(folder_for_shared_node()) as node:
+        with new_node(folder_for_shared_node(), stock=True) as node:
             settings = os.environ | {SHARED_NODE: f"Z:{node.folder}", "PYTHONUTF8": "1"}
             settings.pop("PYTHONDONTWRITEBYTECODE", None)  # each start would compile the library
             if not arguments:

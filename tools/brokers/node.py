@@ -81,6 +81,9 @@ class Node:
     Ports that are not given are chosen among the free ones. The ports and the user, who has all
     permissions, are saved in the folder and used again from then on. `configuration` holds more
     lines for rabbitmq.conf. The nodes of a cluster share one `epmd_port`.
+
+    A `stock` node starts without the kit's .erl files, which work around faults of RabbitMQ. The
+    kit's guarantees are tested on such nodes (docs/dev/private-node.md).
     """
 
     def __init__(
@@ -92,6 +95,7 @@ class Node:
         configuration: str = "",
         user: str = "guest",
         password: str = "guest",
+        stock: bool = False,
     ):
         self.folder = Path(folder).resolve()
         self._released_marker = self.folder / "made-room"  # exists while `port` is released
@@ -129,6 +133,7 @@ class Node:
             self.url, self.management_url, timeout_s=HTTP_TIMEOUT_S
         )
         self._configuration = configuration
+        self._has_workarounds = not stock and not WINDOWS
         self._log_offset = 0  # where the latest start begins in the log
         self._process: subprocess.Popen | None = None
 
@@ -400,7 +405,7 @@ class Node:
 
     def _flags_before_boot(self) -> Iterator[str]:
         """Unlike those of _erlang_flags(), these flags run before RabbitMQ boots."""
-        if not WINDOWS:
+        if self._has_workarounds:
             yield f"-eval ({_erlang_function(MODULE_LOADER)})()"
             yield _spawn_flag(DEAD_LETTER_WORKERS, "")
         if self.folder == LOCAL_NODE:  # nobody's own programs use a temporary node
@@ -410,7 +415,7 @@ class Node:
         yield "+sbwt none"
         yield "-kernel inet_dist_use_interface {127,0,0,1}"
         yield f"-rabbit quorum_tick_interval {MAX_COUNT_AGE_MS}"
-        if not WINDOWS:  # it is for the RabbitMQ 3 of Debian and Ubuntu
+        if self._has_workarounds:
             yield _spawn_flag(QUEUE_TICKER, str(MAX_COUNT_AGE_MS))
         if self.has_released_port():
             yield f"-eval catch{self._port_keeper_call()}"
@@ -452,13 +457,13 @@ def local_node() -> Node | None:
 
 
 @contextmanager
-def new_node(folder: Path, configuration: str = "") -> Iterator[Node]:
+def new_node(folder: Path, configuration: str = "", stock: bool = False) -> Iterator[Node]:
     """Yield a started node, and delete it afterwards.
 
     If another program takes one of its ports before it starts, try again with other ports."""
     for attempt in range(1, MAX_START_ATTEMPTS + 1):
         # Closing the node deletes its folder, so the next attempt chooses new ports.
-        with Node(folder, configuration=configuration) as node:
+        with Node(folder, configuration=configuration, stock=stock) as node:
             try:
                 node.start()
             except PortTaken:

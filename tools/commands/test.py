@@ -89,7 +89,7 @@ def run_tests(arguments: Namespace, files: Sequence[str] = ()) -> int:
         return run_pytest(options)
     # Starting a node costs as much as fifty tests, so the workers share one that no test kills.
     console.print_line(discovery.STARTING)
-    with new_node(folder_for_shared_node()) as node:
+    with new_node(folder_for_shared_node(), stock=True) as node:
         require_quorum_queues(node.url, "ejecutar las pruebas")
         if is_quick(arguments) and not arguments.faults:
             parallel = parallel_options(QUICK_WORKERS)
