@@ -2,7 +2,7 @@
 services:
   rabbitmq:
     environment:
-      # El broker de una clase no acepta el usuario del curso, cuya contraseña conocen todos.
+      # El broker de una clase no tiene las cuentas del curso, cuyas contraseñas conocen todos.
       KIT_SERVES_CLASS: "yes"
     ports:
       - "${CLASSROOM_HOST:?la dirección de este equipo en la red del aula}:5672:5672"

@@ -11,8 +11,10 @@ x-nodo: &nodo
     RABBITMQ_DEFAULT_PASS: ${RABBITMQ_PASSWORD:-guest}
     # guest entra también desde fuera del contenedor: de ahí llegan los scripts. Lo que cuenta la página de
     # gestión, y setup_queues.py con ella, tiene un segundo como mucho, en vez de cinco.
+    # Se permiten las colas que no son durables.
     RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS: >-
       -rabbit loopback_users [] -rabbit collect_statistics_interval 1000 -rabbit quorum_tick_interval 1000
+      -rabbit permit_deprecated_features #{transient_nonexcl_queues=>true}
     # La clave con la que los nodos, y rabbitmqctl, se reconocen. Sus puertos (4369 y 25672) no se publican.
     RABBITMQ_ERLANG_COOKIE: ecomarket-cluster
   configs:

@@ -10,16 +10,12 @@ services:
     environment:
       RABBITMQ_DEFAULT_USER: ${RABBITMQ_USER:-guest}
       RABBITMQ_DEFAULT_PASS: ${RABBITMQ_PASSWORD:-guest}
-      # guest entra también desde fuera del contenedor: de ahí llegan los scripts. Lo que cuenta la página de
-      # gestión, y setup_queues.py con ella, tiene un segundo como mucho, en vez de cinco.
+      # guest entra también desde fuera del contenedor: de ahí llegan los scripts. Las cifras de la página de
+      # gestión se renuevan cada segundo, en vez de cada cinco. Se permiten las colas que no son durables.
       RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS: >-
-        -rabbit loopback_users [] -rabbit collect_statistics_interval 1000 -rabbit quorum_tick_interval 1000
-      # Acepta también el usuario del curso, user con la contraseña pass (docs/estudiantes/instalar.md#el-usuario-del-curso).
-      # Solo el servidor tiene la opción -rabbit: rabbitmqctl no carga nada.
-      ERL_AFLAGS: >-
-        -eval 'catch begin {ok, _} = init:get_argument(rabbit),
-        {ok, Module, Code} = compile:file("/kit/course_login.erl", [binary]),
-        code:load_binary(Module, "", Code), Module:enable() end'
+        -rabbit loopback_users []
+        -rabbit collect_statistics_interval 1000 -rabbit quorum_tick_interval 1000
+        -rabbit permit_deprecated_features #{transient_nonexcl_queues=>true}
     ports:
       # Solo este equipo: lo que Docker publica se salta el cortafuegos ufw. Mientras kit.py board está en el
       # puerto 5672, el broker tiene otro.
@@ -27,20 +23,57 @@ services:
       - "127.0.0.1:15672:15672"
     volumes:
       - rabbitmq-data:/var/lib/rabbitmq
-      - ./tools/brokers:/kit:ro
     ulimits:
       # Cada conexión y cada cola ocupan archivos, y los 1024 que Docker puede dar no bastan para una clase grande.
       nofile: 10240
     healthcheck:
-      # Se ejecuta como root, así que espera a que el servidor cree su cookie de Erlang: si la creara
-      # rabbitmq-diagnostics, el servidor no podría leerla (docs/facts.md, broker 42).
+      # El broker está sano cuando sus cuentas están listas, sus puertos contestan y no tiene alarmas.
       # No vale check_local_alarms: en 4.3 ya no comprueba nada (docs/facts.md, broker 34).
-      test: test -s ~/.erlang.cookie && rabbitmq-diagnostics -q check_port_connectivity && rabbitmq-diagnostics -q check_alarms
+      test: test -e /tmp/cuentas-listas && rabbitmq-diagnostics -q check_port_connectivity && rabbitmq-diagnostics -q check_alarms
       interval: 10s
       timeout: 30s
       retries: 12
       start_period: 30s
     restart: unless-stopped
+    # Arranca RabbitMQ y prepara con rabbitmqctl las dos cuentas del curso. Compose convierte cada $$ en un $.
+    command:
+      - bash
+      - -ec
+      - |
+        # Todos conocen esas contraseñas, así que no valen en el broker de una clase ni en uno que has protegido.
+        admite_las_cuentas() {
+          if test -n "$$KIT_SERVES_CLASS" || grep -qx clase <<<"$$vhosts"; then return 1; fi
+          if rabbitmqctl authenticate_user guest guest &>/dev/null; then return 0; fi
+          # No cuenta como tuya la contraseña que el kit le dio a guest para una clase.
+          del_kit=$$(rabbitmqctl list_global_parameters | grep ^kit_guest_password_hash | cut -f2)
+          test -n "$$del_kit" && rabbitmqctl export_definitions - | grep -qF "\"password_hash\":$$del_kit"
+        }
+        crear() {
+          if ! grep -q "^$$1[[:space:]]" <<<"$$usuarios"; then
+            printf '{"users": [{"name": "%s", "password": "%s", "tags": ["management", "kit"]}],
+              "permissions": [{"user": "%s", "vhost": "/", "configure": ".*", "write": ".*", "read": ".*"}]}' \
+              "$$1" "$$2" "$$1" | rabbitmqctl import_definitions
+          fi
+        }
+        # Solo se borra una cuenta que tiene la etiqueta kit y conserva su contraseña.
+        borrar() {
+          if grep -q "^$$1[[:space:]].*[[ ]kit[],]" <<<"$$usuarios" && rabbitmqctl authenticate_user "$$1" "$$2"; then
+            rabbitmqctl delete_user "$$1"
+          fi
+        }
+        preparar_cuentas() {
+          # Si rabbitmqctl creara la cookie de Erlang, el servidor no podría leerla (docs/facts.md, broker 42).
+          until test -s ~/.erlang.cookie && rabbitmqctl await_startup &>/dev/null; do sleep 2; done
+          usuarios=$$(rabbitmqctl list_users --silent)
+          vhosts=$$(rabbitmqctl list_vhosts --silent)
+          if admite_las_cuentas; then accion=crear; else accion=borrar; fi
+          $$accion user pass
+          $$accion ecomarket_user ecomarket_password
+          touch /tmp/cuentas-listas
+        }
+        rm -f /tmp/cuentas-listas
+        preparar_cuentas &
+        exec docker-entrypoint.sh rabbitmq-server
 
   # Los consumidores y el servicio de usuarios, hechos con el Dockerfile. Los demás copian lo que tiene el primero.
   email: &script

@@ -78,6 +78,10 @@ class Broker(ABC):
         Return whether it has stopped."""
 
     @abstractmethod
+    def update_course_accounts(self) -> None:
+        """Create or delete the course's accounts, as accounts.py decides."""
+
+    @abstractmethod
     def restore_class_access(self) -> None:
         """If the broker serves a class, make sure that it is open to it, or print a warning."""
 

@@ -3,8 +3,7 @@
 %% is harmless. node.py evaluates this in a running node and at each start.
 %%
 %% Like guest, Administrator may connect from this computer only. While the board has Port, the new
-%% listener uses the node's inner port (see port_keeper.erl). The course's login is refused from
-%% before the first listener opens until the last one has closed (see course_login.erl).
+%% listener uses the node's inner port (see port_keeper.erl).
 fun(Host, Port, ManagementPort, Administrator, MaxMessageBytes) ->
     Local = {127, 0, 0, 1},
     ManagementRef = fun(Address) -> {classroom_pages, Address, ManagementPort} end,
@@ -25,14 +24,6 @@ fun(Host, Port, ManagementPort, Administrator, MaxMessageBytes) ->
                 Failed -> Close(Host, Current), Failed
             end
         end,
-    RefuseCourseLogin =
-        fun() ->
-            os:putenv("KIT_SERVES_CLASS", "yes"),
-            case rabbit_auth_backend_internal:lookup_user(<<"user">>) of
-                {ok, _} -> ok;  % the connections are those of somebody's own account
-                _ -> rabbit_networking:close_all_user_connections(<<"user">>, "a class has begun")
-            end
-        end,
     Change =
         fun() ->
             Listeners = ranch:info(),
@@ -42,10 +33,6 @@ fun(Host, Port, ManagementPort, Administrator, MaxMessageBytes) ->
             Others = [{Address, Found} || {acceptor, Address, Found} <- maps:keys(Listeners),
                                           Address =/= Local, lists:member(Found, [Current, Port])],
             [Close(Address, Found) || {Address, Found} <- Others, Address =/= Host],
-            case Host of
-                none -> os:unsetenv("KIT_SERVES_CLASS");
-                _ -> RefuseCourseLogin()
-            end,
             application:set_env(rabbit, loopback_users,
                                 [<<"guest">>, unicode:characters_to_binary(Administrator)]),
             application:set_env(rabbit, max_message_size, MaxMessageBytes),

@@ -13,9 +13,10 @@ from pathlib import Path
 from terminal import config, console
 from terminal.config import KitError
 from terminal.urls import AMQP_PORTS, BrokerUrl
+from tools.brokers import accounts
 from tools.brokers.base import Broker, class_closed_warning, public_login
 from tools.brokers.management import management_url_of
-from tools.brokers.node import POLL_S, START_TIMEOUT_S
+from tools.brokers.node import POLL_S, START_TIMEOUT_S, run_ctl
 from tools.brokers.probes import answers_amqp
 from tools.system.files import read_or_empty
 from tools.system.ports import accepts, free_port, is_own_address
@@ -122,6 +123,9 @@ class ComposeBroker(Broker):
         )
         return True
 
+    def update_course_accounts(self) -> None:
+        accounts.update_course_accounts(ctl, (STATE / CLASS_FILE).exists())
+
     def restore_class_access(self) -> None:
         host = read_or_empty(STATE / CLASS_FILE)
         if host and not is_own_address(host):  # run() has left the class's ports out
@@ -130,6 +134,9 @@ class ComposeBroker(Broker):
     def listen_for_class(self, host: str) -> None:
         """Also publish the ports at this address, from now on. With "", stop doing so."""
         if host:
+            # Wait until the container is healthy: before that, it may still create the accounts.
+            self._run("up", "-d", "--wait", "--no-recreate")
+            accounts.update_course_accounts(ctl, serves_class=True)
             (STATE / CLASS_FILE).write_text(host, encoding="utf-8")
         else:
             (STATE / CLASS_FILE).unlink(missing_ok=True)
@@ -227,16 +234,29 @@ def run(*arguments: str) -> str | None:
 def docker_compose(
     arguments: list[str], timeout_s: float, variables: dict[str, str] | None = None
 ) -> str | None:
-    """Run docker compose. Return None on success, else its last lines.
-
-    Compose cannot read UTF-16, and expands a $ in a password. It therefore gets the values of
-    `.env` through its environment, and an empty file to read instead."""
-    command = ["docker", "compose"]
-    environment = {**os.environ, **(variables or {})}
-    if (config.ROOT / ".env").exists():
-        command += ["--env-file", str(EMPTY_ENV)]
-        environment = config.dotenv() | environment
+    """Run docker compose. Return None on success, else its last lines."""
+    command, environment = _command_and_environment()
+    environment |= variables or {}
     return failure_of([*command, *arguments], timeout_s, environment=environment)
+
+
+def ctl(*arguments: str, text: str = "") -> str:
+    """Run rabbitmqctl in the container, and return its output. Raises KitError."""
+    command, environment = _command_and_environment()
+    return run_ctl([*command, "exec", "-T", SERVICE, "rabbitmqctl"], arguments, environment, text)
+
+
+def has_running_container() -> bool:
+    """Return whether this folder's broker runs, also if somebody has started it by hand."""
+    return docker_compose(["exec", "-T", SERVICE, "true"], CHECK_TIMEOUT_S) is None
+
+
+def _command_and_environment() -> tuple[list[str], dict[str, str]]:
+    """Compose cannot read UTF-16, and expands a $ in a password. It therefore gets the values of
+    `.env` through its environment, and an empty file to read instead."""
+    if (config.ROOT / ".env").exists():
+        return ["docker", "compose", "--env-file", str(EMPTY_ENV)], config.dotenv() | os.environ
+    return ["docker", "compose"], dict(os.environ)
 
 
 def engine_problem() -> DockerProblem | None:

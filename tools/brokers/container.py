@@ -18,6 +18,7 @@ from tools.brokers.node import (
     MAX_OPEN_FILES,
     START_TIMEOUT_S,
     STOP_TIMEOUT_S,
+    TRANSIENT_QUEUES,
     NodeError,
 )
 from tools.brokers.probes import answers_amqp
@@ -32,6 +33,7 @@ ERLANG_FLAGS = (
     "-rabbit loopback_users []"  # guest connects from outside the container
     f" -rabbit collect_statistics_interval {MAX_COUNT_AGE_MS}"
     f" -rabbit quorum_tick_interval {MAX_COUNT_AGE_MS}"
+    f" -rabbit permit_deprecated_features {TRANSIENT_QUEUES}"
 )
 
 

@@ -68,6 +68,9 @@ class ExternalBroker(Broker):
 
     start = stop = kill = freeze = thaw = shut_down = _refuse
 
+    def update_course_accounts(self) -> None:
+        """Do nothing: the kit adds no well-known password to somebody else's broker."""
+
     def restore_class_access(self) -> None:
         """Do nothing: its own administrator opens it to the network."""
 

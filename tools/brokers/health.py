@@ -44,6 +44,15 @@ def answers(url: str) -> bool:
         return False
 
 
+def refuses_login(url: str) -> bool:
+    """Return whether a broker answers at this URL, and rejects its user or its password."""
+    try:
+        with connection.connect(config.load({"RABBITMQ_URL": url})):
+            return False
+    except config.KitError as error:
+        return error.code == "login"
+
+
 class HealthCheck:
     """Tells a running broker from a frozen or a stopped one.
 

@@ -6,15 +6,19 @@
 import os
 
 from terminal import config, console
+from terminal.config import KitError
 from terminal.urls import BrokerUrl
-from tools.brokers import compose, discovery
+from tools.brokers import accounts, compose, discovery
 from tools.brokers.base import Broker, NoBroker, display_url, with_placeholder
 from tools.brokers.discovery import MANAGED, configured_url, find_broker
-from tools.brokers.local import start_local_broker
+from tools.brokers.health import refuses_login
+from tools.brokers.local import LocalBroker, start_local_broker
 from tools.brokers.management import management_url_of
-from tools.brokers.node import local_node
+from tools.brokers.node import POLL_S, local_node
+from tools.system.wait import wait_until
 
 THAW_TIMEOUT_S = 10
+IMPORT_TIMEOUT_S = 10  # for the broker to create an account
 
 
 def up(yes: bool) -> Broker | None:
@@ -31,12 +35,43 @@ def up(yes: bool) -> Broker | None:
     if not broker:
         broker = _start(settings.urls[0], yes)
     elif discovery.may_use(broker, yes):
-        console.print_line("Ya hay un broker en marcha; no se cambia nada.")
+        console.print_line("Ya hay un broker en marcha.")
     else:
         return None
+    if isinstance(broker, LocalBroker):  # A container does this by itself, at each start.
+        broker.update_course_accounts()
+    _add_configured_login(broker)
     describe(broker)
     broker.restore_class_access()
     return broker
+
+
+def _add_configured_login(broker: Broker) -> None:
+    """If a broker of the kit refuses the login of the settings, give that login an account."""
+    url = configured_url()
+    login = BrokerUrl(url)
+    if not login.is_local or login.port != BrokerUrl(broker.url).port or not refuses_login(url):
+        return
+    ctl: accounts.Ctl
+    if isinstance(broker, LocalBroker):
+        ctl = broker.node.ctl
+    elif login.port == compose.AMQP_PORT and compose.has_running_container():
+        ctl = compose.ctl
+    else:
+        console.print_line(
+            f"Este broker no acepta al usuario {login.user} con esa contraseña, y el kit solo crea"
+            " cuentas en los suyos: pon en .env una de las que tiene.",
+            "warn",
+        )
+        return
+    try:
+        accounts.add_login(ctl, login.user, login.password)
+        if not wait_until(lambda: not refuses_login(url), IMPORT_TIMEOUT_S, POLL_S):
+            raise KitError(f"El broker sigue sin aceptar al usuario {login.user}: mira su log.")
+    except KitError as error:
+        console.print_line(str(error), "warn")
+    else:
+        console.print_line(f"El broker ya acepta al usuario {login.user}, en el vhost /.", "ok")
 
 
 def _start(url: str, yes: bool) -> Broker:
@@ -75,7 +110,7 @@ def describe(broker: Broker) -> None:
     console.print_line(f"Broker:   {display_url(broker.url)}  ({broker.description})")
     console.print_line(f"Gestión:  {broker.management_url}  ({_account(broker.url)})")
     missing = []
-    if _normalized(configured_url()) != _normalized(broker.url):
+    if not _leads_to(configured_url(), broker):
         missing.append(f"  RABBITMQ_URL={with_placeholder(broker.url)}")
     if broker.management_url != management_url_of(broker.url, config.load()):
         missing.append(f"  RABBITMQ_MANAGEMENT_URL={broker.management_url}")
@@ -93,6 +128,15 @@ def _account(url: str) -> str:
     if broker.user == broker.password == "guest":
         return "usuario guest, contraseña guest"
     return f"usuario {broker.user}; la contraseña, en .env"
+
+
+def _leads_to(url: str, broker: Broker) -> bool:
+    """Return whether a URL means the same as the broker's, or has another login that it accepts."""
+    if _normalized(url) == _normalized(broker.url):
+        return True
+    login = BrokerUrl(url)
+    with_that_login = BrokerUrl(broker.url).with_login(login.user, login.password)
+    return _normalized(url) == _normalized(with_that_login) and not refuses_login(url)
 
 
 def _normalized(url: str) -> tuple:

@@ -6,6 +6,7 @@ from terminal import cli, console
 from terminal.config import KitError
 from terminal.management import PORT_OFFSET
 from terminal.urls import AMQP_PORTS, BrokerUrl
+from tools.brokers import accounts
 from tools.brokers import node as nodes
 from tools.brokers.base import Broker, NoBroker, class_closed_warning, public_login
 from tools.brokers.node import Node, OldData, local_node
@@ -52,6 +53,7 @@ class LocalBroker(Broker):
 
     def start(self) -> None:
         self.node.start()
+        self.update_course_accounts()
         self.restore_class_access()
 
     def stop(self) -> None:
@@ -74,6 +76,12 @@ class LocalBroker(Broker):
             " bórrala para empezar de cero."
         )
         return True
+
+    def update_course_accounts(self) -> None:
+        try:
+            accounts.update_course_accounts(self.node.ctl, bool(self.node.class_host))
+        except KitError as error:  # The node is of use without them.
+            console.print_line(f"No se han comprobado las cuentas del curso. {error}", "warn")
 
     def restore_class_access(self) -> None:
         # The node opens the class by itself when it starts, but cannot report a failure. Repeating

@@ -98,7 +98,8 @@ class Administrator:
         return ConfigError(
             f"{self.user} no es administrador del broker de {self.address}, o la"
             " contraseña es otra: pon en RABBITMQ_URL el enlace de un administrador,"
-            " como amqp://usuario:contraseña@servidor:5672/%2F."
+            " como amqp://usuario:contraseña@servidor:5672/%2F. Con docker compose, ponlo en"
+            " RABBITMQ_USER y RABBITMQ_PASSWORD."
         )
 
 

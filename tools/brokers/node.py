@@ -16,15 +16,16 @@ import shutil
 import signal
 import socket
 import subprocess
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
+from terminal import config
 from terminal.cli import EXIT_NO_BROKER
 from terminal.config import ROOT, KitError
 from terminal.management import ManagementClient
 from terminal.urls import BrokerUrl
-from tools.brokers import epmd, portable
+from tools.brokers import accounts, epmd, portable
 from tools.brokers.install import find_server
 from tools.brokers.probes import answers_amqp
 from tools.system import processes
@@ -36,6 +37,7 @@ LOCAL_NODE = ROOT / ".state" / "broker"  # the folder of the node of `kit.py bro
 START_TIMEOUT_S = 180  # a start needs about 10 s of CPU, which a busy machine gives slowly
 STOP_TIMEOUT_S = 60
 HTTP_TIMEOUT_S = 30
+CTL_TIMEOUT_S = 120
 BOARD_TIMEOUT_S = 10  # for the board to close the port of a node that has stopped
 POLL_S = 0.1
 MAX_START_ATTEMPTS = 4  # of a new node whose ports are taken
@@ -44,6 +46,9 @@ MAX_START_ATTEMPTS = 4  # of a new node whose ports are taken
 MAX_OPEN_FILES = 10_240
 MAX_COUNT_AGE_MS = 1000  # of the message counts read with disable_stats and enable_queue_totals
 MAX_CLASS_MESSAGE_BYTES = 1_048_576  # the kit's own messages have at most 256 KiB
+# This permits a plain queue_declare("x") (docs/facts.md, broker 17). It is not in rabbitmq.conf,
+# because a RabbitMQ that does not know a setting of that file does not start.
+TRANSIENT_QUEUES = "#{transient_nonexcl_queues=>true}"
 PORT_USES = {
     "port": "AMQP",
     "management": "página de gestión",
@@ -55,7 +60,6 @@ ERLANG_ADDRESS = re.compile(r"\{(\d+),(\d+),(\d+),(\d+)\}")
 WINDOWS = os.name == "nt"
 PORT_KEEPER = Path(__file__).with_name("port_keeper.erl")
 CLASS_LISTENER = Path(__file__).with_name("class_listener.erl")
-COURSE_LOGIN = Path(__file__).with_name("course_login.erl")
 QUEUE_TICKER = Path(__file__).with_name("queue_ticker.erl")
 DEAD_LETTER_WORKERS = Path(__file__).with_name("dead_letter_workers.erl")
 MODULE_LOADER = Path(__file__).with_name("module_loader.erl")
@@ -133,6 +137,7 @@ class Node:
             self.url, self.management_url, timeout_s=HTTP_TIMEOUT_S
         )
         self._configuration = configuration
+        self._is_stock = stock
         self._has_workarounds = not stock and not WINDOWS
         self._log_offset = 0  # where the latest start begins in the log
         self._process: subprocess.Popen | None = None
@@ -242,26 +247,11 @@ class Node:
         if not keep_data:
             shutil.rmtree(self.folder, ignore_errors=True)
 
-    def ctl(self, *args: str, timeout: float = 120) -> str:
+    def ctl(self, *args: str, text: str = "", timeout: float = CTL_TIMEOUT_S) -> str:
         """Run `rabbitmqctl ARGS` on this node and return its output. Raises NodeError."""
         server = _server()
-        command = [str(server.with_name("rabbitmqctl" + server.suffix)), *args]
-        try:
-            done = subprocess.run(
-                command,
-                env=self._environment(),
-                stdin=subprocess.DEVNULL,
-                capture_output=True,
-                text=True,
-                encoding="utf-8",
-                errors="replace",
-                timeout=timeout,
-            )
-        except subprocess.TimeoutExpired:
-            raise NodeError(f"rabbitmqctl {args[0]} no contestó en {timeout:g} s.") from None
-        if done.returncode != 0:
-            raise NodeError(f"rabbitmqctl {args[0]}: {done.stderr or done.stdout}")
-        return done.stdout
+        program = str(server.with_name("rabbitmqctl" + server.suffix))
+        return run_ctl([program], args, self._environment(), text, timeout)
 
     def log(self) -> str:
         """Return the whole text of the broker's log."""
@@ -305,6 +295,8 @@ class Node:
         """Also listen at this address, now and after each start. With "", stop doing so.
 
         Raises PortTaken or KitError."""
+        if host:
+            accounts.update_course_accounts(self.ctl, serves_class=True)
         arguments = self._class_listener_arguments(host)
         answer = self.ctl("eval", f"({_erlang_function(CLASS_LISTENER)})({arguments}).")
         if "eaddrinuse" in answer:
@@ -334,8 +326,6 @@ class Node:
         self._log_offset = len(self.log())
         processes.raise_open_file_limit(MAX_OPEN_FILES)  # the node inherits it
         environment = self._environment() | {"ERL_AFLAGS": " ".join(self._flags_before_boot())}
-        if self.class_host:  # class_listener.erl sets it too, but only when the node has booted
-            environment["KIT_SERVES_CLASS"] = "yes"
         with open(self.folder / "console.log", "wb") as console:
             process = subprocess.Popen(
                 [str(server)],
@@ -359,11 +349,14 @@ class Node:
             encoding="utf-8",
         )
         # The login goes here because rabbitmq.conf cannot express every character of a password.
-        (self.folder / "advanced.config").write_text(
-            f"[{{rabbit, [{{default_user, {_erlang_binary(self._user)}}},"
-            f" {{default_pass, {_erlang_binary(self._password)}}}]}}].\n",
-            encoding="utf-8",
-        )
+        advanced = {
+            "default_user": _erlang_binary(self._user),
+            "default_pass": _erlang_binary(self._password),
+        }
+        if not self._is_stock:
+            advanced["permit_deprecated_features"] = TRANSIENT_QUEUES
+        terms = ", ".join(f"{{{name}, {value}}}" for name, value in advanced.items())
+        (self.folder / "advanced.config").write_text(f"[{{rabbit, [{terms}]}}].\n", "utf-8")
         if not WINDOWS:
             self._resolver_file.write_text(_resolver_configuration(), encoding="utf-8")
 
@@ -408,8 +401,6 @@ class Node:
         if self._has_workarounds:
             yield f"-eval ({_erlang_function(MODULE_LOADER)})()"
             yield _spawn_flag(DEAD_LETTER_WORKERS, "")
-        if self.folder == LOCAL_NODE:  # nobody's own programs use a temporary node
-            yield _enable_flag(COURSE_LOGIN)
 
     def _erlang_flags(self) -> Iterator[str]:
         yield "+sbwt none"
@@ -449,6 +440,32 @@ class Node:
         texts = (ERROR_PREFIX.sub("", line).strip() for line in errors or reversed(lines))
         # Skip banners such as "BOOT FAILED".
         return next((text for text in texts if any(map(str.islower, text))), "sin log")
+
+
+def run_ctl(
+    program: list[str],
+    arguments: Sequence[str],
+    environment: dict[str, str],
+    text: str = "",
+    timeout: float = CTL_TIMEOUT_S,
+) -> str:
+    """Run a rabbitmqctl with `text` as its input, and return its output. Raises NodeError."""
+    try:
+        done = subprocess.run(
+            [*program, *arguments],
+            cwd=config.ROOT,
+            env=environment,
+            input=text,
+            capture_output=True,
+            encoding="utf-8",
+            errors="replace",
+            timeout=timeout,
+        )
+    except subprocess.TimeoutExpired:
+        raise NodeError(f"rabbitmqctl {arguments[0]} no contestó en {timeout:g} s.") from None
+    if done.returncode != 0:
+        raise NodeError(f"rabbitmqctl {arguments[0]}: {done.stderr or done.stdout}")
+    return done.stdout
 
 
 def local_node() -> Node | None:
@@ -515,13 +532,6 @@ def _server() -> Path:
 def _spawn_flag(file: Path, arguments: str) -> str:
     """Return the flag that runs the function in an .erl file in a process of its own."""
     return f"-eval spawn(erlang,apply,[{_erlang_function(file)},[{arguments}]])"
-
-
-def _enable_flag(file: Path) -> str:
-    """Return the flag that compiles the module in an .erl file and calls its enable()."""
-    compiled = f"compile:file({_erlang_string(str(file))},[binary])"
-    enable = "fun({ok,Module,Code})->code:load_binary(Module,[],Code),Module:enable()end"
-    return f"-eval catch({enable})({compiled})"
 
 
 def _erlang_function(file: Path) -> str:

@@ -9,6 +9,7 @@ from terminal import cli, config, console
 from terminal.config import KitError, Settings, endpoints
 from terminal.urls import LOCAL_HOSTS, BrokerUrl, url_host
 from tools.brokers import lifecycle
+from tools.brokers.accounts import GUEST_HASH_PARAMETER
 from tools.brokers.base import Broker, NoBroker
 from tools.brokers.compose import ComposeBroker
 from tools.brokers.discovery import Source, find_broker
@@ -119,10 +120,10 @@ def change_guest_password(administrator: Administrator) -> None:
         f"El usuario guest tiene ahora otra contraseña, que está en {file}: los"
         " scripts de esta carpeta la usan solos."
     )
-    # This tells course_login.erl that no person chose the password, for when the class has ended.
+    # This records that no person chose the password, for when the class has ended.
     guest = Administrator(url, administrator.address, config.load())
     password_hash = guest.request("GET", "users/guest")["password_hash"]
-    guest.request("PUT", "global-parameters/kit_guest_password_hash", {"value": password_hash})
+    guest.request("PUT", f"global-parameters/{GUEST_HASH_PARAMETER}", {"value": password_hash})
 
 
 def _on_this_computer(

@@ -117,6 +117,7 @@ def delete(target: ClassBroker, administrator: Administrator, contents: Inventor
     for user in contents.users:
         administrator.request("DELETE", f"users/{segment(user)}")
     store.delete()
+    target.broker.update_course_accounts()
 
 
 def _names_of_others(administrator: Administrator, existing: Classroom | None) -> set[str]:

@@ -92,7 +92,8 @@ class Refusal(NamedTuple):
             user, password = login
             return Explanation(
                 f"{opening} el usuario o la contraseña no valen. Escribe el usuario «{user}» y la"
-                f" contraseña «{password}»."
+                f" contraseña «{password}». Para usar los de tu programa, ponlos en el .env del kit"
+                " (RABBITMQ_USER y RABBITMQ_PASSWORD) y ejecuta ahí python kit.py broker up."
             )
         reported = re.search(DIFFERENT_QUEUE, reply_text)
         if not (declaration and reported) or topology.problem:
