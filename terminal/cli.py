@@ -14,7 +14,7 @@ from functools import partial
 from pathlib import Path
 from typing import NoReturn
 
-from terminal import config, console, gone, problems, stopping, windows
+from terminal import _moved_venv, config, console, gone, problems, stopping, windows
 from common.errors import NotConfirmed
 from terminal.argparse_spanish import argparse_in_spanish, flag_meant
 from terminal.listening import listen
@@ -85,6 +85,8 @@ def _before_run(kind, error, traceback) -> None:
     message = INTERRUPTED if stopped else ""
     if isinstance(error, ModuleNotFoundError):
         message = MISSING.get(error.name or "", "")
+    if message == NO_PACKAGES:
+        message = _moved_venv.explanation(config.ROOT / ".venv") or message
     message = message or old_pika()
     if not message:
         return gone.explain(kind, error, traceback)
