@@ -64,6 +64,8 @@ def pytest_configure(config):
     signal.signal(signal.SIGINT, signal.default_int_handler)
     if not WINDOWS:
         signal.signal(signal.SIGHUP, signal.SIG_DFL)
+        # With this handler, a run that is ended from outside still tears down its fixtures.
+        signal.signal(signal.SIGTERM, signal.default_int_handler)
     # No test may touch the container or the volume of the developer's own `docker compose up`.
     os.environ["COMPOSE_PROJECT_NAME"] = f"kit-test-{os.getpid()}"
 

@@ -29,7 +29,9 @@ class Cluster:
         self.nodes = [Node(folder / str(port), port, epmd_port=epmd_port,
                            configuration=configuration, stock=True)
                       for port in ports]
+        self._temporary_nodes = ExitStack()
         for node in self.nodes:
+            self._temporary_nodes.enter_context(node)
             cookie = node.folder / ".erlang.cookie"
             cookie.write_text(COOKIE)
             cookie.chmod(0o400)
@@ -72,8 +74,7 @@ class Cluster:
         self._relays.close()
         for node in self.nodes:
             node.kill()
-        for node in self.nodes:
-            node.close()
+        self._temporary_nodes.close()
 
 
 def scene_on(cluster: Cluster, vhost: str, folder: Path) -> Scene:

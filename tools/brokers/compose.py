@@ -248,7 +248,8 @@ def ctl(*arguments: str, text: str = "") -> str:
 
 def has_running_container() -> bool:
     """Return whether this folder's broker runs, also if somebody has started it by hand."""
-    return docker_compose(["exec", "-T", SERVICE, "true"], CHECK_TIMEOUT_S) is None
+    is_published = accepts("127.0.0.1", AMQP_PORT)
+    return is_published and docker_compose(["exec", "-T", SERVICE, "true"], CHECK_TIMEOUT_S) is None
 
 
 def _command_and_environment() -> tuple[list[str], dict[str, str]]:

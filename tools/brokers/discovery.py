@@ -35,7 +35,7 @@ from tools.brokers.health import answers
 from tools.brokers.install import find_server, install_rabbitmq
 from tools.brokers.local import LocalBroker
 from tools.brokers.management import management_url_of
-from tools.brokers.node import local_node, new_node
+from tools.brokers.node import local_node, new_node, refuse_stray_node
 from tools.brokers.probes import answers_amqp
 from tools.brokers.vhosts import isolated_url
 from tools.system.packages import has_apt, has_brew
@@ -91,6 +91,7 @@ def find_broker(
 
 def _candidates(source: Source, settings: Settings | None) -> Iterator[Broker]:
     if source is Source.LOCAL:
+        refuse_stray_node()
         node = local_node()
         if node and node.running:
             yield LocalBroker(node)

@@ -14,7 +14,7 @@ from tools.brokers.discovery import MANAGED, configured_url, find_broker
 from tools.brokers.health import refuses_login
 from tools.brokers.local import LocalBroker, start_local_broker
 from tools.brokers.management import management_url_of
-from tools.brokers.node import POLL_S, local_node
+from tools.brokers.node import POLL_S, local_node, stray_node
 from tools.system.wait import wait_until
 
 THAW_TIMEOUT_S = 10
@@ -97,10 +97,21 @@ def is_up() -> bool:
 
 def down() -> bool:
     """Stop the broker that up() started, and no other. Return False if it did not stop."""
+    if stray := stray_node():
+        # A clean shutdown would write to the folder that is gone.
+        stray.close(keep_data=True)
+        console.print_line("Nodo parado; su carpeta se había borrado o movido con él en marcha.")
+        return True
     if broker := find_broker(MANAGED, must_answer=False):
         return broker.shut_down()
     if node := local_node():
         node.close(keep_data=True)  # a node that was killed leaves its epmd running
+    if compose.has_running_container():
+        console.print_line(
+            "El broker de docker compose sigue en marcha, porque no consta que lo arrancara kit.py"
+            " broker up: páralo con docker compose down."
+        )
+        return True
     console.print_line("No hay nada que parar: ningún broker de kit.py broker up está en marcha.")
     return True
 

@@ -9,7 +9,7 @@ from terminal.urls import AMQP_PORTS, BrokerUrl
 from tools.brokers import accounts
 from tools.brokers import node as nodes
 from tools.brokers.base import Broker, NoBroker, class_closed_warning, public_login
-from tools.brokers.node import Node, OldData, local_node
+from tools.brokers.node import MovedData, Node, OldData, local_node, refuse_stray_node
 from tools.brokers.probes import answers_amqp
 from tools.system.ports import free_port
 
@@ -96,12 +96,19 @@ class LocalBroker(Broker):
 def start_local_broker(url: str, yes: bool) -> LocalBroker:
     """Start the node. If there is none yet, create it with the login and the port of `url`.
 
-    If an older RabbitMQ wrote its data, offer to set that data aside and create a new node."""
+    If RabbitMQ cannot read its data, offer to set that data aside and create a new node."""
+    refuse_stray_node()
     try:
         return _start(local_node() or _create_node(url))
     except OldData:
-        _set_data_aside(yes)
-        return _start(_create_node(url))
+        console.print_line(
+            f"Los datos de {nodes.LOCAL_NODE} son de un RabbitMQ más antiguo, y el de ahora no los"
+            " lee. Para leerlos hace falta el RabbitMQ de antes."
+        )
+    except MovedData as error:
+        console.print_line(str(error))
+    _set_data_aside(yes)
+    return _start(_create_node(url))
 
 
 def _create_node(url: str) -> Node:
@@ -129,18 +136,15 @@ def _set_data_aside(yes: bool) -> None:
     Quorum queues store their own path, so the data is readable only under its original name."""
     folder = nodes.LOCAL_NODE
     backup = folder.with_name(time.strftime("broker-%Y%m%d-%H%M%S"))
-    console.print_line(
-        f"Los datos de {folder} son de un RabbitMQ más antiguo, y el de ahora no los lee."
-    )
     if not yes and not cli.confirm(
         f"¿Apartarlos en {backup.name}, sin borrar nada, y empezar con un broker vacío?"
     ):
         raise NoBroker(
             "No se ha cambiado nada. Para empezar con un broker vacío: python kit.py"
-            " broker up --yes. Para leer esos datos hace falta el RabbitMQ de antes."
+            " broker up --yes."
         )
     folder.rename(backup)
     console.print_line(
-        f"Quedan en {backup}; bórrala cuando no te haga falta. Para leerlos hace"
-        " falta el RabbitMQ de antes, y que la carpeta tenga otra vez su nombre."
+        f"Quedan en {backup}; bórrala cuando no te haga falta. Para leerlos, esa carpeta tiene"
+        f" que llamarse otra vez {folder.name}."
     )

@@ -16,6 +16,7 @@ import shutil
 import signal
 import socket
 import subprocess
+import sys
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -27,6 +28,7 @@ from terminal.management import ManagementClient
 from terminal.urls import BrokerUrl
 from tools.brokers import accounts, epmd, portable
 from tools.brokers.install import find_server
+from tools.brokers.node_folder import former_folder, home_folder, runtime_folder
 from tools.brokers.probes import answers_amqp
 from tools.system import processes
 from tools.system.files import read_or_empty
@@ -79,6 +81,10 @@ class OldData(NodeError):
     """An older RabbitMQ wrote the node's data, and the installed one cannot read it."""
 
 
+class MovedData(NodeError):
+    """The node's data was written in another folder, and the installed RabbitMQ needs it there."""
+
+
 class Node:
     """One RabbitMQ node, stored in `folder`.
 
@@ -105,6 +111,7 @@ class Node:
         self._released_marker = self.folder / "made-room"  # exists while `port` is released
         self._class_host_file = self.folder / "class-host"
         self._resolver_file = self.folder / "inetrc"
+        self._started_in_file = self.folder / "started-in"
         self._legacy_start_call = self.folder / "at-start.erl"
         ports_file = self.folder / "ports.json"
         if ports_file.exists():
@@ -143,18 +150,42 @@ class Node:
         self._process: subprocess.Popen | None = None
 
     def __enter__(self) -> "Node":
+        """Make this a temporary node: it is deleted with the block, or if this program dies."""
+        self._reaper = subprocess.Popen(
+            [sys.executable, "-m", "tools.brokers._reaper", str(self.folder)],
+            cwd=ROOT,
+            stdin=subprocess.PIPE,
+            stdout=subprocess.DEVNULL,
+            stderr=subprocess.DEVNULL,
+            **processes.own_group(outlives_terminal=True),
+        )
         return self
 
     def __exit__(self, *_: object) -> None:
         self.close()
+        with self._reaper:
+            processes.kill(self._reaper.pid)
+
+    @property
+    def started_in(self) -> Path:
+        """The path that the node's folder had at its latest start."""
+        return Path(read_or_empty(self._started_in_file) or self.folder)
+
+    @property
+    def is_copy(self) -> bool:
+        """Whether this folder was copied from another, to which its saved process belongs."""
+        original = self.started_in
+        if not os.path.exists(original / "ports.json") or not self.folder.exists():
+            return False
+        return not original.samefile(self.folder) and _read_pid(original) == _read_pid(self.folder)
 
     @property
     def pid(self) -> int | None:
         """The id of the node's process and process group, or None if it has exited."""
         if self._process is not None and self._process.poll() is None:
             return self._process.pid
-        pid = int(read_or_empty(self.folder / "pid") or 0)
-        return pid if pid and processes.exists(pid) else None
+        pid = _read_pid(self.folder)
+        return pid if pid and processes.exists(pid) and not self.is_copy else None
 
     @property
     def running(self) -> bool:
@@ -170,20 +201,21 @@ class Node:
     def start(self, timeout: float = START_TIMEOUT_S) -> None:
         """Start the node, or thaw it if it runs, and return when it answers an AMQP handshake.
 
-        Raises NodeError, PortTaken or OldData.
+        Raises NodeError, PortTaken, OldData or MovedData.
         """
         if self.running:
             self.thaw()
         else:
+            self.check_folder()
             self.check_ports()
             self._process = self._spawn()
         if not self.answers_within(timeout):
             self.kill()
             self.check_ports()  # another program may have taken one in the meantime
             error = self._first_error()
+            log = self.folder / ("broker.log" if self.log()[self._log_offset :] else "console.log")
             raise _error_class(error)(
-                f"El nodo privado de RabbitMQ no arrancó: {error} (log:"
-                f" {self.folder / 'broker.log'})"
+                f"El nodo privado de RabbitMQ no arrancó: {error} (log: {log})"
             )
 
     def answers_within(self, timeout: float) -> bool:
@@ -197,6 +229,15 @@ class Node:
 
         wait_until(answers_or_has_exited, timeout, POLL_S)
         return has_answered
+
+    def check_folder(self) -> None:
+        """Raise MovedData if this stopped node would use the data of another folder."""
+        if former := former_folder(self.folder):
+            raise MovedData(
+                f"Los datos del broker se crearon en {former}, y esta versión de RabbitMQ solo los"
+                " lee allí. Para conservar sus mensajes, usa la carpeta original del kit, o"
+                " devuélvele a esta su nombre y su lugar de antes."
+            )
 
     def check_ports(self) -> None:
         """Raise PortTaken if another program uses a port of this stopped node."""
@@ -243,7 +284,9 @@ class Node:
     def close(self, keep_data: bool = False) -> None:
         """Kill the node and its epmd. Delete its folder unless `keep_data` is set."""
         self.kill()
-        epmd.stop(self._ports["epmd"])
+        if not self.is_copy:
+            epmd.stop(self._ports["epmd"])
+        shutil.rmtree(runtime_folder(self.folder), ignore_errors=True)
         if not keep_data:
             shutil.rmtree(self.folder, ignore_errors=True)
 
@@ -320,12 +363,15 @@ class Node:
 
     def _spawn(self) -> subprocess.Popen:
         server = _server()
+        is_kept = self.folder == LOCAL_NODE.resolve()
         self._write_configuration()
         with suppress(OSError):  # Erlang rejects a cookie that others can read, as after a copy
             (self.folder / ".erlang.cookie").chmod(0o600)
         self._log_offset = len(self.log())
         processes.raise_open_file_limit(MAX_OPEN_FILES)  # the node inherits it
         environment = self._environment() | {"ERL_AFLAGS": " ".join(self._flags_before_boot())}
+        (self.folder / "data").mkdir(exist_ok=True)
+        self._started_in_file.write_text(str(self.folder), encoding="utf-8")
         with open(self.folder / "console.log", "wb") as console:
             process = subprocess.Popen(
                 [str(server)],
@@ -334,9 +380,14 @@ class Node:
                 stdin=subprocess.DEVNULL,
                 stdout=console,
                 stderr=subprocess.STDOUT,
-                **processes.own_group(outlives_terminal=self.folder == LOCAL_NODE),
+                **processes.own_group(outlives_terminal=is_kept),
             )
         (self.folder / "pid").write_text(str(process.pid), encoding="utf-8")
+        if is_kept:  # With these copies, stray_node() finds the node after its folder is deleted.
+            runtime = runtime_folder(self.folder)
+            runtime.mkdir(mode=0o700, exist_ok=True)
+            for name in "ports.json", "pid":
+                shutil.copyfile(self.folder / name, runtime / name)
         return process
 
     def _write_configuration(self) -> None:
@@ -369,13 +420,14 @@ class Node:
         if self._resolver_file.exists():  # not on Windows, nor if an earlier release started it
             inherited["ERL_INETRC"] = str(self._resolver_file)
         folder = self.folder
+        home = home_folder(folder)
         return {
             **inherited,
             **portable.environment(),
             # Erlang stores its cookie in the home folder.
-            "HOME": str(folder),
-            "HOMEDRIVE": folder.drive,
-            "HOMEPATH": str(folder)[len(folder.drive) :],
+            "HOME": str(home),
+            "HOMEDRIVE": home.drive,
+            "HOMEPATH": str(home)[len(home.drive) :],
             "RABBITMQ_NODENAME": f"{self.name}@localhost",
             "RABBITMQ_NODE_IP_ADDRESS": "127.0.0.1",
             "RABBITMQ_NODE_PORT": str(self.inner_port if self.has_released_port() else self.port),
@@ -473,6 +525,28 @@ def local_node() -> Node | None:
     return Node(LOCAL_NODE) if (LOCAL_NODE / "ports.json").exists() else None
 
 
+def stray_node() -> Node | None:
+    """Return the node of `kit.py broker up` if it runs, and its folder was deleted or moved."""
+    runtime = runtime_folder(LOCAL_NODE)
+    is_whole = all((LOCAL_NODE / name).exists() for name in ("ports.json", "data"))
+    pid = _read_pid(runtime)
+    if pid and not (is_whole and pid == _read_pid(LOCAL_NODE)) and Node(runtime).running:
+        return Node(runtime)
+    node = local_node()
+    has_moved = node and not os.path.exists(node.started_in / "ports.json")
+    return node if node and has_moved and node.running else None
+
+
+def refuse_stray_node() -> None:
+    """Raise NodeError if there is a stray_node(): it still answers, but cannot store anything."""
+    if node := stray_node():
+        raise NodeError(
+            f"El nodo privado de RabbitMQ (proceso {node.pid}) sigue en marcha, pero su carpeta se"
+            " ha borrado o movido, y ya no puede guardar mensajes: páralo con python kit.py broker"
+            " down, y arráncalo de nuevo."
+        )
+
+
 @contextmanager
 def new_node(folder: Path, configuration: str = "", stock: bool = False) -> Iterator[Node]:
     """Yield a started node, and delete it afterwards.
@@ -491,15 +565,24 @@ def new_node(folder: Path, configuration: str = "", stock: bool = False) -> Iter
             return
 
 
-def _read_ports(file: Path) -> dict:
+def _read_pid(folder: Path) -> int:
+    """Return the saved process id, or 0 if its file is missing or damaged."""
     try:
-        return json.loads(file.read_text(encoding="utf-8"))
-    except ValueError:
-        # Do not choose new ports: the node's name, and so its data, depends on its port.
-        raise NodeError(
-            f"{file} está dañado, quizá por un apagón o un disco lleno: cambia el"
-            " nombre de su carpeta y el kit creará un broker vacío."
-        ) from None
+        return int((folder / "pid").read_text(encoding="utf-8"))
+    except (OSError, ValueError):
+        return 0
+
+
+def _read_ports(file: Path) -> dict:
+    with suppress(ValueError, LookupError, TypeError):
+        saved = json.loads(file.read_text(encoding="utf-8"))
+        if all(isinstance(saved[name], int) for name in PORT_USES):
+            return saved
+    # Do not choose new ports: the node's name, and so its data, depends on its port.
+    raise NodeError(
+        f"{file} está dañado, quizá por un apagón o un disco lleno: cambia el"
+        " nombre de su carpeta y el kit creará un broker vacío."
+    )
 
 
 def _resolver_configuration() -> str:

@@ -42,6 +42,7 @@ NO_FAULTS = "No se han ejecutado las pruebas que matan procesos y brokers (--fau
 
 def run(arguments: Namespace) -> int:
     """Run pytest and return its exit code."""
+    discovery.stop_it_on_signals()
     if arguments.changed:
         return run_changed(arguments)
     code = run_tests(arguments)
@@ -172,3 +173,7 @@ def run_pytest(options: list[str], variables: dict[str, str] | None = None) -> i
     except KeyboardInterrupt:
         process.wait()  # pytest also receives the Ctrl-C, and stops its brokers
         return cli.EXIT_INTERRUPTED
+    except SystemExit:  # SIGTERM or SIGHUP, which may have reached only this process
+        process.terminate()
+        process.wait()
+        raise

@@ -2,6 +2,8 @@
 
 import os
 import tempfile
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 from terminal import console
@@ -30,3 +32,18 @@ def write_private(file: Path, text: str) -> None:
             raise
     except OSError as error:
         raise KitError(f"No se puede escribir {file}: {console.reason(error)}.") from None
+
+
+@contextmanager
+def explaining_errors_in(folder: Path) -> Iterator[None]:
+    """Turn an OSError about anything in this folder into a KitError that names the file."""
+    try:
+        yield
+    except OSError as error:
+        file = Path(str(error.filename))
+        if not file.is_relative_to(folder):
+            raise
+        raise KitError(
+            f"No se puede usar {file} ({console.reason(error)}): revisa los permisos y el espacio"
+            " libre, o cambia el nombre de lo que esté en su lugar, y repite la orden."
+        ) from None

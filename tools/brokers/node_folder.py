@@ -1,0 +1,68 @@
+"""What a private node needs to know about its folder, which people rename, copy and delete.
+
+Standard library only.
+"""
+
+import hashlib
+import os
+import re
+import sys
+import tempfile
+from contextlib import suppress
+from pathlib import Path
+
+from terminal.config import KitError
+
+OPEN_TO_OTHERS = 0o077
+# Erlang writes a path as text or, if it has unusual characters, as a list of their numbers.
+STORED_PATH = re.compile(r'\bdata_dir =>\s*(?:"(.+)"|\[([\d,\s]+)\])')
+
+
+def runtime_folder(folder: Path) -> Path:
+    """Return a folder outside the kit for the node of `folder`. It may not exist. Raises KitError.
+
+    It holds what must outlast a deletion of `folder`, and what must be private on any disk."""
+    user_id = 0 if sys.platform == "win32" else os.getuid()  # Windows reports 0 as every owner.
+    digest = hashlib.sha256(os.fsencode(f"{user_id} {folder.resolve()}")).hexdigest()
+    runtime = Path(tempfile.gettempdir(), f"kit-node-{digest[:16]}")
+    with suppress(FileNotFoundError):
+        if runtime.lstat().st_uid != user_id:
+            raise KitError(f"La carpeta {runtime} es de otro usuario: pide que la borre.")
+    return runtime
+
+
+def home_folder(folder: Path) -> Path:
+    """Return the folder for Erlang's cookie. Erlang refuses a cookie that others can read."""
+    if os.name == "nt" or _keeps_files_private(folder):
+        return folder
+    runtime = runtime_folder(folder)
+    runtime.mkdir(mode=0o700, exist_ok=True)
+    return runtime
+
+
+def _keeps_files_private(folder: Path) -> bool:
+    """Return False on a disk that ignores chmod, such as a USB stick or a shared folder."""
+    with tempfile.NamedTemporaryFile(dir=folder) as trial:
+        return not os.stat(trial.name).st_mode & OPEN_TO_OTHERS
+
+
+def former_folder(folder: Path) -> Path | None:
+    """Return the other folder in which this node's queues would look for their messages, if any.
+
+    On an old RabbitMQ, each quorum queue stores its absolute path (docs/facts.md, broker 50)."""
+    for file in folder.glob("data/*/quorum/*/*/config"):
+        if match := STORED_PATH.search(file.read_text(encoding="latin-1")):
+            former = Path(_decoded(*match.groups())).parents[3]
+            if not (os.path.exists(former) and former.samefile(folder)):
+                return former
+    return None
+
+
+def _decoded(text: str | None, numbers: str) -> str:
+    if text is None:
+        path = "".join(chr(int(number)) for number in numbers.split(","))
+    else:
+        path = re.sub(r"\\(.)", r"\1", text)
+    with suppress(UnicodeError):  # Depending on the locale, these characters are bytes of UTF-8.
+        return path.encode("latin-1").decode()
+    return path
