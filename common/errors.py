@@ -52,8 +52,8 @@ class Stopped(FatalError):
 class BrokerUnavailable(FatalError):
     """The broker cannot be reached, so trying again later may help.
 
-    The code is "unreachable" if no broker answers, and "lost" if the connection broke. `urls` holds
-    the URLs of the settings, including their passwords.
+    The code is "unreachable" if no connection became usable, and "lost" if the connection broke.
+    `urls` holds the URLs of the settings, including their passwords.
     """
 
     exit_code = 69

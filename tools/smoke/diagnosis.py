@@ -102,7 +102,8 @@ def of_step(error: BaseException, troubles: Troubles, alarm: str) -> Finding:
         return Finding(FAILED, "timeout", "una cola no admite la copia del mensaje", READ_THE_LOG)
     if isinstance(error, TimeoutError | NotConfirmed):
         return Finding(FAILED, "timeout", "el broker no completó este paso a tiempo", READ_THE_LOG)
-    return Finding(FAILED, "lost", problems.describe(error), READ_THE_LOG)
+    advice = problems.advice(error) if problems.needs_restart(error) else READ_THE_LOG
+    return Finding(FAILED, "lost", problems.describe(error), advice)
 
 
 def of_old_broker(greeting: Greeting) -> Finding:
