@@ -52,10 +52,9 @@ def refuse_under_delivery_limit(settings: Settings) -> bool:
                     raise ConfigError(
                         f"La {console.clean(setting.source)} pone delivery-limit ="
                         f" {setting.value} en {queue.name}, y en este RabbitMQ cada mirada cuenta"
-                        " como una entrega: mirar acabaría borrando mensajes. Excluye esa cola de"
-                        " la política. Mientras tanto, python setup_queues.py --show text los"
-                        " cuenta, --replay --force los reenvía todos y --discard --yes los borra"
-                        " todos."
+                        f" como una entrega: mirar acabaría borrando mensajes. {setting.advice}"
+                        " Mientras tanto, python setup_queues.py --show text los cuenta, --replay"
+                        " --force los reenvía todos y --discard --yes los borra todos."
                     )
             return True
     return False

@@ -21,6 +21,11 @@ CLASSIC_ONLY_KEYS = ("ha-mode", "queue-mode", "queue-version")
 STATISTICS_LAG_S = 8
 POLL_S = 0.25
 ADVICE = "Quita ese ajuste de la política, o cambia su patrón para que no incluya estas colas."
+_OPERATOR_ADVICE = (
+    "Una política de operador solo la cambia quien administra el broker, que la ve con rabbitmqctl"
+    " list_operator_policies. En un broker alojado suele ser un límite del plan: cuenta con él,"
+    " consulta al proveedor o usa otro broker."
+)
 
 
 @dataclass(frozen=True)
@@ -38,8 +43,9 @@ class Setting:
 
     @property
     def advice(self) -> str:
-        command = "list_operator_policies" if self.of_operator else "list_policies"
-        return f"{ADVICE} La muestra rabbitmqctl {command}."
+        if self.of_operator:
+            return _OPERATOR_ADVICE
+        return f"{ADVICE} La muestra rabbitmqctl list_policies."
 
 
 def policy_settings(
@@ -131,6 +137,12 @@ def suspects(settings: dict[str, list[Setting]]) -> list[str]:
     )
 
 
+def advice_on_suspects(settings: dict[str, list[Setting]]) -> str:
+    """Return what to do about the settings that suspects() describes."""
+    risky = [each for of_queue in settings.values() for each in of_queue if each.key in RISKY_KEYS]
+    return " ".join(sorted({setting.advice for setting in risky}))
+
+
 def _harm(queue: Queue, setting: Setting, all_settings: list[Setting], version: str) -> str:
     if setting.key == "delivery-limit" and setting.value < 0 and not version.startswith("3."):
         return ""  # no limit; RabbitMQ 3 takes it literally (docs/facts.md, broker 4)
@@ -168,7 +180,9 @@ def full(queue: Queue, settings: list[Setting], counts: dict[str, Any]) -> list[
             "full",
             f"{queue.name} está llena ({setting.key} = {setting.value}, de la {setting.source}) y"
             " no admite más mensajes",
-            "Arranca su consumidor, o sube ese límite en la política.",
+            "Arranca su consumidor, o pide a quien administra el broker que suba ese límite."
+            if setting.of_operator
+            else "Arranca su consumidor, o sube ese límite en la política.",
         )
         for setting in settings
         if setting.key in LENGTH_LIMITS

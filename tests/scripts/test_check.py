@@ -157,3 +157,4 @@ def test_an_operator_policy_is_named_as_one_right_after_it_is_set(team):
     checked = team.call(SETUP, "--check")
     assert checked.returncode == 1 and "política de operador «policy0»" in checked.stdout
     assert "list_operator_policies" in checked.stderr and "list_policies" not in checked.stderr
+    assert "consulta al proveedor" in checked.stderr and "Quita" not in checked.stderr

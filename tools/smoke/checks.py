@@ -188,7 +188,7 @@ class SmokeTest:
             settings = self._within((ROUND_TRIP_BY + CLEAN_UP_BY) / 2, read)
             if suspects := policies.suspects(settings):
                 detail = f"{finding.detail}; estas colas tienen {', '.join(suspects)}"
-                return Finding(FAILED, "policy", detail, f"{policies.ADVICE} {SHOW_POLICIES}")
+                return Finding(FAILED, "policy", detail, policies.advice_on_suspects(settings))
             return finding
         return replace(finding, advice=f"Puede ser una política. {SHOW_POLICIES} {finding.advice}")
 
