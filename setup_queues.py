@@ -110,7 +110,8 @@ def reset(settings, management, options):
 def parsed(argv):
     parser = cli.Parser(__doc__)
     action = parser.add_mutually_exclusive_group()
-    action.add_argument("--show", choices=("text", "json", "mermaid"),
+    action.add_argument("--show", type=str.lower,
+                        choices=("text", "json", "mermaid"),
                         help="solo mira, en este formato")
     for flag, words in (
             ("--watch", "redibuja el flujo cada segundo, hasta Ctrl-C"),

@@ -83,9 +83,11 @@ def main(argv=None):
 def parsed(argv):
     parser = cli.Parser(__doc__)
     parser.value("--count", cli.whole(1, 10**6), "N", "cuántos eventos", 1)
-    parser.add_argument("--consumer", choices=(*CONSUMERS, "all"),
+    parser.add_argument("--consumer", type=str.lower,
+                        choices=(*CONSUMERS, "all"),
                         default="all", help="quién falla (por defecto, all)")
-    parser.add_argument("--mode", choices=MODES, default="transient",
+    parser.add_argument("--mode", type=str.lower,
+                        choices=MODES, default="transient",
                         help="cómo falla (por defecto, transient)")
     parser.value("--times", cli.whole(1, 1000), "K",
                  "flaky: cuántas veces falla (por defecto, 1)")

@@ -214,6 +214,7 @@ def _check_folder(folder: Path) -> None:
 def add_format(parser: Parser, default: str | None = None) -> None:
     parser.add_argument(
         "--format",
+        type=str.lower,
         choices=config.EVENT_FORMATS,
         default=default,
         help="flat: JSON plano, sin data (por defecto, EVENT_FORMAT o cloudevents)",
@@ -341,6 +342,7 @@ def seconds(least: float, most: float) -> Callable[[str], float]:
 def _number(
     pattern: str, convert: Callable, description: str, minimum: float, maximum: float, text: str
 ):
+    text = re.sub(r",(?=[0-9]{1,2}$)", ".", text)  # 0,5 has a decimal comma, and 1,000 may not.
     if not re.fullmatch(pattern, text) or not minimum <= convert(text) <= maximum:
         raise argparse.ArgumentTypeError(f"escribe {description} de {minimum} a {maximum}")
     return convert(text)

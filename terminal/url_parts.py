@@ -8,7 +8,7 @@ from urllib.parse import unquote
 
 from common.errors import ConfigError
 from terminal.text_files import is_readable
-from terminal.urls import AMQP_PORTS, BrokerUrl
+from terminal.urls import AMQP_PORTS, LOCAL_HOSTS, BrokerUrl
 
 HOST = "RABBITMQ_HOST"
 PORT = "RABBITMQ_PORT"
@@ -67,6 +67,9 @@ def contradicting(parts: Mapping[str, str], url: str) -> list[str]:
         PASSWORD: broker.password,
         VHOST: broker.vhost,
     }
+    host = parts.get(HOST, "").strip("[]").lower()
+    if host == broker.host or (host in LOCAL_HOSTS and broker.is_local):
+        in_url[HOST] = parts[HOST]
     return [
         name
         for name, value in parts.items()

@@ -265,13 +265,13 @@ def copy(tmp_path):
 @pytest.mark.parametrize(
     "dotenv, words",
     [
-        (b"QUEUE_TYPE=Quorum", "QUEUE_TYPE='Quorum'"),
-        (b"\xef\xbb\xbfQUEUE_TYPE=Quorum", "QUEUE_TYPE='Quorum'"),
+        (b"QUEUE_TYPE=Qorum", "QUEUE_TYPE='Qorum'"),
+        (b"\xef\xbb\xbfQUEUE_TYPE=Qorum", "QUEUE_TYPE='Qorum'"),
         (b"QUEUE_TYPE=' '", "QUEUE_TYPE"),
         (b"STATE_DIR=a\x00b", "STATE_DIR"),
-        (b"RETRY_DELAYS=5;30", "RETRY_DELAYS"),
+        (b"RETRY_DELAYS=1,5;30", "RETRY_DELAYS"),
         (f"RABBITMQ_URL=amqp://g:{SECRET}/x@h".encode(), "RABBITMQ_URL"),
-        ("QUEUE_TYPE=Quorum".encode("utf-16"), "QUEUE_TYPE='Quorum'"),
+        ("QUEUE_TYPE=Qorum".encode("utf-16"), "QUEUE_TYPE='Qorum'"),
         (b"\xff\xfe\x00", ".env"),
         (f"# bien\nnada {SECRET}".encode(), "La línea 2 de .env"),
         (f"RABBITMQ_URL='amqp://g:{SECRET}@h".encode(), "La línea 1"),

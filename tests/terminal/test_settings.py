@@ -399,7 +399,9 @@ SETTINGS = [
             "1e400",
             "86401",
             "5,,3",
-            "5;30",
+            "1,5;30",
+            "1,5 30",
+            "5 días",
             ",",
             " ",
             "٣e9",
@@ -410,7 +412,7 @@ SETTINGS = [
             "0.0009",
         )
     ),
-    *(("QUEUE_TYPE", kind) for kind in ("Quorum", "stream", "\x1b[31m\n", "x" * 5000)),
+    *(("QUEUE_TYPE", kind) for kind in ("Qorum", "stream", "\x1b[31m\n", "x" * 5000)),
     ("STATE_DIR", "a\0b"),
     ("RABBITMQ_CA_FILE", f"amqp://g:{SECRET} x@h"),
     *(
@@ -521,3 +523,25 @@ def test_a_line_that_a_shell_added_in_another_encoding_is_read_and_kept(folder, 
     assert config.dotenv() == wanted
     dotenv_file.write(file, {"RETRY_DELAYS": "3"})
     assert config.dotenv() == wanted | {"RETRY_DELAYS": "3"}
+
+
+@pytest.mark.parametrize(
+    "name, usual, others",
+    [
+        ("QUEUE_TYPE", "quorum", ["Quorum", "QUÓRUM", " quorum "]),
+        ("QUEUE_TYPE", "classic", ["CLASSIC"]),
+        ("EVENT_FORMAT", "flat", ["Flat "]),
+        ("RETRY_DELAYS", "5,30,120", ["5;30;120", "5 30 120", "[5, 30, 120]", "5,30,120,"]),
+        ("RETRY_DELAYS", "0.5,30,120", ["500ms,30s,2m", "0.5 s 30 S 2 min"]),
+        ("RABBITMQ_MANAGEMENT_URL", "http://h:15672", ["http://h:15672/#/queues"]),
+    ],
+)
+def test_another_spelling_of_a_value_means_the_same(folder, name, usual, others):
+    for other in others:
+        assert config.load({name: other}) == config.load({name: usual})
+
+
+def test_another_name_of_this_computer_does_not_contradict_the_url(folder, capsys):
+    (folder / ".env").write_text("RABBITMQ_HOST=LocalHost\nRABBITMQ_URL=amqp://127.0.0.1\n")
+    config.load()
+    assert capsys.readouterr().err == ""
