@@ -1,22 +1,26 @@
-"""Check, for `kit.py doctor`, whether the scripts can work on a broker. Nothing is changed."""
+"""Check, for `kit.py doctor`, whether the scripts can work on a broker. No change is left."""
 
 import uuid
 from contextlib import suppress
 from functools import partial
 
+from pika.exceptions import ChannelClosedByBroker
 from pika.spec import Connection as Alarm
 
+from common import exchange
 from common._pika_patches import closing_reason
 from common._waiting import breakable
-from common.connection import CLOSE_TIMEOUT_S, LOST, connect, open_connection
+from common.connection import CLOSE_TIMEOUT_S, LOST, Connection, connect, open_connection
+from terminal._safe_deletion import delete_queues
 from terminal.class_vhost import at_home, in_class
 from terminal.config import KitError, Settings
 from terminal.problems import sentence
 from terminal.views.findings import FAILED, NOT_CHECKED, OK, Finding
-from terminal.views.inspection import ACCESS_REFUSED, Inspection
+from terminal.views.inspection import ACCESS_REFUSED, NOT_FOUND, Inspection, ask
 from tools.system.wait import wait_until
 
 ANSWER_TIMEOUT_S = 10
+TRIAL_EXPIRES_MS = 60_000  # The broker deletes the trial queue of a doctor that was killed.
 ALARMS = {
     "memory": ("memoria", "Libera memoria en el broker, o sube vm_memory_high_watermark."),
     "disk": ("disco", "Libera espacio en el disco del broker, o baja disk_free_limit."),
@@ -76,3 +80,33 @@ def queues(settings: Settings) -> list[Finding]:
     findings = [finding for finding in findings if finding.code not in MENDED_BY_A_SCRIPT]
     advice = HOW_TO_DECLARE.format(exchange=settings.exchange)
     return findings or [Finding(OK, "", NO_CONFLICT, advice)]
+
+
+def trial_queue(settings: Settings) -> Finding:
+    """Do what a consumer does at its start, with a retry queue that has a name of its own."""
+    if in_class(settings):
+        settings = at_home(settings)
+    target = f"{settings.queues[0]}.doctor-{uuid.uuid4().hex[:8]}"
+    delay_s = settings.retry_delays[0]
+    name = exchange.retry_queue(target, delay_s)
+    arguments = exchange.retry_arguments(settings, target, delay_s)
+    arguments["x-expires"] = TRIAL_EXPIRES_MS
+    try:
+        with connect(settings) as connection:
+            connection.channel().queue_declare(name, durable=True, arguments=arguments)
+            try:
+                _check_exchange_permissions(connection, settings.exchange, name)
+            finally:
+                delete_queues(connection, [name])
+    except KitError as problem:
+        # A user may be allowed to use exactly the kit's names, or only to consume.
+        status = NOT_CHECKED if problem.code == "permission" else FAILED
+        return Finding(status, "trial", "no se pudo usar una cola de prueba", sentence(problem))
+    return Finding(OK, "", "el broker crea una cola de reintento de prueba, que ya está borrada")
+
+
+def _check_exchange_permissions(connection: Connection, name: str, unused_key: str) -> None:
+    """Remove a binding that does not exist, which needs the permissions to write and to read."""
+    answer = ask(connection, lambda channel: channel.exchange_unbind(name, name, unused_key))
+    if isinstance(answer, ChannelClosedByBroker) and answer.reply_code != NOT_FOUND:
+        raise answer

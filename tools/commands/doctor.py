@@ -1,4 +1,4 @@
-"""`kit.py doctor`: print what this machine lacks and how to fix it. It changes nothing.
+"""`kit.py doctor`: print what this machine lacks and how to fix it. It leaves no change.
 
 Standard library only: it must work before any package is installed.
 """
@@ -12,9 +12,12 @@ import shutil
 import sys
 from argparse import Namespace
 from collections.abc import Iterator
+from contextlib import closing
+from pathlib import Path
 from urllib.parse import urlsplit
 
-from terminal import cli, config, console
+from terminal import _moved_venv, cli, config, console
+from ecomarket import CONSUMERS
 from terminal.greeting import Greeting, read_greeting, speaks_tls
 from terminal.urls import BrokerUrl
 from terminal.views.findings import COLOURS, FAILED, MARKS, NOT_CHECKED, OK, WARNING
@@ -22,7 +25,7 @@ from tools import environment
 from tools.brokers import compose, portable
 from tools.brokers.compose import DockerProblem
 from tools.brokers.install import find_server
-from tools.brokers.node import PortTaken, local_node
+from tools.brokers.node import NodeError, local_node, refuse_stray_node
 from tools.brokers.probes import RENEW_CERTIFICATE, answers_amqp, certificate_warning, known_faults
 from tools.system.packages import has_apt, has_brew
 from tools.system.ports import accepts
@@ -30,6 +33,11 @@ from tools.system.ports import accepts
 OLDEST_SQLITE = (3, 24)  # ON CONFLICT … DO UPDATE (https://www.sqlite.org/lang_upsert.html)
 COLUMNS = 80  # the width of the scripts' tables and event lines
 
+DEMO_SCRIPTS = (
+    "email_consumer_simple.py",
+    "loyalty_consumer_simple.py",
+    "events_publisher_levels.py",
+)
 MIN_FREE_MB = 10  # in STATE_DIR, for the ledgers and their write-ahead logs
 
 Finding = tuple[str, str]  # a status, such as OK, and the text to print
@@ -81,7 +89,9 @@ def sqlite() -> Iterator[Finding]:
 
 
 def packages() -> Iterator[Finding]:
-    if all(map(importlib.util.find_spec, ("pika", "dotenv"))):
+    if moved := _moved_venv.explanation(environment.VENV):
+        yield FAILED, moved
+    elif all(map(importlib.util.find_spec, ("pika", "dotenv"))):
         importlib.import_module("pika")
         if problem := cli.old_pika():
             yield FAILED, problem
@@ -92,6 +102,24 @@ def packages() -> Iterator[Finding]:
     else:
         package = environment.venv_package()
         yield FAILED, f"a este Python le falta el módulo venv: sudo apt-get install {package}"
+
+
+def scripts() -> Iterator[Finding]:
+    """Check that Python can read the scripts of the five-minute demo. They are not run."""
+    for name in DEMO_SCRIPTS:
+        try:
+            compile((config.ROOT / name).read_bytes(), name, "exec")
+        except OSError as error:
+            yield FAILED, f"no se puede leer {name} ({console.reason(error)}): cópialo de nuevo"
+        except (SyntaxError, ValueError) as error:
+            yield FAILED, f"Python no entiende {name}: {console.clean(error)}"
+
+
+def private_node() -> Iterator[Finding]:
+    try:
+        refuse_stray_node()
+    except config.KitError as problem:
+        yield FAILED, str(problem)
 
 
 def settings() -> Iterator[Finding]:
@@ -111,6 +139,7 @@ def settings() -> Iterator[Finding]:
         ),
     )
     yield from state_dir(loaded)
+    yield from ledgers(loaded)
     yield from broker(loaded)
     yield from mail_server(loaded)
 
@@ -137,6 +166,32 @@ def state_dir(loaded: config.Settings) -> Iterator[Finding]:
         else:
             problem = f"no se puede escribir en {folder} ({console.reason(error)})"
             yield FAILED, f"{problem}: cambia STATE_DIR o sus permisos"
+
+
+def ledgers(loaded: config.Settings) -> Iterator[Finding]:
+    for consumer in CONSUMERS:
+        file = loaded.state_dir / f"{consumer}.db"
+        if os.path.lexists(file) and (problem := ledger_problem(file)):
+            yield FAILED, f"el consumidor {consumer} no puede usar {file}, porque {problem}"
+
+
+def ledger_problem(file: Path) -> str:
+    try:
+        import sqlite3
+    except ImportError:
+        return ""  # sqlite() reports it
+    if not file.is_file():
+        return "no es un archivo: cámbiale el nombre"
+    if not os.access(file, os.R_OK | os.W_OK):
+        return "falta permiso para leerlo o escribirlo: cambia sus permisos"
+    try:
+        with closing(sqlite3.connect(file)) as db:
+            [verdict] = db.execute("PRAGMA quick_check(1)").fetchone()
+    except sqlite3.OperationalError as error:
+        return f"SQLite no lo abre ({error}): cierra el programa que lo use, o cambia STATE_DIR"
+    except sqlite3.DatabaseError:
+        verdict = "damaged"
+    return "" if verdict == "ok" else "está dañado: apártalo, sin borrarlo"
 
 
 def broker(loaded: config.Settings) -> Iterator[Finding]:
@@ -186,8 +241,11 @@ def alarms_and_queues(loaded: config.Settings) -> Iterator[Finding]:
     """Ask one node: an alarm of any node blocks the publishers of all."""
     from tools.brokers import readiness
 
+    findings = [readiness.alarm(loaded, loaded.urls[0]), *readiness.queues(loaded)]
+    if all(finding.status != FAILED for finding in findings):
+        findings.append(readiness.trial_queue(loaded))
     advised = set()
-    for finding in [readiness.alarm(loaded, loaded.urls[0]), *readiness.queues(loaded)]:
+    for finding in findings:
         text = finding.detail
         if finding.advice and finding.advice not in advised:
             advised.add(finding.advice)
@@ -233,11 +291,12 @@ def how_to_start_a_broker() -> str:
     obstacle = problem.value if problem else f"hay Docker y {taken}: ciérralo"
     is_docker_running = problem in (None, DockerProblem.NO_COMPOSE)
     if find_server() or portable.archives():
-        node = local_node()
         try:
+            node = local_node()
             if node and not node.running:
+                node.check_folder()
                 node.check_ports()
-        except PortTaken as error:
+        except NodeError as error:
             sentence = str(error).rstrip(".")
             return sentence[0].lower() + sentence[1:]
         alternative = "RabbitMQ está instalado: arráncalo con python kit.py broker up"
@@ -299,4 +358,4 @@ def terminal() -> Iterator[Finding]:
         )
 
 
-CHECKS = (python, sqlite, packages, settings, terminal)
+CHECKS = (python, sqlite, packages, scripts, private_node, settings, terminal)
