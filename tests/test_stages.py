@@ -78,6 +78,7 @@ def test_the_script_of_ci_runs_every_stage():
         ("docker", "docker"),
         ("versions-3.9", "old"),
         ("versions-3.10", "differs"),
+        ("versions-3.13", "quick"),
         ("versions-4.2", "quick"),
         ("long-4.3", "quick fault differs long"),
         ("long-3.10", "quick fault differs"),

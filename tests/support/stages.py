@@ -9,10 +9,11 @@ from tests.support.selection import markers_of
 
 NEWEST = "4.3"  # as in docker-compose.yml
 OLDER = ("3.10", "4.2")
+OF_THE_COURSE = "3.13"  # the image rabbitmq:3-management
 WITHOUT_RETRIES = "3.9"  # the kit's quorum queues need 3.10, so only tests written for 3.9 run
 LANDING_STAGE_OF = {
     NEWEST: "rest",
-    **{version: f"versions-{version}" for version in (WITHOUT_RETRIES, *OLDER)},
+    **{version: f"versions-{version}" for version in (WITHOUT_RETRIES, OF_THE_COURSE, *OLDER)},
 }
 LONG_STAGE_OF = {version: f"long-{version}" for version in (NEWEST, *OLDER)}
 STAGES = (
@@ -60,7 +61,7 @@ def versions_at_each_landing(item) -> set[str]:
         return only
     versions = {NEWEST} | versions_in(item, "also_on_rabbitmq")
     if "quick" in markers_of(item):
-        versions.add("4.2")  # the stage `quick` itself runs on 3.10
+        versions |= {OF_THE_COURSE, "4.2"}  # the stage `quick` itself runs on 3.10
     return versions
 
 
