@@ -29,6 +29,13 @@ with isolated_url(*sys.argv[1:], "{DELAYS}") as url:
     print("plays in", url)
     threading.Event().wait()
 """
+# Ctrl-C arrives while the demo waits for the first line of its first script.
+INTERRUPTED_AT_A_START = """
+from tools.system import child
+def interrupt(*arguments, **options):
+    raise KeyboardInterrupt
+child.open = interrupt
+"""
 # kit.py demo, without making .venv
 DEMO = """
 from terminal import cli
@@ -111,6 +118,13 @@ def test_the_queues_of_a_demo_stay_while_it_runs_and_go_once_it_is_killed(tenant
         assert tenant.depth("email_queue") == 1
     play(tenant)
     assert definitions(tenant) == before
+
+
+def test_ctrl_c_while_the_demo_starts_a_script_does_not_block_the_next_demo(tenant):
+    before = definitions(tenant)
+    assert start(tenant, INTERRUPTED_AT_A_START + DEMO).end(120) == 130
+    assert definitions(tenant) == before
+    play(tenant)
 
 
 def test_the_queues_of_a_killed_demo_stay_if_a_real_event_has_come_since(tenant):

@@ -86,9 +86,11 @@ def is_used_by_others(connection: Connection, settings: Settings) -> bool:
     def has_no_consumer() -> bool:
         return not any((status.depth(connection, name) or (0, 0))[1] for name in names)
 
-    wait_until(has_no_consumer, EXIT_TIMEOUT_S)
+    if not wait_until(has_no_consumer, EXIT_TIMEOUT_S):
+        return True
+    # The consumers of these states prove nothing: a quorum queue counts a look at it as one.
     states = existing(connection, settings)
-    return any(state.consumers or state.queue.name not in names for state in states) or any(
+    return any(state.queue.name not in names for state in states) or any(
         _holds_a_real_event(connection, state.queue.name) for state in states if state.ready
     )
 

@@ -47,9 +47,8 @@ class ShownScript(Script):
         self.is_service = True  # it runs until the demo interrupts it
         self._words = words
         self._label = _colour(name.split("_")[0].ljust(NAME_WIDTH), colour)
-        self.read_lines(self._show)
 
-    def _show(self, line: str) -> None:
+    def show(self, line: str) -> None:
         # print_notice() ignores a closed stdout, which the main thread has to handle.
         if self._words is None:
             console.print_notice(f"{self._label}│ {line}")
@@ -133,6 +132,7 @@ class DemoRunner:
             None if self._full else words,
         )
         self._scripts.append(script)
+        script.read_lines(script.show)
         return script
 
     def run(self, name: str, *arguments: str, words: str = "") -> ShownScript:

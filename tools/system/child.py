@@ -145,8 +145,12 @@ class Script(Child):
             terminal=terminal,
         )
         self.name = name
-        with open(self._output, "rb", buffering=0, closefd=False) as output:
-            first_line = output.readline().strip()
+        try:
+            with open(self._output, "rb", buffering=0, closefd=False) as output:
+                first_line = output.readline().strip()
+        except BaseException:  # After Ctrl-C the caller never gets this script, so cannot stop it.
+            self.kill()
+            raise
         self.script_pid = int(first_line) if first_line.isdigit() else self.pid
 
     def interrupt(self) -> None:
