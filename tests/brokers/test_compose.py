@@ -17,6 +17,8 @@ from tools.brokers.node import MAX_OPEN_FILES, Node, new_node
 from tools.commands import doctor
 from tools.system.ports import free_port
 
+FILES = "docker-compose.yml", "docker-compose.cluster.yml"
+
 
 @pytest.fixture
 def failing_docker(tmp_path, monkeypatch):
@@ -105,23 +107,20 @@ def test_the_environment_changes_the_user_of_docker_compose_and_of_the_scripts(
     assert config.load().urls == (compose.ComposeBroker().url,)
 
 
-def value_in_both_files(key: str) -> str:
-    [value] = {
-        re.findall(f"{key}: (.+)", (ROOT / name).read_text(encoding="utf-8"))[0]
-        for name in ("docker-compose.yml", "docker-compose.cluster.yml")
-    }
-    return value
+def value_in(name: str, key: str) -> str:
+    return re.findall(f"{key}: (.+)", (ROOT / name).read_text(encoding="utf-8"))[0]
 
 
 def test_a_container_may_open_as_many_files_as_a_private_node():
-    assert int(value_in_both_files("nofile")) == MAX_OPEN_FILES
+    assert {int(value_in(name, "nofile")) for name in FILES} == {MAX_OPEN_FILES}
 
 
 @pytest.mark.not_on_windows("the health check runs in a container of Linux")
-def test_a_health_check_that_runs_before_the_server_creates_no_cookie(server, tmp_path):
+@pytest.mark.parametrize("name", FILES)
+def test_a_health_check_that_runs_before_the_server_creates_no_cookie(server, tmp_path, name):
     """https://github.com/docker-library/rabbitmq/issues/695"""
     environment = Node(tmp_path)._environment() | {"PATH": f"{server.parent}:{os.environ['PATH']}"}
-    done = subprocess.run(value_in_both_files("test"), shell=True, env=environment, timeout=120)
+    done = subprocess.run(value_in(name, "test"), shell=True, env=environment, timeout=120)
     assert done.returncode != 0 and not (tmp_path / ".erlang.cookie").exists()
 
 
@@ -135,7 +134,8 @@ def fresh_node(server, tmp_path):
 @pytest.mark.slow
 @pytest.mark.not_on_windows("the health check runs in a container of Linux")
 def test_the_health_check_of_the_compose_files_fails_during_an_alarm(fresh_node, server):
-    check = value_in_both_files("test")
+    # Each file first tests in its own way that the server has started.
+    [check] = {value_in(name, "test").partition(" && ")[2] for name in FILES}
     node = fresh_node
     environment = node._environment() | {"PATH": f"{server.parent}:{os.environ['PATH']}"}
 

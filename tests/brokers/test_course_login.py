@@ -1,4 +1,4 @@
-"""The private node accepts the course's user and pass, except while it is a class's.
+"""The private node has the course's two accounts, except while it is a class's.
 
 tests/classroom/test_classroom.py checks the same on docker compose."""
 
@@ -11,7 +11,7 @@ from terminal import config
 from terminal.config import KitError
 from terminal.management import ALL_PERMISSIONS, ManagementClient
 from terminal.urls import BrokerUrl
-from tests.support.logins import EVERYWHERE, accepting, log_in
+from tests.support.logins import COURSE, EVERYWHERE, accepting, accepting_the_course, log_in
 from tests.support.teacher import ROOM, teachers_computer
 from tests.support.waiting import wait_until
 from tools.board import interception
@@ -34,25 +34,32 @@ def teacher(server, tmp_path_factory):
     with teachers_computer(tmp_path_factory.mktemp("teacher")) as kit:
         assert at(kit.node) == set()
         kit.node.stop()
-        kit.node.start()
+        LocalBroker(kit.node).start()
         yield kit
 
 
 def at(node: Node, host: str = "127.0.0.1", *login: str) -> set:
-    """Return which ports of the node accept the login at this address."""
+    """Return which ports of the node accept the login, by default both of the course."""
     url = BrokerUrl(node.url).with_address(host, node.port)
-    return accepting(url, f"http://{host}:{node.management_port}", *login)
+    check = accepting if login else accepting_the_course
+    return check(url, f"http://{host}:{node.management_port}", *login)
+
+
+def broker_up(teacher, *login: str) -> str:
+    url = BrokerUrl(teacher.url).with_login(*(login or GUEST))
+    return teacher.using(url=url).call_ok("kit.py", "broker", "up").stdout
 
 
 def set_guest_password(client: ManagementClient, password: str) -> None:
     client.request("PUT", "users/guest", {"password": password, "tags": "administrator"})
 
 
-@pytest.mark.also_on_rabbitmq("3.10", reason="course_login.erl calls the broker's internals")
-def test_the_courses_login_uses_the_default_vhost_and_its_management_page(teacher):
-    page = ManagementClient(teacher.node.management_url, "user", "pass", timeout_s=30)
-    with log_in(teacher.url) as channel:
-        channel.queue_declare("email_queue", durable=True)
+@pytest.mark.also_on_rabbitmq("3.10", "3.13", reason="their definitions differ")
+@pytest.mark.parametrize("login", COURSE)
+def test_the_courses_login_uses_the_default_vhost_and_its_management_page(teacher, login):
+    page = ManagementClient(teacher.node.management_url, *login, timeout_s=30)
+    with log_in(teacher.url, *login) as channel:
+        channel.queue_declare("email_queue")
         channel.queue_bind("email_queue", "amq.topic", "user.*")
         channel.basic_publish("amq.topic", "user.created", b"Juan")
     look = {"count": 1, "ackmode": "ack_requeue_false", "encoding": "auto"}
@@ -62,10 +69,13 @@ def test_the_courses_login_uses_the_default_vhost_and_its_management_page(teache
     page.request("DELETE", "queues/%2F/email_queue")
 
 
-def test_the_courses_login_is_no_account_and_has_no_other_rights(teacher):
+def test_the_courses_logins_are_listed_accounts_with_no_other_rights(teacher):
     node = teacher.node
     page = ManagementClient(node.management_url, "user", "pass", timeout_s=30)
-    assert [user["name"] for user in node.management.request("GET", "users")] == ["guest"]
+    node.ctl("stop_app")
+    node.ctl("start_app")
+    listed = {user["name"] for user in node.management.request("GET", "users")}
+    assert listed == {"guest", "user", "ecomarket_user"}
     assert at(node, "127.0.0.1", "user", "other") == set()
     assert at(node, "127.0.0.1", "guest", "pass") == set()
     node.management.create_vhost("other")
@@ -77,17 +87,45 @@ def test_the_courses_login_is_no_account_and_has_no_other_rights(teacher):
             page.request("PUT", path)
 
 
-def test_an_account_called_user_keeps_its_password_and_its_connections(teacher):
+@pytest.mark.parametrize(
+    "password, tags", [("mine", "management"), ("pass", "management"), ("mine", "management,kit")]
+)
+def test_somebodys_account_called_user_keeps_its_password_and_its_connections(
+    teacher, password, tags
+):
     node = teacher.node
-    node.management.request("PUT", "users/user", {"password": "mine", "tags": "management"})
+    node.management.request("PUT", "users/user", {"password": password, "tags": tags})
     node.management.request("PUT", "permissions/%2F/user", ALL_PERMISSIONS)
-    assert at(node) == set()
-    with log_in(node.url, "user", "mine") as channel:
+    before = node.management.request("GET", "users/user")
+    with log_in(node.url, "user", password) as channel:
         node.listen_for_class(ROOM)
-        assert at(node, ROOM, "user", "mine") == EVERYWHERE
+        assert at(node, ROOM, "user", password) == EVERYWHERE
         node.listen_for_class("")
+        broker_up(teacher)
         channel.queue_declare("", exclusive=True)
+    assert node.management.request("GET", "users/user") == before
     node.management.request("DELETE", "users/user")
+    broker_up(teacher)
+
+
+def test_broker_up_adds_a_third_login_and_changes_no_account_of_somebody_else(teacher):
+    node = teacher.node
+    for password in "mistyped", 'ñ "$#\\':
+        shown = broker_up(teacher, "josé", password)
+        assert at(node, "127.0.0.1", "josé", password) == EVERYWHERE
+        assert "ya acepta" in shown and "RABBITMQ_URL=" not in shown and password not in shown
+    node.management.request("DELETE", "users/jos%C3%A9")
+    shown = broker_up(teacher, "guest", "other")
+    assert "el kit no la cambia" in shown and "ya acepta" not in shown
+    assert at(node, "127.0.0.1", *GUEST) == EVERYWHERE
+
+
+def test_a_broker_that_is_not_the_kits_gets_no_account(kit, tmp_path, monkeypatch):
+    monkeypatch.setattr("tools.brokers.node.LOCAL_NODE", tmp_path / "none")
+    monkeypatch.setattr(compose, "STATE", tmp_path)
+    monkeypatch.setattr("tools.environment.enter", lambda yes: None)
+    assert "solo crea cuentas en los suyos" in broker_up(kit, "user", "pass")
+    assert at(kit.node) == set()
 
 
 def test_a_password_that_a_person_chose_ends_the_courses_login_and_the_kits_does_not(
@@ -96,36 +134,51 @@ def test_a_password_that_a_person_chose_ends_the_courses_login_and_the_kits_does
     node = teacher.node
     monkeypatch.setattr(config, "ROOT", tmp_path)
     access.change_guest_password(Administrator(node.url, node.management_url, config.load()))
+    broker_up(teacher)
     assert at(node) == EVERYWHERE
     from_kit = config.dotenv()["RABBITMQ_PASSWORD"]
     set_guest_password(ManagementClient(node.management_url, "guest", from_kit), "mine")
+    assert "está protegido" in broker_up(teacher, "user", "pass")
     assert at(node) == set()
     set_guest_password(ManagementClient(node.management_url, "guest", "mine"), "guest")
+    broker_up(teacher)
 
 
-@pytest.mark.also_on_rabbitmq("3.10", reason="course_login.erl calls the broker's internals")
+@pytest.mark.also_on_rabbitmq("3.10", "3.13", reason="their definitions differ")
 def test_a_class_ends_the_courses_login_until_the_class_is_deleted(teacher):
     node = teacher.node
     with log_in(node.url) as earlier:
         teacher.call_ok("kit.py", "classroom", "up", "--students", "1")
         wait_until(lambda: earlier.is_closed, "the earlier connection to be closed")
+    assert "tiene una clase" in broker_up(teacher, "user", "pass")
     assert at(node) == at(node, ROOM) == set()
     teacher.call_ok("kit.py", "classroom", "down", "--yes")
     assert at(node) == EVERYWHERE
 
 
-def test_a_class_that_was_created_and_not_opened_ends_the_courses_login(teacher, monkeypatch):
-    def fail(*_):
-        raise KitError("it ends here")
+@pytest.mark.parametrize("steps", range(5))
+def test_a_classroom_up_that_ends_at_any_step_opens_no_port_to_the_courses_logins(
+    teacher, monkeypatch, steps
+):
+    """The steps are calls of rabbitmqctl: one export, two deletions and the new listener."""
+    node, ctl, done = teacher.node, Node.ctl, []
 
-    with monkeypatch.context() as patch, log_in(teacher.url) as earlier:
-        patch.setattr(Node, "listen_for_class", fail)
+    def ending(*arguments, **options):
+        if len(done) < steps:
+            done.append(ctl(*arguments, **options))
+        if len(done) == steps:
+            raise KitError("it ends here")
+        return done[-1]
+
+    with monkeypatch.context() as patch:
+        patch.setattr(Node, "ctl", ending)
         assert teacher.call("kit.py", "classroom", "up", "--students", "1").returncode == 1
-        with pytest.raises(AMQPError, match="403"):
-            earlier.queue_declare("", exclusive=True)
-    assert at(teacher.node) == set()
+    assert answers_amqp(ROOM, node.port) == (steps == 4)
+    if steps < 3:
+        broker_up(teacher)
+    assert at(node) == set()
     teacher.call_ok("kit.py", "classroom", "down", "--yes")
-    assert at(teacher.node) == EVERYWHERE
+    assert at(node) == EVERYWHERE
 
 
 def test_a_node_that_listens_for_a_class_refuses_it_behind_the_board_and_after_a_crash(
@@ -148,10 +201,12 @@ def test_a_node_that_listens_for_a_class_refuses_it_behind_the_board_and_after_a
     node.kill()
     node.start()
     assert at(node) == set()
+    broker_up(teacher)
     wait_until(lambda: answers_amqp(ROOM, node.port), "the node at the address of the class")
     node.listen_for_class(ROOM)  # it returns when the management port is open too
     assert at(node, ROOM) == set()
     node.listen_for_class("")
+    broker_up(teacher)
     assert at(node) == EVERYWHERE
 
 

@@ -1,9 +1,16 @@
-"""Retries go on after a dead-letter worker of a private node crashes (docs/facts.md, broker 38)."""
+"""Deleting a queue can stop the dead-letter workers of a node (docs/facts.md, broker 38)."""
+
+import subprocess
 
 import pytest
 
+from benchmarks import deletions
+from terminal._safe_deletion import delete_queues, delete_vhost
 from terminal.urls import BrokerUrl
+from tests.support.kit import Kit, own_vhost
+from tests.support.users import ordinary_user
 from tests.support.waiting import wait_until
+from tools.brokers.node import new_node
 
 pytestmark = pytest.mark.also_on_rabbitmq("3.10", "4.2", reason="it changes their private state")
 RETRY_QUEUE = "email_queue.retry.300ms"
@@ -16,10 +23,17 @@ KILL_WORKERS = """
     [exit(Pid, kill) || {_, Pid, _, _} <- supervisor:which_children(rabbit_fifo_dlx_sup)]."""
 
 
+@pytest.fixture(scope="module")
+def protected_node(server, tmp_path_factory):
+    with new_node(tmp_path_factory.mktemp("protected")) as node:
+        yield node
+
+
 @pytest.fixture
-def declared_kit(own_kit):
-    own_kit.declare()
-    return own_kit
+def declared_kit(protected_node, tmp_path):
+    with own_vhost(protected_node, tmp_path) as kit:
+        kit.declare()
+        yield kit
 
 
 def assert_that_a_retry_returns(kit):
@@ -37,11 +51,80 @@ def test_workers_that_crash_are_replaced(declared_kit):
     assert_that_a_retry_returns(declared_kit)
 
 
-def test_queues_can_be_declared_after_a_vhost_was_deleted_during_its_elections(declared_kit):
-    node, vhost = declared_kit.node, BrokerUrl(declared_kit.url).vhost
+# ---------------------------------------------------------------- on a stock node
+
+
+def test_the_nodes_of_the_tests_start_without_code_of_the_kit(shared_node, own_kit, protected_node):
+    def evaluates_code(node) -> bool:
+        command = ["ps", "-ww", "-o", "args=", "-p", str(node.pid)]
+        return "-eval" in subprocess.check_output(command, text=True)
+
+    assert evaluates_code(protected_node)
+    assert not evaluates_code(shared_node) and not evaluates_code(own_kit.node)
+
+
+def test_queues_can_be_declared_after_a_vhost_was_deleted_during_its_elections(own_kit):
+    node, vhost = own_kit.node, BrokerUrl(own_kit.url).vhost
+    own_kit.declare()
     node.stop()
     node.start()
     node.management.delete_vhost(vhost)
     node.management.create_vhost(vhost)
-    declared_kit.declare()
-    assert_that_a_retry_returns(declared_kit)
+    own_kit.declare()
+    assert_that_a_retry_returns(own_kit)
+
+
+def test_a_vhost_is_deleted_after_its_retry_queues_were_purged(kit):
+    """Its administrator has no permission in it, as in the vhost of a student."""
+    api, deleted = kit.node.management, []
+
+    def request(method, path, *body):
+        answer = api.request(method, path, *body)
+        if method == "DELETE":
+            deleted.append(path)
+        return answer
+
+    kit.declare()
+    api.request("DELETE", f"permissions/{kit.vhost}/guest")
+    delete_vhost(request, "guest", kit.vhost)
+    api.create_vhost(kit.vhost)
+    path = f"queues/{kit.vhost}/{RETRY_QUEUE}"
+    assert deleted[deleted.index(path) - 1] == f"{path}/contents"
+    assert api.live_queues(kit.vhost) == []
+
+
+def test_retry_queues_that_are_deleted_while_their_messages_expire_do_not_stop_the_node(server):
+    """Without the purge, so many deletions usually stop RabbitMQ 4.3."""
+    assert deletions.count_faults(delete_queues, 200) == 0
+
+
+def test_queues_that_cannot_be_purged_are_deleted_all_the_same(kit):
+    kit.declare()
+    with kit.channel() as channel:
+        channel.queue_declare("stream", durable=True, arguments={"x-queue-type": "stream"})
+        delete_queues(channel.connection, ["missing.retry.1s", "stream"])
+    with ordinary_user(kit, read="^$") as user, user.channel() as channel:
+        delete_queues(channel.connection, [RETRY_QUEUE])
+    names = {queue["name"] for queue in kit.node.management.live_queues(kit.vhost)}
+    assert "email_queue" in names and not names & {"stream", RETRY_QUEUE}
+
+
+def test_a_node_without_its_workers_is_said_to_need_a_restart_which_mends_it(server, tmp_path):
+    with new_node(tmp_path / "node", stock=True) as node:
+        node.ctl("eval", START_WORKER_WITHOUT_QUEUE)
+        wait_until(lambda: deletions.GAVE_UP in node.log(), "the end of the supervisor")
+        kit = Kit(node.url, tmp_path / "state", node=node).with_api()
+        for command, code in (
+            (["kit.py", "doctor"], 1),
+            (["setup_queues.py"], 69),
+            (["loyalty_consumer_simple.py", "--idle-timeout", "10"], 69),
+        ):
+            result = kit.run(*command)
+            shown = result.stdout + result.stderr
+            assert result.returncode == code and "Reinícialo" in shown, shown
+            assert "el broker responde" in shown and "crear la cola" in shown
+            assert "No hay broker" not in shown and "Arráncalo" not in shown
+        node.stop()
+        node.start()
+        kit.declare()
+        assert_that_a_retry_returns(kit)

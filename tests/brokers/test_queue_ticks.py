@@ -6,8 +6,9 @@ import pytest
 
 from common.publishing import ConfirmedChannel
 from terminal.urls import BrokerUrl
+from tests.support.kit import own_vhost
 from tests.support.waiting import wait_until
-from tools.brokers.node import MAX_COUNT_AGE_MS
+from tools.brokers.node import MAX_COUNT_AGE_MS, new_node
 
 DEFAULT_TICK_S = 5
 # Makes each of the next four writes to the log of the quorum queues take longer than a short tick.
@@ -18,12 +19,19 @@ SLOW_DISK = f"""spawn(fun() ->
 end)."""
 
 
+@pytest.fixture
+def kit(server, tmp_path):
+    """Unlike the other nodes of the tests, this one runs queue_ticker.erl."""
+    with new_node(tmp_path / "node") as node, own_vhost(node, tmp_path) as own:
+        yield own
+
+
 @pytest.mark.not_on_windows("its nodes keep the short tick")
-def test_queues_that_are_declared_while_the_disk_is_slow_confirm_an_event(own_kit):
-    own_kit.node.ctl("eval", SLOW_DISK)
-    with ConfirmedChannel(own_kit.settings, timeout_s=30) as channel:
+def test_queues_that_are_declared_while_the_disk_is_slow_confirm_an_event(kit):
+    kit.node.ctl("eval", SLOW_DISK)
+    with ConfirmedChannel(kit.settings, timeout_s=30) as channel:
         channel.publish(b"first", "1")
-    assert {body for _, body in own_kit.messages("email_queue")} == {b"first"}
+    assert {body for _, body in kit.messages("email_queue")} == {b"first"}
 
 
 @pytest.mark.slow

@@ -20,9 +20,9 @@ from terminal.management import ALL_PERMISSIONS
 from terminal.urls import BrokerUrl
 from tests.support.docker import require_docker
 from tests.support.kit import Kit, succeeded
-from tests.support.logins import EVERYWHERE, accepting, log_in
+from tests.support.logins import COURSE, EVERYWHERE, accepting_the_course, log_in
 from tests.support.other_host import OtherHost
-from tests.support.paths import ROOT, copy_packages
+from tests.support.paths import ROOT
 from tests.support.teacher import ROOM, teachers_computer
 from tests.support.users import NO_API
 from tests.support.waiting import wait_until
@@ -689,7 +689,6 @@ def docker(tmp_path, monkeypatch):
             re.sub(r":(1?5672):", lambda found: f":{ports[found[1]]}:", file.read_text("utf-8")),
             "utf-8",
         )
-    copy_packages(tmp_path, "tools")
     for module in (shell, config):
         monkeypatch.setattr(module, "ROOT", tmp_path)
     monkeypatch.setattr(node, "LOCAL_NODE", tmp_path / "node")
@@ -708,9 +707,9 @@ def docker(tmp_path, monkeypatch):
 
 
 def course_login_at(host: str) -> set:
-    """Return which ports of the container accept user and pass at this address."""
+    """Return which ports of the container accept the course's logins at this address."""
     url = f"amqp://{host}:{compose.AMQP_PORT}/%2F"
-    return accepting(url, f"http://{host}:{compose.MANAGEMENT_PORT}")
+    return accepting_the_course(url, f"http://{host}:{compose.MANAGEMENT_PORT}")
 
 
 @pytest.mark.docker
@@ -739,3 +738,33 @@ def test_one_volume_has_the_courses_login_only_without_the_file_of_the_class(doc
         compose.ComposeBroker().listen_for_class(ROOM)
         assert earlier.is_closed
     assert course_login_at("127.0.0.1") == course_login_at(ROOM) == set()
+    compose.ComposeBroker().listen_for_class("")
+    assert course_login_at("127.0.0.1") == EVERYWHERE
+    (tmp_path / compose.CLASS_FILE).write_text(ROOM)  # Now only the container can delete them.
+    assert compose.run("up", "-d", "--wait") is None
+    assert course_login_at(ROOM) == set()
+
+
+@pytest.mark.docker
+def test_the_compose_file_alone_serves_the_courses_programs_until_a_password_is_chosen(
+    docker, tmp_path
+):
+    url = config.load().urls[0]
+    assert compose.run("up", "-d", "--wait") is None
+    (tmp_path / ".env").write_text("RABBITMQ_USER=ana\nRABBITMQ_PASSWORD=luna\n")
+    third = docker.call("kit.py", "broker", "up", "--yes", RABBITMQ_PORT=str(compose.AMQP_PORT))
+    assert "ya acepta al usuario ana" in third.stdout
+    for login in *COURSE, ("ana", "luna"):
+        with log_in(url, *login) as program:
+            program.queue_declare("x")
+            program.basic_publish("", "x", b"hola")
+            assert program.basic_get("x", auto_ack=True)[2] == b"hola"
+    # Debian's build permits that queue anyway, so the setting is checked too.
+    assert "transient_nonexcl_queues => true" in compose.ctl("environment")
+    assert "docker compose down" in docker.call("kit.py", "broker", "down").stdout
+
+    compose.ctl("set_user_tags", "user", "management")  # It is no longer the kit's.
+    compose.ctl("change_password", "guest", "mine")
+    assert compose.run("up", "-d", "--wait", "--force-recreate") is None
+    users = [line.split()[0] for line in compose.ctl("list_users", "--silent").splitlines()]
+    assert sorted(users) == ["ana", "guest", "user"]

@@ -78,6 +78,16 @@ def test_an_alarm_is_named_also_to_a_user_who_may_not_publish(
     assert f"✘ el broker tiene una alarma de {resource}" in shown and "Todo listo" not in shown
 
 
+@pytest.mark.parametrize("permission", ["configure", "write", "read"])
+def test_a_user_who_lacks_a_permission_is_not_told_that_all_is_ready(kit, permission):
+    before = definitions(kit)
+    allowed = "^$" if permission == "configure" else "^(?!user_events$)"
+    with ordinary_user(kit.with_api(), **{permission: allowed}) as user:
+        shown = run_doctor(user, 0)
+    assert "? no se pudo usar una cola de prueba" in shown and "Todo listo" not in shown
+    assert definitions(kit) == before
+
+
 def test_an_old_queue_on_which_no_consumer_starts_is_named_and_kept(kit):
     with kit.channel() as channel:
         channel.queue_declare("email_queue", durable=True)

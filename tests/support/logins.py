@@ -10,6 +10,7 @@ from terminal.urls import BrokerUrl
 from tools.brokers.sync_channel import SyncChannel
 
 EVERYWHERE = {"AMQP", "management"}
+COURSE = [("user", "pass"), ("ecomarket_user", "ecomarket_password")]
 
 
 def log_in(url: str, user: str = "user", password: str = "pass") -> SyncChannel:
@@ -33,3 +34,10 @@ def accepting(url: str, management_url: str, user: str = "user", password: str =
         if error.code != 401:
             raise
     return found
+
+
+def accepting_the_course(url: str, management_url: str) -> set:
+    """Like accepting(), for both logins of the course, which must have the same result."""
+    first, second = (accepting(url, management_url, *login) for login in COURSE)
+    assert first == second
+    return first

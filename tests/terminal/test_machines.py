@@ -7,9 +7,10 @@ from pathlib import Path
 
 import pika
 import pytest
+from pika import exceptions
 
 from terminal import config
-from common.connection import refusal
+from common.connection import refusal, unavailable
 from terminal.problems import sentence
 from tests.support.certificates import certificates
 from tests.support.kit import Kit
@@ -156,3 +157,18 @@ def test_the_doctor_names_a_broker_with_known_faults(kit):
     version = kit.node.ctl("version").strip()
     said = kit.run_ok("kit.py", "doctor").stdout
     assert (f"RabbitMQ {version} es anterior" in said) == bool(known_faults(version))
+
+
+@pytest.mark.parametrize(
+    "sent",
+    [
+        exceptions.ConnectionClosedByBroker(540, "NOT_IMPLEMENTED - its reason"),
+        exceptions.ChannelClosedByBroker(406, "PRECONDITION_FAILED - its reason"),
+        exceptions.ProbableAccessDeniedError("ConnectionClosedByBroker: (541) 'its reason'"),
+    ],
+)
+def test_an_error_that_a_broker_sent_is_not_called_a_missing_broker(sent):
+    error = unavailable(config.load(), sent)
+    error.__cause__ = sent
+    assert "its reason" in sentence(error) and "its reason" in str(error)
+    assert "No hay broker" not in sentence(error) and "Arráncalo" not in sentence(error)
