@@ -8,11 +8,12 @@ from benchmarks import deletions
 from terminal._safe_deletion import delete_queues, delete_vhost
 from terminal.urls import BrokerUrl
 from tests.support.kit import Kit, own_vhost
+from tests.support.nodes import relayed
 from tests.support.users import ordinary_user
 from tests.support.waiting import wait_until
 from tools.brokers.node import new_node
 
-pytestmark = pytest.mark.also_on_rabbitmq("3.10", "4.2", reason="it changes their private state")
+pytestmark = pytest.mark.also_on_rabbitmq("3.10", "4.2", reason="each version fails in its own way")
 RETRY_QUEUE = "email_queue.retry.300ms"
 # This is the state of a worker whose queue was deleted while the worker was starting.
 START_WORKER_WITHOUT_QUEUE = """
@@ -93,9 +94,22 @@ def test_a_vhost_is_deleted_after_its_retry_queues_were_purged(kit):
     assert api.live_queues(kit.vhost) == []
 
 
+@pytest.mark.parametrize(
+    "command", ["setup_queues.py --reset --yes", "setup_queues.py --free", "kit.py smoke"]
+)
+def test_a_command_purges_the_retry_queues_that_it_deletes(kit, command):
+    events = []
+    kit.declare()
+    with relayed(kit.node, events.append) as node:
+        kit.with_api().using(url=BrokerUrl(node.url).with_vhost(kit.vhost)).run(*command.split())
+        wait_until(
+            lambda: any(".retry." in getattr(event, "purged", "") for event in events), "a purge"
+        )
+
+
 def test_retry_queues_that_are_deleted_while_their_messages_expire_do_not_stop_the_node(server):
-    """Without the purge, so many deletions usually stop RabbitMQ 4.3."""
-    assert deletions.count_faults(delete_queues, 200) == 0
+    """This is a short run of the benchmark, which needs thousands to tell the two orders apart."""
+    assert deletions.count_faults(delete_queues, 30) == 0
 
 
 def test_queues_that_cannot_be_purged_are_deleted_all_the_same(kit):

@@ -186,7 +186,7 @@ def planned(monkeypatch, capsys, tmp_path):
     monkeypatch.setattr(command, "COMPILED", ())
     monkeypatch.setattr(command, "folder_for_shared_node", lambda: tmp_path)
     node = SimpleNamespace(folder=tmp_path, url="")
-    monkeypatch.setattr(command, "new_node", lambda path: nullcontext(node))
+    monkeypatch.setattr(command, "new_node", lambda path, stock: nullcontext(node))
     monkeypatch.setattr(command, "require_quorum_queues", lambda url, purpose: None)
     monkeypatch.setattr(command, "run_pytest", lambda options, *_: steps.append(options) or 1)
 

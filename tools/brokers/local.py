@@ -103,11 +103,12 @@ def start_local_broker(url: str, yes: bool) -> LocalBroker:
     except OldData:
         console.print_line(
             f"Los datos de {nodes.LOCAL_NODE} son de un RabbitMQ más antiguo, y el de ahora no los"
-            " lee. Para leerlos hace falta el RabbitMQ de antes."
+            " lee."
         )
+        _set_data_aside(yes, needed="el RabbitMQ de antes")
     except MovedData as error:
         console.print_line(str(error))
-    _set_data_aside(yes)
+        _set_data_aside(yes, needed="que el kit esté donde estaba")
     return _start(_create_node(url))
 
 
@@ -130,8 +131,8 @@ def _start(node: Node) -> LocalBroker:
     return LocalBroker(node)
 
 
-def _set_data_aside(yes: bool) -> None:
-    """Rename the node's folder, after confirmation.
+def _set_data_aside(yes: bool, needed: str) -> None:
+    """Rename the node's folder, after confirmation. `needed` says what it takes to read its data.
 
     Quorum queues store their own path, so the data is readable only under its original name."""
     folder = nodes.LOCAL_NODE
@@ -141,10 +142,10 @@ def _set_data_aside(yes: bool) -> None:
     ):
         raise NoBroker(
             "No se ha cambiado nada. Para empezar con un broker vacío: python kit.py"
-            " broker up --yes."
+            f" broker up --yes. Para leer esos datos hace falta {needed}."
         )
     folder.rename(backup)
     console.print_line(
-        f"Quedan en {backup}; bórrala cuando no te haga falta. Para leerlos, esa carpeta tiene"
-        f" que llamarse otra vez {folder.name}."
+        f"Quedan en {backup}; bórrala cuando no te haga falta. Para leerlos hace"
+        f" falta {needed}, y que la carpeta tenga otra vez su nombre."
     )
