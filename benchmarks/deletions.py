@@ -14,7 +14,6 @@ import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from queue import Queue
 
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent))
 
@@ -28,8 +27,7 @@ from tools.brokers.node import Node, new_node
 THREADS = 6
 MESSAGES = 200  # in each queue
 DELAY_S = 0.02
-MAX_WAIT_S = 0.05  # between the last message and the deletion
-CONFIRM_TIMEOUT_S = 10
+MAX_WAIT_S = 0.03  # between the last message and the deletion
 GAVE_UP = "reached_max_restart_intensity"  # in the broker's log (docs/facts.md, broker 38)
 
 Delete = Callable[[Connection, list[str]], None]
@@ -86,20 +84,16 @@ def fill_and_delete(
     arguments = exchange.retry_arguments(settings, target, DELAY_S)
     with connect(settings) as connection:
         channel = connection.channel()
-        confirmed_tags: Queue[int] = Queue()
-        channel.confirm_delivery(lambda frame: confirmed_tags.put(frame.method.delivery_tag))
-        published = 0
         channel.queue_declare(target, durable=True, arguments={"x-queue-type": "quorum"})
         for number in numbers:
             queue = exchange.retry_queue(f"queue{number}", DELAY_S)
             channel.queue_declare(queue, durable=True, arguments=arguments)
+            publisher = connection.channel()
             for _ in range(MESSAGES):
-                channel.basic_publish("", queue, b"{}")
-            published += MESSAGES
-            while confirmed_tags.get(timeout=CONFIRM_TIMEOUT_S) < published:
-                pass
+                publisher.basic_publish("", queue, b"{}")
             time.sleep(random.uniform(0, MAX_WAIT_S))
             delete(connection, [queue])
+            publisher.close()
             deleted.append(number)
             channel.queue_purge(target)
 
