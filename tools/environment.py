@@ -108,6 +108,9 @@ def _ensure_python(venv: Path, yes: bool) -> str:
     found = _interpreter(venv)
     if found and _is_too_old(found):
         raise _unusable(venv, f"es de Python {found.version}, demasiado antiguo para el kit")
+    if found and _is_unfinished(venv):
+        _make(venv, yes)
+        return THIS_PYTHON
     if found:
         if _is_copied(venv):
             _repair(venv, sys.executable if found.version == THIS_PYTHON else found.base)
@@ -214,6 +217,12 @@ def _read(file: Path) -> str:
 
 def _is_own(venv: Path) -> bool:
     return not _is_link(venv) and os.path.exists(_stamp(venv))
+
+
+def _is_unfinished(venv: Path) -> bool:
+    """Return whether the kit's `python -m venv` was interrupted. It writes `activate` last."""
+    is_new = _is_own(venv) and not _read_stamp(venv)[0]
+    return is_new and not _python(venv).with_name("activate").exists()
 
 
 def _is_link(venv: Path) -> bool:

@@ -78,6 +78,17 @@ def test_an_environment_is_made_also_in_a_folder_that_does_not_exist_yet(tmp_pat
     assert subprocess.run([python, "--version"]).returncode == 0
 
 
+def test_an_environment_that_was_interrupted_in_the_middle_of_pip_is_finished(prepared, folder):
+    venv = folder / ".venv"
+    activate = environment._python(venv).with_name("activate")
+    activate.unlink()
+    environment._write_stamp(venv, "")
+    for missing in [*venv.rglob("pip-*.dist-info"), *venv.rglob("pip/_internal")]:
+        shutil.rmtree(missing)
+    shutil.copytree(prepared / "paquetes", folder / "paquetes")
+    assert said_by(ensured(folder)) == "hola\n" and activate.exists()
+
+
 def test_a_copied_environment_is_made_to_fit_its_folder_and_its_computer(folder):
     venv, requirements = folder / ".venv", folder / "requirements.txt"
     assert said_by(environment.ensure(venv, requirements, yes=False)) == "hola\n"
