@@ -6,6 +6,7 @@ restarts (docs/facts.md, broker 38). Such a queue is therefore purged right befo
 Standard library only: the callers bring the connection.
 """
 
+import time
 from collections.abc import Callable, Collection, Iterable
 from contextlib import suppress
 from typing import Any
@@ -16,6 +17,8 @@ from common.exchange import retry_delay_s
 
 # A purge is refused without the read permission, and for a missing queue. A deletion is not.
 PURGE_REFUSALS = (403, 404)
+PURGE_PAUSE_S = 0.05
+MAX_PURGES = 10  # A program may never stop publishing to the queue.
 MAY_PURGE_AND_DELETE = {"configure": ".*", "write": "", "read": ".*"}
 
 
@@ -28,13 +31,21 @@ def delete_queues(connection: Any, queues: Iterable[str], expiring: Collection[s
     for queue in queues:
         if queue in expiring or retry_delay_s(queue) is not None:
             try:
-                channel.queue_purge(queue)
+                _purge_until_empty(channel, queue)
             except Exception as error:
                 if getattr(error, "reply_code", None) not in PURGE_REFUSALS:
                     raise
                 channel = connection.channel()
         channel.queue_delete(queue)
     channel.close()
+
+
+def _purge_until_empty(channel: Any, queue: str) -> None:
+    """Purge the queue until a purge finds nothing, because more messages may be on their way."""
+    for _ in range(MAX_PURGES):
+        if not channel.queue_purge(queue).method.message_count:
+            return
+        time.sleep(PURGE_PAUSE_S)
 
 
 def delete_vhost(request: Callable[..., Any], user: str, name: str) -> None:
