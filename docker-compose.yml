@@ -52,7 +52,8 @@ services:
           if ! grep -q "^$$1[[:space:]]" <<<"$$usuarios"; then
             printf '{"users": [{"name": "%s", "password": "%s", "tags": ["management", "kit"]}],
               "permissions": [{"user": "%s", "vhost": "/", "configure": ".*", "write": ".*", "read": ".*"}]}' \
-              "$$1" "$$2" "$$1" | rabbitmqctl import_definitions
+              "$$1" "$$2" "$$1" >/tmp/cuenta.json
+            rabbitmqctl import_definitions /tmp/cuenta.json
           fi
         }
         # Solo se borra una cuenta que tiene la etiqueta kit y conserva su contraseña.

@@ -27,6 +27,7 @@ SERVICE = "rabbitmq"  # its name in docker-compose.yml
 AMQP_PORT = AMQP_PORTS["amqp"]
 MANAGEMENT_PORT = config.MANAGEMENT_PORT
 EMPTY_ENV = Path(__file__).with_name("empty.env")
+CTL_WITH_FILE = 'file=$(mktemp); trap "rm $file" EXIT; cat >$file && rabbitmqctl "$@" $file'
 
 STATE = config.ROOT / ".state"
 UP_FILE = "compose-up"  # exists between `broker up` and `broker down`
@@ -241,9 +242,10 @@ def docker_compose(
 
 
 def ctl(*arguments: str, text: str = "") -> str:
-    """Run rabbitmqctl in the container, and return its output. Raises KitError."""
+    """Run rabbitmqctl in the container, as Node.ctl() does on a node. Raises KitError."""
     command, environment = _command_and_environment()
-    return run_ctl([*command, "exec", "-T", SERVICE, "rabbitmqctl"], arguments, environment, text)
+    program = ["sh", "-c", CTL_WITH_FILE, "sh"] if text else ["rabbitmqctl"]
+    return run_ctl([*command, "exec", "-T", SERVICE, *program], arguments, environment, text)
 
 
 def has_running_container() -> bool:

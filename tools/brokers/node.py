@@ -17,6 +17,7 @@ import signal
 import socket
 import subprocess
 import sys
+import tempfile
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -291,10 +292,18 @@ class Node:
             shutil.rmtree(self.folder, ignore_errors=True)
 
     def ctl(self, *args: str, text: str = "", timeout: float = CTL_TIMEOUT_S) -> str:
-        """Run `rabbitmqctl ARGS` on this node and return its output. Raises NodeError."""
+        """Run `rabbitmqctl ARGS` on this node and return its output. Raises NodeError.
+
+        A `text` is written to a file, whose name becomes the last argument. The rabbitmqctl of 3.13
+        hangs if it has to read its input."""
         server = _server()
         program = str(server.with_name("rabbitmqctl" + server.suffix))
-        return run_ctl([program], args, self._environment(), text, timeout)
+        if not text:
+            return run_ctl([program], args, self._environment(), timeout=timeout)
+        with tempfile.TemporaryDirectory(dir=self.folder) as private:
+            file = Path(private, "input.json")
+            file.write_text(text, encoding="utf-8")
+            return self.ctl(*args, str(file), timeout=timeout)
 
     def log(self) -> str:
         """Return the whole text of the broker's log."""
