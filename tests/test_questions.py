@@ -47,6 +47,7 @@ QUESTIONS = {
     "free_the_names": ["deletion._ask"],
 }
 NOT_QUESTIONS = {
+    "_reaper.main",  # it waits for a pipe to close
     "cli.confirm",  # how the others ask
     "piped_input._read",
     "relay_process.main",  # reads its settings from the board

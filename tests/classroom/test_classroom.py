@@ -29,6 +29,7 @@ from tests.support.waiting import wait_until
 from tools import environment
 from tools.board.classroom import _titles
 from tools.brokers import compose, node
+from tools.brokers.accounts import update_course_accounts
 from tools.brokers.base import NoBroker
 from tools.brokers.node import MAX_CLASS_MESSAGE_BYTES
 from tools.brokers.probes import known_faults
@@ -498,7 +499,7 @@ def test_a_restart_of_the_broker_lets_the_class_in_again_and_its_end_nobody(teac
     assert not accepts(ROOM, teacher.node.port) and not accepts(ROOM, teacher.node.management_port)
     assert not store.FOLDER.exists()
     left = teacher.node.management.request("GET", "users")
-    assert [user["name"] for user in left] == ["guest"]
+    assert {user["name"] for user in left} == {"guest", *dict(COURSE)}
     with channel(teacher.url) as own:
         own.queue_delete("the teacher's")
     assert "No hay ninguna clase" in succeeded(classroom(teacher, "down")).stdout
@@ -559,6 +560,8 @@ def test_a_class_whose_broker_was_stopped_goes_on_with_the_kits_own(monkeypatch)
 def school(teacher):
     """Return the Kit of a teacher with the URL of `jefa`, administrator of a broker elsewhere."""
     succeeded(classroom(teacher, "down", "--yes"))
+    # The node plays a broker that is not the kit's, so it must not have the course's accounts.
+    update_course_accounts(teacher.node.ctl, serves_class=True)
     teacher.node.management.request(
         "PUT", "users/jefa", {"password": "luna-7", "tags": "administrator"}
     )

@@ -197,6 +197,9 @@ def make_it_of_another_python(venv):
 def by_hand(folder):
     """Return an environment that the user made, with the kit's packages and one more."""
     venv = folder / ".venv"
+    ensured(folder)  # It is a copy, and this adapts it to its folder.
+    for earlier in environment._python(venv).parent.glob("*.orig"):
+        earlier.unlink()
     (venv / "kit-stamp").unlink()
     add_users_package(venv)
     return venv

@@ -36,7 +36,7 @@ by_seed = pytest.mark.parametrize("seed", range(1, SEEDS + 1))
 def test_a_solution_of_the_teachers_page_passes(number, seed, mortal_node, tmp_path):
     mortal_node.start()
     result = judged(mortal_node, solution(number), number, tmp_path, seed)
-    assert result.verdict == "valid", result
+    assert result.verdict == "valid", repr(result)  # pytest would shorten the object itself
 
 
 @by_seed
