@@ -199,14 +199,33 @@ HAD = {
         "common.exchange": "DEAD_LETTER_QUEUE",
     },
 }
-# The names of cb83851 and ba267de that nothing replaces, in the modules that still exist.
+# The names of the first three versions that nothing replaces, in the modules that still exist.
 RETIRED = {
-    "common.connection": "IoThread Link places places_of refused",
+    "common.cli": "PATIENCE_S parser settings",
+    "common.config": "PATHS",
+    "common.confirms": "IoThread Link Publisher one_write",
+    "common.connection": "IoThread Link OlderVerbs places places_of refused",
+    "common.consumer": "Ledger Options",
+    "common.consuming": "BrokerUnavailable CLOSE_TIMEOUT_S COLOURS CrashLoop DEAD DONE DUPLICATE"
+    " Deliveries EXIT_OK Event IoThread KitError LAST_COPIES_S MAX_STARTS Message NACK Options"
+    " Outcome RETRY RETURN SKIPPED SUMMARY StateError Subscription TICK_S TIMEOUT WHY_INDENT"
+    " attempt_of consume copied_properties cut failed_copy failed_headers next_delay_s next_step"
+    " no_broker now places",
+    "common.events": "CONTENT_TYPE MAX_EMAIL MAX_NAME PermanentError moment",
     "common.exchange": "bind difference explain_refusal",
-    "common.publishing": "CLOSE_TIMEOUT_S CONFIRMED ConfirmedConnection Pending Publisher RETURNED"
-    " TICK_S UNCONFIRMED",
-    "common.retry": "BROKERS_OWN DECIDING FOREIGN_BYTES OWN_BYTES Step TOLD TRACING failed_headers"
-    " next_step own_headers",
+    "common.ledger": "COMFORT FORGET_AT_ONCE key_of",
+    "common.mail": "smtp_host",
+    "common.outbox": "COMFORT PAGE StateFile",
+    "common.patches": "argparse_in_spanish one_write short_waits smtp_host tolerant_decoder",
+    "common.publishing": "CLOSE_TIMEOUT_S CONFIRMED ConfirmedConnection IoThread Link Pending"
+    " Publisher RETURNED TICK_S UNCONFIRMED backoff_s declare describe",
+    "common.released": "MOVED MovedModules RENAMED install",
+    "common.released.channels": "Arrived OlderVerbs",
+    "common.retry": "BROKERS_OWN DECIDING FOREIGN_BYTES MalformedEvent OWN_BYTES Step TOLD TRACING"
+    " failed_headers next_step own_headers",
+    "common.state": "KitError LOCK_TIMEOUT_S StateError StateFile key_of unwritable",
+    "common.subscription": "BIND_AGAIN_S IoThread Link Subscription attempt_of",
+    "common.views.dead_letters": "one_write",
 }
 # The attributes that DeadLetter has lost to its subclass in ecomarket/dead_letters.py.
 DEAD_LETTER_HAD = ("as_json", "digest", "event", "id")
@@ -214,7 +233,7 @@ DEAD_LETTER_HAD = ("as_json", "digest", "event", "id")
 # `common.terminal` stands for `common.terminal.cli` and the other modules of that package.
 EARLIER_MODULES = {".".join(name.split(".")[:2]) for name in (*MOVED, *RENAMED, *GONE)}
 _TODAYS_NAME = MOVED | RENAMED
-_MODULES_WITH_EARLIER_NAMES = {_TODAYS_NAME.get(name, name) for name in (*HAD, *RETIRED)}
+_MODULES_WITH_EARLIER_NAMES = {_TODAYS_NAME.get(name, name) for name in HAD} | RETIRED.keys()
 
 
 def install(package: ModuleType) -> None:
@@ -260,7 +279,6 @@ class _EarlierModuleLoader:
             sys.modules[name] = import_module(RENAMED[name])
             return
         _explain_missing_names()
-        vars(import_module("terminal.gone"))["earlier_name"] = _earlier_name
         if name in GONE:
             raise ModuleNotFoundError(f"No module named {name!r}", name=name)
         for earlier, today in MOVED.items():
@@ -279,13 +297,13 @@ def _package_attribute(todays_attribute: Callable[[str], Any], name: str) -> Any
     return todays_attribute(name)
 
 
-def _earlier_name(name: str) -> str:
-    """Return a name as the program wrote it: `terminal.cli.run` was `common.terminal.cli.run`."""
-    if not name.startswith("common."):
-        for earlier, today in MOVED.items():
-            if name.startswith(f"{today}."):
-                return earlier + name.removeprefix(today)
-    return name
+def retired_name(module_name: str, name: str) -> str:
+    """Return a name as the program wrote it if a release had it, and otherwise ""."""
+    for earlier, names in RETIRED.items():
+        is_this_module = module_name in (earlier, _TODAYS_NAME.get(earlier))
+        if is_this_module and earlier in sys.modules and name in names.split():
+            return f"{earlier}.{name}"
+    return ""
 
 
 def _explain_missing_names() -> None:

@@ -72,6 +72,7 @@ class DeadLetter:
         consumer: The name of the Subscriber that gave up on it.
         reason: Why the broker gave up on it, such as "rejected" or "delivery_limit".
         error_type, error_message: The handler's last exception, or else `reason` and no message.
+        error_location: The line that raised it, such as "billing.py:12 (bill)".
         failed_at: The time of the last failure, in RFC 3339 and UTC.
         attempts: How often it was tried.
         replays: How often it was replayed before.
@@ -99,6 +100,7 @@ class DeadLetter:
             self.consumer = ""
         self.error_type = self.reason or self.text("x-error-type")
         self.error_message = "" if self.reason else self.text("x-error-message")
+        self.error_location = "" if self.reason else self.text("x-error-location")
         died_at = death.get("time")
         if isinstance(died_at, datetime):
             self.failed_at = f"{died_at:%Y-%m-%dT%H:%M:%S.000Z}"

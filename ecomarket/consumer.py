@@ -9,10 +9,11 @@ from collections import Counter
 from collections.abc import Callable, Iterator
 from typing import Any
 
-from terminal import class_vhost, console
+from terminal import _mistakes, class_vhost, console
 from common import exchange
+from common._locations import location_of
 from common.delivery import State
-from common.errors import FatalError
+from common.errors import FatalError, PermanentError
 from common.subscribing import Delivery, Subscriber
 from ecomarket import crash_loop, maildir, simulation
 from ecomarket.database import problem
@@ -84,6 +85,7 @@ class Consumer(Subscriber):
         self._has_begun = False  # whether basic_consume() has been called
         self._has_connected = False
         self._outcomes = Counter[str]()
+        self._tracebacks = _mistakes.Tracebacks()
         self._summary = summary
         self._done_at_last_summary = 0
         self._summary_at = 0.0  # the time.monotonic() of the next summary
@@ -166,15 +168,23 @@ class Consumer(Subscriber):
             or (headers and simulation.stands_alone(headers))
         )
 
+    def _error_location(self, error: Exception) -> str:
+        return location_of(_mistakes.own_frame(error)) if _is_mistake(error) else ""
+
     def finished(self, deliveries: list[Delivery]) -> None:
-        for delivery in deliveries:
+        printed = 0
+        for count, delivery in enumerate(deliveries, 1):
             if delivery.copy:
                 queue, properties = delivery.copy
                 delivery.event_id = id_of(delivery.body, properties)  # as its dead letter shows it
                 delivery.line = f"falló → {queue}"
             elif not delivery.line:
                 delivery.line = "duplicado, ya procesado"
-        console.print_deliveries(self.name, deliveries)
+            if delivery.error and _is_mistake(delivery.error):
+                console.print_deliveries(self.name, deliveries[printed:count])
+                printed = count
+                self._tracebacks.print_error(delivery.error)
+        console.print_deliveries(self.name, deliveries[printed:])
         self._outcomes.update(delivery.outcome for delivery in deliveries)
 
     # ------------------------------------------------------------ its queue
@@ -246,6 +256,15 @@ class Consumer(Subscriber):
             self._done_at_last_summary = self._outcomes["done"]
             summary = console.clean(self._summary(self.ledger.db))
             console.print_line(f"{console.clock()} {summary}", "bold")
+
+
+def _is_mistake(error: object) -> bool:
+    """Return whether the code has raised this error unexpectedly.
+
+    The shop's own errors, such as a simulated failure or an absent mail server, are expected."""
+    was_raised = getattr(error, "__traceback__", None) is not None
+    is_of_shop = type(error).__module__.startswith("ecomarket.")
+    return was_raised and not is_of_shop and not isinstance(error, PermanentError | FatalError)
 
 
 def announcement(settings: Settings) -> str:

@@ -130,6 +130,8 @@ class DeadLetter(dead_letters.DeadLetter):
             "failed_at": self.failed_at,
             "journey": journey_of(self.headers),
         }
+        if self.error_location:
+            shown["error_location"] = self.error_location
         if error_headers := self.error_headers:
             shown["error_headers"] = error_headers
         try:

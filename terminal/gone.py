@@ -1,32 +1,42 @@
-"""A program asks for a name of the kit that this version does not have: one sentence."""
+"""Explain in one sentence that a program uses something that only an earlier release had."""
 
 import re
 import sys
 import traceback
-from collections.abc import Callable
 from pathlib import Path
 from types import ModuleType, TracebackType
 
-from terminal import console, stopping
+from terminal import _mistakes, console, stopping
+from common._earlier_names import GONE, retired_name
 
 EXIT_BAD_CONFIG = 78
 PACKAGES = ("common", "terminal", "ecomarket")
+_RETIRED_ATTRIBUTES = {
+    "Key": ("message_id",),
+    "Ledger": ("disk_problems", "forget_starts", "note_start", "once_elsewhere"),
+    "Message": ("sent_at",),
+    "Outbox": ("begin", "commit", "disk_problems"),
+}
+_RETIRED_PARAMETERS = {
+    "ConfirmedChannel": ("io",),
+    "SQLiteLedger.begin": ("error",),
+    "masked": ("url",),
+    "obey": ("tries",),
+}
 
 
-def _as_it_is(name: str) -> str:
-    return name
-
-
-# Returns a name as the program wrote it. common/_earlier_names.py replaces this function as soon as
-# a program imports a module of an earlier version.
-earlier_name: Callable[[str], str] = _as_it_is
+def earlier_name(name: str) -> str:
+    """Return a retired name as its release spelled it, and any other name unchanged."""
+    module_name, _, last = name.rpartition(".")
+    return retired_name(module_name, last) or name
 
 
 def explain(kind: type[BaseException], error: BaseException, trace: TracebackType | None) -> None:
-    """As sys.excepthook: what the program asks for, where, and what to write instead."""
-    name = _missing_name(error) or _changed_call(error, trace)
+    """Act as sys.excepthook. Any other mistake gets Python's own traceback."""
+    name = _retired(error)
     if not name:
-        return sys.__excepthook__(kind, error, trace)
+        sys.__excepthook__(kind, error, trace)
+        return _mistakes.print_advice(error)
     console.print_error(
         f"{_place(trace)}: esta versión del kit no tiene {name}; usa el script de esta versión o,"
         " si el programa es tuyo, escríbelo como explica docs/estudiantes/nuevo-consumidor.md."
@@ -35,36 +45,25 @@ def explain(kind: type[BaseException], error: BaseException, trace: TracebackTyp
         sys.exit(EXIT_BAD_CONFIG)
 
 
-def _missing_name(error: BaseException) -> str:
-    """`common.letters`, `common.state.unwritable`; "" if the error is another one."""
-    name = ""
-    if isinstance(error, AttributeError) and isinstance(error.obj, ModuleType):
-        name = f"{error.obj.__name__}.{error.name}"
-    elif isinstance(error, ImportError):
-        wanted = re.match(r"cannot import name '(\w+)'", str(error))
-        name = f"{error.name}.{wanted[1]}" if wanted else error.name or ""
-    return earlier_name(name) if "." in name and _is_of_kit(name) else ""
-
-
-def _changed_call(error: BaseException, trace: TracebackType | None) -> str:
-    """`Ledger.note_start`, `obey() con esos parámetros`; "" unless the program itself asks the kit
-    for it."""
-    frames = [frame for frame, _ in traceback.walk_tb(trace)]
-    if not frames or _is_of_kit(frames[-1].f_globals.get("__name__")):
-        return ""
-    if isinstance(error, AttributeError) and _is_of_kit(type(error.obj).__module__):
-        return f"{type(error.obj).__name__}.{error.name}"
-    call = re.match(r"((\w+)[\w.]*)\(\) (got an unexpected|missing|takes)", str(error))
-    if not (isinstance(error, TypeError) and call):
-        return ""
-    scopes = [
-        frames[-1].f_locals,
-        frames[-1].f_globals,
-        *(vars(module) for name, module in sys.modules.items() if _is_of_kit(name)),
-    ]
-    called = next((scope[call[2]] for scope in scopes if call[2] in scope), None)
-    is_ours = _is_of_kit(getattr(called, "__module__", ""))
-    return f"{call[1].partition('.__')[0]}() con esos parámetros" if is_ours else ""
+def _retired(error: BaseException) -> str:
+    """Return what the program has asked for if a release had it, and otherwise ""."""
+    if isinstance(error, ImportError) and error.name:
+        if wanted := re.match(r"cannot import name '(\w+)'", str(error)):
+            return retired_name(error.name, wanted[1])
+        return error.name if error.name in GONE else ""
+    if isinstance(error, AttributeError):
+        if isinstance(error.obj, ModuleType):
+            return retired_name(error.obj.__name__, error.name or "")
+        owner = type(error.obj)
+        is_retired = error.name in _RETIRED_ATTRIBUTES.get(owner.__name__, ())
+        if is_retired and _is_of_kit(owner.__module__):
+            return f"{owner.__name__}.{error.name}"
+    if isinstance(error, TypeError):
+        pattern = r"([\w.]+?)(?:\.__init__)?\(\) got an unexpected keyword argument '(\w+)'"
+        call = re.match(pattern, str(error))
+        if call and call[2] in _RETIRED_PARAMETERS.get(call[1], ()):
+            return f"{call[1]}() con esos parámetros"
+    return ""
 
 
 def _is_of_kit(module_name: object) -> bool:

@@ -9,7 +9,7 @@ from http import HTTPStatus
 from http.server import BaseHTTPRequestHandler
 from typing import Any
 
-from terminal import console
+from terminal import _mistakes, console
 from ecomarket.events import InvalidUser
 from ecomarket.formats.fields import shown
 from ecomarket.web import _origins, _reading
@@ -24,6 +24,7 @@ _TOO_LONG = {
     414: "La ruta de la petición es demasiado larga: envía los datos en el cuerpo.",
     431: "Las cabeceras son demasiadas, o demasiado largas: envía solo las necesarias.",
 }
+_tracebacks = _mistakes.Tracebacks()
 
 
 class Handler(BaseHTTPRequestHandler):
@@ -159,6 +160,8 @@ def _response_of(route: Callable[[Request], Response], request: Request) -> Resp
 def print_failure(error: BaseException | None) -> None:
     why = str(error) if isinstance(error, KitError) else f"{type(error).__name__}: {error}"
     console.print_error(f"{console.clock()} Falló una petición. {why}")
+    if error and not isinstance(error, KitError):
+        _tracebacks.print_error(error)
 
 
 def _print_warning(line: str) -> None:

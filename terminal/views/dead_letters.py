@@ -47,6 +47,7 @@ def lines(found: DeadLetter, number: int) -> list[str]:
         f"{console.paint(title, 'bold')} · id {console.short(found.id)}",
         *([f"  usuario   {user}"] if event.email else []),
         f"  error     {error}",
+        *_titled("lugar", _cut(found.error_location)),
         f"  intentos  {found.attempts}{replays}",
         *(
             f"  {'' if index else 'historial':9} {line}"

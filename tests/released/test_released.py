@@ -437,11 +437,8 @@ def test_a_script_of_the_first_version_that_cannot_run_says_what_to_use(first, s
         ("import common.letters", "common.letters"),
         ("from common import smtp", "common.smtp"),
         ("from common.retry import next_step", "common.retry.next_step"),
-        ("from terminal import cli\nfrom common.retry import nothing", "common.retry.nothing"),
-        ("import common.terminal.nothing", "common.terminal.nothing"),
-        ("from terminal import cli\ncli.nothing", "terminal.cli.nothing"),
         ("from common.state import unwritable", "common.state.unwritable"),
-        ("from common import cli\ncli.run(lambda: cli.parser(''))", "common.terminal.cli.parser"),
+        ("from common import cli\ncli.run(lambda: cli.parser(''))", "common.cli.parser"),
         (
             "from common import cli\ndef main():\n"
             "    from common.publishing import ConfirmedConnection\n"
@@ -459,6 +456,23 @@ def test_a_name_that_is_gone_ends_in_one_sentence_with_the_page_that_explains_it
     [sentence] = result.stderr.splitlines()
     assert sentence.startswith("program.py, línea ") and f"no tiene {name};" in sentence
     assert sentence.endswith("como explica docs/estudiantes/nuevo-consumidor.md.")
+
+
+@pytest.mark.parametrize(
+    "program",
+    [
+        "from terminal import cli; from common.retry import nothing",
+        "import common.terminal.nothing",
+        "from terminal import cli; cli.nothing",
+        "from terminal import cli; cli.parser",  # Only common.cli had it.
+        "from common import cli; cli.run(nothing=1)",
+    ],
+)
+def test_a_name_that_no_release_had_gets_pythons_own_error(first, program):
+    (first.folder / "program.py").write_text(program, encoding="utf-8")
+    result = first.run("program.py")
+    assert result.returncode == 1
+    assert 'program.py", line 1' in result.stderr and "esta versión" not in result.stderr
 
 
 def test_files_left_from_an_older_kit_are_not_read(first):

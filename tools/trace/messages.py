@@ -112,7 +112,9 @@ def failure_in(message: Message) -> Failure | None:
     if error_type in SELF_EXPLANATORY_ERRORS:
         error = error_message or error_type
     else:
-        error = f"{error_type}: {error_message}"
+        location = headers.get("x-error-location")
+        where = f" en {location}" if isinstance(location, str) else ""
+        error = f"{error_type}{where}: {error_message}"
     attempts = attempt_of(headers)
     if retry_delay_s(message.routing_key) is not None:
         attempts -= 1  # The header of a retry already counts the next attempt.

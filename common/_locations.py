@@ -1,0 +1,34 @@
+"""Find the line of the program's own code at which an error was raised."""
+
+import os
+import traceback
+from pathlib import Path
+
+_HELPERS = Path(__file__).parent
+_STANDARD_LIBRARY = Path(os.__file__).parent
+_INSTALLED = {"site-packages", "dist-packages"}
+
+
+def own_frame(error: BaseException, *skipped: Path) -> traceback.FrameSummary | None:
+    """Return the deepest frame outside this package, the libraries and the `skipped` folders.
+
+    If the program itself is an installed package, return the frame that these helpers called."""
+    installed = None
+    own = None
+    for frame, line in traceback.walk_tb(error.__traceback__):
+        file = Path(frame.f_code.co_filename)
+        if file.name.startswith("<") or any(map(file.is_relative_to, (_HELPERS, *skipped))):
+            continue
+        summary = traceback.FrameSummary(str(file), line, frame.f_code.co_name, lookup_line=False)
+        if _INSTALLED.intersection(file.parts):
+            installed = installed or summary
+        elif not file.is_relative_to(_STANDARD_LIBRARY):
+            own = summary
+    return own or installed
+
+
+def location_of(frame: traceback.FrameSummary | None) -> str:
+    """Return a text such as "billing.py:12 (bill)", or "" without a frame.
+
+    Others read it in a dead letter, so it has no folder, no source code and no variable."""
+    return f"{Path(frame.filename).name}:{frame.lineno} ({frame.name})" if frame else ""
