@@ -15,7 +15,7 @@ from common._locations import location_of
 from common.delivery import State
 from common.errors import FatalError, PermanentError
 from common.subscribing import Delivery, Subscriber
-from ecomarket import crash_loop, maildir, simulation
+from ecomarket import _copied_scripts, _tables, crash_loop, maildir, simulation
 from ecomarket.database import problem
 from ecomarket.events import USER_CREATED, InvalidUser, decode, id_of, prepare_copy
 from ecomarket.ledger import Ledger
@@ -93,8 +93,10 @@ class Consumer(Subscriber):
 
     def _open_ledger(self, name: str, tables: str) -> Ledger:
         options = self.options
+        _tables.warn_of_old_tables(options.settings.state_dir / f"{name}.db", tables)
         if not options.report:
-            tables = crash_loop.TABLE + announcement(options.settings) + tables
+            own_tables = crash_loop.TABLE + _copied_scripts.TABLE + announcement(options.settings)
+            tables = own_tables + tables
         ledger = Ledger(state_dir(options, name), name, tables, lambda: self.stop_wanted)
         if name == "email":
             maildir.add_from_files(ledger, options.settings.state_dir)
@@ -103,6 +105,10 @@ class Consumer(Subscriber):
         return ledger
 
     def basic_consume(self, queue: str, prefetch_count: int = 200) -> Iterator[Delivery]:
+        if queue != self._queue and not self.options.report:
+            self.ledger.scope = _copied_scripts.scope_in(self.ledger, self.name, queue)
+            if not self._ephemeral:
+                _copied_scripts.warn_of_borrowed_queue(self.name, queue)
         self._queue = queue
         self._has_begun = True
         return super().basic_consume(queue, prefetch_count)

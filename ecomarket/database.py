@@ -8,13 +8,13 @@ import sqlite3
 import threading
 import time
 from collections.abc import Iterator
-from contextlib import closing, contextmanager, suppress
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from terminal import console
 from common.retry import PermanentError
 from common.sqlite_ledger import LOCK_POLL_S, SharedFile
-from ecomarket import _row_counts
+from ecomarket import _row_counts, _tables
 from ecomarket._wal import WalFile
 from terminal.config import KitError
 from terminal.stopping import Stopped
@@ -167,24 +167,14 @@ class Database:
 
 def _refuse_other_tables(path: Path, tables: str) -> None:
     """Raise StateError if another program has made the file: the kit must not delete its rows."""
-    with closing(sqlite3.connect(":memory:")) as new, closing(sqlite3.connect(path)) as db:
-        new.executescript(tables)
-        expected = _columns_by_table(new)
-        actual = _columns_by_table(db)
-    shared = expected.keys() & actual.keys()
-    if actual and (not shared or any(expected[table] != actual[table] for table in shared)):
+    expected, actual = _tables.expected_and_actual(path, tables)
+    clauses = _tables.differences(expected, actual)
+    if clauses or (actual and not expected.keys() & actual.keys()):
+        detail = f" En ese archivo, {'; '.join(clauses)}." if clauses else ""
         raise StateError(
             f"Las tablas de {path} no son las de este script, y no se tocan: apártalo, sin"
-            " borrarlo, o usa otro STATE_DIR."
+            f" borrarlo, o usa otro STATE_DIR.{detail}"
         )
-
-
-def _columns_by_table(db: sqlite3.Connection) -> dict[str, list[str]]:
-    names = db.execute("SELECT name FROM sqlite_master WHERE type = 'table'").fetchall()
-    return {
-        name: [column for [column] in db.execute("SELECT name FROM pragma_table_info(?)", [name])]
-        for [name] in names
-    }
 
 
 def open_database(path: Path, tables: str, stop_wanted=lambda: False) -> sqlite3.Connection:

@@ -10,6 +10,7 @@ done_at is in seconds, by the ledger's own clock. Its fraction says which versio
 | the 16 bytes of a UUID | whole | this id, whoever published it: written by earlier versions |
 | the 16 bytes of a UUID | ends in .5 | this id of the kit's own publishers, or of a flat event |
 | Event.key | ends in .5 | this id of this source |
+| Event.key and a scope | ends in .5 | this event, by a copied script (_copied_scripts.py) |
 """
 
 import sqlite3
@@ -44,6 +45,7 @@ class Ledger(StateFile, SQLiteLedger):
         stop_wanted: Callable[[], bool] = lambda: False,
     ):
         path = state_dir / f"{consumer}.db" if state_dir else Path(":memory:")
+        self.scope = ""  # An event is done once in each scope.
         self._now = 0  # the ledger's own clock
         self._tick_at = -1.0  # when to advance that clock, by time.monotonic()
         super().__init__(path, TABLE + tables, stop_wanted)
@@ -54,7 +56,7 @@ class Ledger(StateFile, SQLiteLedger):
     def note(self, event: Event) -> bool:
         if time.monotonic() > self._tick_at:
             self._tick()
-        key = _row_key(event)
+        key = _row_key(event, self.scope)
         if isinstance(key, str) and self._done_by_earlier_version(event):
             return False
         done_at = self._now + 0.5  # The table at the top of this file explains the .5.
@@ -62,7 +64,8 @@ class Ledger(StateFile, SQLiteLedger):
 
     def knows(self, event: Event) -> bool:
         """Return whether the event has been processed."""
-        row = self.execute("SELECT 1 FROM done WHERE event_id = ?", _row_key(event)).fetchone()
+        key = _row_key(event, self.scope)
+        row = self.execute("SELECT 1 FROM done WHERE event_id = ?", key).fetchone()
         return row is not None or self._done_by_earlier_version(event)
 
     def is_done(self, event_id: str, source: str = SOURCE) -> bool:
@@ -73,6 +76,7 @@ class Ledger(StateFile, SQLiteLedger):
         uuid = as_uuid(event.id)
         return (
             uuid is not None
+            and not self.scope
             and self.execute(
                 "SELECT 1 FROM done WHERE event_id = ? AND typeof(done_at) = 'integer'", uuid.bytes
             ).fetchone()
@@ -106,9 +110,9 @@ class Ledger(StateFile, SQLiteLedger):
         return self.execute("SELECT max(done_at) FROM done WHERE done_at < ?", moment).fetchone()[0]
 
 
-def _row_key(event: Event) -> bytearray | str:
+def _row_key(event: Event, scope: str) -> bytearray | str:
     """Return the key of the event's row. It begins with the id, so recent rows stay together."""
-    key = event.key
+    key = f"{event.key}\t{scope}" if scope else event.key
     if UUID.fullmatch(key):
         # uuid.UUID().bytes is slow, and for bytes sqlite3 first looks for an adapter.
         return bytearray.fromhex(key.replace("-", ""))

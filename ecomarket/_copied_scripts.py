@@ -1,0 +1,83 @@
+"""Notice a copy of a consumer that has kept the name of the original, and so shares its ledger.
+
+Without this, each of the two would skip the events that the other has done. The ledger lists the
+scripts that use it. The first is the original, which may rename its queue or its file. A copy has
+another file, another queue and other code, and its events are recorded apart.
+"""
+
+import ast
+import sys
+from pathlib import Path
+from typing import NamedTuple
+
+from terminal import console
+from ecomarket import CONSUMERS
+from ecomarket._scripts import CONSUMER_SCRIPTS
+from ecomarket.ledger import Ledger
+from terminal.config import ROOT
+
+TABLE = "CREATE TABLE IF NOT EXISTS kit_scripts (file TEXT, queue TEXT UNIQUE);"
+
+
+class _Script(NamedTuple):
+    file: str  # It is relative to the kit's folder if it is inside, because that folder may move.
+    queue: str
+
+    def work(self) -> list[str]:
+        """Return its code, without comments, its docstring, its declare() and its queue's name."""
+        try:
+            statements = ast.parse((ROOT / self.file).read_bytes()).body
+        except (OSError, SyntaxError, ValueError):
+            return [self.file]
+        return [
+            ast.dump(statement).replace(repr(self.queue), "")
+            for statement in statements
+            if not isinstance(statement, ast.Expr) and getattr(statement, "name", "") != "declare"
+        ]
+
+
+def scope_in(ledger: Ledger, consumer: str, queue: str) -> str:
+    """Return the scope under which the running script records its events. The original has ""."""
+    file = Path(sys.argv[0]).resolve()
+    file = file.relative_to(ROOT) if file.is_relative_to(ROOT) else file
+    this = _Script(console.clean(file.as_posix()), queue)
+    listed = this
+    if consumer in CONSUMER_SCRIPTS:
+        listed = _Script(f"{CONSUMER_SCRIPTS[consumer]}.py", CONSUMERS[consumer])
+    if not _scripts_of(ledger):
+        ledger.execute(
+            "INSERT OR IGNORE INTO kit_scripts (rowid, file, queue) VALUES (1, ?, ?)", *listed
+        )
+    original, *copies = _scripts_of(ledger)
+    if this.queue == original.queue:
+        return ""
+    known = next((copy for copy in copies if copy.file == this.file or copy.queue == queue), None)
+    if not known and (this.file == original.file or not (ROOT / original.file).exists()):
+        ledger.execute("UPDATE kit_scripts SET file = ?, queue = ? WHERE rowid = 1", *this)
+        return ""
+    console.print_error(
+        f"Aviso: {file.name} se llama {consumer}, como {Path(original.file).name}, y los dos"
+        f' escriben en {ledger.path.name}. Si es otro consumidor, cambia Consumer("{consumer}", …)'
+        " para darle su propio nombre."
+    )
+    if known:
+        return known.queue
+    if this.work() == original.work():
+        return ""
+    ledger.execute("INSERT OR IGNORE INTO kit_scripts VALUES (?, ?)", *this)
+    return queue
+
+
+def _scripts_of(ledger: Ledger) -> list[_Script]:
+    rows = ledger.execute("SELECT file, queue FROM kit_scripts ORDER BY rowid")
+    return [_Script(*row) for row in rows]
+
+
+def warn_of_borrowed_queue(consumer: str, queue: str) -> None:
+    """Warn a copy that has its own name, but has kept the queue of the original."""
+    for other, its_queue in CONSUMERS.items():
+        if its_queue == queue and other != consumer:
+            console.print_error(
+                f"Aviso: {queue} es la cola de {other}, que no recibirá los eventos que procese"
+                f" {consumer}. Si es otro consumidor, dale su propia cola en QUEUE."
+            )

@@ -1,0 +1,12 @@
+"""Find the script of each consumer in CONSUMERS."""
+
+from ecomarket import CONSUMERS
+from terminal.config import ROOT
+
+
+def _script_of(consumer: str) -> str:
+    simple = f"{consumer}_consumer_simple"
+    return simple if (ROOT / f"{simple}.py").exists() else f"{consumer}_consumer"
+
+
+CONSUMER_SCRIPTS = {consumer: _script_of(consumer) for consumer in CONSUMERS}  # without ".py"

@@ -1,0 +1,52 @@
+"""Compare the tables that a script asks for with those that its file already has.
+
+CREATE TABLE IF NOT EXISTS leaves an existing table as it is, so a new column never reaches it.
+"""
+
+import os
+import sqlite3
+from contextlib import closing, suppress
+from pathlib import Path
+
+from terminal import console
+
+Columns = dict[str, list[str]]  # by table
+
+
+def expected_and_actual(path: Path, tables: str) -> tuple[Columns, Columns]:
+    """Return the columns that the SQL `tables` creates, and those of the file."""
+    with closing(sqlite3.connect(":memory:")) as new, closing(sqlite3.connect(path)) as db:
+        new.executescript(tables)
+        return _columns(new), _columns(db)
+
+
+def differences(expected: Columns, actual: Columns) -> list[str]:
+    """Return a clause for each table that has other columns than expected."""
+    return [
+        f"la tabla {table} tiene las columnas ({', '.join(actual[table])}), y TABLES pide"
+        f" ({', '.join(columns)})"
+        for table, columns in expected.items()
+        if actual.get(table, columns) != columns
+    ]
+
+
+def warn_of_old_tables(path: Path, tables: str) -> None:
+    """Only warn, because the script may not use the new columns yet, or may add them itself."""
+    if not os.path.isfile(path) or "attach " in tables.lower():  # A trial would write other files.
+        return
+    with suppress(sqlite3.Error):  # Opening the file for the work reports it.
+        if clauses := differences(*expected_and_actual(path, tables)):
+            console.print_error(
+                f"Aviso: en {path.name}, {'; '.join(clauses)}. CREATE TABLE IF NOT EXISTS no cambia"
+                " una tabla que ya existe, así que los eventos pueden fallar. Dale otro nombre a la"
+                " tabla en todo el script, o detén el consumidor y aparta, sin borrarlo, el archivo"
+                f" {path}. Para conservar las filas, mira docs/estudiantes/cambiar-el-kit.md."
+            )
+
+
+def _columns(db: sqlite3.Connection) -> Columns:
+    names = db.execute("SELECT name FROM sqlite_master WHERE type = 'table'").fetchall()
+    return {
+        name: [column for [column] in db.execute("SELECT name FROM pragma_table_info(?)", [name])]
+        for [name] in names
+    }
