@@ -47,10 +47,10 @@ def declare(channel, settings):
     """Runs on each new connection, and now and then. What is there already
     stays as it is. durable: it is still there when the broker restarts."""
     channel.exchange_declare(EXCHANGE, exchange_type="fanout", durable=True)
-    # The retry queues of 5, 30 and 120 s, and dead_letter_queue.
-    exchange.declare_retries(channel, settings, QUEUE)
     channel.queue_declare(
         QUEUE, durable=True, arguments=exchange.work_arguments(settings))
+    # The retry queues of 5, 30 and 120 s, and dead_letter_queue.
+    exchange.declare_retries(channel, settings, QUEUE)
     channel.queue_bind(QUEUE, EXCHANGE, routing_key="")  # a copy of each event
 
 

@@ -19,7 +19,7 @@ from common import connect, exchange
 from ecomarket import CONSUMERS
 from terminal.class_vhost import refuse_in_class
 from terminal.greeting import require_quorum_queues
-from terminal.ownership import check_declarations
+from terminal.ownership import taking_no_names
 from terminal.views import neighbours, status, topology
 from terminal.views.deletion import delete_queues, queues_of_consumer
 from terminal.views.findings import report
@@ -37,16 +37,18 @@ def declare(channel, settings):
     its arguments are in docs/estudiantes/topologia.md."""
     channel.exchange_declare(
         exchange=EXCHANGE, exchange_type="fanout", durable=True)
-    channel.queue_declare(queue=DEAD_LETTER_QUEUE, durable=True,
-                          arguments=exchange.dead_letter_arguments(settings))
     for queue in CONSUMERS.values():
         channel.queue_declare(queue=queue, durable=True,
                               arguments=exchange.work_arguments(settings))
-        channel.queue_bind(queue=queue, exchange=EXCHANGE, routing_key="")
+    channel.queue_declare(queue=DEAD_LETTER_QUEUE, durable=True,
+                          arguments=exchange.dead_letter_arguments(settings))
+    for queue in CONSUMERS.values():
         for delay_s in settings.retry_delays:  # a TTL, then back to its queue
             channel.queue_declare(
                 queue=exchange.retry_queue(queue, delay_s), durable=True,
                 arguments=exchange.retry_arguments(settings, queue, delay_s))
+    for queue in CONSUMERS.values():
+        channel.queue_bind(queue=queue, exchange=EXCHANGE, routing_key="")
 
 
 def main(argv=None):
@@ -71,10 +73,8 @@ def main(argv=None):
         if options.check:
             return report(status.findings(connection, settings, management))
         if not (options.show or options.dry_run):
-            channel = connection.channel()
-            check_declarations(
-                channel, settings, partial(declare, settings=settings))
-            declare(channel, settings)
+            with taking_no_names(connection, settings):
+                declare(connection.channel(), settings)
         states = status.look(connection, settings, management)
         of_others = status.of_others(connection, settings, states)
     if options.json or options.show == "json":

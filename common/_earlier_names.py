@@ -169,6 +169,7 @@ HAD = {
     },
     "ecomarket.mail": {"ecomarket.database": "COMFORT"},
     "ecomarket.mailer": {"ecomarket.database": "COMFORT"},
+    "terminal.ownership": {"ecomarket.released.declarations": "check_declarations"},
     "terminal.problems": {
         "common.connection": "refusal",
         "common.errors": "ConfigError",

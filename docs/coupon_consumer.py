@@ -37,9 +37,9 @@ def draw(db):
 def declare(channel, settings):
     channel.exchange_declare(
         exchange.EXCHANGE, exchange_type="fanout", durable=True)
-    exchange.declare_retries(channel, settings, QUEUE)  # and dead_letter_queue
     channel.queue_declare(
         QUEUE, durable=True, arguments=exchange.work_arguments(settings))
+    exchange.declare_retries(channel, settings, QUEUE)  # and dead_letter_queue
     # The queue gets a copy of each event.
     channel.queue_bind(QUEUE, exchange.EXCHANGE, routing_key="")
 

@@ -22,7 +22,7 @@ from ecomarket.ledger import Ledger
 from terminal.cli import state_dir
 from terminal.config import Settings, endpoints
 from terminal.listening import listen
-from terminal.ownership import check_declarations
+from terminal.ownership import taking_no_names
 from terminal.stopping import Stopped, stop_on_signals
 
 SUMMARY_S = 1  # the summary is printed at most this often
@@ -198,9 +198,11 @@ class Consumer(Subscriber):
     def _declare_topology(self, channel: Any, settings: Settings) -> None:
         """Run on each new connection, also on that of the copies, and again every few seconds."""
         if not self._ephemeral and (declare := self._declare_queues):
-            if not self._has_connected:
-                check_declarations(channel, settings, lambda probe: declare(probe, settings))
-            declare(channel, settings)
+            if self._has_connected:
+                declare(channel, settings)
+            else:
+                with taking_no_names(channel.connection, settings, self._queue):
+                    declare(channel, settings)
         elif self._ephemeral and not class_vhost.in_class(settings):
             # The durable queue is left out, because it would fill up without its consumer.
             dead_letter_queue, *_ = exchange.topology(settings, self._queue)

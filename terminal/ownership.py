@@ -1,12 +1,12 @@
-"""Tell the kit's queues from other programs' queues of the same name, without changing any.
+"""Tell the kit's queues from other programs' queues of the same name.
 
 The broker is the judge: it accepts the declaration of an existing queue only if the arguments are
 equivalent. That needs no management API.
 """
 
 import re
-from collections.abc import Callable, Collection, Iterable
-from contextlib import suppress
+from collections.abc import Callable, Collection, Iterable, Iterator
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from typing import Any
 
@@ -17,8 +17,10 @@ from common import exchange
 from common._waiting import in_background
 from common.connection import OF_ARGUMENTS, Channel, Connection
 from common.settings import Settings
+from terminal._queue_arguments import QUEUE_TYPES as QUEUE_TYPES
+from terminal._queue_arguments import arguments_of_kit
+from terminal._queue_arguments import main_queue as main_queue
 
-QUEUE_TYPES = ("quorum", "classic")
 RESOURCE_LOCKED = 405
 FLAGS = ("durable", "auto_delete")  # The broker compares them as it compares arguments.
 NAMES = ("x-dead-letter-exchange", "x-dead-letter-routing-key")  # Their values are always text.
@@ -86,7 +88,7 @@ class Probe:
         """Return whether the queue exists, and the kit can declare it with some QUEUE_TYPE."""
         return self.exists(queue) and any(
             not self._refusal(queue=queue, durable=True, arguments=arguments)
-            for arguments in _arguments_of_kit(settings, queue)
+            for arguments in arguments_of_kit(settings, queue)
         )
 
     def of_others(self, settings: Settings, queues: Collection[str]) -> list[str]:
@@ -104,7 +106,7 @@ class Probe:
     def _differs_from_kit(self, settings: Settings, queue: str) -> bool:
         return all(
             self.differences(Declaration(queue, arguments=arguments))
-            for arguments in _arguments_of_kit(settings, queue)
+            for arguments in arguments_of_kit(settings, queue)
         )
 
     def differences(self, wanted: Declaration) -> list[str]:
@@ -138,21 +140,6 @@ class Probe:
             raise problems.QueuesDiffer(differing, are_kits, settings.urls[0])
 
 
-def _arguments_of_kit(settings: Settings, queue: str) -> list[exchange.Arguments]:
-    """Return the arguments that the kit gives a queue of this name, for each QUEUE_TYPE."""
-    variants = [replace(settings, queue_type=queue_type) for queue_type in QUEUE_TYPES]
-    if queue == settings.dead_letter_queue:
-        return [exchange.dead_letter_arguments(variant) for variant in variants]
-    if delay_s := exchange.retry_delay_s(queue):
-        return [exchange.retry_arguments(each, main_queue(queue), delay_s) for each in variants]
-    return [exchange.work_arguments(variant) for variant in variants]
-
-
-def main_queue(queue: str) -> str:
-    """Return the queue to which a retry queue returns its messages, or else the queue itself."""
-    return queue if exchange.retry_delay_s(queue) is None else queue.rpartition(".retry.")[0]
-
-
 def declarations(settings: Settings, *queues: str) -> list[Declaration]:
     """Return exchange.topology() as declarations."""
     topology = exchange.topology(settings, *queues)
@@ -165,54 +152,57 @@ class AllOrNone:
     Without the check, a script that meets another program's queue would stop halfway, and leave
     queues under names that this program may want next. Raises QueuesDiffer.
 
-    `declare` is by default that of common/. Only the first call is checked."""
+    Only the first call is checked. A program's own `declare` is called without a check, because
+    its queues are not known beforehand."""
 
     def __init__(self, settings: Settings, declare: Callable[[Any], object] | None = None) -> None:
         self._settings = settings
         self._declare = declare or (lambda channel: exchange.declare(channel, settings))
-        self._is_checked = False
+        self._needs_check = declare is None
 
     def __call__(self, channel: Any) -> object:
-        if not self._is_checked:
-            check_declarations(channel, self._settings, self._declare)
-            self._is_checked = True
+        if self._needs_check:
+            check_queues(channel, self._settings)
+            self._needs_check = False
         return self._declare(channel)
 
 
 def check_queues(channel: Any, settings: Settings) -> None:
     """Raise QueuesDiffer if a queue of exchange.declare() exists with other arguments."""
-    check_declarations(channel, settings, lambda channel: exchange.declare(channel, settings))
+    if not settings.declare:
+        with Probe(channel.connection) as probe:
+            probe.refuse_differences(settings, declarations(settings))
 
 
-def check_declarations(channel: Any, settings: Settings, declare: Callable[[Any], object]) -> None:
-    """Raise QueuesDiffer if the broker would refuse a queue of declare(channel)."""
-    rehearsal = _Rehearsal()
-    with suppress(Exception):  # it may need the broker's answers; its real run reports any error
-        declare(rehearsal)
-    with Probe(channel.connection) as probe:
-        probe.refuse_differences(settings, rehearsal.declarations)
+@contextmanager
+def taking_no_names(connection: Connection, settings: Settings, *queues: str) -> Iterator[None]:
+    """Leave no queue behind if the broker refuses a declaration of the block.
+
+    The block is a script's own declare(), for these consumers' queues or else for all. It must
+    declare them before the dead letter queue, and bind them last. So a queue that it has made
+    before a refusal has never received an event. Raises QueuesDiffer, with all that differs."""
+    with Probe(connection) as probe:
+        absent = [queue for queue in queues or settings.queues if not probe.exists(queue)]
+    try:
+        yield
+    except ChannelClosedByBroker as refusal:
+        is_kits_conflict = OF_ARGUMENTS.search(refusal.reply_text) and not (
+            problems.advice_for_edit(refusal.reply_text)
+        )
+        if not is_kits_conflict and refusal.reply_code != RESOURCE_LOCKED:
+            raise
+        with Probe(connection) as probe:
+            for queue in absent:
+                if probe.is_kits(settings, queue):
+                    _delete_if_unused(connection, queue)
+            probe.refuse_differences(settings, declarations(settings, *queues))
+        raise
 
 
-class _Rehearsal:
-    """Stands in for a channel, and notes the queues. A class may have edited what a script
-    declares, so the kit's own topology would not do."""
-
-    def __init__(self) -> None:
-        self.declarations: list[Declaration] = []
-
-    def queue_declare(
-        self,
-        queue: str,
-        passive: bool = False,
-        durable: bool = False,
-        exclusive: bool = False,
-        auto_delete: bool = False,
-        arguments: exchange.Arguments | None = None,
-    ) -> None:
-        if queue and not (passive or exclusive):
-            self.declarations.append(Declaration(queue, durable, auto_delete, arguments or {}))
-
-    def exchange_declare(self, *_: object, **__: object) -> None:
-        pass
-
-    queue_bind = exchange_declare
+def _delete_if_unused(connection: Connection, queue: str) -> None:
+    """A quorum queue supports neither if_empty nor if_unused, so ask for its counts."""
+    channel = connection.channel()
+    with suppress(ChannelClosedByBroker):  # Another process of this script has just deleted it.
+        counts = channel.queue_declare(queue, passive=True).method
+        if not counts.message_count and not counts.consumer_count:
+            channel.queue_delete(queue)

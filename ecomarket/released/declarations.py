@@ -1,0 +1,43 @@
+"""check_declarations(), which the setup_queues.py of version 6.0 calls for a dry run."""
+
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Any
+
+from common import exchange
+from common.settings import Settings
+from terminal.ownership import Declaration, Probe
+
+
+def check_declarations(channel: Any, settings: Settings, declare: Callable[[Any], object]) -> None:
+    """Raise QueuesDiffer if the broker would refuse a queue of declare(channel)."""
+    rehearsal = _Rehearsal()
+    with suppress(Exception):  # it may need the broker's answers; its real run reports any error
+        declare(rehearsal)
+    with Probe(channel.connection) as probe:
+        probe.refuse_differences(settings, rehearsal.declarations)
+
+
+class _Rehearsal:
+    """Stands in for a channel, and notes the queues. A class may have edited what a script
+    declares, so the kit's own topology would not do."""
+
+    def __init__(self) -> None:
+        self.declarations: list[Declaration] = []
+
+    def queue_declare(
+        self,
+        queue: str,
+        passive: bool = False,
+        durable: bool = False,
+        exclusive: bool = False,
+        auto_delete: bool = False,
+        arguments: exchange.Arguments | None = None,
+    ) -> None:
+        if queue and not (passive or exclusive):
+            self.declarations.append(Declaration(queue, durable, auto_delete, arguments or {}))
+
+    def exchange_declare(self, *_: object, **__: object) -> None:
+        pass
+
+    queue_bind = exchange_declare
