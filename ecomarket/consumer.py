@@ -6,7 +6,7 @@ a line on the terminal for each event.
 
 import time
 from collections import Counter
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from typing import Any
 
 from terminal import _mistakes, class_vhost, console
@@ -17,7 +17,7 @@ from common.errors import FatalError, PermanentError
 from common.subscribing import Delivery, Subscriber
 from ecomarket import _copied_scripts, _tables, crash_loop, maildir, simulation
 from ecomarket.database import problem
-from ecomarket.events import USER_CREATED, InvalidUser, decode, id_of, prepare_copy
+from ecomarket.events import USER_CREATED, InvalidUser, completed, decode, id_of, prepare_copy
 from ecomarket.ledger import Ledger
 from terminal.cli import state_dir
 from terminal.config import Settings, endpoints
@@ -43,6 +43,7 @@ class Consumer(Subscriber):
         tables: SQL that creates the handler's own tables in that file.
         summary: summary(db) returns a line about all events so far, which is printed as they come.
         declare: declare(channel, settings) declares the consumer's queues on each connection.
+        types: The types of event that the handler gets. Any other event is skipped and acked.
 
     Raises:
         StateError: The ledger's file cannot be used.
@@ -58,6 +59,7 @@ class Consumer(Subscriber):
         tables: str = "",
         summary: Callable | None = None,
         declare: Callable[[Any, Settings], object] | None = None,
+        types: Collection[str] = (USER_CREATED,),
     ) -> None:
         settings = options.settings
         self.options = options
@@ -76,6 +78,7 @@ class Consumer(Subscriber):
             copies=class_vhost.at_home(settings) if in_class else None,
         )
         self._declare_queues = declare
+        self._types = {types} if isinstance(types, str) else set(types)
         self._ephemeral = options.ephemeral or in_class
         self._exchange = exchange.EXCHANGE  # an ephemeral queue is bound to it
         self._queue = ""  # the name that basic_consume() was given
@@ -127,16 +130,20 @@ class Consumer(Subscriber):
     # ------------------------------------------------------------ an event
 
     def run_handler(self, delivery: Delivery, handler: Callable, before: Callable | None) -> Any:
-        """Do the work of once() for a UsuarioCreado event, and return the line to print.
+        """Do the work of once() for an event of its types, and return the line to print.
 
         An event that kills the process again and again becomes a dead letter.
         """
         event = decode(delivery.body, delivery.properties)
         delivery.event = event
         delivery.event_id = event.id
-        if event.type != USER_CREATED:
+        if event.type not in self._types:
             delivery.outcome = "skipped"
             return f"evento de tipo {event.type}: no es para este consumidor"
+        if event.type != USER_CREATED:
+            event = completed(event, delivery.properties)
+            delivery.event = event
+            delivery.event_id = event.id
         if not delivery.redelivered:
             return self._simulate_and_run(delivery, handler, before)
         with crash_loop.counted(self.ledger, event.id):

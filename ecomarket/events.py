@@ -13,7 +13,8 @@ import random
 import time
 from contextlib import suppress
 from difflib import get_close_matches
-from typing import NamedTuple
+from functools import cached_property
+from typing import Any, NamedTuple
 
 import pika
 
@@ -38,15 +39,35 @@ class InvalidUser(KitError):
     exit_code = 65
 
 
-class Event(NamedTuple):
+class _Fields(NamedTuple):
     id: str  # any text; `id` and `source` together identify the event
     type: str
     time: str  # RFC 3339, in the zone of its publisher
-    user_id: str = ""  # This field and the next two are empty unless the type is UsuarioCreado.
+    user_id: str = ""  # This field and the next two may be empty unless it is a UsuarioCreado.
     nombre: str = ""
     email: str = ""
     body: bytes = b""  # the stored bytes, if the event comes from the outbox
     source: str = SOURCE  # flat.SOURCE for a flat event
+
+
+class Event(_Fields):
+    """A tuple of the fields above. `data` is no item of it, so it unpacks to eight values."""
+
+    @cached_property
+    def data(self) -> dict[str, Any]:
+        """All that the publisher sent: the `data` of a CloudEvent, or a whole flat event."""
+        return self._user()
+
+    def _user(self) -> dict[str, str]:
+        return {"user_id": self.user_id, "nombre": self.nombre, "email": self.email}
+
+    def _with_data(self, data: dict[str, Any]) -> "Event":
+        self.data = data
+        return self
+
+    def _replace(self, /, **changes: Any) -> "Event":
+        of_user = {name: changes[name] for name in fields.USER if name in changes}
+        return super()._replace(**changes)._with_data(self.data | of_user)
 
     @property
     def is_flat(self) -> bool:
@@ -59,6 +80,8 @@ class Event(NamedTuple):
         The id is not enough: two publishers may use the same."""
         if self.source == SOURCE or (self.is_flat and fields.UUID.fullmatch(self.id)):
             return self.id  # An event of the kit's publishers is the same one in both formats.
+        if self.is_flat and self.type not in ("", USER_CREATED):
+            return f"{self.id}\n\n{self.type}"  # Each type may number its events from 1.
         return f"{self.id}\n{self.source}"
 
     @property
@@ -67,11 +90,37 @@ class Event(NamedTuple):
         return utc_day(self.time)
 
 
-def user_created(nombre: str, email: str, event_format: str = "cloudevents") -> Event:
-    """Return a UsuarioCreado event for a new user, in the given format. Raises InvalidUser."""
+def user_created(nombre: str, email: str, event_format: str = "cloudevents", **data: Any) -> Event:
+    """Return a UsuarioCreado event for a new user, in the given format. Raises InvalidUser.
+
+    Further keyword arguments become fields of its `data`."""
     check_user(nombre, email)
-    source = flat.SOURCE if event_format == "flat" else SOURCE
-    return Event(new_id(), USER_CREATED, now(), new_id(), nombre, email, b"", source)
+    user_id = str(data.pop("user_id", None) or new_id())
+    source = _source_of(event_format, data, (*flat.ENVELOPE, *fields.USER))
+    event = Event(new_id(), USER_CREATED, now(), user_id, nombre, email, b"", source)
+    return event._with_data(event._user() | data)
+
+
+def new_event(event_type: str, event_format: str = "cloudevents", **data: Any) -> Event:
+    """Return an event of any type, whose `data` has the keyword arguments."""
+    if event_type == USER_CREATED:
+        return user_created(event_format=event_format, **data)
+    source = _source_of(event_format, data, flat.ENVELOPE)
+    return _with_user_of(Event(new_id(), event_type, now(), source=source), data)
+
+
+def _source_of(event_format: str, data: dict[str, Any], taken: tuple[str, ...]) -> str:
+    """Raise ValueError if a flat event cannot carry `data`, because a name of it is `taken`."""
+    if event_format != "flat":
+        return SOURCE
+    if names := data.keys() - flat.without(data, taken).keys():
+        raise ValueError(f"el formato plano ya usa el campo {min(names)}: dale otro nombre")
+    return flat.SOURCE
+
+
+def _with_user_of(event: Event, data: dict[str, Any]) -> Event:
+    user = {name: str(data[name]) for name in fields.USER if data.get(name) is not None}
+    return event._replace(**user)._with_data(data)
 
 
 def new_id() -> str:
@@ -138,12 +187,11 @@ def encode(event: Event) -> bytes:
     """Return the body, as JSON in UTF-8. An event from the outbox keeps its stored bytes."""
     if event.body:
         return event.body
-    user = {"user_id": event.user_id, "nombre": event.nombre, "email": event.email}
+    user = event._user() if event.type == USER_CREATED else {}
     if event.is_flat:
-        without_zone = event.time.removesuffix("Z")
-        return _to_json(
-            {"event_type": event.type, "event_id": event.id, **user, "timestamp": without_zone}
-        ).encode()
+        others = flat.without(event.data, (*flat.ENVELOPE, *user))
+        head = {"event_type": event.type, "event_id": event.id}
+        return _to_json(head | user | others | {"timestamp": event.time.removesuffix("Z")}).encode()
     return _to_json(
         {
             "specversion": "1.0",
@@ -151,7 +199,7 @@ def encode(event: Event) -> bytes:
             "source": event.source,
             "type": event.type,
             "time": event.time,
-            "data": user,
+            "data": event.data | user,
         }
     ).encode()
 
@@ -182,8 +230,7 @@ _to_json = json.JSONEncoder(ensure_ascii=False, separators=(",", ":")).encode
 def decode(body: bytes, properties=None) -> Event:
     """Return the event in a message, given its body and its AMQP properties.
 
-    Unknown fields are ignored. Raises MalformedEvent, which says in Spanish which field is wrong,
-    and why."""
+    Raises MalformedEvent, which says in Spanish which field is wrong, and why."""
     try:  # First try the format that the kit writes.
         if len(body) <= MAX_BYTES:
             return _event_of(cloudevents.from_json(body.decode()))
@@ -202,31 +249,45 @@ def _event_of(attributes: dict) -> Event:
     event_type = attributes["type"]
     event_time = attributes["time"]
     source = attributes["source"]
-    if event_type != USER_CREATED:
-        return Event(event_id, event_type, event_time, source=source)
     data = attributes.get("data")
+    if event_type != USER_CREATED:
+        if data is None and "data_base64" in attributes:
+            data = cloudevents.event_in(attributes, None)["data"]
+        event = Event(event_id, event_type, event_time, source=source)
+        return event._with_data(data if isinstance(data, dict) else {})
     if not isinstance(data, dict):
         raise fields.no_object(data)
     fields.check(data, fields.USER, "data.")
     user_id = data["user_id"].lower()
     if not fields.UUID.fullmatch(user_id):  # A user has one id, however it is written.
         user_id = str(fields.as_uuid(user_id))
-    return Event(
-        event_id, event_type, event_time, user_id, data["nombre"], data["email"], b"", source
-    )
+    user = user_id, data["nombre"], data["email"]
+    return Event(event_id, event_type, event_time, *user, b"", source)._with_data(data)
 
 
 def _flat_event_of(content: dict, properties) -> Event:
     event_type = flat.type_of(content)
-    if event_type != USER_CREATED:  # It is skipped, whatever its other fields hold.
+    if event_type != USER_CREATED:  # Most consumers skip it, whatever its other fields hold.
         event_id = ""
         with suppress(MalformedEvent):
             event_id = _as_id(flat.value_of(content, "event_id"))
-        return Event(event_id, event_type, now(), source=flat.SOURCE)
+        return Event(event_id, event_type, now(), source=flat.SOURCE)._with_data(content)
     user = flat.user_of(content, properties)
     event_id = flat.id_of(content, properties)
     event_time = flat.time_of(content, properties)
-    return Event(event_id, event_type, event_time, *user, source=flat.SOURCE)
+    return Event(event_id, event_type, event_time, *user, source=flat.SOURCE)._with_data(content)
+
+
+def completed(event: Event, properties: pika.BasicProperties) -> Event:
+    """Read the rest of an event of another type, for a consumer that handles that type.
+
+    Raises MalformedEvent if it has no id of its own, because a user may have many such events."""
+    if event.is_flat:
+        event_id = flat.own_id_of(event.data, properties)
+        if not event_id:
+            raise MalformedEvent("falta event_id, y sin él no se sabe si el evento ya se procesó")
+        event = event._replace(id=event_id, time=flat.time_of(event.data, properties))
+    return _with_user_of(event, event.data)
 
 
 def id_of(body: bytes, properties) -> str:

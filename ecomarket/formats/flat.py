@@ -18,6 +18,7 @@ from ecomarket.formats import cloudevents, fields, times
 from ecomarket.formats.fields import PAGE, TEXT, USER_CREATED, MalformedEvent
 
 SOURCE = ""  # A flat event has no source, and every CloudEvent has one.
+ENVELOPE = "event_type", "event_id", "timestamp", "specversion"  # No data can have these names.
 MADE_UP = "sin-id-"  # the prefix of a message_id that the kit made up for a copy
 _NAMESPACE = uuid.UUID("5f1d0c52-7b0e-4c58-9a43-6e2b8d1f3a77")  # Ledgers hold ids derived from it.
 # These fields suggest an envelope, or a type under another name. A body that has one may not be a
@@ -87,13 +88,23 @@ def type_of(content: dict) -> str:
     return _text(content, "event_type") if _spellings_in(content, "event_type") else USER_CREATED
 
 
-def id_of(content: dict, properties) -> str:
-    """Return the id of the event, or "" if it has no id at all. Raises MalformedEvent."""
+def without(content: dict, names: tuple[str, ...]) -> dict:
+    """Return the content without these fields, however they are spelled."""
+    return {key: content[key] for key in content if _SPELLINGS.get(key.lower(), key) not in names}
+
+
+def own_id_of(content: dict, properties) -> str:
+    """Return the id that the publisher gave the event, or "". Raises MalformedEvent."""
     if event_id := _id_in(content, "event_id"):
         return event_id
     message_id = getattr(properties, "message_id", None)
-    if isinstance(message_id, str) and _is_of_publisher(message_id):
-        return message_id
+    return message_id if isinstance(message_id, str) and _is_of_publisher(message_id) else ""
+
+
+def id_of(content: dict, properties) -> str:
+    """Return the id of the event, or "" if it has no id at all. Raises MalformedEvent."""
+    if event_id := own_id_of(content, properties):
+        return event_id
     if user_id := _user_id(content):
         return str(uuid.uuid5(_NAMESPACE, f"{type_of(content)}\n{user_id}"))
     return ""

@@ -13,10 +13,12 @@ def _shortened(length: int) -> Callable[[Event], Any]:
 
     class ShortEvent(fields):
         body, source, key, day = b"", Event("", "", "").source, Event.key, Event.day
+        is_flat, _user = Event.is_flat, Event._user
 
     def shorten(event: Event) -> Any:
         short = ShortEvent(*event[:length])
         short.source = event.source
+        short.data = event.data
         return short
 
     return shorten
