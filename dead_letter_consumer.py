@@ -17,6 +17,7 @@ import itertools
 import os
 from collections import Counter
 from contextlib import suppress
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
@@ -172,7 +173,7 @@ def export(dead_letters, options):
 
 
 def main(argv=None):
-    options = cli.dead_letter_options(__doc__, argv)
+    options = parsed(argv)
     refuse_in_class(options.settings)  # there are none: each has their own
     if looking.returns_messages(options):
         looking.refuse_under_delivery_limit(options.settings)
@@ -188,6 +189,73 @@ def main(argv=None):
     with looking.opened(options.settings, timeout_s=GIVE_UP_S) as dead_letters:
         cli.stop_on_signals(dead_letters)
         return act(dead_letters, options)
+
+
+def parsed(argv):
+    parser = cli.Parser(__doc__)
+    action = parser.add_mutually_exclusive_group()
+    action.add_argument("--summary", action="store_true",
+                        help="cuántos por error y consumidor")
+    action.add_argument("--export", metavar="ARCHIVO",
+                        help="los copia, un JSON por línea")
+    action.add_argument("--replay", action="store_true",
+                        help="reenvía cada uno a su cola")
+    action.add_argument("--discard", action="store_true",
+                        help="los borra; pregunta antes")
+    parser.value("--queue", cli.amqp_name, "COLA",
+                 "la cola de mensajes fallidos de otro servicio")
+    parser.value("--consumer", cli.amqp_name, "NOMBRE",
+                 "solo los de este consumidor o esta cola")
+    parser.value("--limit", cli.whole(1, 10**9), "N", "N mensajes, como mucho")
+    parser.value("--idle-timeout", cli.seconds(0.1, 86_400), "S",
+                 "en vivo: acaba tras S s sin nuevos")
+    parser.value("--id", str, "ID",
+                 "solo este evento; vale el final del id, como en pantalla")
+    parser.value("--error", str, "TEXTO",
+                 "solo si el error contiene este texto")
+    parser.value("--since", cli.moment, "TIEMPO",
+                 "solo desde: 10m, 2h, 1d o una hora RFC 3339")
+    parser.value("--rate", cli.seconds(0.01, 10**6), "R",
+                 "--replay: mensajes por segundo, como mucho")
+    parser.add_argument("--from", dest="file", metavar="ARCHIVO",
+                        help="--replay: solo los de este archivo de --export,"
+                        " con sus correcciones")
+    parser.value("--max-replays", cli.whole(1, 10**6), "N", "--replay: omite"
+                 " los que ya se reenviaron N veces (por defecto, 3)")
+    parser.switch("--force", "--replay: también esos")
+    parser.switch("--full", "en vivo: cada uno entero, con su historial;"
+                  " también con --id")
+    parser.switch("--dry-run", "dice qué haría, sin hacerlo")
+    parser.switch("--yes", "--discard: sin preguntar")
+    options = parser.parse_args(argv)
+    options.live = options.export is None and not (
+        options.summary or options.replay or options.discard)
+    check_combination(parser, options)
+    options.max_replays = options.max_replays or 3
+    if options.queue:
+        options.settings = replace(
+            options.settings, dead_letter_queue=options.queue)
+    return options
+
+
+def check_combination(parser, options):
+    def has_any(*flags):
+        return any(vars(options)[flag] for flag in flags)
+
+    if "" in (options.id, options.error, options.file):
+        parser.error("--id, --error y --from no pueden estar vacíos:"
+                     " elegirían todos los mensajes")
+    if has_any("rate", "file", "max_replays", "force") and not options.replay:
+        parser.error("--rate, --from, --max-replays y --force van con --replay")
+    if has_any("consumer", "id", "error", "since", "limit") and options.file:
+        parser.error("--from elige los de su archivo: no va con --consumer,"
+                     " --id, --error, --since ni --limit")
+    if options.yes and not options.discard:
+        parser.error("--yes va con --discard")
+    if options.dry_run and not has_any("replay", "discard"):
+        parser.error("--dry-run va con --replay o --discard")
+    if has_any("idle_timeout", "full") and not options.live:
+        parser.error("--idle-timeout y --full son de la vista en vivo")
 
 
 if __name__ == "__main__":

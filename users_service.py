@@ -13,6 +13,7 @@ Los usuarios, y los eventos que esperan al broker en la bandeja de salida
 (outbox), quedan en STATE_DIR/users.db (SQLite).
 """
 
+from argparse import Namespace
 from contextlib import closing
 from functools import partial
 
@@ -78,7 +79,7 @@ def check_broker(settings: Settings) -> None:
 
 
 def main(argv: list[str] | None = None) -> None:
-    options = cli.service_options(__doc__, argv)
+    options = parsed(argv)
     database = Database(cli.state_dir(options, "users"), "users.db", TABLES)
     if options.report:
         with closing(database):
@@ -110,6 +111,22 @@ def main(argv: list[str] | None = None) -> None:
             check_broker(options.settings)
             sender.run()  # until Ctrl-C; other threads answer the requests
         signups.print_end(report(database))
+
+
+def parsed(argv: list[str] | None) -> Namespace:
+    parser = cli.Parser(__doc__)
+    parser.value("--host", str, "DIRECCIÓN",
+                 "dónde escucha; 0.0.0.0: toda la red", "127.0.0.1")
+    parser.value("--port", cli.whole(0, 65_535), "PUERTO",
+                 "su puerto; 0: uno libre", 8000)
+    parser.switch("--report",
+                  "cuenta los usuarios y los eventos en espera, y termina")
+    cli.add_format(parser)
+    options = parser.parse_args(argv)
+    if not options.host:  # Python would take it for 0.0.0.0
+        parser.error("--host no puede estar vacío")
+    options.format = options.format or options.settings.event_format
+    return options
 
 
 if __name__ == "__main__":

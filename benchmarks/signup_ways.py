@@ -16,7 +16,7 @@ from common import ConfirmedChannel, NotConfirmed, Settings
 from ecomarket import events, web
 from ecomarket.database import Database
 from terminal.views import signups
-from users_service import TABLES, report
+from users_service import TABLES, parsed, report
 
 CONFIRM_TIMEOUT_S = 5
 Publish = Callable[[events.Event], None]
@@ -46,7 +46,7 @@ WAYS = {"connection": with_a_connection_each, "confirm": with_confirms}
 
 
 def main() -> None:
-    options = cli.service_options(__doc__, sys.argv[2:])
+    options = parsed(sys.argv[2:])
     publish = WAYS[sys.argv[1]](options.settings)
     database = Database(options.settings.state_dir, "users.db", TABLES)
 

@@ -169,6 +169,9 @@ HAD = {
     },
     "ecomarket.mail": {"ecomarket.database": "COMFORT"},
     "ecomarket.mailer": {"ecomarket.database": "COMFORT"},
+    "terminal.cli": {
+        "ecomarket.released.options": "dead_letter_options publisher_options service_options",
+    },
     "terminal.ownership": {"ecomarket.released.declarations": "check_declarations"},
     "terminal.problems": {
         "common.connection": "refusal",

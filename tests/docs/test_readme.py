@@ -9,7 +9,10 @@ from pathlib import Path
 
 import pytest
 
+import dead_letter_consumer
+import events_publisher_levels
 import simulate_fail_publisher
+import users_service
 from terminal import cli, config, url_parts
 from common import exchange
 from tests.support.kit import Kit
@@ -347,10 +350,10 @@ def test_every_command_is_documented(page):
 def test_the_documented_defaults_and_choices_are_correct(page):
     required = ["--level", "1", "--nombre", "Juan", "--email", "juan@eco.com"]
     given = {
-        "events_publisher_levels.py": cli.publisher_options("", required),
+        "events_publisher_levels.py": events_publisher_levels.parsed(required),
         "email_consumer_simple.py": cli.consumer_options("", []),
-        "users_service.py": cli.service_options("", []),
-        "dead_letter_consumer.py": cli.dead_letter_options("", []),
+        "users_service.py": users_service.parsed([]),
+        "dead_letter_consumer.py": dead_letter_consumer.parsed([]),
         "simulate_fail_publisher.py": simulate_fail_publisher.parsed([]),
     }
     checked = 0
