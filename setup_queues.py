@@ -43,7 +43,7 @@ def declare(channel, settings):
     channel.queue_declare(queue=DEAD_LETTER_QUEUE, durable=True,
                           arguments=exchange.dead_letter_arguments(settings))
     for queue in CONSUMERS.values():
-        for delay_s in settings.retry_delays:  # a TTL, then back to its queue
+        for delay_s in settings.delays_of(queue):  # a TTL, then back again
             channel.queue_declare(
                 queue=exchange.retry_queue(queue, delay_s), durable=True,
                 arguments=exchange.retry_arguments(settings, queue, delay_s))

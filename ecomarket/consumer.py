@@ -154,7 +154,8 @@ class Consumer(Subscriber):
     ) -> Any:
         headers = delivery.properties.headers
         if headers and simulation.HEADER in headers:
-            simulation.obey(headers, self.name, attempts=len(self.settings.retry_delays) + 1)
+            attempts = len(self.settings.delays_of(self._queue)) + 1
+            simulation.obey(headers, self.name, attempts)
         return super().run_handler(delivery, handler, before)
 
     def is_fatal(self, error: Exception) -> bool:
@@ -287,7 +288,8 @@ def announcement(settings: Settings) -> str:
 
     setup_queues.py reads them there, to find the retry queues of delays that are no longer set.
     """
-    rows = ", ".join(f"({delay})" for delay in settings.retry_delays)
+    delays = set(settings.retry_delays).union(*map(settings.delays_of, settings.queues))
+    rows = ", ".join(f"({delay})" for delay in delays)
     return (
         "CREATE TABLE IF NOT EXISTS retry_delays (delay_s REAL PRIMARY KEY);"
         f" INSERT OR IGNORE INTO retry_delays VALUES {rows};"

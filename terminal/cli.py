@@ -8,6 +8,7 @@ import time
 import unicodedata
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
+from dataclasses import replace
 from datetime import datetime, timedelta, timezone
 from functools import partial
 from pathlib import Path
@@ -138,6 +139,8 @@ class Parser(argparse.ArgumentParser):
             hint = f"¿es {meant}?" if meant else "un valor con espacios va entre comillas"
             self.error(f"no se conoce {' '.join(unknown)} ({hint})")
         given.settings = config.load(dict(vars(given)))
+        if given.RETRY_DELAYS:  # A flag takes precedence over the delays in CONSUMERS too.
+            given.settings = replace(given.settings, own_delays={})
         return given
 
     def error(self, message: str) -> NoReturn:

@@ -12,6 +12,7 @@ def _shortened(length: int) -> Callable[[Event], Any]:
     fields: Any = namedtuple("fields", Event._fields[:length])  # type: ignore[misc]
 
     class ShortEvent(fields):
+        data: dict
         body, source, key, day = b"", Event("", "", "").source, Event.key, Event.day
         is_flat, _user = Event.is_flat, Event._user
 

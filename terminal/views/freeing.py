@@ -7,7 +7,6 @@ import time
 from argparse import Namespace
 from collections.abc import Collection
 from contextlib import suppress
-from dataclasses import replace
 
 from terminal import cli, config, console
 from common.connection import Connection, connect
@@ -55,7 +54,7 @@ def with_kit_names(connection: Connection, settings: Settings, surely: bool = Tr
     The usual delays are tried by name, in case the management API does not answer. Without
     `surely` it is faster, but the counts will not do for a deletion."""
     default = map(float, config.DEFAULTS["RETRY_DELAYS"].split(","))
-    wider = replace(settings, retry_delays=(*settings.retry_delays, *default, *LESSON_DELAYS_S))
+    wider = settings.with_more_delays(*default, *LESSON_DELAYS_S)
     states = status.look(connection, wider, Management(settings), surely)
     return [state for state in states if state.ready is not None]
 

@@ -2,14 +2,14 @@
 
 import sqlite3
 from contextlib import closing, suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 from pika.exceptions import ChannelClosedByBroker
 
 from common import exchange
 from ecomarket import CONSUMERS
 from terminal.config import Settings
-from terminal.ownership import Probe
+from terminal.ownership import Probe, main_queue
 from terminal.views.findings import FAILED, Finding
 from terminal.views.inspection import RESET, Inspection, ask
 from terminal.views.management import Management
@@ -55,7 +55,7 @@ def look(
     others = _announced(settings, queues) | {
         exchange.retry_delay_s(name) for name in unacked if name.startswith(queues)
     }
-    wider = replace(settings, retry_delays=(*settings.retry_delays, *sorted(filter(None, others))))
+    wider = settings.with_more_delays(*sorted(filter(None, others)))
     names = {queue.name for queue in exchange.topology(settings, *queues)}
     bound = management.bound_queues()
     states = []
@@ -137,7 +137,8 @@ def findings(connection, settings: Settings, management: Management) -> list[Fin
             RESET,
         )
         for state in look(connection, settings, management)
-        if state.other
+        # A consumer that got its own delays leaves its earlier retry queues, which do no harm.
+        if state.other and main_queue(state.queue.name) not in settings.own_delays
     ]
     return [*inspection.declarations(), *others, *inspection.bindings_and_policies()]
 

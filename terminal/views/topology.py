@@ -4,6 +4,7 @@ from terminal import console
 from common.exchange import DEAD_LETTER_QUEUE, EXCHANGE, topology
 from ecomarket import CONSUMERS
 from terminal.config import Settings
+from terminal.ownership import main_queue
 from terminal.views.status import Found
 
 
@@ -13,7 +14,7 @@ def tree(states: list[Found]) -> list[str]:
     names = list(CONSUMERS.values())
     for name in names:
         branch, below = ("└─ ", "   ") if name == names[-1] else ("├─ ", "│  ")
-        main, *others, last = (state for state in states if state.queue.name.startswith(name))
+        main, *others, last = (state for state in states if main_queue(state.queue.name) == name)
         rows += [
             row(main, branch),
             *(row(state, f"{below}├─ ") for state in others),
@@ -65,7 +66,7 @@ def mermaid(settings: Settings) -> str:
     for queue in topology(settings, *CONSUMERS.values()):
         target = queue.arguments.get("x-dead-letter-routing-key")
         consumer = next(
-            (name for name, main_queue in CONSUMERS.items() if main_queue in (queue.name, target)),
+            (name for name, its_queue in CONSUMERS.items() if its_queue in (queue.name, target)),
             "",
         )
         if queue.bound:

@@ -7,7 +7,6 @@ also declares the exchange MARK, once it has seen that none of the kit's queues 
 
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
-from dataclasses import replace
 from typing import Any
 
 from pika.exceptions import ChannelClosedByBroker
@@ -74,7 +73,7 @@ def existing(connection: Connection, settings: Settings) -> list[status.Found]:
     """Return the kit's queues, with the retry queues of the demo's delays and of the user's."""
     usual = config.load({"RABBITMQ_URL": settings.urls[0]})
     default = map(float, config.DEFAULTS["RETRY_DELAYS"].split(","))
-    wider = replace(settings, retry_delays=(*settings.retry_delays, *usual.retry_delays, *default))
+    wider = settings.with_more_delays(*usual.retry_delays, *default)
     states = status.look(connection, wider, Management(settings), surely=True)
     return [state for state in states if state.ready is not None]
 

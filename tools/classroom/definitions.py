@@ -123,7 +123,9 @@ def _exchange(vhost: str) -> dict:
 
 def _queues() -> list[Queue]:
     """Return the queues as the scripts declare them with the default settings."""
-    settings = replace(config.load(), queue_type=config.DEFAULTS["QUEUE_TYPE"], retry_delays=())
+    settings = replace(
+        config.load(), queue_type=config.DEFAULTS["QUEUE_TYPE"], retry_delays=(), own_delays={}
+    )
     return exchange.topology(settings, *CONSUMERS.values())
 
 

@@ -68,7 +68,7 @@ def probed_topology(
         queue
         for queue in CONSUMERS.values()
         if queue in existing
-        and all(exists(retry_queue(queue, delay_s)) for delay_s in settings.retry_delays)
+        and all(exists(retry_queue(queue, delay_s)) for delay_s in settings.delays_of(queue))
     ]
     kit = assumed_topology(settings, asked_at, problem, *of_the_kit) if of_the_kit else Topology()
     queues = {name: BrokerQueue(name, kind="") for name in existing} | kit.queues
