@@ -19,7 +19,7 @@ from terminal import cli, console
 from common import ConfirmedChannel, exchange
 from ecomarket import CONSUMERS
 from ecomarket.events import encode, properties, user_created
-from ecomarket.simulation import HEADER, SELECTORS
+from ecomarket.simulation import HEADER, NAMES, SELECTORS
 from events_publisher_levels import answered
 from terminal.ownership import AllOrNone
 from terminal.views.tally import Tally
@@ -27,7 +27,6 @@ from terminal.views.tally import Tally
 MODES = ("transient", "flaky", "permanent", "malformed", "crash", "slow",
          "duplicate", "unroutable")
 MALFORMED = b'{"nombre": "Juan", esto no es JSON'
-NAMES = "Ana", "Eva", "Leo", "Luz", "Noa", "Pol", "Sol", "Teo"
 
 
 def publish(channel, options, names):

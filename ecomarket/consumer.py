@@ -15,7 +15,7 @@ from common._locations import location_of
 from common.delivery import State
 from common.errors import FatalError, PermanentError
 from common.subscribing import Delivery, Subscriber
-from ecomarket import _copied_scripts, _tables, crash_loop, maildir, simulation
+from ecomarket import _copied_scripts, _pace, _tables, crash_loop, maildir, simulation
 from ecomarket.database import problem
 from ecomarket.events import USER_CREATED, InvalidUser, completed, decode, id_of, prepare_copy
 from ecomarket.ledger import Ledger
@@ -134,6 +134,9 @@ class Consumer(Subscriber):
 
         An event that kills the process again and again becomes a dead letter.
         """
+        if _pace.pause_s:
+            self.finish()  # The events that are done get their acks before the pause.
+            _pace.pause(self._is_stop_wanted)
         event = decode(delivery.body, delivery.properties)
         delivery.event = event
         delivery.event_id = event.id

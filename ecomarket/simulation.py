@@ -7,11 +7,14 @@ The header x-simulate is a table:
 
 import os
 import time
+from collections.abc import Iterator
+from itertools import cycle
 
 from terminal import console
 from common.retry import PermanentError, attempt_of, replays_of
 
 HEADER = "x-simulate"
+NAMES = "Ana", "Eva", "Leo", "Luz", "Noa", "Pol", "Sol", "Teo"
 MAX_NUMBER = 3_600_000
 CRASH_CODE = 70
 ALWAYS = "falla siempre"
@@ -26,6 +29,12 @@ SELECTORS = {
 
 class SimulatedFailure(Exception):
     """An error that is retried."""
+
+
+def numbered(count: int) -> Iterator[tuple[str, str]]:
+    """Yield the names and addresses of invented users, among whom a gap or a duplicate shows."""
+    for number, name in zip(range(1, count + 1), cycle(NAMES)):
+        yield f"{name} {number}", f"{name.lower()}{number}@eco.com"
 
 
 def selector_of(error_type: str, error_message: str) -> str:

@@ -48,6 +48,12 @@ def line_of(error: BaseException) -> str:
     return console.clean(masked(f"{Path(frame.filename).name}, línea {frame.lineno}: {frame.line}"))
 
 
+def summary(error: BaseException) -> str:
+    """Return one line with the error and its place."""
+    message = console.clean(masked(f"{type(error).__name__}: {error}"))[:_MAX_LINE_LENGTH]
+    return " · ".join(filter(None, (message, line_of(error))))
+
+
 def print_advice(error: BaseException) -> None:
     """Say what to write instead, if the error comes from using the kit as if it were pika."""
     for pattern, advice in _HABITS.items():

@@ -16,6 +16,7 @@ from types import MappingProxyType
 from typing import Any
 
 from ecomarket import CONSUMERS
+from ecomarket._scripts import CONSUMER_SCRIPTS
 from simulate_fail_publisher import MODES
 from terminal.cli import EXIT_BAD_CONFIG, EXIT_BAD_DATA
 from terminal.config import KitError
@@ -32,7 +33,7 @@ from tools.board.validation import (
     user_names,
 )
 from tools.lessons.actions import RATES
-from tools.system.launcher import NUMBERED_USERS, PAUSES_S
+from tools.system.launcher import EXIT_CRASHED, PAUSES_S
 from tools.trace.process import Process
 
 DOUBLE_CLICK_S = 0.5  # the default of Windows
@@ -40,11 +41,6 @@ START_TIMEOUT_S = 20  # for the first line of a consumer
 START_GRACE_S = 0.5  # how long a new consumer is watched, in case it exits at once
 SLOW_FAILURE_S = 30  # long enough to ask the class a question and then kill the consumer
 RATE_TIMEOUT_S = 600  # the slider's publisher must outlast a restart on a slow computer
-CONSUMER_SCRIPTS = {
-    "email": "email_consumer_simple",
-    "loyalty": "loyalty_consumer_simple",
-    "analytics": "analytics_consumer",
-}
 # By the `outcome` of a --json line. {lo} is the pronoun: "lo" for one message, "los" for several.
 OUTCOME_TEXTS = {
     "sent": "no se pide confirmación",
@@ -192,8 +188,7 @@ class Actions:
         rate = request.get("rate")
         if type(rate) not in (int, float) or rate not in RATES:
             raise InvalidRequest(f"El ritmo va de 0 a {RATES[-1]:g} eventos por segundo.")
-        command = ["events_publisher_levels", "--level=3", "--nombre=Eva", "--email=eva@eco.com"]
-        command.append(NUMBERED_USERS)  # it replaces the name, which the script requires
+        command = ["events_publisher_levels", "--level=3", "--numbered"]
         command.append(f"--timeout={RATE_TIMEOUT_S}")
         if "times" in request:
             command = [
@@ -243,8 +238,8 @@ class Actions:
         if exit_code and run.outcomes.keys() == {"sent"}:
             # The connection was lost, and without confirms it is unknown which events arrived.
             raise KitError(run.last_line)
-        if exit_code in (EXIT_BAD_CONFIG, EXIT_BAD_DATA) and run.last_line:
-            raise KitError(run.last_line)  # the line names what was refused
+        if exit_code in (EXIT_BAD_CONFIG, EXIT_BAD_DATA, EXIT_CRASHED) and run.last_line:
+            raise KitError(run.last_line)  # the line names what was refused, or the mistake
         if not run.outcomes and (exit_code or not allow_empty):
             raise KitError(run.last_line or f"{name}.py terminó sin decir nada.")
         return run.outcomes
@@ -339,7 +334,7 @@ class Actions:
 
 def consumer_command(request: Mapping[str, Any]) -> tuple[str, ...]:
     """Return the script and the arguments for a request, or a lesson's action, to start one."""
-    return CONSUMER_SCRIPTS[request["consumer"]], *integer_flag(request, "prefetch")
+    return CONSUMER_SCRIPTS[request["consumer"]], "--json", *integer_flag(request, "prefetch")
 
 
 def email_for(nombre: str) -> str:

@@ -13,11 +13,12 @@ from typing import TypeVar
 
 from terminal import config, console
 from common.exchange import EXCHANGE
+from ecomarket._scripts import CONSUMER_SCRIPTS
 from terminal.class_vhost import in_class
 from terminal.problems import QueuesDiffer, sentence
 from terminal.windows import as_typed_here
 from tools.board import queues
-from tools.board.actions import CONSUMER_SCRIPTS, Actions
+from tools.board.actions import Actions
 from tools.board.classroom import Students
 from tools.board.consent import Consent
 from tools.board.discard import discard
@@ -33,6 +34,7 @@ from tools.brokers import lifecycle
 from tools.brokers.base import NoBroker
 from tools.brokers.health import answers
 from tools.brokers.node import local_node
+from tools.system.launcher import EXIT_CRASHED
 from tools.system.wait import wait_until
 from tools.trace.clients import Processes
 from tools.trace.entries import Entry, Snapshot
@@ -44,6 +46,7 @@ from tools.wire.relay import Relay
 
 POLL_S = 0.1
 EXIT_NOTICE_S = 15  # how long the page shows why a consumer exited
+CRASH_NOTICE_S = 60  # the same for a mistake in a script, whose line has to be looked up
 ATTACH_TIMEOUT_S = 10  # for the board to attach to a broker that it has started
 LISTING_TIMEOUT_S = 3  # for the tracker to learn of the queues that the board has declared
 NO_BROKER = as_typed_here(
@@ -318,6 +321,10 @@ class Board:
                 console.print_line(notice)
 
     def _handle_unexpected_exit(self, run: ScriptRun) -> None:
+        if run.script.exit_code == EXIT_CRASHED:
+            self._exit_notice = f"{run.script.name}.py se ha caído. {run.last_line}"
+            self._exit_notice_until = time.monotonic() + CRASH_NOTICE_S
+            return
         for consumer, script in CONSUMER_SCRIPTS.items():
             if run.script.name == script:
                 self._exit_notice = f"{consumer} ha terminado. Lo último que dijo: {run.last_line}"

@@ -5,7 +5,6 @@ service has a temporary database instead of the user's own.
 """
 
 import json
-import re
 import threading
 from collections.abc import Mapping
 from contextlib import closing, suppress
@@ -18,10 +17,10 @@ from tools.board.actions import START_GRACE_S, START_TIMEOUT_S, email_for
 from tools.board.scripts import ScriptRun, Scripts
 from tools.board.validation import InvalidRequest, Request, RequestHandler, choice, user_names
 from tools.lessons.actions import EXCHANGE_TYPES, KEY, SUBSCRIBER_NAME
+from tools.system import ports
 from tools.system.wait import wait_until
 
 HTTP_TIMEOUT_S = 5
-LISTENING = re.compile(r"http://127\.0\.0\.1:(\d+)")  # signups.print_start
 
 
 class Outbox(TypedDict):
@@ -93,17 +92,14 @@ class Examples:
         if self._folder:
             self._folder.cleanup()
         self._folder = TemporaryDirectory(prefix="kit-lesson-", ignore_cleanup_errors=True)
-        run = self._scripts.start("users_service", "--port=0", STATE_DIR=self._folder.name)
+        port = ports.free_port()
+        run = self._scripts.start("users_service", f"--port={port}", STATE_DIR=self._folder.name)
         self._service = run
-
-        def find_address() -> re.Match[str] | None:
-            return LISTENING.search("\n".join(run.first_lines))  # warnings may come before it
-
-        wait_until(lambda: find_address() or run.has_exited, START_TIMEOUT_S)
-        if not (listening := find_address()):
+        wait_until(lambda: run.has_exited or ports.accepts("127.0.0.1", port), START_TIMEOUT_S)
+        if not ports.accepts("127.0.0.1", port):
             run.stop()
             raise KitError(f"users_service.py no arrancó: {run.last_line}")
-        self._port = int(listening[1])
+        self._port = port
 
     def _request(self, method: str, path: str, body: object = None) -> dict[str, int]:
         """Return the service's answer. Raises KitError."""

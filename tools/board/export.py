@@ -8,16 +8,24 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Any
 
+from ecomarket import CONSUMERS
 from tools.trace.entries import Entry, as_json
 
 PAGE = Path(__file__).parent / "page"
 STYLE = re.compile(r'<link rel="stylesheet" href="([^"]+)">')
 ICON = '<link rel="icon" href="icon.svg">\n'
 SCRIPT = '<script type="module" src="board.js"></script>'
+CONSUMERS_ELEMENT = 'id="kit-consumers">{}<'
 POLICY = re.compile(r'(http-equiv="Content-Security-Policy" content=")[^"]*')
 # Characters that could close the <script> element, open a comment in it, or be read as a line end
 # by an older browser
 ESCAPED = {"<": "\\u003c", ">": "\\u003e", "&": "\\u0026", "\u2028": "\\u2028", "\u2029": "\\u2029"}
+
+
+def index_page() -> str:
+    """Return index.html, with the list of the kit's consumers filled in."""
+    filled = CONSUMERS_ELEMENT.format(_embedded_json(CONSUMERS))
+    return _read_asset("index.html").replace(CONSUMERS_ELEMENT, filled)
 
 
 def saved_page(
@@ -42,7 +50,7 @@ def saved_page(
         f'<script type="importmap">{import_map}</script>\n'
         f'<script type="module">{start}</script>'
     )
-    html = _read_asset("index.html").replace(ICON, "")
+    html = index_page().replace(ICON, "")
     html = STYLE.sub(lambda link: f"<style>{_read_asset(link[1])}</style>", html)
     html = POLICY.sub(
         rf"\g<1>default-src 'none'; script-src {_source(import_map)} {_source(start)} data:;"

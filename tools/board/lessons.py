@@ -18,7 +18,7 @@ from terminal.config import KitError, Settings
 from terminal.greeting import require_quorum_queues
 from terminal.views import freeing
 from terminal.views.freeing import LESSON_DELAYS_S
-from tools.board.actions import CONSUMER_SCRIPTS, consumer_command
+from tools.board.actions import consumer_command
 from tools.board.deletion import Deletion
 from tools.board.examples import Examples, Outbox, subscriber_command
 from tools.board.log import Log
@@ -370,9 +370,10 @@ def _is_example_event(entry: Step, step: LessonStep) -> bool:
 
 
 def _has_lesson_queues(snapshot: Snapshot) -> bool:
-    """Return whether each consumer has a bound queue with the lessons' retry queues."""
-    return CONSUMER_SCRIPTS.keys() <= {
-        queue_alias(queue.name)
+    """Return whether each consumer without delays of its own has the lessons' queues, bound."""
+    expected = {queue for queue in CONSUMERS.values() if not getattr(queue, "retry_delays", None)}
+    return expected <= {
+        queue.name
         for queue in snapshot.queues
         if queue.bound and {retry.delay_s for retry in queue.retries}.issuperset(LESSON_DELAYS_S)
     }

@@ -17,7 +17,6 @@ from tools.system.child import Script
 from tools.system.wait import wait_until
 
 STOP_TIMEOUT_S = 10  # for a clean shutdown
-MAX_FIRST_LINES = 20
 TIMESTAMP = re.compile(r"^\d\d:\d\d:\d\d ")  # console.clock() at the start of a line
 
 
@@ -28,7 +27,6 @@ class ScriptRun:
     script: Script
     command: tuple[str, ...]  # the script's name and its arguments
     outcomes: Counter[str] = field(default_factory=Counter)  # of its --json lines
-    first_lines: list[str] = field(default_factory=list)  # of its other lines
     last_line: str = ""  # of its other lines, without the timestamp
     is_exit_expected: bool = False
     has_exited: bool = False  # set once all its output is read and Scripts has removed it
@@ -56,8 +54,6 @@ class ScriptRun:
         if outcome := _parse_outcome(line):
             self.outcomes[outcome] += 1
         elif line.strip():
-            if len(self.first_lines) < MAX_FIRST_LINES:
-                self.first_lines.append(line)
             self.last_line = TIMESTAMP.sub("", line.strip())
 
 

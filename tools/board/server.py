@@ -27,7 +27,7 @@ from terminal import cli, console
 from terminal.config import KitError
 from terminal.problems import sentence
 from terminal.windows import as_typed_here
-from tools.board.export import PAGE, saved_page
+from tools.board.export import PAGE, index_page, saved_page
 from tools.board.log import Log
 from tools.board.validation import ConfirmationRequired, Request, RequestHandler
 
@@ -178,6 +178,8 @@ class Handler(BaseHTTPRequestHandler):
     def _get(self, name: str) -> None:
         if name == "/":  # the URL lacks the slash after the token
             self._send(HTTPStatus.PERMANENT_REDIRECT, b"", Location=f"/{self.server.token}/")
+        elif name in ("", "index.html"):
+            self._send(HTTPStatus.OK, index_page().encode(), CONTENT_TYPES[".html"])
         elif name == "log":
             self._send_log()
         elif name == "class":
@@ -194,7 +196,7 @@ class Handler(BaseHTTPRequestHandler):
             )
         else:
             files = {file.relative_to(PAGE).as_posix(): file for file in PAGE.rglob("*.*")}
-            file = files.get(name or "index.html")
+            file = files.get(name)
             if not file or file.suffix not in CONTENT_TYPES:
                 raise Refused(HTTPStatus.NOT_FOUND, NOT_FOUND_TEXT)
             self._send(HTTPStatus.OK, file.read_bytes(), CONTENT_TYPES[file.suffix])

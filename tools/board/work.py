@@ -2,18 +2,17 @@
 printed for each event, and the points that loyalty has given."""
 
 import json
-import re
 import sqlite3
 import threading
 from contextlib import closing, suppress
 from pathlib import Path
 from typing import TypedDict
 
+from terminal import console
 from ecomarket import CONSUMERS
-from tools.board.actions import CONSUMER_SCRIPTS
+from ecomarket._scripts import CONSUMER_SCRIPTS
 from tools.board.validation import MAX_EVENTS
 
-EVENT_LINE = re.compile(r"\d\d:\d\d:\d\d (.+) · id (\S+) · intento \d+")  # console.print_deliveries
 QUEUES = {script: CONSUMERS[consumer] for consumer, script in CONSUMER_SCRIPTS.items()}
 PUBLISHERS = ("events_publisher_levels", "simulate_fail_publisher", "users_service")
 MAX_LINES = 30  # of each queue
@@ -42,16 +41,20 @@ class Work:
             self._has_new_points = False
 
     def handle_line(self, script: str, line: str) -> None:
-        if script in PUBLISHERS:
-            with suppress(ValueError, LookupError, TypeError):  # it is not a line of --json
-                self.note_published(json.loads(line)["id"])
-        elif script in QUEUES and (match := EVENT_LINE.fullmatch(line)):
-            with self._lock:
-                lines = self._lines.setdefault(QUEUES[script], {})
-                lines[match[2]] = match[1][:MAX_LINE_LENGTH]
-                if len(lines) > MAX_LINES:
-                    del lines[next(iter(lines))]
-                self._has_new_points |= script == CONSUMER_SCRIPTS["loyalty"]
+        with suppress(ValueError, LookupError, TypeError):  # it is not a line of --json
+            record = json.loads(line)
+            if script in PUBLISHERS:
+                self.note_published(record["id"])
+            elif script in QUEUES:
+                self._note_delivery(QUEUES[script], record["event_id"], record["detail"])
+
+    def _note_delivery(self, queue: str, event_id: str, detail: str) -> None:
+        with self._lock:
+            lines = self._lines.setdefault(queue, {})
+            lines[console.short(event_id)] = console.clean(detail)[:MAX_LINE_LENGTH]
+            if len(lines) > MAX_LINES:
+                del lines[next(iter(lines))]
+            self._has_new_points |= queue == CONSUMERS.get("loyalty")
 
     def note_published(self, event_id: str) -> None:
         if len(self.published) < MAX_PUBLISHED:

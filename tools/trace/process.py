@@ -3,16 +3,13 @@
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 
+from ecomarket._scripts import CONSUMER_SCRIPTS
 from tools.trace.messages import MAX_NAME, displayable
 from tools.trace.risks import Rule
 
 MAX_REMEMBERED = 20  # Queues and exchanges of one process. The oldest are forgotten.
 
-SCRIPT_NAMES = {
-    "email_consumer_simple.py": "email",
-    "loyalty_consumer_simple.py": "loyalty",
-    "analytics_consumer.py": "analytics",
-}
+SCRIPT_NAMES = {f"{script}.py": consumer for consumer, script in CONSUMER_SCRIPTS.items()}
 # The connection names of the kit's own programs
 KIT_NAMES = {
     *SCRIPT_NAMES,

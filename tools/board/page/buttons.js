@@ -6,7 +6,7 @@ import {
 import {byId, make, setText} from "./dom.js";
 import {EMPTY_SCENE} from "./entries.js";
 import {keyCap} from "./keys.js";
-import {consumerOf, isKitDeadLetterQueue, KIT_CONSUMERS} from "./kit.js";
+import {consumerOf, isKitDeadLetterQueue, KIT_CONSUMERS, queueOf} from "./kit.js";
 
 // After each event, the page suggests the next of these names.
 const SUGGESTED_NAMES = ["Juan", "Ana", "Luis", "Eva", "Raúl", "Inés", "Omar", "Sara", "Hugo", "Lía",
@@ -81,7 +81,7 @@ export class Buttons {
   }
 
   _find(order) {
-    const near = order.consumer ? this._rows.get(`${order.consumer}_queue`) ?? []
+    const near = order.consumer ? this._rows.get(queueOf(order.consumer)) ?? []
       : [...BROKER_ACTIONS, ...DEAD_LETTER_ACTIONS].map(({button}) => button);
     const toggled = {slow: "fast", fast: "slow"}[order.do]; // one button has both orders
     const gives = (verb) => near.find(({order: own}) => own?.do === verb && own.act === order.act);

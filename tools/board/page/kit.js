@@ -1,11 +1,14 @@
 // The kit's own example. A student may use the same names, so a name never shows whose a queue is:
 // the board says so in the queue's field `kit`.
 
+import {byId} from "./dom.js";
 import {readQueue} from "./entries.js";
 
-export const KIT_CONSUMERS = ["email", "loyalty", "analytics"];
+// The queue of each consumer. The server writes CONSUMERS into the page.
+const QUEUES = new Map(Object.entries(JSON.parse(byId("kit-consumers").textContent)));
+export const KIT_CONSUMERS = [...QUEUES.keys()];
 export const DEAD_LETTERS = "dead_letter_queue";
-const CONSUMER_QUEUES = KIT_CONSUMERS.map((consumer) => `${consumer}_queue`);
+const CONSUMER_QUEUES = [...QUEUES.values()];
 
 export function isKitConsumerQueue({kit, deadLetters}) {
   return kit && !deadLetters;
@@ -22,7 +25,11 @@ export function isExampleBlocked(queues) {
 
 // email_queue is the queue of the consumer email.
 export function consumerOf(queue) {
-  return queue.replace(/_queue$/, "");
+  return KIT_CONSUMERS[CONSUMER_QUEUES.indexOf(queue)] ?? queue.replace(/_queue$/, "");
+}
+
+export function queueOf(consumer) {
+  return QUEUES.get(consumer);
 }
 
 // Add the kit's queues that do not exist yet, so that their consumers can be started.
