@@ -39,7 +39,7 @@ def explain(kind: type[BaseException], error: BaseException, trace: TracebackTyp
         return _mistakes.print_advice(error)
     console.print_error(
         f"{_place(trace)}: esta versión del kit no tiene {name}; usa el script de esta versión o,"
-        " si el programa es tuyo, escríbelo como explica docs/estudiantes/nuevo-consumidor.md."
+        " si el programa es tuyo, escríbelo como explica docs/estudiantes/cambiar-el-kit.md."
     )
     if not stopping.is_interactive():
         sys.exit(EXIT_BAD_CONFIG)

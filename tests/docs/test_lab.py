@@ -29,7 +29,7 @@ LAB = ROOT / "docs" / "estudiantes" / "laboratorio.md"
 EXPERIMENTS = sorted(ROOT.glob("docs/estudiantes/laboratorio/*.md"))
 # The experiment that needs RabbitMQ 4.3
 [NATIVE] = ROOT.glob("docs/estudiantes/laboratorio/10-*.md")
-NEW_CONSUMER = ROOT / "docs" / "estudiantes" / "nuevo-consumidor.md"
+NEW_CONSUMER = ROOT / "docs" / "estudiantes" / "cambiar-el-kit.md"
 WORKSHOP = ROOT / "docs" / "estudiantes" / "taller.md"
 PLAYED = [README, LAB, *EXPERIMENTS, NEW_CONSUMER, WORKSHOP]
 TEXT_BLOCK = re.compile(r"^```text\n.*?^```$", re.MULTILINE | re.DOTALL)

@@ -455,7 +455,7 @@ def test_a_name_that_is_gone_ends_in_one_sentence_with_the_page_that_explains_it
     assert (result.returncode, result.stdout) == (78, "antes\n")
     [sentence] = result.stderr.splitlines()
     assert sentence.startswith("program.py, línea ") and f"no tiene {name};" in sentence
-    assert sentence.endswith("como explica docs/estudiantes/nuevo-consumidor.md.")
+    assert sentence.endswith("como explica docs/estudiantes/cambiar-el-kit.md.")
 
 
 @pytest.mark.parametrize(
