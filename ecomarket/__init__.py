@@ -1,7 +1,20 @@
 """The example's shop: a user registers (events.py), and three consumers do their part."""
 
+from collections.abc import Sequence
+
 import common  # noqa: F401  its finder serves the earlier names of this package too
-from ecomarket._queue_name import QueueName as QueueName
+
+
+class QueueName(str):
+    """The name of a queue, with the seconds that its failed events wait instead of RETRY_DELAYS."""
+
+    retry_delays: Sequence[float] | None
+
+    def __new__(cls, name: str, retry_delays: Sequence[float] | None = None) -> "QueueName":
+        queue = super().__new__(cls, name)
+        queue.retry_delays = retry_delays
+        return queue
+
 
 # Each consumer's name and queue. All scripts and the board read this list. To add sms_consumer.py,
 # add one of these lines:

@@ -6,6 +6,7 @@ from pika.exceptions import ChannelClosedByBroker
 from terminal import config, problems
 from common import exchange
 from common.connection import refusal
+from tests.support.kit import ADDED, added_queues
 
 
 def settings(**flags):
@@ -35,10 +36,11 @@ def test_the_name_of_a_retry_queue_matches_its_ttl():
 def test_the_topology_is_three_queues_their_retries_and_the_dead_letter_queue():
     names = [queue.name for queue in exchange.topology(settings())]
     main = ["email_queue", "loyalty_queue", "analytics_queue"]
-    assert sorted(names) == sorted(["dead_letter_queue"] + [
+    assert sorted(names) == sorted(["dead_letter_queue", *added_queues("5,30,120")] + [
         name for queue in main
         for name in (queue, f"{queue}.retry.5s", f"{queue}.retry.30s", f"{queue}.retry.120s")])
-    assert [queue.name for queue in exchange.topology(settings()) if queue.bound] == main
+    assert [queue.name for queue in exchange.topology(settings()) if queue.bound] == [
+        *main, *ADDED.values()]
 
 
 def test_a_consumer_declares_its_own_queues_and_the_dead_letter_queue():

@@ -20,7 +20,7 @@ from tests.support.lab import (
 )
 from tests.support.logins import log_in
 from tests.support.mail_server import MailServer
-from tests.support.pages import blocks, english_twin, parts, pattern, read
+from tests.support.pages import english_twin, parts, pattern, read
 from tests.support.paths import ROOT, copy_packages
 from tests.support.smoke import definitions
 
@@ -29,9 +29,9 @@ LAB = ROOT / "docs" / "estudiantes" / "laboratorio.md"
 EXPERIMENTS = sorted(ROOT.glob("docs/estudiantes/laboratorio/*.md"))
 # The experiment that needs RabbitMQ 4.3
 [NATIVE] = ROOT.glob("docs/estudiantes/laboratorio/10-*.md")
-NEW_CONSUMER = ROOT / "docs" / "estudiantes" / "cambiar-el-kit.md"
+EXERCISES = ROOT / "docs" / "estudiantes" / "cambiar-el-kit.md"
 WORKSHOP = ROOT / "docs" / "estudiantes" / "taller.md"
-PLAYED = [README, LAB, *EXPERIMENTS, NEW_CONSUMER, WORKSHOP]
+PLAYED = [README, LAB, *EXPERIMENTS, EXERCISES, WORKSHOP]
 TEXT_BLOCK = re.compile(r"^```text\n.*?^```$", re.MULTILINE | re.DOTALL)
 
 
@@ -107,25 +107,16 @@ def test_the_lab_page_shows_the_delayed_retries_of_rabbitmq_4_3(own_kit, record)
     assert len(lab.recorded) > 3
 
 
-def test_the_new_consumer_page_works_as_described(kit, tmp_path, record):
-    copy = tmp_path / "kit"
-    copy_packages(copy, "docs")
-    for script in ("events_publisher_levels.py", "setup_queues.py"):
-        shutil.copy(ROOT / script, copy)
-    [names] = [body for language, body in blocks(read(NEW_CONSUMER)) if language == "python"]
-    topology = copy / "ecomarket" / "__init__.py"
-    changed, count = re.subn(
-        r"^CONSUMERS = \{.*?\}\n", names, read(topology), flags=re.MULTILINE | re.DOTALL
-    )
-    assert count == 1
-    topology.write_text(changed, encoding="utf-8")
-    lab = Lab(kit, record, root=copy)
-    play(lab, NEW_CONSUMER, chosen=lambda part: "--remove" not in part)
-    assert len(lab.recorded) == 2
-    shutil.copy(ROOT / "ecomarket" / "__init__.py", topology)  # without the consumer's line
-    play(Lab(kit, record, root=copy), NEW_CONSUMER, chosen=lambda part: "--remove" in part)
+@pytest.mark.parametrize("event_format", ["cloudevents", "flat"])
+def test_the_four_exercises_work_as_described(kit, tmp_path, record, monkeypatch, event_format):
+    monkeypatch.setenv("EVENT_FORMAT", event_format)
+    lab = workshop_in(kit, tmp_path / "kit", record)
+    play(lab, EXERCISES, chosen=lambda part: "--remove" not in part)
+    assert len(lab.recorded) == 5
+    kit.with_api().run_ok(str(lab.root / "setup_queues.py"), "--check")
+    play(Lab(kit, record, root=lab.root), EXERCISES, chosen=lambda part: "--remove" in part)
     kit.publish_event()
-    assert not [each for each in definitions(kit) if "coupon" in str(each)]
+    assert not [each for each in definitions(kit) if "sms" in str(each)]
 
 
 def workshop_in(kit, folder: Path, record: bool) -> Lab:

@@ -15,7 +15,7 @@ import simulate_fail_publisher
 import users_service
 from terminal import cli, config, url_parts
 from common import exchange
-from tests.support.kit import Kit
+from tests.support.kit import ADDED, Kit
 from tests.support.pages import blocks, english_twin, pattern, read
 from tests.support.paths import PACKAGES, ROOT, is_withheld
 from tools import pictures
@@ -27,6 +27,7 @@ MOVED_PAGES = {
     for name in (
         "construir",
         "en-tu-proyecto",
+        "estudiantes/nuevo-consumidor",
         "lecciones",
         "nuevo-consumidor",
         "plataformas",
@@ -239,7 +240,7 @@ def test_links_lead_from_the_index_to_every_page_of_its_language(index):
 @pytest.mark.parametrize("file", sorted(MOVED_PAGES), ids=lambda file: file.name)
 def test_a_path_that_a_released_kit_prints_leads_to_a_page_of_today(file):
     [target] = re.findall(r"\]\((.+)\)", read(file))
-    assert f"docs/{target}" in PAGES
+    assert (file.parent / target).relative_to(ROOT).as_posix() in PAGES
 
 
 def test_every_page_that_the_source_names_or_prints_exists():
@@ -312,22 +313,29 @@ def test_the_diagram_is_the_one_that_setup_queues_prints(page):
     assert [body for language, body in blocks(page) if language == "mermaid"] == [printed.stdout]
 
 
+def flags_added_by(page: str) -> set[str]:
+    return set(FLAG.findall("".join(body for kind, body in blocks(page) if kind == "diff")))
+
+
 @every_page
 def test_every_flag_named_with_a_script_exists(page):
     for line in commands(page) + spans(page):
         own, _, _ = line.partition(" -- ")
         for script in re.findall(r"(?<![\w/])[\w.]+\.py", own):
             if script in SCRIPTS and "::" not in line:
-                assert set(FLAG.findall(own)) <= flags_of(script) | {"--help"}, line
+                assert set(FLAG.findall(own)) <= flags_of(script) | {"--help"} | flags_added_by(
+                    page
+                ), line
 
 
 @every_page
 def test_every_flag_named_alone_belongs_to_a_script(page):
-    known = set.union(*(flags_of(script) for script in SCRIPTS)) | OTHERS
+    known = set.union(*(flags_of(script) for script in SCRIPTS)) | OTHERS | flags_added_by(page)
     alone = [span for span in spans(page) if span.startswith("--")]
     assert {flag for span in alone for flag in FLAG.findall(span)} <= known
 
 
+@pytest.mark.slow  # The quick tests must not ask a student to document a new script or flag.
 @both
 def test_every_flag_is_documented(page):
     tables = option_tables(page)
@@ -365,7 +373,8 @@ def test_the_documented_defaults_and_choices_are_correct(page):
             assert (stated and stated[1]) == (str(default) if default else None), row
             checked += bool(stated)
             choices = re.search(r"\{(.*?)\}", row[0])
-            assert not choices or choices[0] in help_of(script), row
+            added = "".join(f",{name}" for name in ADDED)
+            assert not choices or choices[0] in help_of(script).replace(added, ""), row
     assert checked
 
 

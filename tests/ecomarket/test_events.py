@@ -1,6 +1,8 @@
 """The event: how it is encoded, decoded and checked."""
 
+import copy
 import json
+import pickle
 import uuid
 
 import pika
@@ -205,3 +207,14 @@ def test_the_longest_name_and_any_alphabet_are_valid():
         event = events.user_created(nombre, "a+b@sub.eco-market.com")
         assert events.decode(events.encode(event)) == event
     assert events.decode(events.encode(EVENT._replace(nombre="a\u0301"))).nombre == "a\u0301"
+
+
+@pytest.mark.parametrize("event_format", ["cloudevents", "flat"])
+def test_an_event_with_more_data_is_still_a_tuple_of_eight(event_format):
+    made = events.user_created("Ana", "ana@eco.com", event_format, telefono="555")
+    event = events.decode(events.encode(made))
+    assert len(event) == 8 and event == made == events.Event(*made)
+    for same in (copy.deepcopy(event), pickle.loads(pickle.dumps(event)), event._replace(id="7")):
+        assert events.decode(events.encode(same)).data["telefono"] == "555"
+    assert event._replace(nombre="Eva").data["nombre"] == "Eva"
+    assert events.Event(*made).data["email"] == "ana@eco.com"

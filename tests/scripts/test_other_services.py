@@ -11,6 +11,7 @@ from common import exchange
 from common.errors import PermanentError
 from common.settings import Settings
 from common.subscribing import Subscriber
+from ecomarket import CONSUMERS
 from terminal.config import KitError
 from tests.support.dead_letters import DLQ, SCRIPT, dead_letter, objects
 from tests.support.desk import Desk
@@ -130,7 +131,7 @@ def test_a_mistyped_consumer_exits_with_2_and_the_right_names(kit):
             kit.call(SCRIPT, *action, "--consumer", "nadie"),
             2,
             "Error de uso: ",
-            "elige entre email, loyalty, analytics, billing",
+            f"elige entre {', '.join(CONSUMERS)}, billing",
         )
     assert bodies(kit, DLQ) == [ORDER] and not (kit.state.parent / "x.jsonl").exists()
 

@@ -10,12 +10,13 @@ import pytest
 
 from terminal import cli
 from common import connection, exchange
+from tests.support.kit import ADDED, added_queues
 from tests.support.waiting import wait_until
 
 SETUP = "setup_queues.py"
 MAIN = ("email_queue", "loyalty_queue", "analytics_queue")
 RETRIES = [f"{queue}.retry.{delay}ms" for queue in MAIN for delay in (300, 600, 900)]
-ALL = {*MAIN, *RETRIES, "dead_letter_queue"}
+ALL = {*MAIN, *RETRIES, "dead_letter_queue", *added_queues()}
 SCRIPTS = ("email_consumer_simple.py", "loyalty_consumer_simple.py", "analytics_consumer.py")
 
 
@@ -51,7 +52,7 @@ def test_it_declares_the_exchange_the_queues_and_the_bindings(kit, on_broker):
     [found] = [one for one in on_broker("exchanges") if one["name"] == "user_events"]
     assert (found["type"], found["durable"]) == ("fanout", True)
     assert {one["destination"] for one in on_broker("bindings")
-            if one["source"] == "user_events"} == set(MAIN)
+            if one["source"] == "user_events"} == {*MAIN, *ADDED.values()}
     kit.publish_event()
     for queue in MAIN:
         kit.wait_for_depth(queue, 1)
@@ -132,7 +133,7 @@ def test_it_prints_the_tree_with_depths_and_consumers(kit):
     assert "├─ email_queue listos: 1 consumidores: 0" in lines
     assert "├─ loyalty_queue listos: 0 consumidores: 1" in lines
     assert lines.index("│ ├─ email_queue.retry.300ms listos: 0 consumidores: 0") == 2
-    assert "└─ analytics_queue listos: 1 consumidores: 0" in lines
+    assert f"{'├' if ADDED else '└'}─ analytics_queue listos: 1 consumidores: 0" in lines
     assert lines[-2] == "dead_letter_queue listos: 2 consumidores: 0"
     assert len(lines) == 2 + len(ALL)
     assert lines[-1] == "Sin ack: no se sabe; http://127.0.0.1:9 no responde (--management-url)."

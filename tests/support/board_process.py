@@ -46,6 +46,7 @@ class Board:
         folder: Path | None = None,
         more: str = "",
         empty: bool = False,
+        root: Path = ROOT,
     ):
         with suppress(BrokerUnavailable):  # the board may have to start the broker
             if not (empty or queues.has_any(kit.settings)):
@@ -61,7 +62,7 @@ class Board:
                 "--yes",
                 *arguments,
             ],
-            kit.environment(PYTHONPATH=str(ROOT)),
+            kit.environment(PYTHONPATH=str(root)),
             kit.state,
             together=True,
         )

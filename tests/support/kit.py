@@ -31,6 +31,18 @@ from tools.system._supervisor import kill_all
 
 PATIENCE_S = 0.2
 DELAYS = "0.3,0.6,0.9"
+# The consumers that a student has added to this copy of the kit. The quick tests allow for them.
+ADDED = {
+    name: CONSUMERS[name] for name in CONSUMERS if name not in ("email", "loyalty", "analytics")
+}
+
+
+def added_queues(delays: str = DELAYS) -> list[str]:
+    """Return the queues of the added consumers, with their retry queues."""
+    if not ADDED:
+        return []
+    _, *queues = exchange.topology(config.load({"RETRY_DELAYS": delays}), *ADDED.values())
+    return [queue.name for queue in queues]
 
 
 def failed_headers(

@@ -20,7 +20,7 @@ from tools.system.ports import free_port
 STEP = re.compile(
     r"^Terminal (?P<stop>\d): (?P<keys>Ctrl-C(?:, Ctrl-C)?)\.$"
     r"|^Terminal (?P<terminal>\d):$"
-    r"|^```(?P<language>bash|text)\n(?P<body>.*?)^```$",
+    r"|^```(?P<language>bash|text|diff)\n(?P<body>.*?)^```$",
     re.MULTILINE | re.DOTALL,
 )
 MAILPIT, MANAGEMENT = "smtp://127.0.0.1:1025", "http://127.0.0.1:15672"  # as the pages name them
@@ -46,6 +46,20 @@ def found_anywhere(lines: list[str]) -> list[bool]:
 
 def in_order(lines: list[str]) -> list[str]:
     return [line for line in lines if not any(words in line for words in ANYWHERE)]
+
+
+def apply_diff(root: Path, diff: str) -> None:
+    """Edit a file as a page shows it: `--- FILE`, and then hunks with `@@` between them."""
+    name, _, hunks = diff.removeprefix("--- ").partition("\n")
+    text = (root / name).read_text(encoding="utf-8")
+    for hunk in hunks.split("@@\n"):
+        old, new = (
+            "".join(f"\n{line[1:]}" for line in hunk.splitlines() if line[0] != left_out)
+            for left_out in "+-"
+        )
+        assert text.count(old) == 1, hunk
+        text = text.replace(old, new)
+    (root / name).write_text(text, encoding="utf-8")
 
 
 class Terminal:
@@ -110,6 +124,8 @@ class Lab:
                 terminal.press(step["keys"])
             elif step["terminal"]:
                 terminal = self.terminals[step["terminal"]]
+            elif step["language"] == "diff":
+                apply_diff(self.root, step["body"])
             elif step["language"] == "bash":
                 terminal.end()  # the previous program has ended
                 terminal.shown = len(terminal.lines)

@@ -16,6 +16,7 @@ from common import exchange
 from terminal.config import load
 from terminal.views import flow, live
 from terminal.views.status import Found
+from tests.support.kit import added_queues
 from tests.support.paths import ROOT
 from tests.support.waiting import wait_until
 
@@ -86,7 +87,7 @@ def test_no_line_is_wider_than_the_terminal(columns, depth):
     deep = "email_queue", "analytics_queue.retry.120s", "dead_letter_queue"
     states = found(dict.fromkeys(deep, depth))
     lines = flow.picture(states, {state.queue.name: 119.2 for state in states}, columns, "")
-    assert max(map(len, lines)) <= columns and len(lines) == 15
+    assert max(map(len, lines)) <= columns and len(lines) == 15 + len(added_queues("5,30,120"))
     names = "email_queue", "retry.5s", "retry.30s", "retry.120s", "loyalty_queue"
     assert all(name in line for name, line in zip(names, lines[2:]))
 

@@ -65,7 +65,7 @@ def test_each_bound_queue_has_its_own_copy_of_an_event(wire):
         for queue in CONSUMERS.values()
         for state, location in ((PUBLISHED, "exchange"), (QUEUED, f"queue:{queue}"))
     ]
-    assert len({step.copy for step in wire.steps}) == 3
+    assert len({step.copy for step in wire.steps}) == len(CONSUMERS)
     assert {(step.message, step.short, step.name) for step in wire.steps} == {
         (message.id, message.id[-8:], "Juan")
     }
@@ -96,8 +96,9 @@ def test_a_confirm_is_reported_at_the_current_location_of_the_copy(wire):
     assert wire.last("email_queue").why == (
         "El broker confirma a events_publisher_levels.py que lo ha guardado; está en email_queue."
     )
-    assert wire.steps[-2].state == HELD
-    assert "; loyalty ya lo tiene, sin ack." in wire.steps[-2].why
+    _, of_loyalty, *_ = wire.steps[-len(CONSUMERS) :]
+    assert of_loyalty.state == HELD
+    assert "; loyalty ya lo tiene, sin ack." in of_loyalty.why
 
 
 def test_an_event_that_no_queue_takes_is_lost(wire):
@@ -161,8 +162,7 @@ def test_a_first_event_waits_until_its_new_queues_are_read(wire):
     wire.set_topology(queues)
     assert [wire.history(copy) for copy in dict.fromkeys(step.copy for step in wire.steps)] == [
         [PUBLISHED, QUEUED, HELD, DONE],
-        [PUBLISHED, QUEUED],
-        [PUBLISHED, QUEUED],
+        *[[PUBLISHED, QUEUED]] * (len(CONSUMERS) - 1),
     ]
 
 

@@ -1,0 +1,33 @@
+"""The board runs the scripts of a kit that a student has edited."""
+
+import pytest
+
+from tests.support.board_process import Board
+from tests.support.browser import expect
+from tests.support.edited_kit import LOYALTY, EditedKit
+
+pytestmark = pytest.mark.any_broker
+PUBLISHER = "events_publisher_levels.py"
+WITHOUT_VENV = "kit.environment.enter = lambda *_, **__: None"
+
+
+def test_an_added_consumer_has_its_buttons_and_a_crash_shows_its_line(own_kit, page, tmp_path):
+    edited = EditedKit(own_kit, tmp_path)
+    edited.add_sms('QueueName("textos", retry_delays=(2, 60))', queue="textos")
+    edited.edit(LOYALTY, "consumer.basic_ack(", "consumer.basic_akc(")
+    edited.run("setup_queues.py")
+    board = Board(own_kit, root=edited.folder, more=WITHOUT_VENV)
+    page.goto(board.url)
+    expect(page.locator("#fail option[value=sms]")).to_have_count(1)
+    for consumer in ("sms", "loyalty"):
+        assert board.page.do(do="start", consumer=consumer) == (200, f"{consumer} está en marcha.")
+    board.page.do(do="publish", level=3, count=1, nombre="Ana")
+    expect(page.locator("body")).to_contain_text("SMS a Ana")
+    where = f"{LOYALTY}, línea {edited.line_with(LOYALTY, 'basic_akc')}"
+    expect(page.locator("body")).to_contain_text(where)
+    own_kit.wait_for_depth("loyalty_queue", 1)
+
+    for slip in ("tally.exit_cod()", "tally.exit_code(]"):  # after publishing, and before
+        edited.edit(PUBLISHER, "return tally.", f"return {slip}  # ")
+        status, reply = board.page.do(do="publish", level=3, count=1, nombre=slip)
+        assert status == 409 and f"{PUBLISHER}, línea {edited.line_with(PUBLISHER, slip)}" in reply

@@ -1,0 +1,183 @@
+"""A student edits a consumer: its handler, its tables, its declarations, or a copy of it."""
+
+import json
+
+import pytest
+
+from ecomarket import events
+from tests.support.edited_kit import LOYALTY, EditedKit
+
+pytestmark = pytest.mark.slow
+
+DEAD = "dead_letter_consumer.py"
+ONE = "--limit", "1"
+OWN_QUEUE = '"loyalty_queue"', '"sms_queue"'
+OWN_WORK = 'f"lealtad activada', 'f"SMS enviado'
+LONGER = "work_arguments(settings)", "work_arguments(settings) | {'x-max-length': 50}"
+
+
+@pytest.fixture
+def edited(kit, tmp_path):
+    kit.declare()
+    return EditedKit(kit, tmp_path)
+
+
+def start_and_stop(edited, script: str) -> str:
+    running = edited.kit.start(str(edited.folder / script))
+    running.wait_for("escucha")
+    assert running.interrupt() == 0
+    return running.text()
+
+
+# ---------------------------------------------------------------- a mistake in the handler
+
+
+def test_each_failure_names_its_line_and_the_traceback_is_printed_once(edited, kit, tmp_path):
+    edited.edit(LOYALTY, "{event.nombre}", "{__import__('json').loads(event.nombre)}")
+    line = edited.line_with(LOYALTY, "__import__")
+    kit.publish_event()
+    printed = edited.run(LOYALTY, "--limit", "4")
+    assert printed.count(f'{LOYALTY}, línea {line}: return f"lealtad') == 4
+    assert printed.count("Traceback") == 1
+    assert "subscribing.py" not in printed and "ledger.py" not in printed
+
+    location = f"{LOYALTY}:{line} (open_account)"
+    assert f"lugar     {location}\n" in kit.call_ok(DEAD, "--full", *ONE).stdout
+    assert json.loads(kit.call_ok(DEAD, "--json", *ONE).stdout)["error_location"] == location
+    kit.call_ok(DEAD, "--export", str(tmp_path / "dead.jsonl"))
+    assert json.loads((tmp_path / "dead.jsonl").read_bytes())["error_location"] == location
+    kit.call_ok(DEAD, "--replay", "--from", str(tmp_path / "dead.jsonl"))
+    [(properties, _)] = kit.messages("loyalty_queue")
+    assert "x-error-location" not in properties.headers
+
+
+def test_a_line_that_fails_shows_no_password_and_keeps_stdout_for_json(edited, kit):
+    edited.edit(LOYALTY, "{event.nombre}", "{missing('amqp://ana:secreta@aula')}")
+    kit.publish_event()
+    result = kit.run_ok(str(edited.folder / LOYALTY), "--json", *ONE)
+    assert json.loads(result.stdout)["outcome"] == "retry"
+    assert "amqp://ana@aula" in result.stderr and "secreta" not in result.stderr
+
+
+def test_a_new_column_is_named_at_the_start_and_can_be_added_as_the_page_says(edited, kit):
+    kit.publish_event()
+    assert "Aviso" not in edited.run(LOYALTY, *ONE)
+    edited.edit(LOYALTY, "NOT NULL)", "NOT NULL, telefono TEXT)", "?, ?)", "?, ?, NULL)")
+    assert "TABLES pide (user_id, nombre, points, telefono)" in start_and_stop(edited, LOYALTY)
+    alter = "ALTER TABLE accounts ADD COLUMN telefono TEXT;"
+    edited.edit(LOYALTY, "ROWID;", f"ROWID; {alter}")
+    start_and_stop(edited, LOYALTY)
+    edited.edit(LOYALTY, alter, "")
+    kit.publish_event()
+    assert "Aviso" not in edited.run(LOYALTY, *ONE)
+    assert kit.report(LOYALTY) == {"accounts": 2, "points": 200}
+
+
+# ---------------------------------------------------------------- declare()
+
+
+@pytest.mark.also_on_rabbitmq("3.10", reason="the advice depends on the broker's words")
+def test_the_advice_after_a_change_to_ones_own_queue_works(edited):
+    edited.edit(LOYALTY, *OWN_QUEUE)
+    start_and_stop(edited, LOYALTY)
+    for change in (LONGER, LONGER[::-1]):
+        edited.edit(LOYALTY, *change)
+        printed = edited.run(LOYALTY, code=78)
+        assert "setup_queues.py --remove sms_queue" in printed and "--reset" not in printed
+        edited.run("setup_queues.py", "--remove", "sms_queue", "--yes")
+        start_and_stop(edited, LOYALTY)
+
+
+@pytest.mark.also_on_rabbitmq("3.10", reason="the advice depends on the broker's words")
+def test_the_advice_after_durable_false_works(edited):
+    edited.edit(LOYALTY, "QUEUE, durable=True", "QUEUE, durable=False")
+    assert "dale otro nombre" in edited.run(LOYALTY, code=78)
+    edited.edit(LOYALTY, *OWN_QUEUE)
+    assert "quita también arguments" in edited.run(LOYALTY, code=78)
+    edited.edit(LOYALTY, ", arguments=exchange.work_arguments(settings)", "")
+    start_and_stop(edited, LOYALTY)
+
+
+def test_a_declare_that_binds_only_on_its_first_call_binds(edited, kit):
+    once = "    channel.queue_bind(", "    if next(FIRST, 0): channel.queue_bind("
+    edited.edit(LOYALTY, *OWN_QUEUE, *once, "WELCOME_POINTS", "FIRST = iter([1])\nWELCOME_POINTS")
+    start_and_stop(edited, LOYALTY)
+    kit.publish_event()
+    kit.wait_for_depth("sms_queue", 1)
+
+
+# ---------------------------------------------------------------- a copy
+
+
+@pytest.mark.parametrize("order", [(LOYALTY, "mine.py"), ("mine.py", LOYALTY)])
+def test_a_copy_that_keeps_the_name_and_its_original_each_do_an_event_once(edited, kit, order):
+    edited.edit(LOYALTY, *OWN_QUEUE, save_as="mine.py")
+    assert 'cambia Consumer("loyalty", …)' in start_and_stop(edited, "mine.py")
+    edited.edit("mine.py", *OWN_WORK)
+    kit.publish_event(kit.publish_event())
+    for script in order:
+        printed = edited.run(script, "--limit", "2")
+        assert "procesados 1, duplicados 1" in printed
+        assert ("Aviso" in printed) == (script == "mine.py")
+
+
+@pytest.mark.parametrize("how", ["in place", "in a copy", "with its file"])
+def test_a_consumer_whose_queue_is_renamed_still_knows_what_it_has_done(edited, kit, how):
+    event = kit.publish_event()
+    edited.run(LOYALTY, *ONE)
+    script = LOYALTY if how == "in place" else "mine.py"
+    edited.edit(LOYALTY, *OWN_QUEUE, *(() if how == "in a copy" else OWN_WORK), save_as=script)
+    if how == "with its file":
+        (edited.folder / LOYALTY).unlink()
+    start_and_stop(edited, script)
+    kit.publish_event(event)
+    kit.publish_event()
+    assert "procesados 1, duplicados 1" in edited.run(script, "--limit", "2")
+
+
+def test_a_copy_that_keeps_the_queue_is_warned(edited):
+    edited.edit(LOYALTY, '"loyalty"', '"sms"', save_as="mine.py")
+    assert "loyalty_queue es la cola de loyalty" in start_and_stop(edited, "mine.py")
+
+
+# ---------------------------------------------------------------- fields, types and delays
+
+
+@pytest.mark.parametrize("event_format", ["cloudevents", "flat"])
+def test_a_field_survives_the_outbox_the_retries_and_a_replay(edited, kit, event_format):
+    publisher = "events_publisher_levels.py"
+    edited.edit(publisher, "email, options.format)", "email, options.format, tel={'móvil': [5]})")
+    user = "--level=3", "--nombre=Ana", "--email=a@eco.com", f"--format={event_format}"
+    edited.run(publisher, *user, "--timeout=1", "--url=amqp://127.0.0.1:9", code=69)
+    edited.run(publisher, "--resume")
+    edited.edit(LOYALTY, "{event.nombre}", "{event.data['telefono']}")
+    edited.run(LOYALTY, "--limit", "4")
+    edited.edit(LOYALTY, "'telefono'", "'tel'")
+    kit.call_ok(DEAD, "--replay")
+    assert "para {'móvil': [5]}" in edited.run(LOYALTY, *ONE)
+
+
+def test_flat_events_of_a_second_type_are_not_taken_for_duplicates(edited, kit):
+    edited.edit(LOYALTY, "declare=declare", "declare=declare, types=['Baja', 'Pago']")
+    for fields in ({"event_id": 1}, {"event_id": 1, "event_type": "Pago"}, {"event_id": 1}, {}):
+        kit.publish(json.dumps({"event_type": "Baja", "user_id": 7} | fields).encode())
+    kit.publish_event(events.new_event("Otro"))
+    printed = edited.run(LOYALTY, "--limit", "5")
+    assert "procesados 2, duplicados 1, de otro tipo 1, a dead_letter_queue 1" in printed
+    assert "falta event_id" in printed
+
+
+def test_own_delays_are_declared_checked_and_freed(edited, kit):
+    edited.add_sms('QueueName("sms_queue", retry_delays=(7))')
+    assert "sms_queue.retry.7s" in edited.run("setup_queues.py", "--check", code=1)
+    assert edited.run("setup_queues.py").count("sms_queue.retry") == 1
+    flag = "--show", "mermaid", "--retry-delays", "9"
+    assert "sms_queue.retry.9s" in edited.run("setup_queues.py", *flag)
+    edited.run("setup_queues.py", "--free")
+    assert kit.node.management.request("GET", f"queues/{kit.vhost}") == []
+
+
+@pytest.mark.parametrize("entry", ['("sms_queue", (1, 2))', 'QueueName("sms_queue", (0,))'])
+def test_a_wrong_line_in_consumers_is_named(edited, entry):
+    edited.add_sms(entry)
+    assert "la línea de sms no vale" in edited.run("setup_queues.py", code=78)
