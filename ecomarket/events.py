@@ -56,18 +56,11 @@ class Event(_Fields):
     @cached_property
     def data(self) -> dict[str, Any]:
         """All that the publisher sent: the `data` of a CloudEvent, or a whole flat event."""
-        return self._user()
-
-    def _user(self) -> dict[str, str]:
-        return {"user_id": self.user_id, "nombre": self.nombre, "email": self.email}
-
-    def _with_data(self, data: dict[str, Any]) -> "Event":
-        self.data = data
-        return self
+        return _user_of(self)
 
     def _replace(self, /, **changes: Any) -> "Event":
         of_user = {name: changes[name] for name in fields.USER if name in changes}
-        return super()._replace(**changes)._with_data(self.data | of_user)
+        return _with_data(super()._replace(**changes), self.data | of_user)
 
     @property
     def is_flat(self) -> bool:
@@ -90,6 +83,15 @@ class Event(_Fields):
         return utc_day(self.time)
 
 
+def _user_of(event: Event) -> dict[str, str]:
+    return {"user_id": event.user_id, "nombre": event.nombre, "email": event.email}
+
+
+def _with_data(event: Event, data: dict[str, Any]) -> Event:
+    event.data = data
+    return event
+
+
 def user_created(nombre: str, email: str, event_format: str = "cloudevents", **data: Any) -> Event:
     """Return a UsuarioCreado event for a new user, in the given format. Raises InvalidUser.
 
@@ -98,7 +100,7 @@ def user_created(nombre: str, email: str, event_format: str = "cloudevents", **d
     user_id = str(data.pop("user_id", None) or new_id())
     source = _source_of(event_format, data, (*flat.ENVELOPE, *fields.USER))
     event = Event(new_id(), USER_CREATED, now(), user_id, nombre, email, b"", source)
-    return event._with_data(event._user() | data)
+    return _with_data(event, _user_of(event) | data)
 
 
 def new_event(event_type: str, event_format: str = "cloudevents", **data: Any) -> Event:
@@ -120,7 +122,7 @@ def _source_of(event_format: str, data: dict[str, Any], taken: tuple[str, ...]) 
 
 def _with_user_of(event: Event, data: dict[str, Any]) -> Event:
     user = {name: str(data[name]) for name in fields.USER if data.get(name) is not None}
-    return event._replace(**user)._with_data(data)
+    return _with_data(event._replace(**user), data)
 
 
 def new_id() -> str:
@@ -187,7 +189,7 @@ def encode(event: Event) -> bytes:
     """Return the body, as JSON in UTF-8. An event from the outbox keeps its stored bytes."""
     if event.body:
         return event.body
-    user = event._user() if event.type == USER_CREATED else {}
+    user = _user_of(event) if event.type == USER_CREATED else {}
     if event.is_flat:
         others = flat.without(event.data, (*flat.ENVELOPE, *user))
         head = {"event_type": event.type, "event_id": event.id}
@@ -254,7 +256,7 @@ def _event_of(attributes: dict) -> Event:
         if data is None and "data_base64" in attributes:
             data = cloudevents.event_in(attributes, None)["data"]
         event = Event(event_id, event_type, event_time, source=source)
-        return event._with_data(data if isinstance(data, dict) else {})
+        return _with_data(event, data if isinstance(data, dict) else {})
     if not isinstance(data, dict):
         raise fields.no_object(data)
     fields.check(data, fields.USER, "data.")
@@ -262,7 +264,7 @@ def _event_of(attributes: dict) -> Event:
     if not fields.UUID.fullmatch(user_id):  # A user has one id, however it is written.
         user_id = str(fields.as_uuid(user_id))
     user = user_id, data["nombre"], data["email"]
-    return Event(event_id, event_type, event_time, *user, b"", source)._with_data(data)
+    return _with_data(Event(event_id, event_type, event_time, *user, b"", source), data)
 
 
 def _flat_event_of(content: dict, properties) -> Event:
@@ -271,11 +273,11 @@ def _flat_event_of(content: dict, properties) -> Event:
         event_id = ""
         with suppress(MalformedEvent):
             event_id = _as_id(flat.value_of(content, "event_id"))
-        return Event(event_id, event_type, now(), source=flat.SOURCE)._with_data(content)
+        return _with_data(Event(event_id, event_type, now(), source=flat.SOURCE), content)
     user = flat.user_of(content, properties)
     event_id = flat.id_of(content, properties)
     event_time = flat.time_of(content, properties)
-    return Event(event_id, event_type, event_time, *user, source=flat.SOURCE)._with_data(content)
+    return _with_data(Event(event_id, event_type, event_time, *user, source=flat.SOURCE), content)
 
 
 def completed(event: Event, properties: pika.BasicProperties) -> Event:

@@ -14,7 +14,7 @@ def _shortened(length: int) -> Callable[[Event], Any]:
     class ShortEvent(fields):
         data: dict
         body, source, key, day = b"", Event("", "", "").source, Event.key, Event.day
-        is_flat, _user = Event.is_flat, Event._user
+        is_flat = Event.is_flat
 
     def shorten(event: Event) -> Any:
         short = ShortEvent(*event[:length])
