@@ -35,7 +35,6 @@ from terminal.views.names import check_names
 from terminal.views.outcomes import Outcomes, came_later
 from terminal.views.watching import Watcher
 
-GIVE_UP_S = 10  # without a confirm of a copy
 WINDOW = 1000  # at most so many copies wait for their confirm
 ANSWERS = {ACK: "replayed", TIMEOUT: "unconfirmed"}  # else "refused"
 
@@ -186,7 +185,7 @@ def main(argv=None):
            else discard if options.discard else export)
     if options.discard and not (options.dry_run or options.yes):
         act = partial(discard, asked=question(options))
-    with looking.opened(options.settings, timeout_s=GIVE_UP_S) as dead_letters:
+    with looking.opened(options.settings) as dead_letters:
         cli.stop_on_signals(dead_letters)
         return act(dead_letters, options)
 

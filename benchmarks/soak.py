@@ -49,6 +49,8 @@ REQUEST_RATE = 10  # requests per second to users_service.py
 OUTAGE_S = 60
 OUTAGE_BASELINE_S = 20  # by then, the sender has read the rows that wait
 MOST_GROWTH_MB = 10  # in the rest of an outage: less than one more copy of those rows
+NARROW_BYTES_PER_S = 1_000_000
+NARROW_S = 20
 SIMULATE_EVERY_S = 3
 SIMULATIONS = ("flaky", "permanent", "duplicate", "crash", *("flaky", "permanent", "duplicate") * 2)
 COUNTS = {"flaky": 20, "permanent": 3, "duplicate": 10, "crash": 1}  # one crash event: six crashes
@@ -336,6 +338,15 @@ class Soak:
         self.block_confirms(partial(self.proxy.held.update, directions), self.proxy.held.clear,
                             seconds)
 
+    def narrow_link(self) -> None:
+        """Send large events over a link that is too slow for them, and then widen it again."""
+        self.proxy.bytes_per_s = NARROW_BYTES_PER_S
+        try:
+            self.attempts.append(len(self.service.store_large_events()))
+            self.ending.wait(NARROW_S)
+        finally:
+            self.proxy.bytes_per_s = 0
+
     def reset_connections(self) -> None:
         for _ in range(3):
             self.proxy.reset()
@@ -388,6 +399,7 @@ FAULTS: dict[str, Callable[[Soak], None]] = {
     "corte a media trama": lambda soak: soak.cut(
         partial(setattr, soak.proxy, "cut_after", soak.random.randrange(1, 5000))),
     "red muda": lambda soak: soak.hold("up", "down", seconds=soak.random.uniform(5, 25)),
+    "red lenta": Soak.narrow_link,
     "confirmaciones retenidas": lambda soak: soak.hold("down", seconds=12),
     "consumidor matado": lambda soak: soak.end_consumer(signal.SIGKILL, KILLED),
     "consumidor parado": lambda soak: soak.end_consumer(signal.SIGINT, 0),

@@ -23,6 +23,7 @@ from pika.spec import Basic
 from ._in_flight import InFlight
 from ._message import NACK, Message
 from ._pika_patches import inner_channel
+from ._traffic import Traffic
 from ._waiting import POLL_S, breakable
 from .connection import LOST, Broker, Channel, Connection
 from .errors import BrokerRefuses, ChannelLost, require_result
@@ -31,6 +32,7 @@ from .settings import Settings
 # After so long without an ack, the loop opens a new connection (docs/facts.md, broker 13 and 24).
 CONFIRM_TIMEOUT_S = 10
 AGAIN_S = 0.5  # the pause before a message is sent again
+_PATIENT_ATTEMPTS = 2  # the first, and one after a return or a lost connection
 NOT_FOUND = 404  # the code with which the broker closes a channel that publishes to no exchange
 log = logging.getLogger(__name__)
 
@@ -55,6 +57,10 @@ class ConfirmLoop:
         self.connection: Connection | None = None  # the newest one, even after it has closed
         # The error of a message without owns_error. ConfirmedChannel raises it to its caller.
         self.error: Exception | None = None
+        # When the link was last seen busy with a message, by time.monotonic(). A message that is
+        # sent again and again makes no progress, so only its first attempts count.
+        self.transferred_at = 0.0
+        self._traffic = Traffic()
         self._declare = declare
         self._sending = RLock()  # One thread at a time connects, declares and sends.
         self._lock = RLock()  # It guards the state and the messages, and is never held for long.
@@ -72,6 +78,12 @@ class ConfirmLoop:
         """Whether the broker has stopped reading because of an alarm."""
         connection = self.broker.connection
         return bool(self._is_connected() and connection and connection.blocked)
+
+    def log_silence(self) -> None:
+        """Log that the broker confirms nothing, unless a lost connection is logged as the cause."""
+        if self._is_connected():
+            self._mark_lost()
+            self.broker.lost(_silence())
 
     def is_idle(self) -> bool:
         """Return whether no caller waits for a message any more."""
@@ -164,6 +176,7 @@ class ConfirmLoop:
             for message in self._unsent:
                 message.refused_at = 0
             self.connection = self.broker.connection
+            self._traffic = Traffic(self.connection)
             self._sent = sent
             self._state = ChannelState.READY
 
@@ -216,14 +229,24 @@ class ConfirmLoop:
 
     def _check_silence(self) -> None:
         """Raise ChannelLost if a message has had no answer, or only nacks, for CONFIRM_TIMEOUT_S.
-        The time of an alarm does not count."""
+        Neither the time of an alarm counts, nor that of a transfer."""
         too_old = time.monotonic() - CONFIRM_TIMEOUT_S
         if self._sent and self.connection:
-            is_silent = max(self._sent.oldest_since, self.connection.unblocked_at) < too_old
+            excused_until = max(self.connection.unblocked_at, self._look_at_link())
+            is_silent = max(self._sent.oldest_since, excused_until) < too_old
         else:
             is_silent = any(0 < message.refused_at < too_old for message in self._unsent)
         if is_silent and not self.blocked:
-            raise ChannelLost(f"no ack for {CONFIRM_TIMEOUT_S} s", "silent", CONFIRM_TIMEOUT_S)
+            raise _silence()
+
+    def _look_at_link(self) -> float:
+        """Return when a transfer last advanced on this connection."""
+        self._traffic.look()
+        with self._lock:
+            oldest = self._sent.oldest()
+        if oldest and oldest.times_sent <= _PATIENT_ATTEMPTS:
+            self.transferred_at = max(self.transferred_at, self._traffic.transferred_at)
+        return self._traffic.transferred_at
 
     def _drop_abandoned(self) -> None:
         with self._lock:
@@ -346,6 +369,10 @@ class ConfirmLoop:
         """Return the message for which a permission is missing, if that is certain."""
         is_permission = isinstance(error, BrokerRefuses) and error.code == "permission"
         return self._sent.oldest() if is_permission and len(self._sent) == 1 else None
+
+
+def _silence() -> ChannelLost:
+    return ChannelLost(f"no ack for {CONFIRM_TIMEOUT_S} s", "silent", CONFIRM_TIMEOUT_S)
 
 
 def _needs_same_permission(message: Message, other: Message) -> bool:

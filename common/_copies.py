@@ -70,7 +70,8 @@ class Copies:
         overdue_since = time.monotonic() - SLOW_CONFIRM_S
         for copy, delivery in self.originals.items():
             queue = copy.routing_key
-            is_overdue = not copy.answer and delivery.waits_since <= overdue_since
+            silent_since = max(delivery.waits_since, self.channel.transferred_at)
+            is_overdue = not copy.answer and silent_since <= overdue_since
             # During an alarm no queue is to blame, and the alarm is logged already.
             is_refused = copy.failed == NACK or (is_overdue and not self.channel.blocked)
             if is_refused and queue not in self._refusing_queues:

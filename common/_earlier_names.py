@@ -162,7 +162,10 @@ HAD = {
         "common.exchange": "dead_letter_arguments",
         "common.retry": "attempt_of now replays_of",
     },
-    "dead_letter_consumer": {"common.dead_letters": "trip"},
+    "dead_letter_consumer": {
+        "common.dead_letters": "trip",
+        "ecomarket.released.constants": "GIVE_UP_S",
+    },
     "ecomarket.ledger": {
         "common.sqlite_ledger": "LOCK_POLL_S",
         "ecomarket.database": "open_database problem wait_longer",

@@ -79,6 +79,7 @@ class Message:
         "refused_at",
         "resend_after",
         "routing_key",
+        "times_sent",
     )
 
     def __init__(
@@ -118,6 +119,7 @@ class Message:
         self.abandoned = abandoned  # Its caller no longer waits, so it is not sent again.
 
         # What has gone wrong so far
+        self.times_sent = 0
         self.failed = failed
         self.refused_at = refused_at  # The time of its first nack on this connection, or 0.
         self.alone = alone  # The broker may be refusing it, so no other travels with it.
@@ -169,6 +171,8 @@ class Message:
         """Forget the answer, because the caller publishes the message again."""
         self.error = None
         self.abandoned = False
+        if self._state is State.TIMED_OUT:
+            self.times_sent = 0
         if self._state is not State.NEW:
             self.mark_unsent()
 
@@ -185,6 +189,7 @@ class Message:
     def mark_sent(self) -> None:
         """Note that the message is being published."""
         self.failed = ""
+        self.times_sent += 1
         self._state = State.SENT
 
     def mark_returned(self) -> None:

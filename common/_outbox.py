@@ -274,6 +274,8 @@ class OutboxSender:
         self._delete_confirmed()
         causes = {self._hold_back(row, message) for row, message in failed if message.answer}
         if any(not message.answer for _, message in failed):
+            if not self._is_stopping():
+                self._loop.log_silence()
             raise _RoundEnds
         return causes
 
@@ -285,7 +287,8 @@ class OutboxSender:
 
     def _gives_up(self, waiting_since: float) -> bool:
         now = time.monotonic()
-        is_late = now > waiting_since + CONFIRM_TIMEOUT_S and not self._loop.blocked
+        silent_since = max(waiting_since, self._loop.transferred_at)
+        is_late = now > silent_since + CONFIRM_TIMEOUT_S and not self._loop.blocked
         return is_late or now > self._stopped_at + STOP_TIMEOUT_S
 
     def _mark_confirmed(self, row: Row, message: Message) -> None:

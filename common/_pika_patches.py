@@ -1,9 +1,10 @@
 """Workarounds for pika 1.5: read why a channel was closed, publish on pika's own thread without a
-detour, and drop too deeply nested headers."""
+detour, see how far a transfer has come, reach the socket, and drop too deeply nested headers."""
 
+import socket
 import struct
 from contextlib import suppress
-from typing import Any
+from typing import Any, NamedTuple
 
 import pika.data
 from pika.exceptions import ChannelClosedByBroker, InvalidFrameError
@@ -30,6 +31,37 @@ def inner_channel(channel: Any) -> Any:
     thread-safe channel itself.
     """
     return getattr(channel, "_channel", channel)
+
+
+class ByteCounts(NamedTuple):
+    sent: int = 0  # pika has given these to the system.
+    unsent: int = 0  # These wait in pika.
+    received: int = 0
+    is_in_frame: bool = False  # Only a part of the last frame has arrived.
+
+
+def byte_counts(connection: Any) -> ByteCounts:
+    """Read pika's counters, which its thread-safe connection hides (docs/facts.md, pika 21).
+
+    They are all 0 for a closed connection, or if pika ever renames them.
+    """
+    try:
+        inner = connection._connection
+        written = inner.bytes_sent
+        unsent = inner._transport.get_write_buffer_size()
+        partial = len(inner._frame_buffer)
+        return ByteCounts(written - unsent, unsent, inner.bytes_received + partial, partial > 0)
+    except AttributeError:
+        return ByteCounts()
+
+
+def socket_of(connection: Any) -> socket.socket | None:
+    """Return the socket of a connection, or None if pika has closed it."""
+    try:
+        sock: socket.socket | None = connection._connection._transport._sock
+    except AttributeError:
+        return None
+    return sock
 
 
 def leave_out_deep_headers(properties_class: Any) -> None:

@@ -12,6 +12,7 @@ from typing import Any
 import pika
 
 from . import exchange, retry
+from ._traffic import Traffic
 from ._waiting import Inbox, InterruptibleEvent, in_background
 from .connection import LOST, Broker, Channel, Connection
 from .delivery import Delivery
@@ -52,6 +53,7 @@ class Receiver:
         self.source = ""  # the queue that is consumed: normally the same one
         self.prefetch_count = sys.maxsize
         self.is_consuming = False
+        self.traffic = Traffic()  # it shows whether a large message is on its way
         self.wake_up = InterruptibleEvent()  # setting it ends the wait in receive()
         self.has_own_declare = declare is not None
         self._settings = settings
@@ -70,7 +72,8 @@ class Receiver:
         self.broker.connect(self._declare_and_consume)
         self.is_consuming = True
 
-    def _declare_and_consume(self, _connection: Connection, channel: Channel) -> None:
+    def _declare_and_consume(self, connection: Connection, channel: Channel) -> None:
+        self.traffic = Traffic(connection)
         self._declare(channel)
         self._declaring = None
         self._declare_at = time.monotonic() + FIRST_DECLARE_S
@@ -159,6 +162,8 @@ class Receiver:
         arrival = self._inbox.take(timeout_s)
         self.check()
         if arrival is None:
+            if timeout_s:
+                self.traffic.look()
             return None
         if isinstance(arrival, ChannelLost):
             raise arrival
@@ -214,6 +219,6 @@ class Receiver:
             self.prefetch_count,
             extra={"code": "slow_events"},
         )
-        self.broker.channel.basic_cancel(self._consumer_tag, timeout=CANCEL_TIMEOUT_S)
+        self.broker.channel.basic_cancel(self._consumer_tag)
         self.broker.change_channel(self._consume)
         self._declaring = None  # if one was running, it has failed with the old channel

@@ -28,7 +28,7 @@ WINDOW = 5000  # the prefetch of each consumer; AMQP allows 16 bits
 POLL_S = 0.05
 PATIENCE_S = 2  # how long to wait for messages that another consumer holds and may return
 ALONE_PATIENCE_S = 0.3  # the same, if the queue has no other consumer
-REPLAY_TIMEOUT_S = 10
+REPLAY_TIMEOUT_S = 10  # This name is kept for backward compatibility.
 RETURN_TIMEOUT_S = 2  # how long to wait for the queue to count one more returned message
 LOCK_QUEUE = f"{DEAD_LETTER_QUEUE}.turn"  # It is exclusive: its owner reads, and others wait.
 TURN = LOCK_QUEUE  # This alias is kept for backward compatibility.
@@ -159,7 +159,7 @@ class DeadLetters:
         connection: pika.Connection,
         settings: Settings,
         wait: bool = True,
-        timeout_s: float = REPLAY_TIMEOUT_S,
+        timeout_s: float | None = None,
         *,
         arguments: Arguments | None = None,
     ) -> None:
@@ -170,7 +170,7 @@ class DeadLetters:
             settings: They name the dead letter queue. A replay opens a second connection with them.
             wait: Whether to wait while another program reads the queue. If it is false, the
                 iteration yields nothing in that case.
-            timeout_s: How long a replay waits for its confirm.
+            timeout_s: How long a replay waits for its confirm, as in ConfirmedChannel.
             arguments: The arguments of the queue, if it was not declared by this package.
         """
         self.later = 0

@@ -54,7 +54,9 @@ class SharedFile:
         The constructor calls this. It waits and raises as execute() does.
         """
         # With WAL, no reader delays a commit. With FULL, a commit is on disk when it returns.
-        script = f"PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; {tables}"
+        # macOS also needs fullfsync for that: https://www.sqlite.org/pragma.html#pragma_fullfsync
+        on_disk = "PRAGMA synchronous = FULL; PRAGMA fullfsync = ON;"
+        script = f"PRAGMA journal_mode = WAL; {on_disk} {tables}"
         try:
             self.db = sqlite3.connect(self.path, timeout=LOCK_POLL_S, isolation_level=None)
             self.db.executescript(script)

@@ -89,7 +89,8 @@ class Database:
             self._db = sqlite3.connect(
                 self._path, timeout=_LOCK_TIMEOUT_S, isolation_level=None, check_same_thread=False
             )
-            self._db.executescript(f"PRAGMA synchronous = FULL; {_row_counts.SET_UP} {tables}")
+            self._db.executescript("PRAGMA synchronous = FULL; PRAGMA fullfsync = ON;")
+            self._db.executescript(f"{_row_counts.SET_UP} {tables}")
         if self._file:
             self._file.note_opened()
 

@@ -10,16 +10,18 @@ import socket
 import subprocess
 import sys
 import threading
+from contextlib import closing
 
 import pika
 import pytest
 from pika.adapters.thread_safe_connection import Channel
 
 from common import _waiting as waiting
-from common._pika_patches import inner_channel
+from common._pika_patches import byte_counts, inner_channel, socket_of
 from common._waiting import breakable
 from common.connection import connect
 from terminal.ownership import check_queues
+from tests.support.fault_proxy import Proxy
 from tests.support.hostile_messages import nested, raw_values
 from tests.support.paths import PACKAGES, ROOT
 from tests.support.waiting import WAIT_S, wait_until
@@ -28,7 +30,14 @@ PATCHES = {
     "terminal/argparse_spanish.py": {"_"},
     "terminal/cli.py": {"_actions"},
     "ecomarket/smtplib_host.py": {"_host"},
-    "common/_pika_patches.py": {"_channel", "_closing_reason"},
+    "common/_pika_patches.py": {
+        "_channel",
+        "_closing_reason",
+        "_connection",
+        "_transport",
+        "_frame_buffer",
+        "_sock",
+    },
     "ecomarket/released/channels.py": {"_channel", "_blocking_rpc"},
 }  # their private names
 OLDEST_PYTHON = tuple(
@@ -117,6 +126,21 @@ def test_on_its_own_thread_pika_itself_postpones_a_publish_and_its_inner_channel
         connection.add_callback_threadsafe(publish_two)
         kit.wait_for_depth(queue, 2)
     assert [body for _, body in kit.messages(queue)] == [b"second", b"first"]
+
+
+# ---------------------------------------------------------------- pika's socket
+
+
+def test_pika_itself_shows_no_progress_and_keeps_its_socket_after_a_close_without_answer(kit):
+    """If that changes one day, byte_counts() and socket_of() can go."""
+    with closing(Proxy(kit.node.port)) as proxy:
+        connection = pika.Connection(pika.URLParameters(proxy.url_for(kit.url)))
+        assert not [name for name in dir(connection) if re.match("[a-z].*(byte|buffer|sock)", name)]
+        assert byte_counts(connection).received > 0
+        proxy.held = {"up"}
+        connection.close(0.1)
+        with socket_of(connection) as sock:
+            assert sock.fileno() >= 0
 
 
 # ---------------------------------------------------------------- pika's first look

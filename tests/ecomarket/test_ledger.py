@@ -209,6 +209,7 @@ def test_concurrent_processes_apply_each_effect_once(tmp_path, ledger):
 
 def test_a_commit_is_on_disk_before_it_returns(ledger):
     assert ledger.db.execute("PRAGMA synchronous").fetchone() == (2,)  # FULL
+    assert ledger.db.execute("PRAGMA fullfsync").fetchone() == (1,)
     assert ledger.db.execute("PRAGMA journal_mode").fetchone() == ("wal",)
 
 

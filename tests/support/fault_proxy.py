@@ -1,4 +1,4 @@
-"""A TCP proxy in front of a broker: it resets, delays, cuts and blocks connections."""
+"""A TCP proxy in front of a broker: it resets, delays, narrows, cuts and blocks connections."""
 
 import math
 import socket
@@ -6,8 +6,12 @@ import threading
 import time
 from contextlib import suppress
 
+from terminal.urls import BrokerUrl
 from tools.system.wait import wait_until
 from tools.wire.sockets import CHUNK_BYTES, Listener, close_sockets, connect_upstream, reset_sockets
+
+NARROW_CHUNK_BYTES = 8192
+CATCH_UP_S = 0.05  # The narrow link makes up for a sleep that was too long by this much.
 
 
 class Proxy:
@@ -20,6 +24,7 @@ class Proxy:
     cut_after: the number of bytes, in both directions, that still pass before all connections are
     reset.
     latency_s: the delay of each chunk. With a delay, the chunk is sent in single bytes.
+    bytes_per_s: the bandwidth that all connections share in each direction, or 0 for no limit.
     """
 
     def __init__(self, port: int):
@@ -28,7 +33,9 @@ class Proxy:
         self.mute_at: bytes | None = None
         self.cut_after: int | None = None
         self.latency_s = 0.0
+        self.bytes_per_s = 0
         self.accepted = 0
+        self._free_at = {"up": 0.0, "down": 0.0}  # when the narrow link has sent what it has
         self._target = port
         self._open: set[tuple[socket.socket, socket.socket]] = set()
         self._swallowed: set[tuple[socket.socket, socket.socket]] = set()
@@ -46,6 +53,9 @@ class Proxy:
     def muted(self) -> int:
         """Return the number of connections that were muted."""
         return len(self._muted)
+
+    def url_for(self, url: str) -> str:
+        return BrokerUrl(url).with_address("127.0.0.1", self.port)
 
     def reset(self) -> None:
         """End every connection with a TCP reset."""
@@ -66,6 +76,8 @@ class Proxy:
         broker = connect_upstream(script, ("127.0.0.1", self._target))
         if not broker:
             return
+        if self.bytes_per_s:  # A real link does not hold megabytes, as loopback does.
+            script.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 65_536)
         self.accepted += 1
         pair = script, broker
         self._open.add(pair)
@@ -78,6 +90,7 @@ class Proxy:
         """Forward the bytes from source to sink, then close both."""
         with suppress(OSError):  # The sink is closed.
             while chunk := self._receive(pair, direction, source):
+                self._wait_for_link(direction, len(chunk))
                 self._send(chunk, sink)
         if pair in self._open:
             self._open.discard(pair)
@@ -85,7 +98,7 @@ class Proxy:
 
     def _receive(self, pair: tuple, direction: str, source: socket.socket) -> bytes:
         try:
-            chunk = source.recv(CHUNK_BYTES)
+            chunk = source.recv(NARROW_CHUNK_BYTES if self.bytes_per_s else CHUNK_BYTES)
         except OSError:  # A reset counts as the end of the stream.
             chunk = b""
         if self.hold_at and self.hold_at in chunk:
@@ -96,6 +109,14 @@ class Proxy:
             lambda: pair not in self._open or not self._is_blocked(pair, direction), math.inf
         )
         return chunk
+
+    def _wait_for_link(self, direction: str, size: int) -> None:
+        if bytes_per_s := self.bytes_per_s:
+            with self._counting:
+                begins_at = max(self._free_at[direction], time.monotonic() - CATCH_UP_S)
+                ends_at = begins_at + size / bytes_per_s
+                self._free_at[direction] = ends_at
+            time.sleep(max(0, ends_at - time.monotonic()))
 
     def _is_blocked(self, pair: tuple, direction: str) -> bool:
         return (

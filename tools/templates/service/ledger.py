@@ -69,6 +69,10 @@ def locate(path: Path) -> Path:
 
 
 def id_of(event: object) -> str:
+    if isinstance(event, str):
+        raise PermanentError(
+            "the body is a JSON string and not an object: its publisher may have encoded it twice"
+        )
     if not isinstance(event, dict) or event.get("id") in (None, ""):
         raise PermanentError('the event has no "id"')
     return str(event["id"])

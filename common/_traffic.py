@@ -1,0 +1,67 @@
+"""Tell a slow link from a silent broker.
+
+A timeout of these helpers measures the broker's silence, and the time in which bytes move is no
+silence. Heartbeats do not count, because a broker sends them even while it answers nothing.
+"""
+
+import socket
+import time
+from collections.abc import Callable
+from contextlib import suppress
+
+import pika
+
+from ._pika_patches import byte_counts, socket_of
+
+SILENCE_S = 10  # A request fails after this long a silence.
+# A larger backlog stays with pika, where its progress shows. The system could take megabytes.
+_UNSENT_BYTES = 64 * 1024
+_HEARTBEATS_BYTES = 16  # At most two heartbeats arrive between two looks.
+_SMALL_BYTES = 1024  # Less than this may wait for a moment on any link.
+
+
+def keep_backlog_visible(connection: pika.Connection) -> None:
+    """Limit what the system accepts before it can send it. Windows has no such option."""
+    if (sock := socket_of(connection)) and hasattr(socket, "TCP_NOTSENT_LOWAT"):
+        with suppress(OSError):
+            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, _UNSENT_BYTES)
+
+
+class Traffic:
+    """Follows the bytes of one connection. Whoever waits calls look() several times a second.
+
+    Attributes, both of time.monotonic():
+        transferred_at: When a transfer that takes time last advanced, in either direction.
+        received_at: When more than heartbeats last arrived.
+    """
+
+    def __init__(self, connection: pika.Connection | None = None) -> None:
+        self.transferred_at = 0.0
+        self.received_at = 0.0
+        self._connection = connection
+        self._counts = byte_counts(connection)
+
+    def look(self) -> None:
+        before = self._counts
+        now = byte_counts(self._connection)
+        self._counts = now
+        # The system accepts bytes even for a black hole, but then no backlog ever shrinks.
+        is_sending = before.unsent > _SMALL_BYTES and now.sent > before.sent
+        is_receiving = now.received - before.received > _HEARTBEATS_BYTES
+        if is_receiving:
+            self.received_at = time.monotonic()
+        if is_sending or (is_receiving and before.is_in_frame and now.is_in_frame):
+            self.transferred_at = time.monotonic()
+
+
+def watch_silence(connection: pika.Connection) -> Callable[[], bool]:
+    """Return a give_up() for a request that is made now. Its answer may wait behind deliveries."""
+    asked_at = time.monotonic()
+    traffic = Traffic(connection)
+
+    def is_silent() -> bool:
+        traffic.look()
+        silent_since = max(asked_at, traffic.transferred_at, traffic.received_at)
+        return time.monotonic() - silent_since > SILENCE_S
+
+    return is_silent
