@@ -125,6 +125,7 @@ class Database:
         Raises StateError if the file has been deleted, moved or replaced."""
         with self._lock, state_errors(self._path):
             self._check_file()
+            _row_counts.stop_if_triggers(self._db)
             with self._db:
                 self._db.execute("BEGIN")
                 yield self._db

@@ -13,8 +13,8 @@ PAUSE_S = 0.02  # Lines gather for this long, because waking the writer for each
 class Backlog:
     """A queue of writes, which a thread of its own carries out in order.
 
-    When MAX_WRITES are waiting, further writes are dropped, and report_gap(lines) is called in
-    their place. Neither a write nor report_gap() may raise."""
+    When MAX_WRITES are waiting, further lines for people are dropped, and report_gap(lines) is
+    called in their place. Data is never dropped. Neither a write nor report_gap() may raise."""
 
     def __init__(self, report_gap: Callable[[int], None]) -> None:
         self._report_gap = report_gap
@@ -25,12 +25,12 @@ class Backlog:
         self._thread = threading.Thread(target=self._write_all, daemon=True)
         self._thread.start()
 
-    def add(self, write: Callable[[], Any], lines: int) -> bool:
+    def add(self, write: Callable[[], Any], lines: int, is_data: bool) -> bool:
         """Queue a write. After close(), return False instead: the caller then has to write it."""
         with self._changed:
             if self._is_closed:
                 return False
-            if len(self._waiting) < MAX_WRITES:
+            if is_data or len(self._waiting) < MAX_WRITES:
                 self._waiting.append(write)
             elif isinstance(left_out := self._waiting[-1], int):
                 self._waiting[-1] = left_out + lines

@@ -243,7 +243,7 @@ def _print_gap(lines: int) -> None:
 def _write(stream, text: str, is_data: bool = False) -> None:
     backlog = _backlog
     later = functools.partial(_write_or_drop, stream, text, is_data)
-    if not (backlog and backlog.add(later, text.count("\n"))):
+    if not (backlog and backlog.add(later, text.count("\n"), is_data)):
         _write_now(stream, text, is_data)
 
 

@@ -227,3 +227,16 @@ def test_neither_a_request_nor_a_report_counts_a_table_again(database):
             assert users_service.report(database) == {"users": users, "waiting": users}
             users_service.register(database, events.user_created("Ana", "ana@eco.com"))
     assert sum("count(*)" in statement for statement in statements) == len(["users", "outbox"])
+
+
+def test_a_trigger_that_updates_its_own_table_runs_once_and_the_counts_hold(database):
+    users_service.register(database, events.user_created("Ana", "ana@eco.com"))
+    assert users_service.report(database) == {"users": 1, "waiting": 1}
+    with database.transaction() as db:
+        stamp = "UPDATE users SET nombre = nombre || '*'"
+        db.execute(f"CREATE TRIGGER stamp AFTER UPDATE ON users BEGIN {stamp}; END")
+    with database.transaction() as db:
+        db.execute("UPDATE users SET nombre = 'Eva'")
+        db.execute("REPLACE INTO users SELECT * FROM users")
+        assert db.execute("SELECT nombre FROM users").fetchall() == [("Eva*",)]
+    assert users_service.report(database) == {"users": 1, "waiting": 1}

@@ -107,3 +107,15 @@ def test_a_long_pause_takes_no_more_memory_and_the_lines_left_out_are_counted_in
             assert line == f"line {expected_number}"
             expected_number += 1
     assert (expected_number, lines[-1]) == (total, "after") and len(lines) < total
+
+
+def test_no_record_is_dropped_however_long_its_reader_pauses():
+    numbers = range(MAX_WRITES + 100)
+    with closing(PausedTerminal()) as reader, redirect_stdout(reader):
+        with console.in_background():
+            try:
+                for number in numbers:
+                    console.print_json({"n": number})
+            finally:
+                reader.resumed.set()
+        assert reader.lines() == [f'{{"n": {number}}}' for number in numbers]
