@@ -1,7 +1,7 @@
 """`kit.py bench`: the kit's speed, alone and beside other libraries, on a private broker.
 
-The kit is measured through its own scripts, with its outbox, ledger, SQLite effect and fsync. The
-time starts just before a program connects; the kit's consumer is timed from the start of its
+The kit is measured through its own scripts, with its outbox, ledger, SQLite effect and fsync. A
+publisher's time starts just before it connects. Each consumer is timed from the start of its
 process to its end, and `flow` from the start of the publisher's process. Rounds are interleaved, so
 that other load on the machine affects all programs. The result is the median. A part is a function
 of the bench; PARTS lists them.
@@ -28,6 +28,7 @@ from benchmarks import race, report
 from benchmarks.backlog import backlog
 from benchmarks.letters import SCRIPT as DEAD
 from benchmarks.letters import letters
+from benchmarks.narrow import narrow
 from benchmarks.others import Peer, available, draw
 from benchmarks.rig import (
     EVENTS,
@@ -270,6 +271,7 @@ PARTS = {
         race.outbox,
         backlog,
         race.work,
+        narrow,
         race.flow,
         signup,
         letters,

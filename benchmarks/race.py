@@ -40,6 +40,7 @@ EACH = "each"
 MULTIPLE = "multiple"
 SLOW_SHARE = 60  # a program that waits at each event handles 1/60 of a round's events
 FLOW_SHARE = 6  # the flow, with its three consumers, handles 1/6 of them
+COMMIT_SHARE = 6  # so does a consumer that commits each event, which then runs as long as the kit
 FLOW_PEERS = ("aio-pika", "kombu")
 ROUND_TRIP_MS = 20  # to a broker in another data centre
 AGAIN_S = 60  # an event that is not processed this long after a kill counts as lost
@@ -149,7 +150,7 @@ def consume(bench: Bench) -> dict:
     def rate(peer: Peer | None = None, acks: str = EACH) -> float:
         bench.fill(bench.events)
         if peer:
-            seconds = bench.peer_seconds(peer, "consume", bench.events, acks)
+            seconds = bench.seconds(*peer.command, "consume", bench.node.url, bench.events, acks)
         else:
             seconds = bench.seconds(SCRIPTS["loyalty"], "--limit", bench.events)
         bench.expect(0, peer.name if peer else report.KIT)
@@ -232,14 +233,10 @@ def work(bench: Bench) -> dict:
 
 
 def work_rate(bench: Bench, racer: Racer) -> float:
-    count = bench.events // (SLOW_SHARE if racer.mode == EACH else 1)
+    count = bench.events // (COMMIT_SHARE if racer.mode == EACH else 1)
     bench.fill(count)
     with bench.state() as folder:
-        seconds = (
-            bench.peer_seconds(racer.peer, "consume", count, racer.mode, folder, "loyalty")
-            if racer.peer
-            else bench.seconds(*racer.consumer(bench, folder, "loyalty", count))
-        )
+        seconds = bench.seconds(*racer.consumer(bench, folder, "loyalty", count))
         check_accounts(folder, count, racer)
     bench.expect(0, racer.name)
     return count / seconds

@@ -48,12 +48,14 @@ def _row(found: dict, name: str) -> dict:
     return found[name]
 
 
-def _best_peer(kind: str = "") -> Callable[[dict], float]:
-    """Pick the kit's rate divided by that of the fastest peer whose name ends in `kind`. If one of
-    them has failed, there is no figure: it may be the fastest."""
-    return lambda found: min(
-        _row(found, name)["kit_is"] for name in found if name != KIT and name.endswith(kind)
-    )
+def _best_peer(found: dict) -> float:
+    """Return the kit's rate divided by that of the fastest peer, in its fastest mode. If a peer has
+    failed, there is no figure: it may be the fastest."""
+    return min(_row(found, name)["kit_is"] for name in found if name != KIT)
+
+
+def _narrow_time(found: dict) -> float:
+    return found["consumer_s"] / found["transfer_s"]
 
 
 def _start_up(found: dict) -> float:
@@ -97,15 +99,15 @@ BACKLOG_TARGETS = (
 )
 OF_PEER, OF_LOOP = "× the best peer", f"× {BARE_LOOP}"
 TARGETS = (
-    Target("consuming, a commit for each event", "work", _best_peer(ONE_BY_ONE), 3, OF_PEER),
-    Target("consuming, in batches", "work", _best_peer(BATCHES), 0.75, OF_PEER),
-    Target("publishing with an outbox, one by one", "outbox", _best_peer(ONE_BY_ONE), 3, OF_PEER),
+    Target("consuming; the kit and the peer commit in batches", "work", _best_peer, 0.75, OF_PEER),
+    Target("publishing with an outbox; both in batches", "outbox", _best_peer, 0.75, OF_PEER),
+    Target("consuming over 8 Mbit/s", "narrow", _narrow_time, 1.2, "× the transfer", at_most=True),
     *(
         Target(what, "backlog", figure, limit, unit, at_most=True)
         for what, figure, limit, unit in BACKLOG_TARGETS
     ),
-    Target("publishing from 32 threads", "threads", _best_peer(), 0.8, OF_PEER),
-    Target("publishing from 32 threads, 20 ms away", "distant", _best_peer(), 0.9, OF_PEER),
+    Target("publishing from 32 threads", "threads", _best_peer, 0.8, OF_PEER),
+    Target("publishing from 32 threads, 20 ms away", "distant", _best_peer, 0.9, OF_PEER),
     Target("registering users", "signup", _signup_speed, 5, f"× {CONNECTION_EACH}"),
     Target(
         "a request without a broker", "signup", _signup_delay, 1.1, "× one with it", at_most=True

@@ -128,7 +128,7 @@ class Bench:
             timer.cancel()
 
     def seconds(self, *command: object) -> float:
-        """Run a script of the kit; return how long its process took."""
+        """Run a program; return how long its process took."""
         started_at = time.monotonic()
         self.wait(self.start(*command), command[0])
         return time.monotonic() - started_at

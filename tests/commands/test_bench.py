@@ -38,6 +38,11 @@ def test_consuming_is_measured_beside_a_peer(measured):
     measured.expect(0, "all of them")
 
 
+def test_a_narrow_link_is_no_faster_than_its_bandwidth(measured):
+    found = bench.narrow(measured)
+    assert found["connections"] == 1 and found["consumer_s"] >= found["transfer_s"]
+
+
 def test_threads_are_measured_nearby_and_at_a_distance(measured):
     assert race.threads(measured)[report.KIT]["events_per_s"] > 0
     assert race.distant(measured)[report.KIT]["events_per_s"] > 0
@@ -72,7 +77,7 @@ def test_a_target_is_not_met_if_a_peer_that_may_be_the_best_has_failed():
     results["letters"]["export"][report.BARE_LOOP] = {report.FAILED: "why"}
     verdicts = {target.what: target.verdict(results) for target in report.TARGETS}
     assert {what for what in verdicts if verdicts[what].startswith("**unknown**")} == {
-        "consuming, a commit for each event",
+        "consuming; the kit and the peer commit in batches",
         "registering users",
         "exporting dead letters",
     }

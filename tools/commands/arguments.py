@@ -16,7 +16,7 @@ from tools.classroom.roster import MAX_STUDENTS
 
 BENCH_PARTS = (
     "publish, apart, threads, distant, consume, outbox, work, flow, letters, latency,"
-    " signup, backlog, board, scale, memory, ledger, retries o start_up"
+    " signup, backlog, narrow, board, scale, memory, ledger, retries o start_up"
 )
 HELP_COLUMNS = 78
 
