@@ -90,9 +90,11 @@ class ConfirmLoop:
         with self._lock:
             return all(message.abandoned for message in chain(self._sent, self._unsent))
 
-    def add(self, messages: list[Message]) -> None:
-        """Let the messages wait for the next poll()."""
+    def add(self, messages: list[Message], pause: bool = False) -> None:
+        """Let the messages wait for the next poll(), after a pause() if that is asked for."""
         with self._lock:
+            if pause:
+                self.pause()
             for message in messages:
                 message.mark_unsent()
             self._unsent += messages
@@ -336,9 +338,7 @@ class ConfirmLoop:
         with self._lock:
             for message in sent.take_confirm(confirm.delivery_tag, confirm.multiple):
                 if not message.confirm(is_nack):
-                    if message.failed == NACK:
-                        self.pause()
-                    self.add([message])
+                    self.add([message], pause=message.failed == NACK)
                 message.answered.set()
 
     # ------------------------------------------------------------ on either thread

@@ -140,7 +140,14 @@ HAD = {
         "ecomarket": "CONSUMERS",
         "ecomarket.consumer": "announcement",
     },
-    "common.message": {"common.publishing": "Outbox"},
+    "common.message": {
+        "common._confirms": "AGAIN_S CONFIRM_TIMEOUT_S ConfirmLoop NOT_FOUND log",
+        "common._waiting": "POLL_S breakable",
+        "common.connection": "LOST Broker Channel Connection",
+        "common.errors": "BrokerRefuses ChannelLost require_result",
+        "common.publishing": "Outbox",
+        "common.settings": "Settings",
+    },
     "common.publishing": {
         "common._waiting": "Inbox breakable",
         "common.connection": "LOST Connection",
@@ -162,6 +169,12 @@ HAD = {
         "common.exchange": "dead_letter_arguments",
         "common.retry": "attempt_of now replays_of",
     },
+    "analytics_consumer": {"common.exchange": "declare_retries work_arguments"},
+    "email_consumer_simple": {"common.exchange": "declare_retries work_arguments"},
+    "loyalty_consumer_simple": {"common.exchange": "declare_retries work_arguments"},
+    "setup_queues": {"ecomarket.released.declarations": "check_declarations"},
+    "simulate_fail_publisher": {"common.exchange": "EXCHANGE"},
+    "ecomarket.consumer": {"ecomarket.released.declarations": "check_declarations"},
     "dead_letter_consumer": {
         "common.dead_letters": "trip",
         "ecomarket.released.constants": "GIVE_UP_S",

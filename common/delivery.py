@@ -57,6 +57,26 @@ class State(Enum):
         self.outcome = outcome
         self.has_verb = has_verb
 
+    @property
+    def on_once(self) -> str:
+        """What once() does with a delivery in this state."""
+        return "work" if self.name in ("RECEIVED", "SKIPPED", "FAILED") else "refuse"
+
+    @property
+    def on_ack(self) -> str:
+        """What basic_ack() does with a delivery in this state."""
+        usual = "ignore" if self.has_verb else "ack"
+        return {"RECEIVED": "trust", "FAILED": "dead letter"}.get(self.name, usual)
+
+    @property
+    def on_failure(self) -> str:
+        """What retry() and dead_letter() do with a delivery in this state."""
+        if self.name in ("WORKING", "TRUSTED"):
+            return "refuse"
+        if self.has_verb:
+            return "ignore"
+        return "undo and copy" if self.name == "WORKED" else "copy"
+
 
 class Delivery:
     """A message as it arrived from the broker, and what becomes of it. A Subscriber creates it.

@@ -1,5 +1,6 @@
 """common/ outside the kit: under another name, with pika and nothing else."""
 
+import json
 import logging
 import shutil
 import sqlite3
@@ -214,3 +215,11 @@ def test_no_error_and_no_repr_shows_the_password(kit, password, kind, code):
 def test_a_wrong_setting_is_named_at_once(wrong):
     with pytest.raises(ConfigError, match=next(iter(wrong))):
         Settings(**wrong)
+
+
+def test_a_body_that_was_encoded_twice_becomes_a_dead_letter_that_says_so(kit):
+    kit.declare()
+    kit.publish(json.dumps(json.dumps({"id": 7})).encode())
+    Subscriber("billing", kit.settings, Ledger(":memory:"), limit=1).run("email_queue", print)
+    [(properties, _)] = kit.messages("dead_letter_queue")
+    assert "encoded it twice" in properties.headers["x-error-message"]

@@ -200,9 +200,9 @@ def test_the_check_of_the_queues_closes_its_channel_without_waiting_for_pika(kit
     closed = []
     close = Channel.close
 
-    def close_late(channel):
+    def close_late(channel, timeout):
         may_close.wait(WAIT_S)
-        close(channel)
+        close(channel, timeout)
         closed.append(channel)
 
     kit.declare()

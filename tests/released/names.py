@@ -13,9 +13,12 @@ import inspect
 import json
 import multiprocessing
 import sys
+from enum import Enum
 from pathlib import Path
 
 PACKAGES = ("common", "ecomarket", "terminal")
+# Since version 5.0 these modules have no file of their name, but they can be imported.
+ALIASES = [f"common.{name}" for name in ("copies", "message", "pika_patches", "urls", "waiting")]
 STARS = {inspect.Parameter.VAR_POSITIONAL: "*", inspect.Parameter.VAR_KEYWORD: "**"}
 
 
@@ -28,19 +31,21 @@ def is_of_kit(module_name):
 
 def all_names():
     files = sorted(file for package in PACKAGES for file in Path(package).rglob("*.py"))
+    files += sorted(set(Path().glob("*.py")) - {Path("kit.py")})  # Programs import the scripts too.
+    modules = [*map(module_of, files), *ALIASES]
     # A new process for each: importing one module may change another.
     with multiprocessing.get_context("spawn").Pool(2, maxtasksperchild=1) as pool:
-        return dict(zip(map(module_of, files), pool.map(names_in, files, chunksize=1)))
+        return dict(zip(modules, pool.map(names_in, modules, chunksize=1)))
 
 
 def module_of(file):
     return ".".join(file.with_suffix("").parts).removesuffix(".__init__")
 
 
-def names_in(file):
+def names_in(module_name):
     """Return its public names, and the members of the classes it defines as `Class.member`."""
-    module, found = importlib.import_module(module_of(file)), {}
-    foreign = foreign_names(file)
+    module, found = importlib.import_module(module_name), {}
+    foreign = foreign_names(Path(module.__file__))
     for name, value in vars(module).items():
         is_public = name in vars(module).get("__all__", vars(module).keys() - foreign)
         if name.startswith("_") or inspect.ismodule(value) or not is_public:
@@ -49,6 +54,9 @@ def names_in(file):
         if inspect.isclass(value) and value.__module__ == module.__name__:
             for member in members(value):
                 found[f"{name}.{member}"] = parameters(getattr(value, member))
+            for member in value if issubclass(value, Enum) else ():
+                public = [attribute for attribute in vars(member) if attribute[0] != "_"]
+                found |= {f"{name}.{member.name}.{attribute}": None for attribute in public}
     return found
 
 

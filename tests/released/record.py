@@ -35,7 +35,9 @@ import pika
 ROOT = Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(ROOT))
 
+from tests.support.paths import PACKAGES  # noqa: E402
 from tests.support.releases import (  # noqa: E402
+    EIGHTH,
     KIT_FOLDER,
     PASSWORD,
     RELEASED,
@@ -103,7 +105,7 @@ def record_names(kit: Path, python: str, target: Path) -> None:
     version = re.search(r'^version = "(.+)"$', project, re.MULTILINE)[1]
     (target / "release.json").write_text(json.dumps({"version": version}) + "\n")
     names = subprocess.check_output([python, RELEASED / "names.py"], cwd=kit)
-    if target.name not in VERSIONS:
+    if target.name not in VERSIONS[: VERSIONS.index(EIGHTH)]:  # These offered all their names.
         earlier = [json.loads(file.read_bytes()) for file in RELEASED.glob("*/names.json")]
         files = [file for pattern in OFFERING for file in kit.glob(pattern)]
         text = "\n".join(file.read_text("utf-8") for file in files if file.suffix != ".pyc")
@@ -125,10 +127,11 @@ def offered_names(names: dict, earlier: list[dict], text: str) -> dict:
     for module, its_names in names.items():
         if "._" in module:
             continue
+        is_script = module.partition(".")[0] not in PACKAGES
         kept = {name for release in earlier for name in release.get(module, ())}
         for name in sorted(its_names):  # A class comes before its members.
             owner, _, last = name.rpartition(".")
-            if last in words and (owner in kept if owner else module in imported):
+            if is_script or (last in words and (owner in kept if owner else module in imported)):
                 kept.add(name)
         if kept:
             offered[module] = {name: its_names[name] for name in kept & its_names.keys()}

@@ -1,0 +1,38 @@
+"""The last release's own quick tests of the scripts and their packages pass on today's code."""
+
+import os
+import shutil
+import subprocess
+import sys
+
+import pytest
+
+from tests.support.releases import VERSIONS, unpack, unpack_today
+from tests.support.selection import CORE_FOLDERS
+
+INVALID = "tests/terminal/test_settings.py::test_an_invalid_setting_is_named_without_its_password"
+PATCHES = "tests/common/test_patches.py::"
+# Each test that does not run, and why. Nor do the folders outside CORE_FOLDERS: they test the
+# pages, the layout, or tools/, which is offered through its commands only.
+LEFT_OUT = {
+    f"{INVALID}_and_exits_with_78['RETRY_DELAYS'-'5;30']": "That spelling is accepted now.",
+    f"{INVALID}_and_exits_with_78['QUEUE_TYPE'-'Quorum']": "That spelling is accepted now.",
+    f"{PATCHES}test_patches_use_no_more_private_names": "It lists private names.",
+    f"{PATCHES}test_the_check_of_the_queues_closes": "Its stand-in for close() has no timeout.",
+}
+
+
+@pytest.mark.any_broker
+@pytest.mark.parametrize("folder", sorted(CORE_FOLDERS))
+def test_the_quick_tests_of_the_last_release_pass(server, tmp_path, folder):
+    kit = unpack_today(tmp_path / "kit")
+    shutil.move(unpack(VERSIONS[-1], tmp_path / "release") / "tests", kit)
+    environment = {
+        name: value
+        for name, value in os.environ.items()
+        if not name.startswith(("KIT_", "PYTEST_"))
+    }
+    command = [sys.executable, "-m", "pytest", "-q", "--tb=short", "-m", "quick", f"tests/{folder}"]
+    command += [f"--basetemp={tmp_path / 'tmp'}", *(f"--deselect={test}" for test in LEFT_OUT)]
+    result = subprocess.run(command, cwd=kit, env=environment, capture_output=True, text=True)
+    assert result.returncode == 0, result.stdout[-20_000:] + result.stderr
