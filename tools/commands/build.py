@@ -5,6 +5,7 @@ from argparse import Namespace
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 
 from pika.exceptions import AMQPError
@@ -15,15 +16,18 @@ from tools.brokers.base import NoBroker
 from tools.judge import brokers, progress, submission
 from tools.judge.display import print_evidence
 from tools.judge.hints import REASONS
-from tools.judge.results import BuildResult, StageFailure
+from tools.judge.results import BuildResult, StageFailure, StageResult
 from tools.judge.skeleton import write_skeleton
-from tools.judge.stage_grading import StageJudge
-from tools.judge.stages import STAGES
+from tools.judge.stage_grading import StageJudge, stages_for
 from tools.system.wait import wait_until
 
 ALL_PASSED = (
     "Tu programa pasa las ocho etapas.\n"
     "El mismo servicio, escrito con common/, está al final de docs/estudiantes/construir.md."
+)
+PARTLY_CHECKED = (
+    "Tu programa pasa las {passed} etapas que el juez pudo comprobar por sus mensajes.\n"
+    "Lo que necesitan las demás está en docs/estudiantes/construir.md."
 )
 UNCHANGED = "El programa no ha cambiado: este es su último resultado. Sin --hint, se comprueba."
 WATCHING = "Guarda el archivo para comprobarlo otra vez; Ctrl-C termina."
@@ -59,6 +63,10 @@ class Build:
     def is_node(self) -> bool:
         return self.file.suffix in submission.NODE if self.file else "node" in str(self.program)
 
+    def title_of(self, stage: int) -> str:
+        stages = stages_for(None if self.program else self.file)
+        return f"{stage}. {stages[stage - 1].title}"
+
     def fingerprint(self) -> str:
         """Return a text that changes with the program, or "" if its files are unknown."""
         return f"{submission.fingerprint(self.file)} {self.program}" if self.file else ""
@@ -86,7 +94,7 @@ def main(
         judge = StageJudge(url, command, None if program else file, build.state_dir / "etapa.html")
         if watch:
             _watch(build, judge, new_hints)
-        result = judge.check_all(_print_passed)
+        result = judge.check_all(partial(_print_stage, build))
     return _report(build, result, new_hints, fingerprint)
 
 
@@ -141,7 +149,7 @@ def _watch(build: Build, judge: StageJudge, hints: int) -> None:
             watched = replace(judge, on_poll=stop_if_saved)
             if failing:
                 _print_first_answer(watched, failing)
-            result = watched.check_all(_print_passed)
+            result = watched.check_all(partial(_print_stage, build))
             failing = result.failure.stage if result.failure else 0
             _report(build, result, hints, fingerprint)
             console.print_line(f"\n{WATCHING}")
@@ -156,7 +164,7 @@ def _print_first_answer(judge: StageJudge, stage: int) -> None:
         console.print_line(
             f"De momento, la etapa {stage} no pasa: {result.failure.reason}.", "warn"
         )
-    elif not result.undecided:
+    elif not (result.undecided or result.unchecked):
         console.print_line(f"La etapa {stage} ya pasa.", "ok")
     console.print_line("Ahora, todas por orden:")
 
@@ -177,10 +185,13 @@ def _report(build: Build, result: BuildResult, new_hints: int, fingerprint: str)
             hints = hints[: stored.hints] if new_hints else []
             fields |= {"passed_before": passed_before, "hints": hints}
             if not console.json_mode:
-                _print_failure(failure, passed_before, hints)
+                _print_failure(build, failure, passed_before, hints)
                 console.print_line(
                     f"Etapas: {result.passed} de {result.total}.{NEXT_HINT[len(hints)]}"
                 )
+        elif result.unchecked:
+            code = cli.EXIT_PARTLY
+            console.print_line(f"\n{PARTLY_CHECKED.format(passed=result.passed)}", "warn")
         elif not console.json_mode:
             console.print_line(f"\n{ALL_PASSED}", "ok")
     if console.json_mode:
@@ -191,12 +202,17 @@ def _report(build: Build, result: BuildResult, new_hints: int, fingerprint: str)
     return code
 
 
-def _print_passed(number: int) -> None:
-    console.print_line(f"✔ {number}. {STAGES[number - 1].title}", "ok")
+def _print_stage(build: Build, number: int, result: StageResult) -> None:
+    if result.unchecked:
+        console.print_line(f"· {build.title_of(number)}\n     Sin comprobar: {result.unchecked}.")
+    else:
+        console.print_line(f"✔ {build.title_of(number)}", "ok")
 
 
-def _print_failure(failure: StageFailure, passed_before: bool, hints: list[str]) -> None:
-    console.print_line(f"✘ {failure.stage}. {STAGES[failure.stage - 1].title}", "error")
+def _print_failure(
+    build: Build, failure: StageFailure, passed_before: bool, hints: list[str]
+) -> None:
+    console.print_line(f"✘ {build.title_of(failure.stage)}", "error")
     console.print_line(f"\nNo pasa: {failure.reason}.")
     if passed_before:
         console.print_line(f"La etapa {failure.stage} ya la pasabas: la ha roto un cambio.", "warn")

@@ -15,7 +15,7 @@ from tools.judge import batch, brokers, submission
 from tools.judge.challenges import CHALLENGES
 from tools.judge.display import WIDTH, print_evidence
 from tools.judge.grading import grade
-from tools.judge.results import VERDICTS, ChallengeResult, cannot_run
+from tools.judge.results import VERDICTS, ChallengeResult, Verdict, cannot_run
 from tools.judge.rules import RULES
 from tools.judge.sandbox import DisposableBroker
 from tools.judge.table import Table
@@ -69,6 +69,8 @@ def _grade_program(
 ) -> int:
     """Grade one program in each of the challenges, all on one broker."""
     named = batch.challenge_of(file.name) if file else None
+    if file and not (challenges or named) and submission.is_of_course(file):
+        return _grade_by_stages(file, seed, yes)
     numbers = challenges or ([named] if named else DEFAULT_CHALLENGES)
     problem = submission.why_cannot_run(Path(command[-1])) if isinstance(command, list) else ""
     if file and submission.is_for_build(file):
@@ -88,6 +90,23 @@ def _grade_program(
             else:
                 print_result(result)
             verdicts.add(result.verdict)
+    return _exit_code(verdicts)
+
+
+def _grade_by_stages(file: Path, seed: int, yes: bool) -> int:
+    """Grade a consumer of the course's project, which can play none of the challenges."""
+    job = batch.Job(file, 0, submission.why_cannot_run(file))
+    with brokers.opened(yes, () if job.skip_reason else [1]) as broker:
+        result = batch.run_job(broker, job, seed)
+    if console.json_mode:
+        console.print_json(result.as_json())
+    label, colour = VERDICTS[result.verdict]
+    console.print_line(f"{label}: {result.reason}.", colour)
+    console.print_line(f"Para ver cada etapa: python kit.py build {file}")
+    return _exit_code({result.verdict})
+
+
+def _exit_code(verdicts: set[Verdict]) -> int:
     if "invalid" in verdicts:
         return cli.EXIT_CHECK_FAILED
     return cli.EXIT_OK if verdicts == {"valid"} else cli.EXIT_PARTLY

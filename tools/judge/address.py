@@ -2,15 +2,15 @@
 
 import ast
 import re
-import threading
-import warnings
 from pathlib import Path
 
-from terminal.text_files import read_text
+from tools.judge._modules import parse, standalone_modules
 
 VARIABLE = "RABBITMQ_URL"
-ADVICE = f'su URL está en la variable de entorno {VARIABLE} (en Python, os.environ["{VARIABLE}"])'
-_parse_lock = threading.Lock()  # in Python 3.11, ast.parse() fails if two threads run it at once
+ADVICE = (
+    f"su URL está en la variable de entorno {VARIABLE} (con pika, los parámetros de la conexión"
+    f' son pika.URLParameters(os.environ["{VARIABLE}"]), después de import os)'
+)
 
 
 def why_hard_coded(file: Path) -> str:
@@ -18,23 +18,18 @@ def why_hard_coded(file: Path) -> str:
 
     Return an empty string if it may read RABBITMQ_URL, or if only running it can tell.
     """
-    try:
-        text = read_text(file)
-        # Newer Pythons warn about invalid escape sequences.
-        with _parse_lock, warnings.catch_warnings():
-            warnings.simplefilter("ignore")
-            tree = ast.parse(text)
-    except (OSError, ValueError, SyntaxError, RecursionError, MemoryError):
+    modules = standalone_modules(file) or [*filter(None, [parse(file)])]
+    if any(VARIABLE in module.text for module in modules):
         return ""
-    lines = [
-        node.lineno for node in ast.walk(tree) if isinstance(node, ast.expr) and _is_address(node)
-    ]
-    if VARIABLE in text or not lines:
-        return ""
-    return (
-        f"la línea {min(lines)} lleva escrita la dirección de un broker, y el juez usa el suyo:"
-        f" {ADVICE}"
-    )
+    for module in modules:
+        expressions = (node for node in ast.walk(module.tree) if isinstance(node, ast.expr))
+        if lines := [node.lineno for node in expressions if _is_address(node)]:
+            where = "" if module.file == file else f" de {module.file.relative_to(file.parent)}"
+            return (
+                f"la línea {min(lines)}{where} lleva escrita la dirección de un broker, y el juez"
+                f" usa el suyo: {ADVICE}"
+            )
+    return ""
 
 
 def _is_address(node: ast.expr) -> bool:

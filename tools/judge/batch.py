@@ -100,6 +100,11 @@ def _grade_by_stages(broker: DisposableBroker | str, file: Path, seed: int) -> C
     if stages.failure:
         reason += f"; en la {stages.failure.stage}, {stages.failure.reason}"
     verdict: Verdict = "invalid" if stages.failure else "valid"
+    if stages.unchecked:
+        reason += f"; sin comprobar: {', '.join(map(str, stages.unchecked))}"
+        verdict = "invalid" if stages.failure else "unknown"
+    elif not stages.passed and submission.is_of_course(file):
+        verdict = "ungraded"  # It may be a module that the project's consumers share.
     return ChallengeResult(0, seed, verdict, reason=reason, stages=stages)
 
 
@@ -135,6 +140,8 @@ def find_jobs(folder: Path, challenges: list[int] | None) -> list[Job]:
             jobs.append(Job(file, 0, ""))
         elif in_kit and not challenge_of(str(in_kit)):
             continue
+        elif not (challenges or number) and submission.is_of_course(file):
+            jobs.append(Job(file, 0, submission.why_cannot_run(file)))
         elif name.endswith(submission.PYTHON):
             reason = _skip_reason(file, has_challenge=bool(challenges or number))
             jobs += [Job(file, challenge, reason) for challenge in challenges or [number]]

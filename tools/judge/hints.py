@@ -122,6 +122,12 @@ REASONS = {
         "el evento llegó al programa, y su id no está en EFFECTS_FILE",
         "Mira si llegas a llamar a work(). Un usuario puede tener varios eventos, y cuentan todos.",
     ),
+    "not accepted": Reason(
+        "el programa recibió {events} eventos con el formato del curso, y no aceptó ninguno",
+        "Lee lo último que imprimió, y mira por qué camino llega a {nack} o a {publish}.",
+        "El evento trae event_type, event_id, user_id, nombre, email y timestamp: no exijas otros"
+        " campos.",
+    ),
     "overwritten": Reason(
         "el efecto de un evento borró el del anterior",
         "Mira cómo abres EFFECTS_FILE, y busca {append}.",

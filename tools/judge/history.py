@@ -99,6 +99,7 @@ class History:
     copies: dict[str, list[Copy]] = field(default_factory=dict)  # by event id
     consumed_queues: set[str] = field(default_factory=set)
     claims: dict[str, str] = field(default_factory=dict)  # of a publisher: event id -> outcome
+    is_of_course: bool = False  # see _course_stages.py
     processes: int = 0
     exit_code: int | None = None  # of a program that exited by itself
     stall_s: float = 0  # the longest delay in the judge's own publishing

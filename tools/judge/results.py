@@ -58,11 +58,12 @@ class StageFailure:
 
 @dataclass(frozen=True)
 class StageResult:
-    """A stage is passed if it has no failure and is not undecided."""
+    """A stage is passed if it has no failure, and is neither undecided nor unchecked."""
 
     failure: StageFailure | None = None
     warnings: list[str] = field(default_factory=list)
     undecided: bool = False  # the machine was too busy
+    unchecked: str = ""  # why the judge cannot see what the stage is about
 
 
 @dataclass(frozen=True)
@@ -74,17 +75,21 @@ class BuildResult:
     failure: StageFailure | None = None
     warnings: list[str] = field(default_factory=list)
     undecided: bool = False  # the machine was too busy to judge the next stage
+    unchecked: list[int] = field(default_factory=list)  # stages that count neither way
 
     @property
     def why_undecided(self) -> str:
+        stage = self.passed + len(self.unchecked) + 1
         return (
-            f"no se pudo juzgar la etapa {self.passed + 1}, porque este equipo está muy ocupado;"
+            f"no se pudo juzgar la etapa {stage}, porque este equipo está muy ocupado;"
             " repite la orden"
         )
 
     def as_json(self) -> dict[str, Any]:
         fields: dict[str, Any] = {"passed": self.passed, "of": self.total}
         fields["warnings"] = self.warnings
+        if self.unchecked:
+            fields["unchecked"] = self.unchecked
         if self.undecided:
             fields |= {"undecided": True, "reason": self.why_undecided}
         if failure := self.failure:

@@ -6,16 +6,29 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from terminal import console
-from tools.judge import stage_rules, submission
+from tools.judge import address, stage_rules, submission
+from tools.judge._course_stages import COURSE_STAGES
 from tools.judge._driver import collect_evidence, end_program, open_harness
 from tools.judge.effects import EffectsFile, LimitExceeded
 from tools.judge.harness import Harness, ProgramEnded
 from tools.judge.hints import violation
 from tools.judge.results import BuildResult, StageFailure, StageResult, Violation
 from tools.judge.sandbox import SharedVhost
-from tools.judge.stages import STAGES, MachineBusy, Scenario, StageFailed, cut_the_connection
+from tools.judge.stages import (
+    STAGES,
+    MachineBusy,
+    NotChecked,
+    Scenario,
+    Stage,
+    StageFailed,
+    cut_the_connection,
+)
 
 MAX_RUNS = 2  # of a stage that a busy machine has left undecided
+
+
+def stages_for(file: Path | None) -> list[Stage]:
+    return COURSE_STAGES if file and submission.is_of_course(file) else STAGES
 
 
 @dataclass(frozen=True)
@@ -31,18 +44,28 @@ class StageJudge:
     page_file: Path | None = None
     on_poll: Callable[[], None] = lambda: None  # may raise to abandon the check
 
-    def check_all(self, on_passed: Callable[[int], None] = lambda _: None) -> BuildResult:
-        """Check the stages in order, up to the first that is not passed."""
+    def check_all(
+        self, on_stage: Callable[[int, StageResult], None] = lambda *_: None
+    ) -> BuildResult:
+        """Check the stages in order, up to the first that fails or is undecided.
+
+        `on_stage` gets the number and the result of each stage before that one."""
         warnings: dict[str, None] = {}
+        unchecked = []
+        passed = 0
         for number in range(1, len(STAGES) + 1):
             result = self.check(number)
             warnings |= dict.fromkeys(result.warnings)
             if result.failure or result.undecided:
-                return BuildResult(
-                    number - 1, len(STAGES), result.failure, [*warnings], result.undecided
-                )
-            on_passed(number)
-        return BuildResult(len(STAGES), len(STAGES), warnings=[*warnings])
+                break
+            if result.unchecked:
+                unchecked.append(number)
+            else:
+                passed += 1
+            on_stage(number, result)
+        return BuildResult(
+            passed, len(STAGES), result.failure, [*warnings], result.undecided, unchecked
+        )
 
     def check(self, number: int, max_idle_s: float = math.inf) -> StageResult:
         """Check one stage. `max_idle_s` gives a quicker answer, which may be unfair."""
@@ -57,6 +80,7 @@ class StageJudge:
     def _run(self, number: int, max_idle_s: float) -> StageResult:
         sandbox = SharedVhost(self.url)
         with open_harness(sandbox, EffectsFile, self.command, self.file) as harness:
+            harness.history.is_of_course = stages_for(self.file) is COURSE_STAGES
             harness.prepare()
             sandbox.add_neighbour(harness.recorder.on_neighbour)
             scenario = Scenario(harness, max_idle_s)
@@ -64,6 +88,8 @@ class StageJudge:
                 broken = self._play(scenario, number)
             except MachineBusy:
                 return StageResult(undecided=True)
+            except NotChecked as reason:
+                return StageResult(unchecked=str(reason))
             if not broken and number == len(STAGES):
                 harness.on_poll = self.on_poll
                 cut_the_connection(scenario)
@@ -88,7 +114,7 @@ class StageJudge:
 
         harness.on_poll = check_rules
         try:
-            STAGES[number - 1].run(scenario)
+            stages_for(self.file)[number - 1].run(scenario)
             harness.recorder.read_effects()
             check_rules()
         except StageFailed as failed:
@@ -117,7 +143,12 @@ class StageJudge:
             page_file=self.page_file if history else None,
             page_title=f"No pasa la etapa: {broken.detail}.",
         )
-        return StageFailure(number, broken.rule, console.clean(broken.detail), evidence)
+        reason = console.clean(broken.detail)
+        if broken.rule == "no connection":
+            reason += f": {address.ADVICE}"
+        elif not harness.proxy.accepted and "AMQPConnectionError" in harness.program.tail:
+            reason += f", porque no buscó el broker del juez: {address.ADVICE}"
+        return StageFailure(number, broken.rule, reason, evidence)
 
 
 def _is_overloaded(harness: Harness) -> bool:

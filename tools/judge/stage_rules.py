@@ -84,7 +84,8 @@ def _copies(history: History) -> Iterator[tuple[str, Copy]]:
 
 def _rescue_copies(history: History) -> Iterator[tuple[str, Copy]]:
     """Yield the copies of messages that had no effect: those that must not get lost."""
-    known = {event.id for event in history.events + history.poison}
+    with_visible_effects = [] if history.is_of_course else history.events
+    known = {event.id for event in with_visible_effects + history.poison}
     done_at = {
         entry.event: entry.at for entry in reversed(history.journal) if entry.kind == "effect"
     }
@@ -122,7 +123,7 @@ def _queue_is_durable_and_its_own(history: History) -> Iterator[Violation]:
         is_temporary = name.startswith(SERVER_NAMED) or queue.exclusive or queue.auto_delete
         if is_temporary or not queue.durable:
             yield violation("not durable", queue=name)
-        elif name in CONSUMERS.values():
+        elif name in CONSUMERS.values() and not history.is_of_course:
             yield violation("not its own", queue=name)
 
 

@@ -54,6 +54,10 @@ class MachineBusy(Exception):
     """The machine is too busy for the stage to be judged."""
 
 
+class NotChecked(Exception):
+    """The judge cannot see what the stage is about. The argument tells the user why."""
+
+
 class Scenario:
     """The steps that stages are made of. A step raises StageFailed if the program fails it.
 
@@ -394,7 +398,7 @@ def sets_poison_aside(scenario: Scenario) -> None:
     scenario.start_consumer()
     scenario.publish(scenario.event())
     scenario.expect_all_done()
-    _expect_dead_letters(scenario)
+    expect_dead_letters(scenario)
     scenario.expect_neighbour_got_all()
 
 
@@ -405,7 +409,7 @@ def _malformed_messages() -> list[Event]:
     return [Event(id_, "", form % id_.encode(), 0, 0, None) for id_, form in zip(ids, forms)]
 
 
-def _expect_dead_letters(scenario: Scenario) -> None:
+def expect_dead_letters(scenario: Scenario) -> None:
     history = scenario.history
 
     def are_all_found() -> bool:

@@ -14,6 +14,7 @@ from pathlib import Path
 
 from terminal.text_files import read_text
 from tools.judge import address
+from tools.judge._modules import standalone_modules
 
 PYTHON = ".py", ".pyw", ".py.txt"  # Windows hides the .txt that an editor appends
 NODE = ".js", ".mjs", ".cjs"
@@ -30,6 +31,9 @@ NOT_PROGRAMS = {
     (".pdf", ".doc", ".docx", ".odt", ".rtf", ".png", ".jpg"): "es un documento, no un programa:"
     " hace falta el archivo .py",
 }
+FLAT_FIELD = re.compile(r"""["'](event_type|event_id|user_id|nombre|email)["']""")
+# What a program that was written for the judge has: its files, or the `data` of a CloudEvent.
+FOR_THE_JUDGE = re.compile(r"""EFFECTS_FILE|STATE_DIR|SERVICE_URL|\[["']data["']\]""")
 KNOWN_ERRORS = {
     "EOFError: EOF when reading a line": "el programa pregunta algo con input(), y aquí nadie"
     " contesta: quita la pregunta",
@@ -73,6 +77,14 @@ def fingerprint(file: Path) -> str:
 def is_for_build(file: Path) -> bool:
     """Return whether the file is a consumer for `kit.py build`."""
     return "EFFECTS_FILE" in text_of(file)
+
+
+def is_of_course(file: Path) -> bool:
+    """Return whether the file is a consumer of flat events that knows nothing of the kit."""
+    modules = standalone_modules(file) if text_of(file) else []
+    source = "\n".join(module.text for module in modules)
+    consumes = "consume(" in source
+    return consumes and bool(FLAT_FIELD.search(source)) and not FOR_THE_JUDGE.search(source)
 
 
 def command_for(file: Path) -> list[str]:

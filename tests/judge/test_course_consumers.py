@@ -1,0 +1,92 @@
+"""A consumer of the course's own project is judged on what it does with messages."""
+
+import re
+
+import pytest
+
+from tests.support import handout_project
+from tests.support.grading import checked, judge_of
+from tests.support.handout_project import ACK, ADDRESS, BIND_DEAD_LETTERS, REJECT
+from tests.support.pages import read
+from tests.support.paths import ROOT
+from tools.commands import build, grade
+from tools.judge import batch, submission
+from tools.system.ports import free_port
+
+pytestmark = [pytest.mark.slow, pytest.mark.any_broker]
+
+PREFETCH = "channel.basic_qos(prefetch_count=1)"
+
+
+@pytest.fixture
+def consumer(tmp_path):
+    return handout_project.write(tmp_path / "proyecto", free_port())[0]
+
+
+def make_the_edit_that_the_judge_names(consumer):
+    advice = submission.why_cannot_run(consumer)
+    parameters, statement = re.search(r"son (\S+), después de (.+)\)", advice).groups()
+    settings = consumer.with_name("settings.py")
+    settings.write_text(f"{statement}\n{read(settings).replace(ADDRESS, parameters)}", "utf-8")
+
+
+def stage_of_variant(kit, consumer, stage, old, new):
+    make_the_edit_that_the_judge_names(consumer)
+    assert old in read(consumer)
+    return checked(judge_of(kit.url, consumer, read(consumer).replace(old, new)), stage)
+
+
+def test_after_one_edit_build_and_grade_say_what_passed_and_what_was_not_checked(
+    laptop, consumer, monkeypatch, capsys
+):
+    monkeypatch.setenv("STATE_DIR", str(laptop.state))
+    assert build.main(consumer, None, 0, False) == 1
+    said = capsys.readouterr().out
+    assert "la línea 5 de settings.py" in said and "Traceback" not in said
+    make_the_edit_that_the_judge_names(consumer)
+    assert build.main(consumer, None, 0, False) == 3
+    said = capsys.readouterr().out
+    assert "".join(re.findall(r"(?m)^([✔·✘]) \d", said)) == "✔✔✔·✔··✔", said
+    assert grade.main(consumer, None, None, 1, False) == 3
+    assert "pasa 5 de 8 etapas; sin comprobar: 4, 6, 7" in capsys.readouterr().out
+    assert laptop.depth("email_queue") == 1  # the student's own queue of that name
+
+
+@pytest.mark.parametrize(
+    "stage, why, old, new",
+    [
+        (2, "not durable", "QUEUE, durable=True", "QUEUE, exclusive=True"),
+        (3, "not accepted", '"UsuarioCreado"', '"UserCreated"'),
+        (3, "no ack", ACK, "pass"),
+        (3, "auto ack", "QUEUE, on_event", "QUEUE, print, auto_ack=True"),
+        (5, "lost", PREFETCH, "channel.queue_purge(QUEUE)"),
+        (8, "ended", "except ValueError", "except KeyError"),
+        (8, "not aside", REJECT, ACK),
+        (8, "not aside", '"x-dead-letter-exchange": "dead_letters"', ""),
+        (8, "for ever", "requeue=False", "requeue=True"),
+        (8, "vanishes", PREFETCH, 'channel.queue_purge("dead_letter_queue")'),
+    ],
+)
+def test_a_mistake_with_messages_fails_its_stage(kit, consumer, stage, why, old, new):
+    assert stage_of_variant(kit, consumer, stage, old, new).failure.why == why
+
+
+def test_a_dead_letter_queue_that_another_script_may_bind_neither_passes_nor_fails(kit, consumer):
+    result = stage_of_variant(kit, consumer, 8, BIND_DEAD_LETTERS, "")
+    assert not result.failure and "no declara" in result.unchecked
+
+
+def test_a_folder_is_graded_by_stages_unless_a_challenge_is_chosen(consumer):
+    make_the_edit_that_the_judge_names(consumer)
+    jobs = [job for job in batch.find_jobs(consumer.parent, None) if not job.skip_reason]
+    assert [job.number for job in jobs] == [0] * len(handout_project.CONSUMERS)
+    assert {job.number for job in batch.find_jobs(consumer.parent, [1])} == {1}
+
+
+def test_a_program_for_the_judge_keeps_its_stages_wherever_it_writes_its_effects(consumer):
+    assert not any(map(submission.is_of_course, [*ROOT.glob("*.py"), *ROOT.glob("retos/*.py")]))
+    (consumer.parent / "lib").mkdir()
+    (consumer.parent / "lib" / "effects.py").write_text('NAME = "EFFECTS_FILE"')
+    assert submission.is_of_course(consumer)
+    consumer.with_name("settings.py").write_text("from lib import effects")
+    assert not submission.is_of_course(consumer)

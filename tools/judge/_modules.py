@@ -1,0 +1,70 @@
+"""Find the modules of a student's Python program, without running it."""
+
+import ast
+import os
+import threading
+import warnings
+from collections.abc import Iterator
+from pathlib import Path
+from typing import NamedTuple
+
+from terminal.text_files import read_text
+
+KIT_PACKAGES = "common", "ecomarket", "terminal"
+MAX_MODULES = 50
+_parse_lock = threading.Lock()  # in Python 3.11, ast.parse() fails if two threads run it at once
+
+
+class Module(NamedTuple):
+    file: Path
+    text: str
+    tree: ast.Module
+
+
+def parse(file: Path) -> Module | None:
+    """Return None if the file cannot be read as Python."""
+    try:
+        text = read_text(file)
+        # Newer Pythons warn about invalid escape sequences.
+        with _parse_lock, warnings.catch_warnings():
+            warnings.simplefilter("ignore")
+            return Module(file, text, ast.parse(text))
+    except (OSError, ValueError, SyntaxError, RecursionError, MemoryError):
+        return None
+
+
+def standalone_modules(file: Path) -> list[Module]:
+    """Return the program, followed by all that it imports from its folder.
+
+    Return an empty list if it imports the kit, because these modules then do not tell what it does.
+    """
+    files = [file]
+    modules = []
+    for module in filter(None, map(parse, files)):
+        modules.append(module)
+        for name in _imported_names(module.tree):
+            found = [*_files_of(name, file.parent), *_files_of(name, module.file.parent)]
+            if name in KIT_PACKAGES and not _is_own_package(name, file.parent):
+                return []
+            files += [other for other in dict.fromkeys(found) if other not in files]
+        del files[MAX_MODULES:]
+    return modules
+
+
+def _is_own_package(name: str, folder: Path) -> bool:
+    exists = (folder / name).is_dir() or (folder / f"{name}.py").is_file()
+    return exists and not (folder / "kit.py").exists()
+
+
+def _imported_names(tree: ast.Module) -> Iterator[str]:
+    """For `from a.b import c`, yield "a", "a/b" and "a/b/c"."""
+    for node in ast.walk(tree):
+        if isinstance(node, (ast.Import, ast.ImportFrom)):
+            package = getattr(node, "module", None) or ""
+            for alias in node.names:
+                parts = f"{package}.{alias.name}".strip(".*").split(".")
+                yield from ("/".join(parts[: end + 1]) for end in range(len(parts)))
+
+
+def _files_of(name: str, folder: Path) -> Iterator[Path]:
+    return filter(os.path.isfile, (folder / f"{name}.py", folder / name / "__init__.py"))
