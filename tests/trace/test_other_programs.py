@@ -145,7 +145,7 @@ def test_a_message_that_its_consumer_publishes_again_has_failed(
     copy, failed = wire.steps[1:]
     assert (copy.state, copy.attempt, copy.origin) == (state, attempt, original.copy)
     assert (failed.state, failed.copy, copy.message) == (FAILED, original.copy, original.message)
-    assert program_names(wire) == ["consumidor 1"]
+    assert program_names(wire) == ["consumidor de q"]
 
 
 def test_a_retry_queue_that_is_declared_at_the_failure_adds_no_publisher():
@@ -159,7 +159,7 @@ def test_a_retry_queue_that_is_declared_at_the_failure_adds_no_publisher():
     wire.settle(consumer, tag)
     wire.set_topology(project())
     assert [step.state for step in wire.steps] == [HELD, WAITING, FAILED]
-    assert program_names(wire) == ["consumidor 1"]
+    assert program_names(wire) == ["consumidor de q"]
 
 
 def test_a_retry_may_carry_its_own_delay():
@@ -208,7 +208,19 @@ def test_a_publisher_that_repeats_a_message_has_not_made_its_consumer_fail(wire,
     wire.settle(consumer, tag)
     assert wire.steps[-1].state == DONE
     assert not any(step.origin for step in wire.steps)
-    assert program_names(wire) == ["consumidor 1", "publicador 1"]
+    assert program_names(wire) == ["consumidor de q", "publicador 1"]
+
+
+@pytest.mark.parametrize("ids", ["abcd", "aaaa"])
+def test_a_program_that_sends_itself_equal_bodies_has_not_failed(wire, ids):
+    program, tags = wire.consume("amqplib", "q"), []
+    for message_id in ids:
+        message = replace(addressed(TEXT, "", "q"), id=message_id)
+        wire.publish(program, message)
+        tags.append(wire.deliver(program, "q", message))
+    for tag in tags:
+        wire.settle(program, tag)
+    assert [(step.state, step.attempt) for step in wire.steps[-4:]] == [(DONE, 1)] * 4
 
 
 def test_a_dead_letter_that_two_consumers_may_have_sent_is_given_to_neither(wire):
@@ -332,7 +344,7 @@ def test_a_program_that_ends_without_closing_its_connection_has_not_died(wire):
     wire.deliver(consumer, "q", TEXT)
     wire.close(consumer, "killed")
     wire.count(q=1)
-    assert wire.steps[-1].why.startswith("consumidor 1 se desconectó antes del ack")
+    assert wire.steps[-1].why.startswith("consumidor de q se desconectó antes del ack")
     assert [program.gone for program in wire.snapshot().programs] == ["se desconectó"]
 
 

@@ -114,6 +114,38 @@ def test_each_mistake_gets_one_entry_that_says_what_to_write(board, mistake):
         assert mistake in text and text.startswith("mío.py "), board.text()
 
 
+@pytest.mark.parametrize("confirms", [False, True])
+def test_mandatory_without_confirms_stays_a_risk_but_is_not_called_a_loss(board, confirms):
+    with connect(board) as connection, suppress(pika.exceptions.UnroutableError):
+        channel = connection.channel()
+        if confirms:
+            channel.confirm_delivery()
+        channel.basic_publish("amq.fanout", "", "Hola", PERSISTENT, mandatory=True)
+        channel.basic_qos()  # Its answer comes after the return.
+    [step] = board.wait_for(state=LOST)
+    assert "solo se entera si" in step.why
+    wait_for_end(board, "publicador 1")
+    wait_until(lambda: ("UnroutableError" in str(listed(board))) != confirms, "the entry")
+    assert not any(risk.lost for risk in board.snapshot().risks)
+
+
+def test_a_frameworks_control_traffic_is_neither_narrated_nor_a_risk(board):
+    with connect(board) as connection:
+        channel = connection.channel()
+        channel.exchange_declare("celeryev", "topic")
+        channel.basic_publish("celeryev", "worker.heartbeat", "{}")
+        channel.exchange_declare("celery.pidbox", "fanout")
+        channel.queue_declare("celery@aula.celery.pidbox", exclusive=True)
+        channel.queue_bind("celery@aula.celery.pidbox", "celery.pidbox")
+        channel.basic_consume("celery@aula.celery.pidbox", print, auto_ack=True)
+        channel.basic_publish("celery.pidbox", "", "{}")
+        channel.queue_declare("tareas", durable=True)
+        channel.confirm_delivery()
+        channel.basic_publish("", "tareas", json.dumps("Inválido"), PERSISTENT)
+        board.wait_for(place="queue:tareas", text='"Inválido"')
+    assert "celery" not in repr(board.entries) and listed(board) == []
+
+
 def test_a_queue_that_is_not_durable_breaks_one_rule():
     """RabbitMQ 4.3 refuses such a queue, so no broker is asked."""
     assert list(risks.of_queue(False, False, False)) == [risks.NOT_DURABLE]
@@ -164,7 +196,7 @@ def test_the_reference_solution_of_build_gets_no_entry(board, tmp_path):
 def test_every_rule_names_a_lesson_that_exists():
     titles = {file.name: parser.read(file).title for file in parser.files()}
     for rule in RULES:
-        name = risks.LESSON_NAMES[rule.lesson].removeprefix("el experimento ").strip("«»")
+        name = risks.LESSON_NAMES[rule.lesson].split()[-1]
         assert titles[rule.lesson].split(".")[0] == name
 
 
@@ -250,7 +282,7 @@ def test_a_consumer_of_another_queue_does_not_remove_the_entry_of_one_that_had_i
     wire.close(careless)
     wire.consume("amqplib", "quorum")
     [risk] = wire.snapshot().risks
-    assert risk.text.startswith("el anterior consumidor 1 consume sin acks")
+    assert risk.text.startswith("consumidor de q consume sin acks")
     wire.consume("amqplib", "q")  # This one may be the same program, corrected.
     assert wire.snapshot().risks == ()
 
@@ -321,8 +353,8 @@ def test_a_consumer_of_two_queues_stands_beside_each_with_its_own_deliveries(wir
     wire.handle(Consuming, connection, 1, "other tag", "otra")
     programs = wire.processes.programs(wire.at, (), ())
     assert [(each.name, each.queue) for each in programs] == [
-        ("consumidor 1", "q"),
-        ("consumidor 1", "otra"),
+        ("consumidor de q", "q"),
+        ("consumidor de q", "otra"),
     ]
     for program in programs:
         wire.deliver(connection, program.queue, Message(program.queue, "uno", ""))
@@ -400,6 +432,9 @@ def test_a_refused_login_is_answered_with_the_one_that_the_kits_broker_accepts(b
 def test_one_refusal_names_all_differences_and_offers_to_free_only_the_kits_names(
     board, is_kit_queue
 ):
+    def explanation():
+        return f"{board.snapshot().refusal} {board.snapshot().refusal_details}"
+
     arguments = work_arguments(board.kit.settings)
     if not is_kit_queue:
         arguments["x-delivery-limit"] = 5
@@ -409,10 +444,11 @@ def test_one_refusal_names_all_differences_and_offers_to_free_only_the_kits_name
             connection.channel().queue_declare(
                 "email_queue", durable=True, arguments={"x-expires": 9000, "x-inventado": 1}
             )
-        wait_until(lambda: "sin x-expires" in board.snapshot().refusal, "the differences")
+        wait_until(lambda: "sin x-expires" in explanation(), "the differences")
         snapshot = board.snapshot()
-        assert set(re.findall(r"x-[\w-]+", snapshot.refusal)) == {*arguments, "x-expires"}
-        assert snapshot.name_taken == ("--free" in snapshot.refusal) == is_kit_queue
+        assert set(re.findall(r"x-[\w-]+", explanation())) == {*arguments, "x-expires"}
+        assert snapshot.name_taken == ("--free" in explanation()) == is_kit_queue
+        assert snapshot.refusal.startswith("Pulsa «Liberar los nombres»") == is_kit_queue
         connection.channel().queue_delete("email_queue")
     wait_until(lambda: not board.snapshot().refusal, "the end of the refusal")
     assert not board.snapshot().name_taken

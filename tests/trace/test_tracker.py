@@ -116,8 +116,8 @@ def test_an_event_that_no_queue_takes_is_lost(wire):
     wire.handle(events.Returned, publisher, 1, message, "NO_ROUTE")
     assert (wire.steps[-1].state, wire.steps[-1].why) == (
         LOST,
-        "Ninguna cola lo recibe: el broker lo devuelve a events_publisher_levels.py, que así"
-        " se entera.",
+        "Ninguna cola lo recibe: el broker lo devuelve a events_publisher_levels.py, que solo"
+        " se entera si atiende las devoluciones.",
     )
 
 
@@ -145,7 +145,7 @@ def test_two_messages_with_the_same_text_are_two(wire):
         wire.publish(program, message)
         wire.settle(program, wire.deliver(program, queue, message))
     assert [step.why for step in wire.steps[:4]] == [step.why for step in wire.steps[4:]]
-    assert wire.steps[-1].why.startswith("hola.py da el ack: trabajo hecho")
+    assert wire.steps[-1].why.startswith("hola.py da el ack, y el broker")
 
 
 def test_a_first_event_waits_until_its_new_queues_are_read(wire):
@@ -339,7 +339,7 @@ def test_a_consumer_without_acks_finishes_a_message_at_delivery(wire):
     node = wire.consume("amqplib", "email_queue")
     wire.deliver(node, "email_queue", event_message(), manual_ack=False)
     assert wire.steps[-1].state == DONE
-    assert wire.steps[-1].why.startswith("consumidor 1 lo recibe sin usar acks")
+    assert wire.steps[-1].why.startswith("consumidor de email_queue lo recibe sin usar acks")
 
 
 # ---------------------------------------------------------------- why a message comes back
@@ -647,9 +647,9 @@ def test_a_program_that_connects_again_is_still_the_same(wire):
 @pytest.mark.parametrize(
     "name, shown",
     [
-        ("amqplib", "consumidor 1"),
-        ("RabbitMQ", "consumidor 1"),
-        ("", "consumidor 1"),
+        ("amqplib", "consumidor de tasks"),
+        ("RabbitMQ", "consumidor de tasks"),
+        ("", "consumidor de tasks"),
         ("mi_consumidor.py", "mi_consumidor.py"),
         ("x\u202ey\n", "x\ufffdy\ufffd"),
     ],

@@ -6,7 +6,7 @@ from itertools import count
 
 from tools.trace import risks, sentences
 from tools.trace.entries import Program
-from tools.trace.process import CONSUMER, PUBLISHER, Process, remember
+from tools.trace.process import PUBLISHER, Process, consumer_label, remember
 from tools.trace.topology import REPLY_TO
 from tools.wire.events import (
     Cancelled,
@@ -284,7 +284,7 @@ class Processes:
             return new
         # Its author may have corrected it. These two rules do not show with every message.
         is_still_broken = {
-            risks.UNROUTABLE: not event.mandatory,
+            risks.UNROUTABLE: not (event.mandatory and event.delivery_tag),
             risks.TRANSIENT: not event.persistent,
         }
         known.risks = {rule: "" for rule in known.risks if is_still_broken.get(rule)}
@@ -297,14 +297,14 @@ class Processes:
     def mark_consumer(self, process: Process, queue: str) -> None:
         """Record the queue of a delivery. With basic.get, no Consuming event has done that."""
         if process.role == "other":
-            self._name_by_role(process, CONSUMER)
+            self._name_by_role(process, consumer_label(queue))
         if process.is_foreign or not process.queue:
             self.version += remember(process.queues, queue)
 
     def consuming(self, event: Consuming) -> None:
         process = self.of(event.connection)
         if process.role == "other":
-            self._name_by_role(process, CONSUMER)
+            self._name_by_role(process, consumer_label(event.queue))
         self._consumers[event.connection, event.channel, event.consumer_tag] = event.queue
         self.cancelled_channels.discard((event.connection, event.channel))
         consumed = [

@@ -116,6 +116,8 @@ class Deliveries:
             copy = state.copies.of_delivery((event.connection, event.channel, delivery_tag))
             if not copy:
                 continue
+            if process.is_foreign and (event.verb != "ack" or copy.ack_outcome):
+                state.suspect_format(copy, event.at)
             if event.verb == "ack":
                 self._ack(copy, process, event.at)
             elif event.is_rejection:
@@ -150,7 +152,8 @@ class Deliveries:
         elif self._is_duplicate(copy):
             state.finish(copy, DONE, sentences.done_twice(process.name), at, DUPLICATE)
         else:
-            self._finish_done(copy, sentences.done(process.name, copy.queue), at)
+            describe = sentences.acked if process.is_foreign else sentences.done
+            self._finish_done(copy, describe(process.name, copy.queue), at)
 
     def _is_duplicate(self, copy: Copy) -> bool:
         """Note that the copy is processed, and return whether its event was processed before.

@@ -171,6 +171,9 @@ class Snapshot:
     risks: tuple[Risk, ...] = ()  # Real losses first, then those of running programs.
     refusal: str = ""  # A Spanish sentence about the program that the broker has just refused.
     name_taken: bool = False  # The cause of `refusal` is that one of the kit's queues has the name.
+    refusal_details: str = ""  # The page folds these away.
+    format_hint: str = ""  # It says that another program has not accepted the kit's event.
+    other_format: str = ""  # The value of EVENT_FORMAT to try then.
 
 
 Entry = Step | Snapshot

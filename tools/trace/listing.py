@@ -12,6 +12,7 @@ from terminal.config import Settings
 from terminal.management import ManagementClient, segment
 from terminal.urls import BrokerUrl
 from tools.trace import roles
+from tools.trace._control_traffic import is_control_name
 from tools.trace.topology import UNKNOWN_EXCHANGE, Binding, BrokerQueue, Topology, assumed_topology
 
 MAX_QUEUES = 60  # The page displays no more.
@@ -23,20 +24,26 @@ Policies = dict[str, dict[str, Any]]  # The definitions, by name.
 def topology_of(settings: Settings, asked_at: float, hidden: Collection[str] = ()) -> Topology:
     """Return the topology of the vhost in the first URL. Raises what ManagementClient raises.
 
-    The `hidden` queues are left out, and so are the lock queues of common/dead_letters.py."""
+    The `hidden` queues are left out, and so are a framework's control queues and the lock queues
+    of common/dead_letters.py."""
+
+    def is_shown(name: str) -> bool:
+        return name not in hidden and not is_control_name(name)
+
     client = ManagementClient.for_settings(settings)
     vhost = segment(BrokerUrl(settings.urls[0]).vhost)
     policies = _list_policies(client, vhost)
     queues = {
         queue["name"]: _parse_queue(queue, policies)
         for queue in _list_queues(client, vhost)
-        if queue["name"] not in hidden
+        if is_shown(queue["name"])
     }
     exchanges = client.request("GET", f"exchanges/{vhost}?disable_stats=true")
+    exchanges = [exchange for exchange in exchanges if not is_control_name(exchange["name"])]
     bindings = [
         _parse_binding(binding)
         for binding in client.request("GET", f"bindings/{vhost}")
-        if binding["source"] and binding["destination"] not in hidden
+        if binding["source"] and is_shown(binding["destination"])
     ]
     for name in _lock_queues(queues, bindings):
         del queues[name]

@@ -1,5 +1,7 @@
 """Read what the board displays about a message: its event, and its failure headers."""
 
+import json
+import re
 from dataclasses import dataclass
 from types import SimpleNamespace
 from typing import Any
@@ -18,6 +20,7 @@ MAX_NAME = 200
 MAX_ERROR = 160
 MAX_ID = 200
 MAX_PREVIEW = 40
+JSON_ESCAPES = re.compile(r"(?:\\\\|\\u[0-9a-fA-F]{4})+")  # json.dumps() writes á as one.
 
 MAX_CACHED_SUBJECTS = 1000
 MAX_CACHED_BODY_BYTES = 2000  # The body is part of the cache key.
@@ -40,6 +43,7 @@ class Subject:
     short: str  # The short id that the scripts print.
     name: str  # The user's name in the event.
     problem: str = ""  # Why the body is not an event of the kit, or "" if it is one.
+    is_flat: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,10 +81,12 @@ def subject_of(message: Message) -> Subject:
     properties = SimpleNamespace(headers=message.headers, message_id=message.id)
     name = ""
     problem = ""
+    is_flat = False
     try:
         event = decode(message.body, properties)
         event_id = event.id
         name = event.nombre
+        is_flat = event.is_flat
     except MalformedEvent as error:
         event_id = id_of(message.body, properties)
         if len(message.body) < MAX_BODY_BYTES:  # Otherwise the capture may have truncated it.
@@ -90,12 +96,15 @@ def subject_of(message: Message) -> Subject:
         short=console.short(event_id),
         name=displayable(name, MAX_NAME),
         problem=problem,
+        is_flat=is_flat,
     )
 
 
 def preview(message: Message) -> str:
     """Return the beginning of the body, or a general word if that is not text."""
-    beginning = message.body[: 4 * MAX_PREVIEW].decode(errors="replace")
+    beginning = message.body[: 16 * MAX_PREVIEW].decode(errors="replace")
+    if beginning.startswith(("{", "[", '"')):
+        beginning = JSON_ESCAPES.sub(lambda escapes: json.loads(f'"{escapes[0]}"'), beginning)
     text = displayable(beginning, MAX_PREVIEW)
     return text if text and "\ufffd" not in text else "mensaje"
 

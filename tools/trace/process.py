@@ -47,7 +47,7 @@ class Process:
     """A client process, with all of its connections."""
 
     id: str
-    label: str = UNKNOWN_ROLE  # Its connection name, or else the word for its role.
+    label: str = UNKNOWN_ROLE  # Its connection name, or else its role, with its queue.
     pid: int = 0
     user: str = ""  # Distinguishes students whose computers happen to use the same pid.
     language: str = ""
@@ -81,7 +81,8 @@ class Process:
     def name(self) -> str:
         """The name to display."""
         name = SCRIPT_NAMES.get(self.label, self.label)
-        return name if self.is_named and self.number == 1 else f"{name} {self.number}"
+        is_generic = not self.is_named and name in (UNKNOWN_ROLE, CONSUMER, PUBLISHER)
+        return name if not is_generic and self.number == 1 else f"{name} {self.number}"
 
     @property
     def queue(self) -> str:
@@ -117,12 +118,20 @@ class Process:
         """Return the id of the Program that stands for this process beside one of its queues."""
         return f"{self.id}/{queue}" if queue in self.queues[1:] else self.id
 
-    def note_risks(self, rules: Iterable[Rule], queue: str = "") -> None:
+    def note_risks(self, rules: Iterable[Rule], queue: str = "", is_certain: bool = True) -> None:
+        """Without `is_certain`, the program may have saved the message that a rule has lost."""
         if self.is_foreign:
             for rule in rules:
                 self.risks[rule] = queue
-                if rule.is_loss:
+                if rule.is_loss and is_certain:
                     self.losses.add(rule)
+
+
+def consumer_label(queue: str) -> str:
+    """Name a consumer by its queue, unless the broker has chosen the name of that queue."""
+    if not queue or queue.startswith("amq."):
+        return CONSUMER
+    return f"{CONSUMER} de {displayable(queue, MAX_NAME)}"
 
 
 def remember(names: list[str], name: str) -> bool:

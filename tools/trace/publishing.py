@@ -259,6 +259,7 @@ class Publishing:
             why = sentences.published_with_key(process.name, exchange, copy.key)
         else:
             problem = self._format_problem(event)
+            self._state.format_hint = None
             why = sentences.published(process.name, exchange, copy.key, _level_of(event), problem)
         self._state.publish(copy, why, event.at)
 
@@ -309,8 +310,10 @@ class Publishing:
         if not self._state.topology.has_exchange(exchange):
             self._state.finish(copy, LOST, sentences.no_exchange(exchange), event.at)
             return
-        if not event.mandatory:
-            self._state.processes.of(event.connection).note_risks([risks.UNROUTABLE])
+        if not (event.mandatory and event.delivery_tag):
+            # Without confirms, pika reports a return only to a callback, which the wire hides.
+            publisher = self._state.processes.of(event.connection)
+            publisher.note_risks([risks.UNROUTABLE], is_certain=not event.mandatory)
         if event.delivery_tag:
             # The broker's reply shows whether the publisher learns about the loss.
             self._await_confirm(event, [copy])

@@ -4,6 +4,7 @@ import re
 from collections.abc import Mapping
 from typing import Any, NamedTuple
 
+from terminal.config import ROOT
 from terminal.windows import as_typed_here
 from tools.trace.messages import displayable
 from tools.trace.sentences import listed
@@ -68,6 +69,7 @@ EXPLANATIONS = {
 class Explanation(NamedTuple):
     text: str = ""  # Snapshot.refusal
     name_taken: bool = False  # Snapshot.name_taken
+    details: str = ""  # Snapshot.refusal_details
 
 
 class Refusal(NamedTuple):
@@ -100,10 +102,11 @@ class Refusal(NamedTuple):
             return Explanation(f"{opening} {_reason_in(reply_text)}.")
         queue = topology.queues.get(declaration.queue)
         if queue and (differences := _differences(queue, declaration, reported[1])):
-            is_kit_queue = topology.is_kit_queue(queue.name)
             name = displayable(queue.name, MAX_TEXT)
-            text = f"{opening} «{name}» ya existe {differences}. {_remedy(is_kit_queue)}"
-            return Explanation(text, name_taken=is_kit_queue)
+            reason = f"«{name}» ya existe {differences}."
+            if topology.is_kit_queue(queue.name):
+                return _name_taken(opening, name, reason)
+            return Explanation(f"{opening} {reason} Declara la cola igual, o usa otro nombre.")
         is_resolved = (
             topology.asked_at > self.event.at and declaration.queue not in topology.omitted
         )
@@ -148,10 +151,13 @@ def _as_text(value: object) -> str:
     return displayable(value, MAX_TEXT)
 
 
-def _remedy(is_kit_queue: bool) -> str:
-    if is_kit_queue:
-        return as_typed_here(
-            "Es una cola del kit: libera su nombre con python setup_queues.py --free, y arranca tu"
-            " programa otra vez."
-        )
-    return "Declara la cola igual, o usa otro nombre."
+def _name_taken(opening: str, queue: str, reason: str) -> Explanation:
+    """The student's project may have a setup_queues.py of its own."""
+    command = as_typed_here("python setup_queues.py --free")
+    return Explanation(
+        f"Pulsa «Liberar los nombres», y arranca tu programa otra vez. {opening} «{queue}» ya es"
+        " una cola del kit.",
+        name_taken=True,
+        details=f"{reason} Sin el botón, ejecuta {command} en la carpeta del kit («{ROOT.name}»),"
+        " y no en la de tu proyecto.",
+    )

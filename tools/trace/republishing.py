@@ -163,7 +163,8 @@ class Republishing:
         A publisher may repeat a text or an event, so the message alone proves nothing."""
         holder = copy.holder
         if sender is holder:
-            return bool(copy.delivery) or _retries_in(message.headers) > _retries_in(copy.headers)
+            is_set_aside = bool(copy.delivery) and copy.queue not in targets
+            return is_set_aside or _retries_in(message.headers) > _retries_in(copy.headers)
         if not holder or not holder.is_foreign or sender.role != "other":
             return False
         if (sender.language, sender.user, sender.pid) != (holder.language, holder.user, holder.pid):

@@ -14,7 +14,7 @@ LESSON_NAMES = {  # Each follows the words "Verlo en".
     "08-reenviar.ini": "el experimento 8",
     "09-sin-ack.ini": "el experimento 9",
     "10-tres-maneras.ini": "el experimento 10",
-    "14-claves.ini": "«No todos quieren todo»",
+    "14-claves.ini": "la lección 14",
 }
 
 
@@ -37,12 +37,13 @@ UNCONFIRMED = Rule(
 )
 TRANSIENT = Rule(
     "{program} publica mensajes no persistentes, que una cola clásica pierde en un reinicio",
-    "publícalos con `delivery_mode=2`",
+    "publícalos con `delivery_mode=2`, a una cola durable",
     "03-reinicio.ini",
 )
 UNROUTABLE = Rule(
-    "{program} publicó un mensaje que no llegó a ninguna cola, y el broker lo borró sin avisar",
-    "usa `mandatory=True`",
+    "{program} publicó un mensaje que no llegó a ninguna cola, y el broker no lo guardó",
+    "enlaza la cola antes de publicar. Para enterarte si falta, usa `confirm_delivery()` y"
+    " `mandatory=True`, y captura `UnroutableError`",
     "14-claves.ini",
     is_loss=True,
 )
@@ -73,20 +74,23 @@ NO_PREFETCH = Rule(
 )
 NO_DEAD_LETTERS = Rule(
     "{program} rechazó un mensaje de {queue}, y el broker lo borró",
-    "declara la cola con `x-dead-letter-exchange`",
+    "declara un exchange fanout, enlázale otra cola, y crea {queue} de nuevo con ese exchange en"
+    " `x-dead-letter-exchange`",
     "08-reenviar.ini",
     is_loss=True,
 )
 UNROUTABLE_DEAD_LETTERS = Rule(
     "{program} rechazó un mensaje de {queue}, y el broker lo borró porque su exchange de mensajes"
     " fallidos no existía o no llevaba a ninguna cola",
-    "antes de consumir, declara el exchange de `x-dead-letter-exchange` y enlázale una cola",
+    "antes de consumir, declara el exchange de `x-dead-letter-exchange` como fanout, y enlázale"
+    " una cola",
     "08-reenviar.ini",
     is_loss=True,
 )
 REQUEUE_LOOP = Rule(
     "{program} devuelve una y otra vez el mismo mensaje a {queue}",
-    "envíalo a una cola de reintento, con `x-message-ttl`",
+    "antes del ack, publícalo en una cola de reintento con `x-message-ttl`,"
+    ' `x-dead-letter-exchange=""` y `x-dead-letter-routing-key="{queue}"`',
     "10-tres-maneras.ini",
 )
 

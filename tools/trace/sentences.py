@@ -101,7 +101,10 @@ def no_exchange(exchange: str) -> str:
 
 
 def returned_to_publisher(program: str) -> str:
-    return f"Ninguna cola lo recibe: el broker lo devuelve a {program}, que así se entera."
+    return (
+        f"Ninguna cola lo recibe: el broker lo devuelve a {program}, que solo se entera si atiende"
+        " las devoluciones."
+    )
 
 
 def unknown_route(doubt: UnknownRoute) -> str:
@@ -174,6 +177,11 @@ def auto_acked(program: str) -> str:
 
 def done(program: str, queue: str) -> str:
     return f"{program} da el ack: trabajo hecho, y el broker lo borra de {queue}."
+
+
+def acked(program: str, queue: str) -> str:
+    """Only the kit's own consumers are known to have done the work when they ack."""
+    return f"{program} da el ack, y el broker lo borra de {queue}."
 
 
 def done_in_stream(program: str, queue: str) -> str:
@@ -479,6 +487,11 @@ def no_management(reason: str) -> str:
         f"La página de gestión del broker no contesta ({reason}): el tablero supone los enlaces"
         " del kit."
     )
+
+
+def format_hint(program: str, was_flat: bool) -> str:
+    difference = "con event_type, sin data" if was_flat else "con data, sin el event_type del curso"
+    return f"{program} no aceptó el evento. Puede ser por su formato: iba {difference}."
 
 
 def alarm() -> str:

@@ -7,6 +7,7 @@ from collections import Counter
 from collections.abc import Callable
 from dataclasses import replace
 from itertools import count
+from typing import NamedTuple
 
 from common.exchange import DEAD_LETTER_QUEUE, EXCHANGE
 from tools.trace import links, risk_list, sentences
@@ -40,6 +41,12 @@ from tools.trace.topology import Topology
 REFUSAL_S = 60  # How long the page says that the broker has refused a program.
 
 
+class FormatHint(NamedTuple):
+    text: str = ""  # Snapshot.format_hint
+    other_format: str = ""  # Snapshot.other_format
+    at: float = 0.0
+
+
 class State:
     """What the tracker knows about one vhost. It calls `on_entry` for each log entry."""
 
@@ -55,6 +62,7 @@ class State:
         self.ours = set[int]()  # Ids of the processes that the board started.
         self.slow = set[int]()  # Ids of the processes that the board slows down.
         self.refusal: Refusal | None = None  # The latest one.
+        self.format_hint: FormatHint | None = None  # About the kit's latest event.
         self.login: tuple[str, str] | None = None  # A user and password that the page may show.
         # By queue:
         self.ready = Counter[str]()  # The broker's last count, adjusted by the events since then.
@@ -86,6 +94,14 @@ class State:
 
     def has_consumer(self, queue: str, at: float) -> bool:
         return self.processes.has_consumer(queue, at) or self.unseen_consumers[queue] > 0
+
+    def suspect_format(self, copy: Copy, at: float) -> None:
+        """Note that another program has not accepted a copy, if the kit's publisher sent it."""
+        publisher = self.processes.get(copy.publisher)
+        if publisher and publisher.label == "events_publisher_levels.py":
+            was_flat = copy.subject.is_flat
+            text = sentences.format_hint(copy.holder_name, was_flat)
+            self.format_hint = FormatHint(text, "cloudevents" if was_flat else "flat", at)
 
     # ------------------------------------------------------------ steps
 
@@ -205,6 +221,9 @@ class State:
         self._snapshot_version = self._version()
         programs = tuple(map(self._with_role, self.processes.programs(at, self.ours, self.slow)))
         refusal = self._explain_refusal(at)
+        hint = self.format_hint
+        if not hint or at >= hint.at + REFUSAL_S:
+            hint = FormatHint()
         queues = self.rows.queues(self.topology, programs, self.ready, self._unacked())
         drawn_links = links.links_of(self.topology, queues, self._addressed_queues(queues, at))
         rename = self._queue_names.replace_in
@@ -223,6 +242,9 @@ class State:
             risks=risk_list.risks_of(self.processes.all(), self.topology, at, rename),
             refusal=refusal.text,
             name_taken=refusal.name_taken,
+            refusal_details=refusal.details,
+            format_hint=hint.text,
+            other_format=hint.other_format,
         )
         if snapshot != self._last_snapshot or (
             snapshot != self._previous_snapshot and self._has_untracked_messages(snapshot)

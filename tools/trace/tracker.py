@@ -7,6 +7,7 @@ from typing import Any
 
 from common.exchange import retry_delay_s
 from tools.trace import risks, sentences
+from tools.trace._control_traffic import is_control_event
 from tools.trace.copies import Copy
 from tools.trace.deliveries import Deliveries
 from tools.trace.entries import LOST, Entry
@@ -84,6 +85,8 @@ class Tracker:
         if event.connection in self._ignored_connections:
             if isinstance(event, events.Closed):
                 self._ignored_connections.discard(event.connection)
+            return
+        if is_control_event(event):
             return
         event_type = type(event)
         if event_type in self._immediate_handlers:

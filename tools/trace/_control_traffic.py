@@ -1,0 +1,23 @@
+"""Recognise the messages with which a framework's processes keep track of each other.
+
+They are meant to be dropped when nobody listens, and nothing on the wire tells them from a
+student's events except their names. The board leaves them out altogether.
+"""
+
+import re
+
+from tools.wire import events
+
+NAMES = re.compile(r"celeryev(\..+)?|.+\.pidbox")  # Celery's monitoring and remote control
+
+
+def is_control_name(queue_or_exchange: str) -> bool:
+    return bool(NAMES.fullmatch(queue_or_exchange))
+
+
+def is_control_event(event: events.WireEvent) -> bool:
+    if isinstance(event, (events.Published, events.Returned)):
+        return is_control_name(event.message.exchange)
+    if isinstance(event, (events.Consuming, events.Delivered)):
+        return is_control_name(event.queue)
+    return isinstance(event, events.TopologyChanged) and is_control_name(event.declared)
