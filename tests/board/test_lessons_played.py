@@ -52,10 +52,10 @@ PICTURES = {
     "03-01": ("cola quorum", "10 sobrevivieron"),
     "10-00": (r"Pausas entre las entregas:\s[^·]+ · [^·]+ · \d",),
     "10-01": (r"Pausas entre las entregas:\s[\d,]+ s · [\d,]+ s · [\d,]+ s",),
-    "13-01": (r"cupones_queue\s+vacía", r"cupones\s+0 procesados"),
-    "13-02": (r"cupones\s+1 procesado",),
+    "13-01": (r"cupones_queue\s+vacía", r"cupones\s+0 procesados", r"email\s+1 procesado"),
+    "13-02": (r"cupones\s+1 procesado", r"email\s+2 procesados"),
     "14-03": ("última clave: pago.tarjeta.fallido", "1 sin cola"),
-    "15-01": ("1 usuario guardado", "Bandeja de salida vacía", "1 procesado"),
+    "15-01": ("2 usuarios guardados", "Bandeja de salida vacía", "2 procesados"),
 }
 # The binding keys that must be highlighted at the end of a step, from top to bottom
 MATCHED_KEYS = {
@@ -128,18 +128,7 @@ class Reader:
             expect(diagram).to_contain_text(re.compile(pattern), use_inner_text=True)
 
     def sees_highlighted(self, keys):
-        """Check the highlighted binding keys in the order of the screen.
-
-        The document has the queues in the order in which their subscribers happened to start."""
-        highlighted = self.page.locator(".key.lit")
-
-        def shown():
-            placed = highlighted.evaluate_all(
-                "keys => keys.map(key => [key.getBoundingClientRect().top, key.textContent])"
-            )
-            return [key for _, key in sorted(placed)]
-
-        wait_until(lambda: shown() == keys, f"the keys {keys}", lambda: f"Shown: {shown()}")
+        expect(self.page.locator(".key.lit")).to_have_text(keys)
 
     def look_on_all_screens(self, name):
         for screen in reversed(SCREENS):
@@ -242,6 +231,7 @@ def test_a_lesson_is_played_to_its_end_and_can_be_read_on_every_screen(
     reader, lesson, smtp_python, tmp_path
 ):
     reader.open(lesson.name)
+    expect(reader.page.locator("#lesson-name")).to_have_text(lesson.title)
     with MailServer(smtp_python, tmp_path / "mail") as reader.mail:
         for number, step in enumerate(lesson.steps):
             reader.is_at(number)

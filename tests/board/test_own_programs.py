@@ -4,14 +4,16 @@ KIT_PICTURES=FOLDER saves a screenshot of each on three screens. --record writes
 docs/img/tablero-propio.png and docs/img/tablero-curso.png.
 """
 
+import json
 import re
 import sys
 
 import pika
 import pytest
 
+from terminal.management import ALL_PERMISSIONS
 from terminal.urls import BrokerUrl
-from tests.support import course_project
+from tests.support import course_project, handout_project
 from tests.support.board_process import Board
 from tests.support.browser import (
     EMAIL,
@@ -21,6 +23,7 @@ from tests.support.browser import (
     check_layout,
     dot,
     expect,
+    inside,
     was_shown,
     watched_layout,
 )
@@ -117,7 +120,7 @@ def test_tutorial_1_goes_through_the_default_exchange_and_the_kit_folds_away(kit
     student.start("receive", keys=1)
     for _ in range(2):
         student.run("send", "Hello World!")
-    expect(consumers(page, "consumidor 1")).to_contain_text("2 recibidos")
+    expect(box(page, "Consumidores de hello")).to_contain_text("2 recibidos")
     expect(page.locator(".publisher")).to_have_text(["publicador 12 mensajes"])
     expect(box(page, "Exchange predeterminado")).to_contain_text("última clave: hello")
     student.sees_matched("hello")
@@ -126,7 +129,7 @@ def test_tutorial_1_goes_through_the_default_exchange_and_the_kit_folds_away(kit
     page.get_by_role("button", name="3 colas del kit sin uso").click()
     page.get_by_role("button", name="Más controles").click()
     expect(page.get_by_role("button", name="Arrancar email")).to_be_visible()
-    expect(page.get_by_role("button", name="Cortar consumidor 1")).to_be_visible()
+    expect(page.get_by_role("button", name="Cortar consumidor de hello")).to_be_visible()
 
 
 def test_in_tutorial_2_two_workers_share_a_queue_and_equal_texts_are_no_duplicates(student, page):
@@ -134,7 +137,7 @@ def test_in_tutorial_2_two_workers_share_a_queue_and_equal_texts_are_no_duplicat
     student.start("worker")
     for _ in range(4):
         student.run("new_task", "Una tarea")
-    expect(page.locator(".program .totals")).to_have_text(["2 procesados"] * 2)
+    expect(page.locator(".program .totals")).to_have_text(["2 acks"] * 2)
     student.sees_matched("task_queue")
     expect(page.locator("#risk-list li")).to_have_text([re.compile("confirm_delivery")])
     student.look("tutorial-2")
@@ -184,9 +187,9 @@ def test_tutorial_5_in_node_shows_which_patterns_match(student, page, node, requ
 def test_in_tutorial_6_the_reply_is_seen_although_its_client_has_already_gone(student, page):
     student.start("rpc_server", keys=1)
     student.run("rpc_client", "12")
-    expect(consumers(page, "consumidor 2")).to_contain_text("recibió «144»")
+    expect(consumers(page, "consumidor 1")).to_contain_text("recibió «144»")
     expect(page.locator(".publisher")).to_contain_text(["también consume"] * 2)
-    expect(consumers(page, "consumidor 1")).to_contain_text("1 procesado")
+    expect(box(page, "Consumidores de rpc_queue")).to_contain_text("1 ack")
     expect(page.locator(".key.lit")).to_have_text(["cola temporal 1"])
     assert "Nadie escucha" not in student.board.step(text="144", state="queued")["why"]
     check_layout(page, "tutorial-6", PROJECTOR)
@@ -205,10 +208,10 @@ def test_an_event_of_the_courses_project_is_followed_into_the_dead_letters(cours
             if delay_ms == course_project.DELAYS_MS[-1]:
                 expect(dot(page, "en consumidor")).to_have_count(0)
                 record(request, page, "tablero-curso.png")
-            was_shown(page, f"Ana.*sin ack en consumidor 1, intento {attempt}")
+            was_shown(page, f"Ana.*sin ack en consumidor de email_queue, intento {attempt}")
         was_shown(page, "Ana.*mensaje fallido en dead_letter_queue")
         expect(page.locator(".program .totals")).to_have_text(
-            ["0 procesados4 fallos", "1 procesado2 fallos", "1 procesado", "1 procesado"]
+            ["1 ack", "0 acks4 fallos", "1 ack2 fallos", "1 ack"]
         )
         expect(page.get_by_text("recibió 1 fallido")).to_be_visible()
     expect(page.locator(".publisher")).to_have_text(["publicador 11 mensaje"])
@@ -222,8 +225,12 @@ def test_after_the_demo_one_button_lets_the_courses_project_run(kit, page):
     student = Student(kit, page, empty=False)
     student.program = [sys.executable, course_project.__file__]
     assert student.launch("consume", "email_queue").end() != 0
-    expect(page.locator("#line")).to_contain_text(re.compile("x-queue-type.*x-overflow.*--free"))
+    expect(page.locator("#line")).to_contain_text(re.compile("^Pulsa «Liberar los nombres»"))
+    details = page.get_by_text(re.compile("x-queue-type.*x-overflow.*--free en la carpeta del kit"))
+    expect(details).to_be_hidden()
     check_layout(page, "name-taken", PROJECTOR)
+    page.get_by_text("Ver los argumentos").click()
+    expect(details).to_be_visible()
     free = page.get_by_role("button", name="Liberar los nombres")
     free.click()
     # The button goes with the first queue, but the counts start again only after the last one.
@@ -231,8 +238,43 @@ def test_after_the_demo_one_button_lets_the_courses_project_run(kit, page):
     expect(free).to_be_hidden()
     student.start("consume", "email_queue")
     student.run("publish", "Ana")
-    expect(box(page, EMAIL)).to_contain_text("1 procesado")
+    expect(box(page, EMAIL)).to_contain_text("1 ack")
     expect(page.get_by_role("button", name="Arrancar email")).to_be_hidden()
+
+
+def test_the_handouts_six_consumers_reject_the_kits_format_and_one_click_mends_it(own_kit, page):
+    student = Student(own_kit, page)
+    address = BrokerUrl(student.url)
+    manage = own_kit.node.management.request
+    manage("PUT", "users/ecomarket_user", {"password": "ecomarket_password", "tags": ""})
+    manage("PUT", f"permissions/{address.vhost}/ecomarket_user", ALL_PERMISSIONS)
+    student.program = [sys.executable]
+    for file in handout_project.write(own_kit.state / "curso", address.address[1], address.vhost):
+        student.start(str(file))
+    page.get_by_role("button", name="Más controles").click()
+    page.get_by_role("button", name="Publicar").click()
+    page.get_by_role("dialog").get_by_role("button", name="Sí").click()
+    expect(page.locator("#format-hint")).to_contain_text("event_type")
+    own_kit.wait_for_depth("dead_letter_queue", 6)
+    page.get_by_role("button", name="Probar el formato del curso").click()
+    expect(page.locator(".program .totals")).to_have_text(["1 ack1 fallo"] * 6)
+    expect(page.locator("#format-hint")).to_be_hidden()
+
+    page.get_by_role("button", name="Ver JSON").click()
+    expect(page.locator("#event-body")).to_be_visible()
+    assert json.loads(page.inner_text("#event-body pre"))["event_type"] == "UsuarioCreado"
+    page.get_by_role("button", name="Cerrar").click()
+
+    page.mouse.move(0, 0)
+    with student.connect() as connection:
+        for queue in "recommendations_queue", "analytics_queue":
+            event = {"event_type": "UsuarioCreado", "nombre": "Eva"}
+            connection.channel().basic_publish("", queue, json.dumps(event))
+            expect(page.locator("#news")).to_contain_text(f"consumidor de {queue} da el ack")
+            wait_until(lambda: inside(box(page, queue), page.locator("#diagram")), "it to show")
+    tab_stops = page.locator(".consumers button").filter(visible=True)
+    tops = tab_stops.evaluate_all("all => all.map(each => each.getBoundingClientRect().top)")
+    assert len(tops) == 6 and tops == sorted(tops)
 
 
 def test_six_delays_fit_and_a_missing_dead_letter_exchange_is_a_loss(course, page):

@@ -344,7 +344,13 @@ def test_each_button_says_what_it_does_and_sends_it(page, shown):
     board = shown(log)
     page.get_by_role("button", name="Preguntar antes").click()
     for name, request in {
-        "Publicar": {"do": "publish", "level": 3, "count": 1, "nombre": "Juan"},
+        "Publicar": {
+            "do": "publish",
+            "level": 3,
+            "count": 1,
+            "nombre": "Juan",
+            "format": "cloudevents",
+        },
         "Simular fallo": {"do": "fail", "mode": "transient", "count": 1, "consumer": "all"},
         "Arrancar analytics": {"do": "start", "consumer": "analytics"},
         "Parar loyalty": {"do": "stop", "program": loyalty.id},
@@ -373,7 +379,13 @@ def test_each_event_gets_another_name_unless_a_person_has_typed_one(page, shown)
     publish.click()
     wait_until(lambda: len(board.requests) == 2, "the requests")
     assert board.requests[0]["nombres"] == ["Juan", "Ana", "Luis"]
-    assert board.requests[1] == {"do": "publish", "level": 3, "count": 3, "nombre": "Marta"}
+    assert board.requests[1] == {
+        "do": "publish",
+        "level": 3,
+        "count": 3,
+        "nombre": "Marta",
+        "format": "cloudevents",
+    }
 
 
 def test_keys_are_shown_on_request_and_can_be_switched_off(page, shown):
@@ -456,7 +468,9 @@ def test_every_button_has_a_key_of_its_own_that_rests_while_one_types(page, show
     page.keyboard.press("Escape")
     page.keyboard.press("p")
     wait_until(lambda: board.requests, "the request")
-    assert board.requests == [{"do": "publish", "level": 3, "count": 1, "nombre": "Anapx"}]
+    assert board.requests == [
+        {"do": "publish", "level": 3, "count": 1, "nombre": "Anapx", "format": "cloudevents"}
+    ]
 
 
 def test_the_keys_of_a_row_follow_it_when_the_rows_change_their_order(page, shown):

@@ -15,11 +15,11 @@ from concurrent.futures import Future
 from types import MappingProxyType
 from typing import Any
 
-from ecomarket import CONSUMERS
+from ecomarket import CONSUMERS, events
 from ecomarket._scripts import CONSUMER_SCRIPTS
 from simulate_fail_publisher import MODES
 from terminal.cli import EXIT_BAD_CONFIG, EXIT_BAD_DATA
-from terminal.config import KitError
+from terminal.config import EVENT_FORMATS, KitError
 from tools.board.log import Log
 from tools.board.scripts import STOP_TIMEOUT_S, ScriptRun, Scripts
 from tools.board.validation import (
@@ -94,6 +94,7 @@ class Actions:
         self._provide_queues = provide_queues
         self._handlers: dict[str, RequestHandler] = {
             "publish": self._publish,
+            "body": _sample_body,
             "fail": self._publish_failure,
             "replay": self._replay,
             "discard": self._discard,
@@ -142,6 +143,9 @@ class Actions:
         level = choice(request, "level", (1, 2, 3))
         count = event_count(request)
         names = user_names(request)
+        flags = (
+            [f"--format={choice(request, 'format', EVENT_FORMATS)}"] if "format" in request else []
+        )
         outcomes = Counter[str]()
         if level == 3:
             self._provide_queues(CONSUMERS.values())
@@ -155,6 +159,7 @@ class Actions:
                 f"--count={count // len(names)}",
                 f"--nombre={nombre}",
                 f"--email={email_for(nombre)}",
+                *flags,
             )
         return f"{_events(count)} con el nivel {level}: {_describe(outcomes, count)}."
 
@@ -335,6 +340,16 @@ class Actions:
 def consumer_command(request: Mapping[str, Any]) -> tuple[str, ...]:
     """Return the script and the arguments for a request, or a lesson's action, to start one."""
     return CONSUMER_SCRIPTS[request["consumer"]], "--json", *integer_flag(request, "prefetch")
+
+
+def _sample_body(request: Request) -> str:
+    """Return the body of an event such as «Publicar» sends. Nothing is published."""
+    nombre, *_ = user_names(request)
+    event_format = choice(request, "format", EVENT_FORMATS)
+    try:
+        return events.encode(events.user_created(nombre, email_for(nombre), event_format)).decode()
+    except events.InvalidUser as error:
+        raise InvalidRequest(str(error)) from None
 
 
 def email_for(nombre: str) -> str:

@@ -64,7 +64,7 @@ class Examples:
 
     def outbox(self) -> Outbox:
         """Ask the service what it has stored. If it does not answer, its last answer stands."""
-        if not self._service or self._service.is_exit_expected:  # each step has a new one
+        if not self._service or self._service.is_exit_expected:  # a new step has stopped it
             self._outbox = {"users": 0, "waiting": []}
         elif self._is_serving:
             with suppress(KitError):

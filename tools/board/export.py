@@ -22,10 +22,12 @@ POLICY = re.compile(r'(http-equiv="Content-Security-Policy" content=")[^"]*')
 ESCAPED = {"<": "\\u003c", ">": "\\u003e", "&": "\\u0026", "\u2028": "\\u2028", "\u2029": "\\u2029"}
 
 
-def index_page() -> str:
-    """Return index.html, with the list of the kit's consumers filled in."""
+def index_page(event_format: str = "") -> str:
+    """Return index.html, with the list of the kit's consumers and the chosen format filled in."""
     filled = CONSUMERS_ELEMENT.format(_embedded_json(CONSUMERS))
-    return _read_asset("index.html").replace(CONSUMERS_ELEMENT, filled)
+    option = f'<option value="{event_format}"'
+    page = _read_asset("index.html").replace(option, f"{option} selected")
+    return page.replace(CONSUMERS_ELEMENT, filled)
 
 
 def saved_page(

@@ -204,8 +204,10 @@ class Lessons:
                 if not keeps_messages:
                     self._reset_queues(settings, step.queue_type, request)
                 self._preparing = lesson.title  # not earlier, as the user may have said no
-                self._start_consumers(step)
-                self._restart_counts()
+                keeps_counts = keeps_messages and step.keeps_counts
+                self._start_consumers(step, keeps_service=keeps_counts)
+                if not keeps_counts:
+                    self._restart_counts()
             with self._player_lock:
                 self._player = StepPlayer(lesson, number, self._snapshot)
         return lesson.title
@@ -319,7 +321,7 @@ class Lessons:
         ]
         return f" Detén tú, con Ctrl-C en su terminal: {', '.join(names)}." if names else ""
 
-    def _start_consumers(self, step: LessonStep) -> None:
+    def _start_consumers(self, step: LessonStep, keeps_service: bool) -> None:
         """Stop the board's scripts that the step does not need, and start those that it lacks.
 
         A consumer that runs in a terminal is used instead if the step sets no options for it."""
@@ -329,6 +331,8 @@ class Lessons:
             if not (program.ours or program.gone)
         ]
         unneeded = self._scripts.running()
+        if keeps_service:  # Its database has the count of the users.
+            unneeded = [run for run in unneeded if run.command[0] != "users_service"]
 
         def keep(command: tuple[str, ...]) -> ScriptRun | None:
             run = next((candidate for candidate in unneeded if candidate.command == command), None)

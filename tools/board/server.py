@@ -88,6 +88,7 @@ class Server(ThreadingHTTPServer):
         self.do = do
         self.students = students
         self.lessons = lessons
+        self.event_format = ""  # the one that the page offers first
         self.token = secrets.token_urlsafe()
         super().__init__((HOST, port), Handler)
         self.hosts = {f"{name}:{self.server_port}" for name in (HOST, "localhost")}
@@ -179,7 +180,8 @@ class Handler(BaseHTTPRequestHandler):
         if name == "/":  # the URL lacks the slash after the token
             self._send(HTTPStatus.PERMANENT_REDIRECT, b"", Location=f"/{self.server.token}/")
         elif name in ("", "index.html"):
-            self._send(HTTPStatus.OK, index_page().encode(), CONTENT_TYPES[".html"])
+            page = index_page(self.server.event_format)
+            self._send(HTTPStatus.OK, page.encode(), CONTENT_TYPES[".html"])
         elif name == "log":
             self._send_log()
         elif name == "class":

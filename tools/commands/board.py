@@ -76,6 +76,7 @@ def serve(port: int | None, board: Board) -> Server:
                 " quita la opción y el tablero busca uno libre."
             ) from None
         server = bind(0)
+    server.event_format = config.load().event_format
     threading.Thread(target=server.serve_forever, args=[POLL_S], daemon=True).start()
     return server
 

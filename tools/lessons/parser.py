@@ -46,6 +46,7 @@ STEP_KEYS = {
     "suscriptores",
     "colas",
     "empieza",
+    "contadores",
     "contexto",
     "pregunta",
     "opciones",
@@ -103,6 +104,7 @@ class LessonStep:
     starts_empty: bool = False  # it does not keep the messages that the previous step left
     flowchart: list[Row] = field(default_factory=list)  # only in a step without tasks
     subscribers: list[actions.Action] = field(default_factory=list)  # started with `consumers`
+    keeps_counts: bool = False  # the page goes on counting from the previous step
 
     @cached_property
     def queues(self) -> list[str]:
@@ -291,6 +293,7 @@ def _parse_step(
         choices=_parse_choices(values["opciones"]),
         code=_parse_code(values["código"], sources),
         starts_empty=bool(_one_of(values["empieza"], "de cero")),
+        keeps_counts=bool(_one_of(values["contadores"], "siguen")),
         flowchart=_parse_flowchart(values["esquema"]),
     )
 

@@ -59,6 +59,7 @@ class StepStatus(TaskStatus):
     """The state of a step, as the page receives it (tools/board/page/lesson.js)."""
 
     lesson: str
+    lesson_title: str
     step: int
     steps: int
     title: str
@@ -199,6 +200,7 @@ class StepPlayer:
         task = self.task
         status: StepStatus = {
             "lesson": self.lesson.name,
+            "lesson_title": self.lesson.title,
             "step": self.number,
             "steps": len(self.lesson.steps),
             "title": step.title,

@@ -7,7 +7,7 @@ import {Code} from "./code.js";
 import {listenToLog, send} from "./connection.js";
 import {Diagram} from "./diagram.js";
 import {showModal} from "./dialog.js";
-import {byId, make} from "./dom.js";
+import {byId, make, setText} from "./dom.js";
 import {Dots} from "./dots.js";
 import {Flowchart} from "./flowchart.js";
 import {listenToKeys} from "./keys.js";
@@ -48,7 +48,7 @@ export const dots = new Dots(byId("dots"), places, time, onStepShown);
 const code = saved ? null : new Code(byId("code"));
 const flowchart = saved ? null : new Flowchart(byId("flowchart"));
 const line = new Line(byId("line"));
-export const news = new News(byId("news"));
+export const news = new News(byId("news"), (step) => diagram.reveal(step && work.queueOf(step)));
 const prediction = new Prediction(byId("prediction"), log);
 const life = new Life(byId("life"), log, {
   onClose: () => choose(null), onMoment: (n) => time.goTo(n, "jump")});
@@ -129,6 +129,8 @@ function showScene(picture) {
   dots.showScene(picture);
   line.say("notice", picture.scene.notice);
   line.say("refusal", picture.scene.refusal);
+  byId("refusal-details").hidden = !picture.scene.refusalDetails;
+  setText(byId("refusal-details").lastChild, picture.scene.refusalDetails);
   news.showBeginning(beginningOf(picture.scene));
   news.showState(picture.scene.busy ? ratesIn(picture.scene)
     : BROKER_NEWS[picture.scene.broker] ?? "");

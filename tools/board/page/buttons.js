@@ -3,16 +3,18 @@
 import {
   BROKER_ACTIONS, CONSUMER_ACTIONS, CONSUMER_KEYS, DEAD_LETTER_ACTIONS, MODES,
 } from "./actions.js";
+import {send} from "./connection.js";
 import {byId, make, setText} from "./dom.js";
 import {EMPTY_SCENE} from "./entries.js";
 import {keyCap} from "./keys.js";
-import {consumerOf, isKitDeadLetterQueue, KIT_CONSUMERS, queueOf} from "./kit.js";
+import {consumerOf, isExampleBlocked, isKitDeadLetterQueue, KIT_CONSUMERS, queueOf} from "./kit.js";
 
 // After each event, the page suggests the next of these names.
 const SUGGESTED_NAMES = ["Juan", "Ana", "Luis", "Eva", "Raúl", "Inés", "Omar", "Sara", "Hugo", "Lía",
   "Iván", "Rosa"];
 const MAX_NAMES = 10; // as in validation.py
 const DOUBLE_CLICK_MS = 500; // both clicks must send the same name
+const LAST_IN_ROW = [2, 4]; // the positions of «Matar» and «Cortar» in CONSUMER_ACTIONS
 const DESTRUCTIVE = new Set(["kill", "cut", "discard"]);
 
 class ActionButton {
@@ -60,6 +62,8 @@ export class Buttons {
     onSubmit(byId("publish"), (name) => this._publish(name));
     onSubmit(byId("fail"), (name) => this._fail(name));
     byId("free-names").onclick = () => run({do: "free"}, "Liberar los nombres");
+    byId("show-body").append(keyCap(byId("show-body").dataset.key));
+    byId("show-body").onclick = () => showBody(explain);
   }
 
   // Do what a lesson asks for, as its own button would. Resolves when the board has answered.
@@ -90,9 +94,9 @@ export class Buttons {
   }
 
   async _publish(name) {
-    const {nombre, level, count} = byId("publish");
+    const {nombre, level, count, format} = byId("publish");
     const order = {do: "publish", level: Number(level.value), count: Number(count.value),
-      nombre: nombre.value};
+      nombre: nombre.value, format: format.value};
     const first = this._suggested;
     const isSuggested = order.nombre === suggestedName(first);
     if (isSuggested && order.count > 1 && order.count <= MAX_NAMES) {
@@ -138,7 +142,12 @@ export class Buttons {
 
   // Without a scene: in rows that are drawn anew.
   show(scene = this._scene) {
+    if (isExampleBlocked(scene.queues) !== isExampleBlocked(this._scene.queues)) {
+      // Level 3 declares the kit's queues, and cannot while another program has their names.
+      byId("publish").level.value = isExampleBlocked(scene.queues) ? "2" : "3";
+    }
     this._scene = scene;
+    this._showFormatHint(scene);
     byId("free-names").hidden = !scene.isNameTaken;
     for (const act of [...BROKER_ACTIONS, ...DEAD_LETTER_ACTIONS]) {
       act.button.update(act.now(scene));
@@ -147,6 +156,14 @@ export class Buttons {
     const keys = new Map(rows.map(({name}, index) => [name, CONSUMER_KEYS[index] ?? ""]));
     this._removeMovedRows(keys);
     rows.forEach((queue) => this._showRow(queue, keys.get(queue.name)));
+  }
+
+  _showFormatHint({formatHint, otherFormat}) {
+    const [button, sentence] = byId("format-hint").children;
+    byId("format-hint").hidden = button.hidden = !formatHint;
+    setText(sentence, formatHint);
+    setText(button.firstChild, `Probar el formato del ${otherFormat === "flat" ? "curso" : "kit"}`);
+    button.onclick = () => this.perform({do: "publish", format: otherFormat, count: 1}, "Publicar");
   }
 
   // The keys belong to a position in the diagram, so a row that has moved needs new buttons.
@@ -171,6 +188,7 @@ export class Buttons {
       parent.append(acts);
       row = CONSUMER_ACTIONS.map((_, index) => new ActionButton(
         acts, consumer, keys[index] ?? "", this._press));
+      acts.append(...LAST_IN_ROW.map((index) => row[index].element));
       this._rows.set(queue.name, row);
     }
     const program = this._programOf(queue.name);
@@ -202,6 +220,18 @@ export class Buttons {
         };
       }
     }
+  }
+}
+
+async function showBody(explain) {
+  const {nombre, format} = byId("publish");
+  const answer = await send({do: "body", nombre: nombre.value, format: format.value});
+  if (answer?.ok) {
+    setText(byId("event-body").querySelector("pre"),
+      JSON.stringify(JSON.parse(answer.sentence), null, 2));
+    byId("event-body").showModal();
+  } else if (answer) {
+    explain(answer.sentence);
   }
 }
 

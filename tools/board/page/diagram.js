@@ -20,6 +20,7 @@ const DENSITIES = ["roomy", "dense", "densest"]; // see topology.css
 const MIN_ONE_LINE_WIDTH = 13.5; // rem, of a consumer in the densest form
 const MANY_ROWS = 6; // from this many on, the list of risks leaves more room to the diagram
 const MAX_ROOMY_ROWS = 3; // the kit's own diagram, with so few rows, is never made denser
+const USER_SCROLL_MS = 5000; // for this long, the diagram stays where the user has put it
 
 export class Diagram {
   // onMoved() is called when any box has moved, appeared or gone.
@@ -35,6 +36,12 @@ export class Diagram {
     this._hidden = []; // the names of those queues, while they are folded away
     this._drawnBoxes = this._drawnArrows = this._fitted = "";
     this._frame = 0;
+    this._narrated = null; // the name of the queue that the news is about
+    this._height = 0;
+    this._touchedAt = -Infinity;
+    for (const type of ["wheel", "pointerdown", "focusin"]) {
+      element.addEventListener(type, () => (this._touchedAt = performance.now()), {passive: true});
+    }
     this._scene = this._received = EMPTY_SCENE;
     byId("kit-queues").addEventListener("click", () => {
       this._unfolds = !this._unfolds;
@@ -85,6 +92,20 @@ export class Diagram {
     return this._hidden.includes(queue);
   }
 
+  // Scroll this queue into view, unless that would move a button from under the pointer.
+  reveal(queue) {
+    this._narrated = queue;
+    const box = this._rows.get(queue)?.queue;
+    const isInUse = performance.now() < this._touchedAt + USER_SCROLL_MS
+      || this._element.querySelector("button:hover");
+    if (box && !box.hidden && !isInUse) {
+      const {top, bottom} = box.getBoundingClientRect();
+      const view = this._element.getBoundingClientRect();
+      this._element.scrollTop += Math.min(
+        Math.floor(top - view.top), Math.max(0, Math.ceil(bottom - view.bottom)));
+    }
+  }
+
   // Update once for all changes of a frame.
   updateSoon() {
     this._frame ||= requestAnimationFrame(() => {
@@ -111,6 +132,10 @@ export class Diagram {
     if (hasMoved) {
       this._onMoved();
     }
+    if (hasMoved || this._element.clientHeight !== this._height) {
+      this._height = this._element.clientHeight;
+      this.reveal(this._narrated);
+    }
   }
 
   _showFolding({folded, hidesKit}) {
@@ -128,11 +153,14 @@ export class Diagram {
   _placeBoxes({groups, rest, links, isSimple}) {
     const heights = [];
     const unplaced = new Set(this._rows.values());
+    let previous = null;
     const placeQueue = (queue) => {
       const row = this._rows.get(queue.name);
       const places = placesOf(queue);
       unplaced.delete(row);
       row.place(FIRST_ROW + heights.length);
+      row.follow(previous);
+      previous = row;
       row.showWork(this._work, queue, this._scene);
       row.showLinks(links.filter(({source, target}) => places.includes(source)
         || places.includes(target)), this._scene, this._work);

@@ -59,7 +59,8 @@ function readScene(raw) {
     links: readLinks(links),
     labels: new Map(queues.filter(({label}) => label).map(({name, label}) => [name, label])),
     risks: list(raw.risks).filter(Boolean).map(readRisk), refusal: text(raw.refusal),
-    isNameTaken: raw.name_taken === true,
+    isNameTaken: raw.name_taken === true, refusalDetails: text(raw.refusal_details),
+    formatHint: text(raw.format_hint), otherFormat: text(raw.other_format),
   };
 }
 

@@ -173,6 +173,7 @@ export class LessonPanel {
     const say = (name, words) => setTextWithCode(byId(`lesson-${name}`), words);
     this._showProgress(step, steps);
     say("number", `Paso ${step + 1} de ${steps}`);
+    say("name", playing.lesson_title);
     say("title", title);
     say("context", task === this._firstTask && !(done && question) && !detour ? context : "");
     say("question", question);

@@ -15,7 +15,9 @@ const MIN_SHOWN_MS = 700; // for a sentence, unless a weightier one comes
 const FOLLOW_MS = 1500; // until the same message may go on
 
 export class News {
-  constructor(element) {
+  // onShown(step) is called when the sentence changes.
+  constructor(element, onShown) {
+    this._onShown = onShown;
     this._element = element;
     this._beginning = "";
     this._step = null; // the one that is told
@@ -71,6 +73,7 @@ export class News {
     this._weight = weight;
     this._since = performance.now();
     this._draw();
+    this._onShown(step);
   }
 
   // What is said before the first message.

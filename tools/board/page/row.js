@@ -70,6 +70,15 @@ export class Row {
     }
   }
 
+  // The Tab key follows the document, so the document has the rows in the order of the screen.
+  follow(previous) {
+    if (previous?.consumers.compareDocumentPosition(this.queue) === Node.DOCUMENT_POSITION_PRECEDING) {
+      const focused = document.activeElement; // an element that moves loses the focus
+      previous.consumers.after(this._bindings, this.queue, this.consumers);
+      focused.focus({preventScroll: true});
+    }
+  }
+
   // links: those that lead to this queue or away from it.
   showLinks(links, scene, work) {
     const incoming = links.filter(({target}) => target.startsWith("queue:"));
@@ -173,12 +182,14 @@ export class Row {
 
 // A click on a readable name shows the one that the broker has generated, and another one hides it.
 function queueTitle({name, label}) {
-  const title = make("h3", "", label ? "" : name);
+  const title = make("h3");
   title.title = name;
   if (label) {
     const button = make("button", "label", label);
     button.onclick = () => setText(button, button.textContent === label ? name : label);
     title.append(button);
+  } else {
+    title.append(...scriptName(name).childNodes);
   }
   return title;
 }
@@ -196,10 +207,12 @@ function programBox(program, isOneOfSeveral) {
     program: program.id, tally: `program:${program.id}`, one: "sin ack", many: "sin ack"});
   const head = make("h3");
   head.title = program.language;
-  head.append(scriptName(program.name));
+  // The box stands beside its queue, and need not repeat the name of that queue.
+  const name = program.name.replace(`consumidor de ${program.queue}`, "consumidor");
+  head.append(scriptName(name));
   if (isOneOfSeveral) { // the button takes the name's place while the consumer's buttons are shown
     head.prepend(make("button", "extra"));
-    head.firstChild.append(scriptName(program.name));
+    head.firstChild.append(scriptName(name));
   }
   if (program.gone || program.slow) {
     head.append(make("small", "", program.gone ? `✕ ${program.gone}` : "frenado"));
@@ -225,7 +238,9 @@ function doneBox() {
 
 function showDone(box, work, queue, points) {
   const {done, received, duplicates, failed} = work.at(box.dataset.tally);
-  const processed = `${work.isPartial ? "al menos " : ""}${plural(done, "procesado", "procesados")}`;
+  // Only the kit's own consumers are known to have done the work when they ack.
+  const words = work.isForeign(box.dataset.tally) ? ["ack", "acks"] : ["procesado", "procesados"];
+  const processed = `${work.isPartial ? "al menos " : ""}${plural(done, ...words)}`;
   const totals = [
     [done ? "done" : "", (done || (box.matches(".program") && !received)) && processed],
     ["done", received && plural(received, "recibido", "recibidos")], // without acks

@@ -103,7 +103,7 @@ export class Work {
     const places = place.startsWith("program:") ? [place, `by:${this.queueOf({place})}`] : [place];
     for (const tally of places.map((each) => this._tally(each))) {
       tally[kind] += 1;
-      tally.last = {step, kind};
+      tally.last = {step, kind, program: place};
     }
   }
 
@@ -161,6 +161,11 @@ export class Work {
     }
     tally.deliveries = {last: step, returns: tally.again,
       pauses: isSame ? [...pauses, step.at - last.at].slice(-MAX_PAUSES) : []};
+  }
+
+  // place: that of a program, or "by:QUEUE", for which the consumer that answered last counts.
+  isForeign(place) {
+    return this._foreign.has((this.at(place).last?.program ?? place).replace("program:", ""));
   }
 
   // Return the queue that a step is about; "" at the exchange.
