@@ -30,3 +30,9 @@ export function sentence(text, name) {
   });
   return paragraph;
 }
+
+// Return the nodes of a name that may be broken after an underscore.
+export function breakable(name) {
+  return name.split(/(?<=_)/).flatMap(
+    (part, index) => (index ? [document.createElement("wbr"), part] : [part]));
+}

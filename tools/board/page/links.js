@@ -1,6 +1,6 @@
 // The keys of the bindings. Those that the latest message has matched are highlighted.
 
-import {make} from "./dom.js";
+import {breakable, make} from "./dom.js";
 
 const MAX_KEYS = 4; // on one arrow; a key that matches is always shown
 
@@ -8,8 +8,11 @@ const MAX_KEYS = 4; // on one arrow; a key that matches is always shown
 export function keyLabels(links, scene, work) {
   const keyed = links.filter(({key}) => key);
   const shown = keyed.filter((link, index) => index < MAX_KEYS || work.isLit(link));
-  const labels = shown.map((link) => make(
-    "bdi", work.isLit(link) ? "key lit" : "key", scene.labels.get(link.key) ?? link.key));
+  const labels = shown.map((link) => {
+    const label = make("bdi", work.isLit(link) ? "key lit" : "key");
+    label.append(...breakable(scene.labels.get(link.key) ?? link.key));
+    return label;
+  });
   if (shown.length < keyed.length) {
     labels.push(make("span", "key", `+${keyed.length - shown.length}`));
   }

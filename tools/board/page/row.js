@@ -1,6 +1,6 @@
 // A row of the diagram: a queue with its bindings and its retry queues, and its consumers.
 
-import {make, setText} from "./dom.js";
+import {breakable, make, setText} from "./dom.js";
 import {duration, plural} from "./format.js";
 import {consumerOf, isKitDeadLetterQueue} from "./kit.js";
 import {bindingElements} from "./links.js";
@@ -189,7 +189,7 @@ function queueTitle({name, label}) {
     button.onclick = () => setText(button, button.textContent === label ? name : label);
     title.append(button);
   } else {
-    title.append(...scriptName(name).childNodes);
+    title.append(...breakable(name));
   }
   return title;
 }
@@ -261,14 +261,8 @@ export function slots(place) {
   return element;
 }
 
-// A long name may be broken after an underscore.
 export function scriptName(name) {
   const shown = make("bdi", "script");
-  name.split("_").forEach((part, index) => {
-    if (index) {
-      shown.append("_", document.createElement("wbr"));
-    }
-    shown.append(part);
-  });
+  shown.append(...breakable(name));
   return shown;
 }
