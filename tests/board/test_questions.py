@@ -331,6 +331,7 @@ def test_every_question_of_the_page_is_in_the_table():
         for call in re.findall(r"(?<!function )\b(showModal|confirm|prompt)\(", text)
     ) == [
         ("board.js", "showModal"),  # what the board asks
+        ("buttons.js", "showModal"),  # It shows the body of an event, and asks nothing.
         ("dialog.js", "showModal"),
         ("prediction.js", "showModal"),
         ("welcome.js", "showModal"),  # a menu, whose buttons are asked about like all others

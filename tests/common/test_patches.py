@@ -202,7 +202,7 @@ def test_the_check_of_the_queues_closes_its_channel_without_waiting_for_pika(kit
 
     def close_late(channel, timeout):
         may_close.wait(WAIT_S)
-        close(channel, timeout)
+        close(channel, timeout=timeout)
         closed.append(channel)
 
     kit.declare()
