@@ -48,6 +48,7 @@ CONTROLS = """() => [...(document.querySelector("dialog[open]") ?? document)
 LAST_BUTTONS = ("Continuar", "Terminar la lección")
 # What the diagram must say at the end of a step, by the numbers of the lesson and of the step
 PICTURES = {
+    "00-04": ("8 fallos", "1 reenviado", r"loyalty\s+1 procesado"),
     "03-00": ("cola clásica", "5 perdidos"),
     "03-01": ("cola quorum", "10 sobrevivieron"),
     "10-00": (r"Pausas entre las entregas:\s[^·]+ · [^·]+ · \d",),
