@@ -5,7 +5,7 @@ Rules are functions of the history. `grade` and `build` differ only in their sce
 
                   `kit.py grade`   `kit.py build`
     start here    grading.py       stage_grading.py
-    scenarios     challenges.py    stages.py
+    scenarios     challenges.py    stages.py, or _course_stages.py
     rules         rules.py         stage_rules.py
     hints         rules.py         hints.py, with the solution in reference.py
 
@@ -23,6 +23,7 @@ The harness:
 
 Before and after a run:
     submission.py, address.py  how to run a file, or why it cannot be run
+    _modules.py                the modules that a Python program imports from its folder
     skeleton.py, progress.py   the file that a student starts from, and how far it has come
     batch.py, table.py         a folder of submissions, and its CSV file
     results.py, display.py     the results, their JSON, and how they are printed

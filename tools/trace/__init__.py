@@ -10,6 +10,7 @@ tracker.py      Tracker, the entry point: passes each event to one of the next f
     republishing.py recognises a retry, a dead letter or a replay, and finds its original
   deliveries.py   deliveries and acknowledgements
   inference.py    what the broker does by itself, inferred from its message counts
+_control_traffic.py  what the tracker leaves out: a framework's own monitoring
 state.py        the current state, which those modules change; emits the log entries
 process.py      one client process: its name, its queues and its exchanges
 copies.py       the copies, indexed by message, queue and delivery
