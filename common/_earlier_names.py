@@ -319,6 +319,8 @@ def _package_attribute(todays_attribute: Callable[[str], Any], name: str) -> Any
 
 def retired_name(module_name: str, name: str) -> str:
     """Return a name as the program wrote it if a release had it, and otherwise ""."""
+    if f"{module_name}.{name}" in GONE:
+        return f"{module_name}.{name}"
     for earlier, names in RETIRED.items():
         is_this_module = module_name in (earlier, _TODAYS_NAME.get(earlier))
         if is_this_module and earlier in sys.modules and name in names.split():

@@ -18,7 +18,10 @@ LEFT_OUT = {
     f"{INVALID}_and_exits_with_78['RETRY_DELAYS'-'5;30']": "That spelling is accepted now.",
     f"{INVALID}_and_exits_with_78['QUEUE_TYPE'-'Quorum']": "That spelling is accepted now.",
     f"{PATCHES}test_patches_use_no_more_private_names": "It lists private names.",
-    f"{PATCHES}test_the_check_of_the_queues_closes": "Its stand-in for close() has no timeout.",
+    f"{PATCHES}test_the_check_of_the_queues_closes": "It passes the timeout as a reply code.",
+    "tests/scripts/test_official_broker.py::test_a_queue_of_the_first_tutorial_is_refused": (
+        "The private node permits that queue now. Today's test uses a stock node."
+    ),
 }
 
 
