@@ -57,6 +57,7 @@ def test_after_one_edit_build_and_grade_say_what_passed_and_what_was_not_checked
     [
         (2, "not durable", "QUEUE, durable=True", "QUEUE, exclusive=True"),
         (3, "not accepted", '"UsuarioCreado"', '"UserCreated"'),
+        (3, "not accepted", ACK, f'channel.basic_publish("", "no_such_queue", body); {ACK}'),
         (3, "no ack", ACK, "pass"),
         (3, "auto ack", "QUEUE, on_event", "QUEUE, print, auto_ack=True"),
         (5, "lost", PREFETCH, "channel.queue_purge(QUEUE)"),
@@ -90,3 +91,15 @@ def test_a_program_for_the_judge_keeps_its_stages_wherever_it_writes_its_effects
     assert submission.is_of_course(consumer)
     consumer.with_name("settings.py").write_text("from lib import effects")
     assert not submission.is_of_course(consumer)
+
+
+def test_a_default_address_in_a_module_does_not_stop_a_program_that_reads_the_variable(consumer):
+    settings = 'import os\nURL = os.environ.get("rabbitmq_url".upper(), "amqp://localhost")\n'
+    consumer.with_name("settings.py").write_text(settings)
+    assert submission.why_cannot_run(consumer) == ""
+
+
+def test_a_new_event_that_nobody_listens_to_is_no_retry(kit, consumer):
+    announce = f'channel.basic_publish("amq.fanout", "", event["event_id"]); {ACK}'
+    result = stage_of_variant(kit, consumer, 3, ACK, announce)
+    assert not (result.failure or result.unchecked)

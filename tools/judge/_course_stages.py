@@ -10,7 +10,7 @@ from ecomarket import events
 from tools.judge import stage_rules as rules
 from tools.judge import stages
 from tools.judge.hints import violation
-from tools.judge.history import Event
+from tools.judge.history import JUDGE_CONNECTION, Event
 from tools.judge.stages import (
     MAX_DELAY_S,
     MAX_UNSEEN_DELAY_S,
@@ -20,6 +20,7 @@ from tools.judge.stages import (
     Stage,
     StageFailed,
 )
+from tools.wire.events import Published
 
 MAX_OFFERS = 15  # Some consumers of the course fail at random, on purpose.
 
@@ -53,8 +54,14 @@ def accepts_an_event(scenario: Scenario) -> None:
 
 
 def _was_retried(scenario: Scenario, event: Event) -> bool:
-    """Return whether the program has sent the event to one of its own queues."""
-    return any(copy.queues for copy in scenario.history.copies.get(event.id, []))
+    """Return whether the program has published the event again, even to a missing queue."""
+    if any(copy.queues for copy in scenario.history.copies.get(event.id, [])):
+        return True
+    return any(
+        sent.message.body == event.body
+        for sent in scenario.harness.recording.events
+        if isinstance(sent, Published) and sent.connection != JUDGE_CONNECTION
+    )
 
 
 def needs_effects(_: Scenario) -> None:

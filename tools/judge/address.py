@@ -22,6 +22,8 @@ def why_hard_coded(file: Path) -> str:
     if any(VARIABLE in module.text for module in modules):
         return ""
     for module in modules:
+        if module.file != file and VARIABLE.lower() in module.text:
+            continue  # A library for settings may fill such a field from the variable.
         expressions = (node for node in ast.walk(module.tree) if isinstance(node, ast.expr))
         if lines := [node.lineno for node in expressions if _is_address(node)]:
             where = "" if module.file == file else f" de {module.file.relative_to(file.parent)}"
