@@ -1,6 +1,5 @@
 """The time of an event: RFC 3339, in whatever zone its publisher wrote."""
 
-import calendar
 from datetime import datetime, timedelta, timezone
 
 from common.retry import now
@@ -25,26 +24,20 @@ def of_timestamp(timestamp: object) -> str:
 
 
 def clock_seconds(time: str) -> int:
-    """Return the date and time as they are written, without their zone, in seconds since 1970.
-
-    The 31st of February counts as a day in March, and a leap second as the next second."""
+    """Return the date and time as they are written, without their zone, in seconds since 1970."""
     seconds = int(time[17:19]) if time[16] == ":" else 0
-    return calendar.timegm(
-        (
-            int(time[:4]),
-            int(time[5:7]),
-            int(time[8:10]),
-            int(time[11:13]),
-            int(time[14:16]),
-            seconds,
-        )
-    )
+    return int(_minute_of(time).replace(tzinfo=timezone.utc).timestamp()) + seconds
 
 
 def utc_day(time: str) -> str:
     """Return the date in UTC. For `2026-01-31T23:30:00-05:00`, that is 2026-02-01."""
-    if time[-1] in "zZ":
-        return time[:10]
-    offset = timedelta(hours=int(time[-5:-3]), minutes=int(time[-2:]))
-    local_time = _EPOCH + timedelta(seconds=clock_seconds(time))
-    return (local_time + offset if time[-6] == "-" else local_time - offset).date().isoformat()
+    return _minute_of(time).astimezone(timezone.utc).date().isoformat()
+
+
+def _minute_of(time: str) -> datetime:
+    """Parse a time without its seconds, because datetime knows no leap second.
+
+    An event is not refused for a day that its month lacks: February 31 counts as a day in March."""
+    zone = "+00:00" if time[-1] in "zZ" else time[-6:]
+    first_of_month = datetime.fromisoformat(f"{time[:7]}-01T{time[11:16]}{zone}")
+    return first_of_month + timedelta(days=int(time[8:10]) - 1)
