@@ -30,6 +30,7 @@ from benchmarks.rig import (
     wait_until,
 )
 from ecomarket import CONSUMERS
+from ecomarket._sqlite_uri import sqlite_uri
 from terminal.urls import BrokerUrl
 from tools.brokers.node import Node
 from tools.brokers.probes import answers_amqp
@@ -272,7 +273,7 @@ def accounts(folder: Path) -> tuple[int, int]:
     """Return the number of accounts, and how many times one was opened."""
     with (
         suppress(sqlite3.OperationalError),
-        closing(sqlite3.connect(f"{(folder / 'loyalty.db').as_uri()}?mode=ro", uri=True)) as db,
+        closing(sqlite3.connect(sqlite_uri(folder / "loyalty.db", "mode=ro"), uri=True)) as db,
     ):
         return db.execute(
             "SELECT count(*), coalesce(sum(points), 0) / 100 FROM accounts"

@@ -21,6 +21,8 @@ import uuid
 from contextlib import closing, suppress
 from pathlib import Path
 
+from ecomarket._sqlite_uri import sqlite_uri
+
 _NO_MARK = "none"  # stands for the mark of a file that has none
 
 
@@ -189,7 +191,7 @@ class WalFile:
             return _NO_MARK if has_no_mark else None
 
     def _connect(self, options: str) -> sqlite3.Connection:
-        return sqlite3.connect(f"{self._path.as_uri()}?{options}", uri=True)
+        return sqlite3.connect(sqlite_uri(self._path, options), uri=True)
 
 
 def _select_mark(db: sqlite3.Connection) -> str:

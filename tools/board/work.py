@@ -11,6 +11,7 @@ from typing import TypedDict
 from terminal import console
 from ecomarket import CONSUMERS
 from ecomarket._scripts import CONSUMER_SCRIPTS
+from ecomarket._sqlite_uri import sqlite_uri
 from tools.board.validation import MAX_EVENTS
 
 QUEUES = {script: CONSUMERS[consumer] for consumer, script in CONSUMER_SCRIPTS.items()}
@@ -75,7 +76,7 @@ class Work:
             return 0
         try:
             # mode=ro would leave a -shm file behind.
-            with closing(sqlite3.connect(f"{self._accounts.as_uri()}?mode=rw", uri=True)) as db:
+            with closing(sqlite3.connect(sqlite_uri(self._accounts, "mode=rw"), uri=True)) as db:
                 return int(db.execute("SELECT total(points) FROM accounts").fetchone()[0])
         except sqlite3.Error:
             return None

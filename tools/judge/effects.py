@@ -10,6 +10,7 @@ from contextlib import closing, suppress
 from pathlib import Path
 from typing import Protocol
 
+from ecomarket._sqlite_uri import sqlite_uri
 from tools.judge.history import Event
 from tools.system.wait import wait_until
 
@@ -82,7 +83,7 @@ class Accounts:
         versions: set[int] = set()  # the one at the start, and one more for each commit
         with (
             suppress(sqlite3.Error),
-            closing(sqlite3.connect(f"{self._path.as_uri()}?mode=ro", uri=True, timeout=0)) as db,
+            closing(sqlite3.connect(sqlite_uri(self._path, "mode=ro"), uri=True, timeout=0)) as db,
         ):
 
             def has_committed() -> bool:
@@ -160,7 +161,9 @@ def _read_accounts(path: Path, mode: str) -> dict[str, int] | None:
     if not path.is_file():
         return {}
     try:
-        with closing(sqlite3.connect(f"{path.as_uri()}?mode={mode}", uri=True, timeout=0.2)) as db:
+        with closing(
+            sqlite3.connect(sqlite_uri(path, f"mode={mode}"), uri=True, timeout=0.2)
+        ) as db:
             rows = db.execute("SELECT user_id, points FROM accounts").fetchall()
     except sqlite3.Error:
         return None
