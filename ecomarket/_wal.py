@@ -13,6 +13,9 @@ This module adds that check with a *mark*, a random text that changes at each ch
 
 A backup has an older mark, or none. So if users.db-mark does not list the mark of users.db, then
 users.db has been replaced, and the log belongs to the earlier file.
+
+SQLite's rollback journal would not make this needless. The journal of a killed service corrupts a
+restored backup in the same way, and any program that is reading the file would block the sign-ups.
 """
 
 import os
