@@ -13,73 +13,39 @@
 common/; si tiene su propia cola de mensajes fallidos, nómbrala con --queue.
 """
 
-import itertools
-import os
-from collections import Counter
-from contextlib import suppress
 from dataclasses import replace
-from functools import partial
-from pathlib import Path
 
-from terminal import cli, console
-from common import ACK, TIMEOUT
-from ecomarket.simulation import selector_of
-from terminal.class_vhost import refuse_in_class
-from terminal.config import KitError
-from terminal.views import export as exported
-from terminal.views import looking
-from terminal.views._agreement import only_agreed
-from terminal.views.dead_letters import HEADING
-from terminal.views.live import keep_looking
-from terminal.views.names import check_names
-from terminal.views.outcomes import Outcomes, came_later
-from terminal.views.watching import Watcher
+from terminal import cli
+from dead_letter_admin import checks, discarding, reports, safe_reading
+from dead_letter_admin.outcomes import Outcomes
+from dead_letter_admin.replaying import Replay
 
-WINDOW = 1000  # at most so many copies wait for their confirm
-ANSWERS = {ACK: "replayed", TIMEOUT: "unconfirmed"}  # else "refused"
+WINDOW = 1000  # At most this many copies wait for their confirm.
 
 
 def replay(dead_letters, options):
-    """Publish each to its source queue; after the confirm, ack the original."""
-    edited = exported.read(Path(options.file)) if options.file else None
-    outcomes, hopeless = Outcomes(), Counter[str]()
+    """Send each dead letter back to the queue in which it failed."""
+    job = Replay(options, why_not)
 
     def settle(most_unanswered):
-        """2. The broker confirms a copy. 3. Only then, ack its original."""
+        """3. The broker confirms a copy. 4. Only then, ack its original."""
         for found, answer in dead_letters.ack_confirmed(most_unanswered):
-            outcomes.add(found, ANSWERS.get(answer, "refused"))
+            job.show(found, answer)
 
     dead_letters.on_idle = lambda: settle(0)
     try:
-        for found in chosen(dead_letters, options, edited):
-            body = found.body
-            if edited is not None:
-                body = edited.pop(exported.key_of(found))
-            outcome = why_not(found, options)
-            selector = selector_of(found.error_type, found.error_message)
-            if selector and outcome in (None, "would_replay"):
-                hopeless[selector] += 1  # simulated, so it will fail again
-            if outcome:
-                outcomes.add(found, outcome)
-                continue
-            dead_letters.publish_copy(found, body)  # 1. to its queue alone
+        for found, body in job.choose(dead_letters):  # 1. Receive it, unacked.
+            dead_letters.publish_copy(found, body)  # 2. Copy it to its queue.
             settle(0 if options.rate else WINDOW - 1)
         settle(0)
-    finally:  # after Ctrl-C or a full disk, the copies sent get their acks
+    finally:  # Even after Ctrl-C, ack the originals of the confirmed copies.
         for found, answer in dead_letters.ack_confirmed():
-            with suppress(console.OutputError):
-                outcomes.add(found, ANSWERS.get(answer, "refused"))
-    for key in edited or ():  # what is left in it was not found
-        outcomes.add(key, "gone")
-    code = outcomes.close(dead_letters.later)
-    for selector, count in hopeless.items():
-        console.print_line(
-            f"Fallan siempre, y volverán aquí: {count}. Bórralos con"
-            f" --discard --error {selector}, o reenvía uno con --id.", "warn")
-    return code
+            job.show_if_possible(found, answer)
+    return job.close(dead_letters.later)
 
 
 def why_not(found, options):
+    """Return why a dead letter stays in the queue, or None to replay it."""
     if not found.source_queue:
         return "unknown_queue"
     if found.replays >= options.max_replays and not options.force:
@@ -88,106 +54,35 @@ def why_not(found, options):
 
 
 def discard(dead_letters, options, asked=None):
-    """Ack without a copy; only what the question was about."""
-    def keep(dead_letter):
-        if not options.limit:  # with it, others were there before too
-            dead_letters.later += 1  # after the question
-
+    """An ack without a copy deletes the message for good."""
     outcomes = Outcomes()
-    to_delete = chosen(dead_letters, options, every=asked is not None)
-    if asked is not None:
-        to_delete = only_agreed(to_delete, asked, keep)
-    for found in to_delete:
-        if not options.dry_run:
+    for found in discarding.to_delete(dead_letters, options, asked):
+        if options.dry_run:
+            outcomes.add(found, "would_discard")
+        else:
             dead_letters.basic_ack(found)
-        outcomes.add(
-            found, "would_discard" if options.dry_run else "discarded")
+            outcomes.add(found, "discarded")
     return outcomes.close(dead_letters.later)
-
-
-def question(options):
-    """What would be deleted, by digest; asked without a connection."""
-    with looking.opened(options.settings) as dead_letters:
-        asked = Counter(one.digest for one in chosen(dead_letters, options))
-    if asked and not cli.confirm("Mensajes fallidos que se borrarían para"
-                                 f" siempre: {asked.total()}. ¿Borrarlos?"):
-        raise KitError("No se borra nada. Para no preguntar: --yes.")
-    return asked
-
-
-def chosen(dead_letters, options, keys=None, every=False):
-    """Those that the flags choose, every one or --limit of them; with `keys`,
-    no others than these."""
-    there = (found for found in dead_letters if wanted(found, options)
-             and (keys is None or exported.key_of(found) in keys))
-    limited = itertools.islice(there, None if every else options.limit)
-    return cli.paced(limited, options.rate, dead_letters.sleep)
-
-
-def wanted(found, options):
-    by_id = not options.id or options.id in (found.id, found.message_id) or (
-        len(options.id) >= console.SHORT_ID and found.id.endswith(options.id))
-    return (by_id and (not options.consumer or found.is_of(options.consumer))
-            and (options.error or "").lower() in
-            f"{found.error_type}: {found.error_message}".lower()
-            and found.failed_at >= (options.since or ""))
-
-
-def watch(options):
-    """Show each once, as they come; wait for a broker that is away."""
-    options.full = options.full or bool(options.id)
-    watcher = Watcher(options, lambda found: wanted(found, options))
-    queue = options.settings.dead_letter_queue
-    console.print_line(f"Mirando {queue}. Ctrl-C para terminar."
-                       + HEADING * (not options.full))
-    keep_looking(watcher)
-    result = ("Mirar no ha quitado ninguno." if watcher.all_are_back
-              else "No se ha podido comprobar que sigan todos en la cola.")
-    console.print_line(f"mensajes fallidos vistos: {watcher.shown}. {result}")
-
-
-def summary(dead_letters, options):
-    counts = Counter((found.error_type, found.consumer)
-                     for found in chosen(dead_letters, options))
-    most_first = sorted(counts.items(), key=lambda item: (-item[1], item[0]))
-    if console.json_mode:
-        return console.print_json(*(
-            {"error": error, "consumer": consumer, "count": number}
-            for (error, consumer), number in most_first))
-    rows = [("error", "consumidor", "mensajes"),
-            *((*key, number) for key, number in most_first)]
-    total = f"total: {counts.total()}" + came_later(dead_letters.later)
-    for line in [*console.table(rows, right={2}), total]:
-        console.print_line(line)
-
-
-def export(dead_letters, options):
-    number = exported.write(Path(options.export), chosen(dead_letters, options))
-    dead_letters.close()  # they return, and are counted
-    queue = options.settings.dead_letter_queue
-    stay = f"; siguen en {queue}" if dead_letters.missing == 0 else ""
-    console.print_line(
-        f"mensajes fallidos copiados en {options.export}: {number}{stay}"
-        f"{came_later(dead_letters.later)}.", "ok")
 
 
 def main(argv=None):
     options = parsed(argv)
-    refuse_in_class(options.settings)  # there are none: each has their own
-    if looking.returns_messages(options):
-        looking.refuse_under_delivery_limit(options.settings)
-    check_names(options)
+    checks.refuse_if_unsafe(options)
     if options.live:
-        return watch(options)
-    if options.export is not None and os.path.lexists(Path(options.export)):
-        raise KitError(f"{options.export} ya existe: elige otro nombre.")
-    act = (summary if options.summary else replay if options.replay
-           else discard if options.discard else export)
-    if options.discard and not (options.dry_run or options.yes):
-        act = partial(discard, asked=question(options))
-    with looking.opened(options.settings) as dead_letters:
+        return reports.watch(options)
+    must_ask = options.discard and not (options.dry_run or options.yes)
+    asked = discarding.question(options) if must_ask else None
+    # To look at a message, AMQP has to deliver it. Each message that gets no
+    # ack returns to the queue at the end of this block.
+    with safe_reading.opened(options.settings) as dead_letters:
         cli.stop_on_signals(dead_letters)
-        return act(dead_letters, options)
+        if options.replay:
+            return replay(dead_letters, options)
+        if options.discard:
+            return discard(dead_letters, options, asked)
+        if options.summary:
+            return reports.summary(dead_letters, options)
+        return reports.export(dead_letters, options)
 
 
 def parsed(argv):
@@ -229,32 +124,12 @@ def parsed(argv):
     options = parser.parse_args(argv)
     options.live = options.export is None and not (
         options.summary or options.replay or options.discard)
-    check_combination(parser, options)
+    checks.check_combination(parser, options)
     options.max_replays = options.max_replays or 3
     if options.queue:
         options.settings = replace(
             options.settings, dead_letter_queue=options.queue)
     return options
-
-
-def check_combination(parser, options):
-    def has_any(*flags):
-        return any(vars(options)[flag] for flag in flags)
-
-    if "" in (options.id, options.error, options.file):
-        parser.error("--id, --error y --from no pueden estar vacíos:"
-                     " elegirían todos los mensajes")
-    if has_any("rate", "file", "max_replays", "force") and not options.replay:
-        parser.error("--rate, --from, --max-replays y --force van con --replay")
-    if has_any("consumer", "id", "error", "since", "limit") and options.file:
-        parser.error("--from elige los de su archivo: no va con --consumer,"
-                     " --id, --error, --since ni --limit")
-    if options.yes and not options.discard:
-        parser.error("--yes va con --discard")
-    if options.dry_run and not has_any("replay", "discard"):
-        parser.error("--dry-run va con --replay o --discard")
-    if has_any("idle_timeout", "full") and not options.live:
-        parser.error("--idle-timeout y --full son de la vista en vivo")
 
 
 if __name__ == "__main__":

@@ -12,21 +12,12 @@ Crear otra vez lo que ya está no cambia nada.
 Verás cada cola con sus mensajes listos y sus consumidores.
 """
 
-from functools import partial
-
-from terminal import cli, console
+from terminal import cli
 from common import connect, exchange
 from ecomarket import CONSUMERS
+from queue_admin import deletion, freeing, reports
 from terminal.class_vhost import refuse_in_class
-from terminal.greeting import require_quorum_queues
 from terminal.ownership import taking_no_names
-from terminal.views import neighbours, status, topology
-from terminal.views.deletion import delete_queues, queues_of_consumer
-from terminal.views.findings import report
-from terminal.views.flow import Flow
-from terminal.views.freeing import free_names
-from terminal.views.live import keep_looking
-from terminal.views.management import Management
 
 EXCHANGE = exchange.EXCHANGE  # "user_events"
 DEAD_LETTER_QUEUE = exchange.DEAD_LETTER_QUEUE  # "dead_letter_queue"
@@ -55,55 +46,22 @@ def main(argv=None):
     options = parsed(argv)
     settings = options.settings
     if options.show == "mermaid":
-        drawn = topology.mermaid(settings)
-        if options.json:
-            return console.print_json({"mermaid": drawn})
-        return console.print_line(drawn)
+        return reports.print_mermaid(settings)
     refuse_in_class(settings)
     if options.watch:
-        return keep_looking(Flow(settings))
+        return reports.watch(settings)
+    if options.check:
+        return reports.check(settings)
     if options.free:
-        return free_names(options)
-    management = Management(settings)
-    if options.remove:  # its binding goes with its queue
-        return delete_queues(options, partial(
-            queues_of_consumer, settings=settings, name=options.remove))
-    code = reset(settings, management, options) if options.reset else None
+        return freeing.free_names(options)
+    if options.remove:  # Deleting a queue also deletes its binding.
+        return deletion.remove_consumer(options)
+    code = deletion.delete_topology(options) if options.reset else None
     with connect(settings) as connection:
-        if options.check:
-            return report(status.findings(connection, settings, management))
         if not (options.show or options.dry_run):
             with taking_no_names(connection, settings):
                 declare(connection.channel(), settings)
-        states = status.look(connection, settings, management)
-        of_others = status.of_others(connection, settings, states)
-    if options.json or options.show == "json":
-        console.print_json(topology.as_json(states))
-        return code
-    if options.dry_run:
-        lines = [("crearía  " if state.ready is None else "ya está  ")
-                 + state.queue.name for state in states]
-    else:
-        lines = [*topology.tree(states), management.problem]
-    for line in filter(None, [*lines, of_others]):
-        console.print_line(line)
-    return code
-
-
-def reset(settings, management, options):
-    """Delete the queues. The exchange stays, with other programs' bindings,
-    unless it is not as the kit's."""
-    if settings.queue_type == "quorum":  # or it could not create them again
-        require_quorum_queues(settings.urls[0], ca_file=settings.ca_file)
-
-    def look(connection):
-        neighbours.must_replace_exchange(connection, settings)  # may refuse
-        return status.look(connection, settings, management, surely=True)
-
-    code = delete_queues(options, look)
-    with connect(settings) as connection:
-        if neighbours.must_replace_exchange(connection, settings):
-            neighbours.delete_unused_exchange(connection, settings)
+        reports.print_queues(connection, options)
     return code
 
 

@@ -22,7 +22,7 @@ from ecomarket.events import encode, properties, user_created
 from ecomarket.simulation import HEADER, NAMES, SELECTORS
 from events_publisher_levels import answered
 from terminal.ownership import AllOrNone
-from terminal.views.tally import Tally
+from terminal.tally import Tally
 
 MODES = ("transient", "flaky", "permanent", "malformed", "crash", "slow",
          "duplicate", "unroutable")

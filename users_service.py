@@ -19,10 +19,9 @@ from functools import partial
 
 from terminal import cli
 from common import BrokerUnavailable, OutboxSender, Settings, connect, exchange
-from ecomarket import events, idempotency, web
+from ecomarket import events, idempotency, signups, web
 from ecomarket.database import Database
 from terminal.ownership import check_queues
-from terminal.views import signups
 
 TABLES = """
 CREATE TABLE IF NOT EXISTS users

@@ -13,9 +13,8 @@ import pika
 
 from terminal import cli
 from common import ConfirmedChannel, NotConfirmed, Settings
-from ecomarket import events, web
+from ecomarket import events, signups, web
 from ecomarket.database import Database
-from terminal.views import signups
 from users_service import TABLES, parsed, report
 
 CONFIRM_TIMEOUT_S = 5

@@ -93,6 +93,6 @@ def __dir__() -> list[str]:
 
 logging.getLogger(__name__).addHandler(logging.NullHandler())
 
-# The kit has one more file, for the programs of its earlier versions. A copy does not need it.
-if importlib.util.find_spec("._earlier_names", __name__):
-    importlib.import_module("._earlier_names", __name__).install(sys.modules[__name__])
+# Inside the kit, another package serves the names of earlier versions. A copy does not need it.
+if importlib.util.find_spec("kit_compat"):
+    importlib.import_module("kit_compat.finder").install(sys.modules[__name__])

@@ -28,10 +28,10 @@ WINDOW = 5000  # the prefetch of each consumer; AMQP allows 16 bits
 POLL_S = 0.05
 PATIENCE_S = 2  # how long to wait for messages that another consumer holds and may return
 ALONE_PATIENCE_S = 0.3  # the same, if the queue has no other consumer
-REPLAY_TIMEOUT_S = 10  # This name is kept for backward compatibility.
+REPLAY_TIMEOUT_S = 10  # Services with a copy of this package may import this name.
 RETURN_TIMEOUT_S = 2  # how long to wait for the queue to count one more returned message
 LOCK_QUEUE = f"{DEAD_LETTER_QUEUE}.turn"  # It is exclusive: its owner reads, and others wait.
-TURN = LOCK_QUEUE  # This alias is kept for backward compatibility.
+TURN = LOCK_QUEUE  # Services with a copy of this package may import this name.
 DEATHS = "delivery_limit", "rejected", "expired", "maxlen"  # the reasons in x-death
 REPLY_TO = "amq.rabbitmq.reply-to"  # This is no queue: the broker may confirm a copy and drop it.
 _RESOURCE_LOCKED = 405
@@ -57,7 +57,7 @@ def _fingerprint(queue: str, body: bytes, properties: pika.BasicProperties) -> i
     return hash((queue, body, properties.message_id, replays_of(properties.headers)))
 
 
-trip = _fingerprint  # This alias is kept for backward compatibility.
+trip = _fingerprint  # Services with a copy of this package may import this name.
 
 
 class DeadLetter:

@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 
-import common  # noqa: F401  its finder serves the earlier names of this package too
+import common  # noqa: F401  It installs kit_compat, for this package's earlier names.
 
 
 class QueueName(str):

@@ -20,7 +20,6 @@ from terminal.config import KitError
 from terminal.stopping import Stopped
 
 NO_DATA_LOST = "Lo que ya estaba en el broker o en STATE_DIR no se pierde."
-COMFORT = NO_DATA_LOST  # Programs of released versions import this name.
 _LOCK_TIMEOUT_S = 2  # how long a request waits while another program writes
 _CHECKPOINT_S = 1
 _ADVICE = {

@@ -1,4 +1,4 @@
-"""What a person types and sees: flags, settings, colours, sentences in Spanish, views."""
+"""What a person types and sees: flags, settings, colours and sentences in Spanish."""
 
 import sys
 
@@ -15,6 +15,6 @@ except ImportError:  # before cli.py, which needs it
     )
     sys.exit(namesakes.EXIT_BAD_CONFIG)
 
-# The finder of common/ serves the earlier names of this package too. The import comes last, so that
-# a file that hides one of its modules gets its sentence.
+# Importing common installs kit_compat, which serves the earlier names of this package too. The
+# import comes last, so that a file that hides one of its modules gets its sentence.
 import common  # noqa: E402, F401

@@ -6,11 +6,12 @@ from traceback import FrameSummary, TracebackException
 
 from terminal import console
 from common import _locations
+from terminal._packages import PACKAGES
 from terminal.config import masked
 
 _ROOT = Path(__file__).parent.parent  # It is not resolved, because a frame's path is not either.
 _SHOP = _ROOT / "ecomarket"
-_KIT_FOLDERS = _SHOP, _ROOT / "common", _ROOT / "terminal", _ROOT / "tools"
+_KIT_FOLDERS = [_ROOT / name for name in (*PACKAGES, "tools")]
 _MAX_LINE_LENGTH = 1000
 # What to write instead of a habit from pika, by the text of Python's error
 _HABITS = {

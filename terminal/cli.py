@@ -14,7 +14,7 @@ from functools import partial
 from pathlib import Path
 from typing import NoReturn
 
-from terminal import _moved_venv, config, console, gone, problems, stopping, windows
+from terminal import _mistakes, _moved_venv, config, console, problems, stopping, windows
 from common.errors import NotConfirmed
 from terminal.argparse_spanish import argparse_in_spanish, flag_meant
 from terminal.listening import listen
@@ -77,7 +77,7 @@ def old_pika() -> str:
 
 
 def _before_run(kind, error, traceback) -> None:
-    """Explain what ends a script during its imports: Ctrl-C, a missing module or a retired name.
+    """Explain what ends a script during its imports: Ctrl-C, a missing module or an old pika.
 
     This is sys.excepthook. Each script imports this module before pika."""
     console.set_up()  # Otherwise an old Windows console shows the colour codes as text.
@@ -89,7 +89,8 @@ def _before_run(kind, error, traceback) -> None:
         message = _moved_venv.explanation(config.ROOT / ".venv") or message
     message = message or old_pika()
     if not message:
-        return gone.explain(kind, error, traceback)
+        sys.__excepthook__(kind, error, traceback)
+        return _mistakes.print_advice(error)
     console.print_error(message)
     if not stopping.is_interactive():
         os._exit(EXIT_INTERRUPTED if stopped else EXIT_BAD_CONFIG)

@@ -7,9 +7,11 @@ imports only what Python loads at its start, because any other module may be the
 import os
 import sys
 
+from terminal._packages import PACKAGES
+
 EXIT_BAD_CONFIG = 78
 LIBRARIES = {*sys.stdlib_module_names, "pika", "dotenv"}
-KIT = {"common", "ecomarket", "terminal", "tools"}
+KIT = {*PACKAGES, "tools"}
 
 
 class Namesakes:

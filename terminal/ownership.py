@@ -17,7 +17,6 @@ from common import exchange
 from common._waiting import in_background
 from common.connection import OF_ARGUMENTS, Channel, Connection
 from common.settings import Settings
-from terminal._queue_arguments import QUEUE_TYPES as QUEUE_TYPES
 from terminal._queue_arguments import arguments_of_kit
 from terminal._queue_arguments import main_queue as main_queue
 

@@ -19,7 +19,7 @@ import pytest
 from terminal import cli, config, console
 from common import exchange
 from tests.support.kit import Kit, succeeded
-from tests.support.paths import ROOT
+from tests.support.paths import PACKAGES, ROOT
 from tools import environment
 from tools.brokers import compose, discovery, external, lifecycle, node
 from tools.classroom import store
@@ -40,7 +40,7 @@ QUESTIONS = {
     "install_rabbitmq": ["discovery.require_server"],
     "set_old_data_aside": ["local._set_data_aside"],
     "install_test_tools": ["test.install_tools"],
-    "discard": ["dead_letter_consumer.question"],
+    "discard": ["discarding.question"],
     "reset": ["deletion._ask"],
     "reset_with_force": ["deletion._ask"],
     "remove_a_consumer": ["deletion._ask"],
@@ -146,7 +146,7 @@ def test_every_function_that_asks_is_in_the_table_and_asks_once():
         *ROOT.glob("*.py"),
         *(
             file
-            for folder in ("benchmarks", "ecomarket", "rabbitmq_en_clase", "terminal", "tools")
+            for folder in (*PACKAGES, "benchmarks", "rabbitmq_en_clase", "tools")
             for file in (ROOT / folder).rglob("*.py")
             if not any(part.startswith(".") for part in file.relative_to(ROOT).parts)
         ),

@@ -2,6 +2,7 @@
 
 import ast
 import re
+import shutil
 import subprocess
 import sys
 from functools import cache
@@ -10,7 +11,9 @@ from importlib.util import resolve_name
 import pytest
 
 import common
-from common._earlier_names import EARLIER_MODULES
+from kit_compat.finder import EARLIER_MODULES
+from tests.support.environments import run
+from tests.support.kit import succeeded
 from tests.support.paths import PACKAGES, ROOT
 from tools.commands.take import helper_files
 
@@ -42,9 +45,8 @@ SHARED = python_files(*PACKAGES)
 
 
 def test_common_has_the_helpers_that_people_take_and_nothing_else():
-    """But for the one file that only the kit needs."""
     taken = [f"common/{file.name}" for file in helper_files()]
-    assert sorted(python_files("common")) == sorted([*taken, "common/_earlier_names.py"])
+    assert sorted(python_files("common")) == sorted(taken)
 
 
 # ---------------------------------------------------------------- imports
@@ -54,34 +56,34 @@ MODULES = {
     for name in [*SCRIPTS, "kit.py", *SHARED, *python_files("tools")]
 }
 
-# From top to bottom. A module imports from its own layer and from those below it. The longest of
-# these paths that a file begins with says which layer the file is in.
-LAYERS = [
-    ["kit.py", "tools/"],
-    ["tools/commands/"],
-    ["tools/smoke/"],
-    ["tools/judge/"],
-    ["tools/board/"],
-    ["tools/lessons/"],
-    ["tools/classroom/"],
-    ["tools/trace/"],
-    ["tools/wire/"],
-    ["tools/brokers/"],
-    ["tools/environment.py"],
-    ["tools/system/"],
-    ["ecomarket/released/"],  # the names of earlier versions lead anywhere
-    SCRIPTS,
-    ["terminal/views/"],
-    ["ecomarket/"],
-    ["terminal/"],
-    ["ecomarket/__init__.py"],  # the names of the consumers
-    ["common/"],
-]
-DEPTHS = {path: depth for depth, paths in enumerate(LAYERS) for path in paths}
+
+def rows_of_the_map(heading: str) -> list[str]:
+    """Return the first column of the table in CONTRIBUTING.md that has this heading."""
+    table = text_of("CONTRIBUTING.md").partition(f"\n| {heading} |")[2].partition("\n\n")[0]
+    return [row.split("|")[1].strip(" `") for row in table.splitlines()[2:]]
+
+
+TOOLS, COMPATIBILITY, *BELOW_THE_SCRIPTS = rows_of_the_map("folder")
+FOLDERS_OF_TOOLS = rows_of_the_map("folder of the tools")
+# From top to bottom. A module imports from its own layer and from those below it.
+LAYERS = [*FOLDERS_OF_TOOLS, COMPATIBILITY, tuple(SCRIPTS), *BELOW_THE_SCRIPTS]
 
 
 def layer_of(module: str) -> int:
-    return DEPTHS[max(filter(MODULES[module].startswith, DEPTHS), key=len)]
+    """kit.py and the files at the top of tools/ are in the first layer."""
+    file = MODULES[module]
+    return next((depth for depth, start in enumerate(LAYERS) if file.startswith(start)), 0)
+
+
+@pytest.mark.slow  # The quick tests must pass for a student who has committed a folder.
+@pytest.mark.skipif(not (ROOT / ".git").exists(), reason="git says which folders are the kit's")
+def test_the_map_has_exactly_one_row_for_each_folder():
+    files = succeeded(run("git", "ls-files", folder=ROOT)).stdout
+    layers = rows_of_the_map("folder")
+    assert sorted(layers) == sorted(f"{name}/" for name in (*PACKAGES, "tools"))
+    top_folders = set(re.findall(r"(?m)^\w[^/\n]*/", files))
+    assert sorted(layers + rows_of_the_map("beside the code")) == sorted(top_folders)
+    assert sorted(FOLDERS_OF_TOOLS) == sorted(set(re.findall(rf"(?m)^{TOOLS}[^/\n]+/", files)))
 
 
 @cache
@@ -154,7 +156,9 @@ def test_no_test_imports_from_another_test_or_from_conftest():
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("name", [name for name in [*SHARED, *SCRIPTS] if "/released/" not in name])
+@pytest.mark.parametrize(
+    "name", [name for name in [*SHARED, *SCRIPTS] if "kit_compat/" not in name]
+)
 def test_imports_stand_at_the_top(name):
     """But for python-dotenv: kit.py reads the settings before it is installed. And for what only
     Windows has, or only a type checker reads."""
@@ -212,3 +216,11 @@ def test_the_kit_itself_uses_no_module_by_the_name_that_it_had_before():
             for prefix in ("", f"{getattr(node, 'module', '')}.")
         }
         assert {".".join(name.split(".")[:2]) for name in names} & EARLIER_MODULES == set(), module
+
+
+def test_terminal_works_without_the_shop(tmp_path):
+    for package in "common", "terminal":
+        shutil.copytree(ROOT / package, tmp_path / package, ignore=shutil.ignore_patterns("*.pyc*"))
+    modules = [name for name in MODULES if name.startswith("terminal.")]
+    program = f"import {', '.join(modules)}; print(terminal.config.load().queues)"
+    assert succeeded(run(sys.executable, "-c", program, folder=tmp_path)).stdout.strip() == "()"

@@ -7,15 +7,8 @@ _bad_json  says what is wrong with a body that is no JSON object
 _origins   says which web pages may call
 """
 
-from ecomarket.events import InvalidUser
-from ecomarket.web._handler import SILENCE_S
-from ecomarket.web._messages import Refusal, Request, Response, Routes
-from ecomarket.web._reading import MAX_BODY_BYTES
-from ecomarket.web._server import POLL_S, STOP_TIMEOUT_S, serving
-from terminal.config import ConfigError, KitError
-from terminal.stopping import stop_on_signals
-
-__all__ = ["Refusal", "Request", "Response", "Routes", "serving"]
-# Released programs may import these from here too.
-__all__ += ["MAX_BODY_BYTES", "POLL_S", "SILENCE_S", "STOP_TIMEOUT_S"]
-__all__ += ["ConfigError", "InvalidUser", "KitError", "stop_on_signals"]
+from ecomarket.web._messages import Refusal as Refusal
+from ecomarket.web._messages import Request as Request
+from ecomarket.web._messages import Response as Response
+from ecomarket.web._messages import Routes as Routes
+from ecomarket.web._server import serving as serving

@@ -38,7 +38,7 @@ PATCHES = {
         "_frame_buffer",
         "_sock",
     },
-    "ecomarket/released/channels.py": {"_channel", "_blocking_rpc"},
+    "kit_compat/channels.py": {"_channel", "_blocking_rpc"},
 }  # their private names
 OLDEST_PYTHON = tuple(
     map(

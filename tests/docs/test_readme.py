@@ -67,7 +67,7 @@ LINKED_PAGES = PAGES | {f"retos/{path.name}": read(path) for path in ROOT.glob("
 PATH = re.compile(
     r"(?<![\w./-])"
     r"(?:benchmarks|common|docs|ecomarket|lecciones|retos|soluciones|terminal|tests|tools"
-    r"|\.ci|\.github)"
+    r"|dead_letter_admin|kit_compat|queue_admin|\.ci|\.github)"
     r"/[\w./*-]*"
 )
 # Each index, with the pages that belong to the other language alone

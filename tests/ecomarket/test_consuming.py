@@ -146,7 +146,7 @@ def test_an_ack_that_could_not_be_sent_is_not_shown_as_a_step(kit, shared_node, 
     ]
 
 
-def test_a_loop_that_forgets_the_verb_of_an_event_is_told_so(kit):
+def test_a_loop_that_does_not_settle_a_delivery_is_told_so(kit):
     with consuming(kit) as (consumer, loop, begun):
         consumer.once(begun, done)
         with pytest.raises(KitError, match="call basic_ack") as raised:

@@ -13,7 +13,7 @@ from terminal import config
 from ecomarket import CONSUMERS, events
 from ecomarket.events import encode, user_created
 from ecomarket.outbox import Outbox
-from terminal.views.tally import Tally
+from terminal.tally import Tally
 from tests.support.waiting import wait_until
 from tools.system.ports import free_port
 

@@ -32,7 +32,16 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[2]
 FOLDER = str(ROOT) + os.sep
 PUBLISHER = "events_publisher_levels.py"
-TRACED = "common", "ecomarket", "terminal", "tools/templates/service", "users_service.py"
+TRACED = (
+    "common",
+    "ecomarket",
+    "dead_letter_admin",
+    "queue_admin",
+    "kit_compat",
+    "terminal",
+    "tools/templates/service",
+    "users_service.py",
+)
 HOUR_S = 3600
 sys.path[0] = str(ROOT)  # as for a script in the root folder
 

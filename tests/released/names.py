@@ -16,7 +16,7 @@ import sys
 from enum import Enum
 from pathlib import Path
 
-PACKAGES = ("common", "ecomarket", "terminal")
+PACKAGES = ("common", "dead_letter_admin", "ecomarket", "kit_compat", "queue_admin", "terminal")
 # Since version 5.0 these modules have no file of their name, but they can be imported.
 ALIASES = [f"common.{name}" for name in ("copies", "message", "pika_patches", "urls", "waiting")]
 STARS = {inspect.Parameter.VAR_POSITIONAL: "*", inspect.Parameter.VAR_KEYWORD: "**"}

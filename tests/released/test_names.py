@@ -8,12 +8,12 @@ from pathlib import Path
 
 import pytest
 
-from common._earlier_names import GONE, HAD, MOVED, RENAMED
+from kit_compat.names import GONE, HAD, MOVED, RENAMED
 from tests.released.record import offered_names
 from tests.support.environments import run
 from tests.support.kit import succeeded
 from tests.support.paths import PACKAGES, ROOT, copy_packages
-from tests.support.releases import EIGHTH, FIFTH, FOURTH, RELEASED, SEVENTH, SIXTH
+from tests.support.releases import EIGHTH, FIFTH, FOURTH, RELEASED, SEVENTH, SIXTH, VERSIONS
 
 # The modules by which a release served programs of its own earlier versions. No program names them.
 OWN_COMPATIBILITY = (
@@ -43,7 +43,7 @@ def printed(*arguments, folder: Path = ROOT) -> str:
 @pytest.mark.slow
 @pytest.mark.parametrize("version", ACCEPTED)
 def test_each_module_has_its_names_also_with_import_star_and_takes_the_same_calls(version):
-    """A name that is missing goes into HAD, in common/_earlier_names.py."""
+    """A name that is missing goes into HAD, in kit_compat/names.py."""
     file = RELEASED / version / "names.json"
     left_out = *OWN_COMPATIBILITY, *NEVER_OFFERED
     modules = [
@@ -153,13 +153,39 @@ EARLIER_MODULES = sorted({*MOVED, *RENAMED, *GONE})
 
 
 def test_no_earlier_module_hides_one_of_todays():
-    names = {name.split(".")[1] for name in EARLIER_MODULES}
-    assert [name for name in names if (ROOT / "common" / f"{name}.py").exists()] == []
+    files = {"/".join(name.split(".")[:2]) + ".py" for name in EARLIER_MODULES}
+    assert [file for file in files if (ROOT / file).exists()] == []
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "statement, today",
+    [
+        ("from terminal.views import status", "queue_admin.status"),
+        ("from terminal.views.tally import Tally", "terminal.tally"),
+        ("import common.config", "terminal.config"),
+        ("import common; common.terminal.cli", "terminal.cli"),
+        ("from common.exchange import CONSUMERS", "ecomarket.CONSUMERS"),
+        ("from ecomarket.web import KitError", "terminal.config.KitError"),
+        ("from dead_letter_consumer import chosen", "dead_letter_admin.filters.chosen"),
+    ],
+)
+def test_an_earlier_import_warns_once_with_its_line_and_the_new_name(tmp_path, statement, today):
+    program = tmp_path / "program.py"
+    program.write_text(f"import sys; sys.path[0] = ''\n{statement}\n")
+    warning, line = succeeded(run(sys.executable, program, folder=ROOT)).stderr.splitlines()
+    assert warning.startswith(f"{program}:2: DeprecationWarning: ")
+    assert warning.endswith(f"ahora se llama {today}.") and line.strip() == statement
+
+
+def test_import_star_from_a_module_of_today_does_not_warn():
+    program = "from common.exchange import *; from ecomarket.web import *; print(EXCHANGE)"
+    assert printed("-W", "error::DeprecationWarning", "-c", program) == "user_events"
 
 
 ASK_FOR_EACH = """
 import importlib
-from common._earlier_names import HAD
+from kit_compat.names import HAD
 for module, sources in HAD.items():
     for name in " ".join(sources.values()).split():
         if not hasattr(importlib.import_module(module), name):
@@ -182,7 +208,7 @@ for name in sys.argv[1:]:
 """
 
 
-def test_no_file_that_an_older_kit_left_in_common_is_read(tmp_path):
+def test_no_file_that_an_older_kit_left_behind_is_read(tmp_path):
     copy_packages(tmp_path)
     for name in EARLIER_MODULES:
         file = tmp_path / f"{name.replace('.', '/')}.py"
@@ -195,7 +221,7 @@ def test_no_file_that_an_older_kit_left_in_common_is_read(tmp_path):
 
 # ---------------------------------------------------------------- programs of today
 
-# Runs a program, and prints at its end what it has loaded of released/ and whether Python still
+# Runs a program, and prints at its end what it has loaded of kit_compat/ and whether Python still
 # looks for modules as before, apart from the one finder of the earlier names.
 WATCHED = f"""
 import atexit, runpy, sys
@@ -204,7 +230,8 @@ before = sys.meta_path[:], sys.path_hooks[:]
 
 @atexit.register
 def report():
-    loaded = [name for name in sys.modules if name.startswith("ecomarket.released")]
+    loaded = [name for name in sys.modules if name.startswith("kit_compat.")]
+    loaded = [name for name in loaded if name.split(".")[1] not in ("finder", "names", "retired")]
     ours, *others = sys.meta_path
     assert type(ours).__name__ == "EarlierNamesFinder"
     print(loaded, (others, sys.path_hooks) == before)
@@ -221,10 +248,13 @@ def test_no_import_of_todays_names_loads_the_earlier_code_or_adds_a_second_finde
     lines = [
         f"from {'.'.join(file.parent.parts)} import {file.stem}"
         for file in files
-        if file.stem != "__init__" and "released" not in file.parts
+        if file.stem != "__init__" and "kit_compat" not in file.parts
     ]
     (tmp_path / "program.py").write_text("\n".join(["from common import *", *lines]))
-    assert printed("-c", WATCHED, tmp_path / "program.py") == UNTOUCHED
+    assert (
+        printed("-W", "error::DeprecationWarning", "-c", WATCHED, tmp_path / "program.py")
+        == UNTOUCHED
+    )
 
 
 @pytest.mark.any_broker

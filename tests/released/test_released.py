@@ -35,6 +35,7 @@ from tests.support.releases import (
     THIRD,
     VERSIONS,
     Classroom,
+    without_deprecations,
 )
 from tools.system.packages import pip_install
 
@@ -424,7 +425,7 @@ def test_a_consumer_of_the_first_version_may_call_a_service_and_depend_on_the_se
 def test_a_script_of_the_first_version_that_cannot_run_says_what_to_use(first, script, arguments):
     result = first.run(script, *arguments)
     assert (result.returncode, result.stdout) == (78, "")
-    [sentence] = result.stderr.splitlines()
+    [sentence] = without_deprecations(result.stderr).splitlines()
     assert sentence.startswith(f"{script}, línea ")
     assert "esta versión del kit no tiene common." in sentence
     assert "usa el script de esta versión" in sentence
@@ -453,7 +454,7 @@ def test_a_name_that_is_gone_ends_in_one_sentence_with_the_page_that_explains_it
     (first.folder / "program.py").write_text(f"print('antes')\n{program}\n", encoding="utf-8")
     result = first.run("program.py")
     assert (result.returncode, result.stdout) == (78, "antes\n")
-    [sentence] = result.stderr.splitlines()
+    [sentence] = without_deprecations(result.stderr).splitlines()
     assert sentence.startswith("program.py, línea ") and f"no tiene {name};" in sentence
     assert sentence.endswith("como explica docs/estudiantes/cambiar-el-kit.md.")
 
@@ -568,7 +569,7 @@ with connect(load()) as connection:
         encoding="utf-8",
     )
     result = second.run("program.py")
-    assert (result.stdout, result.stderr) == ("b'a'\nb'b'\nb'c'\n", "basta\n")
+    assert (result.stdout, without_deprecations(result.stderr)) == ("b'a'\nb'b'\nb'c'\n", "basta\n")
     assert [body for _, body in kit.messages("q")] == [b"d"]
 
 
@@ -714,7 +715,7 @@ def test_what_kept_its_name_works_as_it_did(first, lines, printed):
 )
 def test_what_cannot_work_ends_in_one_sentence_with_the_reason(first, lines, code, words):
     result = run_program(first, lines)
-    [sentence] = result.stderr.splitlines()
+    [sentence] = without_deprecations(result.stderr).splitlines()
     assert result.returncode == code and words in sentence
 
 

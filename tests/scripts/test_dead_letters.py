@@ -16,15 +16,15 @@ import pika
 import pytest
 
 import dead_letter_consumer as script
-from terminal import cli, config, console
+from terminal import cli, config, console, refresh_loop
 from common import dead_letters, exchange, retry
 from common.connection import connect
 from common.errors import BrokerUnavailable
+from dead_letter_admin import arrivals_view, export
+from dead_letter_admin.display import lines as lines_of
+from dead_letter_admin.display import one_line
 from ecomarket import events, simulation
 from ecomarket.dead_letters import DeadLetter
-from terminal.views import export, live, watching
-from terminal.views.dead_letters import lines as lines_of
-from terminal.views.dead_letters import one_line
 from tests.support.dead_letters import DLQ, NO_NETWORK, SCRIPT, dead_letter, objects
 from tests.support.kit import failed_headers
 from tests.support.paths import ROOT
@@ -195,7 +195,7 @@ def test_the_view_shows_messages_that_another_consumer_returns(kit):
 
 def test_a_live_view_returns_no_message_again_while_nothing_changes(kit, monkeypatch):
     """On RabbitMQ 3.10 each return counts towards the limit of the queue."""
-    monkeypatch.setattr(live, "POLL_S", 0.2)
+    monkeypatch.setattr(refresh_loop, "POLL_S", 0.2)
     made = [dead_letter(kit) for _ in range(3)]
     view = kit.call_ok(SCRIPT, "--json", "--idle-timeout", "2")
     assert ids(view) == made
@@ -213,7 +213,7 @@ def test_what_waits_is_shown_also_if_connecting_outlasts_the_idle_timeout(kit, m
         time.sleep(0.2)
         return connect(settings)
 
-    monkeypatch.setattr(live, "connect", connect_slowly)
+    monkeypatch.setattr(refresh_loop, "connect", connect_slowly)
     made = [dead_letter(kit) for _ in range(2)]
     assert ids(kit.call_ok(SCRIPT, "--json", "--idle-timeout", "0.1")) == made
 
@@ -601,7 +601,7 @@ def start_patiently(kit, *flags: str):
     patient = kit.state.parent / "patient.py"
     patient.write_text(
         "import dead_letter_consumer as script\n"
-        "from terminal.views import dead_letters\n"
+        "from common import dead_letters\n"
         "dead_letters.PATIENCE_S = 6\n"
         "dead_letters.ALONE_PATIENCE_S = 0\n"
         "script.cli.run(script.main)\n",
@@ -636,7 +636,7 @@ def test_a_replay_during_a_live_view_sends_every_dead_letter_once(kit):
 @pytest.mark.slow
 def test_a_live_view_shows_a_message_that_fails_again(kit, monkeypatch):
     """The depth is the same before and after: only the next look of all finds it."""
-    monkeypatch.setattr(watching, "LOOK_AGAIN_S", 0.5)
+    monkeypatch.setattr(arrivals_view, "LOOK_AGAIN_S", 0.5)
     kit.call_ok("simulate_fail_publisher.py", "--mode", "permanent", "--consumer", "loyalty")
     kit.start_consumer("loyalty")
     shown = []
@@ -646,7 +646,7 @@ def test_a_live_view_shows_a_message_that_fails_again(kit, monkeypatch):
         if len(shown) == 1:
             kit.start(SCRIPT, "--replay")
 
-    monkeypatch.setattr(watching, "show", show)
+    monkeypatch.setattr(arrivals_view, "show", show)
     kit.call_ok(SCRIPT, "--limit", "2", "--idle-timeout", str(WAIT_S))
     assert [found.replays for found in shown] == [0, 1]
     assert shown[0].message_id == shown[1].message_id

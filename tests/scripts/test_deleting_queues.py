@@ -4,7 +4,7 @@ import pytest
 
 from terminal import cli
 from common import exchange
-from terminal.views import status
+from queue_admin import status
 from tests.support.paths import ROOT
 from tests.support.refusals import SETUP
 from tests.support.smoke import definitions

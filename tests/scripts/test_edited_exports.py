@@ -7,8 +7,8 @@ from decimal import Decimal
 import pika
 import pytest
 
+from dead_letter_admin import export
 from ecomarket.dead_letters import DeadLetter
-from terminal.views import export
 from tests.support.dead_letters import DLQ, SCRIPT
 
 LONG, ROUNDED = "0.123456789012345678", "0.12345678901234568"

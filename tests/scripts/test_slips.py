@@ -66,7 +66,7 @@ SLIPS = [
     (SIMULATOR, "else encode(event)", "else event.data", 1, "body must be bytes"),
     (SETUP, "in CONSUMERS.values()", "in CONSUMERS.value()", 1, LINE),
     (SETUP, "exchange.work_arguments(settings)", "{'x-max-length': 5}", 78, "deshaz el cambio"),
-    (DEAD, "body = found.body", "body = found.cuerpo", 1, LINE),
+    (DEAD, "not found.source_queue", "not found.cola", 1, LINE),
     (DEAD, "publish_copy(found, body)", "publish_copy(body)", 1, LINE),
 ]
 

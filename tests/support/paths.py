@@ -5,7 +5,8 @@ import shutil
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
-PACKAGES = ("common", "ecomarket", "terminal")  # what the scripts import
+# What the scripts import
+PACKAGES = ("common", "dead_letter_admin", "ecomarket", "kit_compat", "queue_admin", "terminal")
 WINDOWS = os.name == "nt"
 SOLUTION_FOLDERS = ("soluciones", "tests/judge")  # A teacher may hand out the kit without them.
 

@@ -50,6 +50,11 @@ for module in list(sys.modules.values()):
 """
 
 
+def without_deprecations(text: str) -> str:
+    """Remove the warnings about earlier names, each with the line of the program that it quotes."""
+    return re.sub(r".*DeprecationWarning: \S+ es un nombre obsoleto: .*\n(  .*\n)?", "", text)
+
+
 def unpack(version: str, folder: Path) -> Path:
     """Write all files of a released version, from the repository's history."""
     command = ["git", "archive", "--format=zip", version]
@@ -112,7 +117,7 @@ class Classroom:
     def run_ok(self, script: str, *arguments: str) -> str:
         result = self.run(script, *arguments)
         assert result.returncode == 0, result.stdout + result.stderr
-        assert "Warning" not in result.stderr
+        assert "Warning" not in without_deprecations(result.stderr)
         return result.stdout
 
 

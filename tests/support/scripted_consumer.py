@@ -15,7 +15,7 @@ from terminal import cli  # noqa: E402
 from common import connection  # noqa: E402
 from common.exchange import EXCHANGE  # noqa: E402
 from common.retry import PermanentError  # noqa: E402
-from ecomarket.released.consuming import Consumer  # noqa: E402
+from kit_compat.consuming import Consumer  # noqa: E402
 
 QUEUE = "loyalty_queue"
 TABLES = "CREATE TABLE IF NOT EXISTS effects (nombre TEXT PRIMARY KEY);"

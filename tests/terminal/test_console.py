@@ -9,9 +9,8 @@ from argparse import Namespace
 
 import pytest
 
-from terminal import cli, console
+from terminal import cli, console, tally
 from terminal.config import KitError
-from terminal.views import tally
 from tools.system import piped_input
 
 

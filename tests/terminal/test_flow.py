@@ -12,10 +12,11 @@ from types import SimpleNamespace
 
 import pytest
 
+from terminal import refresh_loop
 from common import exchange
+from queue_admin import flow_view
+from queue_admin.status import Found
 from terminal.config import load
-from terminal.views import flow, live
-from terminal.views.status import Found
 from tests.support.kit import added_queues
 from tests.support.paths import ROOT
 from tests.support.waiting import wait_until
@@ -40,9 +41,15 @@ def test_a_view_pauses_after_a_look_however_long_that_took(monkeypatch):
         sleep(20)
         return 5
 
-    monkeypatch.setattr(live, "time", SimpleNamespace(monotonic=lambda: clock[0], sleep=sleep))
-    monkeypatch.setattr(live, "connect", lambda _: nullcontext(SimpleNamespace(sleep=sleep)))
-    live.keep_looking(SimpleNamespace(settings=None, look=look, done=lambda: len(looks) == 2))
+    monkeypatch.setattr(
+        refresh_loop, "time", SimpleNamespace(monotonic=lambda: clock[0], sleep=sleep)
+    )
+    monkeypatch.setattr(
+        refresh_loop, "connect", lambda _: nullcontext(SimpleNamespace(sleep=sleep))
+    )
+    refresh_loop.keep_looking(
+        SimpleNamespace(settings=None, look=look, done=lambda: len(looks) == 2)
+    )
     assert looks[1] - looks[0] == pytest.approx(25, abs=0.3)
 
 
@@ -50,7 +57,7 @@ def test_a_view_pauses_after_a_look_however_long_that_took(monkeypatch):
 
 
 def test_the_next_return_is_one_delay_after_a_retry_was_seen():
-    waiting = flow.Waiting(30)
+    waiting = flow_view.Waiting(30)
     looks = (0, 0), (1, 10), (1, 15), (3, 20), (3, 39)
     assert [waiting.next_return_s(*look) for look in looks] == [None, 30, 25, 20, 1]
     assert waiting.next_return_s(2, 40) == 10  # the first is back; the next two were seen at 20
@@ -58,21 +65,21 @@ def test_the_next_return_is_one_delay_after_a_retry_was_seen():
 
 
 def test_messages_from_before_the_first_look_have_no_return_time():
-    waiting = flow.Waiting(30)
+    waiting = flow_view.Waiting(30)
     looks = (5, 0), (7, 10), (4, 20)
     assert [waiting.next_return_s(*look) for look in looks] == [None, None, None]
     assert waiting.next_return_s(2, 25) == 15  # the two of second 10 are next
 
 
 def test_messages_from_before_the_first_look_are_gone_after_one_delay():
-    waiting = flow.Waiting(5)
+    waiting = flow_view.Waiting(5)
     # The depth stays five: as many messages arrive as leave.
     returns = [waiting.next_return_s(5, second) for second in range(9)]
     assert returns[:5] == [None] * 5 and None not in returns[5:]
 
 
 def test_a_constant_depth_starts_a_new_delay():
-    waiting = flow.Waiting(5)
+    waiting = flow_view.Waiting(5)
     waiting.next_return_s(0, 0)
     waiting.next_return_s(2, 1)
     assert waiting.next_return_s(2, 6) == 5
@@ -86,22 +93,29 @@ def test_a_constant_depth_starts_a_new_delay():
 def test_no_line_is_wider_than_the_terminal(columns, depth):
     deep = "email_queue", "analytics_queue.retry.120s", "dead_letter_queue"
     states = found(dict.fromkeys(deep, depth))
-    lines = flow.picture(states, {state.queue.name: 119.2 for state in states}, columns, "")
+    lines = flow_view.picture(states, {state.queue.name: 119.2 for state in states}, columns, "")
     assert max(map(len, lines)) <= columns and len(lines) == 15 + len(added_queues("5,30,120"))
     names = "email_queue", "retry.5s", "retry.30s", "retry.120s", "loyalty_queue"
     assert all(name in line for name, line in zip(names, lines[2:]))
 
 
 def test_a_bar_has_one_block_per_message_until_it_has_to_scale():
-    few, many = (flow.picture(found({"email_queue": 3, "dead_letter_queue": most}), dict.fromkeys(
-        (state.queue.name for state in found({})), None), 80, "") for most in (12, 2400))
+    few, many = (
+        flow_view.picture(
+            found({"email_queue": 3, "dead_letter_queue": most}),
+            dict.fromkeys((state.queue.name for state in found({})), None),
+            80,
+            "",
+        )
+        for most in (12, 2400)
+    )
     assert [line.count("█") for line in (few[2], few[-1], many[2], many[-1])] == [3, 12, 1, 24]
 
 
 def test_a_low_terminal_hides_the_retries_and_keeps_the_dead_letters(monkeypatch, capsys):
     monkeypatch.setenv("COLUMNS", "80")
     monkeypatch.setenv("LINES", "10")
-    view = flow.Flow(load())
+    view = flow_view.Flow(load())
     view._redraws = True
     view._show(found({"email_queue": 3, "dead_letter_queue": 9}))
     frame = capsys.readouterr().out
@@ -137,8 +151,9 @@ def test_with_json_each_look_has_the_time_to_the_next_return(kit):
     kit.call_ok("simulate_fail_publisher.py", "--consumer", "email")
 
     def last(name):
-        return next(queue for queue in json.loads(running.out[-1])["queues"]
-                    if queue["name"] == name)
+        return next(
+            queue for queue in json.loads(running.out[-1])["queues"] if queue["name"] == name
+        )
 
     wait_until(lambda: last("email_queue.retry.300s")["ready"] == 1, "the retry", running.text)
     assert 290 < last("email_queue.retry.300s")["next_return_s"] <= 300
@@ -157,9 +172,13 @@ def test_a_terminal_of_80_columns_is_redrawn_in_place(kit):
     keyboard, terminal = pty.openpty()
     fcntl.ioctl(terminal, termios.TIOCSWINSZ, struct.pack("HHHH", 24, 80, 0, 0))
     shown = b""
-    process = subprocess.Popen([sys.executable, str(ROOT / SETUP), "--watch"],
-                               stdin=subprocess.DEVNULL, stdout=terminal, stderr=terminal,
-                               env=kit.environment(TERM="xterm", NO_COLOR="1"))
+    process = subprocess.Popen(
+        [sys.executable, str(ROOT / SETUP), "--watch"],
+        stdin=subprocess.DEVNULL,
+        stdout=terminal,
+        stderr=terminal,
+        env=kit.environment(TERM="xterm", NO_COLOR="1"),
+    )
     os.close(terminal)
     try:
         while shown.count(b"dead_letter_queue") < 2:

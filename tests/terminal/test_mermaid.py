@@ -1,7 +1,7 @@
 """The diagram of `setup_queues.py --show mermaid`."""
 
 from terminal import config
-from terminal.views.topology import mermaid
+from queue_admin.diagrams import mermaid
 
 
 def test_the_diagram_names_no_program_as_the_publisher():

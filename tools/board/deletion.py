@@ -7,10 +7,10 @@ because other people's queues would lose their bindings with it.
 from collections.abc import Callable
 
 from common.connection import connect
+from queue_admin import freeing
+from queue_admin.agreement import delete_agreed_queues, why_kept
 from terminal.class_vhost import refuse_in_class
 from terminal.config import KitError, Settings
-from terminal.views import freeing
-from terminal.views._agreement import delete_agreed_queues, why_kept
 from tools.board import queues
 from tools.board.consent import Consent
 from tools.board.losses import Finder, Inventory, Losses

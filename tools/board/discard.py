@@ -4,11 +4,12 @@ from dataclasses import replace
 from urllib.parse import urlencode
 
 from common.exchange import DEAD_LETTER_QUEUE
+from dead_letter_admin import safe_reading
+from dead_letter_admin.discarding import only_agreed
 from ecomarket.dead_letters import DeadLetter
+from queue_admin.agreement import Agreement
 from terminal.class_vhost import refuse_in_class
 from terminal.config import KitError, Settings
-from terminal.views import looking
-from terminal.views._agreement import Agreement, only_agreed
 from tools.board.consent import Consent
 from tools.board.validation import Request
 
@@ -20,7 +21,7 @@ def discard(request: Request, settings: Settings, consent: Consent) -> str:
 
     Raises ConfirmationRequired if it covers none of the dead letters, and KitError."""
     refuse_in_class(settings)
-    looking.refuse_under_delivery_limit(settings)
+    safe_reading.refuse_under_delivery_limit(settings)
     agreed = consent.take(request)
     kept = Agreement()
     deleted = 0
@@ -30,7 +31,7 @@ def discard(request: Request, settings: Settings, consent: Consent) -> str:
 
     [url] = settings.urls
     named_url = url + ("&" if "?" in url else "?") + NAME_OPTION
-    with looking.opened(replace(settings, urls=(named_url,))) as dead_letters:
+    with safe_reading.opened(replace(settings, urls=(named_url,))) as dead_letters:
         for dead_letter in only_agreed(dead_letters, agreed, keep):
             dead_letters.basic_ack(dead_letter)
             deleted += 1

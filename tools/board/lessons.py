@@ -14,10 +14,10 @@ from typing import TypedDict
 from terminal import config, console
 from common.exchange import DEAD_LETTER_QUEUE
 from ecomarket import CONSUMERS
+from queue_admin import freeing
+from queue_admin.freeing import LESSON_DELAYS_S
 from terminal.config import KitError, Settings
 from terminal.greeting import require_quorum_queues
-from terminal.views import freeing
-from terminal.views.freeing import LESSON_DELAYS_S
 from tools.board.actions import consumer_command
 from tools.board.deletion import Deletion
 from tools.board.examples import Examples, Outbox, subscriber_command

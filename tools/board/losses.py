@@ -11,11 +11,11 @@ from typing import Any, NamedTuple
 
 from common.connection import connect
 from common.exchange import DEAD_LETTER_QUEUE
+from dead_letter_admin import safe_reading
+from queue_admin.agreement import Agreement
+from queue_admin.status import Found
 from terminal.config import ConfigError, Settings
 from terminal.ownership import Probe, main_queue
-from terminal.views import looking
-from terminal.views._agreement import Agreement
-from terminal.views.status import Found
 from tools.board import queues
 from tools.board.queues import UNKNOWN
 from tools.system.wait import wait_until
@@ -254,7 +254,7 @@ class Inventory:
         }
         if DEAD_LETTER_QUEUE in unknown:
             try:
-                looking.refuse_under_delivery_limit(settings)
+                safe_reading.refuse_under_delivery_limit(settings)
             except ConfigError:
                 return set()
         is_beyond_trace = self._has_gaps or len(self._own_ids) >= MAX_COPIES_PER_QUEUE

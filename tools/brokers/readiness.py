@@ -11,12 +11,12 @@ from common import exchange
 from common._pika_patches import closing_reason
 from common._waiting import breakable
 from common.connection import CLOSE_TIMEOUT_S, LOST, Connection, connect, open_connection
+from queue_admin.findings import FAILED, NOT_CHECKED, OK, Finding
+from queue_admin.inspection import ACCESS_REFUSED, NOT_FOUND, Inspection, ask
 from terminal._safe_deletion import delete_queues
 from terminal.class_vhost import at_home, in_class
 from terminal.config import KitError, Settings
 from terminal.problems import sentence
-from terminal.views.findings import FAILED, NOT_CHECKED, OK, Finding
-from terminal.views.inspection import ACCESS_REFUSED, NOT_FOUND, Inspection, ask
 from tools.system.wait import wait_until
 
 ANSWER_TIMEOUT_S = 10

@@ -18,13 +18,13 @@ from terminal import config, console
 from common import exchange
 from common.connection import Connection, connect
 from common.exchange import EXCHANGE
+from queue_admin import status
+from queue_admin.foreign_bindings import bound_to_exchange
+from queue_admin.inspection import API_ERRORS
 from terminal.class_vhost import is_given_by_a_class, refuse_in_class
 from terminal.config import ConfigError, KitError, Settings, masked
 from terminal.management import ALL_PERMISSIONS, ManagementClient, segment
 from terminal.urls import BrokerUrl
-from terminal.views import status
-from terminal.views.inspection import API_ERRORS
-from terminal.views.neighbours import bound_to_exchange
 from tools.brokers import demo_queues
 from tools.brokers.demo_queues import IsolationError as IsolationError
 from tools.brokers.node import HTTP_TIMEOUT_S

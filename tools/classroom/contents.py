@@ -5,9 +5,9 @@ from contextlib import suppress
 
 from terminal import config
 from common.connection import connect
+from queue_admin.status import sure_depth
 from terminal.config import KitError
 from terminal.urls import BrokerUrl
-from terminal.views.status import sure_depth
 from tools.brokers.management import Administrator
 from tools.classroom.store import Classroom
 

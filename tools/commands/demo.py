@@ -8,9 +8,9 @@ from pathlib import Path
 
 from terminal import cli, config, console
 from common.connection import connect
+from queue_admin import status
 from terminal.config import Settings
 from terminal.greeting import read_greeting
-from terminal.views import status
 from tools.brokers import discovery
 from tools.brokers.demo_queues import EMAIL
 from tools.commands.demo_runner import DemoRunner, ShownScript

@@ -18,9 +18,9 @@ from urllib.parse import urlsplit
 
 from terminal import _moved_venv, cli, config, console
 from ecomarket import CONSUMERS
+from queue_admin.findings import COLOURS, FAILED, MARKS, NOT_CHECKED, OK, WARNING
 from terminal.greeting import Greeting, read_greeting, speaks_tls
 from terminal.urls import BrokerUrl
-from terminal.views.findings import COLOURS, FAILED, MARKS, NOT_CHECKED, OK, WARNING
 from tools import environment
 from tools.brokers import compose, portable
 from tools.brokers.compose import DockerProblem

@@ -15,6 +15,7 @@ from collections.abc import Sequence
 from pathlib import Path, PurePosixPath
 
 from terminal import cli, console
+from terminal._packages import PACKAGES
 from terminal.config import ROOT
 from terminal.greeting import require_quorum_queues
 from tools.brokers import discovery
@@ -29,7 +30,7 @@ QUICK_WORKERS = min(6, 3 * (os.cpu_count() or 1))  # a quick test runs fewer pro
 SHARED_NODE = "KIT_TEST_NODE"  # environment variable: the folder of the node that workers share
 IN_MEMORY = Path("/dev/shm")  # Linux has it
 MIN_FREE_BYTES = 2 * 1024**3  # a container, or a machine with little memory, has less there
-COMPILED = ("common", "ecomarket", "terminal", "tools")
+COMPILED = (*PACKAGES, "tools")
 LEFT_OUT = """No se han ejecutado estas pruebas:
   - las lentas, y las que necesitan Chromium, Firefox, PostgreSQL, Docker o un servidor de correo;
   - las que prueban con un broker el tablero, el juez, la clase, las órdenes y las páginas{faults}.

@@ -8,9 +8,9 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
 
+from terminal._packages import PACKAGES
 from terminal.text_files import read_text
 
-KIT_PACKAGES = "common", "ecomarket", "terminal"
 MAX_MODULES = 50
 _parse_lock = threading.Lock()  # in Python 3.11, ast.parse() fails if two threads run it at once
 
@@ -44,7 +44,7 @@ def standalone_modules(file: Path) -> list[Module]:
         modules.append(module)
         for name in _imported_names(module.tree):
             found = [*_files_of(name, file.parent), *_files_of(name, module.file.parent)]
-            if name in KIT_PACKAGES and not _is_own_package(name, file.parent):
+            if name in PACKAGES and not _is_own_package(name, file.parent):
                 return []
             files += [other for other in dict.fromkeys(found) if other not in files]
         del files[MAX_MODULES:]

@@ -2,7 +2,7 @@
 
 Each line of a lesson file is a row: a title, and the boxes that follow each other in time.
 
-    Con espera: El servidor se cae -> El evento espera -> * El reintento sale bien
+    Con retardo: El servidor se cae -> El evento espera -> * El reintento sale bien
 
 A box that begins with * is a good outcome, and one that begins with ! is a bad one.
 """

@@ -11,14 +11,14 @@ from typing import TypeVar
 from common._waiting import breakable, in_background, never
 from common.connection import LOST, Connection, open_connection
 from common.errors import FatalError, NotConfirmed
+from queue_admin import inspection, policies
+from queue_admin.findings import FAILED, NOT_CHECKED, OK, WARNING, Finding
+from queue_admin.inspection import API_ERRORS, Inspection
 from terminal.class_vhost import in_class
 from terminal.config import Settings
 from terminal.greeting import Greeting, read_greeting
 from terminal.management import ManagementClient, segment
 from terminal.urls import BrokerUrl, url_host
-from terminal.views import inspection, policies
-from terminal.views.findings import FAILED, NOT_CHECKED, OK, WARNING, Finding
-from terminal.views.inspection import API_ERRORS, Inspection
 from tools.brokers.probes import RENEW_CERTIFICATE, certificate_warning
 from tools.smoke import cluster, diagnosis
 from tools.smoke.round_trip import DELAY_S, EXPIRES_S, RoundTrip

@@ -4,9 +4,9 @@ import re
 from urllib.error import HTTPError
 
 from common import exchange
+from queue_admin.findings import FAILED, NOT_CHECKED, Finding
 from terminal.config import Settings
 from terminal.management import ManagementClient, segment
-from terminal.views.findings import FAILED, NOT_CHECKED, Finding
 
 UNAUTHORIZED = 401
 

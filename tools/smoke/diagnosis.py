@@ -10,8 +10,8 @@ from terminal import problems
 from common.connection import refusal
 from common.errors import BrokerRefuses, MessageRefused, NotConfirmed, root_cause
 from common.publishing import RETURN
+from queue_admin.findings import FAILED, NOT_CHECKED, Finding
 from terminal.greeting import Greeting
-from terminal.views.findings import FAILED, NOT_CHECKED, Finding
 from tools.brokers.readiness import alarm_finding
 
 READ_THE_LOG = "Mira el log del broker, y rabbitmq-diagnostics cluster_status."

@@ -109,5 +109,6 @@ def install(programs: list[str], packages: list[str]) -> None:
         if pip_install_offline(python, *packages) is None:
             return
         constraints = str(ROOT / "requirements-dev.txt")
-        if failure := pip_install(python, "-c", constraints, *packages):
+        # Compiling would take most of the time, and the tests import few of these modules.
+        if failure := pip_install(python, "--no-compile", "-c", constraints, *packages):
             console.print_error(f"pip no pudo instalarlo:\n{failure}")

@@ -1,0 +1,138 @@
+"""Apply to a dead letter's body what a person changed in its `body_json`, and nothing else.
+
+A program such as jq rewrites the numbers of the file that it edits, so a number that differs from
+the body's may not have been edited. To tell the two apart, each exported line has `body_controls`.
+It holds each fragile value of the body twice: as text, which no program changes, and as a JSON
+value, the control. A program changes the control just as it changes the value in `body_json`. So a
+value counts as edited only if it differs from its control.
+"""
+
+import json
+from collections import defaultdict
+from collections.abc import Hashable
+from decimal import Decimal
+from typing import Any
+
+from dead_letter_admin._exact_json import Number, Object, dumps, fragile_values, loads
+from ecomarket.formats.fields import MalformedEvent, shown
+from terminal.text_files import is_readable
+
+OTHER_ENCODING = "tiene letras en otra codificación; guarda el archivo en UTF-8"
+_ABSENT = object()  # the original of a value that was added
+
+
+def controls_of(body: Any) -> list[list[Any]]:
+    return [[dumps(value), value] for value in fragile_values(body)]
+
+
+class Edits:
+    """The edits in one exported line, given the contents of its `body` and its `body_controls`."""
+
+    def __init__(self, body: Any, controls: list[list[Any]] | None) -> None:
+        self._body = body
+        self._has_controls = controls is not None
+        self._ignores_spelling = False
+        # Earlier versions wrote no controls, and rounded as the json module does.
+        if controls is None:
+            controls = [
+                [text, loads(json.dumps(json.loads(text)))] for text, _ in controls_of(body)
+            ]
+            self._ignores_spelling = bool(controls)  # jq may have rewritten 10.0 as 10.
+        self._exported = [loads(text) for text, _ in controls]
+        self._controls = [control for _, control in controls]
+        self._control_of = dict(zip(self._exported, self._controls))
+        self._rounded_from = {
+            control: exported
+            for exported, control in self._control_of.items()
+            if control != exported and _by_value(control) != _by_value(exported)
+        }
+
+    def body_has_exported_values(self) -> bool:
+        """Return whether the fragile values of `body` are unedited.
+
+        Its checksum does not show that."""
+        return fragile_values(self._body) == self._exported
+
+    def has_exported_values(self, body_json: Any) -> bool:
+        """Return whether the fragile values of `body_json` are unedited."""
+        return not self._has_controls or fragile_values(body_json) == fragile_values(self._controls)
+
+    def agrees_with_body(self, body_json: Any) -> bool:
+        return body_json == self._body or self._is_unedited(self._body, body_json)
+
+    def applied(self, body_json: Any) -> str:
+        """Return the body with the edits of `body_json`. Raises MalformedEvent."""
+        return dumps(self._merge(self._body, body_json))
+
+    def _merge(self, original: Any, edited: Any) -> Any:
+        if self._is_unedited(original, edited):
+            return original
+        if isinstance(edited, Object):
+            return self._merge_object(
+                original if isinstance(original, Object) else Object([]), edited
+            )
+        if isinstance(edited, list):
+            return self._merge_array(original if isinstance(original, list) else [], edited)
+        if isinstance(edited, str) and not is_readable(edited):
+            raise MalformedEvent(OTHER_ENCODING)
+        if edited != original and edited in self._rounded_from:  # it was moved, or its key renamed
+            raise _rounded(self._rounded_from[edited])
+        return edited
+
+    def _merge_object(self, original: Object, edited: Object) -> Object:
+        """Keep a repeated key repeated, unless it is edited.
+
+        Then write it once, so all readers agree."""
+        if not all(is_readable(key) for key in edited.keys() - original.keys()):
+            raise MalformedEvent(OTHER_ENCODING)
+        merged = {key: self._merge(original.get(key, _ABSENT), edited[key]) for key in edited}
+        unedited = {key for key in merged if merged[key] is original.get(key, _ABSENT)}
+        pairs = []
+        for key, value in original.pairs:
+            if key in unedited:
+                pairs.append((key, value))
+            elif key in merged:
+                pairs.append((key, merged.pop(key)))
+        return Object(pairs + [pair for pair in merged.items() if pair[0] not in original])
+
+    def _merge_array(self, original: list[Any], edited: list[Any]) -> list[Any]:
+        """Recognise an item that has only moved by its form. Compare any other by its position."""
+        by_form: dict[Hashable, dict[str, Any]] = defaultdict(dict)
+        for item in original:
+            by_form[self._form(item, self._control_of)][dumps(item)] = item
+        same_length = len(original) == len(edited)
+        merged = []
+        for index, item in enumerate(edited):
+            in_place = original[index] if index < len(original) else _ABSENT
+            alike = list(by_form[self._form(item, {})].values())
+            if not alike or (same_length and self._is_unedited(in_place, item)):
+                merged.append(self._merge(in_place if same_length else _ABSENT, item))
+            elif len(alike) == 1:
+                merged.append(alike[0])
+            else:  # rounding has made different items look the same
+                merged.append(self._merge(_ABSENT, item))
+        return merged
+
+    def _is_unedited(self, original: Any, edited: Any) -> bool:
+        return self._form(original, self._control_of) == self._form(edited, {})
+
+    def _form(self, value: Any, replaced: dict[Any, Any]) -> Hashable:
+        """Return a value as it is compared, with these scalars replaced."""
+        if isinstance(value, dict):
+            return frozenset((key, self._form(item, replaced)) for key, item in value.items())
+        if isinstance(value, list):
+            return tuple(self._form(item, replaced) for item in value)
+        value = replaced.get(value, value)
+        return _by_value(value) if self._ignores_spelling else value
+
+
+def _by_value(scalar: Any) -> Hashable:
+    """Return a key that is equal for 1.10 and 1.1, but not for 1 and true."""
+    return (Number, Decimal(scalar.text)) if isinstance(scalar, Number) else scalar
+
+
+def _rounded(exported: Any) -> MalformedEvent:
+    return MalformedEvent(
+        f"en body_json, el valor {shown(dumps(exported))} parece redondeado y cambiado de sitio;"
+        " escríbelo entero con un editor de texto"
+    )

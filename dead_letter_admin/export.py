@@ -1,0 +1,368 @@
+"""Dead letters as a file, one JSON object a line: written, and read again when it was edited.
+
+A body that is a JSON object stands there twice: as it was sent, in `body`, and in `body_json`,
+which can be edited without escaping. `body_checksum` tells which of the two was edited.
+_body_edits.py applies an edit of `body_json` to the body, whose other values stay as they are.
+"""
+
+import base64
+import json
+import os
+import re
+import zlib
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from pathlib import Path
+from typing import NamedTuple
+
+import pika
+
+from terminal import console, windows
+from dead_letter_admin import _exact_json
+from dead_letter_admin._body_edits import OTHER_ENCODING, Edits, controls_of
+from ecomarket import CONSUMERS
+from ecomarket.dead_letters import UNKNOWN, DeadLetter
+from ecomarket.events import MalformedEvent, decode
+from ecomarket.formats import cloudevents, flat
+from ecomarket.formats.fields import as_uuid, shown
+from terminal.config import ConfigError, KitError
+from terminal.text_files import is_readable, read_text
+
+CONTEXT_CHARACTERS = 30  # shown before a syntax error
+_BOTH_EDITED = "body y body_json se han editado, y dicen cosas distintas; quita uno"
+_SAFE_DIGITS = 15  # Every program reads an integer of so many digits exactly.
+_SURROGATE_ESCAPE = re.compile(r"\\u[dD][89a-fA-F]")
+_DECODER = json.JSONDecoder()
+# json.dumps() with an option makes a new encoder at each call.
+_as_line = json.JSONEncoder(ensure_ascii=False, default=str).encode
+_as_strict_json = json.JSONEncoder(allow_nan=False).encode
+_as_sorted_json = json.JSONEncoder(sort_keys=True).encode
+# Where an object begins
+_NOT_BLANK = re.compile(r"\S")
+_IN_ARRAY = re.compile(r"[^\s,\[\]]")
+
+
+class EditError(KitError):
+    """What was edited is no event."""
+
+    exit_code = 65
+
+
+class Key(NamedTuple):
+    """What a line of the file has of its dead letter."""
+
+    id: str
+    consumer: str
+    failed_at: str
+    checksum: int | None = None  # of its body, as it was: two publishers may use the same id
+
+
+def key_of(found: DeadLetter) -> Key:
+    return Key(found.id, found.consumer, found.failed_at, _checksum_of(found, _object_of(found)))
+
+
+class Bodies:
+    """The bodies of a file, edited or not, by key_of(). Several may have one key: of a publisher
+    that gives each event the same id. Iterated: the keys of which none was taken."""
+
+    def __init__(self) -> None:
+        self._by_key: dict[Key, list[bytes]] = {}
+        self._meant: dict[Key, list[Key]] = {}  # by the key as written
+        self._taken: set[Key] = set()
+
+    def add(self, key: Key, body: bytes, as_written: Key | None = None) -> None:
+        self._by_key.setdefault(key, []).append(body)
+        self._meant.setdefault(as_written or key, []).append(key)
+
+    def pop(self, key: Key) -> bytes:
+        """The last first: a person may have left the line as it was above the edited one."""
+        self._taken.add(self._written(key))
+        return self._by_key[self._written(key)].pop()
+
+    def __contains__(self, key: Key) -> bool:
+        return bool(self._by_key.get(self._written(key)))
+
+    def __iter__(self) -> Iterator[Key]:
+        return (key for key in self._by_key if key not in self._taken)
+
+    def _written(self, key: Key) -> Key:
+        """As the file has it: earlier versions wrote no checksum, and named no other service."""
+        if key.checksum is None:  # its body is no JSON object, so only the edit may have an id
+            return next(filter(self._by_key.get, self._meant.get(key, ())), key)
+        forms = [key] if key.consumer in CONSUMERS else [key, key._replace(consumer=UNKNOWN)]
+        if key.id or key.consumer in CONSUMERS:  # else only the checksum tells two apart
+            forms += [form._replace(checksum=None) for form in forms]
+        return next((form for form in forms if form in self._by_key), key)
+
+
+# ---------------------------------------------------------------- written
+
+
+def write(target: Path, letters: Iterable[DeadLetter]) -> int:
+    """Write all dead letters, or leave no file. Return how many were written.
+
+    Raises ConfigError if the file cannot be written, and KitError if it exists already."""
+    if windows.is_bad_name(target):
+        raise ConfigError(f"No se puede escribir {target}: {windows.BAD_NAME}.")
+    draft = Path(f"{target}.{os.getpid()}.tmp")
+    number = 0
+    try:
+        # A lone surrogate is written as \ud800, which JSON reads again
+        with draft.open("w", encoding="utf-8", errors="backslashreplace") as file:
+            for dead_letter in letters:
+                file.write(_line_of(dead_letter) + "\n")
+                number += 1
+        if os.path.lexists(target):  # since the script looked
+            raise KitError(f"{target} ya existe: elige otro nombre.")
+        draft.replace(target)
+    except (ConnectionError, TimeoutError):  # of the broker, while the messages are read
+        raise
+    except OSError as error:
+        raise ConfigError(
+            f"No se puede escribir {target} ({console.reason(error)}):"
+            " elige otra carpeta o libera espacio."
+        ) from None
+    finally:
+        with suppress(OSError):  # it is gone
+            draft.unlink()
+    return number
+
+
+def _line_of(dead_letter: DeadLetter) -> str:
+    fields = dead_letter.as_json()
+    # What read() needs for a body that is no event by itself
+    if dead_letter.properties.content_encoding:
+        fields["content_encoding"] = dead_letter.properties.content_encoding
+    if attributes := cloudevents.attributes_in(dead_letter.headers):
+        fields["attributes"] = attributes
+
+    simple_body = _simple_object_of(dead_letter)
+    body = simple_body or _object_of(dead_letter)
+    if (checksum := _checksum_of(dead_letter, body)) is not None:
+        fields["body_checksum"] = checksum
+    if body is None:
+        return _as_line(fields)
+    if simple_body:
+        return _as_line(fields | {"body_json": body})
+    try:
+        return _line_with_controls(fields, dead_letter.body.decode())
+    except RecursionError:  # The body has hundreds of levels: see _edited_deep_body().
+        if _json_module_keeps(dead_letter.body.decode()):
+            fields["body_json"] = body
+        return _as_line(fields)
+
+
+def _line_with_controls(fields: dict, body: str) -> str:
+    """Return a line whose `body_json` has each number as the body writes it."""
+    exact = _exact_json.loads(body)
+    line = _as_line(fields).removesuffix("}")
+    if controls := controls_of(exact):
+        line += f', "body_controls": {_exact_json.dumps(controls)}'
+    return f'{line}, "body_json": {_exact_json.dumps(exact, repeated_keys=False)}}}'
+
+
+def _short_integer(text: str) -> int:
+    if len(text) > _SAFE_DIGITS or text == "-0" or not text.lstrip("-").isdigit():
+        raise ValueError(text)
+    return int(text)
+
+
+_decode_simple = json.JSONDecoder(
+    parse_int=_short_integer, parse_float=_short_integer, parse_constant=_short_integer
+).decode
+
+
+def _simple_object_of(dead_letter: DeadLetter) -> dict | None:
+    """Return the body if it is a JSON object that certainly needs no `body_controls`.
+
+    Most bodies are, and this finds it out while it parses them."""
+    try:
+        text = dead_letter.body.decode()
+        body = _decode_simple(text)
+    except (ValueError, RecursionError):
+        return None
+    return body if isinstance(body, dict) and not _SURROGATE_ESCAPE.search(text) else None
+
+
+def _json_module_keeps(body: str) -> bool:
+    """Return whether the json module reads and writes this body without changing a value."""
+
+    def check_keys(pairs: list[tuple[str, object]]) -> None:
+        if len(dict(pairs)) < len(pairs):
+            raise ValueError("a key is repeated")
+
+    try:
+        json.loads(body.removeprefix("\ufeff"), object_pairs_hook=check_keys)
+        return _json_module_keeps_values(_exact_json.loads(body))
+    except (ValueError, RecursionError):
+        return False
+
+
+def _json_module_keeps_values(exact: object) -> bool:
+    texts = [_exact_json.dumps(value) for value in _exact_json.fragile_values(exact)]
+    return all(_as_line(json.loads(text)) == text for text in texts)
+
+
+def _checksum_of(dead_letter: DeadLetter, body: dict | None) -> int | None:
+    """body: as a JSON object, if it is one. Another service may send any bytes, and no id."""
+    if body is not None:
+        return _checksum(body)
+    return None if dead_letter.is_of_kit else zlib.crc32(dead_letter.body)
+
+
+def _object_of(dead_letter: DeadLetter) -> dict | None:
+    with suppress(UnicodeDecodeError):
+        return _object_in(dead_letter.body.decode())
+    return None
+
+
+def _object_in(body: str) -> dict | None:
+    with suppress(ValueError, RecursionError):
+        content = cloudevents.from_json(body.removeprefix("\ufeff"))
+        _as_strict_json(content)  # 1e999 is read as Infinity, which is no JSON
+        if isinstance(content, dict):
+            return content
+    return None
+
+
+def _checksum(body: object) -> int:
+    """The same however the JSON is written."""
+    return zlib.crc32(_as_sorted_json(body).encode())
+
+
+# ---------------------------------------------------------------- read
+
+
+def read(file: Path) -> Bodies:
+    """Return the bodies of an exported file. After an EditError, nothing may be replayed."""
+    try:
+        text = read_text(file)
+    except (OSError, UnicodeError) as error:
+        why = console.reason(error) if isinstance(error, OSError) else "está cortado"
+        raise EditError(f"No se puede leer {file} ({why}): da el archivo de --export.") from None
+    bodies = Bodies()
+    line = 1
+    end = 0
+    start = _IN_ARRAY if re.match(r"\s*\[\s*\{", text) else _NOT_BLANK  # jq -s writes an array
+    while begin := start.search(text, end):  # jq writes an object in many lines
+        line += text.count("\n", end, begin.start())
+        try:
+            fields, after = _DECODER.raw_decode(text, begin.start())
+            exact, _ = _exact_json.DECODER.raw_decode(text, begin.start())
+            bodies.add(*_parsed(fields, exact))
+        except Exception as error:  # whatever an edit made of it
+            why = str(error) if isinstance(error, MalformedEvent) else "no es de --export"
+            if isinstance(error, json.JSONDecodeError):
+                line, why = _syntax_error(text, begin.start(), error.pos)
+            raise EditError(
+                f"La línea {line} de {file} no vale: {why.rstrip('.')}. No se ha"
+                " reenviado nada: corrígela o quítala."
+            ) from None
+        line += text.count("\n", begin.start(), after)
+        end = after
+    return bodies
+
+
+def _syntax_error(text: str, start: int, position: int) -> tuple[int, str]:
+    """Return the line and the description of an error in the object that begins at `start`.
+
+    A missing comma or brace is noticed only at the next sign, which may be on a later line."""
+    read = text[:start] + text[start:position].rstrip()
+    before = read.rpartition("\n")[2]
+    why = f"el JSON está mal escrito en la columna {len(before) + 1}"
+    if shown_before := console.clean(before[-CONTEXT_CHARACTERS:].strip()):
+        why += f", después de «{shown_before}»"
+    return read.count("\n") + 1, why
+
+
+def _parsed(fields: dict, exact: dict) -> tuple[Key, bytes, Key]:
+    """The key by the id of its event, the body, and the key as the line has it.
+
+    exact: the same fields, with their numbers as they are written."""
+    key = Key(fields["id"], fields["consumer"], fields["failed_at"], fields.get("body_checksum"))
+    body = _body_in(fields, exact)
+    if not _is_of_kit(fields):  # only its own service knows what a valid body is
+        if "body_json" in fields and _object_in(body.decode()) is None:
+            content = cloudevents.content_of(body, None)
+            why = f" ({content})" if isinstance(content, MalformedEvent) else ""
+            raise MalformedEvent(f"el cuerpo era un objeto JSON, y ya no lo es{why}")
+        return key, body, key
+    attributes = {
+        f"cloudEvents:{name}": value for name, value in fields.get("attributes", {}).items()
+    }
+    properties = pika.BasicProperties(
+        content_encoding=fields.get("content_encoding"),
+        headers=attributes,
+        message_id=key.id,  # the id of a flat event without event_id
+    )
+    event = decode(body, properties)
+    if key.checksum is None and _is_made_up(key.id):
+        return key._replace(id=event.id), body, key
+    if key.id and event.id != key.id and not key.id.startswith(flat.MADE_UP):
+        raise MalformedEvent(
+            f"el id del cuerpo no es el de la línea, {shown(key.id)}, y no se cambia"
+        )
+    return key, body, key
+
+
+def _is_of_kit(fields: dict) -> bool:
+    queue = CONSUMERS.get(fields["consumer"])
+    return queue is not None and fields.get("source_queue", queue) == queue
+
+
+def _is_made_up(line_id: str) -> bool:
+    """The first two versions wrote the message_id: none, or the random one that a copy gets."""
+    uuid = as_uuid(line_id)
+    return not line_id or (uuid is not None and uuid.version == 4)
+
+
+def _body_in(fields: dict, exact: dict) -> bytes:
+    """`body` or `body_json`: that which was edited."""
+    if "body_base64" in fields:
+        return base64.b64decode(fields["body_base64"], validate=True)
+    if "body_json" not in fields:
+        return _in_utf8(fields["body"])
+    try:
+        return _edited_body(fields, exact["body_json"], exact.get("body_controls"))
+    except RecursionError:
+        return _edited_deep_body(fields, exact["body_json"])
+
+
+def _edited_body(fields: dict, body_json: object, controls: list | None) -> bytes:
+    if "body" not in fields:
+        return Edits(None, controls).applied(body_json).encode()
+    body = _in_utf8(fields["body"])
+    in_body = _object_in(fields["body"])
+    edits = Edits(None if in_body is None else _exact_json.loads(fields["body"]), controls)
+    checksum = fields.get("body_checksum")
+    if edits.agrees_with_body(body_json):
+        return body
+    if _checksum(in_body) == checksum and edits.body_has_exported_values():
+        return edits.applied(body_json).encode()
+    if _checksum(fields["body_json"]) == checksum and edits.has_exported_values(body_json):
+        return body
+    raise MalformedEvent(_BOTH_EDITED)
+
+
+def _edited_deep_body(fields: dict, body_json: object) -> bytes:
+    """Return the edited body if it has more levels than Edits can compare.
+
+    The json module reaches deeper. It writes the whole of `body_json` anew, so it is used only if
+    that changes no value."""
+    checksum = fields.get("body_checksum")
+    if "body" in fields:
+        in_body = _checksum(_object_in(fields["body"]))
+        is_unedited = _checksum(fields["body_json"]) in (checksum, in_body)
+        if is_unedited and _json_module_keeps_values(body_json):
+            return _in_utf8(fields["body"])
+        if in_body != checksum:
+            raise MalformedEvent(_BOTH_EDITED)
+    if not (_json_module_keeps(fields.get("body", "{}")) and _json_module_keeps_values(body_json)):
+        raise MalformedEvent("body_json tiene demasiados niveles; quítalo y edita body")
+    return _in_utf8(_as_line(fields["body_json"]))
+
+
+def _in_utf8(text: str) -> bytes:
+    if not is_readable(text):
+        raise MalformedEvent(OTHER_ENCODING)
+    return text.encode()

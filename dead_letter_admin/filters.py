@@ -1,0 +1,41 @@
+"""Choose dead letters by --consumer, --id, --error, --since and --limit."""
+
+import itertools
+from argparse import Namespace
+from collections.abc import Iterator
+
+from terminal import cli, console
+from dead_letter_admin.export import Bodies, key_of
+from ecomarket.dead_letters import DeadLetter, DeadLetters
+
+
+def chosen(
+    dead_letters: DeadLetters, options: Namespace, keys: Bodies | None = None, every: bool = False
+) -> Iterator[DeadLetter]:
+    """Yield the dead letters that the flags choose, no faster than --rate.
+
+    With `keys`, yield only those that it holds. With `every`, ignore --limit."""
+    matching = (
+        found
+        for found in dead_letters
+        if wanted(found, options) and (keys is None or key_of(found) in keys)
+    )
+    limited = itertools.islice(matching, None if every else options.limit)
+    return cli.paced(limited, options.rate, dead_letters.sleep)
+
+
+def wanted(found: DeadLetter, options: Namespace) -> bool:
+    """Return whether a dead letter passes all filters."""
+    error = f"{found.error_type}: {found.error_message}"
+    return (
+        (not options.id or _has_id(found, options.id))
+        and (not options.consumer or found.is_of(options.consumer))
+        and (options.error or "").lower() in error.lower()
+        and found.failed_at >= (options.since or "")
+    )
+
+
+def _has_id(found: DeadLetter, wanted_id: str) -> bool:
+    """The end of an id is enough, because the screen shows no more."""
+    is_its_end = len(wanted_id) >= console.SHORT_ID and found.id.endswith(wanted_id)
+    return is_its_end or wanted_id in (found.id, found.message_id)

@@ -1,0 +1,67 @@
+"""The bookkeeping of --replay. The script itself publishes the copies and acks the originals."""
+
+from argparse import Namespace
+from collections import Counter
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from pathlib import Path
+
+from terminal import console
+from common import ACK, TIMEOUT
+from dead_letter_admin import export
+from dead_letter_admin.filters import chosen
+from dead_letter_admin.outcomes import Outcomes
+from ecomarket.dead_letters import DeadLetter, DeadLetters
+from ecomarket.simulation import selector_of
+
+ANSWERS = {ACK: "replayed", TIMEOUT: "unconfirmed"}  # Any other answer means "refused".
+
+
+class Replay:
+    """Chooses what to replay, and prints what becomes of each dead letter.
+
+    why_not(dead_letter, options) returns the outcome of one that stays, and otherwise None."""
+
+    def __init__(
+        self, options: Namespace, why_not: Callable[[DeadLetter, Namespace], str | None]
+    ) -> None:
+        self._options = options
+        self._why_not = why_not
+        self._edited = export.read(Path(options.file)) if options.file else None
+        self._outcomes = Outcomes()
+        self._always_failing = Counter[str]()  # simulated failures, by their text for --error
+
+    def choose(self, dead_letters: DeadLetters) -> Iterator[tuple[DeadLetter, bytes]]:
+        """Yield each dead letter to replay, with its own body or the one from --from."""
+        for found in chosen(dead_letters, self._options, self._edited):
+            body = found.body if self._edited is None else self._edited.pop(export.key_of(found))
+            outcome = self._why_not(found, self._options)
+            selector = selector_of(found.error_type, found.error_message)
+            if selector and outcome in (None, "would_replay"):
+                self._always_failing[selector] += 1
+            if outcome:
+                self._outcomes.add(found, outcome)
+            else:
+                yield found, body
+
+    def show(self, found: DeadLetter, answer: str) -> None:
+        """Print the broker's answer to a copy. Raises OutputError."""
+        self._outcomes.add(found, ANSWERS.get(answer, "refused"))
+
+    def show_if_possible(self, found: DeadLetter, answer: str) -> None:
+        """Like show(), but an output that cannot be written does not stop the remaining acks."""
+        with suppress(console.OutputError):
+            self.show(found, answer)
+
+    def close(self, later: int) -> int:
+        """Print the summary, and return the exit code."""
+        for key in self._edited or ():  # What is left of the file was not in the queue.
+            self._outcomes.add(key, "gone")
+        code = self._outcomes.close(later)
+        for selector, count in self._always_failing.items():
+            console.print_line(
+                f"Fallan siempre, y volverán aquí: {count}. Bórralos con --discard --error"
+                f" {selector}, o reenvía uno con --id.",
+                "warn",
+            )
+        return code

@@ -1,0 +1,41 @@
+"""What a yes to a deletion covers: the things that the question named, and no more of each.
+
+The scripts and the board ask in different ways, but both keep the answer as an Agreement, and both
+delete queues through these functions.
+"""
+
+from collections import Counter
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+from common.connection import Connection
+from queue_admin import status
+from terminal._safe_deletion import delete_queues
+
+Agreement = Counter[Any]  # the things that a question names, and how many of each
+
+
+def delete_agreed_queues(connection: Connection, most_ready: Mapping[str, float]) -> list[str]:
+    """Delete each queue that has at most its number of ready messages, and return the other ones.
+
+    Quorum queues do not support if_empty, so each one is counted right before it is deleted."""
+    kept = []
+
+    def agreed_queues() -> Iterator[str]:
+        for queue, agreed in most_ready.items():
+            ready, _consumers = status.depth(connection, queue) or (0, 0)
+            if ready > agreed:
+                kept.append(queue)
+            else:
+                yield queue
+
+    delete_queues(connection, agreed_queues())
+    return kept
+
+
+def why_kept(queues: list[str]) -> str:
+    """Return the sentence about the queues that delete_agreed_queues() has kept."""
+    return (
+        f"Han llegado más mensajes a {', '.join(queues)}, y por eso no se ha borrado: detén a"
+        " quien publica y repite el comando."
+    )

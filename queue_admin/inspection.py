@@ -1,0 +1,269 @@
+"""Compare the kit's queues on a broker with what they should be, without changing anything.
+
+`setup_queues.py --check` and `kit.py smoke` both use this.
+"""
+
+import re
+from collections.abc import Callable
+from dataclasses import replace
+from functools import partial
+from http.client import HTTPException
+from typing import Any
+from urllib.error import HTTPError
+
+from pika.exceptions import ChannelClosedByBroker
+
+from common import exchange
+from common.connection import Channel, Connection
+from queue_admin import policies
+from queue_admin.findings import FAILED, NOT_CHECKED, WARNING, Finding
+from queue_admin.policies import policy_settings
+from terminal.config import Settings
+from terminal.management import ManagementClient, segment
+from terminal.ownership import Declaration, Probe
+from terminal.problems import ALTERNATE_ADVICE, difference, differences, is_about_alternate_exchange
+from terminal.urls import BrokerUrl
+
+NOT_FOUND = 404
+ACCESS_REFUSED = 403
+RESOURCE_LOCKED = 405
+# What urllib raises, and what reading the answer of some other web server raises
+API_ERRORS = (OSError, HTTPException, ValueError, LookupError, TypeError, AttributeError, re.error)
+# RabbitMQ also answers 404 for a queue that exists, if its node or its process is down.
+NOT_ANSWERING = re.compile("home node|has crashed|process is stopped|due to timeout")
+CREATE = "Lo que falta lo crea python setup_queues.py."
+RESET = (
+    "Usa los ajustes con los que se creó (QUEUE_TYPE, RETRY_DELAYS), o bórralo todo y créalo de"
+    " nuevo con python setup_queues.py --reset."
+)
+
+
+def ask(connection: Connection, question: Callable[[Channel], Any]) -> Any:
+    """Return the broker's answer to one question, or its refusal as a ChannelClosedByBroker.
+
+    A refusal closes the channel, so the question gets a channel of its own."""
+    channel = connection.channel()
+    try:
+        answer = question(channel)
+    except ChannelClosedByBroker as refusal:
+        return refusal
+    channel.close()
+    return answer
+
+
+class Inspection:
+    """Compares the topology of `settings` with what the broker has.
+
+    Its methods raise one of LOST."""
+
+    def __init__(self, connection: Connection, settings: Settings) -> None:
+        self._connection = connection
+        self._settings = settings
+        self._channel = connection.channel()
+        self._queues = exchange.topology(settings)
+        self._answers = {
+            queue.name: self._ask(partial(_passive, queue.name)) for queue in self._queues
+        }
+        self.counts = {  # only for the queues that exist
+            name: answer
+            for name, answer in self._answers.items()
+            if not isinstance(answer, ChannelClosedByBroker)
+        }
+        self._listed: dict[str, dict] = {}
+
+    def _ask(self, question: Callable[[Channel], Any]) -> Any:
+        """Like ask(), but on one channel for as long as it lasts: closing one takes 50 ms."""
+        try:
+            return question(self._channel)
+        except ChannelClosedByBroker as refusal:
+            self._channel = self._connection.channel()
+            return refusal
+
+    @property
+    def finds_no_queue(self) -> bool:
+        return all(
+            getattr(answer, "reply_code", 0) == NOT_FOUND for answer in self._answers.values()
+        )
+
+    def declarations(self) -> list[Finding]:
+        """Check that each thing exists. Declaring it again then compares its arguments."""
+        name = self._settings.exchange
+        results = [
+            self._compare(
+                f"el exchange {name}",
+                self._ask(lambda channel: channel.exchange_declare(name, passive=True)),
+                partial(exchange.declare_exchange, name=name),
+            )
+        ]
+        for queue in self._queues:
+            declare = partial(exchange.declare_queue, queue=queue)
+            finding = self._compare(f"la cola {queue.name}", self._answers[queue.name], declare)
+            results.append(self._with_all_differences(finding, queue))
+        findings = [finding for finding in results if finding]
+        refused = [finding.detail for finding in findings if finding.status == NOT_CHECKED]
+        if not refused:
+            return findings
+        unchecked = Finding(
+            NOT_CHECKED,
+            "permission",
+            f"este usuario no tiene permiso para comparar la definición de: {', '.join(refused)}",
+            "Repite la comprobación con el usuario de los consumidores.",
+        )
+        return [*(finding for finding in findings if finding.status != NOT_CHECKED), unchecked]
+
+    def _compare(
+        self, subject: str, answer: Any, declare: Callable[[Channel], Any]
+    ) -> Finding | None:
+        if not isinstance(answer, ChannelClosedByBroker):
+            answer = self._ask(declare)
+        if not isinstance(answer, ChannelClosedByBroker):
+            return None
+        if answer.reply_code == ACCESS_REFUSED:
+            return Finding(NOT_CHECKED, "permission", subject)
+        if answer.reply_code == RESOURCE_LOCKED:
+            detail = f"otro programa tiene {subject} en exclusiva"
+            return Finding(FAILED, "exclusive", detail, "Cierra ese programa.")
+        if answer.reply_code == NOT_FOUND and NOT_ANSWERING.search(answer.reply_text):
+            detail = f"{subject} existe y no responde ({answer.reply_text})"
+            return Finding(FAILED, "node", detail, "Arranca el nodo del broker que la tiene.")
+        if answer.reply_code == NOT_FOUND:
+            return Finding(FAILED, "missing", f"falta {subject}", CREATE)
+        advice = ALTERNATE_ADVICE if is_about_alternate_exchange(answer.reply_text) else RESET
+        return Finding(FAILED, "arguments", difference(answer.reply_text), advice)
+
+    def _with_all_differences(
+        self, finding: Finding | None, queue: exchange.Queue
+    ) -> Finding | None:
+        if not finding or finding.code != "arguments":
+            return finding
+        with Probe(self._connection) as probe:
+            reply_texts = probe.differences(Declaration(queue.name, arguments=queue.arguments))
+        return replace(finding, detail=differences(reply_texts)) if reply_texts else finding
+
+    def bindings_and_policies(self) -> list[Finding]:
+        """Check what only the management API shows."""
+        for url in self._settings.urls:
+            client = ManagementClient.for_settings(self._settings, url)
+            try:
+                return self._from_api(client, segment(BrokerUrl(url).vhost))
+            except API_ERRORS as error:
+                unchecked = without_api(client, error)
+        return [unchecked]
+
+    def _from_api(self, client: ManagementClient, vhost: str) -> list[Finding]:
+        self._listed = {queue["name"]: queue for queue in client.request("GET", f"queues/{vhost}")}
+        if self.counts.keys() - self._listed.keys():
+            self._listed = {}
+            raise LookupError("this API belongs to another broker")
+        settings = policy_settings(client, vhost, self._queues)
+        bound = bound_queues(client, vhost, self._settings.exchange)
+        findings = [
+            Finding(
+                FAILED,
+                "binding",
+                f"{queue.name} no está enlazada a {self._settings.exchange}: no recibe eventos",
+                "El enlace lo crea python setup_queues.py, sin borrar nada.",
+            )
+            for queue in self._queues
+            if queue.bound and queue.name in self.counts and queue.name not in bound
+        ]
+        running = running_queues(client, vhost)
+        findings += [_stopped(name) for name in self.counts if name not in running]
+        version = client.request("GET", "overview").get("rabbitmq_version", "")
+        findings += policies.harmful(self._queues, settings, version)
+        for queue in self._queues:
+            if answer := self.counts.get(queue.name):  # AMQP's count is newer than the API's
+                counts = self._listed[queue.name] | {"messages_ready": answer.message_count}
+                findings += policies.full(queue, settings[queue.name], counts)
+        return findings
+
+    def consumers(self) -> list[Finding]:
+        """Warn of queues without a consumer. After bindings_and_policies(), also of stuck ones."""
+        names = [queue.name for queue in self._queues if queue.bound and queue.name in self.counts]
+        idle = [
+            f"{name} (listos: {self.counts[name].message_count})"
+            for name in names
+            if not self.counts[name].consumer_count
+        ]
+        findings = []
+        if idle:
+            detail = f"ningún consumidor lee de {', '.join(idle)}"
+            findings.append(Finding(WARNING, "no_consumer", detail, "Arranca los que falten."))
+        for name in names:
+            if self.counts[name].consumer_count:
+                findings += _stuck(name, self._listed.get(name, {}))
+        return findings
+
+
+def _passive(queue: str, channel: Channel) -> Any:
+    return channel.queue_declare(queue, passive=True).method
+
+
+def _stopped(name: str) -> Finding:
+    detail = f"la cola {name} existe, pero está parada: no recibe ni entrega mensajes"
+    advice = (
+        "Arranca los nodos del broker que estén parados. Si todos están en marcha, busca la causa"
+        " en su log y reinicia los que tienen la cola."
+    )
+    return Finding(FAILED, "stopped", detail, advice)
+
+
+def _stuck(name: str, listed: dict[str, Any]) -> list[Finding]:
+    unacked = listed.get("messages_unacknowledged")
+    if unacked is None:
+        detail = f"no se sabe si el consumidor de {name} avanza: faltan sus estadísticas"
+        return [Finding(NOT_CHECKED, "statistics", detail)]
+    if unacked and not listed.get("message_stats", {}).get("ack_details", {}).get("rate"):
+        detail = (
+            f"el consumidor de {name} tiene mensajes sin ack ({unacked}) y no ha confirmado ninguno"
+            " en los últimos segundos"
+        )
+        return [Finding(WARNING, "stuck_consumer", detail, "Mira si está atascado.")]
+    return []
+
+
+def running_queues(client: ManagementClient, vhost: str) -> set[str]:
+    """Return the queues that run. A quorum queue needs a majority of its nodes for that.
+
+    A stopped quorum queue still answers a declaration, so AMQP does not show this."""
+    return {
+        queue["name"]
+        for queue in client.live_queues(vhost)
+        if queue.get("type") != "quorum" or len(queue["online"]) > len(queue["members"]) / 2
+    }
+
+
+def bound_queues(client: ManagementClient, vhost: str, source: str) -> set[str]:
+    """Return the queues that a fanout exchange reaches, also through other exchanges."""
+    bindings = client.request("GET", f"bindings/{vhost}")
+    exchanges = [source]
+    queues = set()
+    for name in exchanges:
+        for binding in bindings:
+            if binding["source"] != name:
+                continue
+            if binding["destination_type"] == "queue":
+                queues.add(binding["destination"])
+            elif binding["destination"] not in exchanges:
+                exchanges.append(binding["destination"])
+    return queues
+
+
+def without_api(client: ManagementClient, error: BaseException) -> Finding:
+    why, advice = why_no_api(client, error)
+    detail = f"no se han comprobado los enlaces, las políticas ni las colas llenas o paradas: {why}"
+    return Finding(NOT_CHECKED, "no_api", detail, advice)
+
+
+def why_no_api(client: ManagementClient, error: BaseException) -> tuple[str, str]:
+    """Return why the management API did not tell something, as a clause, and what to do."""
+    api = f"la API de gestión de {client.address}"
+    advice = "Di dónde está con --management-url o con RABBITMQ_MANAGEMENT_URL."
+    if isinstance(error, HTTPError) and error.code == 401:
+        return (
+            f"{api} no admite al usuario {client.user}",
+            f"Dale la etiqueta management: rabbitmqctl set_user_tags {client.user} management",
+        )
+    if isinstance(error, OSError | HTTPException) and not isinstance(error, HTTPError):
+        return f"{api} no responde", advice
+    return f"{api} no da los datos de este broker", advice

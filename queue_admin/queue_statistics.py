@@ -1,0 +1,73 @@
+"""Ask the management API for what AMQP does not tell: the queues and their unacked messages.
+
+Source: https://www.rabbitmq.com/docs/management#http-api
+"""
+
+import time
+from contextlib import suppress
+from urllib.error import HTTPError
+
+from queue_admin.inspection import API_ERRORS, bound_queues
+from terminal.config import Settings
+from terminal.management import ManagementClient, segment
+from terminal.urls import BrokerUrl
+
+# After a failure, the API is left alone for this long, so that a live view does not keep waiting.
+ASK_AGAIN_S = 10
+
+
+class Management:
+    """Reads the queues of a vhost from the management API.
+
+    After queues(), `policies` has what the broker's policies add to each queue, by name. If the API
+    did not answer, `problem` says why in one Spanish sentence; otherwise it is empty."""
+
+    def __init__(self, settings: Settings):
+        self._settings = settings
+        self.problem = ""
+        self._ask_at = 0.0
+        self.policies: dict[str, dict] = {}
+        self._answering = ""  # the URL whose API answered the last queues()
+
+    def queues(self) -> dict[str, int | None]:
+        """Return the number of unacked messages of each queue, or {} if no management API answers.
+
+        The numbers are some seconds old. None means that the broker has not counted yet."""
+        if time.monotonic() < self._ask_at:
+            return {}
+        for url in self._settings.urls:
+            client = ManagementClient.for_settings(self._settings, url)
+            try:
+                answer = client.request(
+                    "GET",
+                    f"queues/{segment(BrokerUrl(url).vhost)}?columns=name,"
+                    "messages_unacknowledged,effective_policy_definition",
+                )
+                self.problem = ""
+                self._answering = url
+                self.policies = {
+                    queue["name"]: queue.get("effective_policy_definition") or {}
+                    for queue in answer
+                }
+                return {queue["name"]: queue.get("messages_unacknowledged") for queue in answer}
+            except Exception as error:  # Any kind of server may answer at that address.
+                why = f"da {error.code}" if isinstance(error, HTTPError) else "no responde"
+                remedy = "--management-url"
+                if why == "da 401":  # AMQP has accepted the same password.
+                    remedy = (
+                        f"¿tiene {client.user} la etiqueta management? rabbitmqctl set_user_tags"
+                    )
+                self.problem = f"Sin ack: no se sabe; {client.address} {why} ({remedy})."
+        self._ask_at = time.monotonic() + ASK_AGAIN_S
+        self._answering = ""
+        return {}
+
+    def bound_queues(self) -> set[str] | None:
+        """After queues(), return the queues that the exchange routes to, or None if unknown."""
+        if self._answering:
+            client = ManagementClient.for_settings(self._settings, self._answering)
+            with suppress(*API_ERRORS):
+                return bound_queues(
+                    client, segment(BrokerUrl(self._answering).vhost), self._settings.exchange
+                )
+        return None

@@ -1,0 +1,48 @@
+"""The actions of setup_queues.py that only read: --show, --dry-run, --watch and --check."""
+
+from argparse import Namespace
+
+from terminal import console
+from common.connection import Connection, connect
+from queue_admin import diagrams, findings, status
+from queue_admin.flow_view import Flow
+from queue_admin.queue_statistics import Management
+from terminal.config import Settings
+from terminal.refresh_loop import keep_looking
+
+
+def print_queues(connection: Connection, options: Namespace) -> None:
+    """Print the queues as a tree or as JSON. With --dry-run, say which ones would be created."""
+    management = Management(options.settings)
+    states = status.look(connection, options.settings, management)
+    if options.json or options.show == "json":
+        return console.print_json(diagrams.as_json(states))
+    if options.dry_run:
+        lines = [
+            ("crearía  " if state.ready is None else "ya está  ") + state.queue.name
+            for state in states
+        ]
+    else:
+        lines = [*diagrams.tree(states), management.problem]
+    lines.append(status.of_others(connection, options.settings, states))
+    for line in filter(None, lines):
+        console.print_line(line)
+
+
+def print_mermaid(settings: Settings) -> None:
+    diagram = diagrams.mermaid(settings)
+    if console.json_mode:
+        console.print_json({"mermaid": diagram})
+    else:
+        console.print_line(diagram)
+
+
+def watch(settings: Settings) -> None:
+    """Draw the queues again every second, until Ctrl-C."""
+    keep_looking(Flow(settings))
+
+
+def check(settings: Settings) -> int:
+    """Print how the broker differs from the topology, and return the exit code."""
+    with connect(settings) as connection:
+        return findings.report(status.findings(connection, settings, Management(settings)))

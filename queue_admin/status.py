@@ -1,0 +1,150 @@
+"""The kit's queues on the broker: which exist, how many messages they hold, and what differs."""
+
+import sqlite3
+from contextlib import closing, suppress
+from dataclasses import dataclass
+
+from pika.exceptions import ChannelClosedByBroker
+
+from common import exchange
+from ecomarket import CONSUMERS
+from ecomarket._sqlite_uri import sqlite_uri
+from queue_admin.findings import FAILED, Finding
+from queue_admin.inspection import RESET, Inspection, ask
+from queue_admin.queue_statistics import Management
+from terminal.config import Settings
+from terminal.ownership import Probe, main_queue
+
+
+@dataclass(frozen=True)
+class Found:
+    """The state of one queue on the broker.
+
+    `ready` and `consumers` are None if the queue does not exist, and `unacked` is None if the
+    management API did not tell. `other` marks a retry queue of other RETRY_DELAYS. `is_bound` says
+    whether the exchange routes to the queue, and is None if that is not known."""
+
+    queue: exchange.Queue
+    ready: int | None
+    consumers: int | None
+    unacked: int | None = None
+    other: bool = False
+    is_bound: bool | None = None
+
+    @property
+    def is_retry(self) -> bool:
+        return "x-message-ttl" in self.queue.arguments
+
+    @property
+    def messages(self) -> int:
+        return (self.ready or 0) + (self.unacked or 0)
+
+
+def look(
+    connection, settings: Settings, management: Management, surely: bool = False, only: str = ""
+) -> list[Found]:
+    """Return the current state of each queue of the topology, without changing anything.
+
+    Retry queues of other RETRY_DELAYS are included if the management API lists them, or a consumer
+    has recorded their delay. With `surely`, count with sure_depth(). With `only`, look at that
+    consumer's queue instead of the kit's queues."""
+    queues = (only,) if only else settings.queues
+    unacked = management.queues()
+    others = _announced(settings, queues) | {
+        exchange.retry_delay_s(name) for name in unacked if name.startswith(queues)
+    }
+    wider = settings.with_more_delays(*sorted(filter(None, others)))
+    names = {queue.name for queue in exchange.topology(settings, *queues)}
+    bound = management.bound_queues()
+    states = []
+    for queue in exchange.topology(wider, *queues):
+        counts = (sure_depth if surely else depth)(connection, queue.name)
+        ready, consumers = counts or (None, None)
+        if bound is not None:
+            is_bound: bool | None = queue.name in bound
+        else:  # AMQP cannot show a binding
+            is_bound = None if queue.bound and counts else False
+        states.append(
+            Found(
+                queue, ready, consumers, unacked.get(queue.name), queue.name not in names, is_bound
+            )
+        )
+    return [state for state in states if state.ready is not None or not state.other]
+
+
+def _announced(settings: Settings, queues: tuple[str, ...]) -> set[float | None]:
+    """Return the delays that consumers of this STATE_DIR have used."""
+    delays: set[float | None] = set()
+    for consumer in {*CONSUMERS, *(queue.removesuffix("_queue") for queue in queues)}:
+        file = settings.state_dir / f"{consumer}.db"
+        with (
+            suppress(sqlite3.Error),
+            # With mode=ro, SQLite would leave a -shm file behind.
+            closing(sqlite3.connect(sqlite_uri(file, "mode=rw"), uri=True)) as db,
+        ):
+            delays |= {delay for [delay] in db.execute("SELECT delay_s FROM retry_delays")}
+    return delays
+
+
+def depth(connection, queue: str) -> tuple[int, int] | None:
+    """Return (messages ready, consumers) of a queue; None if it does not exist."""
+    answer = ask(connection, lambda channel: channel.queue_declare(queue=queue, passive=True))
+    declare_ok = None if isinstance(answer, ChannelClosedByBroker) else answer.method
+    return declare_ok and (declare_ok.message_count, declare_ok.consumer_count)
+
+
+def sure_depth(connection, queue: str) -> tuple[int, int] | None:
+    """Like depth(), but safe for deciding that a queue is empty and may be deleted.
+
+    A busy broker reports 0 for a queue that it has no time to count (docs/facts.md, broker 31)."""
+    counts = depth(connection, queue)
+    while counts == (0, 0) and _holds_a_message(connection, queue):
+        counts = depth(connection, queue)
+    return counts
+
+
+def _holds_a_message(connection, queue: str) -> bool:
+    """Try to get a message. It returns to the queue when ask() closes the channel."""
+    answer = ask(connection, lambda channel: channel.basic_get(queue))
+    return not isinstance(answer, ChannelClosedByBroker) and answer[0] is not None
+
+
+def of_others(connection, settings: Settings, found: list[Found]) -> str:
+    """Return a sentence that names the queues that the kit did not make, or "" if there is none."""
+    names = [state.queue.name for state in found if state.ready is not None]
+    with Probe(connection) as probe:
+        foreign = ", ".join(probe.of_others(settings, names))
+    return foreign and f"Colas con nombres del kit que no constan como suyas: {foreign}."
+
+
+def has_exchange(connection) -> bool:
+    answer = ask(
+        connection, lambda channel: channel.exchange_declare(exchange.EXCHANGE, passive=True)
+    )
+    return not isinstance(answer, ChannelClosedByBroker)
+
+
+def findings(connection, settings: Settings, management: Management) -> list[Finding]:
+    """Return what is missing, different or harmful, and what could not be checked."""
+    inspection = Inspection(connection, settings)
+    others = [
+        Finding(
+            FAILED,
+            "other_delays",
+            f"{state.queue.name} (listos: {state.ready}) es de otro RETRY_DELAYS",
+            RESET,
+        )
+        for state in look(connection, settings, management)
+        # A consumer that got its own delays leaves its earlier retry queues, which do no harm.
+        if state.other and main_queue(state.queue.name) not in settings.own_delays
+    ]
+    return [*inspection.declarations(), *others, *inspection.bindings_and_policies()]
+
+
+def differences(connection, settings: Settings, management: Management) -> list[str]:
+    """Return the sentence of each finding that is a failure."""
+    return [
+        finding.detail
+        for finding in findings(connection, settings, management)
+        if finding.status == FAILED
+    ]

@@ -1,1 +1,0 @@
-"""What draws and checks the broker's queues in a terminal."""
