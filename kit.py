@@ -48,7 +48,7 @@ def check_folder(folder, command):
     if not (folder / needed).is_dir():
         raise KitError(
             f"«{command}» necesita la carpeta {needed}, que solo tiene el repositorio"
-            " del kit: descárgalo, con git clone o como zip, y repite ahí la orden."
+            " del kit: descárgalo, con git clone o como zip, y repite ahí el comando."
         )
 
 

@@ -1,10 +1,10 @@
 """Cuánto tarda una clase en estar lista, cuánta memoria pide al broker y cuándo le llega un evento.
 
-  python benchmarks/classroom.py                      40 alumnos
+  python benchmarks/classroom.py                      40 estudiantes
   python benchmarks/classroom.py --students 100
 
-Un broker privado, en este equipo. Cada alumno tiene tres consumidores en su vhost y uno en el de
-todos, y cada consumidor su conexión, como en el aula; pero aquí están todos en este proceso.
+Un broker privado, en este equipo. Cada estudiante tiene tres consumidores en su vhost y uno en el
+de todos, y cada consumidor su conexión, como en el aula; pero aquí están todos en este proceso.
 """
 
 import argparse
@@ -98,7 +98,7 @@ def measure(broker: Node, students: int) -> None:
     teacher = SyncChannel(parameters(classroom.url(classroom.teacher, CLASS_VHOST), None))
     slowest_s = max(seconds_to_all(teacher, listeners, students) for _ in range(EVENTS))
     console.print_line(f"""
-{students} alumnos, {len(listeners.connections)} consumidores:
+{students} estudiantes, {len(listeners.connections)} consumidores:
   classroom up              {made_s:.1f} s
   y todos escuchando        {ready_s:.1f} s
   un evento, a todos        {1000 * slowest_s:.0f} ms (el más lento de {EVENTS})

@@ -273,7 +273,7 @@ class Soak:
                 self.fault = NO_FAULT
 
     def thread_failed(self, failure: threading.ExceptHookArgs) -> None:
-        """A thread ended with an exception: stop the traffic and take the account."""
+        """A thread ended with an exception: stop the traffic and account for the events."""
         self.report_error(f"{failure.exc_type.__name__}: {failure.exc_value}")
         self.proxy.held.clear()
         self.ending.set()

@@ -27,7 +27,7 @@ from tools.commands import take
 
 NAME = "rabbitmq-en-clase"
 MORE_HELP = (
-    f"«{NAME} init» copia el kit a una carpeta tuya. Las órdenes de arriba se ejecutan en"
+    f"«{NAME} init» copia el kit a una carpeta tuya. Los comandos de arriba se ejecutan en"
     " la carpeta del kit que esté aquí o más arriba; si no hay ninguna, antes la crean."
     " --version dice la versión."
 )

@@ -75,7 +75,7 @@ def copy(folder: Path, update: bool = False) -> list[str]:
     except OSError as error:
         raise config.ConfigError(
             f"No se puede usar {error.filename or folder} ({console.reason(error)}):"
-            " corrígelo y repite la orden, o elige otra carpeta."
+            " corrígelo y repite el comando, o elige otra carpeta."
         ) from None
     if differing:
         console.print_line(

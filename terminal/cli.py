@@ -55,7 +55,7 @@ NO_SQLITE = (
 MISSING = {"pika": NO_PACKAGES, "dotenv": NO_PACKAGES, "_sqlite3": NO_SQLITE}
 YES = "s", "si", "sí", "y", "yes"
 INTERRUPTED = "Interrumpido con Ctrl-C."
-CUT_SHORT = "La orden no ha terminado, porque su salida se cerró: repítela sin la tubería (|)."
+CUT_SHORT = "El comando no ha terminado, porque su salida se cerró: repítelo sin la tubería (|)."
 
 argparse_in_spanish()
 
@@ -190,7 +190,7 @@ def state_dir(options: argparse.Namespace, consumer: str) -> Path | None:
     check_state_dir(folder)
     console.print_notice(
         f"Todavía no hay nada en {folder / consumer}.db: arranca este script sin --report y"
-        " repite la orden cuando haya hecho algo."
+        " repite el comando cuando haya hecho algo."
     )
     return None
 

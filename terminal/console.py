@@ -146,7 +146,7 @@ def print_question(text: str) -> None:
     stream = sys.stderr if sys.stderr.isatty() and not out().isatty() else out()
     _write(stream, _wrapped(text, stream) + " ")
     if stream in _dropped:
-        raise OutputError("No se puede mostrar la pregunta: repite la orden sin la tubería (|).")
+        raise OutputError("No se puede mostrar la pregunta: repite el comando sin la tubería (|).")
 
 
 def print_notice(text: str) -> None:

@@ -87,7 +87,7 @@ def ensure(venv: Path, requirements: Path, yes: bool, exists: bool = False) -> P
                 _write_stamp(venv, _stamp_text(requirements, version))
     except OSError as error:
         raise VenvError(
-            f"No se puede preparar {venv} ({console.reason(error)}): corrígelo y repite la orden."
+            f"No se puede preparar {venv} ({console.reason(error)}): corrígelo y repite el comando."
         ) from None
     return _python(venv)
 
@@ -130,7 +130,7 @@ def _ensure_python(venv: Path, yes: bool) -> str:
 
 def _unusable(venv: Path, why: str) -> VenvError:
     return VenvError(
-        f"{venv} {why}, así que se queda como está: cámbiale el nombre y repite la orden,"
+        f"{venv} {why}, así que se queda como está: cámbiale el nombre y repite el comando,"
         " que creará uno nuevo."
     )
 
@@ -305,7 +305,7 @@ def _install_venv_module(version: str, yes: bool) -> None:
     if not (yes and has_apt()):
         raise VenvError(
             "A este Python le falta el módulo venv. Instálalo con:"
-            f" sudo apt-get install {package} (o repite la orden con --yes)."
+            f" sudo apt-get install {package} (o repite el comando con --yes)."
         )
     apt_install(package)
 

@@ -156,7 +156,7 @@ def test_the_diagram_shows_the_vhost_of_the_student_who_is_chosen_and_no_other(f
     front.wait_for("Luis")
     assert front.page.do(do="watch", user="")[0] == 200
     assert front.entries("step") == []
-    assert front.page.do(do="watch", user="pepe") == (409, "Ese alumno no está en la clase.")
+    assert front.page.do(do="watch", user="pepe") == (409, "Ese estudiante no está en la clase.")
 
 
 def test_without_a_class_the_board_is_as_it_was(front, students, tmp_path, monkeypatch):

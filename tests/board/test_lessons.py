@@ -97,7 +97,7 @@ def test_a_wrong_file_gets_a_sentence_that_says_where(tmp_path, text, words):
         ("haz = reenviar email", "línea 2.*«email».*no se tiene en cuenta"),
         ("haz = simular transient veces=2", "línea 2.*flaky"),
         ("haz = publicar -> 600 eventos, email: ack", "línea 2.*de 1 a 300"),
-        ("haz = $ abre {gestión} → Queues", "línea 2.*parte de la orden"),
+        ("haz = $ abre {gestión} → Queues", "línea 2.*parte del comando"),
         ("idea = x\n [Dos]\nhaz = publicar", "línea 3.*«.Dos.» lleva sangría"),
         ("idea = x\n haz = bailar", "línea 3.*«bailar».*se leen como texto"),
     ],

@@ -71,7 +71,7 @@ def test_broker_up_without_compose_starts_a_node_that_the_scripts_find(
     "typed, yes, code, words",
     [
         ("sí\n", False, 0, "¿Usarlo? [s/N] Ya hay un broker en marcha"),
-        ("\n", False, 1, "No se usa. Detenlo y repite la orden"),
+        ("\n", False, 1, "No se usa. Detenlo y repite el comando"),
         ("\n", True, 0, "Los scripts lo usarán y crearán en él sus colas."),
         (None, False, 0, "Los scripts lo usarán y crearán en él sus colas."),
     ],

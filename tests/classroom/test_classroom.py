@@ -275,7 +275,7 @@ def test_the_same_list_again_changes_nothing_and_a_new_name_is_added(teacher, st
     assert teacher.using(url=students["ana-gil"]).depth("email_queue") == 1
     file = names_file(tmp_path, "Ana Gil", "Luis Pérez", "Íñigo O'Brien")
     made = succeeded(classroom(teacher, "up", "--names", str(file)))
-    assert "4 alumnos, 1 de ellos nuevo." in made.stdout
+    assert "4 estudiantes, 1 de ellos nuevo." in made.stdout
     assert "siguen en la clase: Ana Gil." in made.stdout
     assert up(teacher).items() > students.items()
 

@@ -151,7 +151,7 @@ def test_a_loop_that_does_not_settle_a_delivery_is_told_so(kit):
         consumer.once(begun, done)
         with pytest.raises(KitError, match="call basic_ack") as raised:
             next(loop)
-        assert "sin verbo: llama a basic_ack" in sentence(raised.value)
+        assert "sin ack ni reintento: llama a basic_ack" in sentence(raised.value)
     kit.wait_for_depth(QUEUE, EVENTS)
 
 

@@ -375,7 +375,7 @@ def lines_of(mortal_node, tmp_path_factory):
 
 @pytest.fixture
 def search(mortal_node, tmp_path, capsys):
-    """Return a function that takes the account after each of some orders, and counts exit codes.
+    """Return a function that accounts for every event after some faults, and counts exit codes.
 
     find(name, rng): lists of orders; each list has one account. sample: how many of them are drawn.
     """

@@ -213,7 +213,7 @@ def test_a_consumer_reports_its_deleted_queue_and_continues(kit):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("level, code, words", [
-    (1, 3, "'): corrige lo que dice y repite la orden. De lo enviado puede haberse perdido algo"),
+    (1, 3, "'): corrige lo que dice y repite el comando. De lo enviado puede haberse perdido algo"),
     (3, 0, "Sin conexión con el broker: el broker cerró el canal: NOT_FOUND - no exchange")])
 def test_a_publisher_whose_exchange_is_deleted_does_not_go_on_as_if_it_was_there(
         kit, level, code, words):

@@ -136,8 +136,8 @@ class Board:
         interception = self._running_broker()
         if self.students.watched:
             raise config.KitError(
-                "Desde aquí solo se liberan los nombres de tu vhost: el alumno libera los suyos con"
-                " python setup_queues.py --free."
+                "Desde aquí solo se liberan los nombres de tu vhost: el estudiante libera los"
+                " suyos con python setup_queues.py --free."
             )
         return self.lessons.free_names(request, _broker_settings(interception))
 

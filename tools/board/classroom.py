@@ -142,7 +142,7 @@ class Students:
             for student in classroom.students:
                 if student.user == request.get("user"):
                     return student, interception
-        raise KitError("Ese alumno no está en la clase.")
+        raise KitError("Ese estudiante no está en la clase.")
 
 
 def _titles(classroom: Classroom) -> dict[str, str]:

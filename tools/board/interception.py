@@ -108,7 +108,7 @@ class Interception:
         if not wait_until(self._try_to_listen, BIND_TIMEOUT_S, POLL_S):
             raise KitError(
                 f"Otro programa tiene el puerto {self._broker.public_port}: quizá"
-                " hay otro tablero abierto. Ciérralo y repite la orden."
+                " hay otro tablero abierto. Ciérralo y repite el comando."
             )
 
     def _try_to_listen(self) -> bool:

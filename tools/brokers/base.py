@@ -106,5 +106,5 @@ def with_placeholder(url: str) -> str:
 def class_closed_warning(host: str) -> str:
     return (
         f"La clase está cerrada: el broker no ha podido abrirse en {host}, la dirección de las"
-        " fichas, y los alumnos no pueden entrar. Ábrela con python kit.py classroom up."
+        " fichas, y los estudiantes no pueden entrar. Ábrela con python kit.py classroom up."
     )

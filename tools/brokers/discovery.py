@@ -42,9 +42,9 @@ from tools.system.packages import has_apt, has_brew
 from tools.system.piped_input import piped_line
 
 STARTING = "Arrancando un nodo privado de RabbitMQ (tarda unos segundos)…"
-CHOICES = f"""No hay ningún broker. Elige una de estas opciones y repite la orden:
+CHOICES = f"""No hay ningún broker. Elige una de estas opciones y repite el comando:
   - Docker: abre Docker Desktop (https://docs.docker.com/get-docker/) y espera a que arranque.
-  - Instalar RabbitMQ: en Debian o Ubuntu, repite la orden con --yes; en macOS,
+  - Instalar RabbitMQ: en Debian o Ubuntu, repite el comando con --yes; en macOS,
     brew install rabbitmq; en Windows, el instalador de
     https://www.rabbitmq.com/docs/install-windows.
   - En Windows, {portable.ADVICE}.
@@ -54,7 +54,7 @@ WHOSE_BROKER = (
     " Puede ser un servicio de este equipo, un contenedor de Docker o el de otro proyecto."
 )
 HOW_TO_AVOID = (
-    " Detenlo y repite la orden; o pon otro puerto en .env, como"
+    " Detenlo y repite el comando; o pon otro puerto en .env, como"
     " RABBITMQ_URL=amqp://guest:guest@127.0.0.1:5673/%2F, y el kit arrancará ahí"
     " el suyo, si RabbitMQ está instalado en este equipo."
 )

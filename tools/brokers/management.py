@@ -56,7 +56,7 @@ class Administrator:
                 raise self._not_an_administrator() from None
             refusal = NotFound if error.code == 404 else KitError
             raise refusal(
-                f"El broker no acepta la orden ({error.code}): {_reason(error)}."
+                f"El broker no acepta la petición ({error.code}): {_reason(error)}."
             ) from None
         except (OSError, HTTPException, ValueError):
             raise NoAnswer(

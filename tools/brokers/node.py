@@ -250,8 +250,8 @@ class Node:
             if not is_free(port) and not (name == "epmd" and epmd.answers(port)):
                 raise PortTaken(
                     f"Otro programa usa el puerto {port} ({use}) del nodo privado de RabbitMQ:"
-                    f" cierra ese programa y repite la orden, o borra la carpeta {self.folder}, con"
-                    " sus mensajes, y el nodo nuevo usará otro puerto."
+                    f" cierra ese programa y repite el comando, o borra la carpeta {self.folder},"
+                    " con sus mensajes, y el nodo nuevo usará otro puerto."
                 )
 
     def kill(self) -> None:
@@ -354,7 +354,7 @@ class Node:
         if "eaddrinuse" in answer:
             raise PortTaken(
                 f"Otro programa usa en {host} el puerto {self.port} o el {self.management_port},"
-                " por los que entrarían los alumnos: ciérralo y repite la orden."
+                " por los que entrarían los estudiantes: ciérralo y repite el comando."
             )
         if answer.strip() != "ok":
             raise KitError(

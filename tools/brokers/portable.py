@@ -44,7 +44,7 @@ def unpack() -> None:
     if downloaded and not server():
         raise NotUnpacked(
             f"En {FOLDER} falta {RABBITMQ if _erl() else ERLANG}.zip: descárgalo como"
-            " dice docs/estudiantes/instalar.md y repite la orden."
+            " dice docs/estudiantes/instalar.md y repite el comando."
         )
 
 

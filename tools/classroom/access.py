@@ -103,7 +103,7 @@ def running(classroom: Classroom, settings: Settings) -> ClassBroker:
     if not broker or not answers(broker.url):
         raise NoBroker(
             "El broker de la clase está parado: arráncalo con python kit.py classroom up"
-            " y repite la orden."
+            " y repite el comando."
         )
     return ClassBroker(broker, classroom.host)
 
@@ -190,7 +190,7 @@ def _check_reachable(target: ClassBroker) -> ClassBroker:
     host, port = BrokerUrl(target.address).address
     if not accepts(host, port):
         raise KitError(
-            f"El broker no escucha en {host}:{port}, adonde irán los alumnos: ábrelo a"
+            f"El broker no escucha en {host}:{port}, adonde irán los estudiantes: ábrelo a"
             " la red (listeners.tcp.default en rabbitmq.conf, y el cortafuegos), o"
             " páralo y el kit arrancará el suyo."
         )

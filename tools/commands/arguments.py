@@ -80,7 +80,7 @@ def build_flags(parser: Parser) -> None:
     )
     parser.add_argument(
         "--program",
-        metavar="ORDEN",
+        metavar="COMANDO",
         help='cómo se ejecuta, en cualquier lenguaje: "node mi_consumidor.js"',
     )
     parser.add_argument(
@@ -107,7 +107,7 @@ def grade_flags(parser: Parser) -> None:
     parser.add_argument(
         "--command",
         dest="program",
-        metavar="ORDEN",
+        metavar="COMANDO",
         help='en vez de un archivo: un programa en cualquier lenguaje, como "node consumer.js"',
     )
     parser.add_argument(
@@ -330,8 +330,8 @@ def parser() -> Parser:
     commands = kit.add_subparsers(
         dest="command",
         required=True,
-        metavar="ORDEN",
-        help="una de las de arriba; ORDEN --help explica sus opciones",
+        metavar="COMANDO",
+        help="uno de los de arriba; COMANDO --help explica sus opciones",
     )
     for group in COMMANDS.values():
         for command in group:
@@ -344,7 +344,7 @@ def parser() -> Parser:
 
 
 def overview() -> str:
-    lines = ["Cada orden prepara lo que necesita (.venv, un broker) y se pone en marcha."]
+    lines = ["Cada comando prepara lo que necesita (.venv, un broker) y se pone en marcha."]
     for heading, group in COMMANDS.items():
         lines += ["", f"{heading}:"]
         for command in group:

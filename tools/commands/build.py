@@ -104,7 +104,7 @@ def _create_if_empty(file: Path) -> None:
     if not file.exists() or not file.stat().st_size:
         write_skeleton(file)
         console.print_line(
-            f"{file} es nuevo: ábrelo, escribe lo que falta y repite esta orden. Las"
+            f"{file} es nuevo: ábrelo, escribe lo que falta y repite este comando. Las"
             " etapas están en docs/estudiantes/construir.md."
         )
 
@@ -131,7 +131,7 @@ def _broker_url(yes: bool) -> Iterator[str]:
             yield broker if isinstance(broker, str) else broker.url
         except (AMQPError, OSError) as error:
             raise NoBroker(
-                f"El juez no pudo seguir ({describe(error)}): repite la orden."
+                f"El juez no pudo seguir ({describe(error)}): repite el comando."
             ) from None
 
 

@@ -99,7 +99,8 @@ def _may_create(broker: Broker, accounts: int, has_url_flag: bool, yes: bool) ->
 def _people(names: Path | None, students: int | None, existing: Classroom | None) -> list[Person]:
     if names and students:
         cli.wrong_usage(
-            "--names trae los alumnos de una lista y --students los numera: da solo uno de los dos"
+            "--names trae los estudiantes de una lista y --students los numera: da solo"
+            " uno de los dos"
         )
     if names:
         return roster.read_names(names)
@@ -118,7 +119,7 @@ def _print_students(
     for line in console.table([("  " + student.name, student.user) for student in new]):
         console.print_line(line)
     total = len(classroom.students)
-    summary = "1 alumno" if total == 1 else f"{total} alumnos"
+    summary = "1 estudiante" if total == 1 else f"{total} estudiantes"
     if existing:
         summary += f", {len(new) or 'ninguno'} de ellos {'nuevos' if len(new) > 1 else 'nuevo'}"
     console.print_line(f"Clase lista en {classroom.server}: {summary}.", "ok")
@@ -133,7 +134,7 @@ def _print_next_steps(classroom: Classroom, existing: Classroom | None) -> None:
         )
     console.print_line(
         "Hoja para imprimir y recortar, con las contraseñas; la primera ficha es la"
-        f" tuya, con la orden que publica para toda la clase: {store.FOLDER / store.SHEET}"
+        f" tuya, con el comando que publica para toda la clase: {store.FOLDER / store.SHEET}"
     )
     if warning := store.privacy_warning():
         console.print_line(warning)
@@ -178,7 +179,7 @@ def show(url: str | None = None, management_url: str | None = None) -> int:
 
 
 def _print_table(students: list[StudentStatus]) -> None:
-    rows = [("Alumno", "En marcha", "Listos", "Sin ack", "Fallidos", ""), *map(_row, students)]
+    rows = [("Estudiante", "En marcha", "Listos", "Sin ack", "Fallidos", ""), *map(_row, students)]
     colours = ["bold", *("warn" if student.problems else None for student in students)]
     for line, colour in zip(console.table(rows, right={2, 3, 4}), colours):
         console.print_line(line, colour)

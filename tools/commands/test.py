@@ -33,7 +33,7 @@ MIN_FREE_BYTES = 2 * 1024**3  # a container, or a machine with little memory, ha
 COMPILED = (*PACKAGES, "tools")
 LEFT_OUT = """No se han ejecutado estas pruebas:
   - las lentas, y las que necesitan Chromium, Firefox, PostgreSQL, Docker o un servidor de correo;
-  - las que prueban con un broker el tablero, el juez, la clase, las órdenes y las páginas{faults}.
+  - las que prueban con un broker el tablero, el juez, la clase, los comandos y las páginas{faults}.
 Para ejecutarlas todas: python3 kit.py test --yes --all"""
 FAULTS = ";\n  - las que matan procesos y brokers para buscar pérdidas (--faults las añade)"
 NO_CHANGE = """No se ha ejecutado ninguna prueba: nada ha cambiado desde {commit}.

@@ -82,7 +82,7 @@ REASONS = {
         " después de {consume}, también si un evento falla.",
     ),
     "refused": Reason(
-        "el broker rechazó una orden del programa ({refusal})",
+        "el broker rechazó una operación del programa ({refusal})",
         "Cada etapa empieza sin colas. Solo existe user_events, que es fanout y durable. Llama a"
         " {declare} antes de usar una cola, y a {ack} una sola vez por entrega.",
     ),

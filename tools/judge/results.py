@@ -82,7 +82,7 @@ class BuildResult:
         stage = self.passed + len(self.unchecked) + 1
         return (
             f"no se pudo juzgar la etapa {stage}, porque este equipo está muy ocupado;"
-            " repite la orden"
+            " repite el comando"
         )
 
     def as_json(self) -> dict[str, Any]:

@@ -24,7 +24,7 @@ DEPENDENCY_FOLDERS = {"venv", "env", "node_modules", "site-packages"}  # also .v
 MAX_FILES = 500
 MAX_BYTES = 50_000_000
 MAX_SOURCE_MB = 1
-NOTEBOOK = "lleva órdenes de un cuaderno (las que empiezan por ! o %), que no son Python: quítalas"
+NOTEBOOK = "lleva comandos de un cuaderno (los que empiezan por ! o %), que no son Python: quítalos"
 NOT_PROGRAMS = {
     (".ipynb",): "es un cuaderno: descárgalo como archivo .py",
     (".zip", ".rar", ".7z", ".gz"): "es un archivo comprimido: extrae el programa",

@@ -367,7 +367,7 @@ def _split_task(line: Line) -> tuple[str, str]:
     order, arrow, until = line.text.partition("->" if "->" in line.text else "→")
     is_in_free_text = order.startswith("$") or "nombre=" in order
     if arrow == "→" and until and is_in_free_text and not conditions.are_valid(until):
-        line.warn("lo que sigue a → no es una condición, así que se lee como parte de la orden")
+        line.warn("lo que sigue a → no es una condición, así que se lee como parte del comando")
         return line.text, ""
     return order.strip(), until
 

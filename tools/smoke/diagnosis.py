@@ -108,7 +108,7 @@ def of_step(error: BaseException, troubles: Troubles, alarm: str) -> Finding:
 
 def of_old_broker(greeting: Greeting) -> Finding:
     """Explain why a broker that is too old has refused the quorum queues."""
-    advice = "Para probarlo con colas clásicas, repite la orden con --queue-type classic."
+    advice = "Para probarlo con colas clásicas, repite el comando con --queue-type classic."
     return Finding(FAILED, "version", greeting.explain_too_old(), advice)
 
 

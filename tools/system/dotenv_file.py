@@ -30,7 +30,7 @@ def write(file: Path, values: dict[str, str]) -> bool:
     except OSError as error:
         raise config.ConfigError(
             f"No se puede escribir el archivo {file} ({console.reason(error)})"
-            ": corrígelo y repite la orden."
+            ": corrígelo y repite el comando."
         ) from None
     return True
 

@@ -45,5 +45,5 @@ def explaining_errors_in(folder: Path) -> Iterator[None]:
             raise
         raise KitError(
             f"No se puede usar {file} ({console.reason(error)}): revisa los permisos y el espacio"
-            " libre, o cambia el nombre de lo que esté en su lugar, y repite la orden."
+            " libre, o cambia el nombre de lo que esté en su lugar, y repite el comando."
         ) from None

@@ -117,7 +117,7 @@ def _reason_in(reply_text: str) -> str:
     for pattern, explanation in EXPLANATIONS.items():
         if match := re.search(pattern, reply_text):
             return explanation.format(*(displayable(part, MAX_TEXT) for part in match.groups()))
-    return f"«{displayable(reply_text, MAX_TEXT)}». Corrige esa orden, y arráncalo otra vez"
+    return f"«{displayable(reply_text, MAX_TEXT)}». Corrige esa llamada, y arráncalo otra vez"
 
 
 def _differences(queue: BrokerQueue, declaration: Declaration, reported: str) -> str:

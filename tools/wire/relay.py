@@ -94,7 +94,7 @@ class Relay:
         wait_until(has_connected_or_exited, START_TIMEOUT_S, interval_s=0)
         if accepted is None:
             raise KitError(
-                "No arrancó el proceso que reenvía las conexiones al broker: repite la orden."
+                "No arrancó el proceso que reenvía las conexiones al broker: repite el comando."
             )
         return accepted
 

@@ -33,10 +33,10 @@ if __name__ == "__main__":
         with ConfirmedChannel(SETTINGS) as channel:
             channel.publish(json.dumps(event).encode(), event["id"])
     except (MessageRefused, FatalError) as error:
-        sys.exit(f"Rechazado ({error}): corrígelo antes de repetir la orden.")
+        sys.exit(f"Rechazado ({error}): corrígelo antes de repetir el comando.")
     except NotConfirmed as error:
         sys.exit(
-            f"Sin confirmar ({error.code}): revisa el broker y RABBITMQ_URL, y repite la"
-            f" orden con --id {event['id']} --order {event['order_id']}"
+            f"Sin confirmar ({error.code}): revisa el broker y RABBITMQ_URL, y repite el"
+            f" comando con --id {event['id']} --order {event['order_id']}"
         )
     print(f"confirmado por el broker: {event['id']}")
