@@ -127,22 +127,31 @@ TARGETS = (
 )
 
 
-def table(results: dict, part: str) -> list[str]:
+def table(results: dict, part: str, with_rounds: bool = True) -> list[str]:
     """The lines of one part's table; [] for a part that was not measured."""
     found = results.get(part)
     if not found:
         return []
-    head, *body = LAYOUTS.get(part, _plain)(found)
-    return _lines(head, body)
+    rows = LAYOUTS.get(part, _plain)(found)
+    if not with_rounds and rows[0][-1] == "rounds":
+        rows = [row[:-1] for row in rows]
+    return _lines(rows[0], rows[1:])
 
 
 def fill(page: str, results: dict) -> str:
-    """Put what was measured after each <!-- part -->."""
+    """Put what was measured after each <!-- part -->: its table or, in a cell, its summary."""
 
     def lines_of(found: re.Match) -> str:
-        lines = {"run": run, "goals": goals}.get(found[1], partial(table, part=found[1]))(results)
+        of_part = partial(table, part=found[1], with_rounds=False)
+        lines = {"run": run, "goals": goals}.get(found[1], of_part)(results)
         return f"<!-- {found[1]} -->\n\n" + "\n".join([*(lines or [NOTHING]), ""])
 
+    def cell_of(found: re.Match) -> str:
+        part = found[1]
+        summary = SUMMARIES[part](results[part]) if results.get(part) else NOTHING
+        return f"<!-- {part} --> {summary} |"
+
+    page = re.sub(r"<!-- (\w+) --> [^|\n]*\|", cell_of, page)
     return re.sub(r"<!-- (\w+) -->\n\n(?:(?:\||Not measured).*\n)*", lines_of, page)
 
 
@@ -190,11 +199,11 @@ def _rounds(one: dict) -> str:
 
 
 TITLES = {
-    "broker_us": "broker, µs of CPU an event",
+    "broker_us": "broker, µs of CPU per event",
     "client_us": "client, µs",
     "lost": "lost when killed",
-    "doubled": "doubled",
-    "peak_mb": "MB at most",
+    "doubled": "duplicate effects",
+    "peak_mb": "peak memory, MB",
 }
 
 
@@ -208,7 +217,7 @@ def _failed_rows(found: dict, head: tuple) -> list[tuple]:
 
 def _comparison(found: dict) -> list[tuple]:
     titles = {name: title for name, title in TITLES.items() if name in found[KIT]}
-    head = ("", "events/s", "the kit does", *titles.values(), "rounds")
+    head = ("", "events/s", "kit's rate ÷ this rate", *titles.values(), "rounds")
     fastest_first = sorted(_working(found).items(), key=lambda item: -item[1]["events_per_s"])
     return [
         head,
@@ -284,7 +293,7 @@ def _signups(found: dict) -> list[tuple]:
 
 BACKLOG_TITLES = {
     "away": {
-        "seconds": "**the broker is away**, s",
+        "seconds": "**the broker is down**, s",
         "mb": "memory, MB",
         "growth_mb": "growth since the start, MB",
     },
@@ -292,13 +301,13 @@ BACKLOG_TITLES = {
         "rows": "**held rows become routable**, rows",
         "held_cpu_s": "CPU time to send them, s",
         "never_held_cpu_s": "the same for rows never held, s",
-        "held_seconds": "from the binding until the last has left, s",
-        "never_held_seconds": "from the start until the last never held has left, s",
+        "held_seconds": "from the binding until the last row is sent, s",
+        "never_held_seconds": "time to send rows never held, s",
     },
     "denied": {
         "rows": "**a good row behind denied ones**, denied rows",
-        "connections": "connections until it has left",
-        "seconds": "time until it has left, s",
+        "connections": "connections until it is sent",
+        "seconds": "time until it is sent, s",
     },
     "stored": {
         "rows": "**a request with many rows stored**, rows",
@@ -333,6 +342,33 @@ def _plain(found: dict) -> list[tuple]:
     ]
 
 
+def _comparison_summary(found: dict) -> str:
+    peers = {name: one for name, one in _working(found).items() if name != KIT}
+    sentences = [f"The kit reaches {found[KIT]['events_per_s']} events/s."]
+    if peers:
+        best = max(peers, key=lambda name: peers[name]["events_per_s"])
+        sentences.append(f"The best peer reaches {peers[best]['events_per_s']}: {best}.")
+    sentences += [f"{name} failed." for name in found if FAILED in found[name]]
+    return " ".join(sentences)
+
+
+def _scaling_summary(found: dict) -> str:
+    rates = " / ".join(str(one["events_per_s"]) for one in found.values())
+    return f"With {' / '.join(found)} processes, the consumer reaches {rates} events/s."
+
+
+def _start_up_summary(found: dict) -> str:
+    return " ".join(f"`{name}` takes {ms} ms." for name, ms in found.items())
+
+
+def _lateness_summary(found: dict) -> str:
+    _, medians, p99s, least = zip(*_lateness(found)[1:])
+    return (
+        f"For each delay, the median is at most {max(medians):g} ms, and the 99th percentile at"
+        f" most {max(p99s):g} ms. The earliest attempt is {min(least):g} ms late."
+    )
+
+
 COMPARED = "publish", "apart", "threads", "distant", "consume", "outbox", "work", "flow"
 LAYOUTS = {
     **dict.fromkeys(COMPARED, _comparison),
@@ -342,4 +378,31 @@ LAYOUTS = {
     "signup": _signups,
     "letters": _letters,
     "start_up": _start_ups,
+}
+SUMMARIES: dict[str, Callable[[dict], str]] = {
+    **dict.fromkeys(COMPARED, _comparison_summary),
+    "scale": _scaling_summary,
+    "start_up": _start_up_summary,
+    "retries": _lateness_summary,
+    "latency": (
+        "At {at_events_per_s} events/s, the median is {p50_ms} ms, the 99th percentile {p99_ms} ms"
+        " and the maximum {max_ms} ms."
+    ).format_map,
+    "narrow": (
+        "{events} events take {consumer_s} s. The transfer of their bodies needs {transfer_s} s."
+    ).format_map,
+    "memory": (
+        "With {events} events, the publisher uses {publisher_mb} MB and the consumer"
+        " {consumer_mb} MB."
+    ).format_map,
+    "board": (
+        "The flow runs at {kept with it, median} × its speed without the board. The board and its"
+        " relay use up to {board and relay, MB at most} MB."
+    ).format_map,
+    "ledger": (
+        "Of {rows} rows, the first tenth is written at {first_tenth_per_s} rows/s and the last at"
+        " {last_tenth_per_s}. A row takes {bytes_per_row} bytes, and finding a duplicate takes"
+        " {repeated_us} µs. The deletion takes {nothing_old_s} s if no row is old, and"
+        " {all_old_s} s if all are."
+    ).format_map,
 }

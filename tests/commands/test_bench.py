@@ -84,6 +84,19 @@ def test_a_target_is_not_met_if_a_peer_that_may_be_the_best_has_failed():
     assert report.fill(PAGE, results).count("| failed |") == 3
 
 
+def test_a_summary_names_the_best_peer_and_each_peer_that_failed():
+    found = {report.KIT: {"events_per_s": 9}, "broken": {report.FAILED: "why"}}
+    cell = report.fill("| <!-- threads --> old | method |", {"threads": found})
+    assert cell == "| <!-- threads --> The kit reaches 9 events/s. broken failed. | method |"
+    found |= {"slow": {"events_per_s": 1}, "fast": {"events_per_s": 5}}
+    assert "reaches 5: fast. broken failed." in report.fill(cell, {"threads": found})
+
+
+def test_the_rounds_are_on_the_screen_and_not_on_the_page():
+    assert report.table(RESULTS, "flow")[0].endswith("| rounds |")
+    assert "| rounds |" not in report.fill(PAGE, RESULTS)
+
+
 def test_the_aio_pika_peer_commits_the_event_that_arrives_while_it_waits_for_an_ack(monkeypatch):
     """The library is a stand-in, which delivers the second event during the first ack."""
     library, message = AsyncMock(), AsyncMock()
