@@ -60,15 +60,17 @@ class Cluster:
     def cut_off(self, node: Node):
         """Keep the others from this node within the context: it knows a wrong cookie of each."""
         others = ", ".join(f"'{other.name}@localhost'" for other in self.nodes if other is not node)
-        cookie = "[erlang:set_cookie(Other, '{}') || Other <- [{}]]."
-        node.ctl("eval", cookie.format("wrong", others))
-        node.ctl("eval", f"[erlang:disconnect_node(Other) || Other <- [{others}]].")
+
+        def for_the_others(*calls: str) -> None:
+            loops = (f"[{call} || Other <- [{others}]]" for call in calls)
+            node.ctl("eval", ", ".join(loops) + ".")
+
+        for_the_others("erlang:set_cookie(Other, wrong)", "erlang:disconnect_node(Other)")
         assert node.ctl("eval", "nodes().").strip() == "[]"
         try:
             yield
         finally:
-            node.ctl("eval", cookie.format(COOKIE, others))
-            node.ctl("eval", f"[net_adm:ping(Other) || Other <- [{others}]].")
+            for_the_others(f"erlang:set_cookie(Other, '{COOKIE}')", "net_adm:ping(Other)")
 
     def close(self) -> None:
         self._relays.close()

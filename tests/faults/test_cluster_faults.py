@@ -7,6 +7,7 @@ import pytest
 
 from common.exchange import retry_queue
 from ecomarket import CONSUMERS
+from terminal.greeting import read_greeting
 from tests.faults.cluster import Cluster, make_leader, observe_from, queues, scene_on
 from tests.faults.scene import DRAIN_S, ENDLESS
 from tests.support.waiting import wait_until
@@ -48,6 +49,10 @@ def set_up(scene) -> None:
     """Declare all queues. A 3.10 cluster may refuse this for a while after a restart."""
     wait_until(lambda: scene.kit.run("setup_queues.py").returncode == 0, "the queues",
                scene.node.log)
+
+
+def is_3_10(node: Node) -> bool:
+    return read_greeting(node.url).rabbitmq_version.startswith("3.10.")
 
 
 def wait_until_stable(count, seconds: float) -> None:
@@ -101,7 +106,7 @@ def test_a_leader_killed_while_messages_expire_loses_nothing(cluster, scene):
     assert len(scene.done("email")) < RETRIED
     wait_until_stable(lambda: len(scene.done("email")), STALL_S)
     if len(scene.done("email")) < RETRIED:
-        assert "3.10." in scene.node.ctl("version"), queues(scene)
+        assert is_3_10(scene.node), queues(scene)
         [hidden] = [queue for queue in queues(scene) if queue["name"] == waiting]
         assert hidden["messages"] > hidden["messages_ready"] + hidden["messages_unacknowledged"]
         # The remedy of the runbook.
@@ -153,7 +158,7 @@ def test_a_partition_in_which_both_sides_live_on_loses_nothing(cluster, scene):
         time.sleep(PARTITION_S)
         assert len(publisher.out) > during + 200  # the two go on
         assert alone.running
-    if "3.10." in other.ctl("version"):  # it does not forget a partition until a restart
+    if is_3_10(other):  # it does not forget a partition until a restart
         alone.kill()
     cluster.start()
     scene.balance()

@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from common.exchange import DEAD_LETTER_QUEUE, EXCHANGE, retry_queue
-from common.publishing import ACK, WINDOW, ConfirmedChannel
+from common.publishing import ACK, ConfirmedChannel
 from ecomarket import CONSUMERS, events
 from ecomarket.simulation import CRASH_CODE
 from tests.faults import account, fuzz
@@ -34,6 +34,9 @@ RETRIES = [("retry", 1), ("retry", 2), ("retry", 3)]
 ENDS = [("done", 1), ("done", 2), ("done", 3), ("done", 4), ("dead", 4)]
 CRASHES = 6  # the first delivery and five recorded starts
 HOSTILE = int(os.environ.get("FUZZ_MESSAGES", 20_000))
+# With a thousand, a broker on a busy machine leaves a consumer without an answer for so long that
+# the consumer connects again, and may repeat a dead letter.
+MAX_UNCONFIRMED = 50
 QUIET_S = 60  # without a dead letter for this long, none will arrive
 
 
@@ -223,7 +226,7 @@ def test_random_hostile_messages_become_dead_letters_and_stop_no_consumer(scene)
             queue, body = rng.choice(queues), fuzz.body(rng)
             channel.basic_publish("", queue, body, fuzz.properties(rng), mandatory=True)
             sent[queue, digest(body)] += 1
-            answers.update(answer for _, answer in channel.answers(WINDOW))
+            answers.update(answer for _, answer in channel.answers(MAX_UNCONFIRMED))
         answers.update(answer for _, answer in channel.answers(0))
     assert answers == {ACK: HOSTILE}
     with scene.kit.channel() as channel:

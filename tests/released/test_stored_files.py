@@ -35,10 +35,25 @@ from tools.system.ports import accepts, free_port
 from tools.templates.service.ledger import Ledger
 
 pytestmark = pytest.mark.any_broker
+PORT = re.compile(r"\b\d{5}\b")
 
 
 def since(version: str) -> tuple[str, ...]:
     return VERSIONS[VERSIONS.index(version) :]
+
+
+def kit_files(version: str) -> dict[str, str]:
+    """Return the text of each file that this version's commands wrote, by its path in the kit."""
+    folder = RELEASED / version / "kit"
+    files = sorted(filter(Path.is_file, folder.rglob("*")))
+    return {f".{file.relative_to(folder)}": file.read_text("utf-8") for file in files}
+
+
+def one_for_each_recording(versions: tuple[str, ...]) -> list[str]:
+    """Of versions whose files differ only in their ports, keep the newest. The fixture `updated`
+    replaces the ports, so it would give a test the same files again."""
+    newest = {PORT.sub("port", repr(kit_files(version))): version for version in versions}
+    return list(newest.values())
 
 
 @pytest.fixture(params=since(FIFTH))
@@ -51,16 +66,16 @@ def recorded(version) -> Path:
     return RELEASED / version
 
 
-@pytest.fixture
-def updated(server, recorded, tmp_path):
+@pytest.fixture(params=one_for_each_recording(since(FIFTH)))
+def updated(server, request, tmp_path):
     """Yield today's kit with the recorded files. The broker's ports are replaced by free ones."""
     folder = unpack_today(tmp_path / "kit").resolve()
-    ports = json.loads((recorded / "kit/state/broker/ports.json").read_bytes())
+    ports = json.loads((RELEASED / request.param / "kit/state/broker/ports.json").read_bytes())
     free = {str(port): str(free_port()) for port in ports.values() if isinstance(port, int)}
-    for file in filter(Path.is_file, (recorded / "kit").rglob("*")):
-        text = re.sub(r"\d{5}", lambda port: free.get(port[0], port[0]), file.read_text("utf-8"))
+    for name, recorded_text in kit_files(request.param).items():
+        text = PORT.sub(lambda port: free.get(port[0], port[0]), recorded_text)
         program = json.dumps(str(folder / "mi_consumidor.py"))
-        copy = folder / f".{file.relative_to(recorded / 'kit')}"
+        copy = folder / name
         copy.parent.mkdir(parents=True, exist_ok=True)
         copy.write_text(text.replace(f'"{KIT_FOLDER}/mi_consumidor.py"', program), "utf-8")
     kit = KitFolder(folder)
