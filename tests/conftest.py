@@ -36,6 +36,7 @@ from tools.system.packages import has_apt
 
 SEED = os.environ.get("KIT_SEED") or uuid.uuid4().hex
 STAGE = os.environ.get("KIT_STAGE")
+IS_WINDOWS_STAGE = STAGE in stages.ON_WINDOWS
 SHARD = os.environ.get("KIT_SHARD")
 REPORT = os.environ.get("KIT_REPORT")
 MAX_LOG_LINES = 10
@@ -56,7 +57,8 @@ def pytest_addoption(parser):
 
 def pytest_configure(config):
     if STAGE and STAGE not in stages.STAGES:
-        raise pytest.UsageError(f"KIT_STAGE is {STAGE!r}: choose from {', '.join(stages.STAGES)}")
+        names = ", ".join(sorted(stages.STAGES))
+        raise pytest.UsageError(f"KIT_STAGE is {STAGE!r}: choose from {names}")
     if STAGE and REPORT and not is_worker(config):
         name = f"{STAGE}-{SHARD.replace('/', '-of-')}" if SHARD else STAGE
         config.pluginmanager.register(StageReport(Path(REPORT), name))
@@ -66,6 +68,10 @@ def pytest_configure(config):
         signal.signal(signal.SIGHUP, signal.SIG_DFL)
         # With this handler, a run that is ended from outside still tears down its fixtures.
         signal.signal(signal.SIGTERM, signal.default_int_handler)
+    if STAGE and is_worker(config) and not WINDOWS:
+        # Linux divides the CPU among sessions (`man 7 sched`, autogroup), and each node and each
+        # consumer has one. In a single session, all workers together would get as much as one node.
+        os.setsid()
     # No test may touch the container or the volume of the developer's own `docker compose up`.
     os.environ["COMPOSE_PROJECT_NAME"] = f"kit-test-{os.getpid()}"
 
@@ -77,7 +83,7 @@ def is_worker(config) -> bool:
 def pytest_ignore_collect(collection_path):
     """Under Wine, each worker would take many seconds to import files of which no test runs."""
     is_test_file = collection_path.match("test_*.py")
-    if STAGE == "windows" and is_test_file and not choice.has_tests_for_windows(collection_path):
+    if IS_WINDOWS_STAGE and is_test_file and not choice.has_tests_for_windows(collection_path):
         return True
 
 
@@ -127,7 +133,7 @@ def keep(config, items: list, wanted: list) -> None:
 @pytest.hookimpl(wrapper=True)
 def pytest_make_collect_report():
     report = yield
-    if STAGE and STAGE != "windows":
+    if STAGE and not IS_WINDOWS_STAGE:
         stages.fail_if_skipped(report, STAGE)  # a whole file can skip itself
     return report
 
@@ -137,7 +143,7 @@ def pytest_runtest_makereport(item):
     """Fail a test that its stage skips. Add to the report of a failure the errors that the broker
     logged about the test's vhost, and the supervisors that have given up."""
     report = yield
-    if STAGE and not (STAGE == "windows" and stages.runs_on_linux(item)):
+    if STAGE and not (IS_WINDOWS_STAGE and stages.runs_on_linux(item)):
         stages.fail_if_skipped(report, STAGE)
     fixtures = getattr(item, "funcargs", {})
     kit = fixtures.get("own_kit") or fixtures.get("kit")

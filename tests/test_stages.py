@@ -29,12 +29,22 @@ def test_fault(): pass
 def test_differs(): pass
 @mark.only_on_rabbitmq("3.9", reason="it is old")
 def test_old(): pass
-@mark.long(reason="it takes an hour")
-def test_long(): pass
+@mark.heavy(reason="it takes minutes")
+def test_heavy(): pass
+@mark.heavy(reason="it takes minutes")
+@mark.broker
+@mark.also_on_rabbitmq("3.10", reason="it differs")
+def test_cluster(): pass
 @mark.docker
 def test_docker(): pass
+@mark.heavy(reason="it takes minutes")
+@mark.docker
+def test_volume(): pass
 @mark.windows(reason="it has paths")
 def test_paths(): pass
+@mark.slow
+@mark.windows(reason="it has signals")
+def test_signals(): pass
 """
 
 
@@ -63,8 +73,8 @@ def passed_in(report) -> set[str]:
 
 
 def test_the_script_of_ci_runs_every_stage():
-    scripts = (ROOT / ".ci/run").read_text("utf-8") + (ROOT / "tests/windows/run.py").read_text()
-    called = re.findall(r'(?:KIT_STAGE=|KIT_STAGE"] = "|test_on [\d.]+ )([\w.-]+)', scripts)
+    script = (ROOT / ".ci/run").read_text("utf-8")
+    called = re.findall(r"(?:KIT_STAGE=|test_on [\d.]+ )([\w.-]+)", script)
     assert set(called) == set(STAGES)
 
 
@@ -73,15 +83,19 @@ def test_the_script_of_ci_runs_every_stage():
     "stage, expected",
     [
         ("quick", "plain quick paths"),
-        ("rest", "quick fault differs"),
+        ("rest", "quick fault differs signals"),
         ("windows", "paths"),
         ("docker", "docker"),
         ("versions-3.9", "old"),
         ("versions-3.10", "differs"),
         ("versions-3.13", "quick"),
-        ("versions-4.2", "quick"),
-        ("long-4.3", "quick fault differs long"),
-        ("long-3.10", "quick fault differs"),
+        ("heavy-4.3", "heavy cluster"),
+        ("heavy-3.10", "cluster"),
+        ("heavy-4.2", "quick"),
+        ("heavy-docker", "volume"),
+        ("heavy-windows", "signals"),
+        ("long-4.3", "quick fault differs signals heavy cluster"),
+        ("long-3.10", "quick fault differs cluster"),
     ],
 )
 def test_a_stage_runs_and_lists_the_tests_that_its_markers_choose(
@@ -98,11 +112,12 @@ def test_a_stage_runs_and_lists_the_tests_that_its_markers_choose(
     [
         ('only_on_rabbitmq("3.12", reason="x")', "no stage has RabbitMQ 3.12"),
         ('only_on_windows(reason="x")\n@mark.not_on_windows("x")', "is in no stage"),
-        ('only_on_rabbitmq("3.9", reason="x")\n@mark.long(reason="x")', "is in no stage"),
+        ('only_on_rabbitmq("3.9", reason="x")\n@mark.heavy(reason="x")', "RabbitMQ 3.9 for it"),
+        ('also_on_rabbitmq("3.13", reason="x")\n@mark.heavy(reason="x")', "RabbitMQ 3.13 for it"),
         ("windows", "a reason"),
         ('also_on_rabbitmq(reason="x")', "a version"),
     ],
-    ids=["unknown version", "no system", "no long run", "no reason", "no version"],
+    ids=["unknown version", "no system", "heavy only", "heavy also", "no reason", "no version"],
 )
 def test_a_test_that_no_stage_would_run_as_it_asks_is_refused(run_stage, markers, words):
     result = run_stage("", f"@mark.{markers}\ndef test(): pass")
@@ -155,5 +170,9 @@ def test_the_durations_of_all_shards_are_recorded_for_each_function(tmp_path, mo
     monkeypatch.setattr(scheduling, "DURATIONS", tmp_path / "durations.json")
     (tmp_path / "rest-1-of-2.json").write_text(json.dumps({"a.py::test[1]": 2, "b.py::test": 0}))
     (tmp_path / "rest-2-of-2.json").write_text(json.dumps({"a.py::test[2]": 5}))
+    with pytest.raises(SystemExit, match="heavy"):  # its tests would lose their records
+        stage_report.record_durations(tmp_path)
+    (tmp_path / "heavy-4.3.json").write_text(json.dumps({"c.py::test": 90}))
     stage_report.record_durations(tmp_path)
-    assert scheduling.recorded_durations() == {"a.py::test": 3.5, "b.py::test": 0.1}
+    expected = {"a.py::test": 3.5, "b.py::test": 0.1, "c.py::test": 90}
+    assert scheduling.recorded_durations() == expected

@@ -57,6 +57,22 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2
       - run: .ci/run quick versions
 
+  heavy:
+    strategy:
+      fail-fast: false
+      matrix:
+        shard: [1/2, 2/2]
+    runs-on: ubuntu-latest
+    container: *debian-12
+    timeout-minutes: 60
+    steps:
+      - *checkout
+      - *trust-checkout
+      - uses: mamba-org/setup-micromamba@v2
+      - &install-programs
+        run: apt-get update && apt-get install -y default-jdk-headless iproute2 npm
+      - run: KIT_SHARD=${{ matrix.shard }} .ci/run heavy
+
   long:
     if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
     strategy:
@@ -70,7 +86,7 @@ jobs:
       - *checkout
       - *trust-checkout
       - uses: mamba-org/setup-micromamba@v2
-      - run: apt-get update && apt-get install -y default-jdk-headless iproute2 npm
+      - *install-programs
       - run: KIT_SHARD=${{ matrix.shard }} .ci/run long
 
   quick:
@@ -106,4 +122,7 @@ jobs:
       - run: python -m pytest -m "not broker"
         env:
           KIT_STAGE: windows
+      - run: python -m pytest -m "not broker"
+        env:
+          KIT_STAGE: heavy-windows
       - run: python -m pytest tests/commands/test_package.py -m "not broker"

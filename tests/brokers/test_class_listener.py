@@ -48,6 +48,7 @@ def test_a_class_that_an_earlier_release_closed_stays_closed(tmp_path):
     assert node.class_host == ""
 
 
+@pytest.mark.heavy(reason="it waits for its node to stop and start again")
 def test_broker_up_says_when_it_cannot_open_the_class_and_opens_it_when_it_can(teacher):
     node = teacher.node
     node.listen_for_class(ROOM)

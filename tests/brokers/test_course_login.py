@@ -87,6 +87,7 @@ def test_the_courses_logins_are_listed_accounts_with_no_other_rights(teacher):
             page.request("PUT", path)
 
 
+@pytest.mark.heavy(reason="each case calls rabbitmqctl many times")
 @pytest.mark.parametrize(
     "password, tags", [("mine", "management"), ("pass", "management"), ("mine", "management,kit")]
 )
@@ -156,6 +157,7 @@ def test_a_class_ends_the_courses_login_until_the_class_is_deleted(teacher):
     assert at(node) == EVERYWHERE
 
 
+@pytest.mark.heavy(reason="each case calls rabbitmqctl many times")
 @pytest.mark.parametrize("steps", range(5))
 def test_a_classroom_up_that_ends_at_any_step_opens_no_port_to_the_courses_logins(
     teacher, monkeypatch, steps
@@ -181,6 +183,7 @@ def test_a_classroom_up_that_ends_at_any_step_opens_no_port_to_the_courses_login
     assert at(node) == EVERYWHERE
 
 
+@pytest.mark.heavy(reason="it waits for its node to stop and start again")
 def test_a_node_that_listens_for_a_class_refuses_it_behind_the_board_and_after_a_crash(
     teacher, monkeypatch
 ):

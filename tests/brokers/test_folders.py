@@ -99,6 +99,7 @@ def test_a_running_node_belongs_to_its_renamed_folder_and_not_to_a_copy(server, 
     assert not processes.exists(pid)
 
 
+@pytest.mark.heavy(reason="it waits for its node to stop and start again")
 def test_a_node_whose_folder_was_deleted_is_found_and_stopped(server, folder):
     run(folder, UP)
     node = node_in(folder)

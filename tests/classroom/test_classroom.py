@@ -478,6 +478,7 @@ def test_a_notice_about_env_is_not_repeated_for_each_student(teacher, students, 
     assert 0 < made.stderr.count("EDITOR, en .env, no es un ajuste") < len(students)
 
 
+@pytest.mark.heavy(reason="it opens a class several times")
 def test_new_cards_are_announced_also_after_an_up_that_failed(teacher, students):
     another = "up", "--host", "127.0.0.3"
     with OtherHost(teacher.node.port, "127.0.0.3", teacher.node.port):
@@ -715,6 +716,7 @@ def course_login_at(host: str) -> set:
     return accepting_the_course(url, f"http://{host}:{compose.MANAGEMENT_PORT}")
 
 
+@pytest.mark.heavy(reason="it creates its container several times")
 @pytest.mark.docker
 def test_a_class_on_docker_compose_leaves_guest_on_this_computer(docker):
     students = up(docker, "--students", "2", timeout=300)  # Docker starts the broker twice
@@ -732,6 +734,7 @@ def test_a_class_on_docker_compose_leaves_guest_on_this_computer(docker):
     assert course_login_at("127.0.0.1") == EVERYWHERE
 
 
+@pytest.mark.heavy(reason="it creates its container several times")
 @pytest.mark.docker
 def test_one_volume_has_the_courses_login_only_without_the_file_of_the_class(docker, tmp_path):
     """No class is created here, and guest keeps its password: the file alone must be enough."""
@@ -748,6 +751,7 @@ def test_one_volume_has_the_courses_login_only_without_the_file_of_the_class(doc
     assert course_login_at(ROOM) == set()
 
 
+@pytest.mark.heavy(reason="it creates its container several times")
 @pytest.mark.docker
 def test_the_compose_file_alone_serves_the_courses_programs_until_a_password_is_chosen(
     docker, tmp_path

@@ -117,6 +117,7 @@ def test_the_aio_pika_peer_commits_the_event_that_arrives_while_it_waits_for_an_
     assert (inbox.left, inbox.pending) == (0, 0)
 
 
+@pytest.mark.heavy(reason="it runs a part of the benchmark")
 def test_a_peer_does_the_work_of_the_kit_and_a_kill_loses_and_doubles_nothing(
     measured, monkeypatch
 ):
@@ -164,6 +165,7 @@ work.main(None, consume)
     assert found.pop(wrong) > 0 and set(found.values()) == {0}
 
 
+@pytest.mark.heavy(reason="it runs a part of the benchmark")
 @pytest.mark.slow
 def test_of_three_ways_to_register_users_only_the_outbox_leaves_none_without_the_event(
     measured, monkeypatch
@@ -176,6 +178,7 @@ def test_of_three_ways_to_register_users_only_the_outbox_leaves_none_without_the
     assert all(way["without_event"] and way["events_per_s"] for way in found.values())
 
 
+@pytest.mark.heavy(reason="it runs a part of the benchmark")
 @pytest.mark.slow
 @pytest.mark.skipif(sys.platform != "linux", reason="it reads /proc")
 def test_an_outbox_whose_rows_cannot_leave_is_measured_at_two_sizes(measured):
@@ -217,6 +220,7 @@ def test_the_bare_loop_exports_the_same_lines_as_the_kit(measured, tmp_path):
     assert of_kit == of_loop and len(of_kit) == 3
 
 
+@pytest.mark.heavy(reason="it runs a part of the benchmark")
 def test_flow_processes_memory_and_ledger_are_measured(measured, monkeypatch):
     measured.peers = [peer_that("kombu", "exit(3)")]  # it ends before it consumes
     found = race.flow(measured)
@@ -231,6 +235,7 @@ def test_flow_processes_memory_and_ledger_are_measured(measured, monkeypatch):
     assert bench.start_up(measured)[report.IMPORT_PIKA] > 0
 
 
+@pytest.mark.heavy(reason="it runs a part of the benchmark")
 def test_what_the_board_costs_is_measured(mortal_node, tmp_path):
     """On a node of its own: the board takes its port."""
     mortal_node.start()

@@ -388,6 +388,7 @@ def test_no_folder_is_made_for_a_command_that_needs_none(command, arguments, cod
 # ---------------------------------------------------------------- from a released version
 
 
+@pytest.mark.heavy(reason="it builds and installs the wheels of several releases")
 def test_pip_and_init_update_the_last_releases_and_leave_none_of_their_files(
     builder, wheel, command, tmp_path
 ):

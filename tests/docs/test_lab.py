@@ -91,6 +91,7 @@ def test_the_readme_shows_what_the_scripts_print(kit, record):
     assert kit.report("loyalty_consumer_simple.py") == {"accounts": 1, "points": 100}
 
 
+@pytest.mark.heavy(reason="it runs all experiments of the laboratory")
 def test_the_lab_page_shows_what_the_scripts_print(own_kit, smtp_python, tmp_path, record):
     with MailServer(smtp_python, tmp_path / "mail") as mail:
         lab = Lab(with_management(own_kit, LAB), record, mail)

@@ -35,6 +35,7 @@ LEFT_OUT = {
 }
 
 
+@pytest.mark.heavy(reason="it runs a whole test suite")
 @pytest.mark.any_broker
 @pytest.mark.parametrize("folder", sorted(CORE_FOLDERS))
 def test_the_quick_tests_of_the_last_release_pass(server, tmp_path, folder):

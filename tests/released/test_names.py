@@ -40,8 +40,13 @@ def printed(*arguments, folder: Path = ROOT) -> str:
     return succeeded(run(sys.executable, *arguments, folder=folder)).stdout.strip()
 
 
+def version_parameter(version):
+    heavy = pytest.mark.heavy(reason="each release starts Python for each of its modules")
+    return pytest.param(version, marks=[] if version == VERSIONS[-1] else [heavy])
+
+
 @pytest.mark.slow
-@pytest.mark.parametrize("version", ACCEPTED)
+@pytest.mark.parametrize("version", [version_parameter(version) for version in ACCEPTED])
 def test_each_module_has_its_names_also_with_import_star_and_takes_the_same_calls(version):
     """A name that is missing goes into HAD, in kit_compat/names.py."""
     file = RELEASED / version / "names.json"

@@ -54,6 +54,7 @@ def test_a_queue_that_exists_but_does_not_run_is_named(own_kit):
     assert "loyalty_queue" not in checked.stdout and "--reset" not in checked.stderr
 
 
+@pytest.mark.heavy(reason="it starts a cluster")
 def test_a_queue_that_runs_on_one_of_its_three_nodes_is_named(server, tmp_path):
     with closing(Cluster(tmp_path)) as cluster:
         cluster.start()

@@ -59,6 +59,7 @@ def test_the_management_api_of_another_broker_earns_no_tick(kit, mortal_node):
     assert "no da los datos de este broker" in report.steps[-1]["detail"]
 
 
+@pytest.mark.heavy(reason="it starts a node with TLS")
 def test_tls_is_tested_and_a_limit_of_size_is_named(server, tmp_path):
     if not shutil.which("openssl"):
         pytest.skip("no openssl on this machine to make certificates with")
@@ -95,6 +96,7 @@ ssl_options.verify = verify_none
         assert "max_message_size" in smoke(team).failure("publish", "message")
 
 
+@pytest.mark.heavy(reason="it starts a cluster")
 @pytest.mark.faults
 def test_a_dead_node_of_a_cluster_is_named(server, tmp_path):
     with closing(Cluster(tmp_path)) as cluster:

@@ -22,6 +22,11 @@ DIVIDED_FILES = {
         "smoke/test_nodes.py",
     )
 }
+# The nodes and browsers of these files keep a core busy also while a test waits. Beside each other
+# they wait longer, and so use more CPU in all. One worker runs both.
+BUSY_FILES = {
+    ROOT / "tests" / name for name in ("board/test_questions.py", "faults/test_cluster_faults.py")
+}
 
 
 def function_of(test_id: str) -> str:
@@ -51,6 +56,8 @@ def has_fixture_of_its_file(item) -> bool:
 
 def group_of(item) -> str | None:
     """Return the name of the tests that stay together, or None if any worker may take this one."""
+    if item.path in BUSY_FILES:
+        return "busy"
     markers = markers_of(item)
     is_divided = "faults" in markers or ("slow" in markers and item.path in DIVIDED_FILES)
     if is_divided and not has_fixture_of_its_file(item):

@@ -13,10 +13,10 @@ MARKER_FIXTURES = {
 }
 # The scripts and what they import. Their tests are quick ones also if they need a broker.
 CORE_FOLDERS = {"scripts", "common", "ecomarket", "terminal"}
-NOT_QUICK = {"slow", "faults", "long"}
+NOT_QUICK = {"slow", "faults", "heavy"}
 VERSION_MARKERS = {"only_on_rabbitmq", "also_on_rabbitmq"}
 # These decide where a test runs, so each says why.
-NEED_A_REASON = {*VERSION_MARKERS, "windows", "only_on_windows", "long"}
+NEED_A_REASON = {*VERSION_MARKERS, "windows", "only_on_windows", "heavy"}
 
 
 def markers_of(item) -> set[str]:

@@ -2,7 +2,7 @@
 
     python -m tests.support.stage_report FOLDER
 
-records the seconds of the stage `rest` in .ci/durations.json.
+records the seconds of the stages `rest` and `heavy` in .ci/durations.json.
 """
 
 import json
@@ -45,9 +45,12 @@ def as_json(seconds: dict[str, float]) -> str:
 
 
 def record_durations(folder: Path) -> None:
-    reports = sorted(folder.glob("rest*.json"))  # each shard writes one
-    if not reports:
-        sys.exit(f"{folder} has no report of the stage `rest`: run .ci/run rest first.")
+    reports = []
+    for stage in "rest", "heavy-4.3":
+        of_its_shards = sorted(folder.glob(f"{stage}*.json"))
+        if not of_its_shards:
+            sys.exit(f"{folder} has no report of `{stage}`: run .ci/run rest heavy first.")
+        reports += of_its_shards
     cases = defaultdict(list)
     for report in reports:
         for test, seconds in json.loads(report.read_text(encoding="utf-8")).items():

@@ -11,19 +11,24 @@ NEWEST = "4.3"  # as in docker-compose.yml
 OLDER = ("3.10", "4.2")
 OF_THE_COURSE = "3.13"  # the image rabbitmq:3-management
 WITHOUT_RETRIES = "3.9"  # the kit's quorum queues need 3.10, so only tests written for 3.9 run
-LANDING_STAGE_OF = {
+HEAVY_STAGE_OF = {version: f"heavy-{version}" for version in (NEWEST, *OLDER)}
+USUAL_STAGE_OF = {
     NEWEST: "rest",
-    **{version: f"versions-{version}" for version in (WITHOUT_RETRIES, OF_THE_COURSE, *OLDER)},
+    **{version: f"versions-{version}" for version in (WITHOUT_RETRIES, "3.10", OF_THE_COURSE)},
+    "4.2": HEAVY_STAGE_OF["4.2"],  # A landing has time only for the versions before and after it.
 }
 LONG_STAGE_OF = {version: f"long-{version}" for version in (NEWEST, *OLDER)}
-STAGES = (
+ON_WINDOWS = {"windows", "heavy-windows"}
+STAGES = {
     "quick",
-    "windows",
+    *ON_WINDOWS,
     "docker",
-    *LANDING_STAGE_OF.values(),
+    "heavy-docker",
+    *USUAL_STAGE_OF.values(),
+    *HEAVY_STAGE_OF.values(),
     *LONG_STAGE_OF.values(),
     "long-relay",
-)
+}
 
 
 def stages_of(item) -> set[str]:
@@ -31,21 +36,26 @@ def stages_of(item) -> set[str]:
     stages = set()
     # Neither Wine nor the workflow's Windows has a RabbitMQ to start.
     if markers & {"windows", "only_on_windows"} and not markers & {"not_on_windows", "own_node"}:
-        stages.add("windows")
+        # Under Wine, a script starts so slowly that a slow test becomes a heavy one.
+        is_heavy = markers & {"slow", "heavy"} and "only_on_windows" not in markers
+        stages.add("heavy-windows" if is_heavy else "windows")
     if "only_on_windows" in markers:
         return stages
     if "docker" in markers:
-        return stages | {"docker"}
+        return stages | {"heavy-docker" if "heavy" in markers else "docker"}
     if "quick" in markers and "only_on_rabbitmq" not in markers:
         stages.add("quick")
         if "broker" not in markers:
             return stages
-    if "long" not in markers:
-        stages |= stages_for(versions_at_each_landing(item), LANDING_STAGE_OF)
+    stages |= stages_for(versions_at_each_push(item), stage_of_each_version(item))
     stages |= stages_for(versions_that_suit(item), LONG_STAGE_OF)
     if LONG_STAGE_OF[NEWEST] in stages and "broker" in markers:
         stages.add("long-relay")
     return stages
+
+
+def stage_of_each_version(item) -> dict[str, str]:
+    return HEAVY_STAGE_OF if "heavy" in markers_of(item) else USUAL_STAGE_OF
 
 
 def stages_for(versions: set[str], stage_of: dict[str, str]) -> set[str]:
@@ -56,7 +66,7 @@ def versions_in(item, marker_name: str) -> set[str]:
     return {version for marker in item.iter_markers(marker_name) for version in marker.args}
 
 
-def versions_at_each_landing(item) -> set[str]:
+def versions_at_each_push(item) -> set[str]:
     if only := versions_in(item, "only_on_rabbitmq"):
         return only
     versions = {NEWEST} | versions_in(item, "also_on_rabbitmq")
@@ -74,8 +84,8 @@ def versions_that_suit(item) -> set[str]:
 def check_has_stage(item) -> None:
     """Refuse a test that CI would never run, or not on a version that it names."""
     versions = versions_in(item, "only_on_rabbitmq") | versions_in(item, "also_on_rabbitmq")
-    if unknown := versions - set(LANDING_STAGE_OF):
-        raise pytest.UsageError(f"{item.nodeid}: no stage has RabbitMQ {min(unknown)}")
+    if unknown := versions - set(stage_of_each_version(item)):
+        raise pytest.UsageError(f"{item.nodeid}: no stage has RabbitMQ {min(unknown)} for it")
     if not stages_of(item):
         raise pytest.UsageError(f"{item.nodeid} is in no stage of CI: its markers exclude them all")
 

@@ -856,6 +856,7 @@ def test_a_management_api_that_is_silent_for_a_moment_causes_no_notice(board, ki
     )
 
 
+@pytest.mark.heavy(reason="each case waits for its node to stop and start again")
 @pytest.mark.parametrize("kind, lost", [("classic", 3), ("quorum", 0)])
 def test_a_restarted_broker_has_what_was_on_its_disk(own_board, kind, lost):
     """Level 1 differs from level 2 on classic queues alone."""

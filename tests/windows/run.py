@@ -1,6 +1,6 @@
 """Run the tests on a Windows Python under Wine, with a broker that Linux starts.
 
-    python tests/windows/run.py                  those that CI runs there
+    python tests/windows/run.py                  those that a landing runs there
     python tests/windows/run.py ARGUMENTS…       pytest with these
 
 They run in a copy of the kit, which gets a .venv of Windows. .ci/windows-python installs Wine and
@@ -36,7 +36,7 @@ def on_linux(*arguments: str) -> int:
             settings = os.environ | {SHARED_NODE: f"Z:{node.folder}", "PYTHONUTF8": "1"}
             settings.pop("PYTHONDONTWRITEBYTECODE", None)  # each start would compile the library
             if not arguments:
-                settings["KIT_STAGE"] = "windows"
+                settings.setdefault("KIT_STAGE", "windows")
             if report := settings.get("KIT_REPORT"):
                 settings["KIT_REPORT"] = f"Z:{Path(report).resolve()}"
             return subprocess.call(

@@ -23,9 +23,9 @@ from tools.brokers.node import new_node
 from tools.commands.reach import Reach, changed_files
 from tools.system import dev_tools
 
-# Tests wait much of the time, so two workers for each core leave the CPU partly idle. Three for
-# each core slow each other down until their waits time out.
-WORKERS = min(6, 2 * (os.cpu_count() or 1) + 1)
+# Tests wait much of the time, so each core gets two workers. With more, a node on a slow machine
+# gets so little CPU that its confirms time out.
+WORKERS = min(6, 2 * (os.cpu_count() or 1))
 QUICK_WORKERS = min(6, 3 * (os.cpu_count() or 1))  # a quick test runs fewer programs at a time
 SHARED_NODE = "KIT_TEST_NODE"  # environment variable: the folder of the node that workers share
 IN_MEMORY = Path("/dev/shm")  # Linux has it
