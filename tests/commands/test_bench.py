@@ -26,8 +26,9 @@ RESULTS = json.loads((ROOT / "docs" / "dev" / "performance.json").read_text(enco
 
 @pytest.fixture
 def measured(shared_node, tmp_path):
-    """In the default vhost, which no other test uses."""
+    """In the default vhost, which only the tests of this file use."""
     with Bench(shared_node, tmp_path, [PIKA], 1, EVENTS) as own:
+        own.purge()  # as the benchmark does before each part: an earlier test may have left events
         yield own
 
 
