@@ -10,7 +10,6 @@ from pathlib import Path
 from string import ascii_lowercase
 from types import SimpleNamespace
 
-import pika
 import pytest
 from pika.exceptions import AMQPChannelError, AMQPError
 
@@ -18,26 +17,22 @@ from terminal import config
 from terminal.class_vhost import is_given_by_a_class
 from terminal.management import ALL_PERMISSIONS
 from terminal.urls import BrokerUrl
-from tests.support.docker import require_docker
-from tests.support.kit import Kit, succeeded
-from tests.support.logins import COURSE, EVERYWHERE, accepting_the_course, log_in
+from tests.support.kit import succeeded
+from tests.support.logins import COURSE
 from tests.support.other_host import OtherHost
-from tests.support.paths import ROOT
-from tests.support.teacher import ROOM, teachers_computer
+from tests.support.teacher import ROOM, channel, classroom, teachers_computer, up
 from tests.support.users import NO_API
 from tests.support.waiting import wait_until
-from tools import environment
 from tools.board.classroom import _titles
-from tools.brokers import compose, node
+from tools.brokers import node
 from tools.brokers.accounts import update_course_accounts
 from tools.brokers.base import NoBroker
 from tools.brokers.node import MAX_CLASS_MESSAGE_BYTES
 from tools.brokers.probes import known_faults
-from tools.brokers.sync_channel import SyncChannel
 from tools.brokers.vhosts import IsolationError, isolated_url
 from tools.classroom import access, accounts, network, passwords, roster, status, store
 from tools.classroom.definitions import MAX_CONNECTIONS, MAX_QUEUES
-from tools.system import dotenv_file, shell
+from tools.system import dotenv_file
 from tools.system.ports import accepts, free_port
 
 # ---------------------------------------------------------------- the list of the school
@@ -230,16 +225,6 @@ def teacher(server, tmp_path_factory):
         yield kit
 
 
-def classroom(teacher: Kit, *arguments: str, **more):
-    return teacher.call("kit.py", "classroom", *arguments, **more)
-
-
-def up(teacher: Kit, *arguments: str, **more) -> dict[str, str]:
-    """Make the class, or add to it; return user -> URL."""
-    made = succeeded(classroom(teacher, "up", "--json", *arguments, **more))
-    return {each["user"]: each["url"] for each in map(json.loads, made.stdout.splitlines())}
-
-
 @pytest.fixture
 def students(teacher, tmp_path):
     """Return user -> URL of a class. Tests may add to it, or take it away."""
@@ -257,10 +242,6 @@ def names_file(folder: Path, *people: str) -> Path:
 def in_class(url: str) -> str:
     """Return the same user's URL for the virtual host that the class shares."""
     return BrokerUrl(url).with_vhost("clase")
-
-
-def channel(url: str) -> SyncChannel:
-    return SyncChannel(pika.URLParameters(url))
 
 
 def test_the_same_list_again_changes_nothing_and_a_new_name_is_added(teacher, students, tmp_path):
@@ -678,100 +659,3 @@ def test_guest_gets_no_password_that_cannot_be_written_down(monkeypatch):
     administrator = SimpleNamespace(request=lambda *_: pytest.fail("it is changed on the broker"))
     with pytest.raises(config.ConfigError):
         access.change_guest_password(administrator)
-
-
-@pytest.fixture
-def docker(tmp_path, monkeypatch):
-    """Return the Kit of a teacher who has Docker and no running broker.
-
-    The kit's folder has a copy of docker-compose.yml with other ports."""
-    require_docker()
-    port = next(port for port in iter(free_port, None) if free_port(port + 10_000) == port + 10_000)
-    ports = {"5672": port, "15672": port + 10_000}
-    for file in ROOT.glob("docker-compose*.yml"):
-        (tmp_path / file.name).write_text(
-            re.sub(r":(1?5672):", lambda found: f":{ports[found[1]]}:", file.read_text("utf-8")),
-            "utf-8",
-        )
-    for module in (shell, config):
-        monkeypatch.setattr(module, "ROOT", tmp_path)
-    monkeypatch.setattr(node, "LOCAL_NODE", tmp_path / "node")
-    monkeypatch.setattr(compose, "STATE", tmp_path)
-    monkeypatch.setattr(compose, "AMQP_PORT", port)
-    monkeypatch.setattr(compose, "MANAGEMENT_PORT", port + 10_000)
-    monkeypatch.setattr(store, "FOLDER", tmp_path / "classroom")
-    monkeypatch.setattr(network, "own_addresses", lambda: [ROOM])
-    monkeypatch.setattr(environment, "enter", lambda yes: None)
-    monkeypatch.delenv("RABBITMQ_URL", raising=False)
-    monkeypatch.setenv("COMPOSE_PROJECT_NAME", f"kit-test-{port}")
-    url = f"amqp://guest:guest@127.0.0.1:{port}/%2F"
-    monkeypatch.setitem(config.DEFAULTS, "RABBITMQ_URL", url)
-    yield Kit("", tmp_path / "state", management="")  # it has the settings of .env
-    assert compose.run("down", "--volumes") is None
-
-
-def course_login_at(host: str) -> set:
-    """Return which ports of the container accept the course's logins at this address."""
-    url = f"amqp://{host}:{compose.AMQP_PORT}/%2F"
-    return accepting_the_course(url, f"http://{host}:{compose.MANAGEMENT_PORT}")
-
-
-@pytest.mark.heavy(reason="it creates its container several times")
-@pytest.mark.docker
-def test_a_class_on_docker_compose_leaves_guest_on_this_computer(docker):
-    students = up(docker, "--students", "2", timeout=300)  # Docker starts the broker twice
-    assert course_login_at("127.0.0.1") == course_login_at(ROOM) == set()
-    port = BrokerUrl(students["alumno-01"]).port
-    channel(students["alumno-01"]).close()
-    with pytest.raises(AMQPError, match="403"):
-        channel(f"amqp://guest:guest@{ROOM}:{port}/%2F")
-    assert config.load().urls[0].startswith("amqp://guest:")
-    succeeded(docker.call("setup_queues.py"))
-    assert up(docker, timeout=300) == students
-    succeeded(classroom(docker, "down", "--yes", timeout=300))
-    assert not accepts(ROOM, port)
-    assert compose.run("up", "-d", "--wait") is None
-    assert course_login_at("127.0.0.1") == EVERYWHERE
-
-
-@pytest.mark.heavy(reason="it creates its container several times")
-@pytest.mark.docker
-def test_one_volume_has_the_courses_login_only_without_the_file_of_the_class(docker, tmp_path):
-    """No class is created here, and guest keeps its password: the file alone must be enough."""
-    assert compose.run("up", "-d", "--wait") is None
-    assert course_login_at("127.0.0.1") == EVERYWHERE
-    with log_in(config.load().urls[0]) as earlier:
-        compose.ComposeBroker().listen_for_class(ROOM)
-        assert earlier.is_closed
-    assert course_login_at("127.0.0.1") == course_login_at(ROOM) == set()
-    compose.ComposeBroker().listen_for_class("")
-    assert course_login_at("127.0.0.1") == EVERYWHERE
-    (tmp_path / compose.CLASS_FILE).write_text(ROOM)  # Now only the container can delete them.
-    assert compose.run("up", "-d", "--wait") is None
-    assert course_login_at(ROOM) == set()
-
-
-@pytest.mark.heavy(reason="it creates its container several times")
-@pytest.mark.docker
-def test_the_compose_file_alone_serves_the_courses_programs_until_a_password_is_chosen(
-    docker, tmp_path
-):
-    url = config.load().urls[0]
-    assert compose.run("up", "-d", "--wait") is None
-    (tmp_path / ".env").write_text("RABBITMQ_USER=ana\nRABBITMQ_PASSWORD=luna\n")
-    third = docker.call("kit.py", "broker", "up", "--yes", RABBITMQ_PORT=str(compose.AMQP_PORT))
-    assert "ya acepta al usuario ana" in third.stdout
-    for login in *COURSE, ("ana", "luna"):
-        with log_in(url, *login) as program:
-            program.queue_declare("x")
-            program.basic_publish("", "x", b"hola")
-            assert program.basic_get("x", auto_ack=True)[2] == b"hola"
-    # Debian's build permits that queue anyway, so the setting is checked too.
-    assert "transient_nonexcl_queues => true" in compose.ctl("environment")
-    assert "docker compose down" in docker.call("kit.py", "broker", "down").stdout
-
-    compose.ctl("set_user_tags", "user", "management")  # It is no longer the kit's.
-    compose.ctl("change_password", "guest", "mine")
-    assert compose.run("up", "-d", "--wait", "--force-recreate") is None
-    users = [line.split()[0] for line in compose.ctl("list_users", "--silent").splitlines()]
-    assert sorted(users) == ["ana", "guest", "user"]

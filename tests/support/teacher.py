@@ -1,16 +1,19 @@
 """A teacher's computer on which `kit.py broker up` has started a node."""
 
+import json
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+import pika
 import pytest
 
-from tests.support.kit import Kit
+from tests.support.kit import Kit, succeeded
 from tools import environment
 from tools.brokers import compose, node
 from tools.brokers.node import new_node
+from tools.brokers.sync_channel import SyncChannel
 from tools.classroom import network, store
 
 ROOM = "127.0.0.2"  # its address in the classroom's network
@@ -27,3 +30,17 @@ def teachers_computer(folder: Path) -> Iterator[Kit]:
         patch.setattr(network, "own_addresses", lambda: [ROOM])
         patch.setattr(environment, "enter", lambda yes: None)
         yield Kit(own.url, folder / "state", node=own, management="")
+
+
+def classroom(teacher: Kit, *arguments: str, **more):
+    return teacher.call("kit.py", "classroom", *arguments, **more)
+
+
+def up(teacher: Kit, *arguments: str, **more) -> dict[str, str]:
+    """Make the class, or add to it; return user -> URL."""
+    made = succeeded(classroom(teacher, "up", "--json", *arguments, **more))
+    return {each["user"]: each["url"] for each in map(json.loads, made.stdout.splitlines())}
+
+
+def channel(url: str) -> SyncChannel:
+    return SyncChannel(pika.URLParameters(url))
