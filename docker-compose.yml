@@ -38,42 +38,50 @@ services:
     # Arranca RabbitMQ y prepara con rabbitmqctl las dos cuentas del curso. Compose convierte cada $$ en un $.
     command:
       - bash
-      - -ec
+      - -c
       - |
+        # rabbitmqctl sale con código 65 si la contraseña es otra. Cualquier otro fallo termina este intento.
+        acepta() {
+          rabbitmqctl authenticate_user "$$1" "$$2" &>/dev/null
+          case $$? in 0) return 0 ;; 65) return 1 ;; *) exit ;; esac
+        }
         # Todos conocen esas contraseñas, así que no valen en el broker de una clase ni en uno que has protegido.
         admite_las_cuentas() {
           if test -n "$$KIT_SERVES_CLASS" || grep -qx clase <<<"$$vhosts"; then return 1; fi
-          if rabbitmqctl authenticate_user guest guest &>/dev/null; then return 0; fi
+          if acepta guest guest; then return 0; fi
           # No cuenta como tuya la contraseña que el kit le dio a guest para una clase.
-          del_kit=$$(rabbitmqctl list_global_parameters | grep ^kit_guest_password_hash | cut -f2)
-          test -n "$$del_kit" && rabbitmqctl export_definitions - | grep -qF "\"password_hash\":$$del_kit"
+          parametros=$$(rabbitmqctl list_global_parameters) || exit
+          definiciones=$$(rabbitmqctl export_definitions -) || exit
+          del_kit=$$(grep ^kit_guest_password_hash <<<"$$parametros" | cut -f2)
+          test -n "$$del_kit" && grep -qF "\"password_hash\":$$del_kit" <<<"$$definiciones"
         }
         crear() {
           if ! grep -q "^$$1[[:space:]]" <<<"$$usuarios"; then
             printf '{"users": [{"name": "%s", "password": "%s", "tags": ["management", "kit"]}],
               "permissions": [{"user": "%s", "vhost": "/", "configure": ".*", "write": ".*", "read": ".*"}]}' \
               "$$1" "$$2" "$$1" >/tmp/cuenta.json
-            rabbitmqctl import_definitions /tmp/cuenta.json
+            rabbitmqctl import_definitions /tmp/cuenta.json || exit
           fi
         }
         # Solo se borra una cuenta que tiene la etiqueta kit y conserva su contraseña.
         borrar() {
-          if grep -q "^$$1[[:space:]].*[[ ]kit[],]" <<<"$$usuarios" && rabbitmqctl authenticate_user "$$1" "$$2"; then
-            rabbitmqctl delete_user "$$1"
+          if grep -q "^$$1[[:space:]].*[[ ]kit[],]" <<<"$$usuarios" && acepta "$$1" "$$2"; then
+            rabbitmqctl delete_user "$$1" || exit
           fi
         }
         preparar_cuentas() {
           # Si rabbitmqctl creara la cookie de Erlang, el servidor no podría leerla (docs/facts.md, broker 42).
-          until test -s ~/.erlang.cookie && rabbitmqctl await_startup &>/dev/null; do sleep 2; done
-          usuarios=$$(rabbitmqctl list_users --silent)
-          vhosts=$$(rabbitmqctl list_vhosts --silent)
+          test -s ~/.erlang.cookie && rabbitmqctl await_startup &>/dev/null || exit
+          usuarios=$$(rabbitmqctl list_users --silent) || exit
+          vhosts=$$(rabbitmqctl list_vhosts --silent) || exit
           if admite_las_cuentas; then accion=crear; else accion=borrar; fi
           $$accion user pass
           $$accion ecomarket_user ecomarket_password
           touch /tmp/cuentas-listas
         }
         rm -f /tmp/cuentas-listas
-        preparar_cuentas &
+        # Cada intento va entre paréntesis, así que exit termina solo ese intento.
+        until test -e /tmp/cuentas-listas; do (preparar_cuentas) || sleep 2; done &
         exec docker-entrypoint.sh rabbitmq-server
 
   # Los consumidores y el servicio de usuarios, hechos con el Dockerfile. Los demás copian lo que tiene el primero.
