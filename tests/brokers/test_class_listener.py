@@ -5,12 +5,11 @@ import socket
 import pytest
 
 from tests.support.teacher import ROOM, teachers_computer
-from tests.support.waiting import wait_until
 from tools.brokers import compose
 from tools.brokers.node import Node
 from tools.brokers.probes import answers_amqp
 
-CLOSED = f"La clase está cerrada: el broker no ha podido abrirse en {ROOM}"
+CLOSED = f"La clase está cerrada: el broker no contesta en {ROOM}"
 
 
 @pytest.fixture(scope="module")
@@ -36,9 +35,8 @@ def test_a_class_of_an_earlier_release_is_open_after_an_update(teacher):
     node.stop()
     legacy.write_text(released_start_call(node), encoding="utf-8")
     node.start()
-    wait_until(lambda: answers_amqp(ROOM, node.port), "the node at the address of the class")
     assert CLOSED not in teacher.call_ok("kit.py", "broker", "up").stdout
-    assert not legacy.exists()
+    assert answers_amqp(ROOM, node.port) and not legacy.exists()
     assert (node.folder / "class-host").read_text() == ROOM
 
 
@@ -48,7 +46,6 @@ def test_a_class_that_an_earlier_release_closed_stays_closed(tmp_path):
     assert node.class_host == ""
 
 
-@pytest.mark.heavy(reason="it waits for its node to stop and start again")
 def test_broker_up_says_when_it_cannot_open_the_class_and_opens_it_when_it_can(teacher):
     node = teacher.node
     node.listen_for_class(ROOM)

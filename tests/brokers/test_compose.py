@@ -12,7 +12,7 @@ from terminal import config
 from tests.support.docker import fake_docker
 from tests.support.paths import ROOT
 from tests.support.waiting import wait_until
-from tools.brokers import compose
+from tools.brokers import accounts, compose
 from tools.brokers.node import MAX_OPEN_FILES, Node, new_node
 from tools.commands import doctor
 from tools.system.ports import free_port
@@ -50,19 +50,47 @@ def test_ctrl_c_while_docker_starts_the_broker_stops_it_again(tmp_path, monkeypa
     assert (tmp_path / "calls").read_text().splitlines()[-1] == "compose down"
 
 
-@pytest.mark.parametrize("host, files", [("127.0.0.1", 2), ("192.0.2.1", 0)])
-def test_docker_starts_the_broker_of_a_class_also_in_another_network(
-    host, files, tmp_path, monkeypatch, capsys
+@pytest.mark.parametrize(
+    "host, published, stays_open",
+    [
+        ("127.0.0.1", {"127.0.0.1"}, True),
+        ("127.0.0.1", set(), False),
+        ("192.0.2.1", {"192.0.2.1"}, False),
+    ],
+    ids=["open", "closed or gone", "in another network"],
+)
+def test_a_restart_opens_no_class_and_keeps_an_open_one_if_the_address_is_still_there(
+    host, published, stays_open, tmp_path, monkeypatch
 ):
-    """It publishes no port at an address that this computer has lost, and says so."""
     commands = []
     monkeypatch.setattr(compose, "docker_compose", lambda words, *_: commands.append(words))
+    monkeypatch.setattr(compose, "_published_addresses", lambda: published)
+    monkeypatch.setattr(compose, "answers_amqp", lambda *_: True)
     monkeypatch.setattr(compose, "STATE", tmp_path)
     (tmp_path / compose.CLASS_FILE).write_text(host)
-    assert compose.run("up") is None
-    assert commands[0].count("-f") == files
+    compose.ComposeBroker().reclaim_port()
+    [command] = commands
+    assert ("docker-compose.classroom.yml" in command) == stays_open
+
+
+def test_a_class_at_an_address_that_this_computer_has_lost_is_said_to_be_closed(
+    tmp_path, monkeypatch, capsys
+):
+    monkeypatch.setattr(compose, "STATE", tmp_path)
+    (tmp_path / compose.CLASS_FILE).write_text("192.0.2.1")
     compose.ComposeBroker().restore_class_access()
-    assert ("La clase está cerrada" in capsys.readouterr().out) == (files == 0)
+    assert "La clase está cerrada" in capsys.readouterr().out
+
+
+def test_a_broker_whose_logins_cannot_be_tried_is_not_published_to_a_class(tmp_path, monkeypatch):
+    commands = []
+    monkeypatch.setattr(compose, "docker_compose", lambda words, *_: commands.append(words))
+    monkeypatch.setattr(accounts, "update_course_accounts", lambda *_, **__: None)
+    monkeypatch.setattr(compose, "AMQP_PORT", free_port())
+    monkeypatch.setattr(compose, "STATE", tmp_path)
+    with pytest.raises(config.KitError, match="no se pueden comprobar sus cuentas"):
+        compose.ComposeBroker().listen_for_class("127.0.0.1")
+    assert not any("docker-compose.classroom.yml" in command for command in commands)
 
 
 def test_a_taken_port_of_docker_compose_is_named_and_docker_no_longer_advised(

@@ -1,6 +1,6 @@
 """The private node has the course's two accounts, except while it is a class's.
 
-tests/classroom/test_classroom.py checks the same on docker compose."""
+tests/classroom/test_on_compose.py checks the same on docker compose."""
 
 from urllib.error import HTTPError
 
@@ -23,6 +23,7 @@ from tools.brokers.management import Administrator
 from tools.brokers.node import Node
 from tools.brokers.probes import answers_amqp
 from tools.classroom import access
+from tools.system.ports import accepts
 from tools.wire.relay import Relay
 
 GUEST = "guest", "guest"
@@ -87,14 +88,9 @@ def test_the_courses_logins_are_listed_accounts_with_no_other_rights(teacher):
             page.request("PUT", path)
 
 
-@pytest.mark.heavy(reason="each case calls rabbitmqctl many times")
-@pytest.mark.parametrize(
-    "password, tags", [("mine", "management"), ("pass", "management"), ("mine", "management,kit")]
-)
-def test_somebodys_account_called_user_keeps_its_password_and_its_connections(
-    teacher, password, tags
-):
-    node = teacher.node
+@pytest.mark.parametrize("tags", ["management", "management,kit"])
+def test_somebodys_account_called_user_keeps_its_password_and_its_connections(teacher, tags):
+    node, password = teacher.node, "mine"
     node.management.request("PUT", "users/user", {"password": password, "tags": tags})
     node.management.request("PUT", "permissions/%2F/user", ALL_PERMISSIONS)
     before = node.management.request("GET", "users/user")
@@ -107,6 +103,26 @@ def test_somebodys_account_called_user_keeps_its_password_and_its_connections(
     assert node.management.request("GET", "users/user") == before
     node.management.request("DELETE", "users/user")
     broker_up(teacher)
+
+
+def test_somebodys_account_with_the_courses_password_stays_and_closes_the_class(teacher):
+    node = teacher.node
+    teacher.call_ok("kit.py", "classroom", "up", "--students", "1")
+    node.management.request("PUT", "users/user", {"password": "pass", "tags": "management"})
+    node.management.request("PUT", "permissions/%2F/user", ALL_PERMISSIONS)
+    before = node.management.request("GET", "users/user")
+    with log_in(node.url) as channel:
+        refused = teacher.call("kit.py", "classroom", "up")
+        assert refused.returncode == 1 and f"{node.management_url}/#/users/user" in refused.stderr
+        assert "La clase está cerrada" in broker_up(teacher)
+        channel.queue_declare("", exclusive=True)
+    assert not accepts(ROOM, node.port) and not accepts(ROOM, node.management_port)
+    assert "La clase está cerrada" in teacher.call_ok("kit.py", "classroom", "show").stdout
+    assert node.management.request("GET", "users/user") == before
+    node.management.request("DELETE", "users/user")
+    teacher.call_ok("kit.py", "classroom", "up")
+    assert at(node, ROOM) == at(node, ROOM, *GUEST) == set()
+    teacher.call_ok("kit.py", "classroom", "down", "--yes")
 
 
 def test_broker_up_adds_a_third_login_and_changes_no_account_of_somebody_else(teacher):
@@ -157,7 +173,6 @@ def test_a_class_ends_the_courses_login_until_the_class_is_deleted(teacher):
     assert at(node) == EVERYWHERE
 
 
-@pytest.mark.heavy(reason="each case calls rabbitmqctl many times")
 @pytest.mark.parametrize("steps", range(5))
 def test_a_classroom_up_that_ends_at_any_step_opens_no_port_to_the_courses_logins(
     teacher, monkeypatch, steps
@@ -183,7 +198,6 @@ def test_a_classroom_up_that_ends_at_any_step_opens_no_port_to_the_courses_login
     assert at(node) == EVERYWHERE
 
 
-@pytest.mark.heavy(reason="it waits for its node to stop and start again")
 def test_a_node_that_listens_for_a_class_refuses_it_behind_the_board_and_after_a_crash(
     teacher, monkeypatch
 ):
@@ -203,10 +217,8 @@ def test_a_node_that_listens_for_a_class_refuses_it_behind_the_board_and_after_a
         relay.close()
     node.kill()
     node.start()
-    assert at(node) == set()
+    assert at(node) == set() and not accepts(ROOM, node.port)  # Its logins are not checked yet.
     broker_up(teacher)
-    wait_until(lambda: answers_amqp(ROOM, node.port), "the node at the address of the class")
-    node.listen_for_class(ROOM)  # it returns when the management port is open too
     assert at(node, ROOM) == set()
     node.listen_for_class("")
     broker_up(teacher)

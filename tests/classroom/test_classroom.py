@@ -27,6 +27,7 @@ from tools.board.classroom import _titles
 from tools.brokers import node
 from tools.brokers.accounts import update_course_accounts
 from tools.brokers.base import NoBroker
+from tools.brokers.local import LocalBroker
 from tools.brokers.node import MAX_CLASS_MESSAGE_BYTES
 from tools.brokers.probes import known_faults
 from tools.brokers.vhosts import IsolationError, isolated_url
@@ -472,7 +473,7 @@ def test_new_cards_are_announced_also_after_an_up_that_failed(teacher, students)
 def test_a_restart_of_the_broker_lets_the_class_in_again_and_its_end_nobody(teacher, students):
     teacher.node.release_port()  # as for the board, whose button restarts it
     teacher.node.stop()
-    teacher.node.start()
+    LocalBroker(teacher.node).start()
     wait_until(lambda: accepts(ROOM, teacher.node.port), "the port of the class")
     with channel(teacher.url) as own:
         own.queue_declare("the teacher's", durable=True)

@@ -18,6 +18,7 @@ from terminal.config import CLASS_VHOST, KitError
 from terminal.management import ALL_PERMISSIONS
 
 COURSE_LOGINS = {"user": "pass", "ecomarket_user": "ecomarket_password"}
+KNOWN_LOGINS = {"guest": "guest", **COURSE_LOGINS}
 TAG = "kit"
 # This global parameter holds the hash of the password that the kit gave guest for a class.
 GUEST_HASH_PARAMETER = "kit_guest_password_hash"
@@ -75,7 +76,7 @@ def update_course_accounts(ctl: Ctl, serves_class: bool) -> None:
 def add_login(ctl: Ctl, user: str, password: str) -> None:
     """Make the broker accept this login, or raise KitError with the reason why it must not."""
     broker = _Definitions(ctl)
-    is_well_known = (user, password) in (("guest", "guest"), *COURSE_LOGINS.items())
+    is_well_known = KNOWN_LOGINS.get(user) == password
     if user in broker.users and not broker.is_kits(user):
         raise KitError(
             f"La cuenta {user} ya existe con otra contraseña, y el kit no la cambia: pon esa"

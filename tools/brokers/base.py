@@ -5,9 +5,11 @@ discovery.find_broker() returns one of them. Standard library only.
 
 from abc import ABC, abstractmethod
 
-from terminal import cli
+from terminal import cli, console
 from terminal.config import KitError, masked
 from terminal.urls import BrokerUrl
+from tools.brokers.probes import answers_amqp
+from tools.system.ports import is_own_address
 
 
 class NoBroker(KitError):
@@ -81,9 +83,29 @@ class Broker(ABC):
     def update_course_accounts(self) -> None:
         """Create or delete the course's accounts, as accounts.py decides."""
 
+    @property
     @abstractmethod
+    def class_host(self) -> str:
+        """The address at which the broker should listen for a class, or "" if it has none."""
+
+    @abstractmethod
+    def listen_for_class(self, host: str) -> None:
+        """Also listen at this address, and remember it. With "", stop doing so.
+
+        If known_logins.py refuses the broker, it listens on this computer only."""
+
     def restore_class_access(self) -> None:
         """If the broker serves a class, make sure that it is open to it, or print a warning."""
+        host = self.class_host
+        if not host:
+            return
+        if is_own_address(host):
+            try:
+                self.listen_for_class(host)
+                return
+            except KitError as error:
+                console.print_line(str(error), "warn")
+        warn_if_class_is_closed(host, self.public_port)
 
 
 def public_login(url: str) -> tuple[str, str] | None:
@@ -103,8 +125,11 @@ def with_placeholder(url: str) -> str:
     return url if shown == url else shown.replace("@", ":CONTRASEÑA@")
 
 
-def class_closed_warning(host: str) -> str:
-    return (
-        f"La clase está cerrada: el broker no ha podido abrirse en {host}, la dirección de las"
-        " fichas, y los estudiantes no pueden entrar. Ábrela con python kit.py classroom up."
-    )
+def warn_if_class_is_closed(host: str, port: int) -> None:
+    """Print a warning unless a broker of this computer answers at the students' address."""
+    if not (is_own_address(host) and answers_amqp(host, port)):
+        console.print_line(
+            f"La clase está cerrada: el broker no contesta en {host}, la dirección de las fichas,"
+            " y los estudiantes no pueden entrar. Ábrela con python kit.py classroom up.",
+            "warn",
+        )

@@ -1,10 +1,10 @@
 %% Make a node that listens on 127.0.0.1 also listen on Host, for AMQP and for the management UI.
 %% Listeners at any other address are closed, so `none` as Host closes the class. Calling it twice
-%% is harmless. node.py evaluates this in a running node and at each start.
+%% is harmless. node.py evaluates this in a running node.
 %%
-%% Like guest, Administrator may connect from this computer only. While the board has Port, the new
-%% listener uses the node's inner port (see port_keeper.erl).
-fun(Host, Port, ManagementPort, Administrator, MaxMessageBytes) ->
+%% LocalUsers may connect from this computer only. While the board has Port, the new listener
+%% uses the node's inner port (see port_keeper.erl).
+fun(Host, Port, ManagementPort, LocalUsers, MaxMessageBytes) ->
     Local = {127, 0, 0, 1},
     ManagementRef = fun(Address) -> {classroom_pages, Address, ManagementPort} end,
     Close =
@@ -33,8 +33,7 @@ fun(Host, Port, ManagementPort, Administrator, MaxMessageBytes) ->
             Others = [{Address, Found} || {acceptor, Address, Found} <- maps:keys(Listeners),
                                           Address =/= Local, lists:member(Found, [Current, Port])],
             [Close(Address, Found) || {Address, Found} <- Others, Address =/= Host],
-            application:set_env(rabbit, loopback_users,
-                                [<<"guest">>, unicode:characters_to_binary(Administrator)]),
+            application:set_env(rabbit, loopback_users, LocalUsers),
             application:set_env(rabbit, max_message_size, MaxMessageBytes),
             persistent_term:put(max_message_size, MaxMessageBytes),
             case lists:member(Host, [none, Local]) orelse lists:member({Host, Current}, Others) of
@@ -43,6 +42,6 @@ fun(Host, Port, ManagementPort, Administrator, MaxMessageBytes) ->
             end
         end,
     ok = rabbit:await_startup(),
-    %% Take a lock, because the call made at startup may still be running.
+    %% Take a lock, because port_keeper.erl may be changing the listeners.
     global:trans({classroom_port, self()}, Change, [node()])
 end.

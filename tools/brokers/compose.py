@@ -2,8 +2,12 @@
 
 Docker cannot change the ports of a running container. To release its port or to open it to a class,
 compose recreates the container; the data stays in its volume.
+
+Only listen_for_class() opens the ports of a class, after it has checked the broker's logins. The
+board keeps them open when it restarts the container, as Docker itself does after a reboot.
 """
 
+import json
 import os
 import shutil
 from enum import Enum
@@ -13,19 +17,21 @@ from pathlib import Path
 from terminal import config, console
 from terminal.config import KitError
 from terminal.urls import AMQP_PORTS, BrokerUrl
-from tools.brokers import accounts
-from tools.brokers.base import Broker, class_closed_warning, public_login
+from tools.brokers import accounts, known_logins
+from tools.brokers.base import Broker, public_login
 from tools.brokers.management import management_url_of
 from tools.brokers.node import POLL_S, START_TIMEOUT_S, run_ctl
 from tools.brokers.probes import answers_amqp
 from tools.system.files import read_or_empty
 from tools.system.ports import accepts, free_port, is_own_address
-from tools.system.shell import failure_of
+from tools.system.shell import failure_of, output_of
 from tools.system.wait import wait_until
 
 SERVICE = "rabbitmq"  # its name in docker-compose.yml
 AMQP_PORT = AMQP_PORTS["amqp"]
 MANAGEMENT_PORT = config.MANAGEMENT_PORT
+AMQP_BINDINGS = '--format={{json (index .HostConfig.PortBindings "5672/tcp")}}'
+EVERY_ADDRESS = {"", "0.0.0.0"}  # as Docker lists a port that is published without an address
 EMPTY_ENV = Path(__file__).with_name("empty.env")
 CTL_WITH_FILE = 'file=$(mktemp); trap "rm $file" EXIT; cat >$file && rabbitmqctl "$@" $file'
 
@@ -92,16 +98,23 @@ class ComposeBroker(Broker):
         (STATE / PORT_FILE).unlink(missing_ok=True)
         if answers_amqp(*self.inner_address):
             console.print_line("Docker arranca el broker otra vez, en su puerto…")
-            self._run("up", "-d")
+            self._start_container()
 
     def start(self) -> None:
-        self._run("up", "-d")
+        self._start_container()
         if not wait_until(lambda: answers_amqp(*self.inner_address), START_TIMEOUT_S, POLL_S):
             raise KitError(
                 f"El broker de Docker no ha contestado en {START_TIMEOUT_S} s:"
                 " docker compose logs dice por qué."
             )
         self.restore_class_access()
+
+    def _start_container(self) -> None:
+        """Start it on the port that it should have now. A class that is open stays open."""
+        host = self.class_host
+        # Docker refuses to start a container that publishes at an address this computer has lost.
+        is_open = host and is_own_address(host) and host in _published_addresses()
+        self._run("up", "-d", class_host=host if is_open else "")
 
     def stop(self) -> None:
         self._run("stop")
@@ -127,28 +140,57 @@ class ComposeBroker(Broker):
     def update_course_accounts(self) -> None:
         accounts.update_course_accounts(ctl, (STATE / CLASS_FILE).exists())
 
-    def restore_class_access(self) -> None:
-        host = read_or_empty(STATE / CLASS_FILE)
-        if host and not is_own_address(host):  # run() has left the class's ports out
-            console.print_line(class_closed_warning(host), "warn")
+    @property
+    def class_host(self) -> str:
+        return read_or_empty(STATE / CLASS_FILE)
 
     def listen_for_class(self, host: str) -> None:
-        """Also publish the ports at this address, from now on. With "", stop doing so."""
-        if host:
-            # Wait until the container is healthy: before that, it may still create the accounts.
-            self._run("up", "-d", "--wait", "--no-recreate")
-            accounts.update_course_accounts(ctl, serves_class=True)
-            (STATE / CLASS_FILE).write_text(host, encoding="utf-8")
-        else:
+        if not host:
             (STATE / CLASS_FILE).unlink(missing_ok=True)
-        failure = run("up", "-d", "--wait")
+            self._publish_ports("")
+            return
+        # Wait until the container is healthy: before that, it may still create the accounts.
+        self._run("up", "-d", "--wait", "--no-recreate")
+        try:
+            # Behind Docker's port mapping, the broker cannot tell this computer from any other.
+            known_logins.remove_or_refuse(ctl, published_port(), self._password_advice)
+        except KitError:
+            self._publish_ports("")
+            raise
+        STATE.mkdir(exist_ok=True)
+        (STATE / CLASS_FILE).write_text(host, encoding="utf-8")
+        if not _published_addresses() & EVERY_ADDRESS:  # a person may have edited the ports
+            self._publish_ports(host)
+
+    def _password_advice(self, user: str) -> str:
+        if user == "guest" and public_login(self.url):
+            return "El comando python kit.py classroom up le da otra."
+        return (
+            "Dale otra contraseña con este comando, escríbela en .env si usas ahí esa cuenta, y"
+            " ejecuta python kit.py classroom up:\n"
+            f"  docker compose exec {SERVICE} rabbitmqctl change_password {user} CONTRASEÑA"
+        )
+
+    def _publish_ports(self, class_host: str) -> None:
+        failure = run("up", "-d", "--wait", class_host=class_host)
         if failure is not None:
             raise KitError(f"docker compose no pudo cambiar los puertos del broker:\n{failure}")
 
-    def _run(self, *arguments: str) -> None:
-        failure = run(*arguments, SERVICE)
+    def _run(self, *arguments: str, class_host: str = "") -> None:
+        failure = run(*arguments, SERVICE, class_host=class_host)
         if failure is not None:
             raise KitError(f"docker compose {arguments[0]} no funcionó:\n{failure}")
+
+
+def _published_addresses() -> set[str]:
+    """Ask Docker at which addresses the container publishes AMQP, even if it is stopped."""
+    command, environment = _command_and_environment()
+    listed = output_of([*command, "ps", "--all", "--quiet", SERVICE], CHECK_TIMEOUT_S, environment)
+    if not listed.strip():
+        return set()
+    container = listed.split()[-1]  # compose may print a warning first
+    bindings = output_of(["docker", "inspect", AMQP_BINDINGS, container], CHECK_TIMEOUT_S)
+    return {binding["HostIp"] for binding in json.loads(bindings or "null") or ()}
 
 
 def is_up() -> bool:
@@ -216,18 +258,16 @@ def down() -> bool:
     return failure is None
 
 
-def run(*arguments: str) -> str | None:
-    """Run docker compose with the ports that the board and the class need.
+def run(*arguments: str, class_host: str = "") -> str | None:
+    """Run docker compose. With `class_host`, the broker's ports are also published there.
 
     Return None on success, else its last lines."""
     variables = {"KIT_BROKER_PORT": str(published_port())}
     if (STATE / PORT_FILE).exists() and arguments[0] in ("up", "stop", "down"):
         docker_compose(["unpause"], PULL_TIMEOUT_S, variables)  # the board may have frozen it
     files = []
-    host = read_or_empty(STATE / CLASS_FILE)
-    # Docker refuses to start a container that publishes at an address this computer has lost.
-    if host and is_own_address(host):
-        variables["CLASSROOM_HOST"] = host
+    if class_host:
+        variables["CLASSROOM_HOST"] = class_host
         files = ["-f", "docker-compose.yml", "-f", "docker-compose.classroom.yml"]
     return docker_compose([*files, *arguments], PULL_TIMEOUT_S, variables)
 

@@ -71,7 +71,11 @@ class ExternalBroker(Broker):
     def update_course_accounts(self) -> None:
         """Do nothing: the kit adds no well-known password to somebody else's broker."""
 
-    def restore_class_access(self) -> None:
+    @property
+    def class_host(self) -> str:
+        return ""
+
+    def listen_for_class(self, host: str) -> None:
         """Do nothing: its own administrator opens it to the network."""
 
 

@@ -21,9 +21,10 @@ THAW_TIMEOUT_S = 10
 IMPORT_TIMEOUT_S = 10  # for the broker to create an account
 
 
-def up(yes: bool) -> Broker | None:
+def up(yes: bool, reopens_class: bool = True) -> Broker | None:
     """Use the running broker or start one, print how to reach it, and leave it running.
 
+    `reopens_class` is false for a caller that opens the class itself.
     Return None if the user declines the one that is running. Raises KitError."""
     settings = config.load()
     node = local_node()
@@ -42,7 +43,8 @@ def up(yes: bool) -> Broker | None:
         broker.update_course_accounts()
     _add_configured_login(broker)
     describe(broker)
-    broker.restore_class_access()
+    if reopens_class:
+        broker.restore_class_access()
     return broker
 
 

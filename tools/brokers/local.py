@@ -8,7 +8,7 @@ from terminal.management import PORT_OFFSET
 from terminal.urls import AMQP_PORTS, BrokerUrl
 from tools.brokers import accounts
 from tools.brokers import node as nodes
-from tools.brokers.base import Broker, NoBroker, class_closed_warning, public_login
+from tools.brokers.base import Broker, NoBroker, public_login
 from tools.brokers.node import MovedData, Node, OldData, local_node, refuse_stray_node
 from tools.brokers.probes import answers_amqp
 from tools.system.ports import free_port
@@ -83,14 +83,12 @@ class LocalBroker(Broker):
         except KitError as error:  # The node is of use without them.
             console.print_line(f"No se han comprobado las cuentas del curso. {error}", "warn")
 
-    def restore_class_access(self) -> None:
-        # The node opens the class by itself when it starts, but cannot report a failure. Repeating
-        # the call changes nothing if that worked, and raises if it did not.
-        if host := self.node.class_host:
-            try:
-                self.node.listen_for_class(host)
-            except KitError:
-                console.print_line(class_closed_warning(host), "warn")
+    @property
+    def class_host(self) -> str:
+        return self.node.class_host
+
+    def listen_for_class(self, host: str) -> None:
+        self.node.listen_for_class(host)
 
 
 def start_local_broker(url: str, yes: bool) -> LocalBroker:

@@ -27,7 +27,7 @@ from terminal.cli import EXIT_NO_BROKER
 from terminal.config import ROOT, KitError
 from terminal.management import ManagementClient
 from terminal.urls import BrokerUrl
-from tools.brokers import accounts, epmd, portable
+from tools.brokers import epmd, known_logins, portable
 from tools.brokers.install import find_server
 from tools.brokers.node_folder import former_folder, home_folder, runtime_folder
 from tools.brokers.probes import answers_amqp
@@ -137,6 +137,7 @@ class Node:
         self.name = f"kit-{self.port}"
         self._user = saved.get("user", "guest")
         self._password = saved.get("password", "guest")
+        self._local_users = "guest", self._user  # a class's computers cannot log in as these
         self.url = BrokerUrl(f"amqp://127.0.0.1:{self.port}/%2F").with_login(
             self._user, self._password
         )
@@ -323,6 +324,10 @@ class Node:
     def has_released_port(self) -> bool:
         return self._released_marker.exists()
 
+    @property
+    def _listening_port(self) -> int:
+        return self.inner_port if self.has_released_port() else self.port
+
     def cancel_release(self) -> None:
         """Make a stopped node listen on `port` at its next start."""
         self._released_marker.unlink(missing_ok=True)
@@ -335,7 +340,7 @@ class Node:
 
     @property
     def class_host(self) -> str:
-        """The IPv4 address at which the node also listens for a class, or "" if there is none."""
+        """The IPv4 address that listen_for_class() was last given, or "" if there is none."""
         if self._legacy_start_call.exists():
             # Earlier releases stored the whole call, with the path of a source file that has since
             # moved. Only the address in it is still valid.
@@ -344,13 +349,34 @@ class Node:
         return read_or_empty(self._class_host_file).strip()
 
     def listen_for_class(self, host: str) -> None:
-        """Also listen at this address, now and after each start. With "", stop doing so.
+        """Also listen at this address, until the node stops, and remember it. With "", forget it.
 
         Raises PortTaken or KitError."""
         if host:
-            accounts.update_course_accounts(self.ctl, serves_class=True)
-        arguments = self._class_listener_arguments(host)
-        answer = self.ctl("eval", f"({_erlang_function(CLASS_LISTENER)})({arguments}).")
+            try:
+                known_logins.remove_or_refuse(
+                    self.ctl, self._listening_port, self._password_advice, self._local_users
+                )
+            except KitError:
+                self._set_class_listener("")
+                raise
+        self._set_class_listener(host)
+        self._class_host_file.write_text(host, encoding="utf-8")
+        self._legacy_start_call.unlink(missing_ok=True)
+
+    def _password_advice(self, user: str) -> str:
+        """A plain rabbitmqctl does not reach a private node, so the advice names its page."""
+        return (
+            f"Dale otra contraseña en {self.management_url}/#/users/{user}, o borra ahí esa"
+            " cuenta, y ejecuta python kit.py classroom up."
+        )
+
+    def _set_class_listener(self, host: str) -> None:
+        address = "{" + host.replace(".", ",") + "}" if host else "none"
+        users = f"[{','.join(map(_erlang_binary, self._local_users))}]"
+        arguments = f"{address},{self.port},{self.management_port},{users}"
+        function = _erlang_function(CLASS_LISTENER)
+        answer = self.ctl("eval", f"({function})({arguments},{MAX_CLASS_MESSAGE_BYTES}).")
         if "eaddrinuse" in answer:
             raise PortTaken(
                 f"Otro programa usa en {host} el puerto {self.port} o el {self.management_port},"
@@ -360,13 +386,6 @@ class Node:
             raise KitError(
                 f"El broker no pudo abrirse a la red del aula: {' '.join(answer.split())[:200]}"
             )
-        self._class_host_file.write_text(host, encoding="utf-8")
-        self._legacy_start_call.unlink(missing_ok=True)
-
-    def _class_listener_arguments(self, host: str) -> str:
-        address = "{" + host.replace(".", ",") + "}" if host else "none"
-        user = _erlang_string(self._user)
-        return f"{address},{self.port},{self.management_port},{user},{MAX_CLASS_MESSAGE_BYTES}"
 
     # ------------------------------------------------------------ the process
 
@@ -439,7 +458,7 @@ class Node:
             "HOMEPATH": str(home)[len(home.drive) :],
             "RABBITMQ_NODENAME": f"{self.name}@localhost",
             "RABBITMQ_NODE_IP_ADDRESS": "127.0.0.1",
-            "RABBITMQ_NODE_PORT": str(self.inner_port if self.has_released_port() else self.port),
+            "RABBITMQ_NODE_PORT": str(self._listening_port),
             "RABBITMQ_DIST_PORT": str(self._ports["distribution"]),
             "RABBITMQ_MNESIA_BASE": str(folder / "data"),
             "RABBITMQ_LOG_BASE": str(folder),
@@ -471,9 +490,6 @@ class Node:
             yield _spawn_flag(QUEUE_TICKER, str(MAX_COUNT_AGE_MS))
         if self.has_released_port():
             yield f"-eval catch{self._port_keeper_call()}"
-        if host := self.class_host:
-            # Spawn it: it waits for boot, so an inline call would deadlock.
-            yield _spawn_flag(CLASS_LISTENER, self._class_listener_arguments(host))
 
     def _broker_pid(self) -> int:
         """Return the pid of the Erlang VM. Raises ProcessLookupError.

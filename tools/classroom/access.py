@@ -8,7 +8,7 @@ from urllib.parse import urlsplit
 from terminal import cli, config, console
 from terminal.config import KitError, Settings, endpoints
 from terminal.urls import LOCAL_HOSTS, BrokerUrl, url_host
-from tools.brokers import lifecycle
+from tools.brokers import compose, lifecycle
 from tools.brokers.accounts import GUEST_HASH_PARAMETER
 from tools.brokers.base import Broker, NoBroker
 from tools.brokers.compose import ComposeBroker
@@ -54,18 +54,11 @@ class ClassBroker:
         # guest's well-known password would work from the whole network.
         if isinstance(self.broker, ComposeBroker) and login.user == login.password == "guest":
             change_guest_password(administrator)
-        self._listen(self.host)
+        self.broker.listen_for_class(self.host)
 
     def close(self) -> None:
         """Accept connections from this computer only. Raises KitError."""
-        self._listen("")
-
-    def _listen(self, host: str) -> None:
-        # An external broker is opened and closed by its own administrator.
-        if isinstance(self.broker, LocalBroker):
-            self.broker.node.listen_for_class(host)
-        elif isinstance(self.broker, ComposeBroker):
-            self.broker.listen_for_class(host)
+        self.broker.listen_for_class("")
 
 
 def prepare(
@@ -136,14 +129,22 @@ def _on_this_computer(
     if node and (node.running or (existing and existing.where == LocalBroker.kind)):
         return ClassBroker(start_local_broker(node.url, yes), chosen)
     broker = find_broker()
+    if broker and not broker.is_managed and _is_container_of_kit(broker):
+        return ClassBroker(ComposeBroker(), chosen)
     # The caller asks about a broker that the kit did not start, once it knows what it would create.
     if not broker or broker.is_managed:
-        broker = lifecycle.up(yes)
+        broker = lifecycle.up(yes, reopens_class=False)
     if not broker:
         sys.exit(cli.EXIT_CHECK_FAILED)
     if broker.is_managed:
         return ClassBroker(broker, chosen)
     return _check_reachable(_external(settings, host))
+
+
+def _is_container_of_kit(broker: Broker) -> bool:
+    """Return whether a person has started this broker from the kit's docker-compose.yml."""
+    url = BrokerUrl(broker.url)
+    return url.is_local and url.port == compose.AMQP_PORT and compose.has_running_container()
 
 
 def _external(settings: Settings, host: str | None) -> ClassBroker:

@@ -10,7 +10,7 @@ from terminal.config import KitError, Settings
 from terminal.greeting import read_greeting, require_quorum_queues
 from terminal.urls import BrokerUrl
 from tools.brokers import discovery, lifecycle
-from tools.brokers.base import Broker, NoBroker
+from tools.brokers.base import Broker, NoBroker, warn_if_class_is_closed
 from tools.brokers.local import LocalBroker
 from tools.brokers.management import Administrator
 from tools.brokers.probes import known_faults
@@ -169,12 +169,14 @@ def show(url: str | None = None, management_url: str | None = None) -> int:
         )
         return cli.EXIT_OK
     settings = _settings(url, management_url)
-    administrator = _administrator(access.running(classroom, settings), settings)
-    students = status.query(administrator, classroom.students)
+    target = access.running(classroom, settings)
+    students = status.query(_administrator(target, settings), classroom.students)
     if console.json_mode:
         console.print_json(*map(asdict, students))
     else:
         _print_table(students)
+    if target.broker.is_managed:
+        warn_if_class_is_closed(*BrokerUrl(classroom.address).address)
     return cli.EXIT_OK
 
 

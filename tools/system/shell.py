@@ -24,9 +24,11 @@ def failure_of(
     return "\n".join(f"  {line}" for line in output.strip().splitlines()[-TAIL_LINES:])
 
 
-def output_of(command: list[str], timeout: float) -> str:
+def output_of(
+    command: list[str], timeout: float, environment: Mapping[str, str] | None = None
+) -> str:
     """Run a command in the kit's folder. Return its stdout and stderr, or "" if it fails."""
-    succeeded, output = _run(command, timeout, False, None)
+    succeeded, output = _run(command, timeout, False, environment)
     return output if succeeded else ""
 
 
