@@ -24,7 +24,7 @@ class FatalError(Exception):
     the Subscriber. Its subclasses have their own codes; these are the others:
 
         batch        The commit of a batch failed, or an event was interrupted.
-        ledger       The file of the ledger failed.
+        ledger       The file of the ledger failed, or was deleted while it was in use.
         no_verb      The loop did not call basic_ack(), retry() or dead_letter() for a delivery.
         not_run      A function is `async def` or has a yield, so its body never ran.
         call_order   A method of Subscriber was called where it could lose the event.

@@ -5,12 +5,14 @@ the file take turns to write. See https://www.sqlite.org/lang_transaction.html
 """
 
 import logging
+import os
 import random
 import re
 import sqlite3
 import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -43,10 +45,15 @@ log = logging.getLogger(__name__)
 class SharedFile:
     """An SQLite file that several processes write. `db` is its sqlite3.Connection."""
 
+    _inode: int | None = None  # of the file that was opened; a database in memory has none
+
     def __init__(self, path: Path, tables: str = "", stop_wanted: Callable[[], bool] = never):
         self.path = path
         self.stop_wanted = stop_wanted
         self.open(tables)
+        self._real_path = os.path.realpath(path)  # The program may change its folder later.
+        with suppress(OSError):
+            self._inode = os.stat(self._real_path).st_ino
 
     def open(self, tables: str) -> None:
         """Open or create the file as self.db, and run the SQL script `tables`.
@@ -83,6 +90,22 @@ class SharedFile:
             calls = "commit(), rollback(), executescript(), savepoints and `with db:`"
             return PermanentError(f"the ledger commits, not the handler: remove {calls}")
         return FatalError(f"the ledger {self.path} failed: {error}", "ledger")
+
+    def is_in_place(self) -> bool:
+        """Return False if the file has been deleted or moved, or another one has taken its name."""
+        try:
+            return self._inode is None or os.stat(self._real_path).st_ino == self._inode
+        except OSError as error:  # A folder that can no longer be read may still have the file.
+            return not isinstance(error, FileNotFoundError)
+
+    def _require_file(self) -> None:
+        """Raise FatalError if the file is gone. SQLite would go on writing to it, in vain."""
+        if not self.is_in_place():
+            raise self._missing_file_error()
+
+    def _missing_file_error(self) -> FatalError:
+        problem = f"the ledger {self.path} was deleted, moved or replaced while it was in use"
+        return FatalError(f"{problem}: start the program again", "ledger")
 
     def _repeat_while_locked(
         self, error: sqlite3.Error, statement: Callable[[], sqlite3.Cursor]
@@ -203,10 +226,12 @@ class SQLiteLedger(SharedFile, ABC):
     def begin(self) -> None:
         """Begin the transaction of a batch and take the lock, unless the transaction is open.
 
-        once() calls this. Raises FatalError if SQLite has undone the previous batch.
+        once() calls this. Raises FatalError if SQLite has undone the previous batch, or if the file
+        is gone.
         """
         if not self.db.in_transaction:
             self._raise_if_undone()
+            self._require_file()
             if turn_is_over := time.monotonic() > self._turn_ends_at:
                 time.sleep(max(0, self._committed_at + PAUSE_S - time.monotonic()))
             self.execute("BEGIN IMMEDIATE")
@@ -218,8 +243,8 @@ class SQLiteLedger(SharedFile, ABC):
     def commit(self) -> None:
         """Commit the batch and release the lock. All its events are on disk when this returns.
 
-        Raises PermanentError if a handler calls it, and FatalError if the commit fails or if SQLite
-        has undone the batch.
+        Raises PermanentError if a handler calls it, and FatalError if the commit fails, if SQLite
+        has undone the batch, or if the file is gone.
         """
         if self._in_handler:
             raise self.explain(sqlite3.DatabaseError("not authorized"))
@@ -230,6 +255,7 @@ class SQLiteLedger(SharedFile, ABC):
             self.execute("COMMIT /* kit */")
             self._in_batch = False
             self._committed_at = time.monotonic()
+            self._require_file()  # It may have been deleted during this batch.
 
     def undo_event(self, event: Any) -> bool:
         """Undo what the last once() wrote for this event, and return True.

@@ -8,19 +8,18 @@ from collections.abc import Iterable, Iterator
 from contextlib import closing
 from pathlib import Path
 
-from ecomarket.database import open_database, state_errors
+from ecomarket.database import StateFile, state_errors
 from ecomarket.events import Event, decode
 
 TABLE = """CREATE TABLE IF NOT EXISTS unconfirmed
     (event_id TEXT UNIQUE NOT NULL, body BLOB NOT NULL);"""
 
 
-class Outbox:
+class Outbox(StateFile):
     """The file STATE_DIR/publisher.db, which all publishers share. It raises StateError."""
 
     def __init__(self, state_dir: Path):
-        self.path = state_dir / "publisher.db"
-        self.db = open_database(self.path, TABLE)
+        super().__init__(state_dir / "publisher.db", TABLE)
         with state_errors(self.path):
             self.db.execute("PRAGMA busy_timeout = 10000")  # other publishers write in turn
 
@@ -29,7 +28,9 @@ class Outbox:
         with state_errors(self.path), self.db:  # commits, or rolls back
             self.db.execute("BEGIN IMMEDIATE")
             self.db.executemany("DELETE FROM unconfirmed WHERE event_id = ?", zip(confirmed))
-            self.db.executemany("INSERT OR IGNORE INTO unconfirmed VALUES (?, ?)", events)
+            added = self.db.executemany("INSERT OR IGNORE INTO unconfirmed VALUES (?, ?)", events)
+        if added.rowcount > 0:  # No event may be sent unless --resume can find it.
+            self._require_file()
 
     def count(self) -> int:
         with state_errors(self.path):

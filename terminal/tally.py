@@ -80,7 +80,8 @@ class Tally:
             self._refusal = error
             console.print_error(sentence(error))
         is_refused = isinstance(error, BrokerRefuses | MessageRefused)
-        if kind in (None, KeyboardInterrupt) or is_refused or self._broke_off:
+        is_expected = kind in (None, KeyboardInterrupt) or is_refused or self._broke_off
+        if is_expected or self._has_lost_outbox():
             self._print_account(ended=kind is None)
         if self._broke_off:
             console.print_error(
@@ -88,6 +89,10 @@ class Tally:
                 " nadie sabe qué: el nivel 3 lo habría enviado de nuevo."
             )
         return self._broke_off or self._refusal is not None
+
+    def _has_lost_outbox(self) -> bool:
+        is_in_place = getattr(self.outbox, "is_in_place", None)  # A program's own may lack it.
+        return is_in_place is not None and not is_in_place()
 
     def _print_account(self, ended: bool) -> None:
         """Print the summary. "enviados" is the sum of the other counts.
@@ -115,7 +120,12 @@ class Tally:
         )
         if self.options.count > 1:
             console.print_line(f"enviados {total}, {answers} · {rate:.0f} eventos/s")
-        if self.outbox and unconfirmed:
+        if self.outbox and unconfirmed and self._has_lost_outbox():
+            console.print_error(
+                f"Eventos sin confirmar: {unconfirmed}. Estaban en {self.outbox.path}, que se borró"
+                " o se movió, así que --resume no los enviará."
+            )
+        elif self.outbox and unconfirmed:
             flags = [flag for flag, name, *_ in SETTINGS if vars(self.options).get(name)]
             same = f" y los mismos ajustes ({', '.join(flags)})" * bool(flags)
             console.print_error(

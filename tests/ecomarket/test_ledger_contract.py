@@ -5,6 +5,7 @@ import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
+from pathlib import Path
 
 import pytest
 
@@ -297,3 +298,32 @@ def test_a_stop_ends_the_wait_for_the_lock(ledger, opened, event, stored):
         waiting.once(event(2), work)
     ledger.commit()
     assert stored() == (1, [1])
+
+
+@in_sqlite
+@pytest.mark.not_on_windows("Windows does not delete a file that is open")
+@pytest.mark.parametrize("fate", ["deleted", "moved", "replaced"])
+def test_a_ledger_whose_file_is_gone_reports_no_commit_and_begins_no_batch(ledger, event, fate):
+    ledger.once(event(1), work)
+    if fate == "moved":
+        ledger.path.rename(ledger.path.with_name("moved.db"))
+    else:
+        ledger.path.unlink()
+    if fate == "replaced":
+        ledger.path.touch()
+    with pytest.raises(FatalError, match=ledger.path.name):
+        ledger.commit()
+    with pytest.raises(FatalError, match=ledger.path.name):
+        ledger.once(event(2), lambda *_: pytest.fail("the handler has run"))
+
+
+def test_a_ledger_with_a_relative_path_goes_on_when_the_program_changes_its_folder(
+    tmp_path, monkeypatch
+):
+    monkeypatch.chdir(tmp_path)
+    ledger = ShopLedger(Path("state"), "billing", TABLES)
+    monkeypatch.chdir("state")
+    ledger.once(Event("1", "", ""), work)
+    ledger.commit()
+    assert ledger.db.execute("SELECT count(*) FROM effects").fetchone() == (1,)
+    ledger.db.close()
