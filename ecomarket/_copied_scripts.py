@@ -2,7 +2,8 @@
 
 Without this, each of the two would skip the events that the other has done. The ledger lists the
 scripts that use it. The first is the original, which may rename its queue or its file. A copy has
-another file, another queue and other code, and its events are recorded apart.
+another file, another queue and other code, and its events are recorded apart. What the ledger
+had recorded before it listed any script is done for all of them.
 """
 
 import ast
@@ -17,6 +18,10 @@ from ecomarket.ledger import Ledger
 from terminal.config import ROOT
 
 TABLE = "CREATE TABLE IF NOT EXISTS kit_scripts (file TEXT, queue TEXT UNIQUE);"
+# The table at the top of ledger.py explains the fractions. Another process may have listed its
+# script meanwhile, and what it has recorded since then is its own.
+_SHARE_EARLIER_ROWS = """UPDATE done SET done_at = done_at - 0.25
+    WHERE done_at - CAST(done_at AS INTEGER) = 0.5 AND NOT EXISTS (SELECT 1 FROM kit_scripts)"""
 
 
 class _Script(NamedTuple):
@@ -45,6 +50,7 @@ def scope_in(ledger: Ledger, consumer: str, queue: str) -> str:
     if consumer in CONSUMER_SCRIPTS:
         listed = _Script(f"{CONSUMER_SCRIPTS[consumer]}.py", CONSUMERS[consumer])
     if not _scripts_of(ledger):
+        ledger.execute(_SHARE_EARLIER_ROWS)
         ledger.execute(
             "INSERT OR IGNORE INTO kit_scripts (rowid, file, queue) VALUES (1, ?, ?)", *listed
         )
@@ -66,6 +72,11 @@ def scope_in(ledger: Ledger, consumer: str, queue: str) -> str:
         return ""
     ledger.execute("INSERT OR IGNORE INTO kit_scripts VALUES (?, ?)", *this)
     return queue
+
+
+def queues_of(ledger: Ledger) -> list[str]:
+    """Return the queues of the original and of its copies."""
+    return [script.queue for script in _scripts_of(ledger)]
 
 
 def _scripts_of(ledger: Ledger) -> list[_Script]:

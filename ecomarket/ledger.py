@@ -11,6 +11,9 @@ done_at is in seconds, by the ledger's own clock. Its fraction says which versio
 | the 16 bytes of a UUID | ends in .5 | this id of the kit's own publishers, or of a flat event |
 | Event.key | ends in .5 | this id of this source |
 | Event.key and a scope | ends in .5 | this event, by a copied script (_copied_scripts.py) |
+
+A row without a scope is of the original script. If it is whole or ends in .25 instead of .5, it was
+written before the ledger told scripts apart, and its event is done for all of them.
 """
 
 import sqlite3
@@ -72,16 +75,16 @@ class Ledger(StateFile, SQLiteLedger):
         return self.knows(Event(event_id, "", "", source=source))
 
     def _done_by_earlier_version(self, event: Event) -> bool:
-        """Earlier versions processed only events whose id is a UUID, in any of its spellings."""
+        if self.scope and self._fraction_of(_row_key(event, scope="")) == 0.25:
+            return True
+        # The first versions processed only events whose id is a UUID, in any of its spellings.
         uuid = as_uuid(event.id)
-        return (
-            uuid is not None
-            and not self.scope
-            and self.execute(
-                "SELECT 1 FROM done WHERE event_id = ? AND typeof(done_at) = 'integer'", uuid.bytes
-            ).fetchone()
-            is not None
-        )
+        return uuid is not None and self._fraction_of(uuid.bytes) == 0
+
+    def _fraction_of(self, key: bytes | bytearray | str) -> float | None:
+        """Return the fraction of a row's done_at, or None if there is no such row."""
+        row = self.execute("SELECT done_at FROM done WHERE event_id = ?", key).fetchone()
+        return row[0] % 1 if row else None
 
     def forget_old(self) -> None:
         in_batch = self.db.in_transaction

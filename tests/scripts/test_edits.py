@@ -1,6 +1,8 @@
 """A student edits a consumer: its handler, its tables, its declarations, or a copy of it."""
 
 import json
+import sqlite3
+from contextlib import closing
 
 import pytest
 
@@ -133,6 +135,26 @@ def test_a_consumer_whose_queue_is_renamed_still_knows_what_it_has_done(edited, 
     kit.publish_event(event)
     kit.publish_event()
     assert "procesados 1, duplicados 1" in edited.run(script, "--limit", "2")
+
+
+@pytest.mark.parametrize("first", [LOYALTY, "mine.py"])
+@pytest.mark.parametrize("fraction", [0, 0.5], ids=["of the first versions", "of 6.0"])
+def test_what_a_ledger_did_before_it_told_scripts_apart_is_done_for_a_copy_too(
+    edited, kit, first, fraction
+):
+    earlier = kit.publish_event()
+    edited.run(LOYALTY, *ONE)
+    with closing(sqlite3.connect(kit.state / "loyalty.db")) as db, db:
+        db.execute("DROP TABLE kit_scripts")
+        db.execute("UPDATE done SET done_at = CAST(done_at AS INTEGER) + ?", [fraction])
+    edited.edit(LOYALTY, *OWN_QUEUE, *OWN_WORK, save_as="mine.py")
+    start_and_stop(edited, first)
+    start_and_stop(edited, "mine.py")
+    kit.publish_event(earlier)
+    kit.publish_event()
+    for script in LOYALTY, "mine.py":
+        printed = edited.run(script, "--limit", "2", "--json").splitlines()
+        assert [json.loads(line)["outcome"] for line in printed[:2]] == ["duplicate", "done"]
 
 
 def test_a_copy_that_keeps_the_queue_is_warned(edited):
