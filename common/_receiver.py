@@ -1,5 +1,6 @@
 """Receive the messages of one queue, on one connection after another."""
 
+import copy
 import logging
 import sys
 import time
@@ -15,6 +16,7 @@ from . import exchange, retry
 from ._traffic import Traffic
 from ._waiting import Inbox, InterruptibleEvent, in_background
 from .connection import LOST, Broker, Channel, Connection
+from .dead_letters import DeadLetter, _newest_death
 from .delivery import Delivery
 from .errors import ChannelLost, require_result
 from .settings import Settings
@@ -175,7 +177,10 @@ class Receiver:
     ) -> Delivery:
         attempt = 1
         routing_key = method.routing_key
+        foreign = None
         if properties.headers:  # they may hold the history of earlier attempts
+            if not method.exchange:  # through an exchange, its own consumer gets a copy too
+                foreign = self._foreign_dead_letter(properties, body)
             properties.headers = retry.headers_on_arrival(
                 properties.headers, self._settings.dead_letter_queue, self.queue
             )
@@ -186,7 +191,22 @@ class Receiver:
         tag = method.delivery_tag
         delivery = Delivery(channel, tag, method.redelivered, properties, body, event_id, attempt)
         delivery.routing_key = routing_key
+        delivery._foreign_dead_letter = foreign
         return delivery
+
+    def _foreign_dead_letter(
+        self, properties: pika.BasicProperties, body: bytes
+    ) -> DeadLetter | None:
+        """Return the message if it became a dead letter in another queue, and was moved here."""
+        dead_letter_queue = self._settings.dead_letter_queue
+        found = DeadLetter(copy.copy(properties), body)
+        if self.queue == dead_letter_queue or found.source_queue in ("", self.queue):
+            return None
+        # The broker does not say where it sent a message, but these queues send theirs there.
+        if _newest_death(found.headers).get("queue") in self._settings.queues:
+            return found
+        journey = retry.journey_of(found.headers)
+        return found if journey and journey[-1]["to"] == dead_letter_queue else None
 
     def check(self) -> None:
         """Raise one of the errors in LOST if the channel is closed."""

@@ -10,8 +10,9 @@ from collections.abc import Callable, Collection, Iterator
 from typing import Any
 
 from terminal import _mistakes, class_vhost, console
-from common import exchange
+from common import exchange, retry
 from common._locations import location_of
+from common.dead_letters import DeadLetter
 from common.delivery import State
 from common.errors import FatalError, PermanentError
 from common.subscribing import Delivery, Subscriber
@@ -177,6 +178,23 @@ class Consumer(Subscriber):
             # Undoing its work has also restored the count of its starts, but this was no crash.
             crash_loop.forget(self.ledger, delivery.event_id)
 
+    def _on_foreign_dead_letter(self, delivery: Delivery, found: DeadLetter) -> None:
+        """Send it back to the dead letter queue. An ack alone would take it from its consumer."""
+        is_of_copy = found.source_queue in _copied_scripts.queues_of(self.ledger)
+        if found.consumer == self.name and not is_of_copy:
+            return  # It is this consumer's own, from before its queue was renamed.
+        prepare_copy(found.body, found.properties)
+        properties = retry.copied_properties(
+            found.properties, retry._returned_headers(found.headers)
+        )
+        delivery.copy = self.settings.dead_letter_queue, properties
+        delivery.line = f"no es para este consumidor → {self.settings.dead_letter_queue}"
+        delivery.why = (
+            f"Es un mensaje fallido de {retry.cut(found.source_queue)}, y vuelve con su historial:"
+            " reenvíalo con python dead_letter_consumer.py --replay."
+        )
+        self._add_to_batch(delivery, State.DEAD)
+
     def stands_alone(self, delivery: Delivery) -> bool:
         headers = delivery.properties.headers
         return bool(
@@ -194,7 +212,8 @@ class Consumer(Subscriber):
             if delivery.copy:
                 queue, properties = delivery.copy
                 delivery.event_id = id_of(delivery.body, properties)  # as its dead letter shows it
-                delivery.line = f"falló → {queue}"
+                if delivery.error:
+                    delivery.line = f"falló → {queue}"
             elif not delivery.line:
                 delivery.line = "duplicado, ya procesado"
             if delivery.error and _is_mistake(delivery.error):

@@ -7,7 +7,15 @@ from dataclasses import replace
 import pika
 import pytest
 
-from common import ConfirmedChannel, FatalError, PermanentError, Settings, Subscriber
+from common import (
+    ConfirmedChannel,
+    FatalError,
+    PermanentError,
+    Settings,
+    Subscriber,
+    exchange,
+    retry,
+)
 from tests.support.orders import MemoryLedger, billed, ids_in, publish_orders, start
 from tests.support.paths import ROOT
 from tools.templates.service.ledger import Ledger
@@ -51,6 +59,22 @@ def test_without_a_ledger_the_handler_gets_the_event_and_finds_its_delivery(kit,
         ["malformed"],
         [],
     )
+
+
+@pytest.mark.parametrize("source, warnings", [("other_queue", 1), (QUEUE, 0)])
+def test_a_dead_letter_of_another_queue_reaches_the_handler_and_is_logged(
+    kit, settings, records, source, warnings
+):
+    with kit.channel() as channel:
+        exchange.declare(channel, settings)
+    _, moved = retry.failed_copy(
+        pika.BasicProperties(), OSError(), None, consumer="x", source_queue=source, failed_at=""
+    )
+    kit.publish(b'{"id": "1"}', queue=QUEUE, properties=moved)
+    seen = []
+    Subscriber("billing", settings, limit=1).run(QUEUE, seen.append)
+    assert (seen, ids_in(kit, DEAD)) == ([{"id": "1"}], [])
+    assert records.codes.count("foreign_dead_letter") == warnings
 
 
 def test_an_async_handler_gets_no_ack(kit, settings):
