@@ -1,10 +1,13 @@
 """The board runs the scripts of a kit that a student has edited."""
 
+import shutil
+
 import pytest
 
 from tests.support.board_process import Board
 from tests.support.browser import expect
 from tests.support.edited_kit import LOYALTY, EditedKit
+from tests.support.releases import EIGHTH, RELEASED
 
 pytestmark = pytest.mark.any_broker
 PUBLISHER = "events_publisher_levels.py"
@@ -31,3 +34,17 @@ def test_an_added_consumer_has_its_buttons_and_a_crash_shows_its_line(own_kit, p
         edited.edit(PUBLISHER, "return tally.", f"return {slip}  # ")
         status, reply = board.page.do(do="publish", level=3, count=1, nombre=slip)
         assert status == 409 and f"{PUBLISHER}, línea {edited.line_with(PUBLISHER, slip)}" in reply
+
+
+def test_the_slider_publishes_with_the_publisher_of_6_0_and_reports_one_that_exits(
+    own_kit, tmp_path
+):
+    edited = EditedKit(own_kit, tmp_path)
+    shutil.copy(RELEASED / EIGHTH / PUBLISHER, edited.folder)
+    board = Board(own_kit, root=edited.folder, more=WITHOUT_VENV)
+    assert board.page.do(do="rate", rate=5) == (200, "Eventos por segundo: 5.")
+    assert own_kit.depth("loyalty_queue") > 0
+
+    edited.edit(PUBLISHER, "    tally = Tally(options)", "    tally = Taly(options)")
+    status, reply = board.page.do(do="rate", rate=4)
+    assert status == 409 and f"{PUBLISHER}, línea {edited.line_with(PUBLISHER, 'Taly')}" in reply

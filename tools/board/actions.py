@@ -6,6 +6,7 @@ sentence for the page.
 
 import json
 import re
+import sys
 import threading
 import time
 import unicodedata
@@ -34,10 +35,12 @@ from tools.board.validation import (
 )
 from tools.lessons.actions import RATES
 from tools.system.launcher import EXIT_CRASHED, PAUSES_S
+from tools.system.shell import output_of
+from tools.system.wait import wait_until
 from tools.trace.process import Process
 
 DOUBLE_CLICK_S = 0.5  # the default of Windows
-START_TIMEOUT_S = 20  # for the first line of a consumer
+START_TIMEOUT_S = 20  # for the first line of a script
 START_GRACE_S = 0.5  # how long a new consumer is watched, in case it exits at once
 SLOW_FAILURE_S = 30  # long enough to ask the class a question and then kill the consumer
 RATE_TIMEOUT_S = 600  # the slider's publisher must outlast a restart on a slow computer
@@ -193,15 +196,10 @@ class Actions:
         rate = request.get("rate")
         if type(rate) not in (int, float) or rate not in RATES:
             raise InvalidRequest(f"El ritmo va de 0 a {RATES[-1]:g} eventos por segundo.")
-        command = ["events_publisher_levels", "--level=3", "--numbered"]
-        command.append(f"--timeout={RATE_TIMEOUT_S}")
+        failure_flags = []
         if "times" in request:
-            command = [
-                "simulate_fail_publisher",
-                "--mode=flaky",
-                *integer_flag(request, "times"),
-                f"--consumer={choice(request, 'consumer', CONSUMERS)}",
-            ]
+            consumer = choice(request, "consumer", CONSUMERS)
+            failure_flags = [*integer_flag(request, "times"), f"--consumer={consumer}"]
         with self._rate_lock:
             confirmed = 0
             if self._rate_publisher:
@@ -211,10 +209,27 @@ class Actions:
             if not rate:
                 return f"Ya no se publica. Eventos que confirmó el broker: {confirmed}."
             self._provide_queues(CONSUMERS.values())
-            self._rate_publisher = self._scripts.start(
-                *command, "--json", f"--rate={rate}", f"--count={MAX_EVENTS}"
-            )
-        return f"Eventos por segundo: {rate:g}".replace(".", ",") + "."
+            if failure_flags:
+                command = ["simulate_fail_publisher", "--mode=flaky", *failure_flags]
+            else:
+                command = ["events_publisher_levels", "--level=3", *_user_flags()]
+                command.append(f"--timeout={RATE_TIMEOUT_S}")
+            run = self._scripts.start(*command, "--json", f"--rate={rate}", f"--count={MAX_EVENTS}")
+            self._rate_publisher = run
+        return self._describe_rate(run, rate)
+
+    def _describe_rate(self, run: ScriptRun, rate: float) -> str:
+        """Wait for the publisher's first event. Raises KitError if it exits by itself instead."""
+        wait_until(
+            lambda: run.outcomes or run.has_exited or not self._broker_answers(), START_TIMEOUT_S
+        )
+        if run.has_exited and not run.is_exit_expected:
+            raise KitError(f"El publicador terminó nada más arrancar: {run.last_line}")
+        reply = f"Eventos por segundo: {rate:g}".replace(".", ",") + "."
+        return reply if run.outcomes else f"{reply} El broker todavía no ha confirmado ninguno."
+
+    def _broker_answers(self) -> bool:
+        return not self._log.snapshot or self._log.snapshot.broker == "up"
 
     def _replay(self, _: Request) -> str:
         return self._process_dead_letters("--replay")
@@ -340,6 +355,12 @@ class Actions:
 def consumer_command(request: Mapping[str, Any]) -> tuple[str, ...]:
     """Return the script and the arguments for a request, or a lesson's action, to start one."""
     return CONSUMER_SCRIPTS[request["consumer"]], "--json", *integer_flag(request, "prefetch")
+
+
+def _user_flags() -> list[str]:
+    """Return the flags for the slider's users. A publisher before version 7.0 lacks --numbered."""
+    usage = output_of([sys.executable, "events_publisher_levels.py", "--help"], START_TIMEOUT_S)
+    return ["--numbered"] if "--numbered" in usage else ["--nombre=Eva", "--email=eva@eco.com"]
 
 
 def _sample_body(request: Request) -> str:
