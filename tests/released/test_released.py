@@ -24,8 +24,10 @@ from ecomarket import maildir
 from ecomarket.ledger import Ledger
 from tests.support.environments import new_environment
 from tests.support.kit import Kit, own_vhost, succeeded
+from tests.support.names import declare_as_a_student
 from tests.support.paths import ROOT
 from tests.support.releases import (
+    EIGHTH,
     FIFTH,
     FIRST,
     FOURTH,
@@ -764,6 +766,35 @@ def test_a_handler_gets_an_event_with_the_fields_of_its_version(kit, tmp_path, v
     kit.declare()
     kit.publish_event()
     assert f"activada para {fields} " in classroom.run_ok(LOYALTY, "--limit", "1")
+
+
+OPENS_THE_PUBLISHER = """
+from terminal import cli
+from terminal.tally import Tally
+from events_publisher_levels import level_2_persistent, opened
+
+options = cli.publisher_options("", None)
+with opened(options, Tally(options)) as (channel, sleep, events):
+    list(level_2_persistent(channel, events))
+"""
+
+
+def test_todays_publisher_opens_with_the_options_of_6_0(kit, tmp_path):
+    kit.declare()
+    program = tmp_path / "program.py"
+    program.write_text(OPENS_THE_PUBLISHER, encoding="utf-8")
+    kit.run_ok(str(program), "--level", "2", *USER, PYTHONPATH=str(ROOT))
+    kit.wait_for_depth("email_queue", 1)
+
+
+def test_a_refused_consumer_of_6_0_is_not_told_that_it_created_no_queue(kit, tmp_path):
+    """It declares its retry queues before its own."""
+    declare_as_a_student(kit, "coupon_queue")
+    kit.publish(b"mine", queue="coupon_queue")
+    refused = Classroom(kit, tmp_path / "copies", EIGHTH).run("coupon_consumer.py")
+    assert refused.returncode == 78 and "ha creado" not in refused.stderr
+    assert "no ha cambiado ni borrado las colas de tu programa" in refused.stderr
+    assert kit.depth("coupon_queue") == 1
 
 
 def test_in_the_environment_of_an_early_version_a_sentence_says_how_to_update_it(second, tmp_path):
