@@ -12,6 +12,7 @@ gone. The other modules hold earlier code, and are loaded only for a program tha
     4.0      b942c0e
     5.0      732e5c7
     6.0      c71c4c8
+    7.0      8dec19e
 """
 
 import sys

@@ -13,7 +13,7 @@ from tests.released.record import offered_names
 from tests.support.environments import run
 from tests.support.kit import succeeded
 from tests.support.paths import PACKAGES, ROOT, copy_packages
-from tests.support.releases import EIGHTH, FIFTH, FOURTH, RELEASED, SEVENTH, SIXTH, VERSIONS
+from tests.support.releases import EIGHTH, FIFTH, FOURTH, NINTH, RELEASED, SEVENTH, SIXTH, VERSIONS
 
 # The modules by which a release served programs of its own earlier versions. No program names them.
 OWN_COMPATIBILITY = (
@@ -33,6 +33,7 @@ ACCEPTED = {
     SIXTH: ("PublishCalls",),  # it was never offered
     SEVENTH: ("NamedTuple(", "parseaddr("),  # of the standard library, which `import *` passes on
     EIGHTH: ("NamedTuple(", "parseaddr("),
+    NINTH: (),
 }
 
 

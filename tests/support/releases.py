@@ -16,7 +16,7 @@ from tests.support.pages import read
 from tests.support.paths import PACKAGES, ROOT
 
 RELEASED = ROOT / "tests" / "released"
-VERSIONS = FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH, SEVENTH, EIGHTH = (
+VERSIONS = FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH, SEVENTH, EIGHTH, NINTH = (
     "cb83851",
     "ba267de",
     "8c6b579",
@@ -25,6 +25,7 @@ VERSIONS = FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH, SEVENTH, EIGHTH = (
     "b942c0e",
     "732e5c7",
     "c71c4c8",
+    "8dec19e",
 )
 VERSION = re.search(r'^version = "(.+)"$', read(ROOT / "pyproject.toml"), re.MULTILINE)[
     1
