@@ -223,6 +223,7 @@ HAD = {
         "common.sqlite_ledger": "LOCK_POLL_S",
         "ecomarket.database": "open_database problem wait_longer",
     },
+    "ecomarket.outbox": {"ecomarket.database": "open_database"},
     "ecomarket.released": {"kit_compat": "is_early_program"},
     "ecomarket.mail": {"kit_compat.constants": "COMFORT"},
     "ecomarket.mailer": {"kit_compat.constants": "COMFORT"},
