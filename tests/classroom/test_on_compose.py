@@ -12,9 +12,11 @@ from tests.support.kit import Kit, succeeded
 from tests.support.logins import COURSE, EVERYWHERE, accepting, accepting_the_course, log_in
 from tests.support.paths import ROOT
 from tests.support.teacher import ROOM, channel, classroom, up
+from tests.support.waiting import wait_until
 from tools import environment
 from tools.brokers import compose, node
 from tools.brokers.management import Administrator
+from tools.brokers.probes import answers_amqp
 from tools.classroom import access, network, store
 from tools.system import shell
 from tools.system.ports import accepts, free_port
@@ -43,8 +45,8 @@ def docker(tmp_path, monkeypatch):
 
     The kit's folder has a copy of docker-compose.yml with other ports."""
     require_docker()
-    port = next(port for port in iter(free_port, None) if free_port(port + 10_000) == port + 10_000)
-    ports = {"5672": port, "15672": port + 10_000}
+    port, management_port = free_port(), free_port()
+    ports = {"5672": port, "15672": management_port}
     for file in ROOT.glob("docker-compose*.yml"):
         (tmp_path / file.name).write_text(
             re.sub(r":(1?5672):", lambda found: f":{ports[found[1]]}:", file.read_text("utf-8")),
@@ -55,7 +57,7 @@ def docker(tmp_path, monkeypatch):
     monkeypatch.setattr(node, "LOCAL_NODE", tmp_path / "node")
     monkeypatch.setattr(compose, "STATE", tmp_path)
     monkeypatch.setattr(compose, "AMQP_PORT", port)
-    monkeypatch.setattr(compose, "MANAGEMENT_PORT", port + 10_000)
+    monkeypatch.setattr(compose, "MANAGEMENT_PORT", management_port)
     monkeypatch.setattr(store, "FOLDER", tmp_path / "classroom")
     monkeypatch.setattr(network, "own_addresses", lambda: [ROOM])
     monkeypatch.setattr(environment, "enter", lambda yes: None)
@@ -64,7 +66,9 @@ def docker(tmp_path, monkeypatch):
     url = f"amqp://guest:guest@127.0.0.1:{port}/%2F"
     monkeypatch.setitem(config.DEFAULTS, "RABBITMQ_URL", url)
     monkeypatch.setenv("KIT_BROKER_PORT", str(port))  # for the commands that a person types
-    yield Kit("", tmp_path / "state", management="")  # it has the settings of .env
+    management = f"http://127.0.0.1:{management_port}"
+    monkeypatch.setenv("RABBITMQ_MANAGEMENT_URL", management)
+    yield Kit("", tmp_path / "state", management=management)  # it has the settings of .env
     assert compose.run("down", "--volumes") is None
 
 
@@ -93,12 +97,16 @@ def test_a_class_on_docker_compose_leaves_guest_on_this_computer(docker):
     succeeded(docker.call("setup_queues.py"))
     assert up(docker, timeout=TIMEOUT_S) == students
 
-    container = compose.ctl("eval", "os:cmd('touch /tmp/same; ls /tmp/same').")
-    broker = compose.ComposeBroker()  # as the board's buttons do
+    broker = compose.ComposeBroker()  # as the board and its buttons do
+    broker.release_port()
+    compose.ctl("eval", 'file:write_file("/tmp/same-container", "").')
     broker.kill()
     broker.start()
     channel(students["alumno-01"]).close()
-    assert compose.ctl("eval", "os:cmd('ls /tmp/same').") == container  # It has started only once.
+    assert "true" in compose.ctl("eval", 'filelib:is_file("/tmp/same-container").')
+    broker.reclaim_port()
+    wait_until(lambda: answers_amqp(ROOM, compose.AMQP_PORT), "the class", timeout=TIMEOUT_S)
+    channel(students["alumno-01"]).close()
 
     succeeded(classroom(docker, "down", "--yes", timeout=TIMEOUT_S))
     assert not is_open()
