@@ -3,6 +3,7 @@
 tests/released/record.py made the files of each version, by running it.
 """
 
+import filecmp
 import json
 import os
 import shutil
@@ -12,7 +13,6 @@ import textwrap
 import time
 import tracemalloc
 import uuid
-from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from pathlib import Path
@@ -23,7 +23,7 @@ import pytest
 from ecomarket import maildir
 from ecomarket.ledger import Ledger
 from tests.support.environments import new_environment
-from tests.support.kit import Kit, own_vhost, succeeded
+from tests.support.kit import Kit, succeeded
 from tests.support.names import declare_as_a_student
 from tests.support.paths import ROOT
 from tests.support.releases import (
@@ -57,7 +57,11 @@ USER = "--nombre", "Juan", "--email", "juan@eco.com"
 EMAILS = (
     "CREATE TABLE IF NOT EXISTS outbox (event_id TEXT PRIMARY KEY, recipient TEXT, message BLOB);"
 )
-AT_ONCE = 3  # versions; their scripts wait for the broker about half of the time
+REPORTS = {
+    EMAIL: "correos enviados: 3",
+    LOYALTY: "cuentas: 3, puntos: 300\n",
+    ANALYTICS: "eventos contados: 3",
+}
 
 
 @pytest.fixture
@@ -293,42 +297,33 @@ def second(kit, tmp_path):
     return Classroom(kit, tmp_path / "copies", SECOND)
 
 
-@pytest.fixture
-def side_by_side(shared_node, tmp_path):
-    """Return a function that calls a check with the Classroom of each version, each in a vhost."""
-
-    def check_one(check: Callable[[Classroom], None], version: str) -> None:
-        with own_vhost(shared_node, tmp_path / version) as kit:
-            try:
-                check(Classroom(kit, tmp_path / version / "copies", version))
-            except AssertionError as failure:
-                raise AssertionError(f"with the scripts of {version}") from failure
-
-    def check_all(check: Callable[[Classroom], None], versions: Sequence[str]) -> None:
-        with ThreadPoolExecutor(AT_ONCE) as pool:
-            list(pool.map(check_one, [check] * len(versions), versions))
-
-    return check_all
+def is_unchanged(script: str, version: str) -> bool:
+    """Return whether the release before this one has the same script, which is tested with it."""
+    if version == FIRST:
+        return False
+    before = VERSIONS[VERSIONS.index(version) - 1]
+    return filecmp.cmp(RELEASED / before / script, RELEASED / version / script, shallow=False)
 
 
-def test_the_seven_scripts_of_later_versions_run_as_they_stand(side_by_side):
-    def check(later: Classroom) -> None:
-        assert "analytics_queue" in later.run_ok(SETUP)
-        check_publishers_and_consumers(later)
-        check_failures_and_dead_letters(later)
-
-    side_by_side(check, VERSIONS[1:])
+@pytest.mark.slow
+@pytest.mark.parametrize("version", VERSIONS[1:])
+def test_the_seven_scripts_of_later_versions_run_as_they_stand(kit, tmp_path, version):
+    later = Classroom(kit, tmp_path / "copies", version)
+    assert "analytics_queue" in later.run_ok(SETUP)
+    check_publishers_and_consumers(later)
+    check_failures_and_dead_letters(later)
 
 
 def check_publishers_and_consumers(later: Classroom) -> None:
     for level in "123":
         later.run_ok(PUBLISHER, "--level", level, *USER)
     later.run_ok(PUBLISHER, "--resume")
-    for script in CONSUMERS:
-        assert "procesados 3." in later.run_ok(script, "--limit", "3")
-    assert "correos enviados: 3" in later.run_ok(EMAIL, "--report")
-    assert later.run_ok(LOYALTY, "--report") == "cuentas: 3, puntos: 300\n"
-    assert "eventos contados: 3" in later.run_ok(ANALYTICS, "--report")
+    for script, report in REPORTS.items():
+        if is_unchanged(script, later.version):
+            later.kit.call_ok(script, "--limit", "3")  # Today's empties the queue at less cost.
+        else:
+            assert "procesados 3." in later.run_ok(script, "--limit", "3")
+            assert report in later.run_ok(script, "--report")
 
 
 def check_failures_and_dead_letters(later: Classroom) -> None:
@@ -353,12 +348,11 @@ def check_failures_and_dead_letters(later: Classroom) -> None:
     later.run_ok(SETUP, "--reset", "--yes", "--force")
 
 
-def test_a_consumer_written_after_the_page_of_a_released_version_runs(side_by_side):
-    side_by_side(check_coupon_consumer, VERSIONS)
-
-
-def check_coupon_consumer(classroom: Classroom) -> None:
-    kit = classroom.kit
+@pytest.mark.parametrize(
+    "version", [one for one in VERSIONS if not is_unchanged("coupon_consumer.py", one)]
+)
+def test_a_consumer_written_after_the_page_of_a_released_version_runs(kit, tmp_path, version):
+    classroom = Classroom(kit, tmp_path / "copies", version)
     classroom.run_ok("coupon_consumer.py", "--idle-timeout", "0.5")  # declares its queue
     event = kit.publish_event()
     kit.publish_event(event)
