@@ -9,8 +9,9 @@ import sys
 import pytest
 
 from tests.support import scheduling, stage_report
+from tests.support.kit import succeeded
 from tests.support.paths import ROOT
-from tests.support.stages import STAGES
+from tests.support.stages import ON_WINDOWS, STAGES
 from tools.commands.test import parallel_options
 from tools.system import dev_tools
 
@@ -37,14 +38,55 @@ def test_heavy(): pass
 def test_cluster(): pass
 @mark.docker
 def test_docker(): pass
-@mark.heavy(reason="it takes minutes")
-@mark.docker
-def test_volume(): pass
+@mark.heavy("3.10", reason="it takes minutes")
+@mark.broker
+@mark.also_on_rabbitmq("3.10", reason="it differs")
+def test_partition(): pass
+@mark.quick
+@mark.broker
+@mark.any_broker
+def test_any(): pass
 @mark.windows(reason="it has paths")
 def test_paths(): pass
 @mark.slow
 @mark.windows(reason="it has signals")
 def test_signals(): pass
+"""
+CHOSEN = {
+    "quick": "plain quick any paths",
+    "rest": "quick fault differs partition signals",
+    "windows": "paths",
+    "docker": "docker",
+    "versions-3.9": "old",
+    "versions-3.10": "differs",
+    "versions-3.13": "quick",
+    "heavy-4.3": "heavy cluster",
+    "heavy-3.10": "cluster partition",
+    "heavy-4.2": "quick",
+    "heavy-windows": "signals",
+    "long-4.3": "quick any fault differs signals heavy cluster partition",
+    "long-3.10": "quick any fault differs cluster partition",
+}
+# A landing runs these besides the tests that docs/dev/reliability.md names.
+OTHER_PROMISES = (
+    "tests/brokers/test_class_listener.py",
+    "tests/brokers/test_course_login.py",
+    "tests/classroom/test_on_compose.py",
+    "tests/guards/test_caught.py",
+    "tests/released/test_last_release.py",
+)
+PRINT_STAGES = """
+import json, sys, pytest
+
+class Stages:
+    def pytest_collection_finish(self, session):
+        from tests.support.stages import stages_of
+        self.found = {item.nodeid: sorted(stages_of(item)) for item in session.items}
+
+stages = Stages()
+code = pytest.main(sys.argv[1:], plugins=[stages])
+print(json.dumps(stages.found))
+sys.exit(code)
 """
 
 
@@ -78,32 +120,52 @@ def test_the_script_of_ci_runs_every_stage():
     assert set(called) == set(STAGES)
 
 
+def stages_by_test(folder, *arguments: str) -> dict[str, set[str]]:
+    """Collect tests in a pytest of their own, and return the stages of each by its id."""
+    options = "-c", str(ROOT / "pyproject.toml"), "--rootdir=.", "--faults", "--collect-only"
+    result = subprocess.run(
+        [sys.executable, "-c", PRINT_STAGES, *options, *arguments],
+        cwd=folder,
+        env=os.environ | {"PYTHONPATH": str(ROOT), "PYTHONUTF8": "1"},
+        capture_output=True,
+        encoding="utf-8",
+        timeout=300,
+    )
+    found = json.loads(succeeded(result).stdout.splitlines()[-1])
+    return {test: set(stages) for test, stages in found.items()}
+
+
 @pytest.mark.slow
-@pytest.mark.parametrize(
-    "stage, expected",
-    [
-        ("quick", "plain quick paths"),
-        ("rest", "quick fault differs signals"),
-        ("windows", "paths"),
-        ("docker", "docker"),
-        ("versions-3.9", "old"),
-        ("versions-3.10", "differs"),
-        ("versions-3.13", "quick"),
-        ("heavy-4.3", "heavy cluster"),
-        ("heavy-3.10", "cluster"),
-        ("heavy-4.2", "quick"),
-        ("heavy-docker", "volume"),
-        ("heavy-windows", "signals"),
-        ("long-4.3", "quick fault differs signals heavy cluster"),
-        ("long-3.10", "quick fault differs cluster"),
-    ],
-)
-def test_a_stage_runs_and_lists_the_tests_that_its_markers_choose(
-    run_stage, tmp_path, stage, expected
-):
-    result = run_stage(stage, EXAMPLES)
-    assert result.returncode == 0, result.stdout
-    assert passed_in(tmp_path / f"{stage}.txt") == set(expected.split())
+def test_each_stage_has_the_tests_that_its_markers_choose(tmp_path):
+    (tmp_path / "test_one.py").write_text(HEADER + EXAMPLES, encoding="utf-8")
+    found = stages_by_test(tmp_path, "-p", "tests.conftest", ".")
+    for stage, expected in CHOSEN.items():
+        tests = {test.partition("::test_")[2] for test, stages in found.items() if stage in stages}
+        assert (stage, tests) == (stage, set(expected.split()))
+
+
+@pytest.mark.slow
+def test_a_stage_runs_and_lists_its_tests(run_stage, tmp_path):
+    succeeded(run_stage("rest", EXAMPLES))
+    assert passed_in(tmp_path / "rest.txt") == set(CHOSEN["rest"].split())
+
+
+@pytest.mark.slow
+def test_a_landing_runs_every_case_of_every_test_of_a_promise():
+    page = (ROOT / "docs/dev/reliability.md").read_text("utf-8")
+    named = re.findall(r"`([\w/]+\.py::test_\w+)`", page)
+    promises = {test if "/" in test else f"tests/faults/{test}" for test in named}
+    assert len(promises) > 50
+    found = stages_by_test(ROOT, *sorted(promises), *OTHER_PROMISES)
+    landing = stages_of_a_landing()
+    assert [test for test, stages in found.items() if not stages & landing] == []
+
+
+def stages_of_a_landing() -> set[str]:
+    """Return the stages on Linux that .ci/run calls when it is given no argument."""
+    script = (ROOT / ".ci/run").read_text("utf-8")
+    default = re.search(r"^DEFAULT_STAGES=\((.+)\)", script, re.MULTILINE)[1].split()
+    return {stage for stage in STAGES - ON_WINDOWS if stage.partition("-")[0] in default}
 
 
 @pytest.mark.slow

@@ -129,7 +129,6 @@ def postgres() -> Iterator[str]:
         yield url
 
 
-@pytest.mark.heavy(reason="it kills a web application and its broker")
 def test_with_fastapi_every_stored_user_gets_the_event(own_kit, folder):
     for package in ("fastapi", "uvicorn", "sqlalchemy"):
         require(importlib.util.find_spec(package), package)
@@ -157,7 +156,6 @@ def test_with_fastapi_every_stored_user_gets_the_event(own_kit, folder):
     )
 
 
-@pytest.mark.heavy(reason="it runs a web application under kills")
 def test_with_django_every_stored_user_gets_the_event(own_kit, folder, postgres):
     for package in ("django", "gunicorn"):
         require(importlib.util.find_spec(package), package)

@@ -56,7 +56,7 @@ def test_a_broker_killed_with_full_queues_and_during_consumption_loses_nothing(s
     scene.balance()
 
 
-@pytest.mark.heavy(reason="the broker starts again several times")
+@pytest.mark.heavy("3.10", reason="the broker starts again several times")
 @pytest.mark.also_on_rabbitmq("3.10", reason="each version recovers its queues in its own way")
 def test_a_broker_killed_repeatedly_while_retries_expire_loses_nothing(scene):
     """Every event passes five times through the retry queue of its consumer."""
@@ -72,7 +72,6 @@ def test_a_broker_killed_repeatedly_while_retries_expire_loses_nothing(scene):
     scene.balance()
 
 
-@pytest.mark.heavy(reason="the broker restarts under load")
 def test_a_clean_broker_restart_under_load_loses_nothing(scene):
     scene.kit.delays = "12,1,1,1"  # the first passes while the broker restarts
     scene.consume()
@@ -89,7 +88,6 @@ def test_a_clean_broker_restart_under_load_loses_nothing(scene):
     scene.balance()
 
 
-@pytest.mark.heavy(reason="the broker is frozen for a minute")
 def test_a_broker_frozen_for_a_minute_during_publishing_loses_nothing(scene):
     scene.consume()
     publisher = scene.publish(3000, "--rate", "150", "--timeout", "300")

@@ -13,7 +13,7 @@ from tests.faults.scene import DRAIN_S, ENDLESS
 from tests.support.waiting import wait_until
 from tools.brokers.node import Node
 
-pytestmark = pytest.mark.heavy(reason="three nodes keep a core busy for many minutes")
+pytestmark = pytest.mark.heavy("3.10", reason="three nodes keep a core busy for many minutes")
 
 LOST, RECONNECTED = "Sin conexión con el broker", "Conectado de nuevo"
 SILENCE_S = 12  # longer than the publisher's timeout of 10 s

@@ -66,8 +66,6 @@ SAME_TO_THE_BROKER = (
     "service replays",
     "users",
 )
-# A consumer, the publisher, the dead letters and a service. The other scenarios resemble these.
-AT_EACH_LANDING = ("loyalty", "level 3", "replay", "service consumes")
 BEFORE_THE_CONNECTION = ("terminal/cli.py", "terminal/config.py")
 
 # ---------------------------------------------------------------- the scenarios
@@ -431,8 +429,6 @@ def search(mortal_node, tmp_path, capsys):
 
 def scenario_parameter(name):
     marks = [pytest.mark.any_broker] if name in SAME_TO_THE_BROKER else []
-    if name not in AT_EACH_LANDING:
-        marks.append(pytest.mark.heavy(reason="each scenario starts its script many times"))
     return pytest.param(name, marks=marks)
 
 
@@ -451,7 +447,6 @@ def test_a_script_killed_at_any_line_and_started_again_loses_and_doubles_nothing
     assert ends[-signal.SIGKILL] > ends.total() / 2
 
 
-@pytest.mark.heavy(reason="each freeze outlasts the heartbeat")
 @pytest.mark.any_broker
 def test_a_script_frozen_at_any_line_for_longer_than_the_heartbeat_loses_and_doubles_nothing(
     search, lines_of
@@ -488,7 +483,6 @@ def test_a_disk_that_fails_at_any_call_ends_the_script_and_loses_and_doubles_not
     assert ends[EXIT_BAD_CONFIG]
 
 
-@pytest.mark.heavy(reason="it runs the scenarios twice each")
 @pytest.mark.any_broker
 def test_signals_and_a_clock_that_jumps_an_hour_change_nothing(search):
     search(

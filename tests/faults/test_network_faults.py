@@ -114,7 +114,6 @@ def test_missing_confirms_cause_duplicates_without_a_second_effect(scene, proxy)
         assert duplicates > unconfirmed > 0
 
 
-@pytest.mark.heavy(reason="the proxy delays all traffic")
 @pytest.mark.any_broker
 def test_high_latency_and_single_byte_segments_break_no_connection(scene, proxy):
     consumers = scene.consume()
@@ -125,7 +124,6 @@ def test_high_latency_and_single_byte_segments_break_no_connection(scene, proxy)
     assert proxy.accepted == CONSUMING_AND_COPYING + len(publishers)
 
 
-@pytest.mark.heavy(reason="the consumer connects fifty times")
 @pytest.mark.any_broker
 def test_the_memory_of_a_consumer_with_a_slow_handler_is_flat_over_fifty_lost_connections(
         scene, proxy):

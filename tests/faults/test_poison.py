@@ -76,7 +76,6 @@ def restart_until_dead_lettered(scene, consumers: dict[str, Running], start, exi
 # ---------------------------------------------------------------- poison among good events
 
 
-@pytest.mark.heavy(reason="a publisher keeps the broker busy while the consumers crash")
 @pytest.mark.any_broker
 def test_poison_among_good_events_ends_in_the_dead_letter_queue_unchanged(scene):
     kit = scene.kit
@@ -214,7 +213,6 @@ def attempts(consumer: Running) -> Counter:
 # ---------------------------------------------------------------- random hostile messages
 
 
-@pytest.mark.heavy(reason="it sends 20,000 messages")
 @pytest.mark.any_broker
 def test_random_hostile_messages_become_dead_letters_and_stop_no_consumer(scene):
     seed = int(os.environ.get("FUZZ_SEED") or random.randrange(2**32))

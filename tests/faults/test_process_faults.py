@@ -67,7 +67,6 @@ def kill_all_at(scene, point: str) -> None:
         assert consumer.end() == -signal.SIGKILL, consumer.text()[-2000:]
 
 
-@pytest.mark.heavy(reason="the consumers start twelve times under load")
 def test_twelve_clean_shutdowns_under_load_lose_nothing_and_reach_no_limit(scene):
     """Slow events at the head of each queue: every shutdown requeues the same ones."""
     assert scene.publish_failing("slow", 40, "--seconds", "0.25").end() == 0
@@ -135,7 +134,6 @@ def max_returns(kit, queue: str) -> int:
     )
 
 
-@pytest.mark.heavy(reason="it replays thousands of dead letters")
 @pytest.mark.any_broker
 def test_a_replay_of_thousands_killed_at_any_moment_loses_and_doubles_nothing(scene):
     ids = bury(scene, 3000)

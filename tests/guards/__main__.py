@@ -5,23 +5,17 @@ The exit code is 0 only if every guard that was chosen is caught.
 
 import argparse
 import os
-import shutil
-import subprocess
 import sys
 import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager
-from functools import partial
 from pathlib import Path
 
 from tests.guards.guard import Guard, areas, guards_of
-from tests.guards.trial import CAUGHT, Trials
+from tests.guards.trial import CAUGHT, trials_on
 from tests.support.nodes import SharedNode
-from tests.support.paths import ROOT
 from tools.brokers.node import Node, NodeError, new_node
 from tools.commands.test import SHARED_NODE, folder_for_shared_node
-
-ANSWER_TIMEOUT_S = 10
 
 
 def choose_guards() -> list[Guard]:
@@ -42,15 +36,6 @@ def choose_guards() -> list[Guard]:
     return guards
 
 
-def copy_kit(target: Path) -> None:
-    """Copy the files that git does not ignore, with their uncommitted changes."""
-    command = ["git", "ls-files", "-z", "--cached", "--others", "--exclude-standard"]
-    for name in subprocess.check_output(command, cwd=ROOT, encoding="utf-8").split("\0"):
-        if (ROOT / name).is_file():
-            (target / name).parent.mkdir(parents=True, exist_ok=True)
-            shutil.copy2(ROOT / name, target / name)
-
-
 @contextmanager
 def shared_node() -> Iterator[Node]:
     """Yield the node that KIT_TEST_NODE names, or start one for all trials."""
@@ -65,9 +50,7 @@ def main() -> int:
     guards = choose_guards()
     caught = 0
     with tempfile.TemporaryDirectory(prefix="kit-guards-") as folder, shared_node() as node:
-        copy_kit(Path(folder))
-        broker_answers = partial(node.answers_within, ANSWER_TIMEOUT_S)
-        trials = Trials(Path(folder), {SHARED_NODE: str(node.folder)}, broker_answers)
+        trials = trials_on(node, Path(folder))
         for guard in guards:
             verdict = trials.judge(guard)
             print(f"{verdict.name:9} {guard.promise}\n{'':9} {verdict.reason}", flush=True)

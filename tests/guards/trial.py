@@ -8,15 +8,20 @@ import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from xml.etree import ElementTree
 
 from tests.guards.guard import Guard
+from tests.support.paths import ROOT
+from tools.brokers.node import Node
+from tools.commands.test import SHARED_NODE
 from tools.system import processes
 
 CAUGHT = "caught"  # The test passes on the unbroken code, and fails on the broken code.
 SURVIVED = "survived"  # The test passes on both.
 UNPROVEN = "unproven"  # The trial says nothing about the guard.
+ANSWER_TIMEOUT_S = 10
 TIMEOUT_S = 150  # A test that waits for a condition fails by itself after 60 s.
 # A test that fails with one of these has met a mistake in the replacement, not a lost event.
 MISTAKE = re.compile(r"\b(Syntax|Indentation|Import|ModuleNotFound|Name|UnboundLocal)Error: .*")
@@ -115,6 +120,22 @@ class Trials:
             if process.poll() is None:
                 processes.kill(process.pid)  # This also ends the scripts that the test started.
                 process.wait()
+
+
+def trials_on(node: Node, folder: Path) -> Trials:
+    """Copy the kit into a folder, for trials whose tests use this node."""
+    _copy_kit(folder)
+    broker_answers = partial(node.answers_within, ANSWER_TIMEOUT_S)
+    return Trials(folder, {SHARED_NODE: str(node.folder)}, broker_answers)
+
+
+def _copy_kit(target: Path) -> None:
+    """Copy the files that git does not ignore, with their uncommitted changes."""
+    command = ["git", "ls-files", "-z", "--cached", "--others", "--exclude-standard"]
+    for name in subprocess.check_output(command, cwd=ROOT, encoding="utf-8").split("\0"):
+        if (ROOT / name).is_file():
+            (target / name).parent.mkdir(parents=True, exist_ok=True)
+            shutil.copy2(ROOT / name, target / name)
 
 
 def _write_module(path: Path, source: str) -> None:

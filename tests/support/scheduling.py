@@ -16,8 +16,11 @@ SHORTEST_S = 0.05
 DIVIDED_FILES = {
     ROOT / "tests" / name
     for name in (
+        "classroom/test_on_compose.py",
         "docs/test_lab.py",
+        "guards/test_caught.py",
         "judge/test_hints.py",
+        "released/test_last_release.py",
         "released/test_released.py",
         "smoke/test_nodes.py",
     )

@@ -23,7 +23,6 @@ STAGES = {
     "quick",
     *ON_WINDOWS,
     "docker",
-    "heavy-docker",
     *USUAL_STAGE_OF.values(),
     *HEAVY_STAGE_OF.values(),
     *LONG_STAGE_OF.values(),
@@ -42,7 +41,7 @@ def stages_of(item) -> set[str]:
     if "only_on_windows" in markers:
         return stages
     if "docker" in markers:
-        return stages | {"heavy-docker" if "heavy" in markers else "docker"}
+        return stages | {"docker"}
     if "quick" in markers and "only_on_rabbitmq" not in markers:
         stages.add("quick")
         if "broker" not in markers:
@@ -55,6 +54,9 @@ def stages_of(item) -> set[str]:
 
 
 def stage_of_each_version(item) -> dict[str, str]:
+    """The marker `heavy` applies to the versions that it names, or else to all."""
+    if versions := versions_in(item, "heavy"):
+        return USUAL_STAGE_OF | {version: HEAVY_STAGE_OF[version] for version in versions}
     return HEAVY_STAGE_OF if "heavy" in markers_of(item) else USUAL_STAGE_OF
 
 
@@ -69,10 +71,13 @@ def versions_in(item, marker_name: str) -> set[str]:
 def versions_at_each_push(item) -> set[str]:
     if only := versions_in(item, "only_on_rabbitmq"):
         return only
-    versions = {NEWEST} | versions_in(item, "also_on_rabbitmq")
-    if "quick" in markers_of(item):
-        versions |= {OF_THE_COURSE, "4.2"}  # the stage `quick` itself runs on 3.10
-    return versions
+    markers = markers_of(item)
+    also = versions_in(item, "also_on_rabbitmq")
+    if "quick" not in markers:
+        return {NEWEST} | also
+    # The stage `quick` runs it on 3.10.
+    is_once_enough = "any_broker" in markers and not also
+    return set() if is_once_enough else {NEWEST, OF_THE_COURSE, "4.2"} | also
 
 
 def versions_that_suit(item) -> set[str]:

@@ -31,6 +31,16 @@ GUARDS = [
         test=("tests/ecomarket/test_ledger.py::test_a_commit_is_on_disk_before_it_returns"),
     ),
     Guard(
+        promise="A commit to a file that was deleted is not taken for one.",
+        file="common/sqlite_ledger.py",
+        text="self._require_file()  # It may",
+        broken="pass  # It may",
+        test=(
+            "tests/ecomarket/test_ledger_contract.py::"
+            "test_a_ledger_whose_file_is_gone_reports_no_commit_and_begins_no_batch"
+        ),
+    ),
+    Guard(
         promise="A handler cannot end the transaction of its batch.",
         file="common/sqlite_ledger.py",
         text="self.db.set_authorizer(self._authorize)",

@@ -266,4 +266,14 @@ GUARDS = [
         broken="if True:",
         test=ROWS + "test_events_whose_rows_had_the_same_id_get_a_message_id_each_and_a_warning",
     ),
+    Guard(
+        promise="Level 3 sends no event that it has noted in a deleted file.",
+        file="ecomarket/outbox.py",
+        text="self._require_file()",
+        broken="pass",
+        test=(
+            "tests/scripts/test_deleted_state.py::"
+            "test_an_outbox_whose_file_is_gone_refuses_new_events_but_not_the_last_confirms"
+        ),
+    ),
 ]

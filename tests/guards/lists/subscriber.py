@@ -174,4 +174,14 @@ GUARDS = [
             "test_a_loop_that_is_left_with_a_break_keeps_what_it_has_done"
         ),
     ),
+    Guard(
+        promise="A consumer of the kit does not ack another's dead letter away.",
+        file="common/subscribing.py",
+        text="if delivery._foreign_dead_letter:",
+        broken="if False:",
+        test=(
+            "tests/scripts/test_moved_dead_letters.py::"
+            "test_anothers_dead_letter_returns_with_its_history_and_its_own_consumer_gets_it"
+        ),
+    ),
 ]

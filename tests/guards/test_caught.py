@@ -1,0 +1,17 @@
+"""Each guard is broken in a copy of the kit, and its test notices."""
+
+import pytest
+
+from tests.guards.guard import areas, guards_of
+from tests.guards.trial import CAUGHT, trials_on
+from tests.support.paths import ROOT
+
+pytestmark = [pytest.mark.slow, pytest.mark.any_broker]
+
+
+@pytest.mark.skipif(not (ROOT / ".git").exists(), reason="git lists the files to copy")
+@pytest.mark.parametrize("area", areas())
+def test_each_guard_is_caught_by_its_test(shared_node, tmp_path, area):
+    trials = trials_on(shared_node, tmp_path)
+    verdicts = {guard.promise: trials.judge(guard) for guard in guards_of(area)}
+    assert {promise: one for promise, one in verdicts.items() if one.name != CAUGHT} == {}
