@@ -121,7 +121,10 @@ def test_somebodys_account_with_the_courses_password_stays_and_closes_the_class(
     assert node.management.request("GET", "users/user") == before
     node.management.request("DELETE", "users/user")
     teacher.call_ok("kit.py", "classroom", "up")
-    assert at(node, ROOM) == at(node, ROOM, *GUEST) == set()
+    assert at(node, ROOM) == set()
+    # To the broker, ROOM is this computer. So it is asked about guest at another address.
+    from_the_class = 'rabbit_access_control:check_user_loopback(<<"guest">>, {192,0,2,1}).'
+    assert node.ctl("eval", from_the_class).strip() == "not_allowed"
     teacher.call_ok("kit.py", "classroom", "down", "--yes")
 
 
