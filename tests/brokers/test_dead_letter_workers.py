@@ -125,8 +125,12 @@ def test_queues_that_cannot_be_purged_are_deleted_all_the_same(kit):
 
 def test_a_node_without_its_workers_is_said_to_need_a_restart_which_mends_it(server, tmp_path):
     with new_node(tmp_path / "node", stock=True) as node:
-        node.ctl("eval", START_WORKER_WITHOUT_QUEUE)
-        wait_until(lambda: deletions.GAVE_UP in node.log(), "the end of the supervisor")
+        # The supervisor gives up only if the worker crashes fast enough, and logging slows that.
+        node.ctl("eval", "logger:set_primary_config(level, none)," + START_WORKER_WITHOUT_QUEUE)
+        wait_until(
+            lambda: node.ctl("eval", "whereis(rabbit_fifo_dlx_sup).").strip() == "undefined",
+            "the end of the supervisor",
+        )
         kit = Kit(node.url, tmp_path / "state", node=node).with_api()
         for command, code in (
             (["kit.py", "doctor"], 1),
