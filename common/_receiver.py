@@ -16,7 +16,7 @@ from . import exchange, retry
 from ._traffic import Traffic
 from ._waiting import Inbox, InterruptibleEvent, in_background
 from .connection import LOST, Broker, Channel, Connection
-from .dead_letters import DeadLetter, _newest_death
+from .dead_letters import DeadLetter
 from .delivery import Delivery
 from .errors import ChannelLost, require_result
 from .settings import Settings
@@ -58,6 +58,8 @@ class Receiver:
         self.traffic = Traffic()  # it shows whether a large message is on its way
         self.wake_up = InterruptibleEvent()  # setting it ends the wait in receive()
         self.has_own_declare = declare is not None
+        # If the last delivery of receive() is a dead letter of another queue, this is its original.
+        self.foreign_dead_letter: DeadLetter | None = None
         self._settings = settings
         self._own_declare = declare
         self._choose_source = source
@@ -177,10 +179,10 @@ class Receiver:
     ) -> Delivery:
         attempt = 1
         routing_key = method.routing_key
-        foreign = None
+        self.foreign_dead_letter = None
         if properties.headers:  # they may hold the history of earlier attempts
             if not method.exchange:  # through an exchange, its own consumer gets a copy too
-                foreign = self._foreign_dead_letter(properties, body)
+                self.foreign_dead_letter = self._as_foreign_dead_letter(properties, body)
             properties.headers = retry.headers_on_arrival(
                 properties.headers, self._settings.dead_letter_queue, self.queue
             )
@@ -191,10 +193,9 @@ class Receiver:
         tag = method.delivery_tag
         delivery = Delivery(channel, tag, method.redelivered, properties, body, event_id, attempt)
         delivery.routing_key = routing_key
-        delivery._foreign_dead_letter = foreign
         return delivery
 
-    def _foreign_dead_letter(
+    def _as_foreign_dead_letter(
         self, properties: pika.BasicProperties, body: bytes
     ) -> DeadLetter | None:
         """Return the message if it became a dead letter in another queue, and was moved here."""
@@ -202,9 +203,10 @@ class Receiver:
         found = DeadLetter(copy.copy(properties), body)
         if self.queue == dead_letter_queue or found.source_queue in ("", self.queue):
             return None
-        # The broker does not say where it sent a message, but these queues send theirs there.
-        if _newest_death(found.headers).get("queue") in self._settings.queues:
-            return found
+        match found.headers:
+            # x-death does not say where a message went, but these queues send theirs there.
+            case {"x-death": [{"queue": died_in}, *_]} if died_in in self._settings.queues:
+                return found
         journey = retry.journey_of(found.headers)
         return found if journey and journey[-1]["to"] == dead_letter_queue else None
 

@@ -8,7 +8,6 @@ from typing import Any, Protocol
 import pika
 
 from .connection import Channel
-from .dead_letters import DeadLetter
 from .errors import PermanentError
 
 
@@ -105,7 +104,6 @@ class Delivery:
     """
 
     __slots__ = (
-        "_foreign_dead_letter",
         "_outcome_for_the_log",
         "attempt",
         "body",
@@ -163,8 +161,6 @@ class Delivery:
         self.copy = copy
         self.waits_since = waits_since
         self._outcome_for_the_log = outcome
-        # If the message is a dead letter of another queue, this has it as it arrived.
-        self._foreign_dead_letter: DeadLetter | None = None
         if has_verb:
             self.has_verb = True
 

@@ -185,7 +185,7 @@ class Consumer(Subscriber):
             return  # It is this consumer's own, from before its queue was renamed.
         prepare_copy(found.body, found.properties)
         properties = retry.copied_properties(
-            found.properties, retry._returned_headers(found.headers)
+            found.properties, retry.returned_headers(found.headers)
         )
         delivery.copy = self.settings.dead_letter_queue, properties
         delivery.line = f"no es para este consumidor → {self.settings.dead_letter_queue}"

@@ -177,7 +177,7 @@ GUARDS = [
     Guard(
         promise="A consumer of the kit does not ack another's dead letter away.",
         file="common/subscribing.py",
-        text="if delivery._foreign_dead_letter:",
+        text="if found := self._receiver.foreign_dead_letter:",
         broken="if False:",
         test=(
             "tests/scripts/test_moved_dead_letters.py::"
