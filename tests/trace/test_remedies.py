@@ -18,13 +18,15 @@ def connect(kit):
     return pika.BlockingConnection(pika.URLParameters(kit.url))
 
 
-def holds_a_message(connection, queue):
+def holds_a_message(kit, connection, queue):
     """Return whether the queue exists, and has a message before one that is published now."""
-    channel = connection.channel()
     try:
-        channel.queue_declare(queue, passive=True)
+        # A BlockingConnection may raise a refusal again later, so another connection asks.
+        with kit.channel() as other:
+            other.queue_declare(queue, passive=True)
     except ChannelClosedByBroker:
         return False
+    channel = connection.channel()
     channel.basic_publish("", queue, b"last")
     return next(channel.consume(queue, inactivity_timeout=WAIT_S))[2] == b"Hola"
 
@@ -57,14 +59,14 @@ def reaches_a_queue(kit, channel, follows):
     except UnroutableError:
         channel.queue_bind("q", "amq.fanout")
         channel.basic_publish("amq.fanout", "", b"Hola", mandatory=True)
-    return holds_a_message(channel.connection, "q")
+    return holds_a_message(kit, channel.connection, "q")
 
 
 def outlives_its_consumer(mistake):
     def program(kit, channel, follows):
         with connect(kit) as consumer:
             receive(consumer.channel(), **{mistake: not follows})
-        return holds_a_message(channel.connection, "q")
+        return holds_a_message(kit, channel.connection, "q")
 
     return program
 
@@ -91,7 +93,7 @@ def keeps_a_rejected_message(arguments_of_the_mistake):
         channel.cancel()
         if follows:
             kit.wait_for_depth("otra", 1)
-        return any(holds_a_message(channel.connection, queue) for queue in ("otra", "q"))
+        return any(holds_a_message(kit, channel.connection, queue) for queue in ("otra", "q"))
 
     return program
 
@@ -106,7 +108,7 @@ def comes_back_after_a_delay(kit, channel, follows):
     channel.basic_publish("", "espera", b"Hola")
     channel.basic_ack(tag)
     wait_until(lambda: not kit.depth("espera"), "the end of the delay")
-    return holds_a_message(channel.connection, "q")
+    return holds_a_message(kit, channel.connection, "q")
 
 
 TO_DEAD_LETTERS = {"x-dead-letter-exchange": "fallidos"}
@@ -146,4 +148,6 @@ def test_the_remedies_for_a_restart_keep_the_message(own_kit):
     own_kit.node.stop()
     own_kit.node.start()
     with connect(own_kit) as connection:
-        assert [queue for queue in queues if holds_a_message(connection, queue)] == ["remedy"]
+        assert [queue for queue in queues if holds_a_message(own_kit, connection, queue)] == [
+            "remedy"
+        ]
