@@ -1,4 +1,4 @@
-"""The examples of docs/servicios/en-tu-proyecto.md, in a folder of `take`, on real servers."""
+"""The examples of docs/en/services/your-project.md, in a folder of `take`, on real servers."""
 
 import importlib.util
 import json

@@ -1,4 +1,4 @@
-"""The recipes of docs/servicios/outbox.md, while workers, sender and broker are killed."""
+"""The recipes of docs/en/services/outbox.md, while workers, sender and broker are killed."""
 
 import importlib.util
 import json

@@ -28,7 +28,7 @@ def internal_names(text: str) -> set[str]:
 
 def test_pages_and_templates_import_only_the_names_of_all():
     found = {file.relative_to(ROOT).as_posix(): internal_names(read(file)) for file in FILES}
-    assert {"docs/servicios/outbox.md", "tools/templates/service/config.py"} <= set(found)
+    assert {"docs/en/services/outbox.md", "tools/templates/service/config.py"} <= set(found)
     assert {file: names for file, names in found.items() if names} == {}
 
 

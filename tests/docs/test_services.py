@@ -1,5 +1,5 @@
 """Four services with topologies of their own, under SIGKILL. Three are the examples of
-docs/servicios/en-tu-proyecto.md; tests/support/services has the fourth, and what the page leaves to
+docs/en/services/your-project.md; tests/support/services has the fourth, and what the page leaves to
 its reader."""
 
 import importlib.util

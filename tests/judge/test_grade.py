@@ -26,8 +26,6 @@ from tools.judge.history import Event, History, JournalEntry
 from tools.judge.program import Program
 from tools.judge.rules import check_rules
 
-PAGES = ["README.md", "README.en.md"]
-
 
 def run_grade(*arguments: str, cwd: Path = ROOT, timeout: float = 120):
     return subprocess.run(
@@ -43,9 +41,8 @@ def run_grade(*arguments: str, cwd: Path = ROOT, timeout: float = 120):
 
 
 @pytest.mark.parametrize("number", NUMBERS)
-@pytest.mark.parametrize("page", PAGES)
-def test_the_table_of_challenges_links_each_number_to_its_starter(number, page):
-    text = (ROOT / "retos" / page).read_text("utf-8")
+def test_the_table_of_challenges_links_each_number_to_its_starter(number):
+    text = (ROOT / "retos" / "README.md").read_text("utf-8")
     [link] = re.findall(rf"^\| {number} \| \[.+?\]\((.+?)\)", text, re.MULTILINE)
     assert ROOT / "retos" / link == starter(number)
     assert challenge_of(link) == number

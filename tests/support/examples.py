@@ -19,11 +19,11 @@ from tools.system.packages import has_apt
 from tools.system.ports import free_port
 
 PAGES = [
-    ROOT / "docs" / "servicios" / "en-tu-proyecto.md",
-    *sorted(ROOT.glob("docs/servicios/recetas/*.md")),
+    ROOT / "docs" / "en" / "services" / "your-project.md",
+    *sorted(ROOT.glob("docs/en/services/recipes/*.md")),
 ]
 BLOCKS = [block for page in PAGES for block in blocks(read(page))]
-OUTBOX_BLOCKS = blocks(read(ROOT / "docs" / "servicios" / "outbox.md"))
+OUTBOX_BLOCKS = blocks(read(ROOT / "docs" / "en" / "services" / "outbox.md"))
 EXAMPLES = {
     body.split()[1]: body for language, body in BLOCKS + OUTBOX_BLOCKS if language == "python"
 }

@@ -48,7 +48,7 @@ def main(folder: Path) -> int:
     console.print_line(
         f"Tu servicio está en {os.path.abspath(folder)}, con common/ como el paquete"
         f" {package}. Su README.md dice cómo arrancarlo y qué cambiar; hay más"
-        " ejemplos en docs/servicios/en-tu-proyecto.md del kit.",
+        " ejemplos, en inglés, en docs/en/services/your-project.md del kit.",
         "ok",
     )
     return cli.EXIT_OK

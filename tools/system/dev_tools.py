@@ -36,7 +36,7 @@ RERUNS = {"pytest-rerunfailures": "pytest_rerunfailures"}
 EXTRAS = RERUNS | {
     DRIVER: DRIVER,
     "mypy": "mypy",
-    # The examples of docs/servicios/en-tu-proyecto.md run on these.
+    # The examples of docs/en/services/your-project.md run on these.
     "fastapi": "fastapi",
     "uvicorn": "uvicorn",
     "flask": "flask",

@@ -1,4 +1,4 @@
-"""The manage.py and the WSGI module for the Django application of docs/servicios/outbox.md."""
+"""The manage.py and the WSGI module for the Django application of docs/en/services/outbox.md."""
 
 import json
 import os
