@@ -2,7 +2,7 @@
 
     python kit.py test -- tests/docs/test_lab.py tests/docs/test_readme.py --record
 
-writes the current output into the pages of PLAYED, and makes the pictures again. Read the
+writes the current output into the pages, and makes the pictures again. Read the
 difference before you commit it.
 """
 
@@ -20,18 +20,18 @@ from tests.support.lab import (
 )
 from tests.support.logins import log_in
 from tests.support.mail_server import MailServer
-from tests.support.pages import english_twin, parts, pattern, read
+from tests.support.pages import TWINS, parts, pattern, read
 from tests.support.paths import ROOT, copy_packages
 from tests.support.smoke import definitions
 
 README = ROOT / "README.md"
+ENGLISH_README = ROOT / TWINS["README.md"]
 LAB = ROOT / "docs" / "estudiantes" / "laboratorio.md"
 EXPERIMENTS = sorted(ROOT.glob("docs/estudiantes/laboratorio/*.md"))
 # The experiment that needs RabbitMQ 4.3
 [NATIVE] = ROOT.glob("docs/estudiantes/laboratorio/10-*.md")
 EXERCISES = ROOT / "docs" / "estudiantes" / "cambiar-el-kit.md"
 WORKSHOP = ROOT / "docs" / "estudiantes" / "taller.md"
-PLAYED = [README, LAB, *EXPERIMENTS, EXERCISES, WORKSHOP]
 TEXT_BLOCK = re.compile(r"^```text\n.*?^```$", re.MULTILINE | re.DOTALL)
 
 
@@ -54,7 +54,8 @@ def play(lab: Lab, *pages: Path, chosen=lambda part: True) -> None:
     lab.play("".join(part for page in pages for part in parts(read(page)) if chosen(part)))
     if lab.record:
         write_output(lab.recorded, pages, chosen)
-        write_output(lab.recorded, map(english_twin, pages), chosen)
+        if pages == (README,):
+            write_output(lab.recorded, [ENGLISH_README], chosen)
 
 
 def write_output(recorded: list[str], pages, chosen) -> None:
@@ -164,9 +165,8 @@ def test_the_three_tests_of_the_workshop_work_on_windows(kit, tmp_path):
 # ---------------------------------------------------------------- the text
 
 
-@pytest.mark.parametrize("page", PLAYED, ids=lambda page: page.name)
-def test_both_languages_have_the_same_steps(page):
+def test_both_readmes_have_the_same_steps():
     spanish, english = (
-        [step[0] for step in STEP.finditer(read(path))] for path in (page, english_twin(page))
+        [step[0] for step in STEP.finditer(read(path))] for path in (README, ENGLISH_README)
     )
     assert english == spanish

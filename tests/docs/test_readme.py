@@ -16,12 +16,12 @@ import users_service
 from terminal import cli, config, url_parts
 from common import exchange
 from tests.support.kit import ADDED, Kit
-from tests.support.pages import blocks, english_twin, pattern, read
+from tests.support.pages import TWINS, blocks, pattern, read
 from tests.support.paths import PACKAGES, ROOT, is_withheld
 from tools import pictures
 from tools.commands.arguments import COMMANDS
 
-# Released kits print these paths. Each is now one line with a link to the page.
+# Released kits print these paths, or their tests read them. Each is one line with a link.
 MOVED_PAGES = {
     ROOT / "docs" / f"{name}.md"
     for name in (
@@ -32,6 +32,8 @@ MOVED_PAGES = {
         "nuevo-consumidor",
         "plataformas",
         "publicar-desde-fuera",
+        "servicios/en-tu-proyecto",
+        "servicios/outbox",
         "topologia",
     )
 }
@@ -40,11 +42,6 @@ PAGES = {
     for pages in ("*.md", "docs/**/*.md", "soluciones/*.md")
     for path in sorted(set(ROOT.glob(pages)) - MOVED_PAGES)
 }
-TWINS = [
-    (name, twin.relative_to(ROOT).as_posix())
-    for name in PAGES
-    if (twin := english_twin(ROOT / name))
-]
 REFERENCE = {
     name: PAGES[name]
     for name in ("docs/estudiantes/referencia.md", "docs/en/students/reference.md")
@@ -56,7 +53,7 @@ GUARANTEES = {
 TOPOLOGY = {
     name: PAGES[name] for name in ("docs/estudiantes/topologia.md", "docs/en/students/topology.md")
 }
-ONLY_ENGLISH = "In English only"
+ENGLISH = ("README.en.md", "CONTRIBUTING.md", "docs/facts.md", "docs/dev/", "docs/en/")
 SCRIPTS = sorted(path.name for path in ROOT.glob("*.py"))
 FLAG = re.compile(r"(?<![\w-])--[a-z][a-z-]*")
 # Flags of other programs that pages name alone.
@@ -70,11 +67,6 @@ PATH = re.compile(
     r"|dead_letter_admin|kit_compat|queue_admin|\.ci|\.github)"
     r"/[\w./*-]*"
 )
-# Each index, with the pages that belong to the other language alone
-INDEXES = {
-    "docs/README.md": {english for _, english in TWINS},
-    "docs/en/README.md": {spanish for spanish, _ in TWINS},
-}
 SOURCE_FOLDERS = (*PACKAGES, "benchmarks", "lecciones", "rabbitmq_en_clase", "retos", "tools")
 SOURCE_SUFFIXES = {".py", ".js", ".html", ".erl", ".ini", ".txt", ".toml", ".yml", ".example"}
 # A page that the source names, perhaps with a wildcard, and the anchor after it
@@ -82,7 +74,7 @@ CITED_PAGE = re.compile(r"(?<![\w./-])(docs/[\w./*-]+\.md)(?:#([\w-]+))?")
 
 every_page = pytest.mark.parametrize("page", PAGES.values(), ids=PAGES.keys())
 both = pytest.mark.parametrize("page", REFERENCE.values(), ids=REFERENCE.keys())
-twins = pytest.mark.parametrize("spanish, english", TWINS, ids=[name for name, _ in TWINS])
+twins = pytest.mark.parametrize("spanish, english", TWINS.items(), ids=TWINS.keys())
 
 
 # ---------------------------------------------------------------- reading a page
@@ -116,15 +108,39 @@ def spans(text: str) -> list[str]:
     return re.findall(r"`([^`\n]+)`", prose(text))
 
 
-def links(name: str) -> list[tuple[Path, str]]:
-    """Return the file and the anchor of each relative link of a page."""
+def links(name: str, part: str = "") -> list[tuple[Path, str]]:
+    """Return the file and the anchor of each relative link of a page, or of a part of it."""
     page = ROOT / name
-    targets = re.findall(r"\]\(([^)#]*)#?([^)]*)\)", prose(LINKED_PAGES[name]))
+    targets = re.findall(r"\]\(([^)#]*)#?([^)]*)\)", prose(part or LINKED_PAGES[name]))
     return [
         ((page.parent / file).resolve() if file else page, anchor)
         for file, anchor in targets
         if "://" not in file and not is_withheld((page.parent / file).resolve())
     ]
+
+
+def linked_pages(name: str, part: str = "") -> set[str]:
+    return {file.relative_to(ROOT).as_posix() for file, _ in links(name, part)} & set(LINKED_PAGES)
+
+
+def passages(text: str) -> list[str]:
+    """Return the paragraphs, list items and table rows, each on one line."""
+    found = re.split(r"\n\n|\n(?=\||- |\d+\. )", prose(text))
+    return [" ".join(passage.split()) for passage in found if passage.strip()]
+
+
+def is_english(name: str) -> bool:
+    return name.startswith(ENGLISH)
+
+
+def unreached(start: str, pages: set[str]) -> list[str]:
+    """Return the pages to which no links lead from `start` by way of these pages alone."""
+    left, to_read = pages - {start}, [start]
+    while to_read:
+        found = linked_pages(to_read.pop()) & left
+        left -= found
+        to_read += found
+    return sorted(left)
 
 
 def anchors(text: str) -> set[str]:
@@ -182,11 +198,6 @@ def common_flags() -> set[str]:
 # ---------------------------------------------------------------- the shape of the pages
 
 
-def test_every_page_has_a_twin_or_says_that_it_has_none():
-    alone = set(PAGES) - {name for pair in TWINS for name in pair}
-    assert sorted(name for name in alone if ONLY_ENGLISH not in PAGES[name]) == []
-
-
 @twins
 def test_both_languages_have_the_same_commands_and_output(spanish, english):
     assert blocks(PAGES[english]) == blocks(PAGES[spanish])
@@ -205,8 +216,19 @@ def test_both_languages_have_the_same_sections_and_tables(spanish, english):
 
 
 @twins
-def test_the_english_twin_links_back(spanish, english):
-    assert ROOT / spanish in {file for file, _ in links(english)}
+def test_both_languages_link_to_each_other(spanish, english):
+    assert english in linked_pages(spanish) and spanish in linked_pages(english)
+
+
+@pytest.mark.parametrize("name", LINKED_PAGES)
+def test_a_link_into_the_other_language_says_so(name):
+    notice = "in spanish|en español" if is_english(name) else "en inglés|in english"
+    assert [
+        page
+        for passage in passages(LINKED_PAGES[name])
+        for page in linked_pages(name, passage)
+        if is_english(page) != is_english(name) and not re.search(notice, passage.lower())
+    ] == []
 
 
 @pytest.mark.parametrize("name", LINKED_PAGES)
@@ -227,20 +249,19 @@ def test_every_path_of_the_repository_that_a_page_names_exists(name):
     assert sorted(path for path in missing if not is_withheld(ROOT / path)) == []
 
 
-@pytest.mark.parametrize("index", INDEXES)
-def test_links_lead_from_the_index_to_every_page_of_its_language(index):
-    """A way through a page of the other language does not count."""
-    unreached = {ROOT / name: name for name in PAGES.keys() - INDEXES[index] if "/" in name}
-    to_read = [unreached.pop(ROOT / index)]
-    while to_read:
-        to_read += [unreached.pop(file) for file, _ in links(to_read.pop()) if file in unreached]
-    assert sorted(unreached.values()) == []
+def test_links_lead_from_the_index_to_every_page():
+    assert unreached("docs/README.md", {name for name in LINKED_PAGES if "/" in name}) == []
+
+
+def test_links_lead_from_the_english_readme_to_every_english_page():
+    """A way through a Spanish page does not count."""
+    assert unreached("README.en.md", set(filter(is_english, PAGES))) == []
 
 
 @pytest.mark.parametrize("file", sorted(MOVED_PAGES), ids=lambda file: file.name)
 def test_a_path_that_a_released_kit_prints_leads_to_a_page_of_today(file):
-    [target] = re.findall(r"\]\((.+)\)", read(file))
-    assert (file.parent / target).relative_to(ROOT).as_posix() in PAGES
+    [target] = re.findall(r"\]\((.+?)\)", read(file))
+    assert (file.parent / target).resolve().relative_to(ROOT).as_posix() in PAGES
 
 
 def test_every_page_that_the_source_names_or_prints_exists():

@@ -3,15 +3,17 @@
 import re
 from pathlib import Path
 
+# The pages that exist in both languages: Spanish -> English
+TWINS = {
+    "README.md": "README.en.md",
+    "docs/estudiantes/niveles.md": "docs/en/students/levels.md",
+    "docs/estudiantes/referencia.md": "docs/en/students/reference.md",
+    "docs/estudiantes/topologia.md": "docs/en/students/topology.md",
+}
+
 
 def read(path: Path) -> str:
     return path.read_text(encoding="utf-8")
-
-
-def english_twin(page: Path) -> Path | None:
-    """Return the English page that a Spanish page links to."""
-    link = re.search(r"\[In English\]\((.+?)\)|In English: \[.+?\]\((.+?)\)", read(page))
-    return link and (page.parent / (link[1] or link[2])).resolve()
 
 
 def blocks(text: str) -> list[tuple[str, str]]:
