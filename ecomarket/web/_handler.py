@@ -13,7 +13,7 @@ from terminal import _mistakes, console
 from ecomarket.events import InvalidUser
 from ecomarket.formats.fields import shown
 from ecomarket.web import _origins, _reading
-from ecomarket.web._messages import Refusal, Request, Response, Routes
+from ecomarket.web._messages import Refusal, Request, Response
 from terminal.config import KitError
 
 SILENCE_S = 10  # a client that sends nothing for so long is disconnected
@@ -24,6 +24,7 @@ _TOO_LONG = {
     414: "La ruta de la petición es demasiado larga: envía los datos en el cuerpo.",
     431: "Las cabeceras son demasiadas, o demasiado largas: envía solo las necesarias.",
 }
+_Match = tuple[Callable[[Request], Response], dict[str, str]]  # a route, and its path's variables
 _tracebacks = _mistakes.Tracebacks()
 
 
@@ -46,13 +47,13 @@ class Handler(BaseHTTPRequestHandler):
             if self.command == "OPTIONS" and self._allowed_origin:
                 self._send(204, None, _origins.preflight_headers(self.headers))
             else:
-                self._call(self._route(), objection)
+                self._call(*self._route(), objection)
         except Refusal as refusal:
             self._refuse(refusal)
 
     do_GET = do_HEAD = do_POST = do_PUT = do_PATCH = do_DELETE = do_OPTIONS = answer
 
-    def _route(self) -> Callable[[Request], Response]:
+    def _route(self) -> _Match:
         routes = self._routes_of_path()
         if route := routes.get("GET" if self.command == "HEAD" else self.command):
             return route
@@ -62,17 +63,22 @@ class Handler(BaseHTTPRequestHandler):
         )
         raise Refusal(405 if routes else 404, f"{cause}: usa {' o '.join(self.server.routes)}.")
 
-    def _routes_of_path(self) -> Routes:
-        """Return the routes of the request's path, by their method."""
+    def _routes_of_path(self) -> dict[str, _Match]:
+        """Return the routes of the request's path, by their method. One without variables wins."""
         path = _reading.path_of(self.path)
-        return {
-            name.split()[0]: route
-            for name, route in self.server.routes.items()
-            if name.split()[1] == path
-        }
+        matches: dict[str, _Match] = {}
+        for name, route in self.server.routes.items():
+            method, pattern, *_ = name.split()
+            variables = _reading.variables_in(path, pattern)
+            if variables is not None and (method not in matches or not variables):
+                matches[method] = route, variables
+        return matches
 
-    def _call(self, route: Callable[[Request], Response], objection: str) -> None:
+    def _call(
+        self, route: Callable[[Request], Response], variables: dict[str, str], objection: str
+    ) -> None:
         request = _reading.read_request(self)
+        request.update(variables)
         self._is_body_read = self.command == "POST"
         if objection:
             request.warnings.append(objection)

@@ -5,7 +5,9 @@ from typing import Any
 
 
 class Request(dict[str, Any]):
-    """The JSON object of a POST; empty for any other method."""
+    """The fields of the request's JSON object, and the variable parts of its route's path.
+
+    Except in a POST, it also has the fields of the query."""
 
     def __init__(self) -> None:
         self.idempotency_key = ""
@@ -21,4 +23,5 @@ class Refusal(Exception):
 
 
 Response = tuple[int, Mapping[str, object]]  # the status code and the body
-Routes = Mapping[str, Callable[[Request], Response]]  # by method and path, such as "POST /users"
+# By method and path, such as "POST /users" or "DELETE /users/{user_id}"
+Routes = Mapping[str, Callable[[Request], Response]]

@@ -3,7 +3,7 @@
 import re
 from http.server import BaseHTTPRequestHandler
 from io import BufferedIOBase
-from urllib.parse import unquote
+from urllib.parse import parse_qsl, unquote
 
 from ecomarket.formats.fields import shown
 from ecomarket.web._bad_json import object_in
@@ -14,6 +14,7 @@ _MAX_TRAILERS = 100
 _JSON_TYPE = re.compile(r"application/([\w.-]+\+)?json")
 _SCHEME_AND_HOST = re.compile(r"^https?://[^/?]*", re.IGNORECASE)
 _CHUNK_SIZE = re.compile(rb"([0-9A-Fa-f]+)[ \t]*(;.*)?\r?\n")
+_VARIABLE = re.compile(r"[{<](\w+)[}>]")  # as FastAPI and Flask write it
 _LINE_ENDS = b"\r\n", b"\n"
 _TOO_LARGE = f"El cuerpo tiene más de {MAX_BODY_BYTES // 1000} kB: envía solo nombre y email."
 _INCOMPLETE = "El cuerpo no llegó entero: revisa su Content-Length y envíalo otra vez."
@@ -26,6 +27,22 @@ def path_of(target: str) -> str:
     """Return the path of a target, which may be a whole URL (3.2.2)."""
     path = _SCHEME_AND_HOST.sub("", target).partition("?")[0]
     return unquote(path.removesuffix("/"))
+
+
+def variables_in(path: str, pattern: str) -> dict[str, str] | None:
+    """Return the parts of a path that stand for the {names} of a route's pattern, or None if the
+    path is not of that route."""
+    parts = path.split("/")
+    expected = pattern.split("/")
+    if len(parts) != len(expected):
+        return None
+    variables = {}
+    for part, wanted in zip(parts, expected):
+        if part and (variable := _VARIABLE.fullmatch(wanted)):
+            variables[variable[1]] = part
+        elif part != wanted:
+            return None
+    return variables
 
 
 def path_as_sent(request_line: str) -> str:
@@ -46,6 +63,11 @@ def read_request(http: BaseHTTPRequestHandler) -> Request:
         request.idempotency_key = ",".join(keys).strip('"')  # the standard has it in quotes
         if keys and not request.idempotency_key:
             request.warnings.append(_EMPTY_KEY)
+    else:
+        request.update(parse_qsl(http.path.partition("?")[2], keep_blank_values=True))
+        is_json = _JSON_TYPE.fullmatch(http.headers.get_content_type())
+        if http.command in ("PUT", "PATCH", "DELETE") and is_json and (body := _body(http)):
+            request.update(object_in(body))
     return request
 
 
