@@ -26,21 +26,13 @@ WINDOW = 1000  # At most this many copies wait for their confirm.
 def replay(dead_letters, options):
     """Send each dead letter back to the queue in which it failed."""
     job = Replay(options, why_not)
-
-    def settle(most_unanswered):
-        """3. The broker confirms a copy. 4. Only then, ack its original."""
-        for found, answer in dead_letters.ack_confirmed(most_unanswered):
-            job.show(found, answer)
-
-    dead_letters.on_idle = lambda: settle(0)
-    try:
+    most_unanswered = 0 if options.rate else WINDOW - 1
+    with job.finishing(dead_letters):  # It does 3 and 4 for the last copies.
         for found, body in job.choose(dead_letters):  # 1. Receive it, unacked.
             dead_letters.publish_copy(found, body)  # 2. Copy it to its queue.
-            settle(0 if options.rate else WINDOW - 1)
-        settle(0)
-    finally:  # Even after Ctrl-C, ack the originals of the confirmed copies.
-        for found, answer in dead_letters.ack_confirmed():
-            job.show_if_possible(found, answer)
+            # 3. The broker confirms a copy. 4. Only then, ack its original.
+            for original, answer in dead_letters.ack_confirmed(most_unanswered):
+                job.show(original, answer)
     return job.close(dead_letters.later)
 
 

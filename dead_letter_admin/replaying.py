@@ -3,8 +3,9 @@
 from argparse import Namespace
 from collections import Counter
 from collections.abc import Callable, Iterator
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from pathlib import Path
+from typing import Any
 
 from terminal import console
 from common import ACK, TIMEOUT
@@ -43,6 +44,22 @@ class Replay:
                 self._outcomes.add(found, outcome)
             else:
                 yield found, body
+
+    @contextmanager
+    def finishing(self, dead_letters: DeadLetters) -> Iterator[None]:
+        """Ack the originals of the confirmed copies whenever no dead letter arrives, and at the end
+        of the block, even after Ctrl-C."""
+
+        def settle(show: Callable[[Any, str], None] = self.show) -> None:
+            for found, answer in dead_letters.ack_confirmed():
+                show(found, answer)
+
+        dead_letters.on_idle = settle
+        try:
+            yield
+            settle()
+        finally:
+            settle(self.show_if_possible)
 
     def show(self, found: DeadLetter, answer: str) -> None:
         """Print the broker's answer to a copy. Raises OutputError."""
