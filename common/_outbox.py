@@ -84,9 +84,11 @@ class OutboxSender:
 
         Args:
             settings: Where the broker is, and which exchange gets the events.
-            read: read(count) returns the `count` oldest rows, each as (id, body) or as
-                (id, body, routing_key). The id becomes the message_id, by which consumers
-                recognise a duplicate, so it must never be used again for another row.
+            read: read(count) returns the `count` oldest rows, each as (id, body), as
+                (id, body, routing_key) or as (id, body, routing_key, properties). The last is a
+                dict that adds to `properties` for this row, such as {"type": "OrderPaid"}. The id
+                becomes the message_id, by which consumers recognise a duplicate, so it must never
+                be used again for another row.
             delete: delete(ids) deletes the rows with those ids, and commits.
                 The sender calls both functions on the thread on which it runs.
             **properties: Other arguments of pika.BasicProperties, for every message.
@@ -281,8 +283,9 @@ class OutboxSender:
 
     def _message_of(self, row: Row) -> Message:
         message_id = self._message_ids.id_of(row)
+        properties = {**self._properties, **row.properties}
         return Message.of_event(
-            self._settings.exchange, row.routing_key, row.body, message_id, **self._properties
+            self._settings.exchange, row.routing_key, row.body, message_id, **properties
         )
 
     def _gives_up(self, waiting_since: float) -> bool:

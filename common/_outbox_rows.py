@@ -4,6 +4,8 @@ from collections.abc import Callable, Mapping
 from contextlib import suppress
 from typing import Any, NamedTuple
 
+from ._message import Message
+
 MAX_NAME_BYTES = 255  # AMQP's limit for a message id and for a routing key
 SHAPE = "read() must return each row as (id, body) or (id, body, routing_key)"
 EXTRA_COLUMNS = f"{SHAPE}: all columns after the body are joined into the routing key"
@@ -15,6 +17,7 @@ class Row(NamedTuple):
     body: bytes
     routing_key: str
     has_extra_columns: bool
+    properties: Mapping[str, Any] = {}  # arguments of pika.BasicProperties, for this row alone
 
 
 class WrongRow(ValueError):
@@ -52,6 +55,8 @@ def _parse_row(row: object) -> Row:
     row_id, body, *rest = columns
     _check_id(row_id)
     body = _body_of(row_id, body)
+    has_properties = len(rest) == 2 and isinstance(rest[1], Mapping)
+    properties = _checked_properties(row_id, rest.pop()) if has_properties else {}
     routing_key = _routing_key_of(row_id, rest)
     if _looks_like_json(routing_key) and not _looks_like_json(body.decode(errors="ignore")):
         problem = "the third column looks like the body: select the body second"
@@ -59,7 +64,7 @@ def _parse_row(row: object) -> Row:
     if _is_too_long(routing_key):
         problem = f"the third column has more than the {MAX_NAME_BYTES} bytes of a routing key"
         raise WrongRow(f"{SHAPE}, but {problem}", row_id)
-    return Row(row_id, body, routing_key, has_extra_columns=len(rest) > 1)
+    return Row(row_id, body, routing_key, has_extra_columns=len(rest) > 1, properties=properties)
 
 
 def _columns_of(row: Any) -> tuple[Any, ...]:
@@ -90,6 +95,15 @@ def _body_of(row_id: object, body: Any) -> bytes:
     except TypeError:
         problem = f"the body must be text or bytes, not {type(body).__name__}"
         raise WrongRow(f"{SHAPE}; {problem}: for a JSON column, use json.dumps()", row_id) from None
+
+
+def _checked_properties(row_id: object, properties: Mapping[str, Any]) -> Mapping[str, Any]:
+    try:
+        Message.of_event("", "", b"", "", **properties)
+    except Exception:  # pika raises errors of many types for a value that it cannot send.
+        problem = "the fourth column must hold arguments of pika.BasicProperties, with valid values"
+        raise WrongRow(f"{problem}, and no message_id or delivery_mode", row_id) from None
+    return properties
 
 
 def _routing_key_of(row_id: object, columns: list[Any]) -> str:

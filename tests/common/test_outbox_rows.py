@@ -145,3 +145,17 @@ def test_a_row_with_four_columns_is_sent_with_a_warning(kit, records):
     with table.sender(queue_only(kit)):
         table.wait_until_only()
     assert arrived(kit) == ["a", "b"] and records.codes == ["extra_columns"]
+
+
+@pytest.mark.any_broker
+def test_a_rows_own_properties_add_to_the_senders_and_wrong_ones_hold_up_no_other(kit, records):
+    wrong = "a", PAYLOAD, "", {"tipo": "Paid"}
+    rows = [wrong, ("b", PAYLOAD, "", {"type": "Paid"}), ("c", PAYLOAD)]
+
+    def delete(ids):
+        rows[:] = [row for row in rows if row[0] not in ids]
+
+    with OutboxSender(queue_only(kit), lambda _: rows[:], delete, type="Usual", app_id="shop"):
+        wait_until(lambda: rows == [wrong], "the good rows to go")
+    sent = [(found.type, found.app_id) for found, _ in kit.messages(QUEUE)]
+    assert sent == [("Paid", "shop"), ("Usual", "shop")] and records.codes == ["held_back"]
