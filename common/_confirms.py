@@ -260,7 +260,8 @@ class ConfirmLoop:
             returned = [message for message in self._unsent if message.awaits_queue]
         if returned:
             problem = "no queue for routing key %r: declaring again"
-            log.warning(problem, returned[0].routing_key, extra={"code": "queue_gone"})
+            extra = {"code": "queue_gone", "exchange": returned[0].exchange}
+            log.warning(problem, returned[0].routing_key, extra=extra)
         if returned or self._state is ChannelState.MUST_DECLARE:
             self._mark_declaring()
             try:
@@ -351,10 +352,15 @@ class ConfirmLoop:
         with self._lock:
             suspects = set(self._sent)
             denied = self._denied_message(error)
+            missing_exchange = self._missing_exchange(error)
             self.reconnect()
             for message in self._unsent:
+                if message.is_resumed and not (suspects and _may_be_caused_by_a_message(error)):
+                    message.owns_error = False  # Its caller has to stop, as for a wrong password.
                 may_be_innocent = bool(suspects - {message})
                 if denied and _needs_same_permission(message, denied):
+                    may_be_innocent = False
+                if message.exchange == missing_exchange:
                     may_be_innocent = False
                 if message.owns_error and may_be_innocent:
                     if message in suspects:
@@ -365,6 +371,12 @@ class ConfirmLoop:
                         self.error = error
             self.time_out([message for message in self._unsent if message.error])
 
+    def _missing_exchange(self, error: Exception) -> str | None:
+        """Return the name of the exchange that does not exist, if that is certain."""
+        exchanges = {message.exchange for message in self._sent}
+        is_missing = isinstance(error, BrokerRefuses) and error.code == "exchange"
+        return exchanges.pop() if is_missing and len(exchanges) == 1 else None
+
     def _denied_message(self, error: Exception) -> Message | None:
         """Return the message for which a permission is missing, if that is certain."""
         is_permission = isinstance(error, BrokerRefuses) and error.code == "permission"
@@ -373,6 +385,10 @@ class ConfirmLoop:
 
 def _silence() -> ChannelLost:
     return ChannelLost(f"no ack for {CONFIRM_TIMEOUT_S} s", "silent", CONFIRM_TIMEOUT_S)
+
+
+def _may_be_caused_by_a_message(error: Exception) -> bool:
+    return not isinstance(error, BrokerRefuses) or error.code in ("exchange", "permission")
 
 
 def _needs_same_permission(message: Message, other: Message) -> bool:

@@ -7,6 +7,7 @@ publish_again(). If the broker has returned it, it goes through AWAITS_QUEUE fir
 """
 
 import time
+import uuid
 from collections.abc import Set
 from enum import Enum
 from threading import Event
@@ -73,7 +74,9 @@ class Message:
         "exchange",
         "failed",
         "id",
+        "is_resumed",
         "mandatory",
+        "outbox_id",
         "owns_error",
         "properties",
         "refused_at",
@@ -109,6 +112,10 @@ class Message:
         self.mandatory = mandatory
         self.encoded = EncodedProperties(properties)  # This raises for a wrong property.
         self._state = _STATE_OF_ANSWER.get(answer, State.UNSENT if noted else State.NEW)
+
+        # Its id in an outbox. Two messages without a message_id must not share one.
+        self.outbox_id = self.id if id else str(uuid.uuid4())
+        self.is_resumed = False  # It was read from an outbox, which still has it.
 
         # What its caller wants
         self.answered = answered or InterruptibleEvent()  # Each confirm sets it, as does a timeout.
@@ -212,6 +219,18 @@ class Message:
         """Give the message the answer TIMEOUT, unless it has an answer already."""
         if not self.answer:
             self._state = State.TIMED_OUT
+
+
+class OutboxEntry(tuple[str, bytes]):
+    """The pair (id, body) that an outbox stores. `message` has the rest of what was published."""
+
+    message: Message
+
+    @classmethod
+    def of(cls, message: Message) -> "OutboxEntry":
+        entry = cls((message.outbox_id, message.body))
+        entry.message = message
+        return entry
 
 
 def as_text(name: object) -> str:
