@@ -10,9 +10,9 @@ Las cuentas quedan en STATE_DIR/loyalty.db (SQLite).
 
 from terminal import cli, console
 from common import PermanentError, exchange
+from ecomarket import EXCHANGE, EXCHANGE_TYPE
 from ecomarket.consumer import Consumer
 
-EXCHANGE = exchange.EXCHANGE  # "user_events"
 QUEUE = "loyalty_queue"
 WELCOME_POINTS = 100
 TABLES = """
@@ -46,12 +46,13 @@ def draw(db):
 def declare(channel, settings):
     """Runs on each new connection, and now and then. What is there already
     stays as it is. durable: it is still there when the broker restarts."""
-    channel.exchange_declare(EXCHANGE, exchange_type="fanout", durable=True)
+    # The kit's exchange is a fanout: each bound queue gets every event.
+    channel.exchange_declare(EXCHANGE, EXCHANGE_TYPE, durable=True)
     channel.queue_declare(
         QUEUE, durable=True, arguments=exchange.work_arguments(settings))
     # The retry queues of 5, 30 and 120 s, and dead_letter_queue.
     exchange.declare_retries(channel, settings, QUEUE)
-    channel.queue_bind(QUEUE, EXCHANGE, routing_key="")  # a copy of each event
+    channel.queue_bind(QUEUE, EXCHANGE, settings.key_of(QUEUE))
 
 
 def main(argv=None):

@@ -14,24 +14,21 @@ Verás cada cola con sus mensajes listos y sus consumidores.
 
 from terminal import cli
 from common import connect, exchange
-from ecomarket import CONSUMERS
+from ecomarket import CONSUMERS, EXCHANGE, EXCHANGE_TYPE
 from queue_admin import deletion, freeing, reports
 from terminal.class_vhost import refuse_in_class
 from terminal.ownership import taking_no_names
 
-EXCHANGE = exchange.EXCHANGE  # "user_events"
-DEAD_LETTER_QUEUE = exchange.DEAD_LETTER_QUEUE  # "dead_letter_queue"
-
 
 def declare(channel, settings):
-    """Declare the whole topology, as exchange.declare() does. The reasons for
+    """Declare the topology that ecomarket/__init__.py states. The reasons for
     its arguments are in docs/estudiantes/topologia.md."""
-    channel.exchange_declare(
-        exchange=EXCHANGE, exchange_type="fanout", durable=True)
+    # The kit's exchange is a fanout: each bound queue gets every event.
+    channel.exchange_declare(EXCHANGE, EXCHANGE_TYPE, durable=True)
     for queue in CONSUMERS.values():
         channel.queue_declare(queue=queue, durable=True,
                               arguments=exchange.work_arguments(settings))
-    channel.queue_declare(queue=DEAD_LETTER_QUEUE, durable=True,
+    channel.queue_declare(queue=settings.dead_letter_queue, durable=True,
                           arguments=exchange.dead_letter_arguments(settings))
     for queue in CONSUMERS.values():
         for delay_s in settings.delays_of(queue):  # a TTL, then back again
@@ -39,7 +36,7 @@ def declare(channel, settings):
                 queue=exchange.retry_queue(queue, delay_s), durable=True,
                 arguments=exchange.retry_arguments(settings, queue, delay_s))
     for queue in CONSUMERS.values():
-        channel.queue_bind(queue=queue, exchange=EXCHANGE, routing_key="")
+        channel.queue_bind(queue, EXCHANGE, settings.key_of(queue))
 
 
 def main(argv=None):

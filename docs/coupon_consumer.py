@@ -10,6 +10,7 @@ Los cupones quedan en STATE_DIR/coupon.db (SQLite).
 
 from terminal import cli, console
 from common import PermanentError, exchange
+from ecomarket import EXCHANGE, EXCHANGE_TYPE
 from ecomarket.consumer import Consumer
 
 QUEUE = "coupon_queue"
@@ -35,13 +36,12 @@ def draw(db):
 
 
 def declare(channel, settings):
-    channel.exchange_declare(
-        exchange.EXCHANGE, exchange_type="fanout", durable=True)
+    # The kit's exchange is a fanout: each bound queue gets every event.
+    channel.exchange_declare(EXCHANGE, EXCHANGE_TYPE, durable=True)
     channel.queue_declare(
         QUEUE, durable=True, arguments=exchange.work_arguments(settings))
     exchange.declare_retries(channel, settings, QUEUE)  # and dead_letter_queue
-    # The queue gets a copy of each event.
-    channel.queue_bind(QUEUE, exchange.EXCHANGE, routing_key="")
+    channel.queue_bind(QUEUE, EXCHANGE, settings.key_of(QUEUE))
 
 
 def main(argv=None):

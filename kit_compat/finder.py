@@ -19,13 +19,13 @@ from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
 from types import ModuleType
 from typing import Any
 
-from kit_compat.names import DEAD_LETTER_HAD, GONE, HAD, MOVED, RENAMED, RETIRED
+from kit_compat.names import DEAD_LETTER_HAD, GONE, HAD, LACKED, MOVED, RENAMED, RETIRED
 
 _TODAYS_NAME = MOVED | RENAMED
 # Packages such as common.terminal, which held the earlier modules
 _EARLIER_PACKAGES = {name.rpartition(".")[0] for name in _TODAYS_NAME if name.count(".") == 2}
 EARLIER_MODULES = {*_TODAYS_NAME, *_EARLIER_PACKAGES, *GONE}
-_MODULES_WITH_EARLIER_NAMES = {_TODAYS_NAME.get(name, name) for name in HAD} | RETIRED.keys()
+_MODULES_WITH_EARLIER_NAMES = {*(_TODAYS_NAME.get(name, name) for name in HAD), *RETIRED, *LACKED}
 # `import *` fetches every earlier name, whether the program uses it or not, so it gets no warning.
 _imported_with_star: set[ModuleType] = set()
 
@@ -165,6 +165,8 @@ def _module_attribute(module: ModuleType, name: str) -> Any:
         if module not in _imported_with_star:
             _warn(f"{module.__name__}.{name}", f"{sources[name]}.{name}")
         return getattr(import_module(sources[name]), name)
+    if name in LACKED.get(module.__name__, "").split():
+        return getattr(import_module("kit_compat.edited_files"), name)
     if name == "__all__" and sources:  # `import *` asks for it
         _imported_with_star.add(module)
         return [public for public in vars(module) | sources if not public.startswith("_")]

@@ -189,6 +189,7 @@ HAD = {
     "email_consumer_simple": {"common.exchange": "declare_retries work_arguments"},
     "loyalty_consumer_simple": {"common.exchange": "declare_retries work_arguments"},
     "setup_queues": {
+        "common.exchange": "DEAD_LETTER_QUEUE",
         "kit_compat.declarations": "check_declarations reset",
         "queue_admin.deletion": "delete_queues queues_of_consumer require_quorum_queues",
         "queue_admin.findings": "report",
@@ -199,7 +200,8 @@ HAD = {
         "terminal": "console",
         "terminal.refresh_loop": "keep_looking",
     },
-    "simulate_fail_publisher": {"common.exchange": "EXCHANGE"},
+    "simulate_fail_publisher": {"ecomarket.events": "user_created"},
+    "events_publisher_levels": {"kit_compat.publisher": "opened"},
     "ecomarket.consumer": {"kit_compat.declarations": "check_declarations"},
     "dead_letter_consumer": {
         "common": "ACK TIMEOUT",
@@ -223,7 +225,7 @@ HAD = {
         "common.sqlite_ledger": "LOCK_POLL_S",
         "ecomarket.database": "open_database problem wait_longer",
     },
-    "ecomarket.outbox": {"ecomarket.database": "open_database"},
+    "ecomarket.outbox": {"ecomarket.database": "open_database", "ecomarket.events": "decode"},
     "ecomarket.released": {"kit_compat": "is_early_program"},
     "ecomarket.mail": {"kit_compat.constants": "COMFORT"},
     "ecomarket.mailer": {"kit_compat.constants": "COMFORT"},
@@ -266,6 +268,7 @@ HAD = {
         "dead_letter_admin.arrivals_view": "LOOK_AGAIN_S Watcher depth",
     },
     "queue_admin.queue_statistics": {
+        "queue_admin.inspection": "bound_queues",
         "terminal.management": "TIMEOUT_S default_address",
         "terminal.urls": "AMQP_PORTS",
         "kit_compat.management": "ask",
@@ -277,6 +280,12 @@ HAD = {
         "ecomarket.dead_letters": "DeadLetters",
         "common.exchange": "DEAD_LETTER_QUEUE",
     },
+}
+# The names that today's scripts take from two files which students edit. After an update, a student
+# may put an earlier version of such a file back. kit_compat/edited_files.py has what it lacks.
+LACKED = {
+    "ecomarket": "EXCHANGE EXCHANGE_TYPE routing_key",
+    "events_publisher_levels": "event_for flags",
 }
 # The names of the first three versions that nothing replaces, in the modules that still exist.
 RETIRED = {

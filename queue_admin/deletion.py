@@ -12,7 +12,7 @@ from queue_admin import diagrams, foreign_bindings, status
 from queue_admin.agreement import Agreement, delete_agreed_queues, why_kept
 from queue_admin.queue_statistics import Management
 from queue_admin.status import Found
-from terminal.config import NAME_BYTES, KitError, Settings
+from terminal.config import NAME_BYTES, TOPOLOGY_FILE, KitError, Settings
 from terminal.greeting import require_quorum_queues
 
 
@@ -129,7 +129,7 @@ def queues_of_consumer(connection: Connection, settings: Settings, name: str) ->
         if queue in settings.queues:
             raise KitError(
                 f"No se borra nada: {queue} está en CONSUMERS, y los scripts la crearían otra vez."
-                " Quítala antes de ecomarket/__init__.py."
+                f" Quítala antes de {TOPOLOGY_FILE}."
             )
         if queue == settings.dead_letter_queue or exchange.retry_delay_s(queue) is not None:
             raise KitError(f"No se borra nada: {queue} no es la cola de un consumidor.")

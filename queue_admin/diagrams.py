@@ -1,16 +1,19 @@
 """Draw the topology as a tree, as JSON or as a Mermaid diagram."""
 
 from terminal import console
-from common.exchange import DEAD_LETTER_QUEUE, EXCHANGE, topology
+from common.exchange import DEAD_LETTER_QUEUE, topology
 from ecomarket import CONSUMERS
+from queue_admin.inspection import TYPES_WITH_KEYS, quoted_keys
 from queue_admin.status import Found
-from terminal.config import Settings
+from terminal.config import EXCHANGE, EXCHANGE_TYPE, Settings
 from terminal.ownership import main_queue
 
 
 def tree(states: list[Found]) -> list[str]:
     """Return the lines of a tree: the exchange, its queues and their retry queues, then the DLQ."""
-    rows = [(f"{EXCHANGE} (fanout)", "", "", "")]
+    has_idle_keys = EXCHANGE_TYPE == "fanout" and any(state.key for state in states)
+    kind = "fanout: no mira las claves" if has_idle_keys else EXCHANGE_TYPE
+    rows = [(f"{EXCHANGE} ({kind})", "", "", "")]
     names = list(CONSUMERS.values())
     for name in names:
         branch, below = ("└─ ", "   ") if name == names[-1] else ("├─ ", "│  ")
@@ -28,8 +31,12 @@ def row(state: Found, branch: str = "") -> tuple[str, str, str, str]:
     name = f"{branch}{state.queue.name}"
     if state.ready is None:
         return name, "no está", "", ""
+    if state.queue.bound and (state.key or EXCHANGE_TYPE in TYPES_WITH_KEYS):
+        name += f" · clave {quoted_keys([state.key])}"
     if state.queue.bound and state.is_bound is False:
         name += " (sin enlace)"
+    if state.other_keys:
+        name += f" (enlazada también con {quoted_keys(state.other_keys)})"
     return (
         name,
         f"listos: {state.ready}",
@@ -41,6 +48,7 @@ def row(state: Found, branch: str = "") -> tuple[str, str, str, str]:
 def as_json(states) -> dict:
     return {
         "exchange": EXCHANGE,
+        "exchange_type": EXCHANGE_TYPE,
         "queues": [
             {
                 "name": state.queue.name,
@@ -48,6 +56,7 @@ def as_json(states) -> dict:
                 "unacked": state.unacked,
                 "consumers": state.consumers,
                 "bound": state.is_bound,
+                "key": state.key,
                 "arguments": state.queue.arguments,
             }
             for state in states
@@ -61,7 +70,7 @@ def mermaid(settings: Settings) -> str:
     It asks no broker, so it cannot know who publishes."""
     lines = [
         "flowchart LR",
-        f"  publisher([publicador]) --> {EXCHANGE}{{{{{EXCHANGE} · fanout}}}}",
+        f"  publisher([publicador]) --> {EXCHANGE}{{{{{EXCHANGE} · {EXCHANGE_TYPE}}}}}",
     ]
     for queue in topology(settings, *CONSUMERS.values()):
         target = queue.arguments.get("x-dead-letter-routing-key")
@@ -70,8 +79,10 @@ def mermaid(settings: Settings) -> str:
             "",
         )
         if queue.bound:
+            key = settings.key_of(queue.name)
+            arrow = f'-- "{key}" -->' if key else "-->"
             lines += [
-                f"  {EXCHANGE} --> {queue.name}",
+                f"  {EXCHANGE} {arrow} {queue.name}",
                 f"  {queue.name} --> {consumer}([consumidor {consumer}])",
                 f"  {consumer} -. sin más intentos .-> {DEAD_LETTER_QUEUE}",
             ]

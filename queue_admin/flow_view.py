@@ -7,12 +7,12 @@ import time
 from collections import deque
 
 from terminal import console
-from common.exchange import DEAD_LETTER_QUEUE, EXCHANGE
+from common.exchange import DEAD_LETTER_QUEUE
 from ecomarket.events import now
 from queue_admin import status
 from queue_admin.queue_statistics import Management
 from queue_admin.status import Found
-from terminal.config import Settings
+from terminal.config import EXCHANGE, EXCHANGE_TYPE, Settings
 
 REDRAW_S = 1
 BAR_WIDTH = 24  # one block per message, until a queue has more messages
@@ -122,7 +122,7 @@ def picture(
     most = max(BAR_WIDTH, *(state.messages for state in states))
     width = max(len(_name(state)) for state in states)
     lines: list[tuple[str, str | None]] = [
-        (f"{EXCHANGE} (fanout) · {console.clock()} · Ctrl-C para terminar", None),
+        (f"{EXCHANGE} ({EXCHANGE_TYPE}) · {console.clock()} · Ctrl-C para terminar", None),
         (f"{'':{width}} {'listos':>7} {'sin ack':>7}", None),
     ]
     for state in states:

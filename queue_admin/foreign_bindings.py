@@ -43,7 +43,8 @@ def must_replace_exchange(connection: Connection, settings: Settings) -> bool:
     answer = ask(connection, lambda channel: channel.exchange_declare(name, passive=True))
     if isinstance(answer, ChannelClosedByBroker):
         return False
-    answer = ask(connection, lambda channel: exchange.declare_exchange(channel, name))
+    kind = settings.exchange_type
+    answer = ask(connection, lambda channel: exchange.declare_exchange(channel, name, kind))
     differs = getattr(answer, "reply_code", 0) == PRECONDITION_FAILED
     if differs and (others := bound_to_exchange(settings)):
         raise KitError(f"No se borra nada. {_in_use(name, ', '.join(others))}")

@@ -4,7 +4,7 @@
 """
 
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from dataclasses import replace
 from functools import partial
 from http.client import HTTPException
@@ -13,6 +13,7 @@ from urllib.error import HTTPError
 
 from pika.exceptions import ChannelClosedByBroker
 
+from terminal import console
 from common import exchange
 from common.connection import Channel, Connection
 from queue_admin import policies
@@ -27,6 +28,7 @@ from terminal.urls import BrokerUrl
 NOT_FOUND = 404
 ACCESS_REFUSED = 403
 RESOURCE_LOCKED = 405
+TYPES_WITH_KEYS = "direct", "topic"  # The other types of exchange do not route by a binding's key.
 # What urllib raises, and what reading the answer of some other web server raises
 API_ERRORS = (OSError, HTTPException, ValueError, LookupError, TypeError, AttributeError, re.error)
 # RabbitMQ also answers 404 for a queue that exists, if its node or its process is down.
@@ -88,11 +90,12 @@ class Inspection:
     def declarations(self) -> list[Finding]:
         """Check that each thing exists. Declaring it again then compares its arguments."""
         name = self._settings.exchange
+        kind = self._settings.exchange_type
         results = [
             self._compare(
                 f"el exchange {name}",
                 self._ask(lambda channel: channel.exchange_declare(name, passive=True)),
-                partial(exchange.declare_exchange, name=name),
+                partial(exchange.declare_exchange, name=name, exchange_type=kind),
             )
         ]
         for queue in self._queues:
@@ -156,17 +159,7 @@ class Inspection:
             self._listed = {}
             raise LookupError("this API belongs to another broker")
         settings = policy_settings(client, vhost, self._queues)
-        bound = bound_queues(client, vhost, self._settings.exchange)
-        findings = [
-            Finding(
-                FAILED,
-                "binding",
-                f"{queue.name} no está enlazada a {self._settings.exchange}: no recibe eventos",
-                "El enlace lo crea python setup_queues.py, sin borrar nada.",
-            )
-            for queue in self._queues
-            if queue.bound and queue.name in self.counts and queue.name not in bound
-        ]
+        findings = self._bindings(client, vhost)
         running = running_queues(client, vhost)
         findings += [_stopped(name) for name in self.counts if name not in running]
         version = client.request("GET", "overview").get("rabbitmq_version", "")
@@ -175,6 +168,25 @@ class Inspection:
             if answer := self.counts.get(queue.name):  # AMQP's count is newer than the API's
                 counts = self._listed[queue.name] | {"messages_ready": answer.message_count}
                 findings += policies.full(queue, settings[queue.name], counts)
+        return findings
+
+    def _bindings(self, client: ManagementClient, vhost: str) -> list[Finding]:
+        bound, other_keys = bindings_of(client, vhost, self._settings)
+        findings = []
+        for name in [name for name in self._settings.queues if name in self.counts]:
+            if name not in bound:
+                key = self._settings.key_of(name)
+                with_key = f" con la clave {quoted_keys([key])}" if key else ""
+                detail = f"{name} no está enlazada a {self._settings.exchange}{with_key}"
+                advice = "El enlace lo crea python setup_queues.py, sin borrar nada."
+                findings.append(Finding(FAILED, "binding", f"{detail}: no recibe eventos", advice))
+            if keys := other_keys.get(name):
+                detail = f"{name} está enlazada también con {quoted_keys(keys)}"
+                advice = (
+                    "Un enlace sigue ahí aunque cambies su clave: si sobra, quítalo en la página de"
+                    " gestión, o con python setup_queues.py --reset."
+                )
+                findings.append(Finding(FAILED, "other_key", detail, advice))
         return findings
 
     def consumers(self) -> list[Finding]:
@@ -247,6 +259,25 @@ def bound_queues(client: ManagementClient, vhost: str, source: str) -> set[str]:
             elif binding["destination"] not in exchanges:
                 exchanges.append(binding["destination"])
     return queues
+
+
+def bindings_of(
+    client: ManagementClient, vhost: str, settings: Settings
+) -> tuple[set[str], dict[str, list[str]]]:
+    """Return the queues that are bound as the settings say, and each queue's other keys."""
+    bound = bound_queues(client, vhost, settings.exchange)
+    keys: dict[str, set[str]] = {}
+    if settings.exchange_type in TYPES_WITH_KEYS:
+        for binding in client.request("GET", f"bindings/{vhost}"):
+            if (binding["source"], binding["destination_type"]) == (settings.exchange, "queue"):
+                keys.setdefault(binding["destination"], set()).add(binding["routing_key"])
+    without_own_key = {queue for queue in keys if settings.key_of(queue) not in keys[queue]}
+    other_keys = {queue: sorted(keys[queue] - {settings.key_of(queue)}) for queue in keys}
+    return bound - without_own_key, other_keys
+
+
+def quoted_keys(keys: Iterable[str]) -> str:
+    return ", ".join(f'"{console.clean(key)}"' for key in keys)
 
 
 def without_api(client: ManagementClient, error: BaseException) -> Finding:

@@ -7,7 +7,7 @@ import time
 from contextlib import suppress
 from urllib.error import HTTPError
 
-from queue_admin.inspection import API_ERRORS, bound_queues
+from queue_admin.inspection import API_ERRORS, bindings_of
 from terminal.config import Settings
 from terminal.management import ManagementClient, segment
 from terminal.urls import BrokerUrl
@@ -27,6 +27,7 @@ class Management:
         self.problem = ""
         self._ask_at = 0.0
         self.policies: dict[str, dict] = {}
+        self.other_keys: dict[str, list[str]] = {}
         self._answering = ""  # the URL whose API answered the last queues()
 
     def queues(self) -> dict[str, int | None]:
@@ -63,11 +64,14 @@ class Management:
         return {}
 
     def bound_queues(self) -> set[str] | None:
-        """After queues(), return the queues that the exchange routes to, or None if unknown."""
+        """After queues(), return the queues that the exchange routes to, or None if unknown.
+
+        It also sets `other_keys`: the keys with which each queue is bound besides its own."""
+        self.other_keys = {}
         if self._answering:
             client = ManagementClient.for_settings(self._settings, self._answering)
+            vhost = segment(BrokerUrl(self._answering).vhost)
             with suppress(*API_ERRORS):
-                return bound_queues(
-                    client, segment(BrokerUrl(self._answering).vhost), self._settings.exchange
-                )
+                bound, self.other_keys = bindings_of(client, vhost, self._settings)
+                return bound
         return None

@@ -12,7 +12,7 @@ from ecomarket._sqlite_uri import sqlite_uri
 from queue_admin.findings import FAILED, Finding
 from queue_admin.inspection import RESET, Inspection, ask
 from queue_admin.queue_statistics import Management
-from terminal.config import Settings
+from terminal.config import EXCHANGE, Settings
 from terminal.ownership import Probe, main_queue
 
 
@@ -22,7 +22,8 @@ class Found:
 
     `ready` and `consumers` are None if the queue does not exist, and `unacked` is None if the
     management API did not tell. `other` marks a retry queue of other RETRY_DELAYS. `is_bound` says
-    whether the exchange routes to the queue, and is None if that is not known."""
+    whether the exchange routes to the queue, and is None if that is not known. `key` is the one
+    that its binding should have, and `other_keys` are those of its other bindings."""
 
     queue: exchange.Queue
     ready: int | None
@@ -30,6 +31,8 @@ class Found:
     unacked: int | None = None
     other: bool = False
     is_bound: bool | None = None
+    key: str = ""
+    other_keys: tuple[str, ...] = ()
 
     @property
     def is_retry(self) -> bool:
@@ -66,7 +69,14 @@ def look(
             is_bound = None if queue.bound and counts else False
         states.append(
             Found(
-                queue, ready, consumers, unacked.get(queue.name), queue.name not in names, is_bound
+                queue,
+                ready,
+                consumers,
+                unacked.get(queue.name),
+                other=queue.name not in names,
+                is_bound=is_bound,
+                key=settings.key_of(queue.name),
+                other_keys=tuple(management.other_keys.get(queue.name, ())),
             )
         )
     return [state for state in states if state.ready is not None or not state.other]
@@ -118,9 +128,7 @@ def of_others(connection, settings: Settings, found: list[Found]) -> str:
 
 
 def has_exchange(connection) -> bool:
-    answer = ask(
-        connection, lambda channel: channel.exchange_declare(exchange.EXCHANGE, passive=True)
-    )
+    answer = ask(connection, lambda channel: channel.exchange_declare(EXCHANGE, passive=True))
     return not isinstance(answer, ChannelClosedByBroker)
 
 

@@ -4,9 +4,10 @@ from dataclasses import replace
 
 from common import exchange
 from common.settings import Settings
+from terminal.config import EXCHANGE_TYPE
 
 QUEUE_TYPES = ("quorum", "classic")
-_FLAGS = {"type": "fanout", "durable": "true", "auto_delete": "false", "internal": "false"}
+_FLAGS = {"type": EXCHANGE_TYPE, "durable": "true", "auto_delete": "false", "internal": "false"}
 
 
 def arguments_of_kit(settings: Settings, queue: str) -> list[exchange.Arguments]:

@@ -122,6 +122,11 @@ class Parser(argparse.ArgumentParser):
     def switch(self, flag: str, words: str) -> None:
         self.add_argument(flag, action="store_true", help=words)
 
+    def with_defaults(self, options: argparse.Namespace) -> argparse.Namespace:
+        """Return another parser's options, with the defaults of the flags that only this has."""
+        defaults = {action.dest: action.default for action in _actions_of(self)}
+        return argparse.Namespace(**defaults | vars(options))
+
     def parse_args(self, args=None, namespace=None):
         """The flags, with the settings as .settings. A typographic dash or quote, from a word
         processor or a chat, gets a sentence of its own."""
@@ -140,6 +145,8 @@ class Parser(argparse.ArgumentParser):
             hint = f"¿es {meant}?" if meant else "un valor con espacios va entre comillas"
             self.error(f"no se conoce {' '.join(unknown)} ({hint})")
         given.settings = config.load(dict(vars(given)))
+        if any(map(config.is_of_class, given.settings.urls)):
+            config.require_course_exchange(f"En el vhost {config.CLASS_VHOST}, todos")
         if given.RETRY_DELAYS:  # A flag takes precedence over the delays in CONSUMERS too.
             given.settings = replace(given.settings, own_delays={})
         return given
@@ -148,11 +155,16 @@ class Parser(argparse.ArgumentParser):
         wrong_usage(message)
 
 
+def _actions_of(parser: argparse.ArgumentParser) -> list[argparse.Action]:
+    """argparse has no public list of a parser's flags."""
+    return parser._actions
+
+
 def _long_flags(parser: argparse.ArgumentParser) -> list[str]:
-    """Return the flags with two dashes that --help lists. argparse has no public list of them."""
+    """Return the flags with two dashes that --help lists."""
     return [
         flag
-        for action in parser._actions
+        for action in _actions_of(parser)
         for flag in action.option_strings
         if flag.startswith("--") and action.help != argparse.SUPPRESS
     ]

@@ -196,6 +196,7 @@ class Lessons:
     def _enter_step(self, request: Request) -> str:
         lesson, number = _requested_step(request)
         step = lesson.steps[number]
+        config.require_course_exchange("Las lecciones")
         with self._exclusive_setup():
             keeps_messages = self._follows_completed_step(lesson, number) and not step.starts_empty
             if step.tasks:

@@ -10,7 +10,7 @@ import threading
 import time
 from dataclasses import dataclass, replace
 
-from common.exchange import EXCHANGE
+from terminal.config import EXCHANGE
 from tools.trace.entries import LEAVING, Entry, Snapshot, Step, as_json
 
 MAX_BYTES = 16_000_000  # of JSON: half a minute at 100 events per second

@@ -6,9 +6,8 @@ from http.client import HTTPException
 from urllib.error import HTTPError
 
 from common.connection import connect
-from common.exchange import EXCHANGE
 from ecomarket import CONSUMERS
-from terminal.config import KitError, Settings
+from terminal.config import EXCHANGE, KitError, Settings
 from terminal.management import ManagementClient, segment
 from terminal.ownership import Probe
 from terminal.urls import BrokerUrl

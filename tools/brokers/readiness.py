@@ -27,7 +27,7 @@ ALARMS = {
 }
 NO_CONFLICT = "ninguna cola del broker choca con estos ajustes"
 HOW_TO_DECLARE = (  # The broker tells only the program that it refuses.
-    "Si tu programa recibe un 406 al declarar {exchange}, decláralo como el kit: fanout, durable"
+    "Si tu programa recibe un 406 al declarar {exchange}, decláralo como el kit: {kind}, durable"
     " y sin alternate-exchange."
 )
 MENDED_BY_A_SCRIPT = "missing", "binding"  # each consumer declares and binds what it needs
@@ -78,7 +78,7 @@ def queues(settings: Settings) -> list[Finding]:
     except KitError as problem:
         return [Finding(NOT_CHECKED, "lost", "no se han comprobado las colas", sentence(problem))]
     findings = [finding for finding in findings if finding.code not in MENDED_BY_A_SCRIPT]
-    advice = HOW_TO_DECLARE.format(exchange=settings.exchange)
+    advice = HOW_TO_DECLARE.format(exchange=settings.exchange, kind=settings.exchange_type)
     return findings or [Finding(OK, "", NO_CONFLICT, advice)]
 
 

@@ -17,12 +17,11 @@ from urllib.error import HTTPError
 from terminal import config, console
 from common import exchange
 from common.connection import Connection, connect
-from common.exchange import EXCHANGE
 from queue_admin import status
 from queue_admin.foreign_bindings import bound_to_exchange
 from queue_admin.inspection import API_ERRORS
 from terminal.class_vhost import is_given_by_a_class, refuse_in_class
-from terminal.config import ConfigError, KitError, Settings, masked
+from terminal.config import EXCHANGE, ConfigError, KitError, Settings, masked
 from terminal.management import ALL_PERMISSIONS, ManagementClient, segment
 from terminal.urls import BrokerUrl
 from tools.brokers import demo_queues

@@ -55,6 +55,7 @@ def up(
     management_url: str | None = None,
 ) -> int:
     """Create the class, or add the new students to it. Without a list, reopen the existing one."""
+    config.require_course_exchange("Los estudiantes de una clase")
     existing = store.load()
     people = _people(names, students, existing)
     settings = _settings(url, management_url)

@@ -9,6 +9,7 @@ import time
 import uuid
 from collections.abc import Callable
 from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 
 import pika
@@ -69,7 +70,12 @@ class Harness:
         self.verbose = False
         self.time_limit_s = float("inf")  # no wait goes on beyond this time of the run
         self.on_poll: Callable[[], None] = lambda: None  # may raise to end the scenario
-        self.settings = config.load({**SETTINGS, "RABBITMQ_URL": sandbox.url})
+        # The challenges name this exchange, whichever the kit's own scripts use.
+        self.settings = replace(
+            config.load({**SETTINGS, "RABBITMQ_URL": sandbox.url}),
+            exchange=exchange.EXCHANGE,
+            exchange_type="fanout",
+        )
         self.load = LoadMeter()
         self._printed_at = time.monotonic()
         self._channel: SyncChannel | None = None

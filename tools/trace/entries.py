@@ -10,7 +10,7 @@ them.
 from dataclasses import asdict, dataclass, field
 from typing import Any, NamedTuple
 
-from common.exchange import EXCHANGE
+from terminal.config import EXCHANGE
 
 # Values of Step.state. The state selects the colour, sign and label of the dot.
 PUBLISHED = "published"  # Sent by the publisher, and not in a queue yet.

@@ -12,9 +12,9 @@ the exchange when only the broker knows the outcome:
 from collections import deque
 from collections.abc import Iterable, Iterator
 
-from common.exchange import EXCHANGE
 from common.retry import attempt_of, replays_of
 from ecomarket import CONSUMERS
+from terminal.config import EXCHANGE
 from tools.trace import departures, risks, sentences
 from tools.trace.copies import Copy, RecentKeys
 from tools.trace.entries import LEAVING, LOST, PUBLISHED, UNROUTABLE

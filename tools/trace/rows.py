@@ -4,7 +4,7 @@ import math
 from collections.abc import Mapping
 from dataclasses import replace
 
-from common.exchange import EXCHANGE
+from terminal.config import EXCHANGE
 from tools.trace.entries import Program, Queue
 from tools.trace.queue_names import QueueNames
 from tools.trace.topology import REPLY_TO, Topology

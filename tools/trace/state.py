@@ -9,7 +9,8 @@ from dataclasses import replace
 from itertools import count
 from typing import NamedTuple
 
-from common.exchange import DEAD_LETTER_QUEUE, EXCHANGE
+from common.exchange import DEAD_LETTER_QUEUE
+from terminal.config import EXCHANGE
 from tools.trace import links, risk_list, sentences
 from tools.trace.clients import Processes
 from tools.trace.copies import Copies, Copy, DeliveryKey

@@ -4,7 +4,6 @@ from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from functools import cached_property
 
-from common.exchange import EXCHANGE
 from common.exchange import topology as topology_of_the_kit
 from ecomarket import CONSUMERS
 from terminal.config import Settings
@@ -236,8 +235,12 @@ def assumed_topology(
     queues = topology_of_the_kit(settings, *consumer_queues)
     return Topology(
         queues=[BrokerQueue(queue.name, queue.arguments, settings.queue_type) for queue in queues],
-        exchanges={EXCHANGE: "fanout"},
-        bindings=[Binding(EXCHANGE, "", queue.name) for queue in queues if queue.bound],
+        exchanges={settings.exchange: settings.exchange_type},
+        bindings=[
+            Binding(settings.exchange, settings.key_of(queue.name), queue.name)
+            for queue in queues
+            if queue.bound
+        ],
         asked_at=asked_at,
         problem=problem,
     )
