@@ -16,11 +16,11 @@ import random
 import time
 
 from terminal import cli, console
-from common import ConfirmedChannel, exchange
-from ecomarket import CONSUMERS
-from ecomarket.events import encode, properties, user_created
+from common import ConfirmedChannel
+from ecomarket import CONSUMERS, EXCHANGE, routing_key
+from ecomarket.events import encode, properties
 from ecomarket.simulation import HEADER, NAMES, SELECTORS
-from events_publisher_levels import answered
+from events_publisher_levels import answered, event_for, flags
 from terminal.ownership import AllOrNone
 from terminal.tally import Tally
 
@@ -30,9 +30,10 @@ MALFORMED = b'{"nombre": "Juan", esto no es JSON'
 
 
 def publish(channel, options, names):
-    """Ordinary events, confirmed. The instruction to fail travels in a header;
-    the consumer obeys it (ecomarket/simulation.py). names: filled, by event
-    id."""
+    """The publisher's own events, confirmed. The instruction to fail travels in
+    a header; the consumer obeys it (ecomarket/simulation.py). names: filled, by
+    event id."""
+    publisher_options = flags().with_defaults(options)
     numbers = {"flaky": options.times, "slow": round(options.seconds * 1000)}
     instruction = {"consumer": options.consumer, "mode": options.mode,
                    "number": numbers.get(options.mode, 0)}
@@ -40,26 +41,27 @@ def publish(channel, options, names):
     users = range(first, first + options.count)
     for number in cli.paced(users, options.rate, time.sleep):
         name = NAMES[number % len(NAMES)]
-        event = user_created(
+        event = event_for(
             f"{name} Prueba {number}", f"{name.lower()}{number}@eco.com",
-            options.format)
-        names[event.id] = event.nombre
+            publisher_options)
+        names[event.id] = event.label
         body = MALFORMED if options.mode == "malformed" else encode(event)
         for _ in range(2 if options.mode == "duplicate" else 1):
             channel.basic_publish(
-                **address(options), body=body, mandatory=True,
+                **address(options, routing_key(event)),
+                body=body, mandatory=True,
                 properties=properties(event, 2, headers={HEADER: instruction}))
             yield from answered(channel, most_unanswered=channel.window)
     yield from answered(channel, most_unanswered=0)
 
 
-def address(options):
+def address(options, key=""):
     """To all, except for what no header can limit to one consumer."""
     if options.mode == "unroutable":
         return {"exchange": "", "routing_key": "cola_que_no_existe"}
     if options.mode in ("malformed", "duplicate") and options.consumer != "all":
         return {"exchange": "", "routing_key": CONSUMERS[options.consumer]}
-    return {"exchange": exchange.EXCHANGE, "routing_key": ""}
+    return {"exchange": EXCHANGE, "routing_key": key}
 
 
 def main(argv=None):

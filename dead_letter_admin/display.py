@@ -1,6 +1,7 @@
 """A dead letter on the screen: in one line, or whole, with its history."""
 
 import itertools
+import json
 from datetime import datetime, timezone
 
 from terminal import console
@@ -24,7 +25,7 @@ def show(found: DeadLetter, number: int, full: bool) -> None:
 def one_line(found: DeadLetter) -> str:
     """Return a dead letter as one line, cut at the width of the terminal."""
     failed_at = f"{_local(found.failed_at):%H:%M:%S}" if found.failed_at else "--:--:--"
-    user = found.event.nombre or found.event.type
+    user = found.event.label
     replays = f"reenvíos {found.replays} · " if found.replays else ""
     text = console.clean(
         f"{failed_at} {console.short(found.id):8} {user:15.15} {found.consumer:10}"
@@ -60,12 +61,14 @@ def lines(found: DeadLetter, number: int) -> list[str]:
 def _headers_and_body(dead_letter: DeadLetter) -> list[str]:
     """Return another library's error headers.
 
-    If the message is not an event, add its other headers and its body."""
+    For an event without a user, add its data. If the message is not an event, add its other headers
+    and its body."""
     error_headers = dead_letter.error_headers
     headers = [_cut(f"{name}: {value}") for name, value in error_headers.items()]
-    is_event = dead_letter.event.email or (dead_letter.event.id and not dead_letter.event.is_flat)
-    if is_event:
-        return _titled("cabeceras", "\n".join(headers))
+    event = dead_letter.event
+    if event.email or (event.id and not event.is_flat):
+        data = "" if event.email or not event.data else json.dumps(event.data, ensure_ascii=False)
+        return [*_titled("cabeceras", "\n".join(headers)), *_titled("datos", _cut(data))]
     others = "\n".join(
         f"{name}: {value}"
         for name, value in kept_headers(dead_letter.headers).items()

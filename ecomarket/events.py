@@ -18,6 +18,7 @@ from typing import Any, NamedTuple
 
 import pika
 
+from ecomarket import routing_key
 from ecomarket.formats import cloudevents, fields, flat
 from ecomarket.formats.cloudevents import MAX_BYTES
 from ecomarket.formats.fields import EMAIL, NAME, USER_CREATED, MalformedEvent
@@ -76,6 +77,11 @@ class Event(_Fields):
         if self.is_flat and self.type not in ("", USER_CREATED):
             return f"{self.id}\n\n{self.type}"  # Each type may number its events from 1.
         return f"{self.id}\n{self.source}"
+
+    @property
+    def label(self) -> str:
+        """What a line on the screen calls the event: its user's name, or else its type."""
+        return self.nombre or self.type
 
     @property
     def day(self) -> str:
@@ -207,18 +213,39 @@ def encode(event: Event) -> bytes:
 
 
 def properties(
-    event: Event, delivery_mode: int, headers: dict | None = None
+    event: Event, delivery_mode: int, headers: dict | None = None, **more: Any
 ) -> pika.BasicProperties:
-    """Return the AMQP properties of an event. delivery_mode 1 is transient, and 2 is persistent."""
-    return pika.BasicProperties(
-        content_type=_CONTENT_TYPES["flat" if event.is_flat else "cloudevents"],
-        message_id=event.id,
-        type=event.type,
-        app_id=_APP_ID,
-        timestamp=int(time.time()),
-        delivery_mode=delivery_mode,
-        headers=headers,
-    )
+    """Return the AMQP properties of an event. delivery_mode 1 is transient, and 2 is persistent.
+
+    Further arguments go to pika.BasicProperties, such as priority=5 or expiration="60000"."""
+    usual = {"message_id": event.id, "timestamp": int(time.time()), **_description(event)}
+    return pika.BasicProperties(delivery_mode=delivery_mode, headers=headers, **usual | more)
+
+
+def _description(event: Event) -> dict[str, Any]:
+    """Return the AMQP properties that say what the body is."""
+    content_type = _CONTENT_TYPES["flat" if event.is_flat else "cloudevents"]
+    return {"content_type": content_type, "type": event.type, "app_id": _APP_ID}
+
+
+def stored(event_id: str, body: bytes | str) -> Event:
+    """Return the event of a row of an outbox, with the bytes of that row.
+
+    A body that is not an event of the kit has to be sent too. Its event has no type."""
+    body = body.encode() if isinstance(body, str) else body
+    try:
+        event = decode(body)
+    except MalformedEvent:
+        return Event(event_id, "", "", body=body, source=flat.SOURCE)
+    if event.type != USER_CREATED:
+        event = _with_user_of(event, event.data)
+    return event._replace(id=event.id or event_id, body=body)
+
+
+def as_message(event_id: str, body: bytes) -> tuple[str, bytes, str, dict[str, Any]]:
+    """Return a stored event as an OutboxSender takes it: with its routing key and properties."""
+    event = stored(event_id, body)
+    return event_id, body, routing_key(event), _description(event)
 
 
 def fixed_properties(event_format: str) -> dict[str, str]:

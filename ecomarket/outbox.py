@@ -1,18 +1,43 @@
-"""The events that publishers have stored and the broker has not confirmed yet.
+"""The messages that publishers have stored and the broker has not confirmed yet.
 
---resume sends them again, under the same ids
-(https://microservices.io/patterns/data/transactional-outbox.html)."""
+--resume sends them again as they were published: to the same exchange, with the same routing key,
+properties and body (https://microservices.io/patterns/data/transactional-outbox.html)."""
 
 import sqlite3
+import uuid
 from collections.abc import Iterable, Iterator
 from contextlib import closing
 from pathlib import Path
+from typing import Any
 
+import pika
+
+from common.publishing import Message
+from ecomarket import EXCHANGE, routing_key
 from ecomarket.database import StateFile, state_errors
-from ecomarket.events import Event, decode
+from ecomarket.events import Event, id_of, properties, stored
 
+# The envelope is all of a message but its body. It has a table of its own, so that the versions
+# which store only the body can share the file. Their rows have no envelope.
 TABLE = """CREATE TABLE IF NOT EXISTS unconfirmed
-    (event_id TEXT UNIQUE NOT NULL, body BLOB NOT NULL);"""
+    (event_id TEXT UNIQUE NOT NULL, body BLOB NOT NULL);
+CREATE TABLE IF NOT EXISTS envelopes
+    (event_id TEXT PRIMARY KEY, exchange TEXT, routing_key TEXT, properties BLOB, mandatory INTEGER)
+    WITHOUT ROWID;
+CREATE TRIGGER IF NOT EXISTS envelope_goes_with_its_row AFTER DELETE ON unconfirmed
+    BEGIN DELETE FROM envelopes WHERE event_id = old.event_id; END;"""
+
+_ADD_ROW = "INSERT OR IGNORE INTO unconfirmed VALUES (?, ?)"
+_DELETE_ROW = "DELETE FROM unconfirmed WHERE event_id = ?"
+_ROWS = """SELECT event_id, body, exchange, routing_key, properties, mandatory
+    FROM unconfirmed LEFT JOIN envelopes USING (event_id)"""
+
+
+class _KeptMessage(Message):
+    @property
+    def label(self) -> str:
+        """What its line on the screen calls it."""
+        return stored(self.outbox_id, self.body).label
 
 
 class Outbox(StateFile):
@@ -20,29 +45,92 @@ class Outbox(StateFile):
 
     def __init__(self, state_dir: Path):
         super().__init__(state_dir / "publisher.db", TABLE)
+        # The rows that left() has read and that no new message has taken over, by their event's id
+        self._rows_read: dict[str, list[str]] = {}
         with state_errors(self.path):
             self.db.execute("PRAGMA busy_timeout = 10000")  # other publishers write in turn
 
     def write(self, events: Iterable[tuple[str, bytes]], confirmed: Iterable[str] = ()) -> None:
-        """In one transaction, add events, as (id, body), and remove the ids that have an ack."""
+        """In one transaction, add events, as (id, body), and remove the ids that have an ack.
+
+        A ConfirmedChannel passes each pair with its `message`, which is then kept whole."""
         with state_errors(self.path), self.db:  # commits, or rolls back
             self.db.execute("BEGIN IMMEDIATE")
-            self.db.executemany("DELETE FROM unconfirmed WHERE event_id = ?", zip(confirmed))
-            added = self.db.executemany("INSERT OR IGNORE INTO unconfirmed VALUES (?, ?)", events)
-        if added.rowcount > 0:  # No event may be sent unless --resume can find it.
+            self.db.executemany(_DELETE_ROW, zip(confirmed))
+            changes = self.db.total_changes
+            envelopes = []
+            for entry in events:
+                if message := getattr(entry, "message", None):
+                    self._add_row(message)
+                    envelopes.append(_envelope_of(message))
+                else:
+                    self.db.execute(_ADD_ROW, entry)
+            self.db.executemany("REPLACE INTO envelopes VALUES (?, ?, ?, ?, ?)", envelopes)
+        if self.db.total_changes > changes:  # No event may be sent unless --resume can find it.
             self._require_file()
+
+    def _add_row(self, message: Message) -> None:
+        """Give the message a row of its own, also if another message has the same id."""
+        if self._rows_read:
+            self._take_over_row(message)
+        while not self.db.execute(_ADD_ROW, (message.outbox_id, message.body)).rowcount:
+            row = self.db.execute(f"{_ROWS} WHERE event_id = ?", [message.outbox_id]).fetchone()
+            if row[1:] == (message.body, *_envelope_of(message)[1:]):
+                return  # This very message is there already.
+            message.outbox_id = str(uuid.uuid4())
+
+    def _take_over_row(self, message: Message) -> None:
+        """If the message's event comes from left(), put the message in place of the earlier one."""
+        event_id = stored(message.id, message.body).id
+        if row_ids := self._rows_read.pop(event_id, None):
+            message.outbox_id, *others = row_ids
+            if others:
+                self._rows_read[event_id] = others
+            self.db.execute(_DELETE_ROW, [message.outbox_id])
 
     def count(self) -> int:
         with state_errors(self.path):
             return self.db.execute("SELECT count(*) FROM unconfirmed").fetchone()[0]
 
+    def messages(self) -> Iterator[Message]:
+        """The messages that are there now, oldest first, for ConfirmedChannel.resume()."""
+        for row_id, body, exchange, key, encoded, mandatory in self._rows():
+            if encoded is None:  # An earlier version has stored only the event.
+                event = stored(row_id, body)
+                exchange, key, mandatory = EXCHANGE, routing_key(event), True
+                its_properties = properties(event, delivery_mode=2)
+            else:
+                its_properties = pika.BasicProperties()
+                its_properties.decode(encoded)
+            message_id: Any = its_properties.message_id
+            message = _KeptMessage(message_id, exchange, key, body, its_properties, bool(mandatory))
+            message.outbox_id = row_id
+            yield message
+
     def left(self) -> Iterator[Event]:
-        """The events that are there now, oldest first, with the bytes that were written."""
+        """The events that are there now, oldest first, with the bytes that were written.
+
+        If one of them is published with this outbox, the new message takes over its row."""
+        for row_id, body, *_ in self._rows():
+            event = stored(row_id, body)
+            self._rows_read.setdefault(event.id, []).append(row_id)
+            yield event
+
+    def _rows(self) -> Iterator[tuple[Any, ...]]:
         # A connection of its own does not see later writes. After an error, another thread may be
         # the one that closes it.
         with (
             state_errors(self.path),
             closing(sqlite3.connect(self.path, check_same_thread=False)) as snapshot,
         ):
-            for [body] in snapshot.execute("SELECT body FROM unconfirmed ORDER BY rowid"):
-                yield decode(body)._replace(body=body)
+            yield from snapshot.execute(f"{_ROWS} ORDER BY unconfirmed.rowid")
+
+
+def event_id_of(message: Message) -> str:
+    """Return the id of a message's event. A script may have published it without a message_id."""
+    return message.id if message.properties.message_id else id_of(message.body, message.properties)
+
+
+def _envelope_of(message: Message) -> tuple[Any, ...]:
+    [encoded] = message.encoded.encode()
+    return message.outbox_id, message.exchange, message.routing_key, encoded, message.mandatory

@@ -152,12 +152,18 @@ class AllOrNone:
     queues under names that this program may want next. Raises QueuesDiffer.
 
     Only the first call is checked. A program's own `declare` is called without a check, because
-    its queues are not known beforehand."""
+    its queues are not known beforehand, unless `check` says that they are those of the settings."""
 
-    def __init__(self, settings: Settings, declare: Callable[[Any], object] | None = None) -> None:
+    def __init__(
+        self,
+        settings: Settings,
+        declare: Callable[[Any], object] | None = None,
+        *,
+        check: bool = False,
+    ) -> None:
         self._settings = settings
         self._declare = declare or (lambda channel: exchange.declare(channel, settings))
-        self._needs_check = declare is None
+        self._needs_check = check or declare is None
 
     def __call__(self, channel: Any) -> object:
         if self._needs_check:

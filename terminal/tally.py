@@ -2,30 +2,40 @@
 
 import sys
 import time
-from collections import Counter
+from collections import Counter, OrderedDict
+from collections.abc import Callable, Iterable, Iterator
+from itertools import takewhile
+from typing import Any
 
 from terminal import console
 from common.errors import BrokerRefuses, BrokerUnavailable, MessageRefused
 from common.publishing import ACK, NACK, RETURN, TIMEOUT
 from terminal.class_vhost import in_class
-from terminal.cli import EXIT_NO_BROKER, EXIT_OK, EXIT_PARTLY, SETTINGS
-from terminal.config import CLASS_VHOST
+from terminal.cli import EXIT_BAD_DATA, EXIT_NO_BROKER, EXIT_OK, EXIT_PARTLY, SETTINGS, paced
+from terminal.config import CLASS_VHOST, EXCHANGE, EXCHANGE_TYPE, TOPOLOGY_FILE
 from terminal.problems import NO_BROKER_ADVICE, sentence
 
 LINES_AT_MOST = 20  # With more events, one progress line replaces their lines.
 PROGRESS_S = 0.2
+_SLOW_RATE = 20  # Below so many events a second, each answer is shown before the next event.
+_UNDER_WAY_AT_MOST = 5000  # more events than a channel keeps without an answer
 WORDS = {
     "sent": ("enviado, sin confirmación", "ok"),
     "confirmed": ("confirmado por el broker", "ok"),
     "returned": ("DEVUELTO: ninguna cola lo recibe", "error"),
+    "refused": ("RECHAZADO: el broker no lo admite", "error"),
     "unconfirmed": ("SIN CONFIRMAR: no se sabe si llegó", "error"),
 }
+_REBUILD = (
+    "--resume envía cada mensaje tal como se publicó. Si el error estaba en el script o en"
+    f" {TOPOLOGY_FILE}, corrígelo y ejecuta python events_publisher_levels.py --resume --rebuild."
+)
 
 
 class Tally:
     """Counts and prints the outcomes of a publisher, given its options.
 
-    At level 3, the publisher also sets `channel` and `outbox`."""
+    At level 3, the publisher also calls follow()."""
 
     def __init__(self, options):
         self.options = options
@@ -40,9 +50,33 @@ class Tally:
         self._shown_at = self._started_at
         self._refusal: BrokerRefuses | None = None  # set if __exit__() has printed it
         self._progress = 0  # the length of the progress line on the terminal
+        self._under_way: OrderedDict[str, Any] = OrderedDict()  # the events of paced(), by id
+
+    def follow(self, channel: Any, outbox: Any) -> None:
+        """Take the ConfirmedChannel and the outbox that the summary reports on."""
+        self.channel = channel
+        self.outbox = outbox
+        if self.options.resume:
+            self.options.count = outbox.count()
+        if self.options.rate and self.options.rate < _SLOW_RATE:
+            channel.window = 0
+
+    def paced(
+        self, events: Iterable[Any], sleep: Callable[[float], None] = time.sleep
+    ) -> Iterator[Any]:
+        """Yield the events at --rate, and none after one that has got no answer.
+
+        add() then shows the `label` of each event on its line."""
+        until_silence = takewhile(lambda _: not self.counts["unconfirmed"], events)
+        for event in paced(until_silence, self.options.rate, sleep):
+            self._under_way[event.id] = event
+            if len(self._under_way) > _UNDER_WAY_AT_MOST:  # Their outcomes come under other ids.
+                self._under_way.popitem(last=False)
+            yield event
 
     def add(self, event_id: str, outcome: str, *notes: str) -> None:
         self.counts[outcome] += 1
+        event = self._under_way.pop(event_id, None)
         many = self.options.count > LINES_AT_MOST
         label = WORDS[outcome][0]
         colour = "ok" if outcome == self.wanted else WORDS[outcome][1]
@@ -50,6 +84,7 @@ class Tally:
         if console.json_mode:
             console.print_json({"id": event_id, **self._kind, "outcome": outcome})
         elif shows_error or not many:
+            notes = notes or (console.clean(getattr(event, "label", "")),)
             console.print_line(
                 " · ".join(
                     filter(
@@ -102,7 +137,8 @@ class Tally:
         left = self.channel.left if self.channel else Counter[str]()
         confirmed = self.counts["confirmed"] + left[ACK]
         returned = self.counts["returned"] + left[RETURN]
-        refused = left[NACK]  # refused by a full queue, and not sent again yet
+        # A nack is the refusal of a full queue, after which the event was not sent again yet.
+        refused = self.counts["refused"] + left[NACK]
         unanswered = self.counts["unconfirmed"] + left[TIMEOUT]
         unconfirmed = returned + refused + unanswered
         total = self.counts["sent"] + confirmed + unconfirmed
@@ -144,7 +180,26 @@ class Tally:
                 f"El broker no confirmó nada durante {self.options.timeout:g} s."
                 f" {NO_BROKER_ADVICE} Si está en marcha, mira si hay colas llenas."
             )
-        if self.counts["returned"] and self.wanted != "returned":
+        if self.wanted != "returned":
+            self._explain_undelivered()
+        if self.counts.total() == self.counts["sent"] + self.counts[self.wanted]:
+            return EXIT_OK
+        if self.counts["confirmed"] or self.counts["returned"]:
+            return EXIT_PARTLY
+        errors = [message.error for message in self._undelivered() if message.error]
+        return getattr(errors[0], "exit_code", EXIT_BAD_DATA) if errors else EXIT_NO_BROKER
+
+    def _undelivered(self) -> list[Any]:
+        return list(getattr(self.channel, "undelivered", {}).values())
+
+    def _explain_undelivered(self) -> None:
+        """Say where the returned and the refused messages were going, and what to do."""
+        causes = dict.fromkeys(filter(None, map(_why_undelivered, self._undelivered())))
+        for cause in causes:
+            console.print_error(cause)
+        if causes and self.outbox and "rebuild" in self.options:
+            console.print_error(_REBUILD)
+        if self.counts["returned"] and not causes:
             shared = "settings" in self.options and in_class(self.options.settings)
             console.print_error(
                 "Algún evento no llegó a ninguna cola: "
@@ -154,7 +209,18 @@ class Tally:
                     else "créalas con python setup_queues.py."
                 )
             )
-        if self.counts.total() == self.counts["sent"] + self.counts[self.wanted]:
-            return EXIT_OK
-        answered = self.counts["confirmed"] or self.counts["returned"]
-        return EXIT_PARTLY if answered else EXIT_NO_BROKER
+
+
+def _why_undelivered(message: Any) -> str:
+    """Return "" for a message that the kit's fanout exchange has returned: no queue is bound."""
+    if isinstance(message.error, BrokerRefuses | MessageRefused):
+        return sentence(message.error)
+    if message.error:
+        return f"pika no puede enviar un mensaje ({console.clean(repr(message.error))})."
+    if (message.exchange, EXCHANGE_TYPE) == (EXCHANGE, "fanout"):
+        return ""
+    return console.clean(
+        f'Algún evento no llegó a ninguna cola: ningún enlace del exchange "{message.exchange}"'
+        f' coincide con la clave "{message.routing_key}". Compárala con las que muestra python'
+        " setup_queues.py --show text."
+    )

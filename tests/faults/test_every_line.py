@@ -26,9 +26,10 @@ from pathlib import Path
 import pika
 import pytest
 
+from common._message import Message, OutboxEntry
 from common.exchange import DEAD_LETTER_QUEUE, declare, topology
 from common.retry import failed_copy
-from ecomarket import CONSUMERS
+from ecomarket import CONSUMERS, EXCHANGE
 from ecomarket.events import decode, encode, now, properties, user_created
 from ecomarket.outbox import Outbox
 from terminal.cli import EXIT_BAD_CONFIG, EXIT_NO_BROKER
@@ -95,10 +96,13 @@ def level_3(kit, run) -> None:
 
 
 def resume(kit, run) -> None:
-    with closing(Outbox(kit.state).db) as db, db:
-        db.executemany(
-            "INSERT INTO unconfirmed VALUES (?, ?)",
-            [(one.id, encode(one)) for one in (event() for _ in range(EVENTS))],
+    """Half of the rows are of an earlier version, which stored only the event."""
+    outbox = Outbox(kit.state)
+    with closing(outbox.db):
+        outbox.write((one.id, encode(one)) for one in (event() for _ in range(EVENTS // 2)))
+        outbox.write(
+            OutboxEntry.of(Message(one.id, EXCHANGE, "", encode(one), properties(one, 2), True))
+            for one in (event() for _ in range(EVENTS // 2))
         )
     left = outbox_ids(kit)
     run(PUBLISHER, "--resume", "--json")

@@ -31,7 +31,7 @@ ARGUMENTS = {
     DEAD: ("--replay",),
 }
 ACK = "consumer.basic_ack(delivery, line)"
-BIND = 'channel.queue_bind(QUEUE, EXCHANGE, routing_key="")'
+BIND = "channel.queue_bind(QUEUE, EXCHANGE, settings.key_of(QUEUE))"
 LINE = None  # The screen names the file and the line of the edit.
 # The script, a text of it, the edit, the exit code, and what the screen says
 SLIPS = [
@@ -52,7 +52,7 @@ SLIPS = [
     (EMAIL, BIND, "open('colas.txt')", 1, LINE),
     (EMAIL, BIND, "channel.queue_bind(EXCHANGE, QUEUE)", 78, "corrige su nombre"),
     (ANALYTICS, '"@")[2]', '"@")[3]', 0, LINE),
-    (ANALYTICS, '"fanout"', '"topic"', 78, "Un exchange no cambia"),
+    (ANALYTICS, "EXCHANGE, EXCHANGE_TYPE, d", 'EXCHANGE, "topic", d', 78, "Un exchange no cambia"),
     (ANALYTICS, "QUEUE, durable=True", "QUEUE, durable=False", 78, "dale otro nombre"),
     (ANALYTICS, ACK, "pass", 1, "llama a basic_ack"),
     (ANALYTICS, "def count(", "async def count(", 1, "async def"),
@@ -60,7 +60,7 @@ SLIPS = [
     (PUBLISHER, "email, options.format)", "email, foto=open('foto.txt').read())", 1, LINE),
     (PUBLISHER, "email, options.format)", "email, 'flat', timestamp=1)", 1, "dale otro nombre"),
     (PUBLISHER, "body=encode(event)", "body=event.data", 1, "basic_publish("),
-    (PUBLISHER, 'routing_key=""', "routing_key=None", 1, "routing_key"),
+    (PUBLISHER, "routing_key=key", "routing_key=None", 1, "routing_key"),
     (PUBLISHER, "exchange=EXCHANGE", "exchange='user_event'", 3, "no exchange 'user_event'"),
     (SIMULATOR, "number % len(NAMES)", "number + 0", 1, LINE),
     (SIMULATOR, "else encode(event)", "else event.data", 1, "body must be bytes"),

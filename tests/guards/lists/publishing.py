@@ -8,6 +8,7 @@ CHANNEL = "tests/common/test_confirmed_channel.py::"
 CALLS = "tests/common/test_calls.py::"
 SCRIPT = "tests/scripts/test_dead_letters.py::"
 SENDER = "tests/common/test_outbox_sender.py::"
+RESUME = "tests/scripts/test_resuming.py::"
 ROWS = "tests/common/test_outbox_rows.py::"
 
 GUARDS = [
@@ -275,5 +276,34 @@ GUARDS = [
             "tests/scripts/test_deleted_state.py::"
             "test_an_outbox_whose_file_is_gone_refuses_new_events_but_not_the_last_confirms"
         ),
+    ),
+    Guard(
+        promise="A message is resumed with the exchange, key and properties that it had.",
+        file="ecomarket/outbox.py",
+        text="envelopes.append(_envelope_of(message))",
+        broken="pass",
+        test=RESUME + "test_a_message_is_resumed_with_its_key_and_all_its_properties",
+    ),
+    Guard(
+        promise="Messages without an id do not share a row.",
+        file="common/_message.py",
+        text="self.id if id else str(uuid.uuid4())",
+        broken="self.id",
+        test=RESUME + "test_equal_messages_without_an_id_are_each_kept_and_sent",
+    ),
+    Guard(
+        promise="Two different messages with one id do not share a row.",
+        file="ecomarket/outbox.py",
+        text="message.outbox_id = str(uuid.uuid4())",
+        broken="return",
+        test=RESUME
+        + "test_the_confirm_for_one_key_leaves_the_same_event_for_another_key_in_the_outbox",
+    ),
+    Guard(
+        promise="A row that the broker refuses does not end --resume.",
+        file="common/publishing.py",
+        text="message.owns_error = True",
+        broken="pass",
+        test=RESUME + "test_rows_that_cannot_go_are_named_and_hold_up_no_other",
     ),
 ]

@@ -1,0 +1,168 @@
+"""--resume sends what was published: its exchange, routing key, properties and body."""
+
+import json
+import shutil
+
+import pika
+import pytest
+
+from common import ConfirmedChannel
+from ecomarket.events import encode, properties, user_created
+from ecomarket.outbox import Outbox
+from tests.support.edited_kit import EditedKit
+from tests.support.releases import NINTH, RELEASED
+
+PUBLISHER = "events_publisher_levels.py"
+LEVEL_3 = "--level", "3", "--nombre", "Ana", "--email", "ana@eco.com"
+OFFLINE = "--timeout=1", "--url=amqp://127.0.0.1:9"
+QUEUE = "email_queue"
+
+
+@pytest.fixture
+def outbox(kit):
+    opened = Outbox(kit.state)
+    yield opened
+    opened.db.close()
+
+
+def keep(kit, outbox, *messages) -> None:
+    """Leave messages in the outbox, as a publisher does whose broker is away."""
+    settings = kit.using(url="amqp://127.0.0.1:9").settings
+    with ConfirmedChannel(settings, outbox=outbox, give_up=lambda: True) as channel:
+        for exchange, key, body, its_properties in messages:
+            channel.basic_publish(exchange, key, body, its_properties, mandatory=True)
+
+
+def to(exchange: str, key: str = "", **more):
+    event = user_created("Ana", "ana@eco.com")
+    return exchange, key, encode(event), properties(event, 2, **more)
+
+
+def outcomes(result) -> list[tuple[str, str]]:
+    return [(line["id"], line["outcome"]) for line in map(json.loads, result.stdout.splitlines())]
+
+
+def ids_in(kit, queue: str = QUEUE) -> list[str]:
+    return [sent.message_id for sent, _ in kit.messages(queue)]
+
+
+def test_a_message_is_resumed_with_its_key_and_all_its_properties(kit, outbox):
+    kit.declare()
+    message = to("", QUEUE, headers={"país": ["es", 1]}, priority=5, timestamp=7, type="Otro")
+    keep(kit, outbox, message)
+    assert kit.call_ok(PUBLISHER, "--resume").stdout.endswith(" · Ana\n")
+    [(sent, body)] = kit.messages(QUEUE)
+    assert (body, sent.priority, sent.timestamp, sent.type) == (message[2], 5, 7, "Otro")
+    assert sent.headers["país"] == ["es", 1]
+    assert kit.depth("loyalty_queue") == 0
+    assert outbox.db.execute("SELECT count(*) FROM envelopes").fetchone() == (0,)
+
+
+def test_equal_messages_without_an_id_are_each_kept_and_sent(kit, outbox):
+    keep(kit, outbox, *[("user_events", "", b"hola", pika.BasicProperties(priority=5))] * 3)
+    assert outbox.count() == 3
+    kit.call_ok(PUBLISHER, "--resume")
+    assert [body for _, body in kit.messages(QUEUE)] == [b"hola"] * 3 and outbox.count() == 0
+
+
+def test_the_confirm_for_one_key_leaves_the_same_event_for_another_key_in_the_outbox(kit, outbox):
+    kit.declare()
+    _, _, body, its_properties = to("")
+    with ConfirmedChannel(kit.settings, outbox=outbox) as channel:
+        for key in QUEUE, "later":
+            channel.basic_publish("", key, body, its_properties, mandatory=True)
+        assert [answer for _, answer in channel.answers(0)] == ["ack", "return"]
+    assert [message.routing_key for message in outbox.messages()] == ["later"]
+
+
+def test_a_message_that_is_written_twice_has_one_row(kit, outbox):
+    message = to("user_events")
+    keep(kit, outbox, message)
+    keep(kit, outbox, message)
+    assert outbox.count() == 1
+
+
+@pytest.mark.also_on_rabbitmq("3.10", reason="the broker decides which message closes the channel")
+def test_rows_that_cannot_go_are_named_and_hold_up_no_other(kit, outbox):
+    rows = [to("user_event"), to("user_events"), to("user_event"), to("user_event")]
+    rows += [to("user_events"), to("", "nowhere"), to("user_events")]
+    keep(kit, outbox, *rows)
+    ids = [its_properties.message_id for *_, its_properties in rows]
+    result = kit.call(PUBLISHER, "--resume", "--json")
+    expected = ["refused", "confirmed", "refused", "refused", "confirmed", "returned", "confirmed"]
+    assert (result.returncode, outcomes(result)) == (3, list(zip(ids, expected)))
+    assert result.stderr.count("El exchange no existe") == 1 and '"nowhere"' in result.stderr
+    assert "--resume --rebuild" in result.stderr
+    assert ids_in(kit) == [ids[1], ids[4], ids[6]] and outbox.count() == 4
+
+    kit.call_ok(PUBLISHER, "--resume", "--rebuild")
+    assert ids_in(kit) == [ids[0], ids[2], ids[3], ids[5]] and outbox.count() == 0
+
+
+@pytest.mark.slow
+def test_thousands_of_rows_for_a_missing_exchange_do_not_use_up_the_timeout(kit, outbox):
+    last = to("user_events")
+    keep(kit, outbox, *[to("user_event") for _ in range(2500)], last)
+    result = kit.call(PUBLISHER, "--resume")
+    assert result.returncode == 3 and "confirmados 1, devueltos 0, rechazados 2500" in result.stdout
+    assert ids_in(kit) == [last[3].message_id]
+
+
+def test_a_message_that_the_broker_or_pika_refuses_holds_up_no_other(kit, outbox):
+    rows = [to("user_events"), to("user_events", user_id="nadie"), to("user_events")]
+    rows += [to("user_events", None), to("user_events")]
+    keep(kit, outbox, *rows)
+    result = kit.call(PUBLISHER, "--resume", "--json")
+    expected = ["confirmed", "refused", "confirmed", "refused", "confirmed"]
+    assert (result.returncode, [outcome for _, outcome in outcomes(result)]) == (3, expected)
+    assert "user_id" in result.stderr and outbox.count() == 2
+    assert set(ids_in(kit)) == {its_properties.message_id for *_, its_properties in rows[::2]}
+
+
+def test_resume_fails_if_no_row_can_go(kit, outbox):
+    keep(kit, outbox, to("user_event"))
+    result = kit.call(PUBLISHER, "--resume")
+    assert result.returncode == 78 and result.stdout.startswith("RECHAZADO")
+    assert outbox.count() == 1
+
+
+def test_rebuild_needs_resume(kit):
+    assert kit.call(PUBLISHER, *LEVEL_3, "--rebuild").returncode == 2
+
+
+@pytest.mark.slow
+def test_a_script_with_pikas_own_properties_loses_no_event(kit, outbox, tmp_path):
+    edited = EditedKit(kit, tmp_path)
+    own = '__import__("pika").BasicProperties(delivery_mode=2, priority=5),\n'
+    edited.edit(PUBLISHER, "properties(event, delivery_mode=2),\n", own)
+    printed = edited.run(PUBLISHER, *LEVEL_3, "--count=3", *OFFLINE, code=69)
+    assert printed.count(" · Ana\n") == 3 and "id None" not in printed
+    edited.run(PUBLISHER, "--resume", "--rebuild", *OFFLINE, code=69)
+    assert outbox.count() == 3
+    edited.run(PUBLISHER, "--resume")
+    assert [sent.priority for sent, _ in kit.messages(QUEUE)] == [5, 5, 5]
+
+
+@pytest.mark.slow
+def test_the_publisher_of_7_0_resumes_todays_rows_once(kit, outbox, tmp_path):
+    edited = EditedKit(kit, tmp_path)
+    shutil.copy(RELEASED / NINTH / PUBLISHER, edited.folder)
+    keep(kit, outbox, to("user_events", timestamp=7), to("user_event"))
+    edited.run(PUBLISHER, "--resume")
+    assert len(ids_in(kit)) == 2 and outbox.count() == 0
+
+
+def test_an_outbox_of_ones_own_gets_pairs_and_then_their_ids(kit):
+    class Own(dict):
+        def write(self, messages, confirmed):
+            self.update(messages)
+            for message_id in confirmed:
+                del self[message_id]
+
+    own = Own()
+    kept, without_id = to("", "nowhere"), ("user_events", "", b"x", pika.BasicProperties())
+    with ConfirmedChannel(kit.settings, outbox=own) as channel:
+        for message in kept, without_id, without_id:
+            channel.basic_publish(*message, mandatory=True)
+        list(channel.answers(0))
+    assert own == {kept[3].message_id: kept[2]}
