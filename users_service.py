@@ -45,10 +45,16 @@ def register(database: Database, event: events.Event,
 
 
 def oldest_events(database: Database, count: int) -> list[tuple[str, bytes]]:
-    """The sender publishes these, and waits for the broker's confirms."""
     with database.transaction() as db:
         return db.execute("SELECT event_id, body FROM outbox"
                           " ORDER BY rowid LIMIT ?", [count]).fetchall()
+
+
+def oldest_messages(database: Database, count: int) -> list[tuple]:
+    """The sender publishes these, and waits for the broker's confirms. Each has
+    the routing key and the AMQP type of its own event."""
+    return [events.as_message(event_id, body)
+            for event_id, body in oldest_events(database, count)]
 
 
 def delete_confirmed(database: Database, event_ids: list[str]) -> None:
@@ -84,9 +90,8 @@ def main(argv: list[str] | None = None) -> None:
         with closing(database):
             return signups.print_report(report(database))
     sender = OutboxSender(options.settings,
-                          read=partial(oldest_events, database),
-                          delete=partial(delete_confirmed, database),
-                          **events.fixed_properties(options.format))
+                          read=partial(oldest_messages, database),
+                          delete=partial(delete_confirmed, database))
 
     def post_users(request: web.Request) -> web.Response:
         nombre, email = events.user_in(request)
