@@ -7,6 +7,7 @@ a line on the terminal for each event.
 import time
 from collections import Counter
 from collections.abc import Callable, Collection, Iterator
+from contextlib import ExitStack
 from typing import Any
 
 from terminal import _mistakes, class_vhost, console
@@ -16,7 +17,7 @@ from common.dead_letters import DeadLetter
 from common.delivery import State
 from common.errors import FatalError, PermanentError
 from common.subscribing import Delivery, Subscriber
-from ecomarket import _copied_scripts, _pace, _tables, crash_loop, maildir, simulation
+from ecomarket import _copied_scripts, _follow_ups, _pace, _tables, crash_loop, maildir, simulation
 from ecomarket.database import problem
 from ecomarket.events import USER_CREATED, InvalidUser, completed, decode, id_of, prepare_copy
 from ecomarket.ledger import Ledger
@@ -45,6 +46,8 @@ class Consumer(Subscriber):
         summary: summary(db) returns a line about all events so far, which is printed as they come.
         declare: declare(channel, settings) declares the consumer's queues on each connection.
         types: The types of event that the handler gets. Any other event is skipped and acked.
+        outbox: The name of a table of `tables`, with the columns event_id and body. An OutboxSender
+            publishes each event that the handler stores there, once its transaction is committed.
 
     Raises:
         StateError: The ledger's file cannot be used.
@@ -61,6 +64,7 @@ class Consumer(Subscriber):
         summary: Callable | None = None,
         declare: Callable[[Any, Settings], object] | None = None,
         types: Collection[str] = (USER_CREATED,),
+        outbox: str = "",
     ) -> None:
         settings = options.settings
         self.options = options
@@ -78,10 +82,12 @@ class Consumer(Subscriber):
             idle_timeout=options.idle_timeout,
             copies=class_vhost.at_home(settings) if in_class else None,
         )
+        self._outbox = outbox
+        self._sending = ExitStack()  # It holds the sender of that table, once the loop has begun.
         self._declare_queues = declare
         self._types = {types} if isinstance(types, str) else set(types)
         self._ephemeral = options.ephemeral or in_class
-        self._exchange = exchange.EXCHANGE  # an ephemeral queue is bound to it
+        self._exchange = settings.exchange  # an ephemeral queue is bound to it
         self._queue = ""  # the name that basic_consume() was given
         self._source = ""  # the queue that is consumed: the same one, or an ephemeral one
         self._connection: object = None  # the connection on which it is consumed
@@ -113,13 +119,19 @@ class Consumer(Subscriber):
             self.ledger.scope = _copied_scripts.scope_in(self.ledger, self.name, queue)
             if not self._ephemeral:
                 _copied_scripts.warn_of_borrowed_queue(self.name, queue)
+        if self._outbox and not self._has_begun:
+            sending = _follow_ups.sending(self.settings, self.ledger.path, self._outbox)
+            self._sending.enter_context(sending)
         self._queue = queue
         self._has_begun = True
         return super().basic_consume(queue, prefetch_count)
 
     def __exit__(self, kind: Any, error: Any, traceback: Any) -> bool:
         with self._signals:
-            super().__exit__(kind, error, traceback)
+            try:
+                super().__exit__(kind, error, traceback)
+            finally:  # After an error, it does not wait for the last events of the table.
+                self._sending.__exit__(kind, error, traceback)
         if self._has_begun and kind in (None, Stopped):
             console.print_totals(self.name, self._outcomes)
         self.ledger.db.close()
@@ -236,11 +248,11 @@ class Consumer(Subscriber):
         elif self._ephemeral and not class_vhost.in_class(settings):
             # The durable queue is left out, because it would fill up without its consumer.
             dead_letter_queue, *_ = exchange.topology(settings, self._queue)
-            exchange.declare_exchange(channel)
+            exchange.declare_exchange(channel, settings.exchange, settings.exchange_type)
             exchange.declare_queue(channel, dead_letter_queue)
         if channel.connection is self._connection:  # it is already consuming there
             if self._ephemeral:
-                channel.queue_bind(self._source, self._exchange)
+                self._bind_ephemeral_queue(channel)
             self._warn_of_other_consumers(channel)
 
     def source(self, channel: Any) -> str:
@@ -249,10 +261,13 @@ class Consumer(Subscriber):
         if self._ephemeral:
             name = class_vhost.ephemeral_queue(self.settings, self._queue)
             self._source = channel.queue_declare(name, exclusive=True).method.queue
-            channel.queue_bind(self._source, self._exchange)
+            self._bind_ephemeral_queue(channel)
         else:
             self._source = self._queue
         return self._source
+
+    def _bind_ephemeral_queue(self, channel: Any) -> None:
+        channel.queue_bind(self._source, self._exchange, self.settings.key_of(self._queue))
 
     def _warn_of_other_consumers(self, channel: Any) -> None:
         """If the same consumer runs twice, each terminal shows only a part of the events."""

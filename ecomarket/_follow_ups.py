@@ -1,0 +1,60 @@
+"""Publish the events that a consumer's handler has stored in a table of its ledger's file.
+
+The ledger's connection belongs to the consumer's thread, so each call here opens its own.
+"""
+
+import sqlite3
+import time
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+from terminal import console
+from common import OutboxSender, Settings
+from common.sqlite_ledger import SharedFile
+from ecomarket._sqlite_uri import sqlite_uri
+from ecomarket.events import as_message
+
+LAST_EVENTS_S = 0.4  # how long a consumer that ends waits for its table to be empty
+POLL_S = 0.02
+
+
+@contextmanager
+def sending(settings: Settings, path: Path, table: str) -> Iterator[None]:
+    """Run an OutboxSender for a table with the columns event_id and body, while the block lasts."""
+    _oldest(path, table, 0)  # A wrong name raises here, before any event is handled.
+    read = partial(_oldest, path, table)
+    with OutboxSender(settings, read, partial(_delete, path, table)) as sender:
+        yield
+        ends_at = time.monotonic() + LAST_EVENTS_S
+        while _count(path, table) and time.monotonic() < ends_at:
+            sender.wake()
+            time.sleep(POLL_S)
+    if count := _count(path, table):
+        later = "Saldrán cuando arranques este consumidor otra vez."
+        console.print_notice(f"Eventos en espera en {table}: {count}. {later}")
+
+
+def _oldest(path: Path, table: str, count: int) -> list[tuple[Any, ...]]:
+    rows = _select(path, f"SELECT event_id, body FROM {table} ORDER BY rowid LIMIT {count}")
+    return [as_message(event_id, body) for event_id, body in rows]
+
+
+def _count(path: Path, table: str) -> int:
+    [[count]] = _select(path, f"SELECT count(*) FROM {table}")
+    return int(count)
+
+
+def _select(path: Path, query: str) -> list[Any]:
+    with closing(sqlite3.connect(sqlite_uri(path, "mode=rw"), uri=True)) as db:
+        return db.execute(query).fetchall()
+
+
+def _delete(path: Path, table: str, event_ids: list[str]) -> None:
+    file = SharedFile(path)
+    with closing(file.db):
+        file.execute("BEGIN IMMEDIATE")  # It waits for its turn, as a second consumer does.
+        file.db.executemany(f"DELETE FROM {table} WHERE event_id = ?", zip(event_ids))
+        file.execute("COMMIT")
