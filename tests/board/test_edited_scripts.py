@@ -48,3 +48,24 @@ def test_the_slider_publishes_with_the_publisher_of_6_0_and_reports_one_that_exi
     edited.edit(PUBLISHER, "    tally = Tally(options)", "    tally = Taly(options)")
     status, reply = board.page.do(do="rate", rate=4)
     assert status == 409 and f"{PUBLISHER}, línea {edited.line_with(PUBLISHER, 'Taly')}" in reply
+
+
+def test_the_board_draws_a_changed_exchange_and_a_lesson_says_that_it_needs_the_original(
+    own_kit, page, tmp_path
+):
+    edited = EditedKit(own_kit, tmp_path)
+    topology = "ecomarket/__init__.py"
+    edited.edit(topology, '= "user_events"', '= "order_events"', '= "fanout"', '= "topic"')
+    edited.edit(topology, 'return ""', 'return "pedido.creado"')
+    edited.edit(topology, '"loyalty_queue"', 'QueueName("loyalty_queue", key="pedido.*")')
+    edited.run("setup_queues.py")
+    board = Board(own_kit, root=edited.folder, more=WITHOUT_VENV)
+    page.goto(board.url)
+    assert board.page.do(do="publish", level=3, count=1, nombre="Ana")[0] == 200
+    board.step(name="Ana", place="queue:loyalty_queue")
+    expect(page.locator(".exchange")).to_have_count(1)
+    expect(page.locator(".exchange")).to_contain_text("order_events")
+    expect(page.locator("body")).to_contain_text("pedido.*")
+    assert own_kit.depth("email_queue") == 0
+    status, reply = board.page.do(do="lesson", lesson="01-dos-consumidores.ini")
+    assert status == 409 and "Las lecciones usan el exchange user_events" in reply

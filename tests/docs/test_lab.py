@@ -22,6 +22,7 @@ from tests.support.logins import log_in
 from tests.support.mail_server import MailServer
 from tests.support.pages import TWINS, parts, pattern, read
 from tests.support.paths import ROOT, copy_packages
+from tests.support.signups import stored_users
 from tests.support.smoke import definitions
 
 README = ROOT / "README.md"
@@ -110,14 +111,33 @@ def test_the_lab_page_shows_the_delayed_retries_of_rabbitmq_4_3(own_kit, record)
 
 
 @pytest.mark.parametrize("event_format", ["cloudevents", "flat"])
-def test_the_four_exercises_work_as_described(kit, tmp_path, record, monkeypatch, event_format):
+def test_the_eight_exercises_work_as_described(kit, tmp_path, record, monkeypatch, event_format):
     monkeypatch.setenv("EVENT_FORMAT", event_format)
-    lab = workshop_in(kit, tmp_path / "kit", record)
-    play(lab, EXERCISES, chosen=lambda part: "--remove" not in part)
-    assert len(lab.recorded) == 5
-    kit.with_api().run_ok(str(lab.root / "setup_queues.py"), "--check")
-    play(Lab(kit, record, root=lab.root), EXERCISES, chosen=lambda part: "--remove" in part)
-    kit.publish_event()
+    root = workshop_in(kit, tmp_path / "kit", record).root
+    titles = [part.partition("\n")[0] for part in parts(read(EXERCISES)) if "```diff" in part]
+    assert len(titles) == 9
+
+    def do(*numbers: int) -> None:
+        chosen = tuple(titles[number - 1] for number in numbers)
+        play(Lab(kit, record, root=root), EXERCISES, chosen=lambda part: part.startswith(chosen))
+
+    def types_in(queue: str) -> list[str]:
+        return [properties.type for properties, _ in kit.messages(queue)]
+
+    do(1, 2, 3, 4)
+    kit.with_api().run_ok(str(root / "setup_queues.py"), "--check")
+    do(5)
+    assert types_in("email_queue") == ["UsuarioCreado", "PuntosOtorgados"]
+    do(6)
+    assert types_in("email_queue") == ["UsuarioCreado", "UsuarioBorrado"]
+    assert stored_users(kit) == set()
+    do(7)
+    assert types_in("email_queue") == ["UsuarioCreado"] * 2 and types_in("sms_queue") == []
+    assert types_in("analytics_queue") == ["UsuarioCreado", "UsuarioCreado", "PuntosOtorgados"]
+    do(8)
+    assert types_in("analytics_queue") == ["PedidoCreado"] * 3
+    kit.with_api().run_ok(str(root / "setup_queues.py"), "--check")
+    do(9)
     assert not [each for each in definitions(kit) if "sms" in str(each)]
 
 

@@ -112,6 +112,7 @@ class Lab:
         self.ids: dict[str, str] = {}  # event id on the page -> event id of this run
         self.recorded: list[str] = []
         self.port = free_port()  # of the users' service
+        self.user_id = ""  # that of the service's last answer
         self.is_finished = lambda: True  # until it is, the terminals stay open after the page
         self.board: Board | None = None  # if the page has opened it
         self.matched = 0  # number of lines in the last match
@@ -144,6 +145,7 @@ class Lab:
             (MAILPIT, self.mail and self.mail.url),
             (MANAGEMENT, self.kit.node and self.kit.node.management_url),
             (SERVICE_PORT, f":{self.port}"),
+            ("/users/ID", f"/users/{self.user_id}"),
             (SERVICE, f"{SERVICE} --port {self.port}"),
         ):
             line = line.replace(shown, used or shown)
@@ -152,7 +154,7 @@ class Lab:
         if words[0] == "docker":
             (self.mail.stop if "stop" in words else self.mail.start)()
         elif words[0] == "curl":
-            assert "user_id" in curl(words)
+            self.user_id = curl(words)["user_id"]
         elif words[0] == "cp":
             shutil.copy(self.root / words[1], self.root / words[2])
         elif words[1:] == ["kit.py", "board"]:
