@@ -218,8 +218,10 @@ def properties(
     """Return the AMQP properties of an event. delivery_mode 1 is transient, and 2 is persistent.
 
     Further arguments go to pika.BasicProperties, such as priority=5 or expiration="60000"."""
-    usual = {"message_id": event.id, "timestamp": int(time.time()), **_description(event)}
-    return pika.BasicProperties(delivery_mode=delivery_mode, headers=headers, **usual | more)
+    arguments = _description(event)
+    arguments.update(message_id=event.id, timestamp=int(time.time()))
+    arguments.update(more)
+    return pika.BasicProperties(delivery_mode=delivery_mode, headers=headers, **arguments)
 
 
 def _description(event: Event) -> dict[str, Any]:

@@ -7,12 +7,13 @@ import sqlite3
 import uuid
 from collections.abc import Iterable, Iterator
 from contextlib import closing
+from itertools import chain
 from pathlib import Path
 from typing import Any
 
 import pika
 
-from common.publishing import Message
+from common._message import Message, OutboxEntry
 from ecomarket import EXCHANGE, routing_key
 from ecomarket.database import StateFile, state_errors
 from ecomarket.events import Event, id_of, properties, stored
@@ -27,8 +28,7 @@ CREATE TABLE IF NOT EXISTS envelopes
 CREATE TRIGGER IF NOT EXISTS envelope_goes_with_its_row AFTER DELETE ON unconfirmed
     BEGIN DELETE FROM envelopes WHERE event_id = old.event_id; END;"""
 
-_ADD_ROW = "INSERT OR IGNORE INTO unconfirmed VALUES (?, ?)"
-_DELETE_ROW = "DELETE FROM unconfirmed WHERE event_id = ?"
+_ROWS_AT_ONCE = 199  # SQLite before 3.32 takes at most 999 values in a statement.
 _ROWS = """SELECT event_id, body, exchange, routing_key, properties, mandatory
     FROM unconfirmed LEFT JOIN envelopes USING (event_id)"""
 
@@ -54,30 +54,47 @@ class Outbox(StateFile):
         """In one transaction, add events, as (id, body), and remove the ids that have an ack.
 
         A ConfirmedChannel passes each pair with its `message`, which is then kept whole."""
+        entries = list(events)
         with state_errors(self.path), self.db:  # commits, or rolls back
             self.db.execute("BEGIN IMMEDIATE")
-            self.db.executemany(_DELETE_ROW, zip(confirmed))
-            changes = self.db.total_changes
-            envelopes = []
-            for entry in events:
-                if message := getattr(entry, "message", None):
-                    self._add_row(message)
-                    envelopes.append(_envelope_of(message))
-                else:
-                    self.db.execute(_ADD_ROW, entry)
-            self.db.executemany("REPLACE INTO envelopes VALUES (?, ?, ?, ?, ?)", envelopes)
-        if self.db.total_changes > changes:  # No event may be sent unless --resume can find it.
+            for ids in _in_chunks(list(confirmed)):
+                marks = ", ".join("?" * len(ids))
+                self.db.execute(f"DELETE FROM unconfirmed WHERE event_id IN ({marks})", ids)
+            messages = [entry.message for entry in entries if isinstance(entry, OutboxEntry)]
+            for chunk in _in_chunks(messages):
+                self._add(chunk)
+            pairs = [entry for entry in entries if not isinstance(entry, OutboxEntry)]
+            self.db.executemany("INSERT OR IGNORE INTO unconfirmed VALUES (?, ?)", pairs)
+        if entries:  # No event may be sent unless --resume can find it.
             self._require_file()
 
-    def _add_row(self, message: Message) -> None:
-        """Give the message a row of its own, also if another message has the same id."""
+    def _add(self, messages: list[Message]) -> None:
+        """Give each message a row of its own, also if another message has the same id."""
         if self._rows_read:
-            self._take_over_row(message)
-        while not self.db.execute(_ADD_ROW, (message.outbox_id, message.body)).rowcount:
-            row = self.db.execute(f"{_ROWS} WHERE event_id = ?", [message.outbox_id]).fetchone()
+            for message in messages:
+                self._take_over_row(message)
+        try:
+            rows = [(message.outbox_id, message.body) for message in messages]
+            self._insert("unconfirmed", rows)
+        except sqlite3.IntegrityError:  # An id is taken, and SQLite has added none of the rows.
+            for message in messages:
+                self._add_under_free_id(message)
+        else:
+            self._insert("envelopes", [_envelope_of(message) for message in messages])
+
+    def _add_under_free_id(self, message: Message) -> None:
+        query = f"{_ROWS} WHERE event_id = ?"
+        if row := self.db.execute(query, [message.outbox_id]).fetchone():
             if row[1:] == (message.body, *_envelope_of(message)[1:]):
                 return  # This very message is there already.
             message.outbox_id = str(uuid.uuid4())
+        self._insert("unconfirmed", [(message.outbox_id, message.body)])
+        self._insert("envelopes", [_envelope_of(message)])
+
+    def _insert(self, table: str, rows: list[tuple[Any, ...]]) -> None:
+        """Use one statement for all rows. After each statement, this thread waits for pika's."""
+        values = ", ".join([f"({', '.join('?' * len(rows[0]))})"] * len(rows))
+        self.db.execute(f"INSERT INTO {table} VALUES {values}", list(chain.from_iterable(rows)))
 
     def _take_over_row(self, message: Message) -> None:
         """If the message's event comes from left(), put the message in place of the earlier one."""
@@ -86,7 +103,7 @@ class Outbox(StateFile):
             message.outbox_id, *others = row_ids
             if others:
                 self._rows_read[event_id] = others
-            self.db.execute(_DELETE_ROW, [message.outbox_id])
+            self.db.execute("DELETE FROM unconfirmed WHERE event_id = ?", [message.outbox_id])
 
     def count(self) -> int:
         with state_errors(self.path):
@@ -132,5 +149,12 @@ def event_id_of(message: Message) -> str:
 
 
 def _envelope_of(message: Message) -> tuple[Any, ...]:
-    [encoded] = message.encoded.encode()
-    return message.outbox_id, message.exchange, message.routing_key, encoded, message.mandatory
+    """For bytes or a bool, sqlite3 would first look for an adapter, which is slow."""
+    encoded = bytearray().join(message.encoded.encode())
+    mandatory = 1 if message.mandatory else 0
+    return message.outbox_id, message.exchange, message.routing_key, encoded, mandatory
+
+
+def _in_chunks(items: list[Any]) -> Iterator[list[Any]]:
+    for start in range(0, len(items), _ROWS_AT_ONCE):
+        yield items[start : start + _ROWS_AT_ONCE]
