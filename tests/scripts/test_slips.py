@@ -31,7 +31,7 @@ ARGUMENTS = {
     DEAD: ("--replay",),
 }
 ACK = "consumer.basic_ack(delivery, line)"
-BIND = "channel.queue_bind(QUEUE, EXCHANGE, settings.key_of(QUEUE))"
+BIND = "channel.queue_bind(QUEUE, EXCHANGE, routing_key=key)"
 LINE = None  # The screen names the file and the line of the edit.
 # The script, a text of it, the edit, the exit code, and what the screen says
 SLIPS = [
