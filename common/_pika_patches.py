@@ -1,5 +1,8 @@
 """Workarounds for pika 1.5: read why a channel was closed, publish on pika's own thread without a
-detour, see how far a transfer has come, reach the socket, and drop too deeply nested headers."""
+detour, see how far a transfer has come, reach the socket, and drop too deeply nested headers.
+
+They read private attributes, so the requirements admit only the minor version that is tested.
+"""
 
 import socket
 import struct
