@@ -5,6 +5,7 @@ silence. Heartbeats do not count, because a broker sends them even while it answ
 """
 
 import socket
+import sys
 import time
 from collections.abc import Callable
 from contextlib import suppress
@@ -16,15 +17,24 @@ from ._pika_patches import byte_counts, socket_of
 SILENCE_S = 10  # A request fails after this long a silence.
 # A larger backlog stays with pika, where its progress shows. The system could take megabytes.
 _UNSENT_BYTES = 64 * 1024
+_SEND_BUFFER_BYTES = 128 * 1024
+_TCP_NOTSENT_LOWAT = 25  # This is from linux/tcp.h. Some builds of Python lack the name.
 _HEARTBEATS_BYTES = 16  # At most two heartbeats arrive between two looks.
 _SMALL_BYTES = 1024  # Less than this may wait for a moment on any link.
 
 
 def keep_backlog_visible(connection: pika.Connection) -> None:
-    """Limit what the system accepts before it can send it. Windows has no such option."""
-    if (sock := socket_of(connection)) and hasattr(socket, "TCP_NOTSENT_LOWAT"):
+    """Limit what the system accepts before it can send it.
+
+    Only Linux limits the unsent bytes alone. Elsewhere the whole send buffer is limited, which also
+    holds the bytes that are under way (docs/dev/reliability.md, "Timeouts").
+    """
+    if sock := socket_of(connection):
         with suppress(OSError):
-            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, _UNSENT_BYTES)
+            if sys.platform.startswith("linux"):
+                sock.setsockopt(socket.IPPROTO_TCP, _TCP_NOTSENT_LOWAT, _UNSENT_BYTES)
+            else:
+                sock.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, _SEND_BUFFER_BYTES)
 
 
 class Traffic:
