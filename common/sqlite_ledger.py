@@ -30,16 +30,40 @@ TURN_S = 0.5
 # The pause lasts this long. A waiting process retries at least this often, so it can take the lock
 # during the pause.
 PAUSE_S = 0.005
-# No retry of the event can fix these errors. They are recognized by their text, because Python 3.10
-# does not give their code.
-_FATAL = re.compile(
-    "not authorized|disk is full|image is malformed|not a database|readonly database"
-    "|unable to open database|disk I/O error|locking protocol|is locked"
+# SQLite says this of a file or of its disk, but not of which file. Python 3.10 gives no error code.
+_OF_A_FILE = re.compile(
+    "disk is full|image is malformed|not a database|readonly database"
+    "|unable to open database|disk I/O error|locking protocol|database is locked"
 )
+_TRIAL_BYTES = 4_000_000  # This is more than SQLite's cache holds, so it has to reach the disk.
 # A handler may not begin or end a transaction or a savepoint, because its batch shares them.
 _DENIED = (sqlite3.SQLITE_TRANSACTION, sqlite3.SQLITE_SAVEPOINT)
 _UNDONE = "the transaction is lost (undone); if a handler has OR ROLLBACK, remove it"
 log = logging.getLogger(__name__)
+
+
+def fault_of(db: sqlite3.Connection, error: BaseException, writes: bool) -> sqlite3.Error | None:
+    """Return what is wrong with the file of `db`, after the program's code has raised `error`.
+
+    That code may use other files, and a trigger may raise any text. So the file itself is checked,
+    and with `writes` it has to take a trial row too. The result is None if the file is sound.
+    """
+    if not (isinstance(error, sqlite3.Error) and _OF_A_FILE.search(str(error))):
+        return None
+    try:
+        if db.execute("PRAGMA main.quick_check(1)").fetchone()[0] != "ok":
+            return sqlite3.DatabaseError("database disk image is malformed")
+        if writes:
+            db.execute("SAVEPOINT kit_trial")
+            try:
+                db.execute(f"CREATE TABLE main.kit_trial AS SELECT zeroblob({_TRIAL_BYTES})")
+            finally:
+                if db.in_transaction:  # After a failure, SQLite may have undone all of it.
+                    db.execute("ROLLBACK TO kit_trial")
+                    db.execute("RELEASE kit_trial")
+    except sqlite3.Error as fault:
+        return fault
+    return None
 
 
 class SharedFile:
@@ -158,6 +182,7 @@ class SQLiteLedger(SharedFile, ABC):
     def __init__(self, path: Path, tables: str = "", stop_wanted: Callable[[], bool] = never):
         self._in_batch = False  # A transaction was begun, and the ledger has not ended it.
         self._in_handler = False
+        self._has_denied = False  # The handler has tried to begin or to end a transaction.
         # This holds the last event while its savepoint is open. It is a list because None is a
         # valid event.
         self._undoable: list[Any] = []
@@ -206,22 +231,36 @@ class SQLiteLedger(SharedFile, ABC):
         """Call handler(event, db) for once(), and return its result.
 
         The handler may write, but it may not end the transaction. Raises PermanentError if it tries
-        to, and FatalError if it is async or a generator, or if the file fails. Its other errors are
-        raised unchanged.
+        to, and FatalError if it is async or a generator, or if the ledger's file fails. Its other
+        errors are raised unchanged, also those of another SQLite file.
         """
         self._in_handler = True
+        self._has_denied = False
         try:
             return require_result(handler(event, self.db))
         except sqlite3.Error as error:
-            if _FATAL.search(str(error)):
+            self._in_handler = False
+            if self._is_ledgers(error):
                 raise self.explain(error) from error
-            raise  # The handler's own SQL is wrong, so only this event fails.
+            if fault := fault_of(self.db, error, writes=True):
+                raise self.explain(fault) from error
+            raise  # The ledger is sound, so only this event fails.
         finally:
             self._in_handler = False
 
+    def _is_ledgers(self, error: sqlite3.Error) -> bool:
+        """Return whether the ledger has refused the handler's statement, or has lost its batch."""
+        if self._has_denied and "not authorized" in str(error):
+            return True
+        is_of_file = _OF_A_FILE.search(str(error)) and not isinstance(error, sqlite3.IntegrityError)
+        return bool(is_of_file) and self._in_batch and not self.db.in_transaction
+
     def _authorize(self, action: int, *_: str | None) -> int:
         """Tell SQLite, which asks when it compiles a statement, whether an action is allowed."""
-        return sqlite3.SQLITE_DENY if self._in_handler and action in _DENIED else sqlite3.SQLITE_OK
+        if self._in_handler and action in _DENIED:
+            self._has_denied = True
+            return sqlite3.SQLITE_DENY
+        return sqlite3.SQLITE_OK
 
     def begin(self) -> None:
         """Begin the transaction of a batch and take the lock, unless the transaction is open.

@@ -13,7 +13,7 @@ from pathlib import Path
 
 from terminal import console
 from common.retry import PermanentError
-from common.sqlite_ledger import LOCK_POLL_S, SharedFile
+from common.sqlite_ledger import LOCK_POLL_S, SharedFile, fault_of
 from ecomarket import _row_counts, _tables
 from ecomarket._wal import WalFile
 from terminal.config import KitError
@@ -28,10 +28,13 @@ _ADVICE = {
     "not a database": "no es una base de datos: apártalo, sin borrarlo,",
     "readonly database": "es de solo lectura: da permiso de escritura",
     "unable to open database": "no se puede abrir: revisa los permisos de la carpeta",
-    "disk i/o error": "el disco falló; revísalo o, si es de red, pon STATE_DIR en otro",
+    "disk i/o error": "SQLite no pudo leerlo o escribirlo (disk I/O error); si lo borraste con otro"
+    " proceso en marcha, detén ese proceso; si no, revisa el disco o, si es de red, pon STATE_DIR"
+    " en otro",
     "locking protocol": "su disco, quizá de red, no sirve para SQLite; pon STATE_DIR en otro",
-    "is locked": "otro programa lo tiene bloqueado: ciérralo",
-    "(undone)": "el trabajo de un evento deshizo la transacción: quita de él OR ROLLBACK",
+    "database is locked": "otro programa lo tiene bloqueado: ciérralo",
+    "(undone)": "parece que el trabajo de un evento deshizo la transacción: quita de él OR ROLLBACK"
+    " y RAISE(ROLLBACK)",
     "statements in progress": "el trabajo de un evento dejó un RETURNING sin leer: usa fetchall()",
 }
 
@@ -129,12 +132,21 @@ class Database:
         """Commit what the block writes, or roll it back if the block raises.
 
         Raises StateError if the file has been deleted, moved or replaced."""
-        with self._lock, state_errors(self._path):
-            self._check_file()
-            _row_counts.stop_if_triggers(self._db)
-            with self._db:
+        with self._lock:
+            with state_errors(self._path):
+                self._check_file()
+                _row_counts.stop_if_triggers(self._db)
                 self._db.execute("BEGIN")
+            try:
                 yield self._db
+            except BaseException as error:  # The block is the program's own code.
+                with state_errors(self._path):
+                    self._db.rollback()
+                    if fault := fault_of(self._db, error, writes=True):
+                        raise fault from error
+                raise
+            with state_errors(self._path), self._db:  # It commits, or rolls back if that fails.
+                pass
             self._check_file()
 
     def count(self, table: str) -> int:
@@ -193,7 +205,9 @@ def open_database(path: Path, tables: str, stop_wanted=lambda: False) -> sqlite3
 
 
 def problem(path: Path, error: BaseException) -> BaseException:
-    """Return the kit's error for a known SQLite error, and any other error unchanged."""
+    """Return the kit's error for a known SQLite error, and any other error unchanged.
+
+    Pass only an error of the kit's own statements. For the program's code, see fault_of()."""
     if not isinstance(error, sqlite3.Error):
         return error
     if "not authorized" in str(error):  # Ledger.once() forbids commit and rollback.
@@ -219,7 +233,7 @@ def wait_longer(path: Path, error: sqlite3.Error, tries: int, stop_wanted: bool)
     """Pause before the next try on a file that another process has locked.
 
     Raises Stopped if the script has to stop, and the result of problem() for any other error."""
-    if "locked" not in str(error):
+    if "database is locked" not in str(error):
         raise problem(path, error)
     if stop_wanted:
         raise Stopped("Terminado.")

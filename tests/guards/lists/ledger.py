@@ -89,4 +89,14 @@ GUARDS = [
             "test_a_handlers_commit_is_refused_also_after_the_ledger_has_committed"
         ),
     ),
+    Guard(
+        promise="A handler's error stops the consumer if the ledger's own file has failed.",
+        file="common/sqlite_ledger.py",
+        text="fault_of(self.db, error, writes=True)",
+        broken="None",
+        test=(
+            "tests/common/test_own_errors.py::"
+            "test_a_damaged_table_of_the_handler_in_the_ledgers_file_is_fatal"
+        ),
+    ),
 ]
