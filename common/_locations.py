@@ -1,6 +1,7 @@
 """Find the line of the program's own code at which an error was raised."""
 
 import os
+import sys
 import traceback
 from pathlib import Path
 
@@ -25,6 +26,18 @@ def own_frame(error: BaseException, *skipped: Path) -> traceback.FrameSummary | 
         elif not file.is_relative_to(_STANDARD_LIBRARY):
             own = summary
     return own or installed
+
+
+def is_from_program(error: BaseException) -> bool:
+    """Return whether the program's code or one of its libraries raised it, and not pika or these
+    helpers. An error of the standard library belongs to its caller."""
+    for frame, _ in reversed(list(traceback.walk_tb(error.__traceback__))):
+        package = str(frame.f_globals.get("__name__")).partition(".")[0]
+        if package == "pika" or Path(frame.f_code.co_filename).is_relative_to(_HELPERS):
+            return False
+        if package not in sys.stdlib_module_names:
+            return True
+    return False
 
 
 def location_of(frame: traceback.FrameSummary | None) -> str:
