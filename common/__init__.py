@@ -1,4 +1,4 @@
-"""Helpers for a service that uses RabbitMQ. They need pika 1.5.2 or newer, and nothing else.
+"""Helpers for a service that uses RabbitMQ. They need pika 1.5, from 1.5.2 on, and nothing else.
 
     Settings           where the broker is, and how its queues are made
     Subscriber         takes each Delivery from a queue, and retries an event that fails
@@ -10,7 +10,8 @@
 
 ACK, NACK, RETURN and TIMEOUT are the answers that a published message can get. The other names of
 __all__ are the errors. Copy the folder into your project, under any name. It prints nothing: what
-happens goes to the logger of that name, and each record has a `code`.
+happens goes to the logger of that name, and each record has a `code`. To see it, a handler's
+errors included, begin your program with logging.basicConfig(level=logging.INFO).
 """
 
 import importlib

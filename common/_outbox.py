@@ -32,7 +32,14 @@ from ._outbox_ids import MessageIds
 from ._outbox_rows import EXTRA_COLUMNS, SHAPE, Row, WrongRow, parse_rows
 from ._process import call_after_fork, stop_on_signals
 from ._waiting import InterruptibleEvent
-from .errors import BrokerRefuses, FatalError, MessageRefused, NotConfirmed, require_result
+from .errors import (
+    BrokerRefuses,
+    FatalError,
+    MessageRefused,
+    NotConfirmed,
+    is_debugger_quit,
+    require_result,
+)
 from .settings import Settings
 
 BATCH = 200  # rows that are published together, at most
@@ -67,8 +74,10 @@ class OutboxSender:
     second sender, causes a duplicate, but never a loss. A row that cannot be sent stays in the
     table and is logged, and the other rows go on.
 
-    A `with` block runs the sender as a thread. In a program of its own, call run() instead.
+    A `with` block runs the sender as a thread. In a program of its own, call run() instead. Its
+    errors, and those of read() and delete(), are only logged, so set up logging:
 
+        logging.basicConfig(level=logging.INFO)
         with OutboxSender(settings, read, delete, content_type="application/json") as sender:
             ...  # Store a row, commit, and call sender.wake().
     """
@@ -169,6 +178,8 @@ class OutboxSender:
                     if not self._send_round():
                         self._pause(IDLE_S + IDLE_S_PER_ROW * self._staying)
                 except Exception as error:
+                    if is_debugger_quit(error):
+                        return
                     if raise_fatal_errors and isinstance(error, FatalError):
                         raise
                     log.error("the outbox failed: %r", error, extra={"code": "outbox_failed"})

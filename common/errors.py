@@ -5,6 +5,8 @@ program. Its __cause__ is the underlying error, if there is one. `exit_code` is 
 which a script should exit after it, mostly as in sysexits.h.
 """
 
+from bdb import BdbQuit
+from traceback import walk_tb
 from types import AsyncGeneratorType, CoroutineType, GeneratorType
 from typing import TypeVar
 
@@ -41,7 +43,7 @@ class FatalError(Exception):
 
 
 class Stopped(FatalError):
-    """A stop was requested while the ledger waited for another process to release its lock.
+    """A stop was requested while the ledger waited for its lock, or a person left the debugger.
 
     The `with` block of a Subscriber catches this, so the Subscriber ends without an error.
     """
@@ -123,7 +125,7 @@ class ChannelLost(ConnectionError):
 
         code        what happened                              about
         closed      The broker closed the channel.             the broker's reason
-        unacked     The broker closed a consumer's channel.
+        unacked     The broker closed it for a late ack.       the broker's reason
         cancelled   The broker cancelled the consumer.         the name of the queue
         silent      The broker confirms nothing.               the seconds without a confirm
         pika        pika itself failed.                        the type of pika's error
@@ -147,6 +149,14 @@ def require_result(result: Result) -> Result:
         result.close()  # Otherwise Python warns that it was never awaited.
     advice = "write a plain def without yield; it may call asyncio.run()"
     raise FatalError(f"{getattr(result, '__name__', '')}() has not run: {advice}", "not_run")
+
+
+def is_debugger_quit(error: BaseException) -> bool:
+    """Return whether a person has typed q in the debugger. Since Python 3.14 it may exit itself."""
+    if isinstance(error, SystemExit):
+        modules = [frame.f_globals.get("__name__") for frame, _ in walk_tb(error.__traceback__)]
+        return modules[-1:] == ["pdb"]
+    return isinstance(error, BdbQuit)
 
 
 def root_cause(error: BaseException) -> BaseException:

@@ -16,6 +16,7 @@ from common._locations import location_of
 from common.dead_letters import DeadLetter
 from common.delivery import State
 from common.errors import FatalError, PermanentError
+from common.sqlite_ledger import fault_of
 from common.subscribing import Delivery, Subscriber
 from ecomarket import _copied_scripts, _follow_ups, _pace, _tables, crash_loop, maildir, simulation
 from ecomarket.database import problem
@@ -28,6 +29,7 @@ from terminal.ownership import taking_no_names
 from terminal.stopping import Stopped, stop_on_signals
 
 SUMMARY_S = 1  # the summary is printed at most this often
+SLOW_HANDLER_S = 0.4  # with a slower handler, a second process is told why it does not help
 FORGET_S = 3600  # the ledger's old rows are deleted this often
 IN_CLASS = (
     f"En el vhost {class_vhost.CLASS_VHOST} recibes lo que se publica mientras escuchas, y"
@@ -68,7 +70,8 @@ class Consumer(Subscriber):
     ) -> None:
         settings = options.settings
         self.options = options
-        self._signals = stop_on_signals(self)  # they set stop_wanted
+        self._counted = ""  # the id of the event whose start crash_loop has counted, while it runs
+        self._signals = stop_on_signals(self, before_exit=self._forget_start)  # sets stop_wanted
         listen(options.steps)
         if not (options.limit or options.idle_timeout):
             console.ends_at_closed_pipe = True
@@ -94,6 +97,7 @@ class Consumer(Subscriber):
         self._consumer_count = 1  # the consumers of that queue, including this one
         self._has_begun = False  # whether basic_consume() has been called
         self._has_connected = False
+        self._has_explained_turns = False
         self._outcomes = Counter[str]()
         self._tracebacks = _mistakes.Tracebacks()
         self._summary = summary
@@ -134,10 +138,10 @@ class Consumer(Subscriber):
                 self._sending.__exit__(kind, error, traceback)
         if self._has_begun and kind in (None, Stopped):
             console.print_totals(self.name, self._outcomes)
+        fault = fault_of(self.ledger.db, error, writes=False)  # --report or the summary may meet it
         self.ledger.db.close()
-        explained = problem(self.ledger.path, error)  # an SQLite error of --report or the summary
-        if explained is not error:
-            raise explained from None
+        if fault:
+            raise problem(self.ledger.path, fault) from None
         return kind is Stopped
 
     # ------------------------------------------------------------ an event
@@ -162,8 +166,16 @@ class Consumer(Subscriber):
             delivery.event_id = event.id
         if not delivery.redelivered:
             return self._simulate_and_run(delivery, handler, before)
-        with crash_loop.counted(self.ledger, event.id):
-            return self._simulate_and_run(delivery, handler, before)
+        self._counted = event.id
+        try:
+            with crash_loop.counted(self.ledger, event.id):
+                return self._simulate_and_run(delivery, handler, before)
+        finally:
+            self._counted = ""
+
+    def _forget_start(self) -> None:
+        if self._counted:
+            crash_loop.forget_at_exit(self.ledger, self._counted)
 
     def _simulate_and_run(
         self, delivery: Delivery, handler: Callable, before: Callable | None
@@ -275,7 +287,7 @@ class Consumer(Subscriber):
         if count > self._consumer_count:
             console.print_line(
                 f"{console.clock()} {self._source} tiene {count} consumidores: cada"
-                " evento llega solo a uno de ellos.",
+                " evento llega solo a uno de ellos. Con --prefetch 1, llega al que esté libre.",
                 "warn",
             )
         self._consumer_count = count
@@ -290,10 +302,24 @@ class Consumer(Subscriber):
         if now > self._summary_at:
             self._summary_at = now + SUMMARY_S
             self._print_summary()
+        self._explain_turns()
         super().now_and_then()
         if now > self._forget_at:
             self._forget_at = now + FORGET_S
             self.ledger.forget_old()
+
+    def _explain_turns(self) -> None:
+        """Say once why several processes with a slow handler are no faster than one."""
+        seconds = self.ledger.slowest_handler_s
+        if self._consumer_count > 1 and seconds > SLOW_HANDLER_S and not self._has_explained_turns:
+            self._has_explained_turns = True
+            console.print_line(
+                f"{console.clock()} El handler ha tardado {seconds:.1f} s, y los procesos que"
+                f" comparten {self.ledger.path.name} ejecutan sus handlers por turnos. Para que"
+                " trabajen a la vez, pon la parte lenta en otra función:"
+                " consumer.once(delivery, handler, before=esa_función).",
+                "warn",
+            )
 
     def _say_hello(self) -> None:
         queue = "una cola efímera" if self._ephemeral else self._queue

@@ -49,12 +49,16 @@ class Ledger(StateFile, SQLiteLedger):
     ):
         path = state_dir / f"{consumer}.db" if state_dir else Path(":memory:")
         self.scope = ""  # An event is done once in each scope.
+        self.slowest_handler_s = 0.0  # For so long, no other process could write.
         self._now = 0  # the ledger's own clock
         self._tick_at = -1.0  # when to advance that clock, by time.monotonic()
         super().__init__(path, TABLE + tables, stop_wanted)
 
     def handle(self, event: Event, handler: Callable[[Event, sqlite3.Connection], str]) -> str:
-        return super().handle(event, handler) or "procesado"  # None would mean a duplicate.
+        began_at = time.monotonic()
+        line = super().handle(event, handler)
+        self.slowest_handler_s = max(self.slowest_handler_s, time.monotonic() - began_at)
+        return line or "procesado"  # None would mean a duplicate.
 
     def note(self, event: Event) -> bool:
         if time.monotonic() > self._tick_at:

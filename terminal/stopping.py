@@ -38,17 +38,22 @@ def owns_process() -> bool:
     return os.path.basename(sys.argv[0]) in command_line and not is_interactive()
 
 
-def stop_on_signals(runner: Any, within_s: float | None = None) -> ExitStack:
+def stop_on_signals(
+    runner: Any, within_s: float | None = None, before_exit: Callable[[], None] = lambda: None
+) -> ExitStack:
     """Make Ctrl-C and SIGTERM set runner.stop_wanted, until the returned stack is closed.
 
-    A second signal ends the script at once: the broker delivers again what has no ack.
+    A second signal ends the script after before_exit(): the broker delivers again what has no ack.
     A runner that has nothing to finish may pass `within_s`. The process then ends that long after
     the first signal, whatever it is waiting for."""
     undo = ExitStack()
 
     def on_signal(*_: object) -> None:
         if runner.stop_wanted and owns_process():
-            os._exit(EXIT_INTERRUPTED)
+            try:
+                before_exit()
+            finally:
+                os._exit(EXIT_INTERRUPTED)
         if runner.stop_wanted:
             raise KeyboardInterrupt
         runner.stop_wanted = True

@@ -1,0 +1,158 @@
+"""What a program's own code raises is its own error, whatever its type or text."""
+
+import inspect
+import socket
+import sqlite3
+import sys
+import textwrap
+from bdb import BdbQuit
+from contextlib import closing
+
+import pytest
+
+from common import ConfigError, FatalError, Settings, SQLiteLedger, Subscriber, _traffic, connect
+from common._pika_patches import socket_of
+from common.exchange import declare
+from tests.support.paths import ROOT
+
+QUEUE = "billing_queue"
+TABLES = "CREATE TABLE IF NOT EXISTS effects (value);"
+
+
+class Ledger(SQLiteLedger):
+    def note(self, event):
+        return bool(self.execute("INSERT INTO effects VALUES (?)", event))
+
+    def knows(self, event):
+        return False
+
+
+@pytest.fixture
+def ledger(tmp_path):
+    opened = Ledger(tmp_path / "ledger.db", TABLES)
+    yield opened
+    opened.db.close()
+
+
+def assert_fails_alone(ledger, handler, words: str) -> None:
+    ledger.once(1, lambda *_: None)
+    with pytest.raises(sqlite3.Error, match=words):
+        ledger.once(2, handler)
+    ledger.once(3, lambda *_: None)
+    ledger.commit()
+    assert ledger.db.execute("SELECT * FROM effects").fetchall() == [(1,), (3,)]
+    assert ledger.db.execute("SELECT name FROM sqlite_master WHERE type = 'table'").fetchall() == [
+        ("effects",)
+    ]
+
+
+@pytest.mark.parametrize(
+    "text", ["account is locked", "database is locked", "not authorized", "disk is full"]
+)
+def test_the_text_of_a_trigger_fails_only_its_event(ledger, text):
+    refuse = f"WHEN NEW.value = 'no' BEGIN SELECT RAISE(ABORT, '{text}'); END"
+    ledger.db.execute(f"CREATE TRIGGER refuse BEFORE INSERT ON effects {refuse}")
+    assert_fails_alone(ledger, lambda _, db: db.execute("INSERT INTO effects VALUES ('no')"), text)
+
+
+@pytest.mark.parametrize("words", ["locked", "unable to open", "not a database", "full"])
+def test_another_sqlite_file_of_the_handler_fails_only_its_event(ledger, tmp_path, words):
+    path = tmp_path / ("none" if words == "unable to open" else "") / "shop.db"
+
+    def use_other_file(*_):
+        with closing(sqlite3.connect(path, timeout=0)) as other:
+            other.execute("PRAGMA max_page_count = 2")
+            other.execute("CREATE TABLE stock AS SELECT zeroblob(100000)")
+
+    if words == "not a database":
+        path.write_text("nombre,email\n" * 50)
+    with closing(sqlite3.connect(path if words == "locked" else ":memory:")) as holder:
+        holder.execute("BEGIN IMMEDIATE")
+        assert_fails_alone(ledger, use_other_file, words)
+
+
+def test_a_damaged_table_of_the_handler_in_the_ledgers_file_is_fatal(tmp_path):
+    path = tmp_path / "ledger.db"
+    Ledger(path, f"{TABLES} CREATE TABLE bills (total);").db.close()
+    with path.open("r+b") as file:
+        file.seek(2 * 4096)  # the page of the second table
+        file.write(b"x" * 4096)
+    ledger = Ledger(path)
+    with closing(ledger.db), pytest.raises(FatalError, match="malformed"):
+        ledger.once(1, lambda _, db: db.execute("INSERT INTO bills VALUES (1)"))
+
+
+@pytest.mark.any_broker
+def test_an_oserror_of_a_connect_block_leaves_it_unchanged(kit):
+    error = TimeoutError("the bank does not answer")
+    with pytest.raises(TimeoutError) as raised, connect(Settings((kit.url,))):
+        raise error
+    assert raised.value is error
+
+
+@pytest.fixture
+def settings(kit):
+    """Return the settings of a queue that has one event."""
+    with_queue = Settings((kit.url,), queues=(QUEUE,))
+    with kit.channel() as channel:
+        declare(channel, with_queue)
+    kit.publish(b"{}")
+    return with_queue
+
+
+@pytest.mark.any_broker
+def test_leaving_the_debugger_ends_run_and_returns_the_event(kit, settings):
+    def handler(_):
+        raise BdbQuit
+
+    Subscriber("billing", settings, idle_timeout=30).run(QUEUE, handler)
+    kit.wait_for_depth(QUEUE, 1)
+    assert kit.depth(f"{QUEUE}.retry.5s") == 0
+
+
+START = """import logging, sys
+from common import Settings, SQLiteLedger, Subscriber
+
+class Ledger(SQLiteLedger):
+    note = knows = lambda *_: True
+
+def bill(event, db):
+    return 1 / 0
+
+settings, ledger = Settings((sys.argv[1],)), Ledger(":memory:")
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.any_broker
+@pytest.mark.parametrize("paragraph", [2, 4])
+def test_each_example_of_the_subscribers_docstring_shows_a_handlers_error(
+    kit, settings, tmp_path, paragraph
+):
+    example = textwrap.dedent(inspect.getdoc(Subscriber).split("\n\n")[paragraph])
+    (tmp_path / "example.py").write_text(START + example, encoding="utf-8")
+    kit.start(str(tmp_path / "example.py"), kit.url, PYTHONPATH=str(ROOT)).wait_for("ZeroDivision")
+    kit.wait_for_depth(f"{QUEUE}.retry.5s", 1)
+
+
+@pytest.mark.parametrize("delays", [5, 0.5, "5,30", ("5",), None])
+def test_delays_that_are_no_tuple_of_seconds_are_refused_at_once(delays):
+    with pytest.raises(ConfigError, match="retry_delays is a tuple of seconds"):
+        Settings(retry_delays=delays)
+
+
+@pytest.mark.parametrize("delays", [(), [5, 0.5], range(1, 4)])
+def test_any_collection_of_seconds_will_do_as_delays(delays):
+    assert Settings(retry_delays=delays).delays_of(QUEUE) == delays
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="it reads an option of Linux")
+@pytest.mark.any_broker
+def test_the_backlog_is_limited_by_a_python_that_lacks_the_options_name(kit, monkeypatch):
+    monkeypatch.delattr(socket, "TCP_NOTSENT_LOWAT", raising=False)
+    with connect(Settings((kit.url,))) as connection:
+        assert socket_of(connection).getsockopt(socket.IPPROTO_TCP, 25) == 64 * 1024
+        monkeypatch.setattr(_traffic, "sys", type("Sys", (), {"platform": "darwin"}))
+        _traffic.keep_backlog_visible(connection)
+        size = socket_of(connection).getsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF)
+        assert size == 2 * 128 * 1024  # Linux doubles it.
