@@ -24,6 +24,7 @@ from common.exchange import declare
 from common.publishing import WINDOW, ConfirmedChannel
 from ecomarket import CONSUMERS
 from ecomarket.events import encode, properties, user_created
+from terminal._sources import OVERRIDDEN_ON_PURPOSE
 from tools.brokers.node import Node
 from tools.system import wait
 from tools.system._supervisor import Supervised, kill_all, killing_new
@@ -72,6 +73,7 @@ class Bench:
             "STATE_DIR": str(folder / "state"),
             "QUEUE_TYPE": "quorum",
             "RETRY_DELAYS": "5,10,20",
+            OVERRIDDEN_ON_PURPOSE: "1",
         }
         self.environment.pop("PYTHONDONTWRITEBYTECODE", None)  # or each start compiles the kit
         self.settings = config.load(

@@ -14,7 +14,7 @@ from functools import partial
 from pathlib import Path
 from typing import NoReturn
 
-from terminal import _mistakes, _moved_venv, config, console, problems, stopping, windows
+from terminal import _mistakes, _moved_venv, _sources, config, console, problems, stopping, windows
 from common.errors import NotConfirmed
 from terminal.argparse_spanish import argparse_in_spanish, flag_meant
 from terminal.listening import listen
@@ -303,7 +303,9 @@ def run(main: Callable[[], int | None]) -> None:
             with suppress(console.PipeClosed):
                 # Without records, this only flushes stdout, also after argparse's --help.
                 console.print_json()
-    except BrokenPipeError:  # raised by a plain print()
+    except BrokenPipeError:
+        if not console.has_closed_pipe():  # It is not from a plain print().
+            raise
         console.drop_output(sys.stdout)
         console.print_error(CUT_SHORT)
         code = EXIT_PARTLY
@@ -313,7 +315,10 @@ def run(main: Callable[[], int | None]) -> None:
         if code:
             console.print_error(str(error))
     except (config.KitError, NotConfirmed) as error:
-        (console.print_error if error.exit_code else console.print_notice)(problems.sentence(error))
+        if error.code == "batch" and error.__cause__ and _mistakes.own_frame(error.__cause__):
+            raise error.__cause__ from None  # The program's own code has ended the batch.
+        sentence = _sources.with_sources(problems.sentence(error))
+        (console.print_error if error.exit_code else console.print_notice)(sentence)
         code = error.exit_code
     except KeyboardInterrupt:
         console.print_error(INTERRUPTED)

@@ -5,6 +5,7 @@ import functools
 import json
 import os
 import re
+import select
 import shutil
 import sys
 import textwrap
@@ -266,6 +267,18 @@ def _write_now(stream, text: str, is_data: bool) -> None:
         drop_output(stream)
     if ends_at_closed_pipe and stream in _dropped:
         raise PipeClosed
+
+
+def has_closed_pipe() -> bool:
+    """Return whether the reader of stdout or of stderr has gone. Windows cannot be asked that."""
+    streams = sys.stdout, sys.stderr
+    if _dropped or not hasattr(select, "poll"):
+        return bool(_dropped) or not all(stream.isatty() for stream in streams)
+    pipes = select.poll()
+    for stream in streams:
+        with suppress(OSError, ValueError):  # It may not be a file.
+            pipes.register(stream, select.POLLOUT)
+    return any(events & (select.POLLERR | select.POLLHUP) for _, events in pipes.poll(0))
 
 
 def drop_output(stream: TextIO) -> None:

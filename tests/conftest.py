@@ -22,6 +22,7 @@ import pytest
 
 pytest.register_assert_rewrite("tests.support")  # before the imports, for readable failures
 
+from terminal._sources import OVERRIDDEN_ON_PURPOSE
 from terminal.urls import BrokerUrl
 from tests.support import scheduling, selection, stages
 from tests.support.kit import own_vhost
@@ -73,6 +74,7 @@ def pytest_configure(config):
         # consumer has one. In a single session, all workers together would get as much as one node.
         os.setsid()
     # No test may touch the container or the volume of the developer's own `docker compose up`.
+    os.environ[OVERRIDDEN_ON_PURPOSE] = "1"  # The user's own .env must not add a warning.
     os.environ["COMPOSE_PROJECT_NAME"] = f"kit-test-{os.getpid()}"
 
 

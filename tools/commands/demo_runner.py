@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import NoReturn
 
 from terminal import console
+from terminal._sources import OVERRIDDEN_ON_PURPOSE
 from terminal.config import ROOT
 from tools.system.child import Script
 from tools.system.wait import wait_until
@@ -91,6 +92,7 @@ class DemoRunner:
             "RETRY_DELAYS": delays,
             "STATE_DIR": str(folder),
             "QUEUE_TYPE": queue_type,
+            OVERRIDDEN_ON_PURPOSE: "1",
             "PYTHONUNBUFFERED": "1",
             "PYTHONUTF8": "1",
         }

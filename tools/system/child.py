@@ -10,6 +10,7 @@ from collections.abc import Callable, Mapping
 from contextlib import suppress
 from pathlib import Path
 
+from terminal._sources import OVERRIDDEN_ON_PURPOSE
 from terminal.config import ROOT
 from tools.system import processes
 from tools.system.launcher import LAUNCHER
@@ -137,6 +138,7 @@ class Script(Child):
         terminal: bool = False,
     ) -> None:
         environment = {**os.environ, **settings, "PYTHONUNBUFFERED": "1", "PYTHONUTF8": "1"}
+        environment[OVERRIDDEN_ON_PURPOSE] = "1"
         super().__init__(
             [sys.executable, str(LAUNCHER), f"{name}.py", *arguments],
             ROOT,

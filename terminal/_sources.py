@@ -1,0 +1,100 @@
+"""Where the value of each setting came from: a flag, the environment or `.env`.
+
+config.load() notes it. A terminal may keep an earlier value of `.env` in its environment, as those
+of VS Code do, and then a correction of `.env` has no effect.
+"""
+
+import os
+import re
+import sys
+from collections.abc import Mapping
+
+# The kit's tools set this for the scripts that they start with settings of their own.
+OVERRIDDEN_ON_PURPOSE = "KIT_OVERRIDES_DOTENV"
+_FLAG = "la línea de comandos"
+_ENVIRONMENT = "el entorno de esta terminal"
+_FILE = ".env"
+
+_source_of: dict[str, str] = {}  # by setting; one with its default has none
+_parts: list[str] = []  # the settings of which RABBITMQ_URL was made
+_overridden: dict[str, str] = {}  # a name in `.env` -> the variable that takes precedence
+_warned: set[str] = set()
+
+
+def note(flags: Mapping[str, str], exported: Mapping[str, str], in_file: Mapping[str, str]) -> None:
+    """Begin again with these values. One of `flags` that nobody has typed is a tool's own."""
+    _source_of.clear()
+    _parts.clear()
+    _overridden.clear()
+    _note(_without(exported, flags), _without(in_file, flags))
+    options = [word.partition("=")[0] for word in sys.argv]
+    _source_of.update({name: _FLAG for name in flags if _flag_of(name) in options})
+
+
+def note_parts(exported: Mapping[str, str], in_file: Mapping[str, str]) -> None:
+    """Note the settings of which RABBITMQ_URL is made, because nobody has set it."""
+    _note(exported, in_file)
+    _parts.extend({**in_file, **exported})
+
+
+def note_overridden(name: str, by: str) -> None:
+    _overridden.setdefault(name, by)
+
+
+def is_exported(name: str) -> bool:
+    return _source_of.get(name) == _ENVIRONMENT
+
+
+def new_warnings() -> list[str]:
+    """Return a sentence for each variable that hides a value of `.env`, once in a process.
+
+    It shows no value, because that may be a password."""
+    if os.environ.get(OVERRIDDEN_ON_PURPOSE):
+        return []
+    warnings = []
+    for variable in dict.fromkeys(_overridden.values()):
+        hidden = ", ".join(name for name in _overridden if _overridden[name] == variable)
+        what = "el valor" if hidden == variable else hidden
+        if variable not in _warned:
+            _warned.add(variable)
+            warnings.append(
+                f"se usa {variable} del entorno de esta terminal, y no {what} de .env. Para usar"
+                f" .env, quita esa variable: unset {variable} (en PowerShell,"
+                f" $env:{variable} = $null)."
+            )
+    return warnings
+
+
+def source_of(name: str) -> str:
+    """Return a clause such as "SMTP_URL viene de .env", or "" if the setting has its default."""
+    names = _parts if name == "RABBITMQ_URL" and _parts else [name]
+    clauses = []
+    for source in _FLAG, _ENVIRONMENT, _FILE:
+        if of_source := [each for each in names if _source_of.get(each) == source]:
+            verb = "vienen" if len(of_source) > 1 else "viene"
+            clauses.append(f"{', '.join(of_source)} {verb} de {source}".replace("de el ", "del "))
+    return "; ".join(clauses)
+
+
+def with_sources(sentence: str) -> str:
+    """Add to a sentence where the settings that it names came from."""
+    names = dict.fromkeys(re.findall(r"\b[A-Z]+(?:_[A-Z]+)+\b", sentence))
+    sources = "; ".join(dict.fromkeys(filter(None, map(source_of, names))))
+    if not sources:
+        return sentence
+    return f"{sentence.removesuffix('.')}. Ahora, {sources}."
+
+
+def _note(exported: Mapping[str, str], in_file: Mapping[str, str]) -> None:
+    _source_of.update(dict.fromkeys(in_file, _FILE) | dict.fromkeys(exported, _ENVIRONMENT))
+    for name, value in exported.items():
+        if in_file.get(name, value) != value:
+            note_overridden(name, by=name)
+
+
+def _without(values: Mapping[str, str], names: Mapping[str, str]) -> dict[str, str]:
+    return {name: value for name, value in values.items() if name not in names}
+
+
+def _flag_of(name: str) -> str:
+    return "--" + name.removeprefix("RABBITMQ_").lower().replace("_", "-")
