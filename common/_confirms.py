@@ -258,10 +258,10 @@ class ConfirmLoop:
         """Declare again after a return, because somebody may have deleted a queue."""
         with self._lock:
             returned = [message for message in self._unsent if message.awaits_queue]
-        if returned:
+        if first_time := [message for message in returned if message.times_sent == 1]:
             problem = "no queue for routing key %r: declaring again"
-            extra = {"code": "queue_gone", "exchange": returned[0].exchange}
-            log.warning(problem, returned[0].routing_key, extra=extra)
+            extra = {"code": "queue_gone", "exchange": first_time[0].exchange}
+            log.warning(problem, first_time[0].routing_key, extra=extra)
         if returned or self._state is ChannelState.MUST_DECLARE:
             self._mark_declaring()
             try:

@@ -10,7 +10,7 @@ import logging
 import time
 
 from .delivery import Delivery
-from .publishing import ACK, NACK, TIMEOUT, ConfirmedChannel, Message
+from .publishing import ACK, NACK, RETURN, TIMEOUT, ConfirmedChannel, Message
 
 SLOW_CONFIRM_S = 2  # a copy that has no confirm after this time is overdue, and that is logged
 log = logging.getLogger(__name__)
@@ -23,6 +23,7 @@ class Copies:
         self.channel = channel
         self.originals: dict[Message, Delivery] = {}  # unconfirmed copy -> the failed delivery
         self._refusing_queues: set[str] = set()
+        self._returned: set[Message] = set()  # The queues have been declared again for these.
 
     def publish(self, delivery: Delivery) -> None:
         """Publish the copy of a failed delivery, without waiting for its confirm."""
@@ -47,7 +48,10 @@ class Copies:
             if answer == ACK:
                 confirmed.append(self.originals.pop(copy))
             else:  # NACK or RETURN: the queue is full, or missing
+                if answer == RETURN:
+                    self._note_return(copy)
                 self.channel.publish_again(copy)
+        self._returned &= self.originals.keys()
         self._log_refusing_queues()
         return sorted(confirmed, key=lambda delivery: delivery.tag)
 
@@ -62,6 +66,16 @@ class Copies:
         """Give up all copies. Their originals have no ack, so the broker delivers them again."""
         self.originals.clear()
         self.channel.give_all_up()
+
+    def _note_return(self, copy: Message) -> None:
+        """Log a queue that is still missing after declare(), with the error that it hides."""
+        queue = copy.routing_key
+        if copy in self._returned and queue not in self._refusing_queues:
+            self._refusing_queues.add(queue)
+            error = self.originals[copy].error
+            problem = "%s is still missing: does declare() call declare_retries()? Waiting: %r"
+            log.warning(problem, queue, error, exc_info=error, extra={"code": "not_declared"})
+        self._returned.add(copy)
 
     def _log_refusing_queues(self) -> None:
         """Log each queue that nacks a copy or is overdue, once until all copies are confirmed."""

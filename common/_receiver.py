@@ -25,6 +25,7 @@ FIRST_DECLARE_S = 1  # the declarations are repeated this long after connecting,
 DECLARE_S = 5  # and from then on at this interval
 CANCEL_TIMEOUT_S = 2
 SLOW = ", or an event had no ack for too long; then a lower prefetch_count helps"
+_ACK_TIMED_OUT = "delivery acknowledgement"  # in the broker's reason, at its consumer_timeout
 log = logging.getLogger(f"{__package__}.subscribing")
 
 
@@ -95,7 +96,7 @@ class Receiver:
             inbox.put((time.monotonic(), message))
 
         def on_cancel(_frame: object) -> None:
-            reason = f"the broker ended the consumer: somebody deleted its queue{SLOW}"
+            reason = f"the broker ended the consumer: perhaps somebody deleted its queue{SLOW}"
             inbox.put(ChannelLost(reason, "cancelled", self.source))
 
         channel.basic_qos(prefetch_count=self.prefetch_count)
@@ -215,8 +216,11 @@ class Receiver:
         try:
             self.broker.check()
         except ChannelLost as lost:
-            if lost.code == "closed":
-                raise ChannelLost(f"{lost}{SLOW}", "unacked") from lost
+            if lost.code == "closed":  # Whatever the reason, a new channel gets the events again.
+                is_late = _ACK_TIMED_OUT in str(lost.about)
+                advice = "; a lower prefetch_count may help" * is_late
+                code = "unacked" if is_late else "closed"
+                raise ChannelLost(f"{lost}{advice}", code, lost.about) from lost
             raise
 
     # ------------------------------------------------------------ messages that wait too long
