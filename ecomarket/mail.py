@@ -128,11 +128,12 @@ def send(smtp_url: str, event: Event, smtp_from: str = "") -> None:
 
 def _send(smtp_url: str, event: Event, smtp_from: str) -> None:
     parts = urlsplit(smtp_url)
+    message = welcome(event, smtp_url, smtp_from)  # An error in it is not about the server.
     try:
         with _connected(parts) as server:
             _log_in(server, smtp_url, parts)
             try:
-                server.sendmail(smtp_from, [event.email], welcome(event, smtp_url, smtp_from))
+                server.sendmail(smtp_from, [event.email], message)
             except smtplib.SMTPRecipientsRefused as refused:
                 failure = _refusal(smtp_url, smtp_from, *refused.recipients[event.email])
                 if isinstance(failure, MailRefused) and _refuses_only(
@@ -170,7 +171,9 @@ def _send(smtp_url: str, event: Event, smtp_from: str) -> None:
         ) from None
     # smtplib's errors are OSErrors. Bad base64 raises ValueError.
     except (OSError, ValueError) as error:
-        cause = "no responde a tiempo" if "timed out" in str(error) else describe(error)
+        # smtplib raises an error of its own for a timeout.
+        earlier = error.__context__
+        cause = describe(earlier if isinstance(earlier, TimeoutError) else error)
         raise MailNotSent(f"no hay servidor de correo ({cause})") from None
 
 
@@ -295,7 +298,7 @@ def _refusal(
 def _account_refused(smtp_url: str) -> ConfigError:
     return ConfigError(
         "El servidor de correo no acepta el usuario o la contraseña de SMTP_URL"
-        f" ({masked(smtp_url)}): corrígelos ahí o en .env. {NO_DATA_LOST}"
+        f" ({masked(smtp_url)}): corrígelos. {NO_DATA_LOST}"
     )
 
 
