@@ -12,6 +12,7 @@ import re
 import zlib
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
+from datetime import datetime, timezone
 from pathlib import Path
 from typing import NamedTuple
 
@@ -25,6 +26,7 @@ from ecomarket.dead_letters import UNKNOWN, DeadLetter
 from ecomarket.events import MalformedEvent, decode
 from ecomarket.formats import cloudevents, flat
 from ecomarket.formats.fields import as_uuid, shown
+from ecomarket.formats.times import as_text
 from terminal.config import ConfigError, KitError
 from terminal.text_files import is_readable, read_text
 
@@ -32,6 +34,7 @@ CONTEXT_CHARACTERS = 30  # shown before a syntax error
 _BOTH_EDITED = "body y body_json se han editado, y dicen cosas distintas; quita uno"
 _SAFE_DIGITS = 15  # Every program reads an integer of so many digits exactly.
 _SURROGATE_ESCAPE = re.compile(r"\\u[dD][89a-fA-F]")
+_TIME = re.compile(r"(\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d)(?:\.(\d+))?(Z|[+-]\d\d:?\d\d)?")
 _DECODER = json.JSONDecoder()
 # json.dumps() with an option makes a new encoder at each call.
 _as_line = json.JSONEncoder(ensure_ascii=False, default=str).encode
@@ -58,7 +61,19 @@ class Key(NamedTuple):
 
 
 def key_of(found: DeadLetter) -> Key:
-    return Key(found.id, found.consumer, found.failed_at, _checksum_of(found, _object_of(found)))
+    checksum = _checksum_of(found, _object_of(found))
+    return Key(found.id, found.consumer, _as_the_kit_writes(found.failed_at), checksum)
+
+
+def _as_the_kit_writes(time: str) -> str:
+    """A tool may write the same moment in another zone, or with more or fewer decimals."""
+    if match := _TIME.fullmatch(time):
+        clock, decimals, zone = match.groups("")
+        with suppress(ValueError, OverflowError):
+            zone = "+00:00" if zone in ("", "Z") else f"{zone[:3]}:{zone[-2:]}"
+            moment = datetime.fromisoformat(f"{clock}.{decimals[:3]:0<3}{zone}")
+            return as_text(moment.astimezone(timezone.utc))
+    return time
 
 
 class Bodies:
@@ -279,7 +294,8 @@ def _parsed(fields: dict, exact: dict) -> tuple[Key, bytes, Key]:
     """The key by the id of its event, the body, and the key as the line has it.
 
     exact: the same fields, with their numbers as they are written."""
-    key = Key(fields["id"], fields["consumer"], fields["failed_at"], fields.get("body_checksum"))
+    failed_at = _as_the_kit_writes(fields["failed_at"])
+    key = Key(fields["id"], fields["consumer"], failed_at, fields.get("body_checksum"))
     body = _body_in(fields, exact)
     if not _is_of_kit(fields):  # only its own service knows what a valid body is
         if "body_json" in fields and _object_in(body.decode()) is None:

@@ -18,7 +18,11 @@ OUTCOMES = {
     "refused": ("sigue aquí: su cola falta (setup_queues.py) o está llena", "error"),
     "unconfirmed": ("sigue aquí: el broker no confirmó su copia; repite el comando", "error"),
     "worn_out": ("sigue aquí: ya alcanzó --max-replays; con --force, otra vez", "error"),
-    "gone": ("ya no está: otra terminal lo reenvió o lo borró", "error"),
+    "gone": (
+        "no se encuentra; quizá ya se reenvió o se borró, o cambiaron su id, consumer, failed_at o"
+        " body_checksum",
+        "error",
+    ),
 }
 # setup_queues.py creates only the queues of the kit.
 REFUSED_ELSEWHERE = "sigue aquí: su cola falta (la crea su servicio) o está llena"
