@@ -33,6 +33,8 @@ def counted(ledger: Ledger, event_id: str) -> Iterator[None]:
     except BaseException as error:
         if isinstance(error, FatalError | KeyboardInterrupt) or is_debugger_quit(error):
             with suppress(FatalError):  # The script ends, and the disk may be what has failed.
+                if not isinstance(error, FatalError):
+                    ledger.rollback()  # The interruption may have left half of the event.
                 forget(ledger, event_id)
                 ledger.commit()
         elif isinstance(error, Exception):

@@ -52,8 +52,9 @@ def new_warnings() -> list[str]:
     if os.environ.get(OVERRIDDEN_ON_PURPOSE):
         return []
     warnings = []
-    for variable in dict.fromkeys(_overridden.values()):
-        hidden = ", ".join(name for name in _overridden if _overridden[name] == variable)
+    overridden = _overridden.copy()  # Another thread may be loading the settings.
+    for variable in dict.fromkeys(overridden.values()):
+        hidden = ", ".join(name for name in overridden if overridden[name] == variable)
         what = "el valor" if hidden == variable else hidden
         if variable not in _warned:
             _warned.add(variable)

@@ -23,7 +23,7 @@ WORDS = {
     "sent": ("enviado, sin confirmación", "ok"),
     "confirmed": ("confirmado por el broker", "ok"),
     "returned": ("DEVUELTO: ninguna cola lo recibe", "error"),
-    "refused": ("RECHAZADO: el broker no lo admite", "error"),
+    "refused": ("RECHAZADO: no puede salir tal como está", "error"),
     "unconfirmed": ("SIN CONFIRMAR: no se sabe si llegó", "error"),
 }
 _REBUILD = (

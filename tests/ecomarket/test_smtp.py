@@ -509,3 +509,9 @@ def test_an_untrusted_certificate_receives_no_password(kit, tls_server, monkeypa
     url = tls_server.url_for(f"ana:{SECRET}@")
     assert_refused(kit.call(EMAIL, "--limit", "1", "--smtp-url", url), 78, "certificado")
     kit.wait_for_depth("email_queue", 1)
+
+
+def test_an_error_in_composing_the_mail_is_not_taken_for_a_missing_server(monkeypatch, tmp_path):
+    monkeypatch.setattr(mail, "welcome", lambda *_: (tmp_path / "plantilla.html").read_bytes())
+    with pytest.raises(FileNotFoundError):
+        mail.send("smtp://127.0.0.1:9", events.user_created("Zoë", "zoe@eco.com"))

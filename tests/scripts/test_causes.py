@@ -106,6 +106,13 @@ def test_a_server_that_declare_cannot_reach_is_not_taken_for_the_broker(edited, 
     assert "conexión" not in printed
 
 
+def test_an_error_of_the_scripts_own_at_the_end_of_a_batch_is_a_traceback(edited, kit):
+    insert(edited, "consumer.finished = lambda deliveries: {}['mine']", ACK)
+    kit.publish_event()
+    printed = edited.run(LOYALTY, "--limit", "1", code=1)
+    assert "KeyError: 'mine'" in printed and "No se pudo guardar" not in printed
+
+
 def test_a_pipe_of_the_scripts_own_is_not_taken_for_its_output(edited, kit):
     insert(edited, "raise BrokenPipeError('mine')", ACK)
     kit.publish_event()
