@@ -229,7 +229,8 @@ def test_nobody_changes_the_vhost_of_the_class_by_mistake(user, school, tmp_path
         assert (refused.returncode, refused.stdout) == (78, "")
         assert refused.stderr == (
             "El vhost clase es de todos y no se toca: usa el tuyo, con --url"
-            f" o RABBITMQ_URL terminada en /{user}.\n"
+            f" o RABBITMQ_URL terminada en /{user}. Ahora, RABBITMQ_URL viene del entorno de esta"
+            " terminal.\n"
         )
 
 
