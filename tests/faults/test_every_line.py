@@ -481,7 +481,7 @@ def test_a_disk_that_fails_at_any_call_ends_the_script_and_loses_and_doubles_not
             ),
             *([{"file_size": pages * 4096}] for pages in range(PAGES)),
         ],
-        {0, EXIT_NO_BROKER, EXIT_BAD_CONFIG},
+        {0, 1, EXIT_NO_BROKER, EXIT_BAD_CONFIG},
         sample=16,
     )
     assert ends[EXIT_BAD_CONFIG]
@@ -563,5 +563,10 @@ def run_one(kit, order: dict, script: str, *arguments: str):
         encoding="utf-8",
         timeout=120,
     )
-    assert "Traceback" not in result.stderr, result.stderr
+    if order.get("calls") == 1 and ", in summary\n" in result.stderr:
+        # The script's own query has failed, and the ledger then finds its file sound.
+        assert result.returncode == 1 and order["error"] in result.stderr, result.stderr
+    else:
+        assert "Traceback" not in result.stderr, result.stderr
+        assert not order.keys() & {"call", "file_size"} or result.returncode != 1, result.stderr
     return result
