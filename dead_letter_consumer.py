@@ -27,7 +27,7 @@ def replay(dead_letters, options):
     """Send each dead letter back to the queue in which it failed."""
     job = Replay(options, why_not)
     most_unanswered = 0 if options.rate else WINDOW - 1
-    with job.finishing(dead_letters):  # It does 3 and 4 for the last copies.
+    with job.finishing(dead_letters):  # At its end, it waits for all confirms.
         for found, body in job.choose(dead_letters):  # 1. Receive it, unacked.
             dead_letters.publish_copy(found, body)  # 2. Copy it to its queue.
             # 3. The broker confirms a copy. 4. Only then, ack its original.
