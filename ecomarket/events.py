@@ -27,7 +27,7 @@ from terminal.config import KitError
 
 SOURCE = "/ecomarket/usuarios"
 _APP_ID = "ecomarket"
-_CONTENT_TYPES = {"cloudevents": "application/cloudevents+json", "flat": "application/json"}
+_FLAT_FORMATS = "flat", "course"
 _LOOKALIKES = {
     "nombre": ("nombre", "name", "username", "fullname", "firstname", "nombre_completo", "usuario"),
     "email": ("email", "correo", "email_address", "correo_electronico"),
@@ -104,6 +104,8 @@ def user_created(nombre: str, email: str, event_format: str = "cloudevents", **d
     Further keyword arguments become fields of its `data`."""
     check_user(nombre, email)
     user_id = str(data.pop("user_id", None) or new_id())
+    if event_format == "course":  # Many consumers of the course look for the user in `id`.
+        data.setdefault("id", user_id)
     source = _source_of(event_format, data, (*flat.ENVELOPE, *fields.USER))
     event = Event(new_id(), USER_CREATED, now(), user_id, nombre, email, b"", source)
     return _with_data(event, _user_of(event) | data)
@@ -119,7 +121,7 @@ def new_event(event_type: str, event_format: str = "cloudevents", **data: Any) -
 
 def _source_of(event_format: str, data: dict[str, Any], taken: tuple[str, ...]) -> str:
     """Raise ValueError if a flat event cannot carry `data`, because a name of it is `taken`."""
-    if event_format != "flat":
+    if event_format not in _FLAT_FORMATS:
         return SOURCE
     if names := data.keys() - flat.without(data, taken).keys():
         raise ValueError(f"el formato plano ya usa el campo {min(names)}: dale otro nombre")
@@ -218,16 +220,16 @@ def properties(
     """Return the AMQP properties of an event. delivery_mode 1 is transient, and 2 is persistent.
 
     Further arguments go to pika.BasicProperties, such as priority=5 or expiration="60000"."""
-    arguments = _description(event)
+    arguments = _description(event.type, event.is_flat)
     arguments.update(message_id=event.id, timestamp=int(time.time()))
     arguments.update(more)
     return pika.BasicProperties(delivery_mode=delivery_mode, headers=headers, **arguments)
 
 
-def _description(event: Event) -> dict[str, Any]:
+def _description(event_type: str, is_flat: bool) -> dict[str, Any]:
     """Return the AMQP properties that say what the body is."""
-    content_type = _CONTENT_TYPES["flat" if event.is_flat else "cloudevents"]
-    return {"content_type": content_type, "type": event.type, "app_id": _APP_ID}
+    content_type = "application/json" if is_flat else "application/cloudevents+json"
+    return {"content_type": content_type, "type": event_type, "app_id": _APP_ID}
 
 
 def stored(event_id: str, body: bytes | str) -> Event:
@@ -247,12 +249,12 @@ def stored(event_id: str, body: bytes | str) -> Event:
 def as_message(event_id: str, body: bytes) -> tuple[str, bytes, str, dict[str, Any]]:
     """Return a stored event as an OutboxSender takes it: with its routing key and properties."""
     event = stored(event_id, body)
-    return event_id, body, routing_key(event), _description(event)
+    return event_id, body, routing_key(event), _description(event.type, event.is_flat)
 
 
 def fixed_properties(event_format: str) -> dict[str, str]:
     """Return the AMQP properties that every UsuarioCreado of this format has."""
-    return {"content_type": _CONTENT_TYPES[event_format], "type": USER_CREATED, "app_id": _APP_ID}
+    return _description(USER_CREATED, event_format in _FLAT_FORMATS)
 
 
 _to_json = json.JSONEncoder(ensure_ascii=False, separators=(",", ":")).encode

@@ -224,7 +224,8 @@ def add_format(parser: Parser, default: str | None = None) -> None:
         type=str.lower,
         choices=config.EVENT_FORMATS,
         default=default,
-        help="flat: JSON plano, sin data (por defecto, EVENT_FORMAT o cloudevents)",
+        help="flat: JSON plano, sin data; course: lo mismo, con el usuario también en id"
+        " (por defecto, EVENT_FORMAT o cloudevents)",
     )
 
 

@@ -180,6 +180,15 @@ def test_the_flat_format_is_the_first_form_and_the_same_event_as_its_cloudevent(
     assert event.key == event._replace(source=events.SOURCE).key
 
 
+def test_the_format_of_the_course_is_flat_and_has_the_user_in_id_too():
+    event = events.user_created("Zoë", "zoe@eco.com", "course")
+    written = json.loads(events.encode(event))
+    assert written["id"] == written["user_id"] == event.user_id
+    assert written["event_id"] == event.id
+    assert events.decode(events.encode(event)) == event
+    assert events.properties(event, 2).content_type == "application/json"
+
+
 def test_a_dead_letter_without_any_id_does_not_take_the_one_made_up_for_its_replay():
     found = DeadLetter(pika.BasicProperties(), json.dumps(TYPED).encode())
     events.prepare_copy(found.body, found.properties)

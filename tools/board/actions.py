@@ -146,9 +146,7 @@ class Actions:
         level = choice(request, "level", (1, 2, 3))
         count = event_count(request)
         names = user_names(request)
-        flags = (
-            [f"--format={choice(request, 'format', EVENT_FORMATS)}"] if "format" in request else []
-        )
+        flags = [f"--format={_event_format(request)}"] if "format" in request else []
         outcomes = Counter[str]()
         if level == 3:
             self._provide_queues(CONSUMERS.values())
@@ -363,10 +361,16 @@ def _user_flags() -> list[str]:
     return ["--numbered"] if "--numbered" in usage else ["--nombre=Eva", "--email=eva@eco.com"]
 
 
+def _event_format(request: Request) -> str:
+    """The board's flat events are for the programs of the course, so they have the user's `id`."""
+    chosen = choice(request, "format", EVENT_FORMATS)
+    return "course" if chosen == "flat" else chosen
+
+
 def _sample_body(request: Request) -> str:
     """Return the body of an event such as «Publicar» sends. Nothing is published."""
     nombre, *_ = user_names(request)
-    event_format = choice(request, "format", EVENT_FORMATS)
+    event_format = _event_format(request)
     try:
         return events.encode(events.user_created(nombre, email_for(nombre), event_format)).decode()
     except events.InvalidUser as error:

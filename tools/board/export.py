@@ -25,7 +25,7 @@ ESCAPED = {"<": "\\u003c", ">": "\\u003e", "&": "\\u0026", "\u2028": "\\u2028", 
 def index_page(event_format: str = "") -> str:
     """Return index.html, with the list of the kit's consumers and the chosen format filled in."""
     filled = CONSUMERS_ELEMENT.format(_embedded_json(CONSUMERS))
-    option = f'<option value="{event_format}"'
+    option = f'<option value="{"flat" if event_format == "course" else event_format}"'
     page = _read_asset("index.html").replace(option, f"{option} selected")
     return page.replace(CONSUMERS_ELEMENT, filled)
 
