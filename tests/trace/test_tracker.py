@@ -166,6 +166,22 @@ def test_a_first_event_waits_until_its_new_queues_are_read(wire):
     ]
 
 
+@pytest.mark.parametrize("is_listed", [False, True])
+def test_a_publish_waits_only_for_bindings_that_the_last_listing_lacks(wire, is_listed):
+    """A listing may catch a program between two of its declarations."""
+    whole = wire.tracker.state.topology
+    if not is_listed:
+        wire.set_topology(Topology(whole.queues.values(), whole.exchanges, whole.bindings[:1]))
+    publisher = wire.connect("publisher")
+    for queue in CONSUMERS.values():
+        wire.handle(events.TopologyChanged, publisher, "/", bound=(EXCHANGE, "", queue))
+    wire.publish(publisher, event_message())
+    assert (QUEUED in {step.state for step in wire.steps}) == is_listed
+    wire.set_topology(whole)
+    queued = [step.place for step in wire.steps if step.state == QUEUED]
+    assert queued == [f"queue:{queue}" for queue in CONSUMERS.values()]
+
+
 def test_a_queue_that_lived_for_a_moment_had_its_message(wire):
     """It was deleted before the board could ask for it."""
     program, message = wire.connect("tool.py"), event_message(queue="short")

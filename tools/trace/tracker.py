@@ -49,6 +49,7 @@ class Tracker:
         self._last_event_lag_s = 0.0
         # Each deferred publish is stored with the copy that is displayed at the exchange.
         self._deferred = deque[tuple[WireEvent, Copy | None]]()
+        self._new_bindings = set[tuple[str, str, str]]()  # Those made since the last full listing.
         self._recent_counts = deque[Counted]()  # Those of the last BUSY_WINDOW_S.
         processes = self.state.processes
         self._immediate_handlers: dict[type, Callable[[Any], object]] = {
@@ -103,6 +104,8 @@ class Tracker:
     def handle_topology(self, topology: Topology, at: float) -> None:
         """Handle a new listing of the broker's queues and bindings."""
         self.inference.handle_topology(topology, at)
+        if self.state.is_topology_listed_at(at):
+            self._new_bindings.clear()
         self._handle_deferred(at)
 
     def handle_counts(self, counts: Counts, at: float) -> None:
@@ -131,17 +134,26 @@ class Tracker:
     def _must_wait(self, event: WireEvent) -> bool:
         """Return whether the event is a publish or a rejection that cannot be routed yet.
 
-        One known queue is enough for a publish, unless something has been removed since the last
-        listing. A queue that is not listed yet shows the message in its count."""
+        Most programs declare what exists already, so a publish waits only if the last listing is
+        known to be out of date for it."""
         state = self.state
         if isinstance(event, Published):
             if state.broker == "frozen":
                 return True
             if state.is_topology_listed_at(event.at):
                 return False
-            return state.has_unlisted_removal or not self._has_route(event.message)
+            return (
+                state.has_unlisted_removal
+                or self._has_unlisted_binding(event.message.exchange)
+                or not self._has_route(event.message)
+            )
         is_rejection = isinstance(event, events.Settled) and event.is_rejection
         return is_rejection and not state.is_topology_listed_at(event.at)
+
+    def _has_unlisted_binding(self, exchange: str) -> bool:
+        bindings = self.state.topology.bindings
+        listed = {(binding.source, binding.routing_key, binding.target) for binding in bindings}
+        return any(source == exchange for source, _, _ in self._new_bindings - listed)
 
     def _has_route(self, message: events.Message) -> bool:
         if message.routing_key.startswith(REPLY_TO):
@@ -236,6 +248,8 @@ class Tracker:
         if event.declared:
             broken = risks.of_queue(event.durable, event.exclusive, event.auto_delete)
             self.state.processes.of(event.connection).note_risks(broken, event.declared)
+        if event.bound:
+            self._new_bindings.add(event.bound)
         if event.purged:
             self.inference.purged_at[event.purged] = event.at
         if retry_delay_s(event.declared):

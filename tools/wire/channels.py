@@ -287,6 +287,9 @@ class ChannelDecoder:
                 self._emit_change(purged=self._queue_of(request))
             case Queue.Delete():
                 self._emit_change(deleted=self._queue_of(request))
+            case Queue.Bind():
+                source = text(request.exchange), text(request.routing_key)
+                self._emit_change(bound=(*source, self._queue_of(request)))
             case Queue.Unbind() | Exchange.Unbind() | Exchange.Delete():
                 self._emit_change(unbound=True)
             case Queue.Declare():

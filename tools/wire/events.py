@@ -172,6 +172,8 @@ class TopologyChanged(WireEvent):
     purged: str = field(default="", compare=False)  # The queue's name, after queue.purge.
     deleted: str = field(default="", compare=False)  # The queue's name, after queue.delete.
     unbound: bool = field(default=False, compare=False)  # A binding or an exchange was removed.
+    # The exchange, the routing key and the queue, after queue.bind.
+    bound: tuple[str, str, str] | None = field(default=None, compare=False)
     # The flags of the declared queue.
     durable: bool = field(default=True, compare=False)
     exclusive: bool = field(default=False, compare=False)
