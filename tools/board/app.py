@@ -89,7 +89,9 @@ class Board:
         self._discard_consent = Consent()
         self._neighbours = Neighbours(self.log)
         self.students = Students(self.log, lambda: self.interception, self._track)
-        self.lessons = Lessons(self.log, self._scripts, self._work, self._ensure_broker)
+        self.lessons = Lessons(
+            self.log, self._scripts, self._work, self._ensure_broker, self._is_consuming
+        )
         self._actions = Actions(
             self.log,
             self._scripts,

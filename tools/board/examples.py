@@ -6,14 +6,14 @@ service has a temporary database instead of the user's own.
 
 import json
 import threading
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from contextlib import closing, suppress
 from http.client import HTTPConnection, HTTPException
 from tempfile import TemporaryDirectory
 from typing import Any, TypedDict
 
 from terminal.config import KitError
-from tools.board.actions import START_GRACE_S, START_TIMEOUT_S, email_for
+from tools.board.actions import START_TIMEOUT_S, email_for
 from tools.board.scripts import ScriptRun, Scripts
 from tools.board.validation import InvalidRequest, Request, RequestHandler, choice, user_names
 from tools.lessons.actions import EXCHANGE_TYPES, KEY, SUBSCRIBER_NAME
@@ -31,13 +31,16 @@ class Outbox(TypedDict):
 
 
 class Examples:
-    def __init__(self, scripts: Scripts) -> None:
+    """is_consuming(pid) returns whether the broker has accepted a consumer of that process."""
+
+    def __init__(self, scripts: Scripts, is_consuming: Callable[[int], bool]) -> None:
         self.handlers: dict[str, RequestHandler] = {
             "subscribe": self._subscribe,
             "send": self._send,
             "register": self._register,
         }
         self._scripts = scripts
+        self._is_consuming = is_consuming
         self._service: ScriptRun | None = None
         self._service_lock = threading.Lock()
         self._folder: TemporaryDirectory[str] | None = None  # deleted when it is replaced
@@ -49,10 +52,15 @@ class Examples:
 
     def _subscribe(self, request: Request) -> str:
         run = self._scripts.start(*subscriber_command(request))
-        run.wait_for_output(START_TIMEOUT_S)
-        if run.wait(START_GRACE_S) is not None:
-            raise KitError(run.last_line)
-        return f"{request['subscriber']} está en marcha."
+        name = request["subscriber"]
+        pid = run.script.script_pid
+        has_settled = wait_until(lambda: run.has_exited or self._is_consuming(pid), START_TIMEOUT_S)
+        if run.has_exited:
+            raise KitError(run.last_line or f"{name} terminó sin decir nada: pulsa «Repetir».")
+        if not has_settled:
+            run.kill()
+            raise KitError(f"{name} no llegó a suscribirse: pulsa «Repetir».")
+        return f"{name} está en marcha."
 
     def _send(self, request: Request) -> str:
         run = self._scripts.start("lecciones/key_publisher", *_routing_flags(request))

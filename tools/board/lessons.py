@@ -74,12 +74,17 @@ class Lessons:
     """The board's lesson mode.
 
     ensure_broker() starts the broker if necessary, and returns the settings of the teacher's
-    virtual host."""
+    virtual host. is_consuming(pid) returns whether that process consumes from a queue."""
 
     def __init__(
-        self, log: Log, scripts: Scripts, work: Work, ensure_broker: Callable[[], Settings]
+        self,
+        log: Log,
+        scripts: Scripts,
+        work: Work,
+        ensure_broker: Callable[[], Settings],
+        is_consuming: Callable[[int], bool],
     ) -> None:
-        self._examples = Examples(scripts)
+        self._examples = Examples(scripts, is_consuming)
         self.handlers: dict[str, RequestHandler] = {
             **self._examples.handlers,
             "lesson": self._enter_step,
