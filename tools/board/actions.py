@@ -22,6 +22,7 @@ from simulate_fail_publisher import MODES
 from terminal.cli import EXIT_BAD_CONFIG, EXIT_BAD_DATA
 from terminal.config import EVENT_FORMATS, KitError
 from tools.board.log import Log
+from tools.board.neighbours import listeners_elsewhere
 from tools.board.scripts import STOP_TIMEOUT_S, ScriptRun, Scripts
 from tools.board.validation import (
     MAX_EVENTS,
@@ -162,7 +163,8 @@ class Actions:
                 f"--email={email_for(nombre)}",
                 *flags,
             )
-        return f"{_events(count)} con el nivel {level}: {_describe(outcomes, count)}."
+        reply = f"{_events(count)} con el nivel {level}: {_describe(outcomes, count)}."
+        return f"{reply} {listeners_elsewhere(self._log.snapshot)}".strip()
 
     def _has_other_receiver(self) -> bool:
         """Return whether the exchange routes to a queue besides those of the kit's consumers."""

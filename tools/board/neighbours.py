@@ -1,4 +1,4 @@
-"""Ask before the board publishes invented users to a queue that is not the kit's."""
+"""Tell the user which queues of other programs get the board's invented users, and which do not."""
 
 from collections import Counter
 from contextlib import suppress
@@ -16,8 +16,10 @@ from tools.board.log import Log
 from tools.board.validation import Request
 from tools.trace.entries import Snapshot
 from tools.trace.messages import MAX_NAME, displayable
+from tools.trace.sentences import listed
 
 MAX_NAMED = 8  # queues in the question
+MAX_ELSEWHERE = 2  # bindings in the reply to «Publicar»
 UNKNOWN = ""  # stands for the queues that cannot be listed
 
 
@@ -54,12 +56,42 @@ class Neighbours:
             )
 
 
+def listeners_elsewhere(snapshot: Snapshot | None) -> str:
+    """Return a sentence about the consumers that are bound only to other exchanges, or ""."""
+    if not snapshot:
+        return ""
+    reached = _reached_from(f"exchange:{EXCHANGE}", snapshot)
+    consumed = {each.queue for each in snapshot.programs if each.foreign and not each.gone}
+    labels = {
+        f"queue:{queue.name}": queue.label or queue.name
+        for queue in snapshot.queues
+        if queue.name in consumed and not queue.dead_letters
+    }
+    bindings = {
+        f"{labels[link.target]} está enlazada con {link.source.removeprefix('exchange:')}"
+        for link in snapshot.links
+        if link.target in labels.keys() - reached and link.source != "exchange:"
+    }
+    if not bindings:
+        return ""
+    clauses = [displayable(clause, MAX_NAME) for clause in sorted(bindings)[:MAX_ELSEWHERE]]
+    return f"«Publicar» solo envía a {EXCHANGE}, y {listed(clauses)}."
+
+
+def _reached_from(exchange: str, snapshot: Snapshot) -> set[str]:
+    """Return the exchanges and the queues to which some path of links leads."""
+    reached = {exchange}
+    while more := {link.target for link in snapshot.links if link.source in reached} - reached:
+        reached |= more
+    return reached
+
+
 def _bound(snapshot: Snapshot, settings: Settings) -> set[str]:
     """Return what receives the exchange's events and is not the kit's."""
     bound = {queue.name for queue in snapshot.queues if queue.bound}
     if snapshot.broker == "up":  # the snapshot lags, and lacks the bindings to other exchanges
-        listed = _destinations(settings)
-        bound = bound | listed if UNKNOWN in listed else listed
+        destinations = _destinations(settings)
+        bound = bound | destinations if UNKNOWN in destinations else destinations
     # These are the exclusive queues of `--ephemeral` and of a lesson's subscribers.
     temporary = {
         program.queue
