@@ -142,7 +142,7 @@ def test_a_message_that_fails_waits_dies_and_is_replayed(wall, screenshot):
     was_shown(
         wall,
         *(rf"espera en email_queue.retry.{delay}s" for delay in DELAYS.split(",")),
-        "email falló 4 veces: falla siempre. No hay más reintentos",
+        "email falló 4 veces: es un fallo simulado. No hay más reintentos",
     )
     expect(dot(wall, "mensaje fallido")).to_have_count(2)
     press(wall, "Reenviar mensajes fallidos")

@@ -27,7 +27,6 @@ MAX_CACHED_BODY_BYTES = 2000  # The body is part of the cache key.
 # For these error types, the error message is displayed without the name of the type.
 SELF_EXPLANATORY_ERRORS = {
     "",
-    "SimulatedFailure",
     "PermanentError",
     "MalformedEvent",
     "CrashLoop",
@@ -118,7 +117,9 @@ def failure_in(message: Message) -> Failure | None:
         return None
     error_type = str(headers.get("x-error-type") or "")
     error_message = str(headers.get("x-error-message") or "")
-    if error_type in SELF_EXPLANATORY_ERRORS:
+    if error_type == "SimulatedFailure":  # Its message would only count the attempts once more.
+        error = "es un fallo simulado"
+    elif error_type in SELF_EXPLANATORY_ERRORS:
         error = error_message or error_type
     else:
         location = headers.get("x-error-location")
