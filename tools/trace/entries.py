@@ -30,12 +30,24 @@ EFFECT = "effect"  # The consumer did the work for the message. Only the judge c
 UNROUTABLE = "unroutable"  # The exchange had no queue for the message.
 AUTO_ACKED = "auto-acked"  # The broker deleted the copy when it delivered it.
 REJECTED = "rejected"  # Its consumer rejected it without requeue.
+GIVEN_BACK = "given-back"  # Its consumer rejected it with requeue.
 DUPLICATE = "duplicate"  # The same event has been acknowledged in this queue before.
 UNKNOWN = "unknown"  # The copy is GONE from the page because its whereabouts are unknown.
 
 # Values of Step.comeback: why a copy is QUEUED in a queue in which its message has been before.
 REQUEUED = "again"  # Its consumer did not acknowledge it, so the broker delivers it again.
 REPLAYED = "replayed"  # Somebody has sent the dead letter back.
+
+# Values of Publish.answer: what the publisher has learned from the broker.
+UNASKED = "unasked"  # It has not asked for a confirm.
+COMMITTED = "committed"  # It has used a transaction instead.
+AWAITED = "awaited"
+CONFIRMED = "confirmed"
+RETURNED = "returned"  # No queue has taken the message.
+NACKED = "nacked"
+UNANSWERED = "unanswered"  # The channel was closed before the confirm.
+RESENT = "resent"  # It was nacked or unanswered, and the same event has been published again.
+KIT_PUBLISHER = "kit"  # The value of Sent.publisher for all of the kit's programs together.
 
 # Values of Link.kind. An ordinary binding has none.
 ALTERNATE = "alternate"  # From an exchange to its alternate exchange.
@@ -112,6 +124,28 @@ class Program:
 
 
 @dataclass(frozen=True)
+class Publish:
+    """A message that a publisher has sent. The fields that Step has too mean the same."""
+
+    number: int  # It counts the publishes of all publishers, from 1.
+    message: str
+    short: str
+    name: str
+    key: str
+    text: str
+    answer: str
+
+
+@dataclass(frozen=True)
+class Sent:
+    """What one publisher has sent so far."""
+
+    publisher: str  # Program.id, or KIT_PUBLISHER.
+    totals: dict[str, int]  # How many of its messages have each answer.
+    latest: tuple[Publish, ...]  # Oldest first.
+
+
+@dataclass(frozen=True)
 class Risk:
     """One way of losing events (see risks.py), with all the programs that have shown it."""
 
@@ -147,6 +181,7 @@ class Queue:
     missing: bool = False  # It has been deleted, but its last consumer is still displayed.
     kit: bool = False  # It has both the name and the arguments of one of the kit's queues.
     dead_letters: bool = False  # It is a dead letter queue, of the kit or of another program.
+    durable: bool = True  # It outlasts its consumers, and a restart of the broker.
 
 
 @dataclass(frozen=True)
@@ -173,7 +208,8 @@ class Snapshot:
     name_taken: bool = False  # The cause of `refusal` is that one of the kit's queues has the name.
     refusal_details: str = ""  # The page folds these away.
     format_hint: str = ""  # It says that another program has not accepted the kit's event.
-    other_format: str = ""  # The value of EVENT_FORMAT to try then.
+    other_format: str = ""  # The format to try then, or "" if that has just failed too.
+    sent: tuple[Sent, ...] = ()
 
 
 Entry = Step | Snapshot

@@ -11,7 +11,7 @@ from dataclasses import replace
 from tools.trace import departures, risks, sentences
 from tools.trace.copies import Copy
 from tools.trace.departures import Departure
-from tools.trace.entries import GONE, LOST, SURVIVED
+from tools.trace.entries import GIVEN_BACK, GONE, LOST, SURVIVED
 from tools.trace.polling import Counts
 from tools.trace.state import State
 from tools.trace.topology import Topology
@@ -181,7 +181,7 @@ class Inference:
         copy.last_release_cause = cause
         copy.failures += 1
         why = sentences.requeued(copy.holder_name, cause, queue)
-        self._state.enqueue(copy, queue, why, at, redelivered=True)
+        self._state.enqueue(copy, queue, why, at, redelivered=True, reason=_reason_of(cause))
 
     def _requeue_released(self, counts: Counts, at: float) -> None:
         """Requeue the released copies that the counts include, or whose grace period is over."""
@@ -244,7 +244,7 @@ class Inference:
             why = sentences.over_limit(
                 copy.holder_name, cause, queue, definition.delivery_limit, targets
             )
-            return Departure(why, targets)
+            return Departure(why, targets, reason=_reason_of(cause))
         if queue in self._recovering and copy.since < self._restarted_at:
             why = sentences.lost_by_restart(queue, copy.persistent, copy.confirmed)
             loss = risks.UNCONFIRMED if copy.persistent else risks.TRANSIENT
@@ -299,3 +299,7 @@ class Inference:
         for copy in self._copies.ready_in(queue):
             if copy.since < self._restarted_at:
                 self._state.emit_step(copy, sentences.survived(queue), at, SURVIVED)
+
+
+def _reason_of(release_cause: str) -> str:
+    return GIVEN_BACK if release_cause in ("reject", "nack") else ""

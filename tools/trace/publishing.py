@@ -66,7 +66,7 @@ class Publishing:
         """Show a message at its exchange until it can be routed, and return that copy.
 
         A message that may be a retry is not shown, because only its route tells who sent it."""
-        if self._republishing.may_be_retry(event):
+        if self._republishing.may_be_retry(event) or self._state.copies.is_full:
             return None
         self._note_publisher(event)
         return self._create_at_exchange(event)
@@ -120,8 +120,12 @@ class Publishing:
         }
 
     def _note_publisher(self, event: Published) -> None:
+        state = self._state
         if self._shows_exchange(event):
-            self._state.processes.mark_publisher(event)
+            state.processes.mark_publisher(event)
+        if not (failure_in(event.message) or is_replay(event.message)):
+            process = state.processes.of(event.connection)
+            state.publishes.published(event, process, state.subjects.of(event.message))
 
     def _note_risks(self, event: Published, queues: Iterable[str]) -> None:
         """Only a classic queue loses a message that is not persistent (docs/facts.md, broker 9)."""
@@ -326,6 +330,7 @@ class Publishing:
     def returned(self, event: Returned) -> None:
         """Mark the copies of the returned message as lost."""
         subject = self._state.subjects.of(event.message)
+        self._state.publishes.returned(event, subject)
         for copies in self._returnable(event):
             if copies and copies[0].message_id == subject.id and copies[0].state not in LEAVING:
                 why = sentences.returned_to_publisher(self._publisher_name(event))
@@ -388,6 +393,7 @@ class Publishing:
             del unconfirmed[oldest]
 
     def confirmed(self, event: Confirmed) -> None:
+        self._state.publishes.confirmed(event)
         unconfirmed = self._unconfirmed.get((event.connection, event.channel), {})
         for delivery_tag in event.delivery_tags:
             for copy in unconfirmed.pop(delivery_tag, ()):
@@ -416,6 +422,7 @@ class Publishing:
 
     def closed(self, at: float, connection: int, channel: int | None = None) -> None:
         """Stop waiting for the confirms of one channel, or by default of the whole connection."""
+        self._state.publishes.closed(connection, channel)
         publisher = self._state.processes.of(connection).name
         if channel is None:
             self._blocked_connections.discard(connection)

@@ -494,6 +494,13 @@ def format_hint(program: str, was_flat: bool) -> str:
     return f"{program} no aceptó el evento. Puede ser por su formato: iba {difference}."
 
 
+def no_format_helps(program: str) -> str:
+    return (
+        f"{program} no aceptó el evento, y el otro formato también acaba de fallar. Compara los"
+        " campos que muestra «Ver JSON» con los que lee tu programa."
+    )
+
+
 def alarm() -> str:
     return "El broker tiene una alarma de memoria o de disco: quien publica espera a que pase."
 

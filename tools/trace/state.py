@@ -3,6 +3,7 @@
 A change to a copy is emitted as a Step. Any other change is emitted as a Snapshot.
 """
 
+import math
 from collections import Counter
 from collections.abc import Callable
 from dataclasses import replace
@@ -33,6 +34,7 @@ from tools.trace.entries import (
 from tools.trace.messages import SubjectCache
 from tools.trace.polling import LISTING_DELAY_S
 from tools.trace.process import Process
+from tools.trace.publishes import Publishes
 from tools.trace.queue_names import QueueNames
 from tools.trace.refusals import Explanation, Refusal
 from tools.trace.removals import Removals
@@ -57,6 +59,7 @@ class State:
         self.removals = Removals()
         self.processes = Processes()
         self.copies = Copies()
+        self.publishes = Publishes()
         self.subjects = SubjectCache()
         self.broker = "up"  # Snapshot.broker
         self.rates: dict[str, float] = {}  # Snapshot.rates; empty unless the traffic is too heavy.
@@ -64,6 +67,7 @@ class State:
         self.slow = set[int]()  # Ids of the processes that the board slows down.
         self.refusal: Refusal | None = None  # The latest one.
         self.format_hint: FormatHint | None = None  # About the kit's latest event.
+        self._format_failed_at: dict[str, float] = {}  # By format: when a program last refused it.
         self.login: tuple[str, str] | None = None  # A user and password that the page may show.
         # By queue:
         self.ready = Counter[str]()  # The broker's last count, adjusted by the events since then.
@@ -101,8 +105,13 @@ class State:
         publisher = self.processes.get(copy.publisher)
         if publisher and publisher.label == "events_publisher_levels.py":
             was_flat = copy.subject.is_flat
-            text = sentences.format_hint(copy.holder_name, was_flat)
-            self.format_hint = FormatHint(text, "cloudevents" if was_flat else "flat", at)
+            failed, other = ("flat", "cloudevents") if was_flat else ("cloudevents", "flat")
+            self._format_failed_at[failed] = at
+            if at < self._format_failed_at.get(other, -math.inf) + REFUSAL_S:
+                self.format_hint = FormatHint(sentences.no_format_helps(copy.holder_name), "", at)
+            else:
+                text = sentences.format_hint(copy.holder_name, was_flat)
+                self.format_hint = FormatHint(text, other, at)
 
     # ------------------------------------------------------------ steps
 
@@ -246,6 +255,7 @@ class State:
             refusal_details=refusal.details,
             format_hint=hint.text,
             other_format=hint.other_format,
+            sent=self.publishes.sent_by({program.id for program in programs}),
         )
         if snapshot != self._last_snapshot or (
             snapshot != self._previous_snapshot and self._has_untracked_messages(snapshot)
