@@ -23,6 +23,7 @@ from tests.support.browser import (
     check_layout,
     dot,
     expect,
+    has_totals,
     inside,
     was_shown,
     watched_layout,
@@ -120,8 +121,9 @@ def test_tutorial_1_goes_through_the_default_exchange_and_the_kit_folds_away(kit
     student.start("receive", keys=1)
     for _ in range(2):
         student.run("send", "Hello World!")
-    expect(box(page, "Consumidores de hello")).to_contain_text("2 recibidos")
-    expect(page.locator(".publisher")).to_have_text(["publicador 12 mensajes"])
+    has_totals(box(page, "Consumidores de hello"), "2 recibidos")
+    has_totals(box(page, "publicador 1"), "2 enviados, sin confirmación")
+    expect(page.locator(".publisher")).to_have_count(1)
     expect(box(page, "Exchange predeterminado")).to_contain_text("última clave: hello")
     student.sees_matched("hello")
     expect(box(page, "email_queue")).to_be_hidden()
@@ -137,7 +139,7 @@ def test_in_tutorial_2_two_workers_share_a_queue_and_equal_texts_are_no_duplicat
     student.start("worker")
     for _ in range(4):
         student.run("new_task", "Una tarea")
-    expect(page.locator(".program .totals")).to_have_text(["2 acks"] * 2)
+    has_totals(page.locator(".program"), "2 acks", "2 acks")
     student.sees_matched("task_queue")
     expect(page.locator("#risk-list li")).to_have_text([re.compile("confirm_delivery")])
     student.look("tutorial-2")
@@ -148,7 +150,7 @@ def test_in_tutorial_3_each_temporary_queue_gets_a_copy(student, page):
     student.start("subscribe", "logs", "fanout")
     expect(page.locator(".binding").filter(visible=True)).to_have_count(2)
     student.run("emit", "logs", "fanout", "", "info: Hola")
-    expect(consumers(page, "recibió «info: Hola»")).to_have_count(2)
+    expect(consumers(page, "info: Hola recibido")).to_have_count(2)
     expect(page.locator(".binding.lit")).to_have_count(2)
     expect(box(page, "Exchange logs")).to_contain_text("exchange fanout")
     student.sees_matched()
@@ -166,7 +168,7 @@ def test_in_tutorial_4_a_key_lights_its_bindings_and_one_without_any_is_counted(
     student.sees_matched("error", "error")
     student.run("emit", "direct_logs", "direct", "info", "Todo bien")
     student.sees_matched("info")
-    expect(page.locator(".program .totals")).to_have_text(["1 recibido", "2 recibidos"])
+    has_totals(page.locator(".program"), "1 recibido", "2 recibidos")
     expect(box(page, "Exchange direct_logs")).to_contain_text("1 sin cola")
     expect(page.locator("#risks")).to_contain_text("mandatory=True")
     student.look("tutorial-4")
@@ -179,7 +181,7 @@ def test_tutorial_5_in_node_shows_which_patterns_match(student, page, node, requ
     student.start("subscribe", "*.*.rabbit", "lazy.#", keys=3)
     student.run("emit", "lazy.orange.fox", "Un zorro")
     student.sees_matched("*.orange.*", "lazy.#")
-    expect(consumers(page, "recibió «lazy.orange.fox»")).to_have_count(2)
+    expect(consumers(page, "lazy.orange.fox recibido")).to_have_count(2)
     student.look("tutorial-5")
     record(request, page, "tablero-propio.png")
 
@@ -187,9 +189,9 @@ def test_tutorial_5_in_node_shows_which_patterns_match(student, page, node, requ
 def test_in_tutorial_6_the_reply_is_seen_although_its_client_has_already_gone(student, page):
     student.start("rpc_server", keys=1)
     student.run("rpc_client", "12")
-    expect(consumers(page, "consumidor 1")).to_contain_text("recibió «144»")
+    expect(consumers(page, "consumidor 1")).to_contain_text("144 recibido")
     expect(page.locator(".publisher")).to_contain_text(["también consume"] * 2)
-    expect(box(page, "Consumidores de rpc_queue")).to_contain_text("1 ack")
+    has_totals(box(page, "Consumidores de rpc_queue"), "1 ack")
     expect(page.locator(".key.lit")).to_have_text(["cola temporal 1"])
     assert "Nadie escucha" not in student.board.step(text="144", state="queued")["why"]
     check_layout(page, "tutorial-6", PROJECTOR)
@@ -210,11 +212,9 @@ def test_an_event_of_the_courses_project_is_followed_into_the_dead_letters(cours
                 record(request, page, "tablero-curso.png")
             was_shown(page, f"Ana.*sin ack en consumidor de email_queue, intento {attempt}")
         was_shown(page, "Ana.*mensaje fallido en dead_letter_queue")
-        expect(page.locator(".program .totals")).to_have_text(
-            ["1 ack", "0 acks4 fallos", "1 ack2 fallos", "1 ack"]
-        )
+        has_totals(page.locator(".program"), "1 ack", "4 fallos", "1 ack, 2 fallos", "1 ack")
         expect(page.get_by_text("recibió 1 fallido")).to_be_visible()
-    expect(page.locator(".publisher")).to_have_text(["publicador 11 mensaje"])
+    has_totals(page.locator(".publisher"), "1 enviado, sin confirmación")
     expect(page.locator(".exchange h3")).to_have_text(["user_events", "dead_letters"])
     expect(page.locator("#risk-list li").filter(has_text="confirm_delivery")).to_have_count(1)
     assert not re.search("duplicado|otra copia", "".join(page.evaluate("[...shown]")))
@@ -238,7 +238,7 @@ def test_after_the_demo_one_button_lets_the_courses_project_run(kit, page):
     expect(free).to_be_hidden()
     student.start("consume", "email_queue")
     student.run("publish", "Ana")
-    expect(box(page, EMAIL)).to_contain_text("1 ack")
+    has_totals(box(page, EMAIL), "1 ack")
     expect(page.get_by_role("button", name="Arrancar email")).to_be_hidden()
 
 
@@ -258,12 +258,13 @@ def test_the_handouts_six_consumers_reject_the_kits_format_and_one_click_mends_i
     expect(page.locator("#format-hint")).to_contain_text("event_type")
     own_kit.wait_for_depth("dead_letter_queue", 6)
     page.get_by_role("button", name="Probar el formato del curso").click()
-    expect(page.locator(".program .totals")).to_have_text(["1 ack1 fallo"] * 6)
+    has_totals(page.locator(".program"), *["1 ack, 1 fallo"] * 6)
     expect(page.locator("#format-hint")).to_be_hidden()
 
     page.get_by_role("button", name="Ver JSON").click()
     expect(page.locator("#event-body")).to_be_visible()
-    assert json.loads(page.inner_text("#event-body pre"))["event_type"] == "UsuarioCreado"
+    body = json.loads(page.inner_text("#event-body pre"))
+    assert (body["event_type"], body["id"]) == ("UsuarioCreado", body["user_id"])
     page.get_by_role("button", name="Cerrar").click()
 
     page.mouse.move(0, 0)
@@ -342,9 +343,19 @@ def test_messages_that_arrive_together_are_each_counted_and_the_last_one_lights(
         for key in "aab":
             channel.basic_publish("logs", key, "Igual")
         channel.tx_commit()
-    expect(consumers(page, "consumidor 1")).to_contain_text("3 recibidos")
-    expect(page.locator(".publisher")).to_contain_text("3 mensajes")
+    has_totals(consumers(page, "consumidor 1"), "3 recibidos")
+    has_totals(page.locator(".publisher"), "3 en transacciones")
     student.sees_matched("b")
+
+
+def test_publishing_says_that_a_consumer_listens_to_another_exchange(kit, page):
+    student = Student(kit, page, empty=False)
+    student.start("subscribe", "registros", "fanout")
+    expect(box(page, "Exchange registros")).to_be_visible()
+    expect(page.locator(".binding").filter(visible=True)).to_have_count(1)
+    assert student.board.page.agree(do="publish", level=2, count=1, nombre="Ana").endswith(
+        "«Publicar» solo envía a user_events, y cola temporal 1 está enlazada con registros."
+    )
 
 
 def test_the_list_of_risks_leads_to_a_lesson_and_is_part_of_the_saved_page(student, page, tmp_path):

@@ -19,13 +19,14 @@ from tests.support.browser import (
     comes_into,
     dot,
     expect,
+    has_totals,
     on_board,
     was_shown,
 )
 from tests.support.waiting import wait_until
 from tests.support.written_board import WrittenBoard, WrittenLog
 from tools.board.export import saved_page
-from tools.trace.entries import UNKNOWN, Queue, Risk, as_json
+from tools.trace.entries import DUPLICATE, GIVEN_BACK, UNKNOWN, Publish, Queue, Risk, Sent, as_json
 
 
 @pytest.fixture
@@ -153,7 +154,11 @@ def test_a_wait_that_is_twice_as_long_is_drawn_twice_as_long(page, shown):
     assert drawn_s == pytest.approx([2, 4], abs=0.25)
 
 
-def test_a_consumer_keeps_its_count_and_what_it_did_last(page, shown):
+def outcomes(page, region):
+    return box(page, region).get_by_role("listitem")
+
+
+def test_a_consumer_keeps_what_it_has_settled_also_when_it_has_left(page, shown):
     log = WrittenLog()
     email = log.start("email", ours=False)
     board = shown(log)
@@ -162,12 +167,88 @@ def test_a_consumer_keeps_its_count_and_what_it_did_last(page, shown):
         log.deliver(copy, email)
         log.ack(copy)
     board.flush()
-    expect(box(page, EMAIL)).to_contain_text("2 procesadosdio el ack de Ana")
+    both = [re.compile(rf"{name} (\w+ )?procesado") for name in ("Eva", "Ana")]
+    expect(outcomes(page, EMAIL)).to_have_text(both)
     log.end(email)
     board.flush()
-    expect(box(page, EMAIL)).to_contain_text("no está en marcha2 procesados")
+    expect(box(page, EMAIL)).to_contain_text("no está en marcha")
+    expect(outcomes(page, EMAIL)).to_have_text(both)
     page.get_by_role("slider", name="Momento").press("Home")
-    expect(box(page, EMAIL)).not_to_contain_text("2 procesados")
+    expect(outcomes(page, EMAIL)).to_have_count(0)
+
+
+def test_only_an_ack_is_called_processed_and_each_outcome_has_its_own_words(page, shown):
+    page.set_viewport_size({"width": 1280, "height": 1400})
+    log = WrittenLog(time.time() - 300)
+    email, copy = log.start("email"), log.publish("Ana")["email"]
+    log.deliver(copy, email)
+    log.end(email)
+    email = log.start("email")
+    log.deliver(copy, email, again=True)
+    log.step(copy, "queued", "queue:email_queue", "", again=True, reason=GIVEN_BACK)
+    log.deliver(copy, email, again=True)
+    copy = log.fail(copy)
+    log.back(copy, "email")
+    log.deliver(copy, email)
+    board = shown(log)
+    has_totals(box(page, EMAIL), "1 fallo, 1 rechazo, 1 volvió sin ack")
+    log.step(copy, "done", f"program:{email.id}", "", reason=DUPLICATE)
+    board.flush()
+    words = "volvió sin ack", "rechazado", "falló en el intento 1", "duplicado"
+    short = log.copies[copy].short
+    expect(outcomes(page, EMAIL)).to_have_text([f"Ana {short} {each}" for each in words])
+
+
+def test_the_outcomes_of_one_consumer_do_not_pass_to_another_that_shares_its_queue(page, shown):
+    log = WrittenLog(time.time() - 300)
+    first, second, copy = log.start("email"), log.start("email"), log.publish()["email"]
+    log.deliver(copy, second)
+    log.ack(copy)
+    board = shown(log)
+    has_totals(page.locator(f'[data-program="{second.id}"]'), "1 procesado")
+    log.end(second)
+    board.flush()
+    expect(page.locator(".program")).to_have_count(1)
+    has_totals(page.locator(f'[data-program="{first.id}"]'))
+
+
+def test_many_outcomes_fold_into_a_count_and_the_last_few_and_no_box_moves(page, shown):
+    log = WrittenLog()
+    email = log.start("email")
+    board = shown(log)
+    before = page.locator(".program").bounding_box()
+    log.at = time.time() - 300  # too old to be animated
+    for number in range(40):
+        copy = log.publish(f"Eva {number}")["email"]
+        log.deliver(copy, email)
+        log.ack(copy)
+    board.flush()
+    expect(outcomes(page, EMAIL).first).to_have_text("40 procesados")
+    expect(outcomes(page, EMAIL).last).to_have_text("Eva 39")
+    assert page.locator(".program").bounding_box() == before
+    check_layout(page, "folded", PROJECTOR)
+
+
+@pytest.mark.parametrize(
+    "answer, words",
+    [
+        ("unasked", "enviado, sin confirmación"),
+        ("awaited", "por confirmar"),
+        ("confirmed", "confirmado"),
+        ("resent", "enviado otra vez"),
+        ("returned", "devuelto"),
+    ],
+)
+def test_the_publisher_keeps_what_it_has_sent_with_its_answer(page, shown, answer, words):
+    publish = Publish(1, "m", "6705ec63", "Ana", "", "", answer)
+    shown(WrittenLog(), sent=(Sent("kit", {answer: 1}, (publish,)),))
+    expect(outcomes(page, "Publicador")).to_have_text([f"Ana 6705ec63 {words}"])
+
+
+def test_a_format_that_has_failed_too_is_not_offered(page, shown):
+    shown(WrittenLog(), format_hint="Ningún formato sirve.")
+    expect(page.locator("#format-hint")).to_contain_text("Ningún formato sirve.")
+    expect(page.get_by_role("button", name="Probar el formato")).to_be_hidden()
 
 
 def test_retry_queues_and_dead_letters_appear_with_the_first_message_that_needs_them(page, shown):

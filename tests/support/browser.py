@@ -223,6 +223,18 @@ def dot(page, name: str):
     return page.get_by_role("group", name="Mensajes").get_by_role("button", name=re.compile(name))
 
 
+def has_totals(boxes, *totals: str) -> None:
+    """Wait until the lists of outcomes in these boxes have these totals. Empty ones do not count.
+
+    How much of a list is drawn depends on its room, but its title always has the totals."""
+    lists = boxes.locator(".outcomes:not(.empty)").filter(visible=True)
+
+    def found() -> list[str]:
+        return lists.evaluate_all("all => all.map((each) => each.title)")
+
+    wait_until(lambda: found() == list(totals), f"the totals {totals}", lambda: str(found()))
+
+
 def inside(inner, outer) -> bool:
     """Whether one is drawn within the other."""
     small, big = inner.bounding_box(), outer.bounding_box()

@@ -226,8 +226,7 @@ export async function run(order, name) {
   line.begin(name);
   const answer = await send(order);
   if (answer?.ok && !byId("lesson").hidden) {
-    // The diagram shows the result, except for the number of confirmed events.
-    line.keep(order.rate === 0 ? answer.sentence : "");
+    line.answer(""); // the diagram shows the result
   } else if (answer) {
     line.answer(answer.sentence, !answer.ok);
   }

@@ -160,7 +160,8 @@ export class Buttons {
 
   _showFormatHint({formatHint, otherFormat}) {
     const [button, sentence] = byId("format-hint").children;
-    byId("format-hint").hidden = button.hidden = !formatHint;
+    byId("format-hint").hidden = !formatHint;
+    button.hidden = !otherFormat;
     setText(sentence, formatHint);
     setText(button.firstChild, `Probar el formato del ${otherFormat === "flat" ? "curso" : "kit"}`);
     button.onclick = () => this.perform({do: "publish", format: otherFormat, count: 1}, "Publicar");

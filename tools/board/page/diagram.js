@@ -7,6 +7,7 @@ import {ExchangeBox} from "./exchange.js";
 import {plural} from "./format.js";
 import {consumerOf, inRowOrder, isKitDeadLetterQueue} from "./kit.js";
 import {aliasOf, layOut, placesOf} from "./layout.js";
+import {fitOutcomes, showOutcomes} from "./outcome_list.js";
 import {Row, scriptName} from "./row.js";
 
 const BROKER_WORDS = {
@@ -71,6 +72,7 @@ export class Diagram {
   focusOn(aliases = []) {
     if (aliases.join() !== this._focus.join()) {
       this._focus = aliases;
+      this._element.classList.toggle("shows-durability", aliases.includes("efímera"));
       this.show(this._received);
     }
   }
@@ -122,8 +124,11 @@ export class Diagram {
     this._hidden = this._unfolds ? [] : layout.folded.map(({name}) => name);
     this._showFolding(layout);
     const rows = this._placeBoxes(layout);
+    showOutcomes(byId("publishers").querySelector(".outcomes"), this._work.sentBy(this._scene),
+      this._work.isPartial);
     this._fit(layout, rows);
     const hasMoved = this._places.measure() || hasNewBoxes;
+    this._element.querySelectorAll(".outcomes").forEach(fitOutcomes);
     const arrows = JSON.stringify(layout.links.map((link) => [link.id, this._work.isLit(link)]));
     if (hasMoved || arrows !== this._drawnArrows) {
       this._drawnArrows = arrows;

@@ -61,6 +61,19 @@ function readScene(raw) {
     risks: list(raw.risks).filter(Boolean).map(readRisk), refusal: text(raw.refusal),
     isNameTaken: raw.name_taken === true, refusalDetails: text(raw.refusal_details),
     formatHint: text(raw.format_hint), otherFormat: text(raw.other_format),
+    sent: list(raw.sent).filter(Boolean).map(readSent),
+  };
+}
+
+function readSent(raw) {
+  return {
+    publisher: text(raw.publisher),
+    totals: new Map(Object.entries(raw.totals ?? {}).map(([kind, count]) => [kind, number(count)])),
+    latest: list(raw.latest).filter(Boolean).map((publish) => ({
+      n: number(publish.number), message: text(publish.message), short: text(publish.short),
+      name: text(publish.name), key: text(publish.key), text: text(publish.text),
+      kind: text(publish.answer),
+    })),
   };
 }
 
@@ -85,6 +98,7 @@ export function readQueue(raw) {
     delay_s: number(raw.delay_s), bound: raw.bound !== false, kind: text(raw.kind),
     missing: raw.missing === true, retries: list(raw.retries).filter(hasName).map(readQueue),
     label: text(raw.label), kit: raw.kit === true, deadLetters: raw.dead_letters === true,
+    durable: raw.durable !== false,
   };
 }
 

@@ -4,6 +4,7 @@ import {make, setText} from "./dom.js";
 import {plural} from "./format.js";
 import {DEFAULT_EXCHANGE, KIT_PUBLISHER} from "./layout.js";
 import {keyLabels} from "./links.js";
+import {outcomeList, showOutcomes} from "./outcome_list.js";
 import {hasRisks} from "./risks.js";
 import {scriptName, slots} from "./row.js";
 
@@ -71,13 +72,13 @@ export class ExchangeBox {
   }
 
   _showPublishers(publishers, scene, work) {
-    const boxes = publishers.map((publisher) => ({...publisher,
-      count: work.at(`publisher:${publisher.id}`).published,
-      isRisky: hasRisks(scene, publisher.id)}));
+    const boxes = publishers.map((each) => ({...each, isRisky: hasRisks(scene, each.id)}));
     if (JSON.stringify(boxes) !== this._drawnPublishers) {
       this._drawnPublishers = JSON.stringify(boxes);
       this.publishers.replaceChildren(...boxes.map(publisherBox));
     }
+    this.publishers.querySelectorAll(".outcomes").forEach(
+      (list, index) => showOutcomes(list, work.sentBy(scene, boxes[index].id), work.isPartial));
   }
 
   remove() {
@@ -90,7 +91,7 @@ export function nameOf(place) {
   return place === DEFAULT_EXCHANGE ? "predeterminado" : place.slice(DEFAULT_EXCHANGE.length);
 }
 
-function publisherBox({id, name, language, queue, count, isRisky, targets}) {
+function publisherBox({id, name, language, queue, isRisky, targets}) {
   const box = make("section", "publisher");
   box.dataset.publisher = id;
   box.dataset.targets = JSON.stringify(targets);
@@ -98,7 +99,6 @@ function publisherBox({id, name, language, queue, count, isRisky, targets}) {
   const title = make("h3", isRisky ? "has-risks" : "");
   title.title = language ?? "";
   title.append(scriptName(name));
-  box.append(title, make("small", "", count ? plural(count, "mensaje", "mensajes") : ""),
-    make("small", "", queue ? "también consume" : ""));
+  box.append(title, make("small", "", queue ? "también consume" : ""), outcomeList());
   return box;
 }

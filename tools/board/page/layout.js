@@ -5,7 +5,8 @@ import {
 } from "./kit.js";
 
 export const DEFAULT_EXCHANGE = "exchange:";
-// In a diagram with several publishers, all of the kit's own share one box.
+// In a diagram with several publishers, all of the kit's own share one box. It is also their name in
+// a scene's `sent`.
 export const KIT_PUBLISHER = "kit";
 
 // view: {focus, showsAll, unfolds}. `focus` has the aliases of the queues that a lesson is about.

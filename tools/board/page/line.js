@@ -35,11 +35,6 @@ export class Line {
     this._timer = setTimeout(() => this._answer("", ""), ANSWER_MS);
   }
 
-  // An answer that stays until the next button is pressed.
-  keep(text) {
-    this._answer(text, "");
-  }
-
   _answer(answer, error) {
     clearTimeout(this._timer);
     clearInterval(this._ticker);

@@ -4,16 +4,17 @@ import {breakable, make, setText} from "./dom.js";
 import {duration, plural} from "./format.js";
 import {consumerOf, isKitDeadLetterQueue} from "./kit.js";
 import {bindingElements} from "./links.js";
+import {outcomeList, showOutcomes} from "./outcome_list.js";
 import {hasRisks} from "./risks.js";
 
 const NOTABLE_LENGTH = 3; // a queue that reached this length shows its maximum afterwards
 const QUEUE_TYPES = new Map([["classic", "cola clásica"], ["quorum", "cola quorum"]]);
+const DURABLE = "cola durable: se queda";
+const EPHEMERAL = "se borra con su consumidor";
 const MIN_PAUSES = 2; // the pauses between redeliveries are listed from this many on
 const QUEUE_NOTES = [ // each has a field of the tally, and its singular and plural label
   ["lost", "perdido", "perdidos"],
   ["survived", "sobrevivió al reinicio", "sobrevivieron al reinicio"],
-  ["again", "devolución por falta de ack", "devoluciones por falta de ack"],
-  ["replayed", "reenviado", "reenviados"],
   ["gone", "borrado", "borrados"],
   ["unknown", "del que no se sabe", "de los que no se sabe"],
 ];
@@ -36,8 +37,9 @@ export class Row {
   }
 
   // Return what the boxes of a queue are built from. Its counts are not part of that.
-  static identityOf({name, label, missing, kind, kit, deadLetters, delay_s: delay, retries}) {
-    return [name, label, missing, kind, kit, deadLetters, delay, retries.map((retry) => retry.name)];
+  static identityOf({name, label, missing, kind, durable, kit, deadLetters, delay_s: delay, retries}) {
+    return [name, label, missing, kind, durable, kit, deadLetters, delay,
+      retries.map((retry) => retry.name)];
   }
 
   // isElsewhere: the queue's usual consumer runs, but reads another queue.
@@ -95,9 +97,9 @@ export class Row {
 
   showWork(work, queue, scene) {
     const tally = work.at(`queue:${this._name}`);
-    setText(this.queue.querySelector(".note"), this._note(queue, tally, work));
+    this._showNotes(this._notes(queue, tally, work));
     setText(this.queue.querySelector(".pauses"), describePauses(tally.deliveries));
-    this.queue.classList.toggle("has-failures", work.at(`by:${this._name}`).failed > 0);
+    this.queue.classList.toggle("has-failures", work.settledBy(this._name).totals.has("failed"));
     // A program that reads the dead letters leaves their queue empty.
     setText(this.queue.querySelector(".arrivals"),
       tally.dead && !queue.kit ? `recibió ${plural(tally.dead, "fallido", "fallidos")}` : "");
@@ -106,10 +108,22 @@ export class Row {
     if (cause) {
       setText(cause, tally.last?.kind === "dead" && queue.ready ? tally.last.step.why : "");
     }
-    this._programs.querySelectorAll("[data-tally]").forEach((box, index) => {
-      const hasPoints = queue.kit && this._name === "loyalty_queue" && index === 0;
-      showDone(box, work, this._name, hasPoints ? work.points : null);
-      box.querySelector("h3")?.classList.toggle("has-risks", hasRisks(scene, box.dataset.program));
+    this._showConsumers(work, queue, scene);
+  }
+
+  _showConsumers(work, queue, scene) {
+    const boxes = [...this._programs.querySelectorAll(".program, .nobody")];
+    boxes.forEach((box, index) => {
+      const {name, program} = box.dataset;
+      const hasSuccessor = boxes.slice(index + 1).some(({dataset}) => dataset.name === name);
+      const key = box.matches(".nobody") ? [this._name] : [this._name, hasSuccessor ? "" : name];
+      const outcomes = work.settledBy(...key);
+      const hasPoints = queue.kit && this._name === "loyalty_queue" && index === 0
+        && work.points !== null && outcomes.totals.has("processed");
+      showOutcomes(box.querySelector(".outcomes"), outcomes, work.isPartial);
+      setText(box.querySelector(".points"), hasPoints ? plural(work.points, "punto", "puntos") : "");
+      setText(box.querySelector(".last-line"), work.lastLine(outcomes, this._name));
+      box.querySelector("h3")?.classList.toggle("has-risks", hasRisks(scene, program));
     });
   }
 
@@ -128,20 +142,32 @@ export class Row {
     });
   }
 
-  _note(queue, tally, work) {
-    if (queue.missing && !tally.last && !this._programs.querySelector(".gone")) {
-      return "todavía no existe: la crea su consumidor al arrancar";
+  // Return each note as [its class, its text].
+  _notes(queue, tally, work) {
+    const isUsed = tally.last || tally.deliveries.last || this._programs.querySelector(".gone");
+    if (queue.missing && !isUsed) {
+      return [["absent", "todavía no existe: la crea su consumidor al arrancar"]];
     }
-    const taken = work.at(`by:${this._name}`).gone;
     // A replay takes a dead letter away too, but does not delete it.
-    const gone = tally.gone + Math.max(0, taken - (queue.deadLetters ? work.replayed : 0));
+    const gone = tally.gone + Math.max(0, tally.taken - (queue.deadLetters ? work.replayed : 0));
     const counts = {...tally, gone: queue.missing ? 0 : gone};
     const notes = QUEUE_NOTES.filter(([kind]) => counts[kind])
-      .map(([kind, one, many]) => plural(counts[kind], one, many));
-    if (!notes.length && tally.longest >= NOTABLE_LENGTH && tally.longest > queue.ready) {
-      return `llegó a tener ${tally.longest.toLocaleString("es")} en espera`;
+      .map(([kind, one, many]) => [kind, plural(counts[kind], one, many)]);
+    // A number would seem to say that the messages which came after the restart had not survived.
+    if (counts.survived > 1 && !counts.lost && !counts.unknown) {
+      notes[0] = ["survived", "el reinicio no perdió ninguno"];
     }
-    return [...notes, ...queue.missing ? ["la cola ya no existe"] : []].join(" · ");
+    if (!notes.length && tally.longest >= NOTABLE_LENGTH && tally.longest > queue.ready) {
+      return [["longest", `llegó a tener ${tally.longest.toLocaleString("es")} en espera`]];
+    }
+    return [...notes, ...queue.missing ? [["absent", "la cola ya no existe"]] : []];
+  }
+
+  _showNotes(notes) {
+    const element = this.queue.querySelector(".note");
+    if (element.textContent !== notes.map(([, text]) => text).join("")) {
+      element.replaceChildren(...notes.map(([kind, text]) => make("span", kind, text)));
+    }
   }
 
   _main(queue) {
@@ -153,8 +179,10 @@ export class Row {
     const messages = slots(`queue:${queue.name}`);
     messages.append(make("small", "arrivals"));
     main.append(queueTitle(queue), make("span", "count"), messages,
-      make("strong", "queue-type", QUEUE_TYPES.get(queue.kind)), make("small", "delay", delay),
-      make("small", "dead-lettering"), make("small", "note"), make("strong", "pauses"));
+      make("strong", "queue-type", QUEUE_TYPES.get(queue.kind)),
+      make("strong", "durability", queue.missing ? "" : queue.durable ? DURABLE : EPHEMERAL),
+      make("small", "delay", delay), make("small", "dead-lettering"), make("p", "note"),
+      make("strong", "pauses"));
     return main;
   }
 
@@ -204,7 +232,7 @@ function describePauses({pauses}) {
 function programBox(program, isOneOfSeveral) {
   const box = make("div", program.gone ? "program gone" : "program");
   Object.assign(box.dataset, {
-    program: program.id, tally: `program:${program.id}`, one: "sin ack", many: "sin ack"});
+    program: program.id, name: program.name, one: "sin ack", many: "sin ack"});
   const head = make("h3");
   head.title = program.language;
   // The box stands beside its queue, and need not repeat the name of that queue.
@@ -217,42 +245,17 @@ function programBox(program, isOneOfSeveral) {
   if (program.gone || program.slow) {
     head.append(make("small", "", program.gone ? `✕ ${program.gone}` : "frenado"));
   }
-  box.append(head, make("span", "count"), slots(`program:${program.id}`), doneBox());
+  box.append(head, make("strong", "points"), make("span", "count"), slots(`program:${program.id}`),
+    outcomeList(), make("bdi", "last-line"));
   return box;
 }
 
-// This box also shows the totals of the consumers that have left.
+// This box keeps the outcomes of the consumers that have left.
 function absentBox({name, kit}, isElsewhere) {
   const box = make("div", "nobody");
-  box.dataset.tally = `by:${name}`;
   box.append(make("p", "", kit && !isElsewhere ? `${consumerOf(name)} no está en marcha`
-    : "nadie escucha esta cola"), doneBox());
+    : "nadie escucha esta cola"), make("strong", "points"), outcomeList(), make("bdi", "last-line"));
   return box;
-}
-
-function doneBox() {
-  const box = make("div", "work");
-  box.append(make("p", "totals"), make("bdi", "last-line"));
-  return box;
-}
-
-function showDone(box, work, queue, points) {
-  const {done, received, duplicates, failed} = work.at(box.dataset.tally);
-  // Only the kit's own consumers are known to have done the work when they ack.
-  const words = work.isForeign(box.dataset.tally) ? ["ack", "acks"] : ["procesado", "procesados"];
-  const processed = `${work.isPartial ? "al menos " : ""}${plural(done, ...words)}`;
-  const totals = [
-    [done ? "done" : "", (done || (box.matches(".program") && !received)) && processed],
-    ["done", received && plural(received, "recibido", "recibidos")], // without acks
-    ["", duplicates && plural(duplicates, "duplicado", "duplicados")],
-    ["failed", failed && plural(failed, "fallo", "fallos")],
-    ["points", done && points !== null && plural(points, "punto", "puntos")],
-  ].filter(([, text]) => text);
-  const element = box.querySelector(".totals");
-  if (element.textContent !== totals.map(([, text]) => text).join("")) {
-    element.replaceChildren(...totals.map(([kind, text]) => make("span", kind, text)));
-  }
-  setText(box.querySelector(".last-line"), work.lastLine(box.dataset.tally, queue));
 }
 
 export function slots(place) {

@@ -1,18 +1,12 @@
-// Count what has happened since the lesson's step began, or since the page was opened. The counts
-// outlast the dots. They come from the log; the board adds what its own scripts have printed.
+// Keep what has happened since the lesson's step began, or since the page was opened. This outlasts
+// the dots. It comes from the log; the board adds what its own scripts have printed.
 
-import {labelOf} from "./dot.js";
 import {DEAD_LETTERS} from "./kit.js";
-import {KIT_PUBLISHER} from "./layout.js";
+import {Outcomes} from "./outcomes.js";
 
 const MAX_PAUSES = 3; // between the latest deliveries of one message
-const REASON_KINDS = { // the reason of a step -> the field of the tally that counts it
-  "auto-acked": "received",
-  duplicate: "duplicates",
-  unroutable: "unroutable",
-  survived: "survived",
-  unknown: "unknown",
-};
+const COUNTED_REASONS = new Set(["unroutable", "survived", "unknown"]); // fields of a tally
+const ACK_KINDS = {"auto-acked": "received", duplicate: "duplicate"}; // by the reason of the step
 
 export class Work {
   constructor() {
@@ -20,12 +14,15 @@ export class Work {
     this.points = null;
     this._printed = {lines: {}, points: null};
     this._queues = new Map(); // the place of a program or of a retry queue -> its queue
+    this._names = new Map(); // the place of a program -> its name
     this._foreign = new Set(); // the ids of the programs that are not the kit's
     this.recount([]);
   }
 
   recount(entries) {
     this._tallies = new Map(); // place -> what has happened there
+    this._settled = new Map(); // see settledBy()
+    this._sentBefore = []; // the field `sent` of the last scene that does not count
     this._holders = new Map(); // copy -> the place of the program that has it without an ack
     this.points = null;
     this.replayed = 0; // to any queue
@@ -40,10 +37,17 @@ export class Work {
 
   forgetPrograms() {
     this._queues.clear();
+    this._names.clear();
   }
 
-  noteScene({n, queues, programs, busy}) {
-    programs.forEach(({id, queue}) => this._queues.set(`program:${id}`, queue));
+  noteScene({n, queues, programs, busy, sent}) {
+    for (const {id, queue, name} of programs) {
+      this._queues.set(`program:${id}`, queue);
+      this._names.set(`program:${id}`, name);
+    }
+    if (n <= this.since) {
+      this._sentBefore = sent;
+    }
     this._notePrograms(programs, n > this.since);
     for (const queue of queues) {
       queue.retries.forEach(({name}) => this._queues.set(`queue:${name}`, queue.name));
@@ -83,39 +87,66 @@ export class Work {
     if (step.state === "held") {
       this._noteDelivery(step, this._tally(`queue:${queue}`));
     }
-    this._noteHolder(step);
+    this._noteOutcome(step);
     const kind = this._kindOf(step);
-    if (!kind) {
-      return;
+    if (kind) {
+      const tally = this._tally(step.place);
+      tally[kind] += 1;
+      tally.last = {step, kind};
     }
-    this._count(step.place, kind, step);
     if (kind === "replayed") {
       this.replayed += 1;
       // Stop showing why it was a dead letter.
       this._tally(`queue:${DEAD_LETTERS}`).last = {step, kind};
     }
-    if (kind === "done" && queue === "loyalty_queue") {
+    if (step.state === "done" && queue === "loyalty_queue") {
       this.points = this._printed.points;
     }
   }
 
-  _count(place, kind, step) {
-    const places = place.startsWith("program:") ? [place, `by:${this.queueOf({place})}`] : [place];
-    for (const tally of places.map((each) => this._tally(each))) {
-      tally[kind] += 1;
-      tally.last = {step, kind, program: place};
+  // A message that a consumer does not ack is already somewhere else in its next step.
+  _noteOutcome(step) {
+    const consumer = step.place.startsWith("program:") ? step.place : this._holders.get(step.copy);
+    if (step.state === "held") {
+      this._holders.set(step.copy, step.place);
+      return;
+    }
+    this._holders.delete(step.copy);
+    const kind = consumer && this._outcomeOf(step, consumer);
+    const queue = consumer && this.queueOf({place: consumer});
+    for (const key of kind ? [[queue], [queue, this._names.get(consumer)]] : []) {
+      this._settled.set(JSON.stringify(key), this.settledBy(...key).add({...step, kind}));
+    }
+    if (step.state === "gone" && step.place === consumer && step.reason !== "unknown") {
+      this._tally(`queue:${queue}`).taken += 1;
     }
   }
 
-  // A rejected message is a failure of its consumer, although its step is already somewhere else.
-  _noteHolder(step) {
-    const holder = this._holders.get(step.copy);
-    this._holders.delete(step.copy);
-    if (step.state === "held") {
-      this._holders.set(step.copy, step.place);
-    } else if (holder && step.reason === "rejected") {
-      this._count(holder, "failed", step);
+  _outcomeOf({state, reason, comeback}, consumer) {
+    if (state === "done") {
+      // Only the kit's own consumers are known to have done the work when they ack.
+      const isForeign = this._foreign.has(consumer.replace("program:", ""));
+      return ACK_KINDS[reason] ?? (isForeign ? "acked" : "processed");
     }
+    if (state === "failed" || reason === "rejected") {
+      return "failed";
+    }
+    if (reason === "given-back") {
+      return "rejected";
+    }
+    return comeback === "again" ? "interrupted" : "";
+  }
+
+  // Return the Outcomes of a queue's consumers, or only of those with this name. A consumer that is
+  // started again has the same name, so its box goes on where the last one ended.
+  settledBy(...queueAndName) {
+    return this._settled.get(JSON.stringify(queueAndName)) ?? new Outcomes();
+  }
+
+  // Return the Outcomes of one publisher up to this scene, or by default of all of them.
+  sentBy(scene, id = "") {
+    const isWanted = ({publisher}) => !id || publisher === id;
+    return Outcomes.between(this._sentBefore, scene.sent.filter(isWanted));
   }
 
   // A route begins when a message is published, or when a queue dead-letters one.
@@ -125,7 +156,7 @@ export class Work {
     const isSameMessage = () => this._routes.get(entrance)?.step.firstCopy === step.firstCopy;
     if (isPublished && step.copy === step.firstCopy && !isSameMessage()) {
       this._routes.set(entrance, {step, links: new Set()});
-      this._countPublish(step);
+      this._noteTarget(step);
     } else if (entrance?.startsWith("queue:")) {
       this._routes.set(entrance, {step, links: new Set()});
     }
@@ -134,10 +165,8 @@ export class Work {
     }
   }
 
-  _countPublish({publisher, place}) {
-    const isForeign = this._foreign.has(publisher);
-    this._tally(`publisher:${isForeign ? publisher : KIT_PUBLISHER}`).published += 1;
-    if (!isForeign) {
+  _noteTarget({publisher, place}) {
+    if (!this._foreign.has(publisher)) {
       this.kitTargets.add(place);
     }
   }
@@ -163,38 +192,30 @@ export class Work {
       pauses: isSame ? [...pauses, step.at - last.at].slice(-MAX_PAUSES) : []};
   }
 
-  // place: that of a program, or "by:QUEUE", for which the consumer that answered last counts.
-  isForeign(place) {
-    return this._foreign.has((this.at(place).last?.program ?? place).replace("program:", ""));
-  }
-
   // Return the queue that a step is about; "" at the exchange.
   queueOf({place}) {
     return this._queues.get(place) ?? (place.startsWith("queue:") ? place.replace("queue:", "") : "");
   }
 
-  // place: a step's, or "by:QUEUE" for all consumers of a queue together.
+  // Return the tally of a queue or an exchange.
   at(place) {
     return this._tallies.get(place) ?? emptyTally();
   }
 
-  // Return the consumer's latest line of output, or else its latest reply to the broker.
-  lastLine(place, queue) {
-    const {step, kind} = this.at(place).last ?? {};
-    const name = step?.name || (step && labelOf(step, "") && `«${labelOf(step)}»`) || "un evento";
-    if (kind === "received") {
-      return `recibió ${name}`;
-    }
-    if (kind === "done" || kind === "duplicates") {
-      return this._printed.lines[queue]?.[step.short]
-        ?? `dio ${kind === "done" ? "el" : "otro"} ack de ${name}`;
-    }
-    return kind === "failed" ? `falló con ${name}` : "";
+  // Return what a consumer that the board has started printed for the last of these outcomes.
+  lastLine(outcomes, queue) {
+    const {kind, short} = outcomes.latest.at(-1) ?? {};
+    const isAcked = kind === "processed" || kind === "duplicate";
+    return isAcked ? this._printed.lines[queue]?.[short] ?? "" : "";
   }
 
+  // Return the field of its place's tally that counts the step, or "".
   _kindOf(step) {
-    if (Object.hasOwn(REASON_KINDS, step.reason)) {
-      return REASON_KINDS[step.reason];
+    if (step.place.startsWith("program:")) {
+      return "";
+    }
+    if (COUNTED_REASONS.has(step.reason)) {
+      return step.reason;
     }
     const before = this.at(step.place).last?.step;
     if (before?.copy === step.copy && before.state === step.state && step.state !== "queued") {
@@ -204,7 +225,7 @@ export class Work {
       const isCounted = step.comeback === "replayed" && before?.copy === step.copy;
       return isCounted ? "" : step.comeback;
     }
-    return ["published", "held"].includes(step.state) ? "" : step.state;
+    return ["waiting", "dead", "lost", "gone"].includes(step.state) ? step.state : "";
   }
 
   _tally(place) {
@@ -216,7 +237,7 @@ export class Work {
 }
 
 function emptyTally() {
-  return {done: 0, duplicates: 0, failed: 0, waiting: 0, dead: 0, lost: 0, gone: 0, again: 0,
-    replayed: 0, survived: 0, published: 0, received: 0, unroutable: 0, unknown: 0, longest: 0,
-    last: null, deliveries: {last: null, returns: 0, pauses: []}};
+  return {waiting: 0, dead: 0, lost: 0, gone: 0, taken: 0, again: 0, replayed: 0, survived: 0,
+    unroutable: 0, unknown: 0, longest: 0, last: null,
+    deliveries: {last: null, returns: 0, pauses: []}};
 }
