@@ -1,11 +1,13 @@
 """Reintenta con lo que trae el broker: basic.reject y la misma cola.
 
+  python docs/broker_retries.py --no-limit
   python docs/broker_retries.py
   python docs/broker_retries.py --policy http://127.0.0.1:15672
 
-Sin --policy, cada reject devuelve el evento al momento. Con --policy (la
-página de gestión), RabbitMQ 4.3 lo retiene antes de entregarlo otra vez.
-Tras tres reintentos, el evento acaba en dead_letter_queue.
+Con --no-limit, la cola no limita las entregas, y el evento vuelve sin fin:
+el programa lo deja a los cinco segundos. Sin esa opción, el evento acaba en
+dead_letter_queue tras tres reintentos. Con --policy (la página de gestión),
+RabbitMQ 4.3 lo retiene antes de entregarlo otra vez.
 """
 
 import argparse
@@ -33,6 +35,11 @@ POLICY = {"pattern": f"^{QUEUE}$", "apply-to": "quorum_queues",
           "definition": {"delayed-retry-type": "failed",
                          "delayed-retry-min": 1_000,  # ms
                          "delayed-retry-max": 60_000}}
+LOOP_QUEUE = "broker_loop_queue"
+LOOP_ARGUMENTS = {"x-queue-type": "classic",
+                  "x-expires": 300_000}  # ms; the broker then deletes it
+LOOP_ATTEMPTS = 50
+WORK_S = 0.1  # how long an attempt takes to fail
 
 
 @contextmanager
@@ -77,6 +84,36 @@ def reject_until_dead(channel):
     return tag
 
 
+def reject_without_limit(channel):
+    """Only this loop counts the attempts. The broker would go on for ever."""
+    for attempt in range(1, LOOP_ATTEMPTS + 1):
+        method, properties, _ = channel.basic_get(LOOP_QUEUE)
+        if method is None:
+            raise config.KitError(
+                f"El evento ya no está en {LOOP_QUEUE}: detén los otros"
+                " programas que leen de esa cola, y ejecuta este otra vez.")
+        time.sleep(WORK_S)
+        channel.basic_reject(method.delivery_tag, requeue=True)
+        if attempt <= 3 or attempt % 10 == 0:
+            console.print_line(
+                f"{console.clock()} reject · id"
+                f" {console.short(properties.message_id)} · intento {attempt}")
+    console.print_line(
+        f"El evento sigue en {LOOP_QUEUE}. Sin un límite, no terminaría nunca.")
+
+
+def publish_to_new_queue(channel, queue, arguments):
+    # An earlier run may have left its queue behind. The broker refuses this
+    # declaration if the queue is another program's, with other arguments.
+    channel.queue_declare(queue=queue, durable=True, arguments=arguments)
+    channel.queue_delete(queue=queue)
+    channel.queue_declare(queue=queue, durable=True, arguments=arguments)
+    event = events.user_created("Prueba 1", "prueba1@eco.com")
+    channel.basic_publish(
+        exchange="", routing_key=queue, body=events.encode(event),
+        properties=events.properties(event, 2))
+
+
 def count_dead_letters(channel):
     declared = channel.queue_declare(DEAD_LETTER_QUEUE, passive=True)
     return declared.method.message_count
@@ -99,26 +136,25 @@ def main(argv=None):
     parser = argparse.ArgumentParser(
         description=__doc__,
         formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--policy", metavar="URL",
-                        help="la página de gestión del broker")
+    ways = parser.add_mutually_exclusive_group()
+    ways.add_argument("--no-limit", action="store_true",
+                      help="usa una cola clásica, sin límite de entregas")
+    ways.add_argument("--policy", metavar="URL",
+                      help="la página de gestión del broker")
     options = parser.parse_args(argv)
     settings = config.load()
     with (connect(settings) as connection,
           policy(options.policy, settings.urls[0]) if options.policy
           else nullcontext()):
         channel = connection.channel()
+        if options.no_limit:
+            publish_to_new_queue(channel, LOOP_QUEUE, LOOP_ARGUMENTS)
+            reject_without_limit(channel)
+            return cli.EXIT_OK
         channel.queue_declare(
             queue=DEAD_LETTER_QUEUE, durable=True,
             arguments=exchange.dead_letter_arguments(settings))
-        # An interrupted run leaves its queue behind. The broker refuses this
-        # declaration if the queue is another program's, with other arguments.
-        channel.queue_declare(queue=QUEUE, durable=True, arguments=ARGUMENTS)
-        channel.queue_delete(queue=QUEUE)
-        channel.queue_declare(queue=QUEUE, durable=True, arguments=ARGUMENTS)
-        event = events.user_created("Prueba 1", "prueba1@eco.com")
-        channel.basic_publish(
-            exchange="", routing_key=QUEUE, body=events.encode(event),
-            properties=events.properties(event, 2))
+        publish_to_new_queue(channel, QUEUE, ARGUMENTS)
         count_before = count_dead_letters(channel)
         tag = reject_until_dead(channel)
         wait_for_dead_letter(channel, count_before)

@@ -14,6 +14,12 @@ def test_its_event_is_a_dead_letter_by_the_time_that_it_ends(kit):
     assert properties.headers["x-first-death-reason"] == "delivery_limit"
 
 
+@pytest.mark.slow
+def test_without_a_limit_it_stops_by_itself_and_the_event_is_still_in_its_queue(kit):
+    assert "intento 50" in kit.run_ok(PROGRAM, "--no-limit").stdout
+    kit.wait_for_depth("broker_loop_queue", 1)
+
+
 def test_it_leaves_a_queue_of_that_name_alone_if_another_program_declared_it(kit):
     with kit.channel() as channel:
         channel.queue_declare(QUEUE, durable=True)
