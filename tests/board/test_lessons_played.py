@@ -16,6 +16,7 @@ from tests.support.browser import (
     check_layout,
     dot,
     expect,
+    has_totals,
     on_board,
 )
 from tests.support.kit import Kit
@@ -49,15 +50,30 @@ CONTROLS = """() => [...(document.querySelector("dialog[open]") ?? document)
 LAST_BUTTONS = ("Continuar", "Terminar la lección")
 # What the diagram must say at the end of a step, by the numbers of the lesson and of the step
 PICTURES = {
-    "00-04": ("8 fallos", "1 reenviado", r"loyalty\s+1 procesado"),
-    "03-00": ("cola clásica", "5 perdidos"),
-    "03-01": ("cola quorum", "10 sobrevivieron"),
-    "10-00": (r"Pausas entre las entregas:\s[^·]+ · [^·]+ · \d",),
-    "10-01": (r"Pausas entre las entregas:\s[\d,]+ s · [\d,]+ s · [\d,]+ s",),
-    "13-01": (r"cupones_queue\s+vacía", r"cupones\s+0 procesados", r"email\s+1 procesado"),
-    "13-02": (r"cupones\s+1 procesado", r"email\s+2 procesados"),
+    "02-01": ("cola durable", r"Ana \w+ procesado"),
+    "03-00": ("cola clásica", "5 perdidos", "10 enviados, sin confirmación"),
+    "03-01": ("cola quorum", "10 listos", "el reinicio no perdió ninguno"),
+    "04-00": (r"\d+ confirmados", "el reinicio no perdió ninguno"),
+    "06-00": ("volvió sin ack 6 veces|6 volvieron sin ack",),
+    "07-00": (r"(\w+) procesado[\s\S]*\1 duplicado", "100 puntos"),
+    "07-02": (r"(\w+) procesado[\s\S]*\1 duplicado", "100 puntos"),
+    "08-00": ("falló 4 veces", "reenviado, procesado"),
+    "09-00": (r"Noa \w* ?volvió sin ack\s+Noa \w* ?procesado",),
+    "10-00": ("rechazado 50 veces", "1 listo"),
+    "10-01": (r"Pausas entre las entregas:\s[^·]+ · [^·]+ · \d",),
+    "10-02": (r"Pausas entre las entregas:\s[\d,]+ s · [\d,]+ s · [\d,]+ s",),
+    "11-00": (r"falló (4 veces|en el intento 4)[\s\S]*reenviado, procesado",),
+    "13-01": (r"cupones_queue\s+vacía",),
     "14-03": ("última clave: pago.tarjeta.fallido", "1 sin cola"),
-    "15-01": ("2 usuarios guardados", "Bandeja de salida vacía", "2 procesados"),
+    "15-01": ("2 usuarios guardados", "Bandeja de salida vacía"),
+}
+# What the consumers of each queue must have settled by then, from top to bottom
+SETTLED = {
+    "00-04": ["8 fallos", "1 procesado"],
+    "10-01": ["4 rechazos"],
+    "13-01": ["1 procesado"] * 3,
+    "13-02": ["2 procesados"] * 3 + ["1 procesado"],
+    "15-01": ["2 procesados"],
 }
 # The binding keys that must be highlighted at the end of a step, from top to bottom
 MATCHED_KEYS = {
@@ -71,7 +87,7 @@ MATCHED_KEYS = {
 CAPTIONS = {
     "05-01": "sin más reintentos, lo aparta",
     "08-01": "lo aparta como fallido",
-    "10-00": "lo rechaza, y el broker lo aparta",
+    "10-01": "lo rechaza, y el broker lo aparta",
 }
 
 
@@ -258,6 +274,8 @@ def test_a_lesson_is_played_to_its_end_and_can_be_read_on_every_screen(
             if name in CAPTIONS:
                 expect(reader.page.locator("#code .captioned")).to_contain_text(CAPTIONS[name])
             reader.sees(step, *PICTURES.get(name, ()))
+            if name in SETTLED:
+                has_totals(reader.page.locator(".consumers"), *SETTLED[name])
             if step.tasks:
                 reader.sees_highlighted(MATCHED_KEYS.get(name, []))
             reader.look_on_all_screens(f"{name}-end")
