@@ -1,5 +1,6 @@
 """A consumer of the course's own project is judged on what it does with messages."""
 
+import json
 import re
 
 import pytest
@@ -11,6 +12,7 @@ from tests.support.pages import read
 from tests.support.paths import ROOT
 from tools.commands import build, grade
 from tools.judge import batch, submission
+from tools.judge.hints import REASONS
 from tools.system.ports import free_port
 
 pytestmark = [pytest.mark.slow, pytest.mark.any_broker]
@@ -103,3 +105,18 @@ def test_a_new_event_that_nobody_listens_to_is_no_retry(kit, consumer):
     announce = f'channel.basic_publish("amq.fanout", "", event["event_id"]); {ACK}'
     result = stage_of_variant(kit, consumer, 3, ACK, announce)
     assert not (result.failure or result.unchecked)
+
+
+def test_a_consumer_finds_the_user_in_id(kit, consumer):
+    result = stage_of_variant(kit, consumer, 3, 'event["nombre"]', 'event["id"]')
+    assert not (result.failure or result.unchecked)
+
+
+def test_a_retry_whose_body_was_written_again_is_no_accepted_event(kit, consumer, monkeypatch):
+    monkeypatch.setattr("tools.judge._course_stages.MAX_OFFERS", 2)
+    retry = f'channel.basic_publish("", "dead_letter_queue", json.dumps(event | {{"n": 1}})); {ACK}'
+    failure = stage_of_variant(kit, consumer, 3, ACK, retry).failure
+    assert failure.why == "not accepted"
+    sent = json.loads(failure.evidence.body)
+    assert sent["event_id"] == failure.evidence.event
+    assert set(sent) <= set(re.findall(r"\w+", REASONS["not accepted"].what_to_write))

@@ -13,7 +13,7 @@ from terminal.config import ROOT
 from terminal.greeting import require_quorum_queues
 from tools.judge import batch, brokers, submission
 from tools.judge.challenges import CHALLENGES
-from tools.judge.display import WIDTH, print_evidence
+from tools.judge.display import WIDTH, print_body, print_evidence
 from tools.judge.grading import grade
 from tools.judge.results import VERDICTS, ChallengeResult, Verdict, cannot_run
 from tools.judge.rules import RULES
@@ -100,6 +100,7 @@ def _grade_by_stages(file: Path, seed: int, yes: bool) -> int:
         result = batch.run_job(broker, job, seed)
     if console.json_mode:
         console.print_json(result.as_json())
+    print_body(result.evidence.body)
     label, colour = VERDICTS[result.verdict]
     console.print_line(f"{label}: {result.reason}.", colour)
     console.print_line(f"Para ver cada etapa: python kit.py build {file}")

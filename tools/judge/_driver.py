@@ -44,13 +44,16 @@ def collect_evidence(
     violation: Violation | None,
     history: list[HistoryItem],
     with_output: bool,
+    with_body: bool,
     page_file: Path | None,
     page_title: str,
 ) -> Evidence:
     """Return what shows the violation. With `page_file`, also replace the judge's HTML page."""
+    event = violation.events[0] if violation and violation.events else ""
     return Evidence(
-        event=violation.events[0] if violation and violation.events else "",
+        event=event,
         history=history,
         output=harness.program.last_lines() if with_output else [],
         page=report.write(harness, violation, page_title, page_file) if page_file else "",
+        body=harness.history.body_of(event) if with_body else "",
     )

@@ -12,7 +12,7 @@ from typing import NamedTuple
 from terminal import console
 from tools.judge import submission
 from tools.judge.grading import grade
-from tools.judge.results import ChallengeResult, Verdict, cannot_run
+from tools.judge.results import ChallengeResult, Evidence, Verdict, cannot_run
 from tools.judge.sandbox import DisposableBroker
 from tools.judge.stage_grading import StageJudge
 
@@ -105,7 +105,9 @@ def _grade_by_stages(broker: DisposableBroker | str, file: Path, seed: int) -> C
         verdict = "invalid" if stages.failure else "unknown"
     elif not stages.passed and submission.is_of_course(file):
         verdict = "ungraded"  # It may be a module that the project's consumers share.
-    return ChallengeResult(0, seed, verdict, reason=reason, stages=stages)
+    shown = stages.failure and stages.failure.evidence
+    evidence = Evidence(body=shown.body if shown else "")
+    return ChallengeResult(0, seed, verdict, reason=reason, evidence=evidence, stages=stages)
 
 
 def summarize(result: ChallengeResult) -> str:

@@ -1,4 +1,4 @@
-"""Print the evidence of a failure: the event's history, its page, and the program's output."""
+"""Print the evidence of a failure: the event's history and body, its page, and the program's output."""
 
 import textwrap
 
@@ -17,6 +17,7 @@ def print_evidence(evidence: Evidence) -> None:
         event = evidence.event
         title = f"Qué pasó con el evento {console.short(event)}:" if event else "Qué pasó:"
         _print_block(title, _history_lines(evidence.history))
+    print_body(evidence.body)
     if evidence.page:
         console.print_line(f"\nPara verlo paso a paso, abre en el navegador: {evidence.page}")
     if evidence.output:
@@ -28,6 +29,12 @@ def print_evidence(evidence: Evidence) -> None:
                 for part in textwrap.wrap(console.clean(line), WIDTH - 4) or [""]
             ],
         )
+
+
+def print_body(body: str) -> None:
+    """Print what the judge sent, if anything. It is one line, so that it can be copied."""
+    if body:
+        console.print_line(f"\nEl cuerpo del mensaje que envió el juez:\n  {console.clean(body)}")
 
 
 def _print_block(title: str, lines: list[str]) -> None:

@@ -69,6 +69,7 @@ def grade(
             first,
             history=harness.history.excerpt(first) if first else [],
             with_output=bool(cause) or hint in HINTS_WITH_OUTPUT,
+            with_body=hint == "lost: dead",
             page_file=page_file,
             page_title=f"No se cumple «{RULES[first.rule]}»: {first.detail}" if first else "",
         )

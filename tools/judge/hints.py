@@ -125,8 +125,8 @@ REASONS = {
     "not accepted": Reason(
         "el programa recibió {events} eventos con el formato del curso, y no aceptó ninguno",
         "Lee lo último que imprimió, y mira por qué camino llega a {nack} o a {publish}.",
-        "El evento trae event_type, event_id, user_id, nombre, email y timestamp: no exijas otros"
-        " campos.",
+        "El evento trae event_type, event_id, user_id, id (que repite user_id), nombre, email y"
+        " timestamp: no exijas otros campos.",
     ),
     "overwritten": Reason(
         "el efecto de un evento borró el del anterior",

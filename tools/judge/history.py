@@ -119,6 +119,11 @@ class History:
     def times(self, event: str, kind: str) -> list[float]:
         return [entry.at for entry in self.journal if entry.event == event and entry.kind == kind]
 
+    def body_of(self, event: str) -> str:
+        """Return as text what the judge published with this id, or an empty string."""
+        bodies = (each.body for each in self.events + self.poison if each.id == event)
+        return next(bodies, b"").decode(errors="backslashreplace")
+
     def expected(self) -> Counter[str]:
         """Return the points that each user should have, counting each event once."""
         points: Counter[str] = Counter()

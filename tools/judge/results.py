@@ -33,6 +33,7 @@ class Evidence:
     history: list[HistoryItem] = field(default_factory=list)
     output: list[str] = field(default_factory=list)  # the program's last lines
     page: str = ""  # path of the HTML page
+    body: str = ""  # what the judge sent as that event, if the program did not take it
 
 
 @dataclass(frozen=True)
@@ -100,6 +101,7 @@ class BuildResult:
                     "history": evidence.history,
                     "output": evidence.output,
                     "page": evidence.page,
+                    "body": evidence.body,
                 }
         return fields
 
@@ -134,6 +136,7 @@ class ChallengeResult:
             "hint": self.hint,
             "output": self.evidence.output,
             "page": self.evidence.page,
+            "body": self.evidence.body,
         }
 
 

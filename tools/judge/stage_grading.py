@@ -135,11 +135,13 @@ class StageJudge:
         history = harness.history.excerpt(broken) if broken.events else []
         if broken.rule != "to everybody":
             history = [entry for entry in history if entry["kind"] != "neighbour"]
+        kinds = {entry["kind"] for entry in history}
         evidence = collect_evidence(
             harness,
             broken,
             history,
             with_output=True,
+            with_body="delivered" in kinds and "effect" not in kinds,
             page_file=self.page_file if history else None,
             page_title=f"No pasa la etapa: {broken.detail}.",
         )
