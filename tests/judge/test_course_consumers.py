@@ -120,3 +120,19 @@ def test_a_retry_whose_body_was_written_again_is_no_accepted_event(kit, consumer
     sent = json.loads(failure.evidence.body)
     assert sent["event_id"] == failure.evidence.event
     assert set(sent) <= set(re.findall(r"\w+", REASONS["not accepted"].what_to_write))
+
+
+@pytest.mark.parametrize(
+    "new, why, words",
+    [
+        ('channel.queue_bind(QUEUE, "amq.fanout")', "unbound", "enlazada a amq.fanout, pero los"),
+        ('channel.queue_bind(QUEUE, "registros")', "refused", "registros.*se publican en"),
+        ("", "unbound", "no está enlazada a"),
+    ],
+    ids=["another exchange", "a missing exchange", "only its dead letters are bound"],
+)
+def test_a_queue_without_events_is_told_where_it_is_bound(kit, consumer, new, why, words):
+    old = 'channel.queue_bind(QUEUE, "user_events")'
+    failure = stage_of_variant(kit, consumer, 2, old, new).failure
+    assert failure.why == why and re.search(f"{words} .*user_events", failure.reason)
+    assert "dead_letters" not in failure.reason

@@ -1,6 +1,7 @@
 """The queues, exchanges and bindings that have been declared in a sandbox."""
 
 import math
+from collections.abc import Collection
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any
@@ -76,6 +77,21 @@ class Declarations:
     def subscribed(self) -> set[str]:
         """The queues that get the events."""
         return set(self.route(EXCHANGE, "", {})) & set(self.queues.copy())
+
+    def other_exchanges(self, consumed: Collection[str]) -> list[str]:
+        """Return the exchanges, except that of the events, from which a program expects them.
+
+        These are the ones bound to the queues that it consumes. If it does not consume yet, they
+        are those of any queue, unless they receive dead letters.
+        """
+        queues = self.queues.copy()
+        bindings = [binding for binding in self._bindings if binding.target in queues]
+        if consumed := queues.keys() & consumed:
+            sources = {binding.source for binding in bindings if binding.target in consumed}
+        else:
+            dead = [queue.arguments.get("x-dead-letter-exchange") for queue in queues.values()]
+            sources = {binding.source for binding in bindings if binding.source not in dead}
+        return sorted(sources - {EXCHANGE})
 
     def _binding_of(self, request: Any) -> Binding:
         key = str(request.routing_key)

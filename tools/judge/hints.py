@@ -54,6 +54,10 @@ def shared_warning(rule: risks.Rule, queue: str = "") -> str:
     return rule.describe(PROGRAM, queue).replace("`", "")
 
 
+WHERE_EVENTS_GO = "los eventos se publican en user_events"
+OTHER_EXCHANGE = (
+    f"su cola está enlazada a {{exchanges}}, pero {WHERE_EVENTS_GO}, y no le llega ninguno"
+)
 NEW_FILE = "Un archivo nuevo trae un programa que arranca: dale otro nombre."
 WHERE_TO_WAIT = (
     "Un evento puede esperar en el broker: en una cola sin consumidor, cuyos mensajes caducan y"

@@ -2,7 +2,7 @@
 
 import math
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from terminal import console
@@ -11,7 +11,7 @@ from tools.judge._course_stages import COURSE_STAGES
 from tools.judge._driver import collect_evidence, end_program, open_harness
 from tools.judge.effects import EffectsFile, LimitExceeded
 from tools.judge.harness import Harness, ProgramEnded
-from tools.judge.hints import violation
+from tools.judge.hints import OTHER_EXCHANGE, WHERE_EVENTS_GO, violation
 from tools.judge.results import BuildResult, StageFailure, StageResult, Violation
 from tools.judge.sandbox import SharedVhost
 from tools.judge.stages import (
@@ -132,6 +132,7 @@ class StageJudge:
     def _explain(self, harness: Harness, number: int, broken: Violation) -> StageFailure:
         if known_error := end_program(harness):
             return StageFailure(number, "cannot run", known_error)
+        broken = _with_exchanges(harness, broken)
         history = harness.history.excerpt(broken) if broken.events else []
         if broken.rule != "to everybody":
             history = [entry for entry in history if entry["kind"] != "neighbour"]
@@ -151,6 +152,19 @@ class StageJudge:
         elif not harness.proxy.accepted and "AMQPConnectionError" in harness.program.tail:
             reason += f", porque no buscó el broker del juez: {address.ADVICE}"
         return StageFailure(number, broken.rule, reason, evidence)
+
+
+def _with_exchanges(harness: Harness, broken: Violation) -> Violation:
+    """Return the violation, with a sentence that names both exchanges if the program used another."""
+    declared = harness.history.declared
+    others = declared.other_exchanges(harness.recorder.consuming.copy())
+    if declared.subscribed or not others:
+        return broken
+    if broken.rule == "unbound":
+        return replace(broken, detail=OTHER_EXCHANGE.format(exchanges=" y a ".join(others)))
+    if broken.rule == "refused" and "no exchange" in harness.proxy.refusal:
+        return replace(broken, detail=f"{broken.detail}; {WHERE_EVENTS_GO}")
+    return broken
 
 
 def _is_overloaded(harness: Harness) -> bool:
