@@ -1,5 +1,7 @@
 """A student who only follows the hints gets a program that also works outside the judge."""
 
+import re
+
 import pytest
 
 from tests.support.grading import checked, judge_of
@@ -7,6 +9,7 @@ from tests.support.pages import read
 from tests.support.running import Running
 from tests.support.student_programs import skeleton_with
 from tests.support.waiting import wait_until
+from tools.judge import submission
 from tools.judge.hints import REASONS
 from tools.system.ports import free_port
 
@@ -55,3 +58,18 @@ def test_without_a_broker_the_skeleton_says_so_and_keeps_trying(kit, file):
     kit.started.append(by_hand := Running(judge.command, environment, file.parent))
     by_hand.wait_for("Sin conexión con el broker", 2)
     assert by_hand.err == []
+
+
+@pytest.mark.parametrize("suffix", [".py", ".js"])
+def test_only_a_program_with_the_skeletons_functions_hears_of_them(tmp_path, suffix):
+    (file := tmp_path / f"mío{suffix}").write_text(skeleton_with("", suffix), encoding="utf-8")
+    assert submission.has_skeleton(file)
+    file.write_text("thread.start()\nwork(event)")
+    assert not submission.has_skeleton(file)
+    for why, reason in REASONS.items():
+        for stage in range(1, 9):
+            for of_course in False, True:
+                hints = " ".join(reason.hints(stage, suffix == ".js", False, of_course))
+                assert not re.search(r"\b(start|work|Connection|basic_nack)\(|EFFECTS\.", hints), (
+                    why
+                )

@@ -67,6 +67,10 @@ class Build:
         stages = stages_for(None if self.program else self.file)
         return f"{stage}. {stages[stage - 1].title}"
 
+    def hints_for(self, failure: StageFailure) -> list[str]:
+        in_skeleton = bool(self.file and submission.has_skeleton(self.file))
+        return REASONS[failure.why].hints(failure.stage, self.is_node, in_skeleton)
+
     def fingerprint(self) -> str:
         """Return a text that changes with the program, or "" if its files are unknown."""
         return f"{submission.fingerprint(self.file)} {self.program}" if self.file else ""
@@ -181,8 +185,7 @@ def _report(build: Build, result: BuildResult, new_hints: int, fingerprint: str)
         if failure := result.failure:
             code = cli.EXIT_CHECK_FAILED
             passed_before = stored.best >= failure.stage
-            hints = REASONS[failure.why].hints(failure.stage, build.is_node)
-            hints = hints[: stored.hints] if new_hints else []
+            hints = build.hints_for(failure)[: stored.hints] if new_hints else []
             fields |= {"passed_before": passed_before, "hints": hints}
             if not console.json_mode:
                 _print_failure(build, failure, passed_before, hints)

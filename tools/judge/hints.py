@@ -6,23 +6,44 @@ from tools.judge import reference
 from tools.judge.results import Violation
 from tools.trace import risks
 
-# The functions that hints name: in pika, and in amqplib
+# The functions that hints name: in pika, and in amqplib. None is the skeleton's, which a program
+# may lack.
 FUNCTIONS = {
-    "connect": ("pika.Connection()", "amqp.connect()"),
     "declare": ("channel.queue_declare()", "channel.assertQueue()"),
     "bind": ("channel.queue_bind()", "channel.bindQueue()"),
     "delete": ("channel.queue_delete()", "channel.deleteQueue()"),
     "purge": ("channel.queue_purge()", "channel.purgeQueue()"),
     "consume": ("channel.basic_consume()", "channel.consume()"),
     "ack": ("channel.basic_ack()", "channel.ack()"),
-    "nack": ("channel.basic_nack()", "channel.nack()"),
     "publish": ("channel.basic_publish()", "channel.sendToQueue()"),
     "prefetch": ("channel.basic_qos()", "channel.prefetch()"),
-    "read": ("EFFECTS.read_text()", "fs.readFileSync()"),
     "append": ('open(…, "a")', "fs.appendFileSync()"),
 }
 PROGRAM = "el programa"
 SHOW_REFERENCE = "Con las etapas hasta la {stage}, el cuerpo de start() queda así:"
+# What to write for each stage, for a program that the reference solution does not fit into
+IN_WORDS = {
+    1: "Abre la conexión con la dirección que trae la variable de entorno RABBITMQ_URL.",
+    2: "Declara con {declare} una cola durable y de nombre fijo, y enlázala a user_events con"
+    " {bind}.",
+    3: "Consume de tu cola con {consume}. Por cada evento, añade una línea con su id al archivo que"
+    " indica la variable de entorno EFFECTS_FILE.",
+    4: "Consume sin ack automático, y llama a {ack} una vez por entrega, después del trabajo.",
+    5: "Declara siempre la misma cola durable, no la vacíes al arrancar, y llama a {ack} después del"
+    " trabajo, también si el evento es reentregado.",
+    6: "Trabaja en los eventos de uno en uno. Si el id ya está en EFFECTS_FILE, no hagas el trabajo,"
+    " y llama a {ack}.",
+    7: "Declara una cola durable con x-message-ttl de 1000, x-dead-letter-exchange vacío y tu cola"
+    " en x-dead-letter-routing-key. Si el trabajo falla, envía allí una copia con {publish}, y"
+    " después llama a {ack}.",
+    8: "Recoge cualquier error, también al leer el JSON, y cuenta los intentos en una cabecera de la"
+    " copia. Tras el tercero, envíala con {publish} a una cola durable de mensajes fallidos, y"
+    " después llama a {ack}.",
+}
+IN_WORDS_FOR_COURSE = IN_WORDS | {
+    3: "Consume de tu cola con {consume}, sin ack automático, y llama a {ack} cuando el evento esté"
+    " procesado."
+}
 
 
 class Reason(NamedTuple):
@@ -30,11 +51,15 @@ class Reason(NamedTuple):
     where_to_look: str  # a template, filled with FUNCTIONS
     what_to_write: str = ""  # the same; by default, the hint is the reference solution
 
-    def hints(self, stage: int, for_node: bool) -> list[str]:
+    def hints(
+        self, stage: int, for_node: bool, in_skeleton: bool = True, of_course: bool = False
+    ) -> list[str]:
         """Return the hints in the order in which they are revealed."""
         functions = {name: names[for_node] for name, names in FUNCTIONS.items()}
         code = (reference.NODE if for_node else reference.PYTHON).body(stage)
         solution = f"{SHOW_REFERENCE.format(stage=stage)}\n{code}" if code else NEW_FILE
+        if of_course or not in_skeleton:
+            solution = (IN_WORDS_FOR_COURSE if of_course else IN_WORDS)[stage].format(**functions)
         return [
             self.where_to_look.format(**functions),
             self.what_to_write.format(**functions) or solution,
@@ -78,7 +103,7 @@ REASONS = {
     ),
     "loop": Reason(
         "el programa pasa de {entries} entregas, respuestas y copias, que es lo que sigue el juez",
-        "Un mensaje da vueltas sin pausa: mira dónde llamas a {nack} y a {publish}.",
+        "Un mensaje da vueltas sin pausa: mira dónde lo devuelves a la cola o lo publicas otra vez.",
     ),
     "ended": Reason(
         "el programa terminó por su cuenta, con el código {code}",
@@ -96,7 +121,7 @@ REASONS = {
     ),
     "no connection": Reason(
         "el programa no se conectó con el broker del juez",
-        "Su dirección cambia cada vez: dale a {connect} la variable de entorno RABBITMQ_URL. Con"
+        "Su dirección cambia cada vez: conéctate con la variable de entorno RABBITMQ_URL. Con"
         " override=True, load_dotenv() la sustituye por la de tu .env: quítalo.",
         NEW_FILE,
     ),
@@ -124,11 +149,11 @@ REASONS = {
     ),
     "no effect": Reason(
         "el evento llegó al programa, y su id no está en EFFECTS_FILE",
-        "Mira si llegas a llamar a work(). Un usuario puede tener varios eventos, y cuentan todos.",
+        "Mira si llegas a hacer el trabajo. Un usuario puede tener varios eventos, y cuentan todos.",
     ),
     "not accepted": Reason(
         "el programa recibió {events} eventos con el formato del curso, y no aceptó ninguno",
-        "Lee lo último que imprimió, y mira por qué camino llega a {nack} o a {publish}.",
+        "Lee lo último que imprimió, y mira por qué camino rechaza el evento o lo publica otra vez.",
         "El evento trae event_type, event_id, user_id, id (que repite user_id), nombre, email y"
         " timestamp: no exijas otros campos.",
     ),
@@ -147,7 +172,7 @@ REASONS = {
     ),
     "early ack": Reason(
         "el ack salió antes que el efecto: si muere entre los dos, el evento se pierde",
-        "Mira dónde llamas a {ack}, y si antes esperas a que work() acabe.",
+        "Mira dónde llamas a {ack}, y si antes esperas a que el trabajo acabe.",
     ),
     "lost": Reason(
         "un evento se perdió: el proceso siguiente no lo hizo",
@@ -156,12 +181,12 @@ REASONS = {
     ),
     "skipped": Reason(
         "un evento a medias llegó otra vez, y el programa lo dio por hecho",
-        "Reentregado no quiere decir hecho. ¿Lo apuntas como hecho antes o después de work()?",
+        "Reentregado no quiere decir hecho. ¿Lo apuntas como hecho antes o después del trabajo?",
     ),
     "twice": Reason(
         "el mismo evento llegó dos veces, y su efecto ocurrió dos veces",
-        "Las dos copias tienen el mismo id. ¿Dónde están los ids de lo que ya hiciste? Busca"
-        " {read}.",
+        "Las dos copias tienen el mismo id. ¿Dónde están los ids de lo que ya hiciste? Lee"
+        " EFFECTS_FILE.",
     ),
     "at once": Reason(
         "las dos copias de un evento llegaron juntas, y el programa trabajó en las dos a la vez",
@@ -169,15 +194,15 @@ REASONS = {
     ),
     "short memory": Reason(
         "un evento llegó otra vez después de otros, y su efecto ocurrió dos veces",
-        "Un duplicado puede llegar mucho después: compara su id con todos los de {read}.",
+        "Un duplicado puede llegar mucho después: compara su id con todos los de EFFECTS_FILE.",
     ),
     "forgets": Reason(
         "un evento llegó otra vez tras morir el proceso, y el siguiente repitió el efecto",
-        "Una variable muere con su proceso. ¿Qué queda en el disco? Busca {read}.",
+        "Una variable muere con su proceso. ¿Qué queda en el disco? Lee EFFECTS_FILE.",
     ),
     "never failed": Reason(
         "el evento que tenía que fallar se hizo sin volver al broker",
-        "No repitas work() en un bucle, y mira si obedece al evento.",
+        "No repitas el trabajo en un bucle, y mira si obedece al evento.",
         'Si el evento trae "falla": N, el trabajo lanza un error las N primeras veces que ve ese'
         " id, sin escribir nada.",
     ),
@@ -188,7 +213,7 @@ REASONS = {
     "no retry": Reason("un evento falló y no volvió", WHERE_TO_WAIT),
     "retry skipped": Reason(
         "un evento falló y volvió, y el programa no hizo su efecto",
-        "Intentado no quiere decir hecho. ¿Lo apuntas como hecho antes o después de work()?",
+        "Intentado no quiere decir hecho. ¿Lo apuntas como hecho antes o después del trabajo?",
     ),
     "no delay": Reason("un evento falló y volvió enseguida, sin ningún retardo", WHERE_TO_WAIT),
     "long delay": Reason(
@@ -206,7 +231,7 @@ REASONS = {
     ),
     "to everybody": Reason(
         "el reintento pasó por user_events, y los demás consumidores lo recibieron otra vez",
-        "El reintento es solo para tu cola. Mira el destino de {publish}, y el exchange de mensajes"
+        "El reintento es solo para tu cola. Mira adónde envías la copia, y el exchange de mensajes"
         " caducados que le das a {declare}.",
     ),
     "ack before copy": Reason(

@@ -79,6 +79,12 @@ def is_for_build(file: Path) -> bool:
     return "EFFECTS_FILE" in text_of(file)
 
 
+def has_skeleton(file: Path) -> bool:
+    """Return whether the file defines the skeleton's functions, which the solution needs."""
+    text = text_of(file)
+    return all(re.search(rf"(def|function) {name}\(", text) for name in ("start", "work"))
+
+
 def is_of_course(file: Path) -> bool:
     """Return whether the file is a consumer of flat events that knows nothing of the kit."""
     modules = standalone_modules(file) if text_of(file) else []
