@@ -69,6 +69,24 @@ def board_flags(parser: Parser) -> None:
     )
 
 
+def add_course(parser: Parser, otherwise: str) -> None:
+    either = parser.add_mutually_exclusive_group()
+    either.add_argument(
+        "--course",
+        action="store_true",
+        default=None,
+        help="lo juzga como un consumidor del curso: con eventos planos y sin EFFECTS_FILE (por"
+        " defecto, el juez lo deduce del archivo)",
+    )
+    either.add_argument(
+        "--no-course",
+        dest="course",
+        action="store_false",
+        default=None,
+        help=f"lo juzga {otherwise}, aunque parezca un consumidor del curso",
+    )
+
+
 def build_flags(parser: Parser) -> None:
     add_yes(parser)
     parser.add_argument(
@@ -92,6 +110,7 @@ def build_flags(parser: Parser) -> None:
     parser.add_argument(
         "--watch", action="store_true", help="comprueba otra vez cada vez que guardas el archivo"
     )
+    add_course(parser, "por sus efectos en EFFECTS_FILE")
     parser.add_argument("--json", action="store_true", help="el resultado, como un JSON")
 
 
@@ -131,6 +150,7 @@ def grade_flags(parser: Parser) -> None:
         help="de una carpeta: una tabla para la hoja de cálculo, una fila por programa y"
         " reto; solo sustituye una tabla suya que nadie haya cambiado",
     )
+    add_course(parser, "con los retos")
     parser.add_argument("--json", action="store_true", help="el veredicto, como un JSON por línea")
 
 

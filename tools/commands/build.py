@@ -14,11 +14,11 @@ from terminal import cli, config, console
 from terminal.problems import describe
 from tools.brokers.base import NoBroker
 from tools.judge import brokers, progress, submission
-from tools.judge.display import print_evidence
+from tools.judge.display import AS_COURSE, print_evidence
 from tools.judge.hints import REASONS
 from tools.judge.results import BuildResult, StageFailure, StageResult
 from tools.judge.skeleton import write_skeleton
-from tools.judge.stage_grading import StageJudge, stages_for
+from tools.judge.stage_grading import StageJudge, judged_as_course, stages_for
 from tools.system.wait import wait_until
 
 ALL_PASSED = (
@@ -30,6 +30,11 @@ PARTLY_CHECKED = (
     "Lo que necesitan las demás está en docs/estudiantes/construir.md."
 )
 UNCHANGED = "El programa no ha cambiado: este es su último resultado. Sin --hint, se comprueba."
+BY_EFFECTS = "El juez le envía eventos con el formato del kit, y busca su efecto en EFFECTS_FILE."
+TRY_COURSE = (
+    "Si es un consumidor del proyecto del curso, que no escribe en EFFECTS_FILE, repite el comando"
+    " con --course."
+)
 WATCHING = "Guarda el archivo para comprobarlo otra vez; Ctrl-C termina."
 HINT_TITLES = "Dónde mirar", "Qué escribir"
 # By the number of hints that are already shown
@@ -49,11 +54,17 @@ class Build:
     file: Path | None
     program: str | None
     state_dir: Path
+    course: bool | None  # None if the user has not chosen
+
+    @property
+    def is_of_course(self) -> bool:
+        return judged_as_course(None if self.program else self.file, self.course)
 
     @property
     def name(self) -> str:
-        """The program's key in the stored progress."""
-        return str(self.file.resolve()) if self.file else f"{Path.cwd()}: {self.program}"
+        """The program's key in the stored progress. Each way of judging has its own."""
+        name = str(self.file.resolve()) if self.file else f"{Path.cwd()}: {self.program}"
+        return name if self.course is None else f"{name} course={self.course}"
 
     @property
     def progress_file(self) -> Path:
@@ -64,12 +75,22 @@ class Build:
         return self.file.suffix in submission.NODE if self.file else "node" in str(self.program)
 
     def title_of(self, stage: int) -> str:
-        stages = stages_for(None if self.program else self.file)
+        stages = stages_for(self.is_of_course)
         return f"{stage}. {stages[stage - 1].title}"
 
     def hints_for(self, failure: StageFailure) -> list[str]:
         in_skeleton = bool(self.file and submission.has_skeleton(self.file))
-        return REASONS[failure.why].hints(failure.stage, self.is_node, in_skeleton)
+        return REASONS[failure.why].hints(
+            failure.stage, self.is_node, in_skeleton, self.is_of_course
+        )
+
+    def may_need_course(self, failure: StageFailure) -> bool:
+        """Return whether a sound consumer of the course would fail in this way."""
+        if self.is_of_course:
+            return False
+        if self.file and submission.is_for_build(self.file):
+            return (failure.stage, failure.why) == (3, "no effect")
+        return failure.stage == 3 or failure.why == "not its own"
 
     def fingerprint(self) -> str:
         """Return a text that changes with the program, or "" if its files are unknown."""
@@ -77,27 +98,42 @@ class Build:
 
 
 def run(arguments: Namespace) -> int:
-    return main(arguments.file, arguments.program, arguments.hint, arguments.yes, arguments.watch)
+    return main(
+        arguments.file,
+        arguments.program,
+        arguments.hint,
+        arguments.yes,
+        arguments.watch,
+        arguments.course,
+    )
 
 
 def main(
-    file: Path | None, program: str | None, new_hints: int, yes: bool, watch: bool = False
+    file: Path | None,
+    program: str | None,
+    new_hints: int,
+    yes: bool,
+    watch: bool = False,
+    course: bool | None = None,
 ) -> int:
     if watch and not file:
         cli.wrong_usage("di qué archivo vigila --watch, como mi_consumidor.py")
     if file:
         _create_if_empty(file)
     command = _parse_command(file, program)
-    build = Build(file, program, config.load().state_dir)
+    build = Build(file, program, config.load().state_dir, course)
     fingerprint = build.fingerprint()
     stored = progress.last_failure(build.progress_file, build.name, fingerprint)
     if stored and new_hints and not watch:
+        _print_way(build)
         console.print_line(UNCHANGED)
         return _report(build, stored, new_hints, fingerprint)
     with _broker_url(yes) as url:
-        judge = StageJudge(url, command, None if program else file, build.state_dir / "etapa.html")
+        page_file = build.state_dir / "etapa.html"
+        judge = StageJudge(url, command, None if program else file, page_file, course=course)
         if watch:
             _watch(build, judge, new_hints)
+        _print_way(build)
         result = judge.check_all(partial(_print_stage, build))
     return _report(build, result, new_hints, fingerprint)
 
@@ -153,6 +189,7 @@ def _watch(build: Build, judge: StageJudge, hints: int) -> None:
             watched = replace(judge, on_poll=stop_if_saved)
             if failing:
                 _print_first_answer(watched, failing)
+            _print_way(build)
             result = watched.check_all(partial(_print_stage, build))
             failing = result.failure.stage if result.failure else 0
             _report(build, result, hints, fingerprint)
@@ -175,7 +212,7 @@ def _print_first_answer(judge: StageJudge, stage: int) -> None:
 
 def _report(build: Build, result: BuildResult, new_hints: int, fingerprint: str) -> int:
     """Store and print a result, and return the exit code."""
-    fields = result.as_json()
+    fields = result.as_json() | {"course": build.is_of_course}
     code = cli.EXIT_OK
     if result.undecided:
         code = cli.EXIT_PARTLY
@@ -205,6 +242,13 @@ def _report(build: Build, result: BuildResult, new_hints: int, fingerprint: str)
     return code
 
 
+def _print_way(build: Build) -> None:
+    if build.is_of_course:
+        console.print_line(f"{AS_COURSE} Con --no-course, busca los efectos en EFFECTS_FILE.")
+    else:
+        console.print_line(f"{BY_EFFECTS} Con --course, lo trata como un consumidor del curso.")
+
+
 def _print_stage(build: Build, number: int, result: StageResult) -> None:
     if result.unchecked:
         console.print_line(f"· {build.title_of(number)}\n     Sin comprobar: {result.unchecked}.")
@@ -217,6 +261,8 @@ def _print_failure(
 ) -> None:
     console.print_line(f"✘ {build.title_of(failure.stage)}", "error")
     console.print_line(f"\nNo pasa: {failure.reason}.")
+    if build.may_need_course(failure):
+        console.print_line(TRY_COURSE, "warn")
     if passed_before:
         console.print_line(f"La etapa {failure.stage} ya la pasabas: la ha roto un cambio.", "warn")
     if failure.evidence:

@@ -13,15 +13,17 @@ from terminal.config import ROOT
 from terminal.greeting import require_quorum_queues
 from tools.judge import batch, brokers, submission
 from tools.judge.challenges import CHALLENGES
-from tools.judge.display import WIDTH, print_body, print_evidence
+from tools.judge.display import AS_COURSE, WIDTH, print_body, print_evidence
 from tools.judge.grading import grade
 from tools.judge.results import VERDICTS, ChallengeResult, Verdict, cannot_run
 from tools.judge.rules import RULES
-from tools.judge.sandbox import DisposableBroker
+from tools.judge.sandbox import QUEUE, DisposableBroker
 from tools.judge.table import Table
 
 PAGES = ROOT / ".state"  # has each challenge's latest page, and the record of the tables
 DEFAULT_CHALLENGES = (1, 2, 4, 5)  # those for a consumer that does not call the service
+BY_CHALLENGES = f"El juez lo califica con los retos, en los que un consumidor lee de {QUEUE}."
+TRY_COURSE = "Si es un consumidor del proyecto del curso, repite el comando con --course."
 
 
 def run(arguments: Namespace) -> int:
@@ -32,6 +34,7 @@ def run(arguments: Namespace) -> int:
         arguments.seed,
         arguments.yes,
         arguments.csv,
+        arguments.course,
     )
 
 
@@ -42,13 +45,18 @@ def main(
     seed: int | None,
     yes: bool,
     csv_file: Path | None = None,
+    course: bool | None = None,
 ) -> int:
+    if course and challenges:
+        cli.wrong_usage("un consumidor del curso va por etapas: quita --course o --challenge")
+    if course and command:
+        cli.wrong_usage("--course va con un archivo: con un comando, usa build --course --program")
     seed = random.randrange(10_000) if seed is None else seed
     if file and file.is_dir():
-        return _grade_folder(file, challenges, seed, yes, csv_file)
+        return _grade_folder(file, challenges, seed, yes, csv_file, course)
     if csv_file:
         cli.wrong_usage("--csv va con una carpeta de programas")
-    return _grade_program(file, _parse_command(file, command), challenges, seed, yes)
+    return _grade_program(file, _parse_command(file, command), challenges, seed, yes, course)
 
 
 def _parse_command(file: Path | None, command: str | None) -> list[str] | str:
@@ -65,17 +73,25 @@ def _parse_command(file: Path | None, command: str | None) -> list[str] | str:
 
 
 def _grade_program(
-    file: Path | None, command: list[str] | str, challenges: list[int] | None, seed: int, yes: bool
+    file: Path | None,
+    command: list[str] | str,
+    challenges: list[int] | None,
+    seed: int,
+    yes: bool,
+    course: bool | None,
 ) -> int:
     """Grade one program in each of the challenges, all on one broker."""
     named = batch.challenge_of(file.name) if file else None
-    if file and not (challenges or named) and submission.is_of_course(file):
+    is_guessed = bool(file) and course is None and not (challenges or named)
+    if file and (course or (is_guessed and submission.is_of_course(file))):
         return _grade_by_stages(file, seed, yes)
     numbers = challenges or ([named] if named else DEFAULT_CHALLENGES)
     problem = submission.why_cannot_run(Path(command[-1])) if isinstance(command, list) else ""
     if file and submission.is_for_build(file):
         problem = f"este consumidor va por etapas: python kit.py build {file}"
-    verdicts = set()
+    if not problem:
+        console.print_line(f"{BY_CHALLENGES} {TRY_COURSE}" if is_guessed else BY_CHALLENGES)
+    results = []
     with brokers.opened(yes, () if problem else numbers) as broker:
         _check_version(broker)
         for number in numbers:
@@ -89,13 +105,22 @@ def _grade_program(
                 console.print_json(result.as_json())
             else:
                 print_result(result)
-            verdicts.add(result.verdict)
-    return _exit_code(verdicts)
+            results.append(result)
+            # Every challenge begins in the same way, so the others would only repeat this.
+            if is_guessed and result.ignores_queue and number == numbers[0]:
+                console.print_line(
+                    f"\nEl programa no tomó nada de {QUEUE}, así que el juez no sigue con los demás"
+                    f" retos; con --no-course los califica todos. {TRY_COURSE}",
+                    "warn",
+                )
+                break
+    return _exit_code({result.verdict for result in results})
 
 
 def _grade_by_stages(file: Path, seed: int, yes: bool) -> int:
     """Grade a consumer of the course's project, which can play none of the challenges."""
-    job = batch.Job(file, 0, submission.why_cannot_run(file))
+    job = batch.Job(file, 0, submission.why_cannot_run(file), course=True)
+    console.print_line(f"{AS_COURSE} Con --no-course, lo califica con los retos.")
     with brokers.opened(yes, () if job.skip_reason else [1]) as broker:
         result = batch.run_job(broker, job, seed)
     if console.json_mode:
@@ -103,7 +128,7 @@ def _grade_by_stages(file: Path, seed: int, yes: bool) -> int:
     print_body(result.evidence.body)
     label, colour = VERDICTS[result.verdict]
     console.print_line(f"{label}: {result.reason}.", colour)
-    console.print_line(f"Para ver cada etapa: python kit.py build {file}")
+    console.print_line(f"Para ver cada etapa: python kit.py build {file} --course")
     return _exit_code({result.verdict})
 
 
@@ -114,10 +139,15 @@ def _exit_code(verdicts: set[Verdict]) -> int:
 
 
 def _grade_folder(
-    folder: Path, challenges: list[int] | None, seed: int, yes: bool, csv_file: Path | None
+    folder: Path,
+    challenges: list[int] | None,
+    seed: int,
+    yes: bool,
+    csv_file: Path | None,
+    course: bool | None,
 ) -> int:
     """Print a line, and write a row of the CSV file, for each program and challenge."""
-    jobs = batch.find_jobs(folder, challenges)
+    jobs = batch.find_jobs(folder, challenges, course)
     if not jobs:
         cli.wrong_usage(f"en la carpeta {folder} no hay ningún programa .py")
     table = Table(csv_file, PAGES)
@@ -131,6 +161,7 @@ def _grade_folder(
         for position, job in enumerate(jobs, start=1):
             name = str(job.file.relative_to(folder))
             _print_title(f"{position} de {len(jobs)}: {console.clean(name)}")
+            _print_way(job)
             result = batch.run_job(broker, job, seed)
             label, colour = VERDICTS[result.verdict]
             sentence = batch.summarize(result)
@@ -147,6 +178,16 @@ def _grade_folder(
         summary += f" La tabla está en {csv_file}."
     console.print_line(f"\n{summary}")
     return cli.EXIT_OK
+
+
+def _print_way(job: batch.Job) -> None:
+    """Say how a program of a folder is judged. For a challenge, the verdict's line says it."""
+    if job.course:
+        console.print_line("  Por etapas, como un consumidor del curso; --no-course lo evita.")
+    elif job.skip_reason == batch.NO_NUMBER:
+        console.print_line(f"  {TRY_COURSE}")
+    elif not (job.number or job.skip_reason):
+        console.print_line("  Por etapas, según lo que escribe en EFFECTS_FILE.")
 
 
 def _check_version(broker: DisposableBroker | str) -> None:

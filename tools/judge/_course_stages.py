@@ -1,4 +1,4 @@
-"""The stages for a consumer of the course's own project (submission.is_of_course).
+"""The stages for a consumer of the course's own project (stage_grading.judged_as_course).
 
 It reads flat events, writes no EFFECTS_FILE, and obeys neither `tarda` nor `falla`. So it is judged
 on what it does with messages, and what only its work could show is reported as not checked.

@@ -6,6 +6,7 @@ import re
 import sys
 from collections import defaultdict
 from collections.abc import Collection, Iterator
+from dataclasses import replace
 from pathlib import Path
 from typing import NamedTuple
 
@@ -14,7 +15,7 @@ from tools.judge import submission
 from tools.judge.grading import grade
 from tools.judge.results import ChallengeResult, Evidence, Verdict, cannot_run
 from tools.judge.sandbox import DisposableBroker
-from tools.judge.stage_grading import StageJudge
+from tools.judge.stage_grading import StageJudge, judged_as_course
 
 NO_PYTHON = "no es un programa .py: si es de otro lenguaje, califícalo con --command"
 # Files that accompany a program, and the table of an earlier run. They get no row.
@@ -68,17 +69,22 @@ class Job(NamedTuple):
     file: Path
     number: int  # 0 if the challenge is unknown, or if the program is checked by stages
     skip_reason: str  # why the program is not run; empty if it is
+    course: bool = False  # whether it is judged as a consumer of the course
 
 
 def run_job(broker: DisposableBroker | str, job: Job, seed: int) -> ChallengeResult:
     """Grade one program. Any error becomes its result, so that the other programs are graded."""
+    return replace(_result_of(broker, job, seed), course=job.course)
+
+
+def _result_of(broker: DisposableBroker | str, job: Job, seed: int) -> ChallengeResult:
     if job.skip_reason:
         return cannot_run(job.number, seed, job.skip_reason)
     try:
         if not isinstance(broker, str) and not broker.running:  # an earlier program killed it
             broker.start()
         if not job.number:
-            return _grade_by_stages(broker, job.file, seed)
+            return _grade_by_stages(broker, job, seed)
         command = [sys.executable, str(job.file.resolve())]
         return grade(broker, command, job.number, seed, job.file, verbose=False)
     except Exception as error:
@@ -86,14 +92,13 @@ def run_job(broker: DisposableBroker | str, job: Job, seed: int) -> ChallengeRes
         return ChallengeResult(job.number, seed, "unknown", "judge failed", reason)
 
 
-def _grade_by_stages(broker: DisposableBroker | str, file: Path, seed: int) -> ChallengeResult:
+def _grade_by_stages(broker: DisposableBroker | str, job: Job, seed: int) -> ChallengeResult:
     try:
-        command = submission.command_for(file)
+        command = submission.command_for(job.file)
     except ValueError as error:
         return cannot_run(0, seed, str(error))
-    stages = StageJudge(
-        broker if isinstance(broker, str) else broker.url, command, file
-    ).check_all()
+    url = broker if isinstance(broker, str) else broker.url
+    stages = StageJudge(url, command, job.file, course=job.course).check_all()
     if stages.undecided:
         return ChallengeResult(0, seed, "unknown", "timeout", stages.why_undecided, stages=stages)
     reason = f"pasa {stages.passed} de {stages.total} etapas"
@@ -103,7 +108,7 @@ def _grade_by_stages(broker: DisposableBroker | str, file: Path, seed: int) -> C
     if stages.unchecked:
         reason += f"; sin comprobar: {', '.join(map(str, stages.unchecked))}"
         verdict = "invalid" if stages.failure else "unknown"
-    elif not stages.passed and submission.is_of_course(file):
+    elif not stages.passed and job.course:
         verdict = "ungraded"  # It may be a module that the project's consumers share.
     shown = stages.failure and stages.failure.evidence
     evidence = Evidence(body=shown.body if shown else "")
@@ -123,11 +128,11 @@ def summarize(result: ChallengeResult) -> str:
 # ---------------------------------------------------------------- finding the programs
 
 
-def find_jobs(folder: Path, challenges: list[int] | None) -> list[Job]:
+def find_jobs(folder: Path, challenges: list[int] | None, course: bool | None = None) -> list[Job]:
     """Return the jobs for all files in the folder and below it, except a program's support files.
 
     Inside a copy of the whole kit, only consumers for `kit.py build` and files whose path names a
-    challenge are graded.
+    challenge are graded. `course` is the user's choice for the Python files that are neither.
     """
     jobs = []
     files = sorted(_files_in(folder))
@@ -135,6 +140,7 @@ def find_jobs(folder: Path, challenges: list[int] | None) -> list[Job]:
     mentioned = _mentioned(others, folder)
     for file in files:
         name = file.name.lower()
+        is_python = name.endswith(submission.PYTHON)
         number = challenge_of(str(file.relative_to(folder))) or 0
         in_kit = _path_in_kit(file, folder)
         is_kit_source = in_kit and in_kit.parts[0] in ("tools", "tests")
@@ -142,9 +148,9 @@ def find_jobs(folder: Path, challenges: list[int] | None) -> list[Job]:
             jobs.append(Job(file, 0, ""))
         elif in_kit and not challenge_of(str(in_kit)):
             continue
-        elif not (challenges or number) and submission.is_of_course(file):
-            jobs.append(Job(file, 0, submission.why_cannot_run(file)))
-        elif name.endswith(submission.PYTHON):
+        elif is_python and not (challenges or number) and judged_as_course(file, course):
+            jobs.append(Job(file, 0, submission.why_cannot_run(file), course=True))
+        elif is_python:
             reason = _skip_reason(file, has_challenge=bool(challenges or number))
             jobs += [Job(file, challenge, reason) for challenge in challenges or [number]]
         elif not name.endswith(SUPPORT_FILES) and file not in mentioned:

@@ -10,6 +10,10 @@ SHOWN_FIRST = 7
 SHOWN_LAST = 4
 GAP = "     …"
 WIDTH = 78
+AS_COURSE = (
+    "El juez lo trata como un consumidor del curso: le envía eventos planos, y solo mira qué hace"
+    " con los mensajes."
+)
 
 
 def print_evidence(evidence: Evidence) -> None:

@@ -83,6 +83,9 @@ def grade(
         broken=broken,
         hint=HINTS[hint] if hint else "",
         evidence=evidence,
+        ignores_queue=cause in (None, "no activity")
+        and not CHALLENGES[number].is_for_publisher
+        and QUEUE not in harness.history.consumed_queues,
     )
 
 

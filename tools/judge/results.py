@@ -120,10 +120,13 @@ class ChallengeResult:
     hint: str = ""
     evidence: Evidence = field(default_factory=Evidence)
     stages: BuildResult | None = None  # for a consumer of `build` in a folder of submissions
+    course: bool = False  # whether it was judged as a consumer of the course
+    ignores_queue: bool = False  # whether it had its turn, and took nothing from loyalty_queue
 
     def as_json(self) -> dict[str, Any]:
         return (self.stages.as_json() if self.stages else {}) | {
             "challenge": self.challenge,
+            "course": self.course,
             "seed": self.seed,
             "reason": self.reason,
             "verdict": self.verdict,

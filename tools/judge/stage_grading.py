@@ -27,8 +27,13 @@ from tools.judge.stages import (
 MAX_RUNS = 2  # of a stage that a busy machine has left undecided
 
 
-def stages_for(file: Path | None) -> list[Stage]:
-    return COURSE_STAGES if file and submission.is_of_course(file) else STAGES
+def judged_as_course(file: Path | None, course: bool | None) -> bool:
+    """Return the user's choice, which is `course`, or else what the file suggests."""
+    return bool(file and submission.is_of_course(file)) if course is None else course
+
+
+def stages_for(of_course: bool) -> list[Stage]:
+    return COURSE_STAGES if of_course else STAGES
 
 
 @dataclass(frozen=True)
@@ -43,6 +48,7 @@ class StageJudge:
     file: Path | None
     page_file: Path | None = None
     on_poll: Callable[[], None] = lambda: None  # may raise to abandon the check
+    course: bool | None = None  # see judged_as_course()
 
     def check_all(
         self, on_stage: Callable[[int, StageResult], None] = lambda *_: None
@@ -80,7 +86,7 @@ class StageJudge:
     def _run(self, number: int, max_idle_s: float) -> StageResult:
         sandbox = SharedVhost(self.url)
         with open_harness(sandbox, EffectsFile, self.command, self.file) as harness:
-            harness.history.is_of_course = stages_for(self.file) is COURSE_STAGES
+            harness.history.is_of_course = judged_as_course(self.file, self.course)
             harness.prepare()
             sandbox.add_neighbour(harness.recorder.on_neighbour)
             scenario = Scenario(harness, max_idle_s)
@@ -114,7 +120,7 @@ class StageJudge:
 
         harness.on_poll = check_rules
         try:
-            stages_for(self.file)[number - 1].run(scenario)
+            stages_for(harness.history.is_of_course)[number - 1].run(scenario)
             harness.recorder.read_effects()
             check_rules()
         except StageFailed as failed:
