@@ -96,6 +96,7 @@ def test_the_command_writes_a_skeleton_and_ends_its_json_with_the_stage(server, 
             "of": 8,
             "stage": 2,
             "warnings": [],
+            "course": False,
             "reason": "el programa no declara ninguna cola",
         }.items()
     )
@@ -118,7 +119,7 @@ def test_the_table_of_a_folder_has_the_stage_and_says_what_is_no_program(laptop,
     }
 
 
-def test_warnings_follow_the_result_and_are_in_the_json_and_the_table(
+def test_warnings_precede_the_result_and_are_in_the_json_and_the_table(
     tmp_path, monkeypatch, capsys
 ):
     result = BuildResult(8, 8, warnings=["uno", "dos"])
@@ -126,7 +127,7 @@ def test_warnings_follow_the_result_and_are_in_the_json_and_the_table(
     monkeypatch.setattr(brokers, "opened", lambda *_: nullcontext(""))
     monkeypatch.setattr(StageJudge, "check_all", lambda *_: result)
     assert build.main(tmp_path / "mío.py", None, 0, False) == 0
-    assert capsys.readouterr().out.endswith("construir.md.\nAviso: uno.\nAviso: dos.\n")
+    assert capsys.readouterr().out.endswith(f"Aviso: uno.\nAviso: dos.\n\n{build.ALL_PASSED}\n")
     assert result.as_json() == {"passed": 8, "of": 8, "warnings": ["uno", "dos"]}
     with Table(tmp_path / "notas.csv", tmp_path) as table:
         table.add("ana.py", ChallengeResult(0, 1, "valid", stages=result), "")

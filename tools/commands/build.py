@@ -211,11 +211,15 @@ def _print_first_answer(judge: StageJudge, stage: int) -> None:
 
 
 def _report(build: Build, result: BuildResult, new_hints: int, fingerprint: str) -> int:
-    """Store and print a result, and return the exit code."""
+    """Store and print a result, and return the exit code.
+
+    The verdict comes last, because the evidence and a hint may be longer than the screen.
+    """
     fields = result.as_json() | {"course": build.is_of_course}
     code = cli.EXIT_OK
     if result.undecided:
         code = cli.EXIT_PARTLY
+        _print_warnings(result)
         console.print_line(f"\nSin resultado: {result.why_undecided}.", "warn")
     else:
         stored = progress.update(build.progress_file, build.name, result, new_hints, fingerprint)
@@ -225,20 +229,21 @@ def _report(build: Build, result: BuildResult, new_hints: int, fingerprint: str)
             hints = build.hints_for(failure)[: stored.hints] if new_hints else []
             fields |= {"passed_before": passed_before, "hints": hints}
             if not console.json_mode:
-                _print_failure(build, failure, passed_before, hints)
+                _print_details(build, failure, hints)
+                _print_warnings(result)
+                _print_failure(build, failure, passed_before)
                 console.print_line(
                     f"Etapas: {result.passed} de {result.total}.{NEXT_HINT[len(hints)]}"
                 )
         elif result.unchecked:
             code = cli.EXIT_PARTLY
+            _print_warnings(result)
             console.print_line(f"\n{PARTLY_CHECKED.format(passed=result.passed)}", "warn")
         elif not console.json_mode:
+            _print_warnings(result)
             console.print_line(f"\n{ALL_PASSED}", "ok")
     if console.json_mode:
         console.print_json(fields)
-    else:
-        for warning in result.warnings:
-            console.print_line(f"Aviso: {console.clean(warning)}.", "warn")
     return code
 
 
@@ -256,18 +261,27 @@ def _print_stage(build: Build, number: int, result: StageResult) -> None:
         console.print_line(f"✔ {build.title_of(number)}", "ok")
 
 
-def _print_failure(
-    build: Build, failure: StageFailure, passed_before: bool, hints: list[str]
-) -> None:
+def _print_details(build: Build, failure: StageFailure, hints: list[str]) -> None:
     console.print_line(f"✘ {build.title_of(failure.stage)}", "error")
-    console.print_line(f"\nNo pasa: {failure.reason}.")
+    if failure.evidence:
+        print_evidence(failure.evidence)
+    if hints:
+        console.print_line("")
+    for title, hint in zip(HINT_TITLES, hints):
+        for line in f"{title}: {hint}".splitlines():
+            console.print_line(line)
+
+
+def _print_warnings(result: BuildResult) -> None:
+    if result.warnings and not console.json_mode:
+        console.print_line("")
+        for warning in result.warnings:
+            console.print_line(f"Aviso: {console.clean(warning)}.", "warn")
+
+
+def _print_failure(build: Build, failure: StageFailure, passed_before: bool) -> None:
+    console.print_line(f"\nNo pasa la etapa {failure.stage}: {failure.reason}.", "error")
     if build.may_need_course(failure):
         console.print_line(TRY_COURSE, "warn")
     if passed_before:
         console.print_line(f"La etapa {failure.stage} ya la pasabas: la ha roto un cambio.", "warn")
-    if failure.evidence:
-        print_evidence(failure.evidence)
-    console.print_line("")
-    for title, hint in zip(HINT_TITLES, hints):
-        for line in f"{title}: {hint}".splitlines():
-            console.print_line(line)

@@ -114,6 +114,8 @@ def _grade_program(
                     "warn",
                 )
                 break
+    if len(numbers) > 1:  # The last challenge may be the only one that went well.
+        _print_summary(results)
     return _exit_code({result.verdict for result in results})
 
 
@@ -127,8 +129,8 @@ def _grade_by_stages(file: Path, seed: int, yes: bool) -> int:
         console.print_json(result.as_json())
     print_body(result.evidence.body)
     label, colour = VERDICTS[result.verdict]
+    console.print_line(f"\nPara ver cada etapa: python kit.py build {file} --course")
     console.print_line(f"{label}: {result.reason}.", colour)
-    console.print_line(f"Para ver cada etapa: python kit.py build {file} --course")
     return _exit_code({result.verdict})
 
 
@@ -208,6 +210,18 @@ def print_result(result: ChallengeResult) -> None:
     label, colour = VERDICTS[result.verdict]
     line = f"\nVeredicto del reto {result.challenge}: {label}"
     console.print_line(f"{line}: {result.reason}." if result.reason else line, colour)
+
+
+def _print_summary(results: list[ChallengeResult]) -> None:
+    console.print_line("\nResumen:")
+    for result in results:
+        label, colour = VERDICTS[result.verdict]
+        sentence = batch.summarize(result)
+        first_rule = next(iter(result.broken), "")
+        if first_rule:
+            sentence = f"no se cumple «{RULES[first_rule]}»: {sentence}"
+        line = f"  Reto {result.challenge}: {label}"
+        console.print_line(f"{line}: {sentence}" if sentence else line, colour)
 
 
 def _print_rules(result: ChallengeResult) -> None:

@@ -1,0 +1,124 @@
+"""The judge says how it judges a program, a flag chooses the other way, and the verdict is last."""
+
+import json
+from contextlib import nullcontext
+
+import pytest
+
+from terminal import console
+from tests.support.student_programs import starter
+from tools.commands import arguments, build, grade
+from tools.judge import batch, brokers
+from tools.judge.display import AS_COURSE
+from tools.judge.results import ChallengeResult, Violation
+
+pytestmark = [pytest.mark.slow, pytest.mark.any_broker]
+
+# It names no field of the course's event, so the judge does not take it for one of the course.
+COUNTS = """\
+import os, pika
+
+def on_event(channel, method, _, body):
+    print(len(body))
+    channel.basic_ack(method.delivery_tag)
+
+channel = pika.BlockingConnection(pika.URLParameters(os.environ["RABBITMQ_URL"])).channel()
+channel.queue_declare("altas", durable=True)
+channel.queue_bind("altas", "user_events")
+channel.basic_consume("altas", on_event)
+channel.start_consuming()
+"""
+REJECTS = COUNTS.replace("basic_ack(method.delivery_tag", "basic_reject(method.delivery_tag, False")
+NAMES_A_FIELD = f'{COUNTS}FIELD = "email"\n'
+
+
+@pytest.fixture
+def run(tmp_path, monkeypatch, capsys):
+    """Return a function that runs a command on a program, and returns its code and its output."""
+    monkeypatch.setenv("STATE_DIR", str(tmp_path / ".state"))
+    monkeypatch.setattr(grade, "PAGES", tmp_path / ".state")
+    monkeypatch.setattr("tools.judge.stages.WORK_TIMEOUT_S", 2)
+    monkeypatch.setattr("tools.judge._course_stages.MAX_OFFERS", 2)
+
+    def run(command, text, *flags):
+        (file := tmp_path / "altas.py").write_text(text, encoding="utf-8")
+        monkeypatch.setattr(console, "json_mode", "--json" in flags)
+        parsed = arguments.parser().parse_args([command, str(file), *flags])
+        return {"build": build, "grade": grade}[command].run(parsed), capsys.readouterr().out
+
+    return run
+
+
+def test_a_consumer_without_effects_is_told_of_the_flag_and_passes_stage_3_with_it(laptop, run):
+    code, said = run("build", COUNTS, "--hint", "--hint")
+    assert code == 1 and build.BY_EFFECTS in said and "start()" not in said
+    verdict, advice, _ = said.splitlines()[-3:]
+    assert verdict.startswith("No pasa la etapa 3: ") and advice == build.TRY_COURSE
+
+    code, said = run("build", COUNTS, "--course", "--hint")
+    assert AS_COURSE in said and build.UNCHANGED not in said and "✔ 3." in said
+    assert code == 1 and "No pasa la etapa 8: " in said  # It acks what is not JSON.
+
+    code, said = run("build", COUNTS, "--hint", "--json")
+    assert json.loads(said).items() >= {"course": False, "passed_before": False}.items()
+
+
+def test_no_course_makes_build_look_for_effects(laptop, run):
+    _, said = run("build", NAMES_A_FIELD, "--no-course", "--json")
+    assert json.loads(said).items() >= {"course": False, "why": "no effect"}.items()
+
+
+def test_grade_ends_with_the_verdict_after_the_body_of_a_rejected_event(laptop, run):
+    code, said = run("grade", REJECTS, "--course")
+    assert code == 1 and AS_COURSE in said and '"event_type"' in said
+    assert said.splitlines()[-1].startswith("NO VÁLIDO: pasa 2 de 8 etapas")
+
+
+@pytest.mark.heavy(reason="it plays a whole challenge")
+def test_a_wrong_guess_costs_one_challenge_and_names_the_flag(laptop, run):
+    code, said = run("grade", COUNTS)
+    assert code == 1 and said.count("Veredicto del reto") == 1
+    assert grade.TRY_COURSE in said.partition("Veredicto del reto")[2]
+    assert said.splitlines()[-1].startswith("  Reto 1: NO VÁLIDO: ")
+
+
+@pytest.mark.parametrize(
+    "text, flags, ignores_queue",
+    [(NAMES_A_FIELD, ["--no-course"], True), (COUNTS, [], False)],
+    ids=["the user chose the challenges", "it fails for another reason"],
+)
+def test_otherwise_every_challenge_is_graded_and_the_end_shows_the_one_that_failed(
+    run, monkeypatch, text, flags, ignores_queue
+):
+    def graded(_broker, _command, number, seed, *_, **__):
+        broken = {"lost": Violation("lost", "1 perdido")} if number == 1 else {}
+        verdict = "invalid" if broken else "valid"
+        return ChallengeResult(number, seed, verdict, broken=broken, ignores_queue=ignores_queue)
+
+    monkeypatch.setattr(brokers, "opened", lambda *_: nullcontext(""))
+    monkeypatch.setattr(grade, "grade", graded)
+    code, said = run("grade", text, *flags)
+    assert code == 1 and grade.BY_CHALLENGES in said
+    assert said.splitlines()[-4:] == [
+        "  Reto 1: NO VÁLIDO: no se cumple «ningún evento se pierde»: 1 perdido",
+        *(f"  Reto {number}: VÁLIDO" for number in (2, 4, 5)),
+    ]
+    _, said = run("grade", text, *flags, "--json")
+    assert [json.loads(line)["course"] for line in said.splitlines()] == [False] * 4
+
+
+def test_in_a_folder_the_flags_replace_only_the_guess(tmp_path):
+    texts = COUNTS, NAMES_A_FIELD, "EFFECTS_FILE", starter(1).read_text("utf-8"), ""
+    for name, text in zip(("a.py", "b.py", "c.py", "reto1.py", "z.pdf"), texts):
+        (tmp_path / name).write_text(text, encoding="utf-8")
+    assert {
+        course: [job.file.name for job in batch.find_jobs(tmp_path, None, course) if job.course]
+        for course in (None, True, False)
+    } == {None: ["b.py"], True: ["a.py", "b.py"], False: []}
+
+
+@pytest.mark.parametrize("other", ["--challenge=1", "--command=python", "--no-course"])
+def test_course_with_a_flag_that_contradicts_it_is_one_sentence(run, capsys, other):
+    with pytest.raises(SystemExit) as end:
+        run("grade", COUNTS, "--course", other)
+    assert end.value.code == 2 and "--course" in capsys.readouterr().err
