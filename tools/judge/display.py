@@ -1,4 +1,4 @@
-"""Print the evidence of a failure: the event's history and body, its page, and the program's output."""
+"""Print a failure's evidence: the event's history, body and page, and the program's output."""
 
 import textwrap
 

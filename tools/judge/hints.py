@@ -29,15 +29,15 @@ IN_WORDS = {
     3: "Consume de tu cola con {consume}. Por cada evento, añade una línea con su id al archivo que"
     " indica la variable de entorno EFFECTS_FILE.",
     4: "Consume sin ack automático, y llama a {ack} una vez por entrega, después del trabajo.",
-    5: "Declara siempre la misma cola durable, no la vacíes al arrancar, y llama a {ack} después del"
-    " trabajo, también si el evento es reentregado.",
-    6: "Trabaja en los eventos de uno en uno. Si el id ya está en EFFECTS_FILE, no hagas el trabajo,"
-    " y llama a {ack}.",
+    5: "Declara siempre la misma cola durable, no la vacíes al arrancar, y llama a {ack} después"
+    " del trabajo, también si el evento es reentregado.",
+    6: "Trabaja en los eventos de uno en uno. Si el id ya está en EFFECTS_FILE, no hagas el"
+    " trabajo, y llama a {ack}.",
     7: "Declara una cola durable con x-message-ttl de 1000, x-dead-letter-exchange vacío y tu cola"
     " en x-dead-letter-routing-key. Si el trabajo falla, envía allí una copia con {publish}, y"
     " después llama a {ack}.",
-    8: "Recoge cualquier error, también al leer el JSON, y cuenta los intentos en una cabecera de la"
-    " copia. Tras el tercero, envíala con {publish} a una cola durable de mensajes fallidos, y"
+    8: "Recoge cualquier error, también al leer el JSON, y cuenta los intentos en una cabecera de"
+    " la copia. Tras el tercero, envíala con {publish} a una cola durable de mensajes fallidos, y"
     " después llama a {ack}.",
 }
 IN_WORDS_FOR_COURSE = IN_WORDS | {
@@ -103,7 +103,7 @@ REASONS = {
     ),
     "loop": Reason(
         "el programa pasa de {entries} entregas, respuestas y copias, que es lo que sigue el juez",
-        "Un mensaje da vueltas sin pausa: mira dónde lo devuelves a la cola o lo publicas otra vez.",
+        "Un mensaje da vueltas sin pausa: mira dónde lo devuelves a la cola o lo reenvías.",
     ),
     "ended": Reason(
         "el programa terminó por su cuenta, con el código {code}",
@@ -149,11 +149,11 @@ REASONS = {
     ),
     "no effect": Reason(
         "el evento llegó al programa, y su id no está en EFFECTS_FILE",
-        "Mira si llegas a hacer el trabajo. Un usuario puede tener varios eventos, y cuentan todos.",
+        "Mira si el trabajo se hace. Un usuario puede tener varios eventos, y cuentan todos.",
     ),
     "not accepted": Reason(
         "el programa recibió {events} eventos con el formato del curso, y no aceptó ninguno",
-        "Lee lo último que imprimió, y mira por qué camino rechaza el evento o lo publica otra vez.",
+        "Lee lo último que imprimió, y mira por qué rechaza el evento o lo publica otra vez.",
         "El evento trae event_type, event_id, user_id, id (que repite user_id), nombre, email y"
         " timestamp: no exijas otros campos.",
     ),

@@ -106,7 +106,7 @@ class Recorder:
             return self._ids[body]
         with suppress(ValueError, RecursionError, KeyError, TypeError):
             event = json.loads(body)["id"]
-            if any(event == published.user for published in self.history.events):
+            if self.history.is_of_course and event in [each.user for each in self.history.events]:
                 return None  # The course's event has its user in that field.
             return None if event is None else str(event).lower()
         return None

@@ -161,7 +161,7 @@ class StageJudge:
 
 
 def _with_exchanges(harness: Harness, broken: Violation) -> Violation:
-    """Return the violation, with a sentence that names both exchanges if the program used another."""
+    """Return the violation, which names both exchanges if the program has bound another."""
     declared = harness.history.declared
     others = declared.other_exchanges(harness.recorder.consuming.copy())
     if declared.subscribed or not others:
