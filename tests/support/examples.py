@@ -20,6 +20,7 @@ from tools.system.ports import free_port
 
 PAGES = [
     ROOT / "docs" / "en" / "services" / "your-project.md",
+    ROOT / "docs" / "en" / "services" / "recipes.md",
     *sorted(ROOT.glob("docs/en/services/recipes/*.md")),
 ]
 BLOCKS = [block for page in PAGES for block in blocks(read(page))]
