@@ -19,9 +19,13 @@ from ._waiting import InterruptibleEvent
 from .retry import without_history
 
 ACK = "ack"
+"""The answer to a message that is in every queue that it was routed to."""
 NACK = "nack"
+"""The answer to a message that a queue cannot take now, for example because it is full."""
 RETURN = "return"
+"""The answer to a mandatory message that no queue is there to take."""
 TIMEOUT = "timeout"
+"""The answer to a message for which the wait has ended. The broker may or may not have it."""
 
 
 class State(str, Enum):
@@ -59,9 +63,16 @@ class EncodedProperties(pika.BasicProperties):
 class Message:
     """A message that ConfirmedChannel.basic_publish() has accepted.
 
-    Its id, exchange, routing_key, body, properties and mandatory are those of that call. `answer`
-    is the outcome. `failed` is NACK or RETURN from such a refusal until the message is sent again.
-    The methods are for ConfirmedChannel and its loop."""
+    Its methods are only for ConfirmedChannel and its loop.
+
+    Attributes:
+        exchange, routing_key, body, properties, mandatory: Those of that call.
+        id: The message_id of its properties, as text.
+        answer: ACK, NACK, RETURN or TIMEOUT. It is empty while the message has no answer.
+        failed: NACK or RETURN, from such a refusal until the message is sent again.
+        error: The error that has ended it with TIMEOUT, or None.
+        outbox_id: Its id in an outbox.
+    """
 
     __slots__ = (
         "_state",

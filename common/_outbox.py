@@ -97,7 +97,7 @@ class OutboxSender:
                 (id, body, routing_key) or as (id, body, routing_key, properties). The last is a
                 dict that adds to `properties` for this row, such as {"type": "OrderPaid"}. The id
                 becomes the message_id, by which consumers recognise a duplicate, so it must never
-                be used again for another row.
+                be used again for another row. The body is a str, bytes or a memoryview.
             delete: delete(ids) deletes the rows with those ids, and commits.
                 The sender calls both functions on the thread on which it runs.
             **properties: Other arguments of pika.BasicProperties, for every message.
@@ -164,7 +164,12 @@ class OutboxSender:
 
     def wake(self) -> None:
         """Make an idle sender read the table now. Any thread may call this, usually after it has
-        committed a row. It is optional, and only shortens the delay."""
+        committed a row.
+
+        It is optional, and only shortens the delay: an idle sender reads the table every 0.2 s. If
+        it has just sent several rows together and none were left, it first waits 0.05 s, to batch
+        the next ones.
+        """
         self._woken.set()
 
     def _is_stopping(self) -> bool:

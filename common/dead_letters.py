@@ -140,6 +140,10 @@ class DeadLetters:
     Reading removes nothing: whatever is neither replayed nor acked returns to the queue at the end
     of the `with` block. Only one program at a time reads the queue.
 
+    Besides the errors that they name, the `with` block and the methods raise a ConnectionError or
+    an error of pika if the connection is lost, or if the broker refuses access to the queue.
+    connect() turns these into BrokerUnavailable or BrokerRefuses.
+
     Attributes:
         later: How many messages failed after the iteration began. They are not yielded.
         missing: After close(), how many of the returned messages are not in the queue, as can

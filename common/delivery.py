@@ -30,7 +30,7 @@ class Ledger(Protocol):
         """Return whether the event is done."""
 
     def commit(self) -> object:
-        """Write to disk everything that was done since the last commit."""
+        """Write to disk everything that was done since the last commit, and then return."""
 
 
 class State(Enum):

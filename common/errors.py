@@ -1,8 +1,8 @@
 """The errors that these helpers raise, and PermanentError, which a handler raises.
 
-Every error but PermanentError takes a text for a person and a `code`, which names the reason for a
-program. Its __cause__ is the underlying error, if there is one. `exit_code` is the status with
-which a script should exit after it, mostly as in sysexits.h.
+Every error but PermanentError takes a `text` for a person and a `code`, which names the reason for
+a program. Its `__cause__` is the underlying error, if there is one. `exit_code` is the status
+with which a script should exit after it, mostly as in sysexits.h.
 """
 
 from bdb import BdbQuit

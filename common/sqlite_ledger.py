@@ -95,7 +95,7 @@ class SharedFile:
             self._repeat_while_locked(error, lambda: self.db.executescript(script))
 
     def execute(self, sql: str, *values: object) -> sqlite3.Cursor:
-        """Run one of the ledger's own statements with these values, and return its cursor.
+        """Run `sql`, one of the ledger's own statements, with these values, and return its cursor.
 
         It waits for as long as another process has the lock, and raises Stopped if a stop is
         requested meanwhile. Any other failure raises FatalError, because the event is not to blame.
@@ -308,7 +308,10 @@ class SQLiteLedger(SharedFile, ABC):
         return True
 
     def rollback(self) -> None:
-        """Undo the whole batch and release the lock. Its events have no ack, so they come again."""
+        """Undo the whole batch and release the lock. Its events have no ack, so they come again.
+
+        If that fails, it raises SQLite's own error.
+        """
         self.db.rollback()
         self._in_batch = False
 
