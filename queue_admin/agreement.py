@@ -2,6 +2,9 @@
 
 The scripts and the board ask in different ways, but both keep the answer as an Agreement, and both
 delete queues through these functions.
+
+Messages may arrive while a person reads the question, or while other queues are being deleted. Only
+their number is compared, because reading a message would count as a delivery.
 """
 
 from collections import Counter

@@ -1,5 +1,8 @@
 """Free the names of the kit's queues for another program, for `setup_queues.py --free` and for the
 board's button. Only queues with the kit's name and arguments are deleted, and never the exchange.
+
+A program that would declare them again is found through the management API, which may take a few
+seconds to list a new one. Without that API, only the programs that read the queues are seen.
 """
 
 import os
