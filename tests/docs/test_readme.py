@@ -253,6 +253,11 @@ def test_links_lead_from_the_index_to_every_page():
     assert unreached("docs/README.md", {name for name in LINKED_PAGES if "/" in name}) == []
 
 
+def test_every_page_is_at_most_two_links_from_the_readme():
+    near = linked_pages("README.md")
+    assert sorted(set(LINKED_PAGES) - near.union(*map(linked_pages, near))) == []
+
+
 def test_links_lead_from_the_english_readme_to_every_english_page():
     """A way through a Spanish page does not count."""
     assert unreached("README.en.md", set(filter(is_english, PAGES))) == []
