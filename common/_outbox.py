@@ -74,8 +74,8 @@ class OutboxSender:
     second sender, causes a duplicate, but never a loss. A row that cannot be sent stays in the
     table and is logged, and the other rows go on.
 
-    A `with` block runs the sender as a thread. In a program of its own, call run() instead. Its
-    errors, and those of read() and delete(), are only logged, so set up logging:
+    A `with` block runs the sender as a thread. In a program of its own, call run() instead. The
+    thread only logs its errors, and those of read() and delete(), so set up logging:
 
         logging.basicConfig(level=logging.INFO)
         with OutboxSender(settings, read, delete, content_type="application/json") as sender:

@@ -30,7 +30,10 @@ class Ledger(Protocol):
         """Return whether the event is done."""
 
     def commit(self) -> object:
-        """Write to disk everything that was done since the last commit, and then return."""
+        """Write to disk everything that was done since the last commit.
+
+        What it returns is ignored.
+        """
 
 
 class State(Enum):

@@ -19,11 +19,12 @@ from tests.support.paths import ROOT
 PAGE = ROOT / "docs" / "en" / "services" / "api.md"
 WIDTH = 100  # of a signature on one line
 INTRODUCTION = """\
-<!-- Made from the docstrings of common/. Edit those, and record this page as docs/dev/testing.md says. -->
+<!-- Made from the docstrings of common/: edit those, as docs/dev/testing.md says. -->
 # Reference of `common/`
 
-This page has every name that the package offers, with its arguments, its result and what it raises. Import each from the
-package itself: `from common import Subscriber`. [In your project](your-project.md) has the examples, and
+This page has every name that the package offers, with its arguments, its result and what it raises.
+Import each from the package itself: `from common import Subscriber`.
+[In your project](your-project.md) has the examples, and
 [Errors and logging](recipes/monitoring.md) has the records of the log.
 """
 # Heading -> its names, each as "module.name" or as a whole module
@@ -149,7 +150,8 @@ def class_entry(module: str, node: ast.ClassDef, name: str) -> Entry:
         shown = fields_of(module, node)
     elif constructor and name not in MADE_BY_THE_PACKAGE:
         shown = parameters_of(module, constructor.args)
-        docstring += f"\n\n{docstring_of(constructor)}"
+        if own := docstring_of(constructor):
+            docstring += f"\n\n**Constructor:** {own}"
     else:
         return Entry(name, docstring)
     return Entry(name, docstring, call(name, shown), names_in(shown))
