@@ -28,6 +28,7 @@ from tests.support.smoke import definitions
 README = ROOT / "README.md"
 ENGLISH_README = ROOT / TWINS["README.md"]
 LAB = ROOT / "docs" / "estudiantes" / "laboratorio.md"
+DEMOS = ROOT / "docs" / "estudiantes" / "demos.md"
 EXPERIMENTS = sorted(ROOT.glob("docs/estudiantes/laboratorio/*.md"))
 # The experiment that needs RabbitMQ 4.3
 [NATIVE] = ROOT.glob("docs/estudiantes/laboratorio/10-*.md")
@@ -55,7 +56,7 @@ def play(lab: Lab, *pages: Path, chosen=lambda part: True) -> None:
     lab.play("".join(part for page in pages for part in parts(read(page)) if chosen(part)))
     if lab.record:
         write_output(lab.recorded, pages, chosen)
-        if pages == (README,):
+        if pages[0] == README:
             write_output(lab.recorded, [ENGLISH_README], chosen)
 
 
@@ -88,7 +89,7 @@ def with_management(kit, page: Path):
 @pytest.mark.quick  # whoever runs the README's test command is about to play its demos
 def test_the_readme_shows_what_the_scripts_print(kit, record):
     lab = Lab(with_management(kit, README), record)
-    play(lab, README, chosen=lambda part: "\nTerminal 1:\n" in part)
+    play(lab, README, DEMOS, chosen=lambda part: "\nTerminal 1:\n" in part)
     assert len(lab.recorded) > 5 and kit.report("email_consumer_simple.py") == {"emails": 1}
     assert kit.report("loyalty_consumer_simple.py") == {"accounts": 1, "points": 100}
 
