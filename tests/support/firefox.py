@@ -1,7 +1,7 @@
 """A headless Firefox, driven through Marionette, its own protocol for WebDriver commands.
 
 Playwright needs a Firefox of its own, or commands that the ESR versions lack. Only those methods of
-Playwright's Page are here that tests/board/test_questions.py uses.
+Playwright's Page are here that the tests use.
 (https://firefox-source-docs.mozilla.org/testing/marionette/Protocol.html)
 """
 
@@ -45,6 +45,8 @@ class FirefoxPage:
         self._receive()  # the greeting
         self.command("NewSession")
         self.command("SetWindowRect", **PROJECTOR)
+        toolbars = self.evaluate("outerHeight - innerHeight")
+        self.command("SetWindowRect", **PROJECTOR | {"height": PROJECTOR["height"] + toolbars})
         self.keyboard = SimpleNamespace(
             down=lambda key: self._keys(key, "keyDown"),
             up=lambda key: self._keys(key, "keyUp"),
@@ -64,6 +66,9 @@ class FirefoxPage:
     def evaluate(self, expression: str):
         """The expression sees the properties of `window`. It does not share the page's modules."""
         return self.command("ExecuteScript", script=f"return ({expression})", args=[])["value"]
+
+    def inner_text(self, selector: str) -> str:
+        return self.evaluate(f"document.querySelector({json.dumps(selector)}).innerText")
 
     def in_new_tab(self) -> "FirefoxPage":
         """Close the tab, and go on in an empty one."""

@@ -32,10 +32,10 @@ PICTURES = {
     "03-00": ("cola clásica", "5 perdidos", "10 enviados, sin confirmación"),
     "03-01": ("cola quorum", "10 listos", "el reinicio no perdió ninguno"),
     "04-00": (r"\d+ confirmados", "el reinicio no perdió ninguno"),
-    "06-00": ("volvió sin ack 6 veces|6 volvieron sin ack",),
+    "06-00": ("volvió sin ack", "1 mensaje fallido"),
     "07-00": (r"(\w+) procesado[\s\S]*\1 duplicado", "100 puntos"),
     "07-02": (r"(\w+) procesado[\s\S]*\1 duplicado", "100 puntos"),
-    "08-00": ("falló 4 veces", "reenviado, procesado"),
+    "08-00": ("falló (4 veces|en el intento 4)", "reenviado, procesado"),
     "09-00": (r"Noa \w* ?volvió sin ack\s+Noa \w* ?procesado",),
     "10-00": ("rechazado 50 veces", "1 listo"),
     "10-01": (r"Pausas entre las entregas:\s[^·]+ · [^·]+ · \d",),
@@ -48,6 +48,7 @@ PICTURES = {
 # What the consumers of each queue must have settled by then, from top to bottom
 SETTLED = {
     "00-04": ["8 fallos", "1 procesado"],
+    "06-00": ["1 fallo, 6 volvieron sin ack"],
     "10-01": ["4 rechazos"],
     "13-01": ["1 procesado"] * 3,
     "13-02": ["2 procesados"] * 3 + ["1 procesado"],
@@ -124,15 +125,8 @@ class Reader:
                 return False
         elif "Ctrl-C" in before["instruction"]:
             assert self.terminal.interrupt() == 0
-        elif before["button"] == "Reiniciar el broker":
-            self.page.locator("#go").click()
-            expect(self.page.locator("#go")).to_contain_text(re.compile(r"broker arranque… \d+ s"))
-            expect(self.page.locator("#line")).to_contain_text(re.compile(r"… \d+ s"))
         else:
-            self.page.locator("#go").click()
-            if "Descartar" in before["button"]:
-                expect(self.page.get_by_role("dialog")).to_contain_text("¿Descartar?")
-                self.press("Sí, borrarlos")
+            self.press_task_button(before["button"])
             # A quorum queue of 3.10 may lose what has no confirm (docs/facts.md, broker 25). The
             # panel then offers the same button again.
             may_be_lost = "quorum" in self.text() and "Publicar" in before["button"]
@@ -141,9 +135,18 @@ class Reader:
                 and not self.has_left(before)
                 and "3.10." in self.kit.node.ctl("version")
             ):
-                self.page.locator("#go").click()
+                self.press_task_button(before["button"])
         wait_until(lambda: self.has_left(before), f"the end of {before}", self.text, timeout=WAIT_S)
         return True
+
+    def press_task_button(self, label):
+        self.page.locator("#go").click()
+        if label == "Reiniciar el broker":
+            expect(self.page.locator("#go")).to_contain_text(re.compile(r"broker arranque… \d+ s"))
+            expect(self.page.locator("#line")).to_contain_text(re.compile(r"… \d+ s"))
+        elif "Descartar" in label:
+            expect(self.page.get_by_role("dialog")).to_contain_text("¿Descartar?")
+            self.press("Sí, borrarlos")
 
     def has_left(self, panel):
         """On a busy machine, a task may say what it waits for before it is complete."""
