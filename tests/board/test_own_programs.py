@@ -189,7 +189,7 @@ def test_tutorial_5_in_node_shows_which_patterns_match(student, page, node, requ
 def test_in_tutorial_6_the_reply_is_seen_although_its_client_has_already_gone(student, page):
     student.start("rpc_server", keys=1)
     student.run("rpc_client", "12")
-    expect(consumers(page, "consumidor 1")).to_contain_text("144 recibido")
+    expect(page.locator('[data-name="consumidor 1"]')).to_contain_text("144 recibido")
     expect(page.locator(".publisher")).to_contain_text(["también consume"] * 2)
     has_totals(box(page, "Consumidores de rpc_queue"), "1 ack")
     expect(page.locator(".key.lit")).to_have_text(["cola temporal 1"])

@@ -57,7 +57,7 @@ ENGLISH = ("README.en.md", "CONTRIBUTING.md", "docs/facts.md", "docs/dev/", "doc
 SCRIPTS = sorted(path.name for path in ROOT.glob("*.py"))
 FLAG = re.compile(r"(?<![\w-])--[a-z][a-z-]*")
 # Flags of other programs that pages name alone.
-OTHERS: set[str] = {"--policy", "--profile", "--remove-orphans"}
+OTHERS: set[str] = {"--policy", "--no-limit", "--profile", "--remove-orphans"}
 # Links and paths are checked on the pages of the challenges, too.
 LINKED_PAGES = PAGES | {f"retos/{path.name}": read(path) for path in ROOT.glob("retos/*.md")}
 # A path from the repository's root. It may have a wildcard.
