@@ -5,6 +5,8 @@ With --record, the same run makes the screenshots of the pages: docs/img/tablero
 docs/img/tablero-reintento.png.
 """
 
+import re
+
 import pytest
 
 from ecomarket import CONSUMERS
@@ -104,11 +106,12 @@ def test_the_demo_of_five_minutes(wall, screenshot):
         press(wall, f"Arrancar {consumer}")
         expect(wall.get_by_text(f"{consumer} está en marcha.")).to_be_visible()
     press(wall, "Publicar")
-    screenshot("tablero.png", ", ack en email", ", ack en loyalty")
     for consumer in ("email", "loyalty"):
         was_shown(wall, f"Juan, .*, sin ack en {consumer}", f"Juan, .*, ack en {consumer}")
     expect(dot(wall, "Juan")).to_have_count(1)
     comes_into(wall, "Juan", "analytics_queue")  # where nobody listens
+    expect(box(wall, EMAIL)).to_contain_text(re.compile(r"Juan \w+ procesado.*correo enviado"))
+    screenshot("tablero.png", "listo en analytics_queue")
 
 
 def test_what_a_killed_consumer_had_is_in_its_queue_again_and_the_page_says_why(wall):

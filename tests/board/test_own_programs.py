@@ -112,6 +112,8 @@ def consumers(page, text):
 def record(request, page, name):
     """With --record, write a picture for docs/, without the address of the test's broker."""
     if request.config.getoption("--record"):
+        expect(page.locator(".dot.done")).to_have_count(0)
+        wait_until(lambda: not page.evaluate("document.getAnimations().length"), "the dots to rest")
         page.locator("#line").evaluate("line => line.textContent = 'RabbitMQ en vivo'")
         page.screenshot(path=ROOT / "docs" / "img" / name)
 

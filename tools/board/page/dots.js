@@ -10,7 +10,7 @@ const MAX_ANIMATED = 30;
 const FEW_ANIMATED = 12;
 const STEP_MS = 750; // the transition of dots.css, and a pause
 const SHORT_STEP_MS = 450; // when many dots move, and for a retry
-const PAUSE_MS = {done: 1000, failed: 750, waiting: 600, lost: 2500, gone: 1500}; // time to read
+const PAUSE_MS = {done: SHORT_STEP_MS, waiting: 600, lost: 2500, gone: 1500}; // time to read
 const MAX_PENDING_STEPS = 6;
 const MAX_DRAWN = 60; // in one place, on the largest screen
 const COUNT_DOWN_MS = 200;
@@ -160,9 +160,11 @@ export class Dots {
     const step = steps.at(-1);
     if (step) {
       const stays = dot.step?.place === step.place && dot.step.state === step.state;
+      // Its outcome takes its place at once. Side by side, they would look like two copies.
+      const isSettled = dot.step?.place === step.place && ["done", "failed"].includes(step.state);
       this._put(dot, step);
       this._notifyShown(steps, stays);
-      if (!stays) {
+      if (!stays && !isSettled) {
         dot.arrivedAt = this._time.isLive ? this._time.now() : 0;
         dot.pausedUntil = time + (PAUSE_MS[step.state] ?? (step.attempt > 1 ? SHORT_STEP_MS : stepMs));
       }
