@@ -27,7 +27,8 @@ const KINDS = new Map(Object.entries({
 const MAX_NAME = 10; // characters; of a longer one, only the first word is drawn
 const MAX_LABEL = 18;
 const SLACK_PX = 2; // a browser rounds the height of a line up
-const lists = new WeakMap(); // element -> {outcomes, isPartial, content, drawn, named}
+const REDRAW_MS = 400; // between two changes of a list; nobody can read faster
+const lists = new WeakMap(); // element -> what it has to draw, and what it has drawn
 
 export function outcomeList() {
   return make("ul", "outcomes");
@@ -36,29 +37,44 @@ export function outcomeList() {
 // Give a list its outcomes. They are drawn by fitOutcomes(), once the boxes have their sizes.
 // isPartial: too many messages have passed to count them all.
 export function showOutcomes(list, outcomes, isPartial) {
-  const totals = totalsOf(outcomes, isPartial).map(({text}) => text).join(", ");
-  const content = JSON.stringify([totals, outcomes.latest.map(({n, kind}) => [n, kind])]);
-  lists.set(list, {named: 0, ...lists.get(list), outcomes, isPartial, content});
-  list.classList.toggle("empty", !totals);
-  if (list.title !== totals) {
-    list.title = totals;
-  }
+  lists.set(list, Object.assign(lists.get(list) ?? {named: 0}, {outcomes, isPartial}));
+  list.classList.toggle("empty", !outcomes.totals.size);
 }
 
 export function fitOutcomes(list) {
   const state = lists.get(list);
-  const drawn = [state?.content, list.clientWidth, list.clientHeight].join();
-  if (!state || drawn === state.drawn || !list.clientWidth) {
+  const size = [list.clientWidth, list.clientHeight].join();
+  if (!state || !list.clientWidth || (state.isResting && size === state.size)) {
     return;
   }
-  state.drawn = drawn;
+  const {outcomes, isPartial} = state;
+  const totals = totalsOf(outcomes, isPartial).map(({text}) => text).join(", ");
+  const content = JSON.stringify([totals, outcomes.latest.map(({n, kind}) => [n, kind])]);
+  if (content !== state.content || size !== state.size) {
+    list.title = totals;
+    drawFullestForm(list, state);
+    Object.assign(state, {content, size, named: list.querySelectorAll(".name").length});
+    rest(list, state);
+  }
+}
+
+function drawFullestForm(list, state) {
   for (const items of formsOf(state)) {
     list.replaceChildren(...items);
     if (list.scrollWidth <= list.clientWidth && list.scrollHeight <= list.clientHeight + SLACK_PX) {
-      break;
+      return;
     }
   }
-  state.named = list.querySelectorAll(".name").length;
+}
+
+// What arrives while a list rests is drawn when the rest is over.
+function rest(list, state) {
+  clearTimeout(state.timer);
+  state.isResting = state.outcomes.totals.size > 0;
+  state.timer = setTimeout(() => {
+    state.isResting = false;
+    fitOutcomes(list);
+  }, REDRAW_MS);
 }
 
 // Yield the items of each form, from the fullest to the briefest.
