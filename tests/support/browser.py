@@ -227,7 +227,7 @@ def has_totals(boxes, *totals: str) -> None:
     """Wait until the lists of outcomes in these boxes have these totals. Empty ones do not count.
 
     How much of a list is drawn depends on its room, but its title always has the totals."""
-    lists = boxes.locator(".outcomes:not(.empty)").filter(visible=True)
+    lists = boxes.locator('.outcomes[title]:not([title=""])').filter(visible=True)
 
     def found() -> list[str]:
         return lists.evaluate_all("all => all.map((each) => each.title)")

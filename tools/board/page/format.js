@@ -1,6 +1,7 @@
 // Format times, durations and counts in Spanish.
 
 const CLOCK = new Intl.DateTimeFormat("es", {timeStyle: "medium", hour12: false});
+const COUNT = new Intl.NumberFormat("es");
 
 export function clock(at) {
   return at ? CLOCK.format(at * 1000) : "";
@@ -16,5 +17,5 @@ export function duration(seconds) {
 }
 
 export function plural(count, one, many) {
-  return `${count.toLocaleString("es")} ${count === 1 ? one : many}`;
+  return `${COUNT.format(count)} ${count === 1 ? one : many}`;
 }

@@ -38,7 +38,7 @@ export function outcomeList() {
 // isPartial: too many messages have passed to count them all.
 export function showOutcomes(list, outcomes, isPartial) {
   lists.set(list, Object.assign(lists.get(list) ?? {named: 0}, {outcomes, isPartial}));
-  list.classList.toggle("empty", !outcomes.totals.size);
+  list.parentElement.classList.toggle("has-outcomes", outcomes.totals.size > 0);
 }
 
 export function fitOutcomes(list) {

@@ -1,6 +1,6 @@
 // The places of the dots. A place is a box of the diagram, with room for some dots and a count.
 
-import {byId, setText} from "./dom.js";
+import {setText} from "./dom.js";
 import {dotWidth} from "./dot.js";
 import {plural} from "./format.js";
 import {KIT_PUBLISHER} from "./layout.js";
@@ -15,6 +15,7 @@ export class Places {
     this._diagram = diagram;
     this._boxes = new Map(); // place -> {x, y, width, height} in the diagram
     this._elements = new Map(); // place -> its element
+    this._publishers = new Map(); // the id of a publisher -> its box
     this._measured = "";
   }
 
@@ -32,6 +33,9 @@ export class Places {
         this._boxes.set(element.dataset.place, this.boxOf(element));
       }
     }
+    this._publishers = new Map([...this._diagram.querySelectorAll("#publishers, .publisher")]
+      .filter((element) => element.offsetParent)
+      .map((element) => [element.dataset.publisher ?? KIT_PUBLISHER, this.boxOf(element)]));
     const others = [...this._diagram.querySelectorAll(".publisher, .exchange, .binding")];
     this._measured = JSON.stringify([[...this._boxes], others.map((each) => this.boxOf(each))]);
     return this._measured !== before;
@@ -75,10 +79,8 @@ export class Places {
 
   // Return where a new dot appears: at its publisher, or null if it was not seen there.
   start({state, publisher}) {
-    const own = (id) => this._diagram.querySelector(`[data-publisher="${CSS.escape(id)}"]`);
-    const box = [own(publisher), own(KIT_PUBLISHER), byId("publishers")]
-      .find((each) => each?.offsetParent);
-    return state === "published" && box ? this.boxOf(box) : null;
+    const box = this._publishers.get(publisher) ?? this._publishers.get(KIT_PUBLISHER);
+    return state === "published" && box ? box : null;
   }
 
   // Return the position and form of each dot, and the position of the count of the rest. The first
