@@ -11,13 +11,14 @@ import time
 from dataclasses import dataclass, replace
 
 from terminal.config import EXCHANGE
-from tools.trace.entries import LEAVING, Entry, Snapshot, Step, as_json
+from tools.trace.entries import LEAVING, Entry, Snapshot, Step
 
 MAX_BYTES = 16_000_000  # of JSON: half a minute at 100 events per second
 MAX_COPIES = 5_000  # live copies whose last step is retained after its eviction
 MAX_BATCH = 1_000  # entries that a page receives in one message
 
-_to_json = json.JSONEncoder(ensure_ascii=False, separators=(",", ":")).encode
+# There can be thousands of entries per second, and vars() is several times as fast as as_json().
+_to_json = json.JSONEncoder(ensure_ascii=False, separators=(",", ":"), default=vars).encode
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,10 +68,7 @@ class Log:
             if copy and not self._sequence:
                 return
             self._sequence += 1
-            # A step has no nested fields, and there can be thousands per second. vars() is three
-            # times as fast as as_json().
-            fields = {"step": dict(vars(entry))} if copy else as_json(entry)
-            fields["step" if copy else "scene"]["n"] = self._sequence
+            fields = {"step" if copy else "scene": vars(entry) | {"n": self._sequence}}
             # Text from an event may contain a lone surrogate, which UTF-8 cannot encode.
             text = _to_json(fields).encode("utf-8", "replace")
             self._records.append(Record(self._sequence, entry.at, copy, text))
