@@ -89,7 +89,7 @@ class Refusal(NamedTuple):
         `login` is a user and a password that the broker accepts and that anybody may see."""
         declaration = self.event.declaration
         reply_text = self.event.text
-        opening = f"El broker contestó con el error {self.event.code} a «{self.program}»:"
+        opening = f"El broker contestó a «{self.program}» con el error {self.event.code}:"
         if login and re.search(REFUSED_LOGIN, reply_text):
             user, password = login
             return Explanation(
