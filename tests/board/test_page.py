@@ -680,6 +680,20 @@ def test_a_message_that_the_board_cannot_follow_is_neither_lost_nor_deleted(page
     assert not re.search("borrado|perdido|Así es", "".join(page.evaluate("[...shown]")))
 
 
+@pytest.mark.parametrize(
+    "queue, words",
+    [
+        (Queue("orders"), "cola durable: se queda"),
+        (Queue("orders", temporary=True), "se borra con su consumidor"),
+        (Queue("orders", durable=False, temporary=True), "se borra con su consumidor"),
+        (Queue("orders", durable=False), "se borra en un reinicio"),
+    ],
+)
+def test_a_queue_says_how_long_it_lasts(page, shown, queue, words):
+    shown(WrittenLog(), queues=(queue,))
+    expect(box(page, "orders").locator(".durability")).to_have_text(words)
+
+
 def test_a_message_that_is_done_before_the_class_answers_is_not_waited_for(page, shown):
     log = WrittenLog()
     email, copies = log.start("email"), log.publish("Noa")

@@ -478,6 +478,14 @@ def test_a_message_that_the_broker_no_longer_counts_is_gone(wire):
     )
 
 
+@pytest.mark.parametrize("flag", ["exclusive", "auto_delete", "durable"])
+def test_only_an_exclusive_or_auto_delete_queue_ends_with_its_consumer(wire, flag):
+    queue = BrokerQueue("coupons", **{"durable": False, flag: True})
+    wire.set_topology(Topology([queue], {EXCHANGE: "fanout"}))
+    [row] = wire.snapshot().queues
+    assert (row.durable, row.temporary) == (flag == "durable", flag != "durable")
+
+
 def test_an_exclusive_queue_is_counted_later(wire):
     """A consumer with --ephemeral has such a queue."""
     wire.set_topology(Topology([BrokerQueue("amq.gen-x", exclusive=True)], {EXCHANGE: "fanout"}))

@@ -181,7 +181,8 @@ class Queue:
     missing: bool = False  # It has been deleted, but its last consumer is still displayed.
     kit: bool = False  # It has both the name and the arguments of one of the kit's queues.
     dead_letters: bool = False  # It is a dead letter queue, of the kit or of another program.
-    durable: bool = True  # It outlasts its consumers, and a restart of the broker.
+    durable: bool = True  # It outlasts a restart of the broker.
+    temporary: bool = False  # It is exclusive or auto-delete, so it ends with its consumer.
 
 
 @dataclass(frozen=True)

@@ -53,7 +53,8 @@ class Rows:
                 kind=definition.kind,
                 kit=topology.is_kit_queue(name),
                 dead_letters=topology.receives_dead_letters(name),
-                durable=definition.durable and not (definition.exclusive or definition.auto_delete),
+                durable=definition.durable,
+                temporary=definition.exclusive or definition.auto_delete,
             )
             if name in with_own_row:
                 rows.append(queue)

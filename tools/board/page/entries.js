@@ -98,7 +98,7 @@ export function readQueue(raw) {
     delay_s: number(raw.delay_s), bound: raw.bound !== false, kind: text(raw.kind),
     missing: raw.missing === true, retries: list(raw.retries).filter(hasName).map(readQueue),
     label: text(raw.label), kit: raw.kit === true, deadLetters: raw.dead_letters === true,
-    durable: raw.durable !== false,
+    durable: raw.durable !== false, temporary: raw.temporary === true,
   };
 }
 

@@ -9,8 +9,6 @@ import {hasRisks} from "./risks.js";
 
 const NOTABLE_LENGTH = 3; // a queue that reached this length shows its maximum afterwards
 const QUEUE_TYPES = new Map([["classic", "cola clásica"], ["quorum", "cola quorum"]]);
-const DURABLE = "cola durable: se queda";
-const EPHEMERAL = "se borra con su consumidor";
 const MIN_PAUSES = 2; // the pauses between redeliveries are listed from this many on
 const QUEUE_NOTES = [ // each has a field of the tally, and its singular and plural label
   ["lost", "perdido", "perdidos"],
@@ -37,8 +35,9 @@ export class Row {
   }
 
   // Return what the boxes of a queue are built from. Its counts are not part of that.
-  static identityOf({name, label, missing, kind, durable, kit, deadLetters, delay_s: delay, retries}) {
-    return [name, label, missing, kind, durable, kit, deadLetters, delay,
+  static identityOf(queue) {
+    const {name, label, missing, kind, kit, deadLetters, delay_s: delay, retries} = queue;
+    return [name, label, missing, kind, describeLifetime(queue), kit, deadLetters, delay,
       retries.map((retry) => retry.name)];
   }
 
@@ -180,7 +179,7 @@ export class Row {
     messages.append(make("small", "arrivals"));
     main.append(queueTitle(queue), make("span", "count"), messages,
       make("strong", "queue-type", QUEUE_TYPES.get(queue.kind)),
-      make("strong", "durability", queue.missing ? "" : queue.durable ? DURABLE : EPHEMERAL),
+      make("strong", "durability", queue.missing ? "" : describeLifetime(queue)),
       make("small", "delay", delay), make("small", "dead-lettering"), make("p", "note"),
       make("strong", "pauses"));
     return main;
@@ -268,4 +267,11 @@ export function scriptName(name) {
   const shown = make("bdi", "script");
   shown.append(...breakable(name));
   return shown;
+}
+
+function describeLifetime({temporary, durable}) {
+  if (temporary) {
+    return "se borra con su consumidor";
+  }
+  return durable ? "cola durable: se queda" : "se borra en un reinicio";
 }
