@@ -26,7 +26,17 @@ from tests.support.browser import (
 from tests.support.waiting import wait_until
 from tests.support.written_board import WrittenBoard, WrittenLog
 from tools.board.export import saved_page
-from tools.trace.entries import DUPLICATE, GIVEN_BACK, UNKNOWN, Publish, Queue, Risk, Sent, as_json
+from tools.trace.entries import (
+    DUPLICATE,
+    GIVEN_BACK,
+    SURVIVED,
+    UNKNOWN,
+    Publish,
+    Queue,
+    Risk,
+    Sent,
+    as_json,
+)
 
 
 @pytest.fixture
@@ -692,6 +702,22 @@ def test_a_message_that_the_board_cannot_follow_is_neither_lost_nor_deleted(page
 def test_a_queue_says_how_long_it_lasts(page, shown, queue, words):
     shown(WrittenLog(), queues=(queue,))
     expect(box(page, "orders").locator(".durability")).to_have_text(words)
+
+
+@pytest.mark.parametrize(
+    "crowded, words",
+    [(False, "el reinicio no perdió ninguno"), (True, "al menos 2 sobrevivieron al reinicio")],
+)
+def test_a_restart_is_said_to_have_lost_nothing_only_if_all_messages_were_followed(
+    page, shown, crowded, words
+):
+    log = WrittenLog()
+    copies = [log.publish(name)["email"] for name in ("Noa", "Ana")]
+    log.snapshot(queues=(Queue("email_queue", ready=2, kit=True, crowded=crowded),))
+    for copy in copies:
+        log.step(copy, "queued", "queue:email_queue", "El broker ha vuelto.", reason=SURVIVED)
+    shown(log)
+    expect(box(page, "email_queue").locator(".note")).to_have_text(words)
 
 
 def test_a_message_that_is_done_before_the_class_answers_is_not_waited_for(page, shown):

@@ -572,6 +572,16 @@ def test_a_message_that_waited_before_the_board_is_known_once_it_is_delivered(wi
     assert wire.tracker.state.ready["email_queue"] == 2
 
 
+def test_a_queue_is_crowded_as_soon_as_one_of_its_messages_is_not_followed(wire):
+    publisher = wire.connect("publisher")
+    for _ in range(copies.MAX_COPIES_PER_QUEUE):
+        wire.publish(publisher, event_message())
+    assert not any(queue.crowded for queue in wire.snapshot().queues)
+    wire.publish(publisher, event_message())
+    crowded = {queue.name for queue in wire.snapshot().queues if queue.crowded}
+    assert crowded == set(CONSUMERS.values())
+
+
 @pytest.mark.slow
 def test_a_hundred_thousand_waiting_messages_are_a_number(wire):
     publisher, message = wire.connect("publisher"), event_message()

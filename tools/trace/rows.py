@@ -5,6 +5,7 @@ from collections.abc import Mapping
 from dataclasses import replace
 
 from terminal.config import EXCHANGE
+from tools.trace.copies import MAX_COPIES_PER_QUEUE
 from tools.trace.entries import Program, Queue
 from tools.trace.queue_names import QueueNames
 from tools.trace.topology import REPLY_TO, Topology
@@ -55,6 +56,7 @@ class Rows:
                 dead_letters=topology.receives_dead_letters(name),
                 durable=definition.durable,
                 temporary=definition.exclusive or definition.auto_delete,
+                crowded=ready[name] + unacked[name] > MAX_COPIES_PER_QUEUE,
             )
             if name in with_own_row:
                 rows.append(queue)
