@@ -44,7 +44,7 @@ export function showOutcomes(list, outcomes, isPartial) {
 export function fitOutcomes(list) {
   const state = lists.get(list);
   const size = [list.clientWidth, list.clientHeight].join();
-  if (!state || !list.clientWidth || (state.isResting && size === state.size)) {
+  if (!state || !list.clientWidth || (state.isThrottled && size === state.size)) {
     return;
   }
   const {outcomes, isPartial} = state;
@@ -54,7 +54,7 @@ export function fitOutcomes(list) {
     list.title = totals;
     drawFullestForm(list, state);
     Object.assign(state, {content, size, named: list.querySelectorAll(".name").length});
-    rest(list, state);
+    throttle(list, state);
   }
 }
 
@@ -67,12 +67,12 @@ function drawFullestForm(list, state) {
   }
 }
 
-// What arrives while a list rests is drawn when the rest is over.
-function rest(list, state) {
+// Outcomes that arrive in the next REDRAW_MS are drawn together, at the end of that time.
+function throttle(list, state) {
   clearTimeout(state.timer);
-  state.isResting = state.outcomes.totals.size > 0;
+  state.isThrottled = state.outcomes.totals.size > 0;
   state.timer = setTimeout(() => {
-    state.isResting = false;
+    state.isThrottled = false;
     fitOutcomes(list);
   }, REDRAW_MS);
 }
