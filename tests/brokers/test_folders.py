@@ -10,13 +10,15 @@ from pathlib import Path
 
 import pytest
 
+from terminal.management import PORT_OFFSET
 from tests.support.docker import fake_docker
+from tests.support.nodes import port_for_broker_up
 from tests.support.paths import ROOT, copy_packages
 from tests.support.waiting import wait_until
 from tools.brokers import node_folder
 from tools.brokers.node import Node, NodeError, new_node
 from tools.system import processes
-from tools.system.ports import free_port, is_free
+from tools.system.ports import is_free
 
 pytestmark = [pytest.mark.slow, pytest.mark.not_on_windows("it renames no folder that is in use")]
 PUBLISH = "events_publisher_levels.py --level 3 --nombre Ana --email ana@eco.com"
@@ -40,21 +42,30 @@ def run(folder: Path, line: str, code: int | None = 0, python=(sys.executable,))
 
 
 @pytest.fixture
-def folder(tmp_path, monkeypatch):
+def port():
+    return port_for_broker_up()
+
+
+@pytest.fixture
+def folder(tmp_path, monkeypatch, port):
     fake_docker("exit 1", tmp_path, monkeypatch)
     kit = tmp_path / "kit main"
     copy_packages(kit, "tools")
     for file in *ROOT.glob("*.py"), ROOT / "requirements.txt":
         shutil.copy(file, kit)
     (kit / ".venv").symlink_to(sys.prefix)
-    (kit / ".env").write_text(f"RABBITMQ_PORT={free_port()}\n")
+    (kit / ".env").write_text(f"RABBITMQ_PORT={port}\n")
     yield kit
     for script in tmp_path.glob("*/kit.py"):
         run(script.parent, DOWN, None)
 
 
-def node_in(folder: Path) -> Node:
-    return Node(folder / ".state" / "broker")
+@pytest.fixture
+def node(server, folder, port):
+    """Choose the node's ports in this process, which keeps them reserved while the node is stopped.
+
+    Those that `broker up` chooses are free for other tests as soon as that command has ended."""
+    return Node(folder / ".state" / "broker", port, port + PORT_OFFSET)
 
 
 def stored_in(folder: Path) -> dict:
@@ -62,9 +73,9 @@ def stored_in(folder: Path) -> dict:
 
 
 @pytest.mark.also_on_rabbitmq("3.10", "3.13", reason="old quorum queues store their own path")
-def test_a_copied_or_renamed_folder_has_its_messages_or_says_where_they_are(server, folder):
+def test_a_copied_or_renamed_folder_has_its_messages_or_says_where_they_are(folder, node):
     run(folder, UP)
-    version = node_in(folder).management.request("GET", "overview")["rabbitmq_version"]
+    version = node.management.request("GET", "overview")["rabbitmq_version"]
     run(folder, PUBLISH)
     run(folder, DOWN)
     before = stored_in(folder)
@@ -87,10 +98,10 @@ def test_a_copied_or_renamed_folder_has_its_messages_or_says_where_they_are(serv
     assert "ana@eco.com" in run(renamed, CONSUME)
 
 
-def test_a_running_node_belongs_to_its_renamed_folder_and_not_to_a_copy(server, folder):
+def test_a_running_node_belongs_to_its_renamed_folder_and_not_to_a_copy(folder, node):
     run(folder, UP)
     run(folder, PUBLISH)
-    pid = node_in(folder).pid
+    pid = node.pid
     copy = shutil.copytree(folder, folder.with_name("copy"), symlinks=True)
     assert "No hay nada que parar" in run(copy, DOWN) and processes.exists(pid)
     renamed = folder.rename(folder.with_name("semana4"))
@@ -100,9 +111,8 @@ def test_a_running_node_belongs_to_its_renamed_folder_and_not_to_a_copy(server, 
 
 
 @pytest.mark.heavy(reason="it waits for its node to stop and start again")
-def test_a_node_whose_folder_was_deleted_is_found_and_stopped(server, folder):
+def test_a_node_whose_folder_was_deleted_is_found_and_stopped(folder, node):
     run(folder, UP)
-    node = node_in(folder)
     pid = node.pid
     shutil.rmtree((folder / ".state").rename(folder / "trash"))
     for line, code in (DOCTOR, 1), (UP, 69), ("kit.py broker status", 69):

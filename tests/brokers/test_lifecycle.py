@@ -9,6 +9,7 @@ import pytest
 from terminal import config
 from tests.support.docker import WITHOUT_COMPOSE, fake_docker
 from tests.support.kit import Kit
+from tests.support.nodes import port_for_broker_up
 from tools.brokers import compose, node
 from tools.brokers.base import NoBroker
 from tools.brokers.compose import DockerProblem
@@ -36,12 +37,7 @@ def test_broker_up_without_compose_starts_a_node_that_the_scripts_find(
     server, own_state, docker_without_compose, tmp_path, monkeypatch, capsys
 ):
     login = "espa%C3%B1ol:contrase%C3%B1a%23%20%22"
-    # Its management port is 10,000 higher. Other tests choose neither.
-    port = next(
-        port
-        for port in random.sample(range(6_000, 9_000), 100)
-        if is_free(port) and is_free(port + 10_000)
-    )
+    port = port_for_broker_up()
     kit = Kit(f"amqp://{login}@127.0.0.1:{port}/%2F", tmp_path / "state")
     monkeypatch.setenv("RABBITMQ_URL", kit.url)
     try:
@@ -103,7 +99,7 @@ def test_a_broker_that_rabbitmq_url_names_is_used_without_a_question(
 def test_broker_up_sets_the_data_of_an_older_rabbitmq_aside_only_with_a_yes(
     server, own_state, docker_without_compose, tmp_path, monkeypatch, capsys
 ):
-    monkeypatch.setenv("RABBITMQ_URL", f"amqp://guest:guest@127.0.0.1:{free_port()}/%2F")
+    monkeypatch.setenv("RABBITMQ_URL", f"amqp://guest:guest@127.0.0.1:{port_for_broker_up()}/%2F")
     assert broker.up(yes=False) == broker.down() == 0
     [flags] = (tmp_path / "broker" / "data").glob("*-feature_flags")
     flags.write_text("[].\n")  # as RabbitMQ 3.10 leaves them

@@ -1,14 +1,28 @@
-"""The nodes of the tests: shared by several processes, or behind the board's relay."""
+"""The nodes of the tests: shared by several processes, behind the board's relay, or started by
+`kit.py broker up`."""
 
 import os
 from contextlib import contextmanager
 
+from terminal.config import MANAGEMENT_PORT
+from terminal.management import PORT_OFFSET
 from tools.brokers.node import Node
+from tools.system.ports import PORTS, free_port, is_free
 from tools.wire.relay import Relay
 
 
 class SharedNode(Node):
     running = True  # no test kills it, and under Wine its process cannot be seen
+
+
+def port_for_broker_up() -> int:
+    """Return an AMQP port that no other test takes, not even while its node is stopped.
+
+    `broker up` puts the management API PORT_OFFSET higher, so that is the port to reserve."""
+    while True:
+        port = free_port() - PORT_OFFSET
+        if port not in PORTS and port != MANAGEMENT_PORT and is_free(port):
+            return port
 
 
 @contextmanager
