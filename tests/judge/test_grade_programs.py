@@ -3,6 +3,7 @@
 KIT_SEEDS sets how many seeds are used. With more than one, the slow cases run too.
 """
 
+import json
 import os
 import time
 from pathlib import Path
@@ -73,6 +74,15 @@ def test_a_wrong_program_is_caught_with_the_right_rule(name, seed, mortal_node, 
     result = judged(mortal_node, changed(solution(number), changes), number, tmp_path, seed)
     assert result.verdict == "invalid", result
     assert rule in result.broken, result
+
+
+@pytest.mark.heavy(reason="it is a whole run of the judge")
+@pytest.mark.any_broker
+def test_the_verdict_on_a_sound_event_among_the_dead_letters_has_its_body(mortal_node, tmp_path):
+    mortal_node.start()
+    number, rule, changes = WRONG["gives up at the first failure"]
+    result = judged(mortal_node, changed(solution(number), changes), number, tmp_path)
+    assert json.loads(result.evidence.body)["id"] == result.broken[rule].events[0]
 
 
 @pytest.mark.any_broker
