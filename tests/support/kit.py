@@ -11,6 +11,7 @@ import sys
 import threading
 import traceback
 import uuid
+import warnings
 from contextlib import contextmanager, redirect_stderr, redirect_stdout
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -73,7 +74,10 @@ def own_vhost(node, folder: Path):
     yield kit
     kit.close()
     if node.running:
-        node.management.delete_vhost(vhost)
+        try:
+            node.management.delete_vhost(vhost)
+        except TimeoutError:  # RabbitMQ 3.10 rarely leaves a purge unanswered.
+            warnings.warn(f"The vhost {vhost} stays until its node is deleted.", stacklevel=1)
 
 
 class Watchdog(threading.Timer):
