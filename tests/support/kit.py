@@ -76,7 +76,7 @@ def own_vhost(node, folder: Path):
     if node.running:
         try:
             node.management.delete_vhost(vhost)
-        except TimeoutError:  # RabbitMQ 3.10 rarely leaves a purge unanswered.
+        except TimeoutError:  # On RabbitMQ 3.10, a purge sometimes gets no answer.
             warnings.warn(f"The vhost {vhost} stays until its node is deleted.", stacklevel=1)
 
 

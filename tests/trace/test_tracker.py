@@ -572,7 +572,7 @@ def test_a_message_that_waited_before_the_board_is_known_once_it_is_delivered(wi
     assert wire.tracker.state.ready["email_queue"] == 2
 
 
-def test_a_queue_is_crowded_as_soon_as_one_of_its_messages_is_not_followed(wire):
+def test_a_queue_is_crowded_once_it_has_more_messages_than_the_tracker_follows(wire):
     publisher = wire.connect("publisher")
     for _ in range(copies.MAX_COPIES_PER_QUEUE):
         wire.publish(publisher, event_message())
