@@ -358,5 +358,5 @@ class Kit:
 
 
 def succeeded(result):
-    assert result.returncode == 0, result.stdout + result.stderr
+    assert result.returncode == 0, f"{result.stdout}{result.stderr}"
     return result
