@@ -705,13 +705,15 @@ def test_a_queue_says_how_long_it_lasts(page, shown, queue, words):
 
 
 @pytest.mark.parametrize(
-    "crowded, words",
+    "untracked, words",
     [(False, "el reinicio no perdió ninguno"), (True, "al menos 2 sobrevivieron al reinicio")],
 )
-def test_a_restart_is_not_said_to_have_lost_nothing_of_a_crowded_queue(page, shown, crowded, words):
+def test_a_restart_is_said_to_have_lost_nothing_only_if_all_messages_were_tracked(
+    page, shown, untracked, words
+):
     log = WrittenLog()
     copies = [log.publish(name)["email"] for name in ("Noa", "Ana")]
-    log.snapshot(queues=(Queue("email_queue", ready=2, kit=True, crowded=crowded),))
+    log.snapshot(queues=(Queue("email_queue", ready=2, kit=True, has_untracked=untracked),))
     for copy in copies:
         log.step(copy, "queued", "queue:email_queue", "El broker ha vuelto.", reason=SURVIVED)
     shown(log)

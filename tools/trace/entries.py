@@ -183,7 +183,7 @@ class Queue:
     dead_letters: bool = False  # It is a dead letter queue, of the kit or of another program.
     durable: bool = True  # It outlasts a restart of the broker.
     temporary: bool = False  # It is exclusive or auto-delete, so it ends with its consumer.
-    crowded: bool = False  # It has more messages than the tracker follows in one queue.
+    has_untracked: bool = False  # The tracker only counts some of its messages.
 
 
 @dataclass(frozen=True)

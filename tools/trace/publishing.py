@@ -157,7 +157,7 @@ class Publishing:
                 self._route_copy(copy, queue, event)
                 copies.append(copy)
             else:
-                self._state.ready[queue] += 1
+                self._state.count_untracked(queue)
         self._follow_answers(event, copies, shows_exchange)
 
     def _copy_failure(self, event: Published, queues: Iterable[str], failed: Copy) -> None:
@@ -167,7 +167,7 @@ class Publishing:
         for queue in queues:
             copy = self._create_copy(event) if state.copies.has_capacity(queue) else None
             if not copy:
-                state.ready[queue] += 1
+                state.count_untracked(queue)
                 continue
             self._republishing.continue_from(failed, copy, queue)
             self._route_copy(copy, queue, event)

@@ -1,11 +1,10 @@
 """Work out the rows of the page: each queue with its counts and its retry queues, in order."""
 
 import math
-from collections.abc import Mapping
+from collections.abc import Container, Mapping
 from dataclasses import replace
 
 from terminal.config import EXCHANGE
-from tools.trace.copies import MAX_COPIES_PER_QUEUE
 from tools.trace.entries import Program, Queue
 from tools.trace.queue_names import QueueNames
 from tools.trace.topology import REPLY_TO, Topology
@@ -38,6 +37,7 @@ class Rows:
         programs: tuple[Program, ...],
         ready: Mapping[str, int],
         unacked: Mapping[str, int],
+        with_untracked: Container[str],
     ) -> tuple[Queue, ...]:
         """Return the value for Snapshot.queues."""
         bound = topology.bound(EXCHANGE)
@@ -56,7 +56,7 @@ class Rows:
                 dead_letters=topology.receives_dead_letters(name),
                 durable=definition.durable,
                 temporary=definition.exclusive or definition.auto_delete,
-                crowded=ready[name] + unacked[name] > MAX_COPIES_PER_QUEUE,
+                has_untracked=name in with_untracked,
             )
             if name in with_own_row:
                 rows.append(queue)

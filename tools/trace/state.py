@@ -73,6 +73,7 @@ class State:
         self.ready = Counter[str]()  # The broker's last count, adjusted by the events since then.
         self.consumers: dict[str, int] = {}  # The broker's last count.
         self.unseen_consumers = Counter[str]()  # Those of them that the wire has not shown.
+        self.with_untracked = set[str]()  # The queues with messages that have no copy here.
 
         self._on_entry = on_entry
         self._entry_numbers = count(1)
@@ -112,6 +113,11 @@ class State:
             else:
                 text = sentences.format_hint(copy.holder_name, was_flat)
                 self.format_hint = FormatHint(text, other, at)
+
+    def count_untracked(self, queue: str) -> None:
+        """Count a message that enters a queue when there is no capacity to track it."""
+        self.ready[queue] += 1
+        self.with_untracked.add(queue)
 
     # ------------------------------------------------------------ steps
 
@@ -234,7 +240,9 @@ class State:
         hint = self.format_hint
         if not hint or at >= hint.at + REFUSAL_S:
             hint = FormatHint()
-        queues = self.rows.queues(self.topology, programs, self.ready, self._unacked())
+        queues = self.rows.queues(
+            self.topology, programs, self.ready, self._unacked(), self.with_untracked
+        )
         drawn_links = links.links_of(self.topology, queues, self._addressed_queues(queues, at))
         rename = self._queue_names.replace_in
         snapshot = Snapshot(

@@ -99,7 +99,7 @@ export function readQueue(raw) {
     missing: raw.missing === true, retries: list(raw.retries).filter(hasName).map(readQueue),
     label: text(raw.label), kit: raw.kit === true, deadLetters: raw.dead_letters === true,
     durable: raw.durable !== false, temporary: raw.temporary === true,
-    crowded: raw.crowded === true,
+    hasUntracked: raw.has_untracked === true,
   };
 }
 

@@ -150,7 +150,7 @@ export class Row {
     // A replay takes a dead letter away too, but does not delete it.
     const gone = tally.gone + Math.max(0, tally.taken - (queue.deadLetters ? work.replayed : 0));
     const counts = {...tally, gone: queue.missing ? 0 : gone};
-    const isPartial = work.isPartial || tally.wasCrowded; // some messages were not followed
+    const isPartial = work.isPartial || tally.hadUntracked; // some messages were not followed
     const notes = QUEUE_NOTES.filter(([kind]) => counts[kind]).map(([kind, one, many]) => (
       [kind, `${isPartial ? "al menos " : ""}${plural(counts[kind], one, many)}`]));
     // A number would seem to say that the messages which came after the restart had not survived.
