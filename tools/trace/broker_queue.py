@@ -28,6 +28,11 @@ class BrokerQueue:
             object.__setattr__(self, "declared_arguments", self.arguments)
 
     @property
+    def is_temporary(self) -> bool:
+        """Whether it ends with its connection or with its last consumer."""
+        return self.exclusive or self.auto_delete
+
+    @property
     def ttl_s(self) -> float:
         """The message TTL, or 0 if messages do not expire."""
         ttl_ms = self.arguments.get("x-message-ttl")

@@ -285,7 +285,7 @@ class Inference:
         if not has_entered:
             return departures.unknown(sentences.may_have_missed_queue(queue))
         previous = self._previous_topology.queues.get(queue)
-        if previous and (previous.exclusive or previous.auto_delete):
+        if previous and previous.is_temporary:
             loss = risks.EXCLUSIVE if previous.exclusive else risks.AUTO_DELETE
             return Departure(sentences.gone_with_owner(queue, previous.exclusive), loss=loss)
         if previous and not previous.durable and queue in self._recovering:

@@ -151,5 +151,5 @@ def _work_queue_of(queue: BrokerQueue) -> str:
 
 
 def _is_declared_with(queue: BrokerQueue, arguments: Mapping[str, Any]) -> bool:
-    is_permanent = queue.durable and not (queue.exclusive or queue.auto_delete)
+    is_permanent = queue.durable and not queue.is_temporary
     return is_permanent and queue.declared_arguments == arguments

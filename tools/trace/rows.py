@@ -55,7 +55,7 @@ class Rows:
                 kit=topology.is_kit_queue(name),
                 dead_letters=topology.receives_dead_letters(name),
                 durable=definition.durable,
-                temporary=definition.exclusive or definition.auto_delete,
+                temporary=definition.is_temporary,
                 has_untracked=name in with_untracked,
             )
             if name in with_own_row:
