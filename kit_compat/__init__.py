@@ -13,6 +13,7 @@ gone. The other modules hold earlier code, and are loaded only for a program tha
     5.0      732e5c7
     6.0      c71c4c8
     7.0      8dec19e
+    8.0      4b31e9c
 """
 
 import sys

@@ -13,7 +13,17 @@ from tests.released.record import offered_names
 from tests.support.environments import run
 from tests.support.kit import succeeded
 from tests.support.paths import PACKAGES, ROOT, copy_packages
-from tests.support.releases import EIGHTH, FIFTH, FOURTH, NINTH, RELEASED, SEVENTH, SIXTH, VERSIONS
+from tests.support.releases import (
+    EIGHTH,
+    FIFTH,
+    FOURTH,
+    NINTH,
+    RELEASED,
+    SEVENTH,
+    SIXTH,
+    TENTH,
+    VERSIONS,
+)
 
 # The modules by which a release served programs of its own earlier versions. No program names them.
 OWN_COMPATIBILITY = (
@@ -34,6 +44,7 @@ ACCEPTED = {
     SEVENTH: ("NamedTuple(", "parseaddr("),  # of the standard library, which `import *` passes on
     EIGHTH: ("NamedTuple(", "parseaddr("),
     NINTH: (),
+    TENTH: (),
 }
 
 

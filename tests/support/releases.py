@@ -16,7 +16,7 @@ from tests.support.pages import read
 from tests.support.paths import PACKAGES, ROOT
 
 RELEASED = ROOT / "tests" / "released"
-VERSIONS = FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH, SEVENTH, EIGHTH, NINTH = (
+VERSIONS = FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH, SEVENTH, EIGHTH, NINTH, TENTH = (
     "cb83851",
     "ba267de",
     "8c6b579",
@@ -26,6 +26,7 @@ VERSIONS = FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH, SEVENTH, EIGHTH, NINTH = 
     "732e5c7",
     "c71c4c8",
     "8dec19e",
+    "4b31e9c",
 )
 VERSION = re.search(r'^version = "(.+)"$', read(ROOT / "pyproject.toml"), re.MULTILINE)[
     1
