@@ -44,7 +44,7 @@ class Service:
         for _ in range(LARGE_EVENTS):
             event = events.user_created(**USER)
             bodies[event.id] = events.encode(event).ljust(LARGE_BYTES)
-        with closing(sqlite3.connect(self._database, REQUEST_TIMEOUT_S)) as db, db:
+        with closing(sqlite3.connect(self._database, timeout=REQUEST_TIMEOUT_S)) as db, db:
             db.executemany("INSERT INTO outbox (event_id, body) VALUES (?, ?)", bodies.items())
         self.accepted.extend(bodies)
         return set(bodies)

@@ -68,5 +68,5 @@ def forget_at_exit(ledger: Ledger, event_id: str) -> None:
     with suppress(sqlite3.Error):
         ledger.db.close()  # This undoes the handler's work, and releases the lock.
         uri = sqlite_uri(ledger.path, "mode=rw")
-        with closing(sqlite3.connect(uri, _LOCK_TIMEOUT_S, uri=True)) as db, db:
+        with closing(sqlite3.connect(uri, timeout=_LOCK_TIMEOUT_S, uri=True)) as db, db:
             db.execute("DELETE FROM started WHERE event_id = ?", [event_id])

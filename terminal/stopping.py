@@ -8,6 +8,7 @@ import os
 import signal
 import sys
 import threading
+import traceback
 from collections.abc import Callable
 from contextlib import ExitStack
 from typing import Any
@@ -52,6 +53,8 @@ def stop_on_signals(
         if runner.stop_wanted and owns_process():
             try:
                 before_exit()
+            except Exception:
+                traceback.print_exc()  # os._exit() would hide the error.
             finally:
                 os._exit(EXIT_INTERRUPTED)
         if runner.stop_wanted:
