@@ -72,7 +72,7 @@ def choose_encoding(stream: Any) -> None:
 
     Python would use the ANSI code page, which no reader expects. A file and Git Bash get UTF-8. A
     pipe gets the code page of the console, which is what PowerShell and `more` read."""
-    if not IS_WINDOWS or stream.isatty() or sys.flags.utf8_mode or os.getenv("PYTHONIOENCODING"):
+    if not IS_WINDOWS or stream.isatty() or _has_user_chosen_encoding():
         return
     at_console = any(other and is_terminal(other) for other in (sys.stdin, sys.stdout, sys.stderr))
     is_read_there = at_console and _size(stream) is None and not os.getenv("MSYSTEM")
@@ -81,6 +81,12 @@ def choose_encoding(stream: Any) -> None:
         stream.reconfigure(
             encoding=f"cp{_console_code_page()}" if is_read_there else "utf-8", errors="plain"
         )
+
+
+def _has_user_chosen_encoding() -> bool:
+    """Return whether a variable or -X sets the encoding. From 3.15, UTF-8 mode is the default."""
+    is_mode_chosen = os.getenv("PYTHONUTF8") or "utf8" in sys._xoptions
+    return bool(os.getenv("PYTHONIOENCODING") or (sys.flags.utf8_mode and is_mode_chosen))
 
 
 def _plain(error: Any) -> tuple[str, int]:

@@ -4,6 +4,7 @@ import errno
 import io
 import json
 import os
+import subprocess
 import sys
 from argparse import Namespace
 
@@ -11,6 +12,7 @@ import pytest
 
 from terminal import cli, console, tally
 from terminal.config import KitError
+from tests.support.paths import ROOT
 from tools.system import piped_input
 
 
@@ -202,3 +204,43 @@ def test_an_answer_is_read_from_a_pipe_that_stays_open(monkeypatch, piped, answe
         monkeypatch.setattr(sys, "stdin", stdin)
         monkeypatch.setattr(piped_input, "SILENCE_S", 0)
         assert piped_input.piped_line() == answer
+
+
+PIPE_OF_POWERSHELL = """
+import os, sys
+from terminal import console, windows
+if "as-the-default" in sys.argv:  # This is the state in which Python 3.15 starts.
+    del os.environ["PYTHONUTF8"]
+windows.IS_WINDOWS = True
+windows._console_code_page = lambda: 850
+windows.is_terminal = lambda stream, with_colours=False: stream is sys.stdin
+console.set_up()
+console.print_line("Mu\\xf1oz")
+"""
+
+
+@pytest.mark.parametrize("flags, how, encoding", [
+    ([], "as-the-default", "cp850"),
+    ([], "by-the-variable", "utf-8"),
+    (["-X", "utf8"], "as-the-default", "utf-8"),
+])
+def test_utf8_mode_changes_a_pipe_on_windows_only_if_the_user_chose_it(flags, how, encoding):
+    environment = os.environ | {"PYTHONUTF8": "1", "PYTHONIOENCODING": "", "MSYSTEM": ""}
+    command = [sys.executable, *flags, "-c", PIPE_OF_POWERSHELL, how]
+    printed = subprocess.check_output(command, cwd=ROOT, env=environment, timeout=60)
+    assert printed.strip() == "Muñoz".encode(encoding)
+
+
+FAILS_BEFORE_EXIT = """
+import signal, types
+from terminal.stopping import stop_on_signals
+with stop_on_signals(types.SimpleNamespace(stop_wanted=False), before_exit=lambda: 1 / 0):
+    signal.raise_signal(signal.SIGINT)
+    signal.raise_signal(signal.SIGINT)
+"""
+
+
+def test_a_second_ctrl_c_shows_an_error_of_its_cleanup_and_still_exits_with_130():
+    command = [sys.executable, "-c", FAILS_BEFORE_EXIT]
+    done = subprocess.run(command, cwd=ROOT, capture_output=True, timeout=60)
+    assert done.returncode == 130 and b"ZeroDivisionError" in done.stderr

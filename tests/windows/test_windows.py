@@ -22,7 +22,7 @@ pytestmark = [
     pytest.mark.only_on_windows(reason="no other system shows this"),
     pytest.mark.any_broker,
 ]
-AS_INSTALLED = {"PYTHONUTF8": "0", "PYTHONIOENCODING": "", "MSYSTEM": ""}
+AS_INSTALLED = {"PYTHONUTF8": "", "PYTHONIOENCODING": "", "MSYSTEM": ""}
 
 
 @pytest.fixture
