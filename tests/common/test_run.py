@@ -234,8 +234,11 @@ def convert(event):
 Subscriber("billing", Settings((os.environ["RABBITMQ_URL"],), ()), limit=1).run("q", convert)
 """
 FORK = """
-import os, sys
+import os, warnings
 from common import Settings, Subscriber
+
+# From 3.12, Python itself warns about the mistake that this program makes on purpose.
+warnings.filterwarnings("ignore", "This process .* is multi-threaded", DeprecationWarning)
 
 def fork(event):
     if child := os.fork():

@@ -2,6 +2,7 @@
 
 import json
 import re
+import sys
 
 import pytest
 
@@ -32,6 +33,9 @@ ARGUMENTS = {
 }
 ACK = "consumer.basic_ack(delivery, line)"
 BIND = "channel.queue_bind(QUEUE, EXCHANGE, routing_key=key)"
+SUGGESTS_ACK = (
+    "Did you mean '.basic_ack'" if sys.version_info >= (3, 15) else "Did you mean: 'basic_ack'"
+)
 LINE = None  # The screen names the file and the line of the edit.
 # The script, a text of it, the edit, the exit code, and what the screen says
 SLIPS = [
@@ -39,7 +43,7 @@ SLIPS = [
     (LOYALTY, "INSERT INTO accounts", "INSERT INTO acounts", 0, LINE),
     (LOYALTY, "open_account(event, db)", "open_account(event)", 0, "takes 1 positional"),
     (LOYALTY, "delivery, open_account)", "delivery, open_account())", 0, LINE),
-    (LOYALTY, ACK, "consumer.basic_akc(delivery, line)", 1, "Did you mean: 'basic_ack'"),
+    (LOYALTY, ACK, "consumer.basic_akc(delivery, line)", 1, SUGGESTS_ACK),
     (LOYALTY, ACK, "consumer.basic_nack(delivery)", 1, "consumer.retry(delivery, error)"),
     (LOYALTY, ACK, "consumer.basic_reject(delivery)", 1, "consumer.dead_letter(delivery, error)"),
     (LOYALTY, ACK, "consumer.basic_ack(delivery_tag=1)", 1, ACK),
