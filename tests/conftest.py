@@ -29,6 +29,7 @@ from tests.support.kit import own_vhost
 from tests.support.nodes import SharedNode, perhaps_relayed
 from tests.support.paths import WINDOWS
 from tests.support.stage_report import StageReport
+from tests.support.startup import sitecustomize
 from tests.windows import choice
 from tools.brokers.node import find_server, new_node
 from tools.commands.test import SHARED_NODE
@@ -170,6 +171,26 @@ def no_stage_for_children():
 def seeded(request):
     """Give a test that is repeated the same random numbers as the first time."""
     random.seed(f"{SEED} {request.node.nodeid}")
+
+
+@pytest.fixture(scope="session", autouse=True)
+def deprecations(tmp_path_factory):
+    """Yield the open file in which this process and its children log the kit's deprecated calls."""
+    log = tmp_path_factory.mktemp("deprecations") / "log.txt"
+    log.touch()
+    with pytest.MonkeyPatch.context() as patch, log.open(encoding="utf-8") as stream:
+        patch.setenv(sitecustomize.LOG_VARIABLE, str(log))
+        patch.setenv("PYTHONPATH", str(Path(sitecustomize.__file__).parent), prepend=os.pathsep)
+        yield stream
+
+
+@pytest.fixture(autouse=True)
+def no_deprecated_call(deprecations):
+    """Fail a test during which the kit has used something that a later Python will remove."""
+    sitecustomize.log_deprecations(deprecations.name)  # pytest undoes this after each test.
+    yield
+    if logged := deprecations.read():
+        pytest.fail(f"DeprecationWarning in the kit's own code:\n{logged}", pytrace=False)
 
 
 @pytest.fixture(scope="session")

@@ -238,3 +238,24 @@ def test_the_durations_of_all_shards_are_recorded_for_each_function(tmp_path, mo
     stage_report.record_durations(tmp_path)
     expected = {"a.py::test": 3.5, "b.py::test": 0.1, "c.py::test": 90}
     assert scheduling.recorded_durations() == expected
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "call", ["exec(PROGRAM, {})", "subprocess.run([sys.executable, '-c', PROGRAM])"]
+)
+def test_a_deprecated_call_fails_its_test_only_if_the_kit_makes_it(run_stage, tmp_path, call):
+    text = f"""
+import subprocess, sys
+@mark.parametrize("level", [2, 1], ids=["kit", "other"])
+def test(level):
+    PROGRAM = (
+        "import warnings; from tools.system.wait import wait_until;"
+        f"wait_until(lambda: not warnings.warn('old', DeprecationWarning, {{level}}), 1)"
+    )
+    {call}
+"""
+    result = run_stage("quick", text)
+    assert result.returncode == 1 and re.search(r"wait\.py:\d+: old", result.stdout)
+    outcomes = (tmp_path / "quick.txt").read_text("utf-8").splitlines()
+    assert outcomes == ["test_one.py::test[kit] failed", "test_one.py::test[other] passed"]
