@@ -4,6 +4,7 @@ import socket
 
 import pytest
 
+from terminal.config import KitError
 from tests.support.teacher import ROOM, teachers_computer
 from tools.brokers import compose
 from tools.brokers.node import Node
@@ -54,3 +55,14 @@ def test_broker_up_says_when_it_cannot_open_the_class_and_opens_it_when_it_can(t
         assert CLOSED in teacher.call_ok("kit.py", "broker", "up", timeout=120).stdout
     assert CLOSED not in teacher.call_ok("kit.py", "broker", "up").stdout
     assert answers_amqp(ROOM, node.port)
+
+
+def test_a_warning_of_erlang_is_not_read_as_the_nodes_answer(tmp_path, monkeypatch):
+    node = Node(tmp_path)
+    warning = "warning: the VM is running with native name encoding of latin1\n"
+    monkeypatch.setattr(node, "ctl", lambda *_: warning)
+    with pytest.raises(KitError, match="no pudo abrirse"):
+        node.listen_for_class("")
+    monkeypatch.setattr(node, "ctl", lambda *_: warning + "ok\n")
+    node.listen_for_class("")
+    assert (tmp_path / "class-host").exists()

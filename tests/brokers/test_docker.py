@@ -9,6 +9,7 @@ from tests.support.docker import fake_docker, require_docker
 from tests.support.student_programs import solution, stage_solution, starter
 from tools.brokers import discovery
 from tools.brokers.base import NoBroker
+from tools.brokers.container import Container
 from tools.commands import build, grade
 from tools.judge import brokers
 from tools.system.ports import free_port
@@ -94,3 +95,8 @@ def test_a_container_that_does_not_start_is_reported_and_removed(tmp_path, monke
     assert "El RabbitMQ de Docker no arrancó: no memory" in capsys.readouterr().err
     assert calls.read_text().splitlines()[-1].startswith("rm --force --volumes kit-broker-")
     assert "compose" not in calls.read_text()
+
+
+def test_a_warning_of_docker_is_not_read_as_its_answer(tmp_path, monkeypatch):
+    fake_docker("echo WARNING: Error loading config file >&2; echo true", tmp_path, monkeypatch)
+    assert Container().running

@@ -14,6 +14,7 @@ from tests.support.refusals import DEAD, EMAIL, SETUP, assert_refused
 from tests.support.waiting import wait_until
 from tools.brokers import discovery, node, portable
 from tools.judge.program import Program
+from tools.judge.submission import split_command
 from tools.system import processes
 from tools.system.child import Script
 from tools.system.ports import free_port
@@ -135,6 +136,52 @@ def test_the_board_kills_a_consumer(kit):
 def test_the_demo_plays_to_its_end_without_a_console(kit):
     result = kit.using(management=kit.node.management_url).run_ok("kit.py", "demo", timeout=300)
     assert "\n5. " in result.stdout and "Enter" not in result.stdout
+
+
+# ---------------------------------------------------------------- batch files
+
+# It passes its arguments on as RabbitMQ's own rabbitmqctl.bat does.
+BATCH_FILE = """@echo off
+setlocal
+set STAR=%*
+setlocal enabledelayedexpansion
+"!PYTHON!" "!RECORDER!" !STAR!
+"""
+RECORDER = "import json, sys; json.dump(sys.argv[1:], open(__file__ + '.json', 'w')); print('ok')"
+
+
+@pytest.fixture
+def received(tmp_path, monkeypatch):
+    """Put a rabbitmqctl.bat on PATH, and return a function that gives its last arguments."""
+    folder = tmp_path / "RabbitMQ Server"
+    folder.mkdir()
+    for name in "rabbitmqctl.bat", "rabbitmq-server.bat":
+        (folder / name).write_text(BATCH_FILE)
+    (tmp_path / "record.py").write_text(RECORDER)
+    monkeypatch.setattr(portable, "FOLDER", tmp_path)
+    monkeypatch.setenv("PATH", str(folder), prepend=";")
+    monkeypatch.setenv("PYTHON", sys._base_executable)
+    monkeypatch.setenv("RECORDER", str(tmp_path / "record.py"))
+    return lambda: json.loads((tmp_path / "record.py.json").read_bytes())
+
+
+def test_a_batch_file_gets_its_arguments_as_they_are(received, tmp_path):
+    arguments = ["eval", "<<1,2>>.", r"C:\I&D\input.json", "a|b", "mi código"]
+    node.Node(tmp_path / "node").ctl(*arguments)
+    assert received() == arguments
+
+
+def test_the_whole_call_for_a_class_reaches_rabbitmqctl(received, tmp_path):
+    node.Node(tmp_path / "node").listen_for_class("")
+    [action, call] = received()
+    assert action == "eval" and call.endswith(f",{node.MAX_CLASS_MESSAGE_BYTES}).")
+
+
+def test_the_judge_starts_a_batch_file_that_is_named_without_its_suffix(received, tmp_path):
+    program = Program(split_command('rabbitmqctl run "a b"', "--program"), tmp_path, {}, print)
+    program.start()
+    wait_until(lambda: program.exit_code is not None, "its end")
+    assert received() == ["run", "a b"]
 
 
 # ---------------------------------------------------------------- RabbitMQ from two zips

@@ -33,7 +33,8 @@ fun(Host, Port, ManagementPort, LocalUsers, MaxMessageBytes) ->
             Others = [{Address, Found} || {acceptor, Address, Found} <- maps:keys(Listeners),
                                           Address =/= Local, lists:member(Found, [Current, Port])],
             [Close(Address, Found) || {Address, Found} <- Others, Address =/= Host],
-            application:set_env(rabbit, loopback_users, LocalUsers),
+            application:set_env(rabbit, loopback_users,
+                                [unicode:characters_to_binary(User) || User <- LocalUsers]),
             application:set_env(rabbit, max_message_size, MaxMessageBytes),
             persistent_term:put(max_message_size, MaxMessageBytes),
             case lists:member(Host, [none, Local]) orelse lists:member({Host, Current}, Others) of

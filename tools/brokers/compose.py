@@ -188,7 +188,7 @@ def _published_addresses() -> set[str]:
     listed = output_of([*command, "ps", "--all", "--quiet", SERVICE], CHECK_TIMEOUT_S, environment)
     if not listed.strip():
         return set()
-    container = listed.split()[-1]  # compose may print a warning first
+    container = listed.split()[-1]
     bindings = output_of(["docker", "inspect", AMQP_BINDINGS, container], CHECK_TIMEOUT_S)
     return {binding["HostIp"] for binding in json.loads(bindings or "null") or ()}
 

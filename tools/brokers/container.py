@@ -24,7 +24,7 @@ from tools.brokers.node import (
 from tools.brokers.probes import answers_amqp
 from tools.system.files import read_or_empty
 from tools.system.ports import free_port
-from tools.system.shell import failure_of, output_of
+from tools.system.shell import TAIL_LINES, failure_of, output_of
 from tools.system.wait import wait_until
 
 COMPOSE_FILE = config.ROOT / "docker-compose.yml"
@@ -67,6 +67,7 @@ class Container:
             f"--publish=127.0.0.1:{self.port}:5672",
             f"--publish=127.0.0.1:{self.management_port}:15672",
             f"--env=RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS={ERLANG_FLAGS}",
+            "--env=RABBITMQ_LOGS=-",  # The broker logs to its stdout, which log() reads.
             image(),
             timeout_s=PULL_TIMEOUT_S,
         )
@@ -76,7 +77,7 @@ class Container:
         _docker("start", self.name)
         wait_until(lambda: self._answers() or not self.running, START_TIMEOUT_S, POLL_S)
         if not self._answers():
-            log = output_of(["docker", "logs", "--tail=5", self.name], CHECK_TIMEOUT_S)
+            log = " ".join(self.log().splitlines()[-TAIL_LINES:])
             raise NodeError(
                 f"El RabbitMQ de Docker no arrancó: {' '.join(log.split()) or 'sin log'}"
             )
@@ -90,6 +91,10 @@ class Container:
         if self.running:
             _docker("kill", self.name)
             _docker("wait", self.name)
+
+    def log(self) -> str:
+        """Return the whole text of the broker's log."""
+        return output_of(["docker", "logs", self.name], CHECK_TIMEOUT_S, with_stderr=True)
 
     def remove(self) -> None:
         """Delete the container and its anonymous volume. Print a notice if it is left behind."""

@@ -34,6 +34,7 @@ from tools.brokers.probes import answers_amqp
 from tools.system import processes
 from tools.system.files import read_or_empty
 from tools.system.ports import accepts, free_port, is_free
+from tools.system.shell import command_line
 from tools.system.wait import wait_until
 
 LOCAL_NODE = ROOT / ".state" / "broker"  # the folder of the node of `kit.py broker up`
@@ -373,7 +374,7 @@ class Node:
 
     def _set_class_listener(self, host: str) -> None:
         address = "{" + host.replace(".", ",") + "}" if host else "none"
-        users = f"[{','.join(map(_erlang_binary, self._local_users))}]"
+        users = f"[{','.join(map(_erlang_string, self._local_users))}]"
         arguments = f"{address},{self.port},{self.management_port},{users}"
         function = _erlang_function(CLASS_LISTENER)
         answer = self.ctl("eval", f"({function})({arguments},{MAX_CLASS_MESSAGE_BYTES}).")
@@ -382,7 +383,7 @@ class Node:
                 f"Otro programa usa en {host} el puerto {self.port} o el {self.management_port},"
                 " por los que entrarían los estudiantes: ciérralo y repite el comando."
             )
-        if answer.strip() != "ok":
+        if answer.strip().splitlines()[-1:] != ["ok"]:  # Erlang may print a warning first.
             raise KitError(
                 f"El broker no pudo abrirse a la red del aula: {' '.join(answer.split())[:200]}"
             )
@@ -402,7 +403,7 @@ class Node:
         self._started_in_file.write_text(str(self.folder), encoding="utf-8")
         with open(self.folder / "console.log", "wb") as console:
             process = subprocess.Popen(
-                [str(server)],
+                command_line([str(server)]),
                 env=environment,
                 cwd=self.folder,
                 stdin=subprocess.DEVNULL,
@@ -529,7 +530,7 @@ def run_ctl(
     """Run a rabbitmqctl with `text` as its input, and return its output. Raises NodeError."""
     try:
         done = subprocess.run(
-            [*program, *arguments],
+            command_line([*program, *arguments]),
             cwd=config.ROOT,
             env=environment,
             input=text,
@@ -652,4 +653,5 @@ def _erlang_string(text: str) -> str:
 
 
 def _erlang_binary(text: str) -> str:
+    """Return a literal for a configuration file. A shell would take its << for a redirection."""
     return f"<<{','.join(map(str, text.encode()))}>>"

@@ -7,7 +7,6 @@ import re
 import shlex
 import socket
 import struct
-import subprocess
 import sys
 from collections.abc import Iterator
 from contextlib import suppress
@@ -17,6 +16,7 @@ from pathlib import Path
 from terminal import cli
 from terminal.config import KitError
 from tools.brokers.node import local_node
+from tools.system.shell import output_of
 
 # Interfaces of containers, virtual machines, VPNs and tethered phones, and the loopback.
 VIRTUAL = re.compile(
@@ -27,6 +27,7 @@ VIRTUAL = re.compile(
 SIOCGIFADDR = 0xC0206921 if sys.platform == "darwin" else 0x8915
 ADDRESS = slice(20, 24)
 # An active route: destination, mask, gateway (words, in the system's language), interface, metric
+ROUTE_TIMEOUT_S = 20
 WINDOWS_ROUTE = re.compile(r"^ *([\d.]+) +[\d.]+ +\S.* (\d+(?:\.\d+){3}) +\d+ *$", re.MULTILINE)
 RULE = "RabbitMQ en clase"  # the name of the rule in Windows' firewall
 
@@ -72,10 +73,7 @@ def _interfaces_of_routes(printed: str) -> list[str]:
 if sys.platform == "win32":
 
     def _addresses() -> Iterator[str]:
-        printed = subprocess.run(
-            ["route", "print", "-4"], capture_output=True, text=True, errors="replace"
-        ).stdout
-        yield from _interfaces_of_routes(printed)
+        yield from _interfaces_of_routes(output_of(["route", "print", "-4"], ROUTE_TIMEOUT_S))
 
 else:
     import fcntl
@@ -118,7 +116,8 @@ def broker_program() -> str:
     """Return the executable that the node runs. Homebrew may have several, so ask the node."""
     node = local_node()
     assert node is not None  # firewall advice is given only for a class on this node
-    folder = node.ctl("eval", 'os:getenv("BINDIR").').strip().strip('"')
+    printed = node.ctl("eval", 'os:getenv("BINDIR").')
+    folder = printed.strip().rpartition("\n")[2].strip('"')  # Erlang may print a warning first.
     return f"{folder}/beam.smp"
 
 

@@ -15,6 +15,7 @@ from pathlib import Path
 from terminal.text_files import read_text
 from tools.judge import address
 from tools.judge._modules import standalone_modules
+from tools.system.shell import BATCH_SUFFIXES
 
 PYTHON = ".py", ".pyw", ".py.txt"  # Windows hides the .txt that an editor appends
 NODE = ".js", ".mjs", ".cjs"
@@ -116,9 +117,14 @@ def split_command(command: str, flag: str) -> list[str] | str:
         words = shlex.split(command, posix=os.name != "nt")
     except ValueError:
         raise ValueError(f"a {flag} le falta cerrar una comilla") from None
-    if not words or not shutil.which(words[0].strip('"')):
+    program = shutil.which(words[0].strip('"')) if words else None
+    if not program:
         raise ValueError(f"no se encuentra el programa de {flag}: {' '.join(words[:1])}")
-    return command if os.name == "nt" else words
+    if os.name != "nt":
+        return words
+    if program.lower().endswith(BATCH_SUFFIXES):  # Windows does not find npm.cmd by the name npm.
+        return f'"{os.path.abspath(program)}"{command.lstrip().removeprefix(words[0])}'
+    return command
 
 
 def why_cannot_run(file: Path) -> str:
