@@ -20,8 +20,10 @@ from tools.brokers.node import (
     STOP_TIMEOUT_S,
     TRANSIENT_QUEUES,
     NodeError,
+    start_reaper,
 )
 from tools.brokers.probes import answers_amqp
+from tools.system import processes
 from tools.system.files import read_or_empty
 from tools.system.ports import free_port
 from tools.system.shell import TAIL_LINES, failure_of, output_of
@@ -40,12 +42,13 @@ ERLANG_FLAGS = (
 class Container:
     """A broker that can be stopped, killed and started like a Node. Its methods raise NodeError.
 
-    It keeps its data and its two ports on 127.0.0.1 until it is removed."""
+    It keeps its data and its two ports on 127.0.0.1 until it is removed. The arguments describe a
+    container that another process has created."""
 
-    def __init__(self) -> None:
-        self.name = f"kit-broker-{secrets.token_hex(4)}"
-        self.port = free_port()
-        self.management_port = free_port()
+    def __init__(self, name: str = "", port: int = 0, management_port: int = 0) -> None:
+        self.name = name or f"kit-broker-{secrets.token_hex(4)}"
+        self.port = port or free_port()
+        self.management_port = management_port or free_port()
         self.url = f"amqp://guest:guest@127.0.0.1:{self.port}/%2F"
         self.management_url = f"http://127.0.0.1:{self.management_port}"
         self.management = ManagementClient.for_url(
@@ -116,14 +119,19 @@ class Container:
 
 @contextmanager
 def new_container() -> Iterator[Container]:
-    """Yield a started container, and remove it afterwards. Raises NodeError."""
+    """Yield a started container, and remove it afterwards, or if this program dies.
+
+    Raises NodeError."""
     container = Container()
+    reaper = start_reaper("container", container.name)
     try:
         container.create()
         container.start()
         yield container
     finally:
         container.remove()
+        with reaper:
+            processes.kill(reaper.pid)
 
 
 def image() -> str:

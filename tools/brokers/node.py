@@ -154,14 +154,7 @@ class Node:
 
     def __enter__(self) -> "Node":
         """Make this a temporary node: it is deleted with the block, or if this program dies."""
-        self._reaper = subprocess.Popen(
-            [sys.executable, "-m", "tools.brokers._reaper", str(self.folder)],
-            cwd=ROOT,
-            stdin=subprocess.PIPE,
-            stdout=subprocess.DEVNULL,
-            stderr=subprocess.DEVNULL,
-            **processes.own_group(outlives_terminal=True),
-        )
+        self._reaper = start_reaper("node", str(self.folder))
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -518,6 +511,18 @@ class Node:
         texts = (ERROR_PREFIX.sub("", line).strip() for line in errors or reversed(lines))
         # Skip banners such as "BOOT FAILED".
         return next((text for text in texts if any(map(str.islower, text))), "sin log")
+
+
+def start_reaper(kind: str, name: str) -> subprocess.Popen:
+    """Start the process that removes a "node" or a "container" when this program has ended."""
+    return subprocess.Popen(
+        [sys.executable, "-m", "tools.brokers._reaper", kind, name],
+        cwd=ROOT,
+        stdin=subprocess.PIPE,
+        stdout=subprocess.DEVNULL,
+        stderr=subprocess.DEVNULL,
+        **processes.own_group(outlives_terminal=True),
+    )
 
 
 def run_ctl(

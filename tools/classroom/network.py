@@ -26,8 +26,8 @@ VIRTUAL = re.compile(
 # The ioctl that reads an interface's address (<net/if.h>), and where its result has the address.
 SIOCGIFADDR = 0xC0206921 if sys.platform == "darwin" else 0x8915
 ADDRESS = slice(20, 24)
-# An active route: destination, mask, gateway (words, in the system's language), interface, metric
 ROUTE_TIMEOUT_S = 20
+# An active route: destination, mask, gateway (words, in the system's language), interface, metric
 WINDOWS_ROUTE = re.compile(r"^ *([\d.]+) +[\d.]+ +\S.* (\d+(?:\.\d+){3}) +\d+ *$", re.MULTILINE)
 RULE = "RabbitMQ en clase"  # the name of the rule in Windows' firewall
 
