@@ -1,7 +1,8 @@
 """Options and fixtures of all tests. Their helpers are in tests/support.
 
 A test uses only brokers that the test run started, so it may kill them. Without a rabbitmq-server
-on this machine, the tests that need one are skipped, or fail if KIT_REQUIRE_BROKER or CI is set
+on this machine, the tests share a container, and those that start a node are skipped. Without
+Docker too, the tests that need a broker are skipped, or fail if KIT_REQUIRE_BROKER or CI is set
 (kit.py test sets the first).
 
 With KIT_THROUGH_RELAY=1, all that the tests publish and consume also passes through the relay of
@@ -16,6 +17,7 @@ import os
 import random
 import signal
 import uuid
+from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
@@ -23,16 +25,21 @@ import pytest
 pytest.register_assert_rewrite("tests.support")  # before the imports, for readable failures
 
 from terminal._sources import OVERRIDDEN_ON_PURPOSE
+from terminal.config import ConfigError
+from terminal.greeting import require_quorum_queues
 from terminal.urls import BrokerUrl
+from terminal.windows import as_typed_here
 from tests.support import scheduling, selection, stages
 from tests.support.kit import own_vhost
-from tests.support.nodes import SharedNode, perhaps_relayed
+from tests.support.nodes import NEEDS_NATIVE_NODE, broker_named_in, perhaps_relayed
 from tests.support.paths import WINDOWS
 from tests.support.stage_report import StageReport
 from tests.support.startup import sitecustomize
 from tests.windows import choice
+from tools.brokers.base import NoBroker
+from tools.brokers.for_tests import new_shared_broker
 from tools.brokers.node import find_server, new_node
-from tools.commands.test import SHARED_NODE
+from tools.commands.test import variables_for
 from tools.system import dev_tools
 from tools.system.packages import has_apt
 
@@ -42,7 +49,12 @@ IS_WINDOWS_STAGE = STAGE in stages.ON_WINDOWS
 SHARD = os.environ.get("KIT_SHARD")
 REPORT = os.environ.get("KIT_REPORT")
 MAX_LOG_LINES = 10
+ONLY_QUICK = "Estas son solo las pruebas rápidas. Para todas: python3 kit.py test --yes --all"
 GAVE_UP = "reason: reached_max_restart_intensity"
+
+
+class BrokerSkip(pytest.skip.Exception):
+    """A test is skipped because no broker can be started."""
 
 
 def pytest_addoption(parser):
@@ -128,6 +140,11 @@ def pytest_collection_modifyitems(config, items):
         items[:] = scheduling.longest_first(items, by_file=not by_group)
 
 
+def pytest_terminal_summary(terminalreporter, config):
+    if not STAGE and selection.is_bare_run(config):
+        terminalreporter.write_line(as_typed_here(ONLY_QUICK))
+
+
 def keep(config, items: list, wanted: list) -> None:
     config.hook.pytest_deselected(items=list(set(items) - set(wanted)))
     items[:] = wanted
@@ -142,12 +159,15 @@ def pytest_make_collect_report():
 
 
 @pytest.hookimpl(wrapper=True)
-def pytest_runtest_makereport(item):
+def pytest_runtest_makereport(item, call):
     """Fail a test that its stage skips. Add to the report of a failure the errors that the broker
     logged about the test's vhost, and the supervisors that have given up."""
     report = yield
     if STAGE and not (IS_WINDOWS_STAGE and stages.runs_on_linux(item)):
         stages.fail_if_skipped(report, STAGE)
+    if report.skipped and call.excinfo and call.excinfo.errisinstance(BrokerSkip):
+        # pytest prints a reason once for each place, so these hundreds of tests get the same one.
+        report.longrepr = __file__, 1, report.longrepr[-1]
     fixtures = getattr(item, "funcargs", {})
     kit = fixtures.get("own_kit") or fixtures.get("kit")
     if report.failed and kit and kit.node:
@@ -196,26 +216,39 @@ def no_deprecated_call(deprecations):
 @pytest.fixture(scope="session")
 def server():
     """Find the rabbitmq-server of this machine."""
-    found = find_server()
-    if found is None and (os.environ.get("KIT_REQUIRE_BROKER") or os.environ.get("CI")):
-        pytest.fail("no rabbitmq-server on this machine: python kit.py test --yes installs one")
-    if found is None:
-        pytest.skip("no rabbitmq-server on this machine: python kit.py test --yes installs one")
-    return found
+    return find_server() or pytest.skip(NEEDS_NATIVE_NODE)
 
 
 @pytest.fixture(scope="session")
-def shared_node(request, tmp_path_factory):
-    """A node for the tests that do not kill it: that of this test run, or one of its own. Each test
-    uses its own vhost."""
-    if folder := os.environ.get(SHARED_NODE):
-        with perhaps_relayed(SharedNode(Path(folder))) as node:
-            yield node
+def shared_node(pytestconfig):
+    """A broker for the tests that do not kill it: that of `kit.py test`, or one of its own. Each
+    test uses its own vhost."""
+    with ExitStack() as stack:
+        broker = broker_named_in(os.environ) or start_shared_broker(stack, pytestconfig)
+        yield stack.enter_context(perhaps_relayed(broker))
+
+
+def start_shared_broker(stack: ExitStack, config):
+    try:
+        # Docker may take minutes to download the image, so the line that says so must be seen.
+        with config.pluginmanager.getplugin("capturemanager").global_and_fixture_disabled():
+            broker = stack.enter_context(new_shared_broker())
+    except NoBroker as error:
+        advice = as_typed_here(str(error))
     else:
-        request.getfixturevalue("server")
-        folder = tmp_path_factory.mktemp("node")
-        with new_node(folder, stock=True) as own, perhaps_relayed(own) as node:
-            yield node
+        if not STAGE and selection.is_bare_run(config):
+            stop_if_too_old(broker.url)
+        return broker_named_in(variables_for(broker))
+    if os.environ.get("KIT_REQUIRE_BROKER") or os.environ.get("CI"):
+        pytest.fail(advice, pytrace=False)
+    raise BrokerSkip(advice)
+
+
+def stop_if_too_old(url: str) -> None:
+    try:
+        require_quorum_queues(url, "ejecutar las pruebas")
+    except ConfigError as error:
+        pytest.exit(str(error), error.exit_code)
 
 
 @pytest.fixture(scope="session")

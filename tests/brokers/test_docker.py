@@ -1,17 +1,24 @@
-"""`kit.py grade` and `build` on a machine that has Docker and no RabbitMQ."""
+"""`kit.py grade`, `build` and `test` on a machine that has Docker and no RabbitMQ."""
 
+import os
+import signal
 import subprocess
+import sys
 
 import pytest
 
 from terminal import cli
 from tests.support.docker import fake_docker, require_docker
 from tests.support.student_programs import solution, stage_solution, starter
+from tests.support.waiting import wait_until
+from tests.support.without_rabbitmq import KIT_TEST, PYTEST, KitWithoutRabbitMQ
 from tools.brokers import discovery
 from tools.brokers.base import NoBroker
 from tools.brokers.container import Container
 from tools.commands import build, grade
 from tools.judge import brokers
+from tools.system import processes
+from tools.system.files import read_or_empty
 from tools.system.ports import free_port
 
 
@@ -33,7 +40,7 @@ def listed(*command: str) -> set[str]:
 
 @pytest.fixture
 def docker():
-    """Require Docker, and check that the judge leaves no container or volume behind."""
+    """Require Docker, and check that no container or volume is left behind."""
     require_docker()
 
     def leftovers() -> set[str]:
@@ -83,6 +90,43 @@ def test_a_container_keeps_its_ports_and_data_over_a_kill_and_a_stop(docker):
         assert {line.split()[-1] for line in published.splitlines()} == {
             f"127.0.0.1:{port}" for port in (container.port, container.management_port)
         }
+
+
+@pytest.mark.docker
+@pytest.mark.parametrize(
+    "command, variables, code, words",
+    [
+        (PYTEST, {}, 0, "2 passed"),
+        (KIT_TEST, {"FAIL": "1"}, 1, "1 failed, 1 passed"),
+        ((*KIT_TEST, "--faults"), {}, 69, "it needs a native node"),
+    ],
+    ids=["pytest", "a test fails", "the faults cannot run"],
+)
+def test_the_quick_tests_run_on_a_container(docker, tmp_path, command, variables, code, words):
+    exit_code, ran, printed = KitWithoutRabbitMQ(tmp_path / "kit").run(*command, **variables)
+    assert (exit_code, ran) == (code, {"plain", "broker"}), printed
+    assert "Arrancando con Docker" in printed and words in printed
+
+
+@pytest.mark.docker
+@pytest.mark.not_on_windows("it sends POSIX signals")
+@pytest.mark.parametrize("signal_name, code", [("SIGINT", 130), ("SIGKILL", -9)])
+def test_the_container_of_the_tests_is_removed_after_a_signal(docker, tmp_path, signal_name, code):
+    copy = KitWithoutRabbitMQ(tmp_path / "kit")
+    with subprocess.Popen(
+        [sys.executable, *KIT_TEST],
+        cwd=copy.folder,
+        env=copy.environment(HANG="1"),
+        **processes.own_group(),
+    ) as process:
+        wait_until(lambda: read_or_empty(copy.folder / "container"), "the test", timeout=240)
+        its_name = f"--filter=name={read_or_empty(copy.folder / 'container')}"
+        assert listed("ps", its_name)
+        os.killpg(process.pid, getattr(signal, signal_name))
+        assert process.wait(120) == code
+    if signal_name == "SIGKILL":  # Another process removes it then.
+        wait_until(lambda: not listed("ps", "--all", its_name), "the removal of the container")
+    assert not listed("ps", "--all", its_name)
 
 
 def test_a_container_that_does_not_start_is_reported_and_removed(tmp_path, monkeypatch, capsys):

@@ -11,6 +11,7 @@ import pytest
 
 import kit as kit_py
 from tests.support.paths import ROOT, is_withheld
+from tools.brokers import for_tests
 from tools.commands import test as command
 from tools.system import dev_tools
 
@@ -167,10 +168,10 @@ def test_the_shared_node_is_in_memory_only_if_there_is_room(
 ):
     for folder in ("memory", "disk"):
         (tmp_path / folder).mkdir()
-    monkeypatch.setattr(command, "IN_MEMORY", tmp_path / name)
-    monkeypatch.setattr(command, "MIN_FREE_BYTES", needed_bytes)
-    monkeypatch.setattr(command.tempfile, "tempdir", str(tmp_path / "disk"))
-    assert command.folder_for_shared_node().parent == tmp_path / expected
+    monkeypatch.setattr(for_tests, "IN_MEMORY", tmp_path / name)
+    monkeypatch.setattr(for_tests, "MIN_FREE_BYTES", needed_bytes)
+    monkeypatch.setattr(for_tests.tempfile, "tempdir", str(tmp_path / "disk"))
+    assert for_tests.folder_for_shared_node().parent == tmp_path / expected
 
 
 @pytest.fixture
@@ -184,9 +185,8 @@ def planned(monkeypatch, capsys, tmp_path):
     )
     monkeypatch.setattr(command.discovery, "require_server", lambda yes: None)
     monkeypatch.setattr(command, "COMPILED", ())
-    monkeypatch.setattr(command, "folder_for_shared_node", lambda: tmp_path)
     node = SimpleNamespace(folder=tmp_path, url="")
-    monkeypatch.setattr(command, "new_node", lambda path, stock: nullcontext(node))
+    monkeypatch.setattr(command, "new_shared_broker", lambda **_: nullcontext(node))
     monkeypatch.setattr(command, "require_quorum_queues", lambda url, purpose: None)
     monkeypatch.setattr(command, "run_pytest", lambda options, *_: steps.append(options) or 1)
 

@@ -14,8 +14,9 @@ from pathlib import Path
 from tests.guards.guard import Guard, areas, guards_of
 from tests.guards.trial import CAUGHT, trials_on
 from tests.support.nodes import SharedNode
+from tools.brokers.for_tests import folder_for_shared_node
 from tools.brokers.node import Node, NodeError, new_node
-from tools.commands.test import SHARED_NODE, folder_for_shared_node
+from tools.commands.test import SHARED_NODE
 
 
 def choose_guards() -> list[Guard]:

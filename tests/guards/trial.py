@@ -124,9 +124,10 @@ class Trials:
 
 def trials_on(node: Node, folder: Path) -> Trials:
     """Copy the kit into a folder, for trials whose tests use this node."""
+    variables = {SHARED_NODE: str(node.folder)}
     _copy_kit(folder)
     broker_answers = partial(node.answers_within, ANSWER_TIMEOUT_S)
-    return Trials(folder, {SHARED_NODE: str(node.folder)}, broker_answers)
+    return Trials(folder, variables, broker_answers)
 
 
 def _copy_kit(target: Path) -> None:

@@ -2,17 +2,55 @@
 `kit.py broker up`."""
 
 import os
+from collections.abc import Mapping
 from contextlib import contextmanager
+from pathlib import Path
+
+import pytest
 
 from terminal.config import MANAGEMENT_PORT
 from terminal.management import PORT_OFFSET
-from tools.brokers.node import Node
+from tools.brokers.container import Container
+from tools.brokers.install import find_server
+from tools.brokers.node import CTL_TIMEOUT_S, Node, run_ctl
+from tools.commands.test import SHARED_CONTAINER, SHARED_NODE
 from tools.system.ports import PORTS, free_port, is_free
 from tools.wire.relay import Relay
+
+NEEDS_NATIVE_NODE = "it needs a native node, and this machine has no rabbitmq-server"
 
 
 class SharedNode(Node):
     running = True  # no test kills it, and under Wine its process cannot be seen
+
+    def ctl(self, *arguments: str, **options) -> str:
+        if not find_server():
+            pytest.skip("under Wine, there is no rabbitmqctl for the node that Linux runs")
+        return super().ctl(*arguments, **options)
+
+
+class SharedContainer(Container):
+    """It takes the place of the SharedNode on a machine without rabbitmq-server."""
+
+    running = True  # No test kills it.
+
+    @property
+    def folder(self) -> Path:
+        pytest.skip(NEEDS_NATIVE_NODE)
+
+    def ctl(self, *arguments: str, timeout: float = CTL_TIMEOUT_S) -> str:
+        program = ["docker", "exec", self.name, "rabbitmqctl"]
+        return run_ctl(program, arguments, dict(os.environ), timeout=timeout)
+
+
+def broker_named_in(variables: Mapping[str, str]) -> SharedNode | SharedContainer | None:
+    """Return the broker that these environment variables name, or None."""
+    if folder := variables.get(SHARED_NODE):
+        return SharedNode(Path(folder))
+    if container := variables.get(SHARED_CONTAINER):
+        name, port, management_port = container.split()
+        return SharedContainer(name, int(port), int(management_port))
+    return None
 
 
 def port_for_broker_up() -> int:

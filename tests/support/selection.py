@@ -15,6 +15,7 @@ MARKER_FIXTURES = {
 CORE_FOLDERS = {"scripts", "common", "ecomarket", "terminal"}
 NOT_QUICK = {"slow", "faults", "heavy"}
 VERSION_MARKERS = {"only_on_rabbitmq", "also_on_rabbitmq"}
+CHOOSING_OPTIONS = "-k", "-m", "--last-failed", "--faults", "--only-broker", "--record"
 # These decide where a test runs, so each says why.
 NEED_A_REASON = {*VERSION_MARKERS, "windows", "only_on_windows", "heavy"}
 
@@ -58,9 +59,17 @@ def check_reasons(item) -> None:
             raise pytest.UsageError(f"{item.nodeid}: give the marker {marker.name} a version")
 
 
+def is_bare_run(config) -> bool:
+    """Return whether pytest was given neither a path nor an option that chooses tests."""
+    has_option = any(config.getoption(name, None) for name in CHOOSING_OPTIONS)
+    return config.args_source is pytest.Config.ArgsSource.TESTPATHS and not has_option
+
+
 def is_wanted(item, config) -> bool:
     """Choose the tests of a run that is no stage of CI."""
     markers = markers_of(item)
+    if is_bare_run(config):
+        return "quick" in markers
     if "faults" in markers and not config.getoption("--faults"):
         return False
     if config.getoption("--only-broker"):

@@ -25,15 +25,16 @@ NOT_COPIED = ".git", ".venv", ".state", ".env", "*_cache", "__pycache__", "node_
 
 
 def on_linux(*arguments: str) -> int:
+    from tools.brokers.for_tests import folder_for_shared_node
     from tools.brokers.node import new_node
-    from tools.commands.test import SHARED_NODE, folder_for_shared_node
+    from tools.commands.test import SHARED_NODE
 
     with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as folder:
         copy = shutil.copytree(
             ROOT, Path(folder, "mi código"), ignore=shutil.ignore_patterns(*NOT_COPIED)
         )
         with new_node(folder_for_shared_node(), stock=True) as node:
-            settings = os.environ | {SHARED_NODE: f"Z:{node.folder}", "PYTHONUTF8": "1"}
+            settings = os.environ | {SHARED_NODE: f"Z:{node.folder}"}
             settings.pop("PYTHONDONTWRITEBYTECODE", None)  # each start would compile the library
             if not arguments:
                 settings.setdefault("KIT_STAGE", "windows")

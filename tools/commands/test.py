@@ -5,21 +5,22 @@ The markers that select the tests are set in tests/support/selection.py.
 
 import compileall
 import os
-import shutil
 import subprocess
 import sys
-import tempfile
 from argparse import Namespace
 from collections import Counter
 from collections.abc import Sequence
-from pathlib import Path, PurePosixPath
+from pathlib import PurePosixPath
 
 from terminal import cli, console
 from terminal._packages import PACKAGES
-from terminal.config import ROOT
+from terminal.config import ROOT, KitError
 from terminal.greeting import require_quorum_queues
 from tools.brokers import discovery
-from tools.brokers.node import new_node
+from tools.brokers.base import NoBroker
+from tools.brokers.container import Container
+from tools.brokers.for_tests import HOW_TO_INSTALL, new_shared_broker
+from tools.brokers.node import Node
 from tools.commands.reach import Reach, changed_files
 from tools.system import dev_tools
 
@@ -28,8 +29,7 @@ from tools.system import dev_tools
 WORKERS = min(6, 2 * (os.cpu_count() or 1))
 QUICK_WORKERS = min(6, 3 * (os.cpu_count() or 1))  # a quick test runs fewer programs at a time
 SHARED_NODE = "KIT_TEST_NODE"  # environment variable: the folder of the node that workers share
-IN_MEMORY = Path("/dev/shm")  # Linux has it
-MIN_FREE_BYTES = 2 * 1024**3  # a container, or a machine with little memory, has less there
+SHARED_CONTAINER = "KIT_TEST_CONTAINER"  # in its place: the name and the two ports of a container
 COMPILED = (*PACKAGES, "tools")
 LEFT_OUT = """No se han ejecutado estas pruebas:
   - las lentas, y las que necesitan Chromium, Firefox, PostgreSQL, Docker o un servidor de correo;
@@ -38,6 +38,7 @@ Para ejecutarlas todas: python3 kit.py test --yes --all"""
 FAULTS = ";\n  - las que matan procesos y brokers para buscar pérdidas (--faults las añade)"
 NO_CHANGE = """No se ha ejecutado ninguna prueba: nada ha cambiado desde {commit}.
 Para probar los commits de tu rama: python3 kit.py test --changed main"""
+NO_NODES = "No se han ejecutado las pruebas que necesitan RabbitMQ instalado en este equipo."
 NO_FAULTS = "No se han ejecutado las pruebas que matan procesos y brokers (--faults las añade)."
 
 
@@ -82,29 +83,63 @@ def print_unreached(files: set[str]) -> None:
 
 
 def run_tests(arguments: Namespace, files: Sequence[str] = ()) -> int:
+    """Return pytest's exit code. Without a broker, run what needs none, and then raise NoBroker."""
     install_tools(arguments)
-    discovery.require_server(arguments.yes)
     for package in COMPILED:  # with PYTHONDONTWRITEBYTECODE, each script would compile it again
         compileall.compile_dir(ROOT / package, quiet=2)
+    try:
+        return run_with_broker(arguments, files)
+    except NoBroker:
+        console.print_line("No hay broker: se ejecutan solo las pruebas que no lo necesitan.")
+        options = pytest_options(arguments, has_broker=False)
+        if run_pytest([*worker_options(arguments), *options, *files]) == cli.EXIT_INTERRUPTED:
+            return cli.EXIT_INTERRUPTED
+        raise
+
+
+def run_with_broker(arguments: Namespace, files: Sequence[str]) -> int:
+    """Return the exit code of the run. Raises NoBroker before any test has run."""
     options = [*pytest_options(arguments), *files]
-    if arguments.pytest and not arguments.all:  # a few chosen tests: workers would not pay off
-        return run_pytest(options)
-    # Starting a node costs as much as fifty tests, so the workers share one that no test kills.
-    console.print_line(discovery.STARTING)
-    with new_node(folder_for_shared_node(), stock=True) as node:
-        require_quorum_queues(node.url, "ejecutar las pruebas")
-        if is_quick(arguments) and not arguments.faults:
-            parallel = parallel_options(QUICK_WORKERS)
-        else:
-            parallel = parallel_options(WORKERS, by_test=True)
-        return run_pytest([*parallel, *options], {SHARED_NODE: str(node.folder)})
+    if is_quick(arguments) and not arguments.faults:
+        # A container is enough for these tests, so installing RabbitMQ is the last resort.
+        shared_broker = new_shared_broker(install=lambda: ensure_server(arguments.yes))
+    else:
+        has_server = ensure_server(arguments.yes)
+        if has_server and has_chosen_tests(arguments):
+            return run_pytest(options)  # pytest starts a node if one of them needs it.
+        shared_broker = new_shared_broker()
+    # Starting a broker costs as much as fifty tests, so the workers share one that no test kills.
+    with shared_broker as broker:
+        require_quorum_queues(broker.url, "ejecutar las pruebas")
+        code = run_pytest([*worker_options(arguments), *options], variables_for(broker))
+    needs_nodes = arguments.all or arguments.faults or arguments.only_broker
+    if needs_nodes and isinstance(broker, Container) and code == cli.EXIT_OK:
+        console.print_error(f"{NO_NODES} {HOW_TO_INSTALL}")
+        return cli.EXIT_NO_BROKER
+    return code
 
 
-def folder_for_shared_node() -> Path:
-    """Create a folder, in memory if there is room: the tests create and delete thousands of quorum
-    queues, and each of them waits for the disk several times."""
-    has_room = os.access(IN_MEMORY, os.W_OK) and shutil.disk_usage(IN_MEMORY).free > MIN_FREE_BYTES
-    return Path(tempfile.mkdtemp(prefix="kit-test-", dir=IN_MEMORY if has_room else None))
+def ensure_server(yes: bool) -> bool:
+    """Install RabbitMQ if it is missing and the user agrees. Return whether it is installed."""
+    try:
+        discovery.require_server(yes)
+    except NoBroker:  # Its advice is for the demo, which can use more kinds of broker.
+        return False
+    except KitError as error:
+        console.print_error(str(error))
+        return False
+    return True
+
+
+def variables_for(broker: Node | Container) -> dict[str, str]:
+    """Return the environment variables with which a pytest finds this broker."""
+    if isinstance(broker, Container):
+        return {SHARED_CONTAINER: f"{broker.name} {broker.port} {broker.management_port}"}
+    return {SHARED_NODE: str(broker.folder)}
+
+
+def has_chosen_tests(arguments: Namespace) -> bool:
+    return bool(arguments.pytest) and not arguments.all
 
 
 def is_quick(arguments: Namespace) -> bool:
@@ -129,10 +164,12 @@ def install_tools(arguments: Namespace) -> None:
         console.print_line("No se instala nada; con --yes se instala sin preguntar.")
 
 
-def pytest_options(arguments: Namespace) -> list[str]:
+def pytest_options(arguments: Namespace, has_broker: bool = True) -> list[str]:
     options = []
     if is_quick(arguments):
-        options += ["-m", "quick or faults"]
+        options += ["-m", "quick or faults" if has_broker else "(quick or faults) and not broker"]
+    elif not has_broker:
+        options += ["-m", "not broker"]
     if arguments.faults or arguments.all:
         options.append("--faults")
     if arguments.only_broker:
@@ -148,6 +185,14 @@ def rerun_options() -> list[str]:
         console.print_line("Falta pytest-rerunfailures: no se repite ninguna prueba.")
         return []
     return ["-p", "rerunfailures", "-raR"]
+
+
+def worker_options(arguments: Namespace) -> list[str]:
+    if has_chosen_tests(arguments):  # For a few tests, workers would not pay off.
+        return []
+    if is_quick(arguments) and not arguments.faults:
+        return parallel_options(QUICK_WORKERS)
+    return parallel_options(WORKERS, by_test=True)
 
 
 def parallel_options(workers: int, by_test: bool = False) -> list[str]:

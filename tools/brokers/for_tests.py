@@ -1,0 +1,68 @@
+"""Start the broker that the tests share: a private node or, without RabbitMQ, a container.
+
+`kit.py test` and a plain `pytest` both get it here. It is never a broker that was already running.
+"""
+
+import os
+import shutil
+import tempfile
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+
+from terminal import console
+from tools.brokers import compose, discovery
+from tools.brokers.base import NoBroker
+from tools.brokers.container import Container, new_container
+from tools.brokers.install import find_server
+from tools.brokers.node import Node, NodeError, new_node
+
+IN_MEMORY = Path("/dev/shm")  # Linux has it
+MIN_FREE_BYTES = 2 * 1024**3  # a container, or a machine with little memory, has less there
+STARTING_CONTAINER = (
+    "Arrancando con Docker un RabbitMQ solo para las pruebas (la primera vez descarga la imagen)…"
+)
+HOW_TO_INSTALL = (
+    "Con apt-get y permisos de administrador, o con Homebrew, lo instala python3 kit.py test --yes."
+    " Para Windows, mira docs/estudiantes/instalar.md."
+)
+NO_BROKER = """No se han ejecutado las pruebas que necesitan un broker.
+Arrancan el suyo, y nunca usan uno que ya esté en marcha. Resuelve uno de estos dos problemas:
+  - {docker_problem}
+  - RabbitMQ no está instalado. {how_to_install}"""
+
+
+@contextmanager
+def new_shared_broker(install: Callable[[], bool] | None = None) -> Iterator[Node | Container]:
+    """Yield a started broker, and remove it afterwards. Raises NoBroker or NodeError.
+
+    If Docker cannot start one either, install() is called. It returns whether RabbitMQ is there."""
+    with ExitStack() as stack:
+        yield _start(stack, install)
+
+
+def _start(stack: ExitStack, install: Callable[[], bool] | None) -> Node | Container:
+    if not find_server():
+        try:
+            return _start_container(stack)
+        except NodeError as problem:
+            if not (install and install()):
+                advice = NO_BROKER.format(docker_problem=problem, how_to_install=HOW_TO_INSTALL)
+                raise NoBroker(advice) from None
+    console.print_line(discovery.STARTING)
+    return stack.enter_context(new_node(folder_for_shared_node(), stock=True))
+
+
+def _start_container(stack: ExitStack) -> Container:
+    if problem := compose.engine_problem():
+        clause = problem.value
+        raise NodeError(f"{clause[0].upper()}{clause[1:]}.")
+    console.print_line(STARTING_CONTAINER)
+    return stack.enter_context(new_container())
+
+
+def folder_for_shared_node() -> Path:
+    """Create a folder, in memory if there is room: the tests create and delete thousands of quorum
+    queues, and each of them waits for the disk several times."""
+    has_room = os.access(IN_MEMORY, os.W_OK) and shutil.disk_usage(IN_MEMORY).free > MIN_FREE_BYTES
+    return Path(tempfile.mkdtemp(prefix="kit-test-", dir=IN_MEMORY if has_room else None))
