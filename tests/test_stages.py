@@ -54,9 +54,10 @@ def test_signals(): pass
 """
 CHOSEN = {
     "quick": "plain quick any paths",
-    "rest": "quick fault differs partition signals",
+    "rest": "fault differs partition signals",
     "windows": "paths",
     "docker": "docker",
+    "docker-alone": "plain quick any paths",
     "versions-3.9": "old",
     "versions-3.10": "differs",
     "versions-3.13": "quick",
@@ -118,6 +119,13 @@ def test_the_script_of_ci_runs_every_stage():
     script = (ROOT / ".ci/run").read_text("utf-8")
     called = re.findall(r"(?:KIT_STAGE=|test_on [\d.]+ )([\w.-]+)", script)
     assert set(called) == set(STAGES)
+
+
+def test_ci_has_the_oldest_and_the_newest_python_that_the_kit_admits():
+    admitted = re.findall(r"Python :: (3\.\d+)", (ROOT / "pyproject.toml").read_text("utf-8"))
+    script = (ROOT / ".ci/run").read_text("utf-8")
+    assert f"OLDEST_PYTHON={admitted[0]}\n" in script
+    assert f"NEWEST_PYTHON={admitted[-1]}\n" in script
 
 
 def stages_by_test(folder, *arguments: str) -> dict[str, set[str]]:

@@ -23,6 +23,7 @@ STAGES = {
     "quick",
     *ON_WINDOWS,
     "docker",
+    "docker-alone",
     *USUAL_STAGE_OF.values(),
     *HEAVY_STAGE_OF.values(),
     *LONG_STAGE_OF.values(),
@@ -43,7 +44,7 @@ def stages_of(item) -> set[str]:
     if "docker" in markers:
         return stages | {"docker"}
     if "quick" in markers and "only_on_rabbitmq" not in markers:
-        stages.add("quick")
+        stages |= {"quick", "docker-alone"}
         if "broker" not in markers:
             return stages
     stages |= stages_for(versions_at_each_push(item), stage_of_each_version(item))
@@ -75,9 +76,9 @@ def versions_at_each_push(item) -> set[str]:
     also = versions_in(item, "also_on_rabbitmq")
     if "quick" not in markers:
         return {NEWEST} | also
-    # The stage `quick` runs it on 3.10.
+    # The stage `quick` runs it on 3.10, and `docker-alone` on the newest.
     is_once_enough = "any_broker" in markers and not also
-    return set() if is_once_enough else {NEWEST, OF_THE_COURSE, "4.2"} | also
+    return set() if is_once_enough else {OF_THE_COURSE, "4.2"} | also
 
 
 def versions_that_suit(item) -> set[str]:
