@@ -18,6 +18,7 @@ from common import exchange
 from tests.support.kit import ADDED, Kit
 from tests.support.pages import TWINS, blocks, pattern, read
 from tests.support.paths import PACKAGES, ROOT, is_withheld
+from tests.support.powershell import run_powershell
 from tools import pictures
 from tools.commands.arguments import COMMANDS
 
@@ -457,6 +458,23 @@ def test_the_reliability_page_names_a_test_for_every_guarantee(name):
     tested = [row[0].partition(".")[0] for row in table if "::test_" in row[1]]
     assert len(numbers) > 10
     assert [number for number in tested if number.isdigit()] == numbers
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "before",
+    [None, b"QUEUE_TYPE=classic", b"QUEUE_TYPE=classic\r\n"],
+    ids=["no file", "no final newline", "a final newline"],
+)
+def test_the_command_for_powershell_adds_a_line_of_its_own_to_dotenv(tmp_path, before):
+    written = [text for page in PAGES.values() for text in commands(page) + spans(page)]
+    [command] = {text for text in written if text.startswith("Add-Content ")}
+    assert command in commands(PAGES["README.md"])
+    if before:
+        (tmp_path / ".env").write_bytes(before)
+    run_powershell(command, tmp_path)
+    lines = (tmp_path / ".env").read_bytes().split()  # Compose reads no UTF-16.
+    assert lines == [*(before or b"").split(), b"RETRY_DELAYS=1,2,4"]
 
 
 def test_the_example_env_file_lists_the_settings_and_defaults():

@@ -5,16 +5,15 @@ import os
 import re
 import shlex
 import shutil
-import subprocess
 import uuid
 
 import pytest
 
 from tests.support.docker import require_docker
-from tests.support.kit import succeeded
 from tests.support.logins import accepting
 from tests.support.pages import blocks, parts, read
 from tests.support.paths import ROOT, copy_packages
+from tests.support.powershell import run_powershell
 from tests.support.running import Running
 from tests.support.signups import column, curl, request, start_service
 from tests.support.waiting import wait_until
@@ -30,21 +29,9 @@ BUILD_S = 600
 @pytest.mark.any_broker
 @pytest.mark.slow
 def test_the_requests_for_powershell_register_the_same_users_as_those_for_bash(kit):
-    powershell = shutil.which("pwsh") or shutil.which("powershell")
-    if not powershell:
-        (pytest.fail if os.environ.get("KIT_REQUIRE_POWERSHELL") else pytest.skip)("no PowerShell")
     service = start_service(kit)
-    script = kit.state / "requests.ps1"
     commands = "".join(body for language, body in blocks(PAGE) if language == "powershell")
-    script.write_text(commands.replace(":8000", f":{service.port}"), encoding="utf-8-sig")
-    done = subprocess.run(
-        [powershell, "-NoProfile", "-ExecutionPolicy", "Bypass", "-File", script],
-        env=os.environ | {"POWERSHELL_TELEMETRY_OPTOUT": "1", "POWERSHELL_UPDATECHECK": "Off"},
-        capture_output=True,
-        text=True,
-        timeout=120,
-    )
-    assert "event_id" in succeeded(done).stdout
+    assert "event_id" in run_powershell(commands.replace(":8000", f":{service.port}"), kit.state)
     users = [json.loads(shlex.split(command)[-1]) for command in CURLS]
     stored = column(kit, "users.db", "SELECT nombre || ' ' || email FROM users ORDER BY rowid")
     assert stored == [f"{user['nombre']} {user['email']}" for user in users] and len(users) == 4
