@@ -19,6 +19,7 @@ from tests.support.fault_proxy import Proxy
 from tests.support.orders import ids_in, start, through
 from tests.support.paths import ROOT
 from tests.support.waiting import wait_until
+from tools.wire.events import Published
 from tools.wire.proxy import AmqpProxy
 
 QUEUE = "billing_queue"
@@ -262,11 +263,14 @@ def test_a_refusal_that_arrives_during_a_declaration_multiplies_no_message(
             send(channel, ["right"], delivery_mode=2)
             send(channel, ["wrong"], expiration="60s")
 
-    with closing(AmqpProxy(("127.0.0.1", kit.node.port), ignore, ignore)) as proxy:
+    wire = []
+    with closing(AmqpProxy(("127.0.0.1", kit.node.port), ignore, wire.append)) as proxy:
         proxy.catch("publish", skip=1)
         with pytest.raises(MessageRefused, match="expiration"):
             publish_batch()
-    assert (ids_in(kit, QUEUE), proxy.accepted) == (["right"], 1)
+    # The returned message did not cause the refusal, so it may be sent again on a new connection.
+    published = Counter(event.message.id for event in wire if isinstance(event, Published))
+    assert (ids_in(kit, QUEUE), published["wrong"]) == (["right"], 1)
 
 
 def test_only_the_thread_whose_message_is_refused_gets_the_error(kit, settings):

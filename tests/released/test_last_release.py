@@ -19,6 +19,10 @@ LEFT_OUT: dict[str, str] = {
     "::test_a_forked_child_that_returns_into_the_loop_is_told_and_harms_nothing": (
         "it does not expect the warning about fork() of Python 3.12 and later; today's version does"
     ),
+    "tests/common/test_confirmed_channel.py"
+    "::test_a_refusal_that_arrives_during_a_declaration_multiplies_no_message": (
+        "on a busy machine, it forbids a connection that is correct; today's test counts messages"
+    ),
 }
 
 
