@@ -60,7 +60,7 @@ CHOSEN = {
     "docker-alone": "plain quick any paths",
     "versions-3.9": "old",
     "versions-3.10": "differs",
-    "versions-3.13": "quick",
+    "versions-3.13": "plain quick paths",
     "heavy-4.3": "heavy cluster",
     "heavy-3.10": "cluster partition",
     "heavy-4.2": "quick",

@@ -257,7 +257,7 @@ def test_smtplib_itself_forgets_the_host_that_connect_got(smtp_port):
     if sys.version_info[:2] == OLDEST_PYTHON or problem == "ValueError":
         assert problem == "ValueError"  # an empty server_hostname
     else:
-        pytest.skip(f"this Python remembers it, but {OLDEST_PYTHON} may not")
+        assert problem.startswith(("SSL", "Connection")), problem  # It has begun the handshake.
 
 
 def test_with_its_host_smtplib_gets_as_far_as_the_handshake(smtp_port):
@@ -271,7 +271,8 @@ def test_with_its_host_smtplib_gets_as_far_as_the_handshake(smtp_port):
 
 # ---------------------------------------------------------------- private names
 
-DOCUMENTED = {"os._exit", "sys._getframe", "_replace", "_fields"}  # public all the same
+# These are public all the same.
+DOCUMENTED = {"os._exit", "sys._getframe", "sys._xoptions", "_replace", "_fields"}
 OWN = "self", "cls", "super()"
 OWN_MODULES = {path.stem for name in (*PACKAGES, "tools") for path in (ROOT / name).rglob("_*.py")}
 SOURCES = [

@@ -15,7 +15,7 @@ REFUSES = "deprecated_features.permit.transient_nonexcl_queues = false\n"
 
 
 @pytest.fixture(scope="module")
-def strict_node(shared_node, tmp_path_factory):
+def strict_node(server, shared_node, tmp_path_factory):
     if read_greeting(shared_node.url).version.startswith("3."):
         pytest.skip("the setting is tested on RabbitMQ 4")
     with new_node(tmp_path_factory.mktemp("strict"), REFUSES, stock=True) as node:

@@ -46,7 +46,7 @@ def stages_of(item) -> set[str]:
     if "quick" in markers and "only_on_rabbitmq" not in markers:
         stages |= {"quick", "docker-alone"}
         if "broker" not in markers:
-            return stages
+            return stages | {USUAL_STAGE_OF[OF_THE_COURSE]}  # That stage has the oldest Python.
     stages |= stages_for(versions_at_each_push(item), stage_of_each_version(item))
     stages |= stages_for(versions_that_suit(item), LONG_STAGE_OF)
     if LONG_STAGE_OF[NEWEST] in stages and "broker" in markers:

@@ -486,6 +486,7 @@ def test_an_unusable_state_dir_exits_with_78_and_the_event_stays(kit, name):
 
 
 @pytest.mark.windows(reason="the ledger is a file that Windows locks")
+@pytest.mark.slow  # It needs root, which a quick test must not.
 def test_a_read_only_disk_exits_with_78_and_the_event_stays(kit, mount):
     kit.declare()
     kit.publish_event(queue="loyalty_queue")
