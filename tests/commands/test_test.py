@@ -10,6 +10,7 @@ from types import SimpleNamespace
 import pytest
 
 import kit as kit_py
+from terminal.windows import as_typed_here
 from tests.support.paths import ROOT, is_withheld
 from tools.brokers import for_tests
 from tools.commands import test as command
@@ -201,7 +202,7 @@ def test_the_quick_run_installs_no_program_and_ends_with_what_it_left_out(planne
     [(_, programs, packages), options], printed = planned("--yes")
     assert (programs, packages, options) == ([], ["pytest-xdist"], ["-m", "quick or faults"])
     assert "van una tras otra" in printed and "No se han ejecutado" in printed
-    assert printed.endswith("python3 kit.py test --yes --all\n")
+    assert printed.endswith(as_typed_here("python3 kit.py test --yes --all\n"))
 
 
 def test_the_whole_run_first_says_what_it_installs(planned):

@@ -149,7 +149,9 @@ CUT_OFF = """
 import socket
 import pika
 
-def getpeername(connection):
+def getpeername(connection, original=socket.socket.getpeername):
+    if original(connection) != server.getsockname():  # On Windows, socketpair() asks too.
+        return original(connection)
     raise OSError("as if the other side had just sent a RST")
 
 socket.socket.getpeername = getpeername

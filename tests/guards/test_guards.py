@@ -95,6 +95,7 @@ def test_a_failure_proves_nothing_if_the_broker_is_gone(shop):
     assert (verdict.name, verdict.reason) == (UNPROVEN, "the broker does not answer")
 
 
+@pytest.mark.not_on_windows("a kill during its start can leave a child of .venv's Python behind")
 def test_a_test_that_does_not_end_in_time_proves_nothing(shop):
     verdict = trials_in(shop, timeout_s=0.001).judge(GUARD)
     assert verdict.name == UNPROVEN

@@ -216,7 +216,11 @@ def test_an_invalid_name_or_address_exits_with_65_without_a_broker(offline_kit, 
 @pytest.mark.parametrize(
     "name, value",
     [
-        ("STATE_DIR", "~nadie-con-este-nombre/x"),
+        pytest.param(
+            "STATE_DIR",
+            "~nadie-con-este-nombre/x",
+            marks=pytest.mark.not_on_windows("there, Python does not ask whether the user exists"),
+        ),
         ("RETRY_DELAYS", "\x1b[31m"),
         ("SMTP_URL", f"smtp://g:{SECRET}\n@h"),
         ("RABBITMQ_URL", f"amqp://g\x1b[31m:{SECRET}@h:x/"),

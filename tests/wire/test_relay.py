@@ -1,5 +1,6 @@
 """The board's relay forwards traffic without change, loss or delay, and decodes it."""
 
+import errno
 import os
 import random
 import re
@@ -198,6 +199,7 @@ def test_a_side_that_does_not_read_stops_the_other_and_not_the_rest(cable):
     assert len(read_all(broker)) == sent
 
 
+@pytest.mark.not_on_windows("Wine reports no reset, not even between two plain sockets")
 def test_a_cut_resets_both_sides_of_one_connection(cable):
     (program, broker), (other_program, other_broker) = cable.connect(), cable.connect()
     cable.relay.cut(1)
@@ -224,7 +226,7 @@ def test_a_released_port_is_free_and_its_connections_keep_their_target(cable):
     with socket.create_server(("127.0.0.1", cable.port)):
         program.sendall(b"x")
         assert broker.recv(1) == b"x"
-        with pytest.raises(OSError, match="in use|one usage"):
+        with pytest.raises(OSError, match=f"Errno {errno.EADDRINUSE}"):
             cable.relay.listen(cable.port, cable.server.getsockname())
     assert cable.relay.listen(cable.port, cable.server.getsockname()) == cable.port
     with socket.create_server(("127.0.0.1", 0)) as other:
