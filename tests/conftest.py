@@ -19,6 +19,7 @@ import signal
 import uuid
 from contextlib import ExitStack
 from pathlib import Path
+from tempfile import TemporaryDirectory
 
 import pytest
 
@@ -194,14 +195,14 @@ def seeded(request):
 
 
 @pytest.fixture(scope="session", autouse=True)
-def deprecations(tmp_path_factory):
+def deprecations():
     """Yield the open file in which this process and its children log the kit's deprecated calls."""
-    log = tmp_path_factory.mktemp("deprecations") / "log.txt"
-    log.touch()
-    with pytest.MonkeyPatch.context() as patch, log.open(encoding="utf-8") as stream:
+    with TemporaryDirectory() as folder, pytest.MonkeyPatch.context() as patch:
+        log = Path(folder, "deprecations.txt")
         patch.setenv(sitecustomize.LOG_VARIABLE, str(log))
         patch.setenv("PYTHONPATH", str(Path(sitecustomize.__file__).parent), prepend=os.pathsep)
-        yield stream
+        with log.open("w+", encoding="utf-8") as stream:
+            yield stream
 
 
 @pytest.fixture(autouse=True)

@@ -60,11 +60,13 @@ class KitWithoutRabbitMQ:
 
     def environment(self, **more: str) -> dict[str, str]:
         """Return the environment without what the caller's own test run has set."""
-        return more | {
+        inherited = {
             name: value
             for name, value in os.environ.items()
             if name != "CI" and not name.startswith(("KIT_", "PYTEST_"))
         }
+        # In its usual folder, pytest may take minutes to delete the files of an earlier run.
+        return inherited | {"PYTEST_DEBUG_TEMPROOT": str(self.folder.parent)} | more
 
     def run(self, *arguments: str, **more: str) -> tuple[int, set[str], str]:
         """Return the exit code, the names of the tests that ran, and the output."""
