@@ -22,14 +22,11 @@ MIN_FREE_BYTES = 2 * 1024**3  # a container, or a machine with little memory, ha
 STARTING_CONTAINER = (
     "Arrancando con Docker un RabbitMQ solo para las pruebas (la primera vez descarga la imagen)…"
 )
-HOW_TO_INSTALL = (
-    "Con apt-get y permisos de administrador, o con Homebrew, lo instala python3 kit.py test --yes."
-    " Para Windows, mira docs/estudiantes/instalar.md."
-)
 NO_BROKER = """No se han ejecutado las pruebas que necesitan un broker.
 Arrancan el suyo, y nunca usan uno que ya esté en marcha. Resuelve uno de estos dos problemas:
   - {docker_problem}
-  - RabbitMQ no está instalado. {how_to_install}"""
+  - RabbitMQ no está instalado. Con apt-get y permisos de administrador, o con Homebrew, lo instala
+    python3 kit.py test --yes. Para Windows, mira docs/estudiantes/instalar.md."""
 
 
 @contextmanager
@@ -47,8 +44,7 @@ def _start(stack: ExitStack, install: Callable[[], bool] | None) -> Node | Conta
             return _start_container(stack)
         except NodeError as problem:
             if not (install and install()):
-                advice = NO_BROKER.format(docker_problem=problem, how_to_install=HOW_TO_INSTALL)
-                raise NoBroker(advice) from None
+                raise NoBroker(NO_BROKER.format(docker_problem=problem)) from None
     console.print_line(discovery.STARTING)
     return stack.enter_context(new_node(folder_for_shared_node(), stock=True))
 

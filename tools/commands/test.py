@@ -19,7 +19,7 @@ from terminal.greeting import require_quorum_queues
 from tools.brokers import discovery
 from tools.brokers.base import NoBroker
 from tools.brokers.container import Container
-from tools.brokers.for_tests import HOW_TO_INSTALL, new_shared_broker
+from tools.brokers.for_tests import new_shared_broker
 from tools.brokers.node import Node
 from tools.commands.reach import Reach, changed_files
 from tools.system import dev_tools
@@ -38,7 +38,9 @@ Para ejecutarlas todas: python3 kit.py test --yes --all"""
 FAULTS = ";\n  - las que matan procesos y brokers para buscar pérdidas (--faults las añade)"
 NO_CHANGE = """No se ha ejecutado ninguna prueba: nada ha cambiado desde {commit}.
 Para probar los commits de tu rama: python3 kit.py test --changed main"""
-NO_NODES = "No se han ejecutado las pruebas que necesitan RabbitMQ instalado en este equipo."
+NO_NODES = """No se han ejecutado las pruebas que necesitan RabbitMQ instalado en este equipo.
+Con apt-get y permisos de administrador, o con Homebrew, este mismo comando lo instala con --yes.
+Para Windows, mira docs/estudiantes/instalar.md."""
 NO_FAULTS = "No se han ejecutado las pruebas que matan procesos y brokers (--faults las añade)."
 
 
@@ -114,7 +116,7 @@ def run_with_broker(arguments: Namespace, files: Sequence[str]) -> int:
         code = run_pytest([*worker_options(arguments), *options], variables_for(broker))
     needs_nodes = arguments.all or arguments.faults or arguments.only_broker
     if needs_nodes and isinstance(broker, Container) and code == cli.EXIT_OK:
-        console.print_error(f"{NO_NODES} {HOW_TO_INSTALL}")
+        console.print_error(NO_NODES)
         return cli.EXIT_NO_BROKER
     return code
 

@@ -14,7 +14,7 @@ def command_line(command: list[str]) -> list[str] | str:
     """Return the command as `subprocess` needs it. For a batch file, every word is quoted.
 
     Windows runs a batch file with cmd.exe, which obeys < > | & and ^ outside quotes. Python quotes
-    only the words that have a space. No quotes keep cmd.exe from expanding %NAME%."""
+    only the words that have a space. cmd.exe expands %NAME% even within quotes."""
     if os.name == "nt" and command[0].lower().endswith(BATCH_SUFFIXES):
         return " ".join('"' + word.replace('"', '""') + '"' for word in command)
     return command
