@@ -66,6 +66,13 @@ def test_a_path_or_a_choosing_option_also_reaches_the_slow_tests(
     assert "slow" in ran and HOW_TO_RUN_ALL not in printed
 
 
+def test_any_option_that_kit_py_passes_on_also_reaches_the_slow_tests(copy):
+    with (copy.folder / "tools/brokers/install.py").open("a", encoding="utf-8") as file:
+        print("def find_server(): return Path('installed')", file=file)
+    code, _, printed = copy.run(*KIT_TEST, "--", "--collect-only")
+    assert code == 0 and "test_slow" in printed, printed
+
+
 def test_rabbitmq_is_installed_if_docker_fails_unless_the_user_says_no(tmp_path, monkeypatch):
     fake_docker(WITHOUT_IMAGE, tmp_path, monkeypatch)
     monkeypatch.setattr(for_tests, "find_server", lambda: None)

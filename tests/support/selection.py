@@ -1,5 +1,7 @@
 """The markers that choose the tests of a run. pyproject.toml describes them."""
 
+import os
+
 import pytest
 
 from tests.support.paths import ROOT
@@ -61,6 +63,8 @@ def check_reasons(item) -> None:
 
 def is_bare_run(config) -> bool:
     """Return whether pytest was given neither a path nor an option that chooses tests."""
+    if os.environ.get("KIT_REQUIRE_BROKER"):  # `kit.py test` sets it, and chooses by its own flags.
+        return False
     has_option = any(config.getoption(name, None) for name in CHOOSING_OPTIONS)
     return config.args_source is pytest.Config.ArgsSource.TESTPATHS and not has_option
 
