@@ -34,6 +34,7 @@ from tests.support.running import Running
 from tests.support.waiting import WAIT_S, wait_until
 
 pytestmark = [
+    pytest.mark.heavy(reason="it follows whole programs in a browser"),
     pytest.mark.any_broker,
     pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated"),
 ]
@@ -244,7 +245,6 @@ def test_after_the_demo_one_button_lets_the_courses_project_run(kit, page):
     expect(page.get_by_role("button", name="Arrancar email")).to_be_hidden()
 
 
-@pytest.mark.heavy(reason="a browser follows many programs and queues")
 def test_the_handouts_six_consumers_reject_the_kits_format_and_one_click_mends_it(own_kit, page):
     student = Student(own_kit, page)
     address = BrokerUrl(student.url)
@@ -281,7 +281,6 @@ def test_the_handouts_six_consumers_reject_the_kits_format_and_one_click_mends_i
     assert len(tops) == 6 and tops == sorted(tops)
 
 
-@pytest.mark.heavy(reason="a browser follows many programs and queues")
 def test_six_delays_fit_and_a_missing_dead_letter_exchange_is_a_loss(course, page):
     delays_ms = ["100", "200", "300", "400", "500", "600"]
     course.start("consume", "email_queue", "--fails", "always", "--delays", *delays_ms)
@@ -382,7 +381,6 @@ def test_the_list_of_risks_leads_to_a_lesson_and_is_part_of_the_saved_page(stude
     expect(dot(page, "Hello World!")).to_be_visible()
 
 
-@pytest.mark.heavy(reason="a browser follows many programs and queues")
 def test_a_refusal_is_explained_and_500_queues_leave_the_page_usable(kit, page):
     student = Student(kit, page, empty=False)
     with student.connect("mío.py") as connection:

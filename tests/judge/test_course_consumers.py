@@ -15,7 +15,11 @@ from tools.judge import batch, submission
 from tools.judge.hints import REASONS
 from tools.system.ports import free_port
 
-pytestmark = [pytest.mark.slow, pytest.mark.any_broker]
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.any_broker,
+    pytest.mark.heavy(reason="the judge runs many programs to their end"),
+]
 
 PREFETCH = "channel.basic_qos(prefetch_count=1)"
 

@@ -26,13 +26,15 @@ from tools.judge.harness import Harness
 from tools.judge.program import Program
 from tools.judge.recorder import Recorder
 
-pytestmark = pytest.mark.faults
+pytestmark = [
+    pytest.mark.faults,
+    pytest.mark.heavy(reason="the judge runs many programs to their end"),
+]
 
 SEEDS = int(os.environ.get("KIT_SEEDS", "1"))
 by_seed = pytest.mark.parametrize("seed", range(1, SEEDS + 1))
 
 
-@pytest.mark.heavy(reason="each case is a whole run of the judge")
 @by_seed
 @pytest.mark.parametrize("number", NUMBERS if SEEDS > 1 else (1, 2, 3, 5, 6, 7))
 def test_a_solution_of_the_teachers_page_passes(number, seed, mortal_node, tmp_path):
@@ -64,7 +66,6 @@ def test_a_starter_breaks_the_rule_it_is_meant_to_and_no_other(number, seed, mor
     assert (result.verdict, list(result.broken)) == ("invalid", [STARTER_FAILS[number]])
 
 
-@pytest.mark.heavy(reason="the judge runs about twenty programs")
 @pytest.mark.any_broker
 @by_seed
 @pytest.mark.parametrize("name", [name for name in WRONG if SEEDS > 1 or name not in SIMILAR])
@@ -76,7 +77,6 @@ def test_a_wrong_program_is_caught_with_the_right_rule(name, seed, mortal_node, 
     assert rule in result.broken, result
 
 
-@pytest.mark.heavy(reason="it is a whole run of the judge")
 @pytest.mark.any_broker
 def test_the_verdict_on_a_sound_event_among_the_dead_letters_has_its_body(mortal_node, tmp_path):
     mortal_node.start()
@@ -111,7 +111,6 @@ def test_a_slow_machine_changes_no_verdict_on_a_publisher(
 
 @pytest.mark.any_broker
 @pytest.mark.parametrize("is_right", [False, True], ids=["wrong", "right"])
-@pytest.mark.heavy(reason="the judge publishes at a quarter of its pace")
 def test_a_slow_machine_changes_no_verdict_on_a_retry_that_waits_in_memory(
     is_right, mortal_node, tmp_path, monkeypatch
 ):
@@ -129,7 +128,6 @@ def test_a_slow_machine_changes_no_verdict_on_a_retry_that_waits_in_memory(
     assert result.verdict == "valid" if is_right else rule in result.broken, result
 
 
-@pytest.mark.heavy(reason="it is a whole run of the judge")
 @pytest.mark.any_broker
 def test_a_publisher_that_counts_a_multiple_ack_once_is_caught(mortal_node, tmp_path):
     mortal_node.start()
@@ -159,7 +157,6 @@ def test_a_judge_whose_broker_does_not_answer_says_so(mortal_node, tmp_path):
     assert result.verdict == "unknown" and "falló el broker del juez" in result.reason
 
 
-@pytest.mark.heavy(reason="each case is a whole run of the judge")
 @pytest.mark.any_broker
 @pytest.mark.parametrize("name", HOSTILE)
 def test_nothing_is_left_of_a_hostile_program(name, mortal_node, tmp_path):

@@ -30,7 +30,10 @@ from tools.judge.stage_rules import first_violation
 from tools.system.ports import free_port
 from tools.trace import risks
 
-pytestmark = pytest.mark.slow
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.heavy(reason="the judge runs many programs to their end"),
+]
 
 SOLUTIONS = dict(blocks(page_of_solutions().partition("## Las etapas")[2]))
 ACK = "channel.basic_ack(method.delivery_tag)"
@@ -295,7 +298,6 @@ def test_a_broker_that_stalls_gives_no_verdict(own_kit, tmp_path, monkeypatch):
         assert result.result().undecided
 
 
-@pytest.mark.heavy(reason="the judge starts a JVM for each check")
 @pytest.mark.any_broker
 def test_the_solution_in_java_passes_all(kit, tmp_path, class_path):
     if not shutil.which("javac"):
