@@ -148,7 +148,7 @@ def state_dir(loaded: config.Settings) -> Iterator[Finding]:
     """Try to write to STATE_DIR, or to the nearest parent folder that exists."""
     folder = loaded.state_dir
     try:
-        folder = next(parent for parent in (folder, *folder.parents) if parent.exists())
+        folder = next(parent for parent in (folder, *folder.parents) if path_exists(parent))
         # Avoid tempfile, which retries for ever in a read-only folder on Windows (cpython#66305).
         trial = folder / f".kit-{os.getpid()}"
         trial.touch(exist_ok=False)
@@ -166,6 +166,17 @@ def state_dir(loaded: config.Settings) -> Iterator[Finding]:
         else:
             problem = f"no se puede escribir en {folder} ({console.reason(error)})"
             yield FAILED, f"{problem}: cambia STATE_DIR o sus permisos"
+
+
+def path_exists(path: Path) -> bool:
+    """Return whether the path exists. Raises OSError if it is too long, or may not be looked at.
+
+    From Python 3.14, Path.exists() returns False for those errors too."""
+    try:
+        path.stat()
+    except (FileNotFoundError, NotADirectoryError):
+        return False
+    return True
 
 
 def ledgers(loaded: config.Settings) -> Iterator[Finding]:
