@@ -109,7 +109,9 @@ def problems(module_name, release):
             continue
         if "." not in name and name not in starred:
             yield f"{name} does not come with import *"
-        if before is not None and not accepts(value, before):
+        # Python writes the signature of an enum, and its versions differ.
+        is_enum = inspect.isclass(value) and issubclass(value, Enum)
+        if before is not None and not is_enum and not accepts(value, before):
             yield f"{name}({before}) is now {name}({parameters(value)})"
 
 
