@@ -10,6 +10,8 @@ import warnings
 
 LOG_VARIABLE = "KIT_DEPRECATIONS"
 ROOT = os.path.abspath(os.path.join(__file__, "..", "..", "..", ".."))
+# The benchmarks compare the kit with these programs, some of which use pika's old API on purpose.
+PEERS = os.path.join(ROOT, "benchmarks", "peers", "")
 PACKAGES = (
     "benchmarks",
     "common",
@@ -26,6 +28,8 @@ PACKAGES = (
 
 def is_kit_source(filename: str) -> bool:
     """Return whether the file is one of the kit's scripts, or is in one of its packages."""
+    if filename.startswith(PEERS):
+        return False
     folders = tuple(os.path.join(ROOT, package, "") for package in PACKAGES)
     return os.path.dirname(filename) == ROOT or filename.startswith(folders)
 
