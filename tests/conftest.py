@@ -31,6 +31,7 @@ from terminal.greeting import require_quorum_queues
 from terminal.urls import BrokerUrl
 from terminal.windows import as_typed_here
 from tests.support import scheduling, selection, stages
+from tests.support.docker import new_project_name
 from tests.support.kit import own_vhost
 from tests.support.nodes import NEEDS_NATIVE_NODE, broker_named_in, perhaps_relayed
 from tests.support.paths import WINDOWS
@@ -87,9 +88,9 @@ def pytest_configure(config):
         # Linux divides the CPU among sessions (`man 7 sched`, autogroup), and each node and each
         # consumer has one. In a single session, all workers together would get as much as one node.
         os.setsid()
-    # No test may touch the container or the volume of the developer's own `docker compose up`.
     os.environ[OVERRIDDEN_ON_PURPOSE] = "1"  # The user's own .env must not add a warning.
-    os.environ["COMPOSE_PROJECT_NAME"] = f"kit-test-{os.getpid()}"
+    # No test may touch the container or the volume of the developer's own `docker compose up`.
+    os.environ["COMPOSE_PROJECT_NAME"] = new_project_name()
 
 
 def is_worker(config) -> bool:

@@ -12,7 +12,7 @@ import pytest
 from terminal import config
 from terminal.config import KitError
 from terminal.urls import BrokerUrl
-from tests.support.docker import require_docker
+from tests.support.docker import new_project_name, require_docker
 from tests.support.kit import Kit, own_vhost
 from tests.support.paths import ROOT
 from tests.support.running import Running
@@ -344,7 +344,7 @@ def compose_kit(tmp_path, monkeypatch):
     monkeypatch.setattr(node, "LOCAL_NODE", tmp_path / "broker")
     monkeypatch.setattr(compose, "STATE", tmp_path)
     monkeypatch.setattr(compose, "AMQP_PORT", free_port())
-    monkeypatch.setenv("COMPOSE_PROJECT_NAME", f"kit-test-{compose.AMQP_PORT}")
+    monkeypatch.setenv("COMPOSE_PROJECT_NAME", new_project_name())
     monkeypatch.setenv("RABBITMQ_URL", f"amqp://guest:guest@127.0.0.1:{compose.AMQP_PORT}/%2F")
     monkeypatch.setenv("RABBITMQ_MANAGEMENT_URL", f"http://127.0.0.1:{config.MANAGEMENT_PORT}")
     try:

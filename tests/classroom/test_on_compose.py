@@ -7,7 +7,7 @@ import pytest
 from pika.exceptions import AMQPError
 
 from terminal import config
-from tests.support.docker import require_docker
+from tests.support.docker import new_project_name, require_docker
 from tests.support.kit import Kit, succeeded
 from tests.support.logins import COURSE, EVERYWHERE, accepting, accepting_the_course, log_in
 from tests.support.paths import ROOT
@@ -62,7 +62,7 @@ def docker(tmp_path, monkeypatch):
     monkeypatch.setattr(network, "own_addresses", lambda: [ROOM])
     monkeypatch.setattr(environment, "enter", lambda yes: None)
     monkeypatch.delenv("RABBITMQ_URL", raising=False)
-    monkeypatch.setenv("COMPOSE_PROJECT_NAME", f"kit-test-{port}")
+    monkeypatch.setenv("COMPOSE_PROJECT_NAME", new_project_name())
     url = f"amqp://guest:guest@127.0.0.1:{port}/%2F"
     monkeypatch.setitem(config.DEFAULTS, "RABBITMQ_URL", url)
     monkeypatch.setenv("KIT_BROKER_PORT", str(port))  # for the commands that a person types

@@ -5,11 +5,10 @@ import os
 import re
 import shlex
 import shutil
-import uuid
 
 import pytest
 
-from tests.support.docker import require_docker
+from tests.support.docker import new_project_name, require_docker
 from tests.support.logins import accepting
 from tests.support.pages import blocks, parts, read
 from tests.support.paths import ROOT, copy_packages
@@ -60,7 +59,7 @@ class Compose:
         )
         (folder / ".env").write_text("RABBITMQ_USER=ana\nRABBITMQ_PASSWORD='s3 cr@t/0'\n")
         own = {name: value for name, value in os.environ.items() if "RABBITMQ_" not in name}
-        self.project = f"kit-test-{uuid.uuid4().hex[:8]}"  # no earlier run has left it a volume
+        self.project = new_project_name()
         self.environment = own | {"COMPOSE_PROJECT_NAME": self.project}
 
     def start(self, command: str) -> Running:

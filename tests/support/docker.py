@@ -1,6 +1,7 @@
 """Use the real Docker in a test, or a shell script in its place."""
 
 import os
+import uuid
 from pathlib import Path
 
 import pytest
@@ -17,6 +18,12 @@ def require_docker(wanted: str = "") -> None:
     downloads no image."""
     if failure_of(["docker", "image", "inspect", wanted or image()], 20) is not None:
         pytest.skip(f"no Docker with the image {wanted or image()}")
+
+
+def new_project_name() -> str:
+    """Return a name for a compose project. It is random, because a test run that was killed leaves
+    its volumes behind, with the passwords that it has changed."""
+    return f"kit-test-{uuid.uuid4().hex[:8]}"
 
 
 def fake_docker(script: str, folder: Path, monkeypatch) -> None:
