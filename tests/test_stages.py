@@ -38,6 +38,9 @@ def test_heavy(): pass
 def test_cluster(): pass
 @mark.docker
 def test_docker(): pass
+@mark.docker
+@mark.heavy(reason="it takes minutes")
+def test_graded(): pass
 @mark.heavy("3.10", reason="it takes minutes")
 @mark.broker
 @mark.also_on_rabbitmq("3.10", reason="it differs")
@@ -64,6 +67,7 @@ CHOSEN = {
     "heavy-4.3": "heavy cluster",
     "heavy-3.10": "cluster partition",
     "heavy-4.2": "quick",
+    "heavy-docker": "graded",
     "heavy-windows": "signals",
     "long-4.3": "quick any fault differs signals heavy cluster partition",
     "long-3.10": "quick any fault differs cluster partition",

@@ -24,7 +24,6 @@ from tools.brokers.node import new_node
 
 # The class, and the experiments that show what a version of RabbitMQ may change
 ON_EVERY_VERSION = ("00", "02", "03", "04", "10")
-AT_EACH_LANDING = ("01", "05")  # the lessons about the README's two demos
 # The binding keys that must be highlighted at the end of a step, from top to bottom
 MATCHED_KEYS = {
     "14-00": ["pago.hecho"],
@@ -66,8 +65,6 @@ def lesson_parameter(name):
         marks = [pytest.mark.also_on_rabbitmq("3.10", reason=reason)]
     else:
         marks = [pytest.mark.any_broker]
-    if not name.startswith(AT_EACH_LANDING):
-        marks.append(pytest.mark.heavy(reason="a browser needs minutes to play a lesson"))
     return pytest.param(LESSONS[name], id=name, marks=marks)
 
 
@@ -135,7 +132,6 @@ def test_a_lesson_is_played_to_its_end_and_can_be_read_on_every_screen(
         assert reader.press(re.compile("^Seguir con")) is None  # nor does the next one ask
 
 
-@pytest.mark.heavy(reason="it plays a lesson in a browser")
 @pytest.mark.any_broker
 def test_who_fails_everybody_is_told_so_and_a_terminal_completes_the_step(reader):
     reader.open("05-reintento.ini")
@@ -149,7 +145,6 @@ def test_who_fails_everybody_is_told_so_and_a_terminal_completes_the_step(reader
     expect(hint).to_be_hidden()
 
 
-@pytest.mark.heavy(reason="it plays a lesson in a browser, and repeats a step")
 @pytest.mark.any_broker
 def test_who_stops_instead_of_killing_is_told_so_and_can_repeat(reader):
     reader.open("09-sin-ack.ini")
@@ -165,7 +160,6 @@ def test_who_stops_instead_of_killing_is_told_so_and_can_repeat(reader):
     assert reader.panel()["done"] == "✓ hecho"
 
 
-@pytest.mark.heavy(reason="it plays a lesson in a browser, with a mail server")
 @pytest.mark.any_broker
 def test_who_has_no_mail_server_is_told_so_and_then_to_stop_its_consumer(
     reader, smtp_python, tmp_path
@@ -197,7 +191,6 @@ def test_who_has_no_mail_server_is_told_so_and_then_to_stop_its_consumer(
     expect(page.locator("#go")).to_contain_text("Publicar 3 por segundo")
 
 
-@pytest.mark.heavy(reason="it plays a lesson in a browser at the pace of a class")
 @pytest.mark.any_broker
 def test_the_words_wait_for_the_picture_and_a_guess_outlives_a_reload(reader):
     page = reader.page
@@ -229,7 +222,6 @@ def test_a_command_is_copied_and_a_key_reaches_a_button_that_is_put_away(reader)
     expect(page.get_by_role("button", name="Arrancar loyalty")).to_be_focused()
 
 
-@pytest.mark.heavy(reason="it plays a lesson in a browser, and restarts the broker")
 @pytest.mark.any_broker
 def test_after_the_broker_is_killed_the_next_button_starts_it(reader):
     reader.open("03-reinicio.ini", 1)
@@ -261,7 +253,6 @@ def test_preparing_the_class_says_what_it_deletes_and_does_nothing_without_a_yes
     )
 
 
-@pytest.mark.heavy(reason="a browser follows thousands of events")
 @pytest.mark.any_broker
 def test_a_teachers_lesson_shows_its_warning_and_plays_with_5000_events(kit, page, tmp_path):
     (tmp_path / "mía.ini").write_text(

@@ -31,8 +31,7 @@ pytestmark = pytest.mark.any_broker
 BOARD = ROOT / "tools" / "board"
 PREDICTION = "¿Qué pasará?"
 WAITING = "analytics_queue"  # it has no consumer
-SECOND_BROWSER = pytest.mark.heavy(reason="it repeats every question in a second browser")
-SAME_CODE = pytest.mark.heavy(reason="the same code asks all predictions, and a landing tests one")
+# The same code asks all predictions, so only one of them is refused in every way.
 WITH_EVERY_WAY = ("¿", '{do: "kill"')  # how the names of those questions begin
 # Adds the button that opens the question, and records the page's requests.
 PREPARE_PAGE = """
@@ -354,7 +353,7 @@ def board(server, tmp_path_factory):
         kit.close()
 
 
-@pytest.fixture(scope="module", params=["chromium", pytest.param("firefox", marks=SECOND_BROWSER)])
+@pytest.fixture(scope="module", params=["chromium", "firefox"])
 def room(request, board, browser, tmp_path_factory):
     if request.param == "firefox":
         with firefox(tmp_path_factory.mktemp("firefox")) as page:
@@ -378,11 +377,7 @@ def hold_an_event(room):
     room.load()
 
 
-def question_parameter(name):
-    return pytest.param(name, marks=[] if name.startswith(WITH_EVERY_WAY) else [SAME_CODE])
-
-
-@pytest.mark.parametrize("name", [question_parameter(name) for name in QUESTIONS])
+@pytest.mark.parametrize("name", QUESTIONS)
 def test_only_choosing_the_answer_changes_anything(room, name):
     question = QUESTIONS[name]
     every_way = os.environ.get("KIT_WAYS") == "all" or name.startswith(WITH_EVERY_WAY)

@@ -53,6 +53,7 @@ def docker():
 
 
 @pytest.mark.docker
+@pytest.mark.heavy(reason="the judge runs whole programs")
 @pytest.mark.parametrize("number", [1, 5], ids=["plain", "kills the broker"])
 def test_a_container_tells_a_solution_from_its_starter(number, docker, tmp_path, capsys):
     solved = tmp_path / f"reto{number}.py"
@@ -68,6 +69,7 @@ def test_a_container_tells_a_solution_from_its_starter(number, docker, tmp_path,
 
 
 @pytest.mark.docker
+@pytest.mark.heavy(reason="the judge runs whole programs")
 def test_the_solution_of_build_passes_every_stage_on_a_container(docker, tmp_path, capsys):
     file = tmp_path / "mi_consumidor.py"
     file.write_text(stage_solution(8), encoding="utf-8")

@@ -18,7 +18,6 @@ from tools.system.ports import free_port
 pytestmark = [
     pytest.mark.slow,
     pytest.mark.any_broker,
-    pytest.mark.heavy(reason="the judge runs many programs to their end"),
 ]
 
 PREFETCH = "channel.basic_qos(prefetch_count=1)"

@@ -34,7 +34,6 @@ def follow_the_hints(url, file):
     return judge
 
 
-@pytest.mark.heavy(reason="the judge runs a program after each hint")
 def test_the_hints_lead_to_a_program_that_obeys_simulated_failures_by_hand(kit, file):
     judge = follow_the_hints(kit.url, file)
     for stage in 4, 5, 6, 7:  # later hints have changed the code that passed these

@@ -32,7 +32,6 @@ from tools.trace import risks
 
 pytestmark = [
     pytest.mark.slow,
-    pytest.mark.heavy(reason="the judge runs many programs to their end"),
 ]
 
 SOLUTIONS = dict(blocks(page_of_solutions().partition("## Las etapas")[2]))

@@ -16,6 +16,14 @@ MARKER_FIXTURES = {
 # The scripts and what they import. Their tests are quick ones also if they need a broker.
 CORE_FOLDERS = {"scripts", "common", "ecomarket", "terminal"}
 NOT_QUICK = {"slow", "faults", "heavy"}
+# CI has no time for the slow tests of these folders, so they are heavy ones.
+HEAVY_FOLDERS = {"board", "judge"}
+# These stay in CI, so that it opens the page, plays a step and judges a program at least once.
+NEVER_HEAVY = (
+    "tests/board/test_classroom.py",
+    "tests/board/test_lessons_played.py::test_two_clicks_lead_to_the_first_event",
+    "tests/judge/test_grade.py",
+)
 VERSION_MARKERS = {"only_on_rabbitmq", "also_on_rabbitmq"}
 CHOOSING_OPTIONS = "-k", "-m", "--last-failed", "--faults", "--only-broker", "--record"
 # These decide where a test runs, so each says why.
@@ -40,6 +48,9 @@ def add_markers(item) -> None:
     if markers_of(item) & {"own_node", "browser", "extras", "docker"}:  # each starts a program
         item.add_marker("slow")
     markers = markers_of(item)
+    is_in_heavy_folder = folder_of(item) in HEAVY_FOLDERS
+    if "slow" in markers and is_in_heavy_folder and not item.nodeid.startswith(NEVER_HEAVY):
+        item.add_marker(pytest.mark.heavy(reason="it is a slow test of the board or the judge"))
     if not markers & NOT_QUICK and ("broker" not in markers or folder_of(item) in CORE_FOLDERS):
         item.add_marker("quick")
 

@@ -24,6 +24,7 @@ STAGES = {
     *ON_WINDOWS,
     "docker",
     "docker-alone",
+    "heavy-docker",
     *USUAL_STAGE_OF.values(),
     *HEAVY_STAGE_OF.values(),
     *LONG_STAGE_OF.values(),
@@ -42,7 +43,7 @@ def stages_of(item) -> set[str]:
     if "only_on_windows" in markers:
         return stages
     if "docker" in markers:
-        return stages | {"docker"}
+        return stages | {"heavy-docker" if "heavy" in markers else "docker"}
     if "quick" in markers and "only_on_rabbitmq" not in markers:
         stages |= {"quick", "docker-alone"}
         if "broker" not in markers:
