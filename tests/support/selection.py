@@ -18,9 +18,12 @@ CORE_FOLDERS = {"scripts", "common", "ecomarket", "terminal"}
 NOT_QUICK = {"slow", "faults", "heavy"}
 # CI has no time for the slow tests of these folders, so they are heavy ones.
 HEAVY_FOLDERS = {"board", "judge"}
-# These stay in CI, so that it opens the page, plays a step and judges a program at least once.
+# These stay in CI. The first two prove promises, and with the others CI opens the page and judges
+# a program at least once.
 NEVER_HEAVY = (
     "tests/board/test_classroom.py",
+    "tests/board/test_interception.py"
+    "::test_a_killed_broker_and_a_killed_relay_lose_nothing_confirmed",
     "tests/board/test_lessons_played.py::test_two_clicks_lead_to_the_first_event",
     "tests/judge/test_grade.py",
 )
