@@ -14,12 +14,12 @@ from .errors import FatalError, MessageRefused, require_result
 log = logging.getLogger(f"{__package__}.subscribing")
 
 
-def log_step(step: str, delivery: Delivery) -> None:
+def log_delivery_step(step: str, delivery: Delivery) -> None:
     if log.isEnabledFor(logging.DEBUG):
         log.debug("%s: %s", step, delivery, extra={"code": "step"})
 
 
-class Batch:
+class AckBatch:
     """The deliveries that are settled but have no ack yet. A Subscriber sends every ack from here.
 
     A delivery that is done is acked after the commit of the ledger. A delivery that has failed is
@@ -42,7 +42,7 @@ class Batch:
         self._on_acked = on_acked
 
     def add(self, delivery: Delivery) -> None:
-        log_step("ended", delivery)
+        log_delivery_step("ended", delivery)
         self.deliveries.append(delivery)
 
     def abort(self, error: Exception) -> NoReturn:
@@ -59,8 +59,8 @@ class Batch:
             raise self.fatal_error
         try:
             if self.deliveries:
-                self._commit_ack_and_copy(ledger)
-            self.ack_confirmed()
+                self._commit_ack_and_republish(ledger)
+            self.ack_republished()
         except (FatalError, MessageRefused) as error:
             self.abort(error)
         except BaseException as error:
@@ -69,7 +69,7 @@ class Batch:
                 raise self.fatal_error from error
             raise  # Ctrl-C or sys.exit()
 
-    def _commit_ack_and_copy(self, ledger: Ledger | None) -> None:
+    def _commit_ack_and_republish(self, ledger: Ledger | None) -> None:
         deliveries = self.deliveries
         self.deliveries = []
         done = [delivery for delivery in deliveries if not delivery.copy]
@@ -77,19 +77,19 @@ class Batch:
 
         if ledger is not None:
             require_result(ledger.commit())
-        log_step("committed", deliveries[-1])
+        log_delivery_step("committed", deliveries[-1])
         self._ack(done, keep_unacked=[*self._copies.originals.values(), *failed])
         for delivery in failed:
             self._copies.publish(delivery)
 
-    def ack_confirmed(self, timeout_s: float = 0) -> None:
+    def ack_republished(self, timeout_s: float = 0) -> None:
         """Wait up to timeout_s for the copies' confirms, and ack the originals that have one."""
         try:
             confirmed = self._copies.take_confirmed(timeout_s)
         except (FatalError, MessageRefused) as error:
             self.abort(error)  # otherwise the event that is being handled would get the blame
         for delivery in confirmed:
-            log_step("confirmed", delivery)
+            log_delivery_step("confirmed", delivery)
         self._ack(confirmed, keep_unacked=self._copies.originals.values())
 
     def _ack(self, deliveries: list[Delivery], keep_unacked: Iterable[Delivery]) -> None:
@@ -113,5 +113,5 @@ class Batch:
                     channel.basic_ack(lower_tags[-1], multiple=True)
                 for tag in higher_tags:
                     channel.basic_ack(tag)
-        log_step("acked" if channel.is_open else "lost", deliveries[-1])
+        log_delivery_step("acked" if channel.is_open else "lost", deliveries[-1])
         self._on_acked(deliveries)

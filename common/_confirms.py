@@ -20,10 +20,10 @@ from typing import Any
 import pika
 from pika.spec import Basic
 
-from ._in_flight import InFlight
+from ._in_flight import InFlightMessages
 from ._message import NACK, Message
 from ._pika_patches import inner_channel
-from ._traffic import Traffic
+from ._traffic import TrafficMonitor
 from ._waiting import POLL_S, breakable
 from .connection import LOST, Broker, Channel, Connection
 from .errors import BrokerRefuses, ChannelLost, require_result
@@ -32,7 +32,7 @@ from .settings import Settings
 # After so long without an ack, the loop opens a new connection (docs/facts.md, broker 13 and 24).
 CONFIRM_TIMEOUT_S = 10
 AGAIN_S = 0.5  # the pause before a message is sent again
-_PATIENT_ATTEMPTS = 2  # the first, and one after a return or a lost connection
+_ATTEMPTS_COUNTED_AS_PROGRESS = 2  # the first, and one after a return or a lost connection
 NOT_FOUND = 404  # the code with which the broker closes a channel that publishes to no exchange
 log = logging.getLogger(__name__)
 
@@ -60,16 +60,18 @@ class ConfirmLoop:
         # When the link was last seen busy with a message, by time.monotonic(). A message that is
         # sent again and again makes no progress, so only its first attempts count.
         self.transferred_at = 0.0
-        self._traffic = Traffic()
+        self._traffic = TrafficMonitor()
         self._declare = declare
         self._sending = RLock()  # One thread at a time connects, declares and sends.
         self._lock = RLock()  # It guards the state and the messages, and is never held for long.
         self._state = ChannelState.DISCONNECTED
         self._unsent: list[Message] = []
-        self._sent = InFlight()
+        self._sent = InFlightMessages()
         # poll() sends nothing before these two times, which are of time.monotonic().
         self._pause_until = 0.0
-        self._write_expected_until = 0.0  # A _write() is scheduled, and will take all that waits.
+        self._write_expected_until = (
+            0.0  # A _publish_next_batch() is scheduled, and will take all that waits.
+        )
 
     # ------------------------------------------------------------ what the publishers call
 
@@ -82,7 +84,7 @@ class ConfirmLoop:
     def log_missing_confirms(self) -> None:
         """Log that the broker confirms nothing, unless a lost connection is logged as the cause."""
         if self._is_connected():
-            self._mark_lost()
+            self._mark_disconnected()
             self._pause_until = time.monotonic() + self.broker.lost(_confirm_timeout_error())
 
     def is_idle(self) -> bool:
@@ -109,9 +111,9 @@ class ConfirmLoop:
         if is_due and self._sending.acquire(timeout=timeout_s):  # Another thread may be connecting.
             try:
                 if not self.is_idle():
-                    self._send(lambda: self.is_idle() or give_up())
+                    self._connect_and_send(lambda: self.is_idle() or give_up())
             except Exception as error:
-                self._fail(error)
+                self._fail_affected_messages(error)
             finally:
                 self._sending.release()
         if (pause_left_s := self._pause_until - time.monotonic()) > 0:
@@ -134,7 +136,7 @@ class ConfirmLoop:
             for message in messages:
                 message.abandoned = True
             if not all(message.answer for message in messages):
-                self._drop_abandoned()  # Otherwise they would pile up while the broker is away.
+                self._drop_abandoned_messages()  # Otherwise they would pile up while the broker is away.
 
     def time_out(self, messages: list[Message]) -> None:
         """Answer TIMEOUT for those that have no answer. The next message gets a new connection."""
@@ -168,19 +170,19 @@ class ConfirmLoop:
             if self._state is ChannelState.READY:  # A new connection declares anyway.
                 self._state = ChannelState.MUST_DECLARE
 
-    def _mark_lost(self) -> None:
+    def _mark_disconnected(self) -> None:
         """Publish no more on this channel. Its confirms count until the next one is open."""
         with self._lock:
             self._state = ChannelState.DISCONNECTED
 
-    def _mark_connected(self, sent: InFlight) -> None:
+    def _mark_connected(self, sent: InFlightMessages) -> None:
         """Change to the channel that was just opened, whose messages go into `sent`."""
         with self._lock:
             self.reconnect()
             for message in self._unsent:
                 message.refused_at = 0
             self.connection = self.broker.connection
-            self._traffic = Traffic(self.connection)
+            self._traffic = TrafficMonitor(self.connection)
             self._sent = sent
             self._state = ChannelState.READY
 
@@ -194,7 +196,7 @@ class ConfirmLoop:
 
     # ------------------------------------------------------------ on the thread that polls
 
-    def _send(self, give_up: Callable[[], bool]) -> None:
+    def _connect_and_send(self, give_up: Callable[[], bool]) -> None:
         """Connect and declare if that is needed, and have pika's thread write what waits."""
         try:
             if self._needs_connection():
@@ -202,13 +204,13 @@ class ConfirmLoop:
             self.broker.check()
             self._check_confirm_timeout()
             if self._unsent and not self.blocked:  # During an alarm, pika would only buffer them.
-                self._drop_abandoned()
+                self._drop_abandoned_messages()
                 self._declare_if_needed(give_up)
                 self._write_expected_until = time.monotonic() + POLL_S
-                self.broker.call(partial(self._write, self.broker.channel))
+                self.broker.call(partial(self._publish_next_batch, self.broker.channel))
         except LOST as error:
-            self._mark_lost()
-            if self._is_unknown_exchange(error):
+            self._mark_disconnected()
+            if self._is_missing_exchange_error(error):
                 raise BrokerRefuses(f"{error}: declare it first", "exchange") from error
             self._pause_until = time.monotonic() + self.broker.lost(error)
 
@@ -219,19 +221,21 @@ class ConfirmLoop:
         return is_stale or not (self._is_connected() and self.broker.connection)
 
     def _connect(self, give_up: Callable[[], bool]) -> None:
-        sent = InFlight()  # Each channel has its own, so that a late answer finds no message.
+        sent = (
+            InFlightMessages()
+        )  # Each channel has its own, so that a late answer finds no message.
 
-        def prepare(connection: Connection, channel: Channel) -> None:
+        def prepare_channel(connection: Connection, channel: Channel) -> None:
             require_result(self._declare(channel))
             connection.watch_alarms()
             channel.add_on_return_callback(partial(self._on_return, sent))
             channel.confirm_delivery(partial(self._on_confirm, sent))
 
-        self._mark_lost()
-        self.broker.connect(prepare, give_up, self._count_waiting)
+        self._mark_disconnected()
+        self.broker.connect(prepare_channel, give_up, self._count_pending_messages)
         self._mark_connected(sent)
 
-    def _count_waiting(self) -> int:
+    def _count_pending_messages(self) -> int:
         with self._lock:
             messages = chain(self._sent, self._unsent)
             return sum(not (message.answer or message.abandoned) for message in messages)
@@ -250,14 +254,14 @@ class ConfirmLoop:
 
     def _last_transfer_time(self) -> float:
         """Return when a transfer last advanced on this connection."""
-        self._traffic.update()
+        self._traffic.sample_byte_counts()
         with self._lock:
             oldest = self._sent.oldest()
-        if oldest and oldest.times_sent <= _PATIENT_ATTEMPTS:
+        if oldest and oldest.times_sent <= _ATTEMPTS_COUNTED_AS_PROGRESS:
             self.transferred_at = max(self.transferred_at, self._traffic.transferred_at)
         return self._traffic.transferred_at
 
-    def _drop_abandoned(self) -> None:
+    def _drop_abandoned_messages(self) -> None:
         with self._lock:
             self._unsent = [message for message in self._unsent if not message.abandoned]
 
@@ -281,7 +285,7 @@ class ConfirmLoop:
                 for message in returned:
                     message.mark_queues_declared()
 
-    def _is_unknown_exchange(self, error: BaseException) -> bool:
+    def _is_missing_exchange_error(self, error: BaseException) -> bool:
         """Return whether the first messages of a channel went to an exchange that does not exist.
         An exchange that is deleted later is declared again by the next connection."""
         is_not_found = getattr(error.__cause__, "reply_code", 0) == NOT_FOUND
@@ -289,14 +293,14 @@ class ConfirmLoop:
 
     # ------------------------------------------------------------ on pika's threads
 
-    def _write(self, channel: Channel) -> None:
+    def _publish_next_batch(self, channel: Channel) -> None:
         """Publish the next batch. On this thread pika never waits, not even during an alarm."""
         self._write_expected_until = 0.0
         if channel is not self.broker.channel:  # It was replaced after this call was scheduled.
             return
         basic_publish = inner_channel(channel).basic_publish
         try:
-            for message in self._next_batch():
+            for message in self._take_next_batch():
                 basic_publish(
                     message.exchange,
                     message.routing_key,
@@ -306,9 +310,9 @@ class ConfirmLoop:
                 )
         except Exception as error:  # pika cannot write a body or a name.
             if channel.is_open:  # Otherwise the connection is lost, which the next poll() notices.
-                self._fail(error)
+                self._fail_affected_messages(error)
 
-    def _next_batch(self) -> list[Message]:
+    def _take_next_batch(self) -> list[Message]:
         """Move the messages that may travel together from _unsent to _sent, and return them."""
         with self._lock:
             oldest = self._sent.oldest()
@@ -329,37 +333,37 @@ class ConfirmLoop:
 
     def _on_return(
         self,
-        sent: InFlight,
+        sent: InFlightMessages,
         _channel: object,
         frame: Basic.Return,
         properties: pika.BasicProperties,
         body: bytes,
     ) -> None:
         with self._lock:
-            if message := sent.take_return(frame, properties, body):
+            if message := sent.match_returned_message(frame, properties, body):
                 message.mark_returned()
 
-    def _on_confirm(self, sent: InFlight, frame: Any) -> None:
+    def _on_confirm(self, sent: InFlightMessages, frame: Any) -> None:
         """Give an ack or a nack to its message, or to all messages up to it."""
         confirm = frame.method
         is_nack = isinstance(confirm, Basic.Nack)
         with self._lock:
-            for message in sent.take_confirm(confirm.delivery_tag, confirm.multiple):
+            for message in sent.pop_confirmed(confirm.delivery_tag, confirm.multiple):
                 if not message.confirm(is_nack):
                     self.add([message], pause=message.failed == NACK)
                 message.answered.set()
 
     # ------------------------------------------------------------ on either thread
 
-    def _fail(self, error: Exception) -> None:
+    def _fail_affected_messages(self, error: Exception) -> None:
         """End the messages that an error concerns, when a new connection would not cure it.
 
         The broker does not say which message it refuses. So a message that owns its error gets it
         only if no other message was in flight. Otherwise the suspects are sent again one by one."""
         with self._lock:
             suspects = set(self._sent)
-            denied = self._denied_message(error)
-            missing_exchange = self._missing_exchange(error)
+            denied = self._find_denied_message(error)
+            missing_exchange = self._find_missing_exchange(error)
             self.reconnect()
             for message in self._unsent:
                 if message.is_resumed and not (suspects and _may_be_caused_by_a_message(error)):
@@ -378,13 +382,13 @@ class ConfirmLoop:
                         self.error = error
             self.time_out([message for message in self._unsent if message.error])
 
-    def _missing_exchange(self, error: Exception) -> str | None:
+    def _find_missing_exchange(self, error: Exception) -> str | None:
         """Return the name of the exchange that does not exist, if that is certain."""
         exchanges = {message.exchange for message in self._sent}
         is_missing = isinstance(error, BrokerRefuses) and error.code == "exchange"
         return exchanges.pop() if is_missing and len(exchanges) == 1 else None
 
-    def _denied_message(self, error: Exception) -> Message | None:
+    def _find_denied_message(self, error: Exception) -> Message | None:
         """Return the message for which a permission is missing, if that is certain."""
         is_permission = isinstance(error, BrokerRefuses) and error.code == "permission"
         return self._sent.oldest() if is_permission and len(self._sent) == 1 else None

@@ -49,7 +49,7 @@ class Copies:
                 confirmed.append(self.originals.pop(copy))
             else:  # NACK or RETURN: the queue is full, or missing
                 if answer == RETURN:
-                    self._note_return(copy)
+                    self._record_returned_message(copy)
                 self.channel.publish_again(copy)
         self._returned &= self.originals.keys()
         self._log_refusing_queues()
@@ -67,7 +67,7 @@ class Copies:
         self.originals.clear()
         self.channel.give_all_up()
 
-    def _note_return(self, copy: Message) -> None:
+    def _record_returned_message(self, copy: Message) -> None:
         """Log a queue that is still missing after declare(), with the error that it hides."""
         queue = copy.routing_key
         if copy in self._returned and queue not in self._refusing_queues:

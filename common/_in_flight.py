@@ -18,10 +18,10 @@ from typing import Any
 import pika
 from pika.spec import Basic
 
-from ._message import Message, as_text
+from ._message import Message, decode_name
 
 
-class InFlight:
+class InFlightMessages:
     """Finds the message of each confirm and of each return. It iterates from the oldest."""
 
     def __init__(self) -> None:
@@ -49,8 +49,8 @@ class InFlight:
         key: Hashable = None
         if message.mandatory:  # The broker returns no other message.
             if self._ids_are_unique and message.id in self._tags_by_key:
-                self._match_by_content()
-            key = self._return_key(message, message.id, message.body)
+                self._switch_to_content_matching()
+            key = self._build_match_key(message, message.id, message.body)
             if key in self._tags_by_key:
                 look_alike = self._messages[self._tags_by_key[key][0]]
                 if look_alike.encoded.encode() != message.encoded.encode():
@@ -60,21 +60,21 @@ class InFlight:
         tag = next(self._tags)
         self._messages[tag] = message
         if message.mandatory:
-            self._expect_return(tag, key)
+            self._add_return_candidate(tag, key)
         return True
 
-    def take_return(
+    def match_returned_message(
         self, frame: Basic.Return, properties: pika.BasicProperties, body: bytes
     ) -> Message | None:
         """Return the message of a basic.return. It stays here, because its confirm follows."""
-        key = self._return_key(frame, as_text(properties.message_id), body)
+        key = self._build_match_key(frame, decode_name(properties.message_id), body)
         if key not in self._tags_by_key:  # The channel was given up.
             return None
         tag = self._tags_by_key[key][0]
-        self._expect_no_return(tag)
+        self._remove_return_candidate(tag)
         return self._messages[tag]
 
-    def take_confirm(self, last_tag: int, multiple: bool) -> list[Message]:
+    def pop_confirmed(self, last_tag: int, multiple: bool) -> list[Message]:
         """Remove and return the message of an ack or a nack, or all messages up to it."""
         if multiple:
             tags = list(takewhile(lambda tag: tag <= last_tag, self._messages))
@@ -86,7 +86,7 @@ class InFlight:
         if tags[0] == next(iter(self._messages)):
             self.oldest_since = time.monotonic()
         for tag in tags:
-            self._expect_no_return(tag)
+            self._remove_return_candidate(tag)
         return [self._messages.pop(tag) for tag in tags]
 
     def clear(self) -> None:
@@ -95,27 +95,34 @@ class InFlight:
         self._tags_by_key.clear()
         self._key_by_tag.clear()
 
-    def _return_key(
+    def _build_match_key(
         self, address: Message | Basic.Return, message_id: str, body: object
     ) -> Hashable:
         """Return the fields that a message shares with its return."""
         if self._ids_are_unique:
             return message_id
-        return as_text(address.exchange), as_text(address.routing_key), message_id, _as_bytes(body)
+        return (
+            decode_name(address.exchange),
+            decode_name(address.routing_key),
+            message_id,
+            _body_to_bytes(body),
+        )
 
-    def _match_by_content(self) -> None:
+    def _switch_to_content_matching(self) -> None:
         """Stop relying on ids, also for the messages that are already in flight."""
         self._ids_are_unique = False
         self._tags_by_key.clear()
         for tag in list(self._key_by_tag):
             message = self._messages[tag]
-            self._expect_return(tag, self._return_key(message, message.id, message.body))
+            self._add_return_candidate(
+                tag, self._build_match_key(message, message.id, message.body)
+            )
 
-    def _expect_return(self, tag: int, key: Hashable) -> None:
+    def _add_return_candidate(self, tag: int, key: Hashable) -> None:
         self._key_by_tag[tag] = key
         self._tags_by_key.setdefault(key, []).append(tag)
 
-    def _expect_no_return(self, tag: int) -> None:
+    def _remove_return_candidate(self, tag: int) -> None:
         if tag in self._key_by_tag:
             key = self._key_by_tag.pop(tag)
             tags = self._tags_by_key[key]
@@ -124,7 +131,7 @@ class InFlight:
                 del self._tags_by_key[key]
 
 
-def _as_bytes(body: Any) -> bytes:
+def _body_to_bytes(body: Any) -> bytes:
     """Return a body as the broker would return it."""
     if isinstance(body, bytes):
         return body

@@ -5,9 +5,9 @@ import sys
 import traceback
 from pathlib import Path
 
-_HELPERS = Path(__file__).parent
+_PACKAGE_FOLDER = Path(__file__).parent
 _STANDARD_LIBRARY = Path(os.__file__).parent
-_INSTALLED = {"site-packages", "dist-packages"}
+_SITE_PACKAGES_NAMES = {"site-packages", "dist-packages"}
 
 
 def deepest_user_frame(
@@ -21,30 +21,30 @@ def deepest_user_frame(
     own = None
     for frame, line in traceback.walk_tb(error.__traceback__):
         file = Path(frame.f_code.co_filename)
-        is_skipped = file != kept and any(map(file.is_relative_to, (_HELPERS, *skipped)))
+        is_skipped = file != kept and any(map(file.is_relative_to, (_PACKAGE_FOLDER, *skipped)))
         if file.name.startswith("<") or is_skipped:
             continue
         summary = traceback.FrameSummary(str(file), line, frame.f_code.co_name, lookup_line=False)
-        if _INSTALLED.intersection(file.parts):
+        if _SITE_PACKAGES_NAMES.intersection(file.parts):
             installed = installed or summary
         elif not file.is_relative_to(_STANDARD_LIBRARY):
             own = summary
     return own or installed
 
 
-def is_from_program(error: BaseException) -> bool:
+def is_application_error(error: BaseException) -> bool:
     """Return whether the program's code or one of its libraries raised it, and not pika or these
     helpers. An error of the standard library belongs to its caller."""
     for frame, _ in reversed(list(traceback.walk_tb(error.__traceback__))):
         package = str(frame.f_globals.get("__name__")).partition(".")[0]
-        if package == "pika" or Path(frame.f_code.co_filename).is_relative_to(_HELPERS):
+        if package == "pika" or Path(frame.f_code.co_filename).is_relative_to(_PACKAGE_FOLDER):
             return False
         if package not in sys.stdlib_module_names:
             return True
     return False
 
 
-def location_of(frame: traceback.FrameSummary | None) -> str:
+def format_frame_location(frame: traceback.FrameSummary | None) -> str:
     """Return a text such as "billing.py:12 (bill)", or "" without a frame.
 
     Others read it in a dead letter, so it has no folder, no source code and no variable."""

@@ -28,7 +28,7 @@ TIMEOUT = "timeout"
 """The answer to a message for which the wait has ended. The broker may or may not have it."""
 
 
-class State(str, Enum):
+class PublishState(str, Enum):
     """Where a message is."""
 
     NEW = "new"  # It is not yet in the outbox, nor in the ConfirmLoop.
@@ -42,10 +42,10 @@ class State(str, Enum):
 
 
 _STATE_OF_ANSWER = {
-    ACK: State.ACKED,
-    NACK: State.NACKED,
-    RETURN: State.RETURNED,
-    TIMEOUT: State.TIMED_OUT,
+    ACK: PublishState.ACKED,
+    NACK: PublishState.NACKED,
+    RETURN: PublishState.RETURNED,
+    TIMEOUT: PublishState.TIMED_OUT,
 }
 _ANSWER_OF_STATE = {state: answer for answer, state in _STATE_OF_ANSWER.items()}
 
@@ -116,14 +116,16 @@ class Message:
         error: Exception | None = None,
         alone: bool = False,
     ) -> None:
-        self.id = as_text(id)
+        self.id = decode_name(id)
         self.exchange = exchange
         self.routing_key = routing_key
         self.body = body
         self.properties = properties
         self.mandatory = mandatory
         self.encoded = EncodedProperties(properties)  # This raises for a wrong property.
-        self._state = _STATE_OF_ANSWER.get(answer, State.UNSENT if noted else State.NEW)
+        self._state = _STATE_OF_ANSWER.get(
+            answer, PublishState.UNSENT if noted else PublishState.NEW
+        )
 
         # Its id in an outbox. Two messages without a message_id must not share one.
         self.outbox_id = self.id if id else str(uuid.uuid4())
@@ -178,12 +180,12 @@ class Message:
     @property
     def noted(self) -> bool:
         """Whether it has been passed to the ConfirmLoop, after being written to any outbox."""
-        return self._state is not State.NEW
+        return self._state is not PublishState.NEW
 
     @property
     def awaits_queue(self) -> bool:
         """Whether the queues have to be declared again before the message is sent."""
-        return self._state is State.AWAITS_QUEUE
+        return self._state is PublishState.AWAITS_QUEUE
 
     # The transitions. Nothing else changes the state.
 
@@ -191,27 +193,27 @@ class Message:
         """Forget the answer, because the caller publishes the message again."""
         self.error = None
         self.abandoned = False
-        if self._state is State.TIMED_OUT:
+        if self._state is PublishState.TIMED_OUT:
             self.times_sent = 0
-        if self._state is not State.NEW:
+        if self._state is not PublishState.NEW:
             self.mark_unsent()
 
     def mark_unsent(self) -> None:
         """Let the message wait to be published, for the first time or again."""
-        self._state = State.AWAITS_QUEUE if self.failed == RETURN else State.UNSENT
+        self._state = PublishState.AWAITS_QUEUE if self.failed == RETURN else PublishState.UNSENT
 
     def mark_queues_declared(self) -> None:
         """Let a returned message be published again, unless it has timed out meanwhile."""
         self.failed = ""
-        if self._state is State.AWAITS_QUEUE:
-            self._state = State.UNSENT
+        if self._state is PublishState.AWAITS_QUEUE:
+            self._state = PublishState.UNSENT
 
     def mark_sent(self) -> None:
         """Note that the message is being published."""
         self.failed = ""
         self.times_sent += 1
         self.was_sent = True
-        self._state = State.SENT
+        self._state = PublishState.SENT
 
     def mark_returned(self) -> None:
         """Note a return. The message stays SENT, as an ack follows (docs/facts.md, broker 12)."""
@@ -232,7 +234,7 @@ class Message:
     def time_out(self) -> None:
         """Give the message the answer TIMEOUT, unless it has an answer already."""
         if not self.answer:
-            self._state = State.TIMED_OUT
+            self._state = PublishState.TIMED_OUT
 
 
 class OutboxEntry(tuple[str, bytes]):
@@ -241,12 +243,12 @@ class OutboxEntry(tuple[str, bytes]):
     message: Message
 
     @classmethod
-    def of(cls, message: Message) -> "OutboxEntry":
+    def from_message(cls, message: Message) -> "OutboxEntry":
         entry = cls((message.outbox_id, message.body))
         entry.message = message
         return entry
 
 
-def as_text(name: object) -> str:
+def decode_name(name: object) -> str:
     """Return a name as text. pika sends a name that is given as bytes, but returns it as text."""
     return name.decode(errors="replace") if isinstance(name, bytes) else str(name)

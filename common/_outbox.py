@@ -6,8 +6,8 @@ data, so that both exist or neither does. OutboxSender publishes the rows, in ro
 A row is deleted only after its confirm. One that cannot be sent stays, and the others go on.
 Each row is in one of these states, and one method takes it there:
 
-    new          read() has returned it                                     _send_round()
-    held back    it waits in a Hold, which says why and for how long        _hold_back()
+    new          read() has returned it                                     _send_due_rows()
+    held back    it waits in a HeldRowGroup, which says why and for how long        _hold_failed_row()
     confirmed    the broker has it, and delete() has not yet succeeded      _mark_confirmed()
     deleted      the next read() must not return it                         _delete_confirmed()
 
@@ -27,9 +27,9 @@ from typing import Any
 from . import exchange
 from ._confirms import CONFIRM_TIMEOUT_S, ConfirmLoop
 from ._message import ACK, NACK, RETURN, Message
-from ._outbox_holds import Cause, Hold, Holds
+from ._outbox_holds import Cause, HeldRowGroup, HeldRowTracker
 from ._outbox_ids import MessageIds
-from ._outbox_rows import EXTRA_COLUMNS, SHAPE, InvalidRow, Row, parse_rows
+from ._outbox_rows import EXTRA_COLUMNS, ROW_SHAPE_ADVICE, InvalidRow, Row, parse_rows
 from ._process import call_after_fork, stop_on_signals
 from ._waiting import InterruptibleEvent
 from .errors import (
@@ -46,12 +46,12 @@ BATCH = 200  # rows that are published together, at most
 IDLE_S = 0.2  # the pause when there is nothing to send
 IDLE_S_PER_ROW = 0.00004  # more for each row that stays, because each round reads it again
 # A round with several rows is a sign of load. This pause after it makes the next batch larger.
-GATHER_S = 0.05
+BATCHING_PAUSE_S = 0.05
 FAILED_S = 1  # the pause after a failure
 STOP_TIMEOUT_S = 0.5  # for the confirms of the last batch
 # If there are many holds, a round tries them only for so long, and then leaves them alone.
-TRYING_HOLDS_S = 0.1
-AFTER_TRYING_HOLDS_S = 1
+HOLD_RETRY_BUDGET_S = 0.1
+HOLD_RETRY_PAUSE_S = 1
 WARN_AGAIN_S = 600  # of the same cause
 
 UNROUTABLE = "no queue takes routing key {!r}: bind one, and all rows with that key will follow"
@@ -63,7 +63,7 @@ NOT_DELETED = "it was sent and read() still returns it: delete() did not commit,
 log = logging.getLogger(__name__)
 
 
-class _RoundAborted(Exception):
+class _SendingAborted(Exception):
     """The broker does not answer, or the sender stops. The rows that are left stay as they are."""
 
 
@@ -111,7 +111,7 @@ class OutboxSender:
         self._read = read
         self._delete = delete
         self._message_ids = MessageIds()
-        self._holds = Holds()
+        self._holds = HeldRowTracker()
         self._confirmed: list[Any] = []  # ids that are still to be deleted
         self._deleted: set[Any] = set()  # ids that the next read must not return
         self._staying = 0  # how many rows of the last read could not be sent
@@ -133,7 +133,7 @@ class OutboxSender:
         """Start sending on a thread, and return the sender. The thread logs each error and tries
         again, also after one at which run() would end."""
         self._reset()
-        self._thread = threading.Thread(target=self._send_all, daemon=True)
+        self._thread = threading.Thread(target=self._send_until_stopped, daemon=True)
         self._thread.start()
         return self
 
@@ -152,7 +152,7 @@ class OutboxSender:
             FatalError: Only a person can help, as with a wrong password (BrokerRefuses).
         """
         with stop_on_signals(self.stop):
-            self._send_all(raise_fatal_errors=True)
+            self._send_until_stopped(raise_fatal_errors=True)
 
     def stop(self, *_: object) -> None:
         """Ask the sender to end after the batch under way, and return at once.
@@ -175,13 +175,13 @@ class OutboxSender:
     def _is_stopping(self) -> bool:
         return self._stopped_at != math.inf
 
-    def _send_all(self, raise_fatal_errors: bool = False) -> None:
+    def _send_until_stopped(self, raise_fatal_errors: bool = False) -> None:
         with closing(self._loop):
             while not self._is_stopping():
                 self._woken.clear()
                 try:
-                    if not self._send_round():
-                        self._pause(IDLE_S + IDLE_S_PER_ROW * self._staying)
+                    if not self._send_due_rows():
+                        self._sleep_unless_woken(IDLE_S + IDLE_S_PER_ROW * self._staying)
                 except Exception as error:
                     if is_debugger_quit(error):
                         return
@@ -190,52 +190,54 @@ class OutboxSender:
                     log.error("the outbox failed: %r", error, extra={"code": "outbox_failed"})
                     time.sleep(FAILED_S)
 
-    def _pause(self, seconds: float) -> None:
+    def _sleep_unless_woken(self, seconds: float) -> None:
         """Wait until the time is up, or until wake() or stop() is called."""
         ends_at = time.monotonic() + seconds
         while not self._is_stopping() and time.monotonic() < ends_at:
             if self._woken.wait(IDLE_S):
                 return
 
-    def _send_round(self) -> bool:
+    def _send_due_rows(self) -> bool:
         """Publish the oldest rows that are due. Return whether more rows may be waiting."""
         self._delete_confirmed()
         # read() always returns the oldest rows, including those that are held back. Asking for
         # twice their number in addition reaches the newer rows within a few rounds.
         count = BATCH + 2 * self._staying
-        items = self._read_items(count)
-        rows = self._check_rows(items)
+        items = self._read_raw_rows(count)
+        rows = self._parse_rows_and_update_holds(items)
         new_rows = [row for row in rows.values() if not self._holds.hold_if_blocked(row)]
         self._staying = len(items) - len(new_rows)
-        with suppress(_RoundAborted):
+        with suppress(_SendingAborted):
             self._retry_held_rows(rows)
             for start in range(0, len(new_rows), BATCH):
                 batch = new_rows[start : start + BATCH]
-                self._publish([row for row in batch if not self._holds.hold_if_blocked(row)])
+                self._publish_rows([row for row in batch if not self._holds.hold_if_blocked(row)])
         has_read_all = len(items) < count
         if has_read_all and len(new_rows) > 1:
-            time.sleep(GATHER_S)
+            time.sleep(BATCHING_PAUSE_S)
         return bool(new_rows) or not has_read_all
 
-    def _read_items(self, count: int) -> list[Any]:
+    def _read_raw_rows(self, count: int) -> list[Any]:
         result = self._read(count)
         try:
             items = iter(result)
         except TypeError:
             kind = type(result).__name__
-            raise TypeError(f"{SHAPE}, in a list, but it returned {kind}") from None
+            raise TypeError(f"{ROW_SHAPE_ADVICE}, in a list, but it returned {kind}") from None
         return list(items)
 
-    def _check_rows(self, items: list[Any]) -> dict[Any, Row]:
+    def _parse_rows_and_update_holds(self, items: list[Any]) -> dict[Any, Row]:
         """Return the rows that are well formed, by their ids, and bring the holds up to date."""
-        rows = parse_rows(items, on_wrong_row=self._warn_of_row)
-        if any(row.has_extra_columns for row in rows.values()) and self._may_warn(EXTRA_COLUMNS):
+        rows = parse_rows(items, on_wrong_row=self._warn_of_invalid_row)
+        if any(row.has_extra_columns for row in rows.values()) and self._passes_warning_throttle(
+            EXTRA_COLUMNS
+        ):
             log.warning(EXTRA_COLUMNS, extra={"code": "extra_columns"})
-        self._holds.keep_only(rows)
+        self._holds.forget_stale_rows(rows)
         for row in rows.values():
             if row.id in self._deleted and not self._message_ids.is_reused(row):
                 self._holds.add(row, Cause.NOT_DELETED)
-                self._warn_of_row(InvalidRow(NOT_DELETED, row.id))
+                self._warn_of_invalid_row(InvalidRow(NOT_DELETED, row.id))
         self._deleted.clear()
         return rows
 
@@ -243,7 +245,7 @@ class OutboxSender:
         """Try each hold whose pause is over, as long as the failures take little time."""
         if time.monotonic() < self._try_holds_at:
             return
-        due = self._holds.due()
+        due = self._holds.groups_due_for_retry()
         if any(hold.cause is Cause.ROUTING_KEY for hold in due):
             self._loop.declare_again()  # somebody may have deleted a queue or a binding
         wasted_s = 0.0
@@ -251,38 +253,38 @@ class OutboxSender:
             started_at = time.monotonic()
             if not self._publish_held_rows(hold, [rows[row_id] for row_id in hold.row_ids]):
                 wasted_s += time.monotonic() - started_at
-            if wasted_s > TRYING_HOLDS_S:
-                self._try_holds_at = time.monotonic() + AFTER_TRYING_HOLDS_S
+            if wasted_s > HOLD_RETRY_BUDGET_S:
+                self._try_holds_at = time.monotonic() + HOLD_RETRY_PAUSE_S
                 return
 
-    def _publish_held_rows(self, hold: Hold, rows: list[Row]) -> bool:
+    def _publish_held_rows(self, hold: HeldRowGroup, rows: list[Row]) -> bool:
         """Publish one row of the hold, then two, then four, until its cause shows again. So a
         queue with a little room refuses only a few. Return whether any row has left the hold."""
         start = 0
         while start < len(rows):
             batch = rows[start : start + min(start + 1, BATCH)]
-            if hold.cause in self._publish(batch, were_held=True):
-                hold.postpone(has_made_progress=start > 0)
+            if hold.cause in self._publish_rows(batch, were_held=True):
+                hold.postpone_retry(has_made_progress=start > 0)
                 if hold.cause is Cause.FULL_QUEUE and start == 0:
                     self._loop.reconnect()  # a channel may nack for ever (docs/facts.md, broker 24)
                 return start > 0
             start += len(batch)
         return True
 
-    def _publish(self, rows: list[Row], were_held: bool = False) -> set[Cause]:
+    def _publish_rows(self, rows: list[Row], were_held: bool = False) -> set[Cause]:
         """Publish the rows together, delete the confirmed ones, and hold back those that fail.
-        Return the causes of the failures. Raises _RoundAborted, and errors that no row has caused.
+        Return the causes of the failures. Raises _SendingAborted, and errors that no row has caused.
         """
         if self._is_stopping():
-            raise _RoundAborted
+            raise _SendingAborted
         answered = InterruptibleEvent()
-        messages = [self._message_of(row) for row in rows]
+        messages = [self._build_message(row) for row in rows]
         for message in messages:
             message.answered = answered
             # After the first return of a new row, the loop declares the queues and sends it again.
             message.resend_after = set() if were_held else {RETURN}
         self._loop.add(messages)
-        self._loop.confirm(messages, self._should_give_up)
+        self._loop.confirm(messages, self._should_stop_waiting)
 
         failed = []
         for row, message in zip(rows, messages):
@@ -291,21 +293,21 @@ class OutboxSender:
             else:
                 failed.append((row, message))
         self._delete_confirmed()
-        causes = {self._hold_back(row, message) for row, message in failed if message.answer}
+        causes = {self._hold_failed_row(row, message) for row, message in failed if message.answer}
         if any(not message.answer for _, message in failed):
             if not self._is_stopping():
                 self._loop.log_missing_confirms()
-            raise _RoundAborted
+            raise _SendingAborted
         return causes
 
-    def _message_of(self, row: Row) -> Message:
+    def _build_message(self, row: Row) -> Message:
         message_id = self._message_ids.id_of(row)
         properties = {**self._properties, **row.properties}
         return Message.of_event(
             self._settings.exchange, row.routing_key, row.body, message_id, **properties
         )
 
-    def _should_give_up(self, waiting_since: float) -> bool:
+    def _should_stop_waiting(self, waiting_since: float) -> bool:
         now = time.monotonic()
         silent_since = max(waiting_since, self._loop.transferred_at)
         is_late = now > silent_since + CONFIRM_TIMEOUT_S and not self._loop.blocked
@@ -314,7 +316,7 @@ class OutboxSender:
     def _mark_confirmed(self, row: Row, message: Message) -> None:
         self._confirmed.append(row.id)
         self._message_ids.remember(row, message.id)
-        self._holds.note_confirmed(row)
+        self._holds.release_confirmed_row(row)
 
     def _delete_confirmed(self) -> None:
         """Delete the rows that the broker has confirmed.
@@ -325,22 +327,22 @@ class OutboxSender:
             self._deleted.update(self._confirmed)
             self._confirmed = []
 
-    def _hold_back(self, row: Row, message: Message) -> Cause:
+    def _hold_failed_row(self, row: Row, message: Message) -> Cause:
         """Let the row wait, and return for what. Raises the error if it is not about the row."""
-        cause, why = _failure_cause(message)
+        cause, why = _classify_publish_failure(message)
         self._holds.add(row, cause)
-        self._warn_held_back(row.id, why, cause=(why.code, row.routing_key))
+        self._warn_of_held_row(row.id, why, cause=(why.code, row.routing_key))
         return cause
 
-    def _warn_of_row(self, problem: InvalidRow) -> None:
-        self._warn_held_back(problem.row_id, problem, cause=str(problem))
+    def _warn_of_invalid_row(self, problem: InvalidRow) -> None:
+        self._warn_of_held_row(problem.row_id, problem, cause=str(problem))
 
-    def _warn_held_back(self, row_id: object, why: Exception, cause: object) -> None:
-        if self._may_warn(cause):
+    def _warn_of_held_row(self, row_id: object, why: Exception, cause: object) -> None:
+        if self._passes_warning_throttle(cause):
             problem = "event %s stays in the outbox: %s"
             log.warning(problem, row_id, why, extra={"code": "held_back"})
 
-    def _may_warn(self, cause: object) -> bool:
+    def _passes_warning_throttle(self, cause: object) -> bool:
         """Return True for each cause once in every period of WARN_AGAIN_S."""
         now = time.monotonic()
         if now > self._warn_again_at:
@@ -351,7 +353,7 @@ class OutboxSender:
         return is_new
 
 
-def _failure_cause(message: Message) -> tuple[Cause, NotConfirmed | BrokerRefuses]:
+def _classify_publish_failure(message: Message) -> tuple[Cause, NotConfirmed | BrokerRefuses]:
     """Return why a message has failed. Raises its error if any other would fail in the same way."""
     error = message.error
     if isinstance(error, BrokerRefuses) and error.code == "permission":

@@ -26,11 +26,11 @@ PAUSES_S = {
     Cause.REFUSED: (1, 30),
     Cause.NOT_DELETED: (30, 30),
 }
-WITH_ROOM_S = 10  # the longest pause, once a queue that was full has taken a new row
+MAX_PAUSE_AFTER_CONFIRM_S = 10  # the longest pause, once a queue that was full has taken a new row
 
 
 @dataclass(eq=False)
-class Hold:
+class HeldRowGroup:
     """The rows with one routing key that wait for one cause."""
 
     cause: Cause
@@ -40,28 +40,28 @@ class Hold:
     row_ids: dict[Any, None] = field(default_factory=dict)  # a set, in the order of sending
 
     @property
-    def due_at(self) -> float:
+    def next_retry_at(self) -> float:
         return self.tried_at + self.pause_s
 
-    def postpone(self, has_made_progress: bool) -> None:
+    def postpone_retry(self, has_made_progress: bool) -> None:
         """Begin the next pause, after an attempt that has failed."""
         first_s, longest_s = PAUSES_S[self.cause]
         self.pause_s = first_s if has_made_progress else min(2 * self.pause_s, longest_s)
         self.tried_at = time.monotonic()
 
 
-class Holds:
+class HeldRowTracker:
     """Knows for each row whether it waits. A hold ends with its last row."""
 
     def __init__(self) -> None:
-        self._holds: dict[tuple[Cause, str], Hold] = {}  # by cause and routing key
-        self._hold_of_row: dict[Any, Hold] = {}
+        self._holds: dict[tuple[Cause, str], HeldRowGroup] = {}  # by cause and routing key
+        self._hold_of_row: dict[Any, HeldRowGroup] = {}
 
     def add(self, row: Row, cause: Cause) -> None:
         """Let the row wait for this cause."""
         name = cause, row.routing_key
         first_pause_s, _ = PAUSES_S[cause]
-        hold = self._holds.get(name) or Hold(cause, row.routing_key, first_pause_s)
+        hold = self._holds.get(name) or HeldRowGroup(cause, row.routing_key, first_pause_s)
         # A row that is held for its routing key keeps its position. For any other cause, the row
         # moves to the end, so that the next attempt tries a different row.
         if cause is Cause.ROUTING_KEY and row.id in hold.row_ids:
@@ -77,23 +77,23 @@ class Holds:
             self.add(row, Cause.ROUTING_KEY)
         return row.id in self._hold_of_row
 
-    def note_confirmed(self, row: Row) -> None:
+    def release_confirmed_row(self, row: Row) -> None:
         """Release the row. Its confirm also shows that no queue of its routing key is full."""
         self._remove(row.id)
         if hold := self._holds.get((Cause.FULL_QUEUE, row.routing_key)):
-            hold.pause_s = min(hold.pause_s, WITH_ROOM_S)
+            hold.pause_s = min(hold.pause_s, MAX_PAUSE_AFTER_CONFIRM_S)
 
-    def keep_only(self, rows: Mapping[Any, Row]) -> None:
+    def forget_stale_rows(self, rows: Mapping[Any, Row]) -> None:
         """Forget the rows that somebody else has deleted, or has given another routing key."""
         for row_id, hold in list(self._hold_of_row.items()):
             if row_id not in rows or rows[row_id].routing_key != hold.routing_key:
                 self._remove(row_id)
 
-    def due(self) -> list[Hold]:
+    def groups_due_for_retry(self) -> list[HeldRowGroup]:
         """Return the holds whose pause is over, beginning with the one that is most overdue."""
         now = time.monotonic()
-        due = [hold for hold in self._holds.values() if hold.due_at <= now]
-        return sorted(due, key=lambda hold: hold.due_at)
+        due = [hold for hold in self._holds.values() if hold.next_retry_at <= now]
+        return sorted(due, key=lambda hold: hold.next_retry_at)
 
     def _remove(self, row_id: Any) -> None:
         if hold := self._hold_of_row.pop(row_id, None):

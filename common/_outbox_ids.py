@@ -17,7 +17,9 @@ from .retry import cut
 FIRST_IDS = 1_000
 LAST_IDS = 10_000
 SUFFIX_DIGITS = 16
-ADVICE = "give each row an id that is never used again, such as a UUID or one with AUTOINCREMENT"
+UNIQUE_ID_ADVICE = (
+    "give each row an id that is never used again, such as a UUID or one with AUTOINCREMENT"
+)
 log = logging.getLogger(__name__)
 
 
@@ -26,7 +28,7 @@ class _ConfirmedRow(NamedTuple):
     message_id: str
 
 
-def _content_of(row: Row) -> int:
+def _hash_row_content(row: Row) -> int:
     return hash((row.body, row.routing_key))
 
 
@@ -42,11 +44,11 @@ class MessageIds:
     def is_reused(self, row: Row) -> bool:
         """Return whether another event was confirmed under the id of this row."""
         earlier = self._confirmed.get(row.id)
-        return earlier is not None and earlier.content != _content_of(row)
+        return earlier is not None and earlier.content != _hash_row_content(row)
 
     def id_of(self, row: Row) -> str:
         """Return the message id under which to publish the row."""
-        self._notice_reuse(row)
+        self._detect_id_reuse(row)
         earlier = self._confirmed.get(row.id)
         if earlier and not self.is_reused(row):  # the same event again
             return earlier.message_id
@@ -61,18 +63,20 @@ class MessageIds:
         """Note that the broker has confirmed the row under this message id."""
         if row.id not in self._confirmed and len(self._confirmed) >= FIRST_IDS:
             self._forgettable.append(row.id)
-        self._confirmed[row.id] = _ConfirmedRow(_content_of(row), message_id)
+        self._confirmed[row.id] = _ConfirmedRow(_hash_row_content(row), message_id)
         if len(self._forgettable) > LAST_IDS:
             del self._confirmed[self._forgettable.popleft()]
 
-    def _notice_reuse(self, row: Row) -> None:
+    def _detect_id_reuse(self, row: Row) -> None:
         if self.is_reused(row) and not self._ids_are_reused:
             self._ids_are_reused = True
             problem = "the outbox has used id %s for two events, so message ids now get a suffix"
-            log.warning(f"{problem}: {ADVICE}", row.id, extra={"code": "reused_id"})
+            log.warning(f"{problem}: {UNIQUE_ID_ADVICE}", row.id, extra={"code": "reused_id"})
         elif row.id in (1, "1") and not self._has_seen_id_1:
             # This sender cannot see the ids that were used before a restart or by another sender.
             # A row with id 1 is then the only sign that the table may reuse ids.
             self._has_seen_id_1 = True
             problem = "the outbox has a row with id 1. Unless it is its first row ever, it reuses"
-            log.warning(f"{problem} ids, which loses events: {ADVICE}", extra={"code": "first_id"})
+            log.warning(
+                f"{problem} ids, which loses events: {UNIQUE_ID_ADVICE}", extra={"code": "first_id"}
+            )

@@ -7,9 +7,11 @@ from typing import Any, NamedTuple
 from ._message import Message
 
 MAX_NAME_BYTES = 255  # AMQP's limit for a message id and for a routing key
-SHAPE = "read() must return each row as (id, body) or (id, body, routing_key)"
-EXTRA_COLUMNS = f"{SHAPE}: all columns after the body are joined into the routing key"
-SAME_ID = "another row has the same id, and delete() would remove both: make the ids unique"
+ROW_SHAPE_ADVICE = "read() must return each row as (id, body) or (id, body, routing_key)"
+EXTRA_COLUMNS = f"{ROW_SHAPE_ADVICE}: all columns after the body are joined into the routing key"
+DUPLICATE_ID_ADVICE = (
+    "another row has the same id, and delete() would remove both: make the ids unique"
+)
 
 
 class Row(NamedTuple):
@@ -44,36 +46,36 @@ def parse_rows(items: list[Any], on_wrong_row: Callable[[InvalidRow], None]) -> 
         rows[row.id] = row
     for row_id in repeated_ids:
         del rows[row_id]
-        on_wrong_row(InvalidRow(SAME_ID, row_id))
+        on_wrong_row(InvalidRow(DUPLICATE_ID_ADVICE, row_id))
     return rows
 
 
 def _parse_row(row: object) -> Row:
     """Check one item of what read() returned. Raises InvalidRow."""
-    columns = row if type(row) is tuple else _columns_of(row)
+    columns = row if type(row) is tuple else _row_to_tuple(row)
     if len(columns) < 2:
-        raise InvalidRow(f"{SHAPE}, but a row has fewer than two columns")
+        raise InvalidRow(f"{ROW_SHAPE_ADVICE}, but a row has fewer than two columns")
     row_id, body, *rest = columns
     _check_id(row_id)
-    body = _body_of(row_id, body)
+    body = _body_to_bytes(row_id, body)
     has_properties = len(rest) == 2 and isinstance(rest[1], Mapping)
-    properties = _checked_properties(row_id, rest.pop()) if has_properties else {}
-    routing_key = _routing_key_of(row_id, rest)
+    properties = _validate_properties(row_id, rest.pop()) if has_properties else {}
+    routing_key = _build_routing_key(row_id, rest)
     if _looks_like_json(routing_key) and not _looks_like_json(body.decode(errors="ignore")):
         problem = "the third column looks like the body: select the body second"
-        raise InvalidRow(f"{SHAPE}, but {problem}", row_id)
-    if _is_too_long(routing_key):
+        raise InvalidRow(f"{ROW_SHAPE_ADVICE}, but {problem}", row_id)
+    if _exceeds_amqp_name_limit(routing_key):
         problem = f"the third column has more than the {MAX_NAME_BYTES} bytes of a routing key"
-        raise InvalidRow(f"{SHAPE}, but {problem}", row_id, "key")
+        raise InvalidRow(f"{ROW_SHAPE_ADVICE}, but {problem}", row_id, "key")
     return Row(row_id, body, routing_key, has_extra_columns=len(rest) > 1, properties=properties)
 
 
-def _columns_of(row: Any) -> tuple[Any, ...]:
+def _row_to_tuple(row: Any) -> tuple[Any, ...]:
     """Return the row as a tuple. Each database driver has a class of its own for a row."""
     if not isinstance(row, Mapping | str | bytes):
         with suppress(TypeError):
             return tuple(row)
-    raise InvalidRow(f"{SHAPE}, not as {type(row).__name__}: select those columns")
+    raise InvalidRow(f"{ROW_SHAPE_ADVICE}, not as {type(row).__name__}: select those columns")
 
 
 def _check_id(row_id: object) -> None:
@@ -81,12 +83,12 @@ def _check_id(row_id: object) -> None:
         hash(row_id)
     except TypeError:
         kind = type(row_id).__name__
-        raise InvalidRow(f"{SHAPE}, but an id is a {kind}: convert it to text") from None
-    if _is_too_long(str(row_id)):
-        raise InvalidRow(f"{SHAPE}, but an id has more than {MAX_NAME_BYTES} bytes")
+        raise InvalidRow(f"{ROW_SHAPE_ADVICE}, but an id is a {kind}: convert it to text") from None
+    if _exceeds_amqp_name_limit(str(row_id)):
+        raise InvalidRow(f"{ROW_SHAPE_ADVICE}, but an id has more than {MAX_NAME_BYTES} bytes")
 
 
-def _body_of(row_id: object, body: Any) -> bytes:
+def _body_to_bytes(row_id: object, body: Any) -> bytes:
     if type(body) is bytes:
         return body
     try:
@@ -96,11 +98,11 @@ def _body_of(row_id: object, body: Any) -> bytes:
     except TypeError:
         problem = f"the body must be text or bytes, not {type(body).__name__}"
         raise InvalidRow(
-            f"{SHAPE}; {problem}: for a JSON column, use json.dumps()", row_id, "body"
+            f"{ROW_SHAPE_ADVICE}; {problem}: for a JSON column, use json.dumps()", row_id, "body"
         ) from None
 
 
-def _checked_properties(row_id: object, properties: Mapping[str, Any]) -> Mapping[str, Any]:
+def _validate_properties(row_id: object, properties: Mapping[str, Any]) -> Mapping[str, Any]:
     try:
         Message.of_event("", "", b"", "", **properties)
     except Exception:  # pika raises errors of many types for a value that it cannot send.
@@ -109,7 +111,7 @@ def _checked_properties(row_id: object, properties: Mapping[str, Any]) -> Mappin
     return properties
 
 
-def _routing_key_of(row_id: object, columns: list[Any]) -> str:
+def _build_routing_key(row_id: object, columns: list[Any]) -> str:
     """Join the columns into a routing key. An empty column, such as NULL, adds nothing."""
     if columns and isinstance(error := columns[0], Exception):
         raise InvalidRow(f"making its routing key raised {type(error).__name__}", row_id) from error
@@ -117,7 +119,7 @@ def _routing_key_of(row_id: object, columns: list[Any]) -> str:
         return "".join(filter(None, columns))
     except TypeError:
         raise InvalidRow(
-            f"{SHAPE}, but a column after the body is not text", row_id, "key"
+            f"{ROW_SHAPE_ADVICE}, but a column after the body is not text", row_id, "key"
         ) from None
 
 
@@ -125,5 +127,5 @@ def _looks_like_json(text: str) -> bool:
     return text.lstrip().startswith(("{", "["))
 
 
-def _is_too_long(name: str) -> bool:
+def _exceeds_amqp_name_limit(name: str) -> bool:
     return len(name.encode(errors="replace")) > MAX_NAME_BYTES

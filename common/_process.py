@@ -9,7 +9,7 @@ from typing import Any
 from weakref import WeakKeyDictionary
 
 # This maps each object to the method that a forked child calls on it. It keeps no object alive.
-_after_fork: WeakKeyDictionary[object, Callable[[Any], None]] = WeakKeyDictionary()
+_after_fork_callbacks: WeakKeyDictionary[object, Callable[[Any], None]] = WeakKeyDictionary()
 
 
 @contextmanager
@@ -38,13 +38,13 @@ def call_after_fork(method: Any) -> None:
     A child inherits locks and connections but not the threads that serve them, so the object has to
     drop them.
     """
-    _after_fork[method.__self__] = method.__func__
+    _after_fork_callbacks[method.__self__] = method.__func__
 
 
-def _run_in_child() -> None:
-    for instance, method in list(_after_fork.items()):
+def _run_after_fork_callbacks() -> None:
+    for instance, method in list(_after_fork_callbacks.items()):
         method(instance)
 
 
 if hasattr(os, "register_at_fork"):  # Windows has no fork.
-    os.register_at_fork(after_in_child=_run_in_child)
+    os.register_at_fork(after_in_child=_run_after_fork_callbacks)

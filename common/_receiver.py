@@ -13,7 +13,7 @@ from typing import Any
 import pika
 
 from . import exchange, retry
-from ._traffic import Traffic
+from ._traffic import TrafficMonitor
 from ._waiting import Inbox, InterruptibleEvent, in_background
 from .connection import LOST, Broker, Channel, Connection
 from .dead_letters import DeadLetter
@@ -56,7 +56,7 @@ class Receiver:
         self.source = ""  # the queue that is consumed: normally the same one
         self.prefetch_count = sys.maxsize
         self.is_consuming = False
-        self.traffic = Traffic()  # it shows whether a large message is on its way
+        self.traffic = TrafficMonitor()  # it shows whether a large message is on its way
         self.wake_up = InterruptibleEvent()  # setting it ends the wait in receive()
         self.has_own_declare = declare is not None
         # If the last delivery of receive() is a dead letter of another queue, this is its original.
@@ -78,8 +78,8 @@ class Receiver:
         self.is_consuming = True
 
     def _declare_and_consume(self, connection: Connection, channel: Channel) -> None:
-        self.traffic = Traffic(connection)
-        self._declare(channel)
+        self.traffic = TrafficMonitor(connection)
+        self._declare_topology(channel)
         self._declaring = None
         self._declare_at = time.monotonic() + FIRST_DECLARE_S
         self.source = self._choose_source(channel)
@@ -124,7 +124,7 @@ class Receiver:
 
     # ------------------------------------------------------------ declaring
 
-    def _declare(self, channel: Channel) -> None:
+    def _declare_topology(self, channel: Channel) -> None:
         """Declare what the consumer needs, on its own connection."""
         settings = self._settings
         if settings.declare and not self._own_declare:
@@ -132,9 +132,9 @@ class Receiver:
             if self._is_source_the_queue:
                 # Fail if the queue's name is misspelt, before retry queues are named after it.
                 channel.queue_declare(self.queue, passive=True)
-        self.declare_for_copies(channel, settings)
+        self.declare_failure_queues(channel, settings)
 
-    def declare_for_copies(self, channel: Channel, settings: Settings) -> None:
+    def declare_failure_queues(self, channel: Channel, settings: Settings) -> None:
         """Declare the queues to which copies of failed events go. Any connection may do this."""
         if self._own_declare:
             require_result(self._own_declare(channel, settings))
@@ -144,7 +144,7 @@ class Receiver:
         else:
             exchange.declare(channel, settings, self.queue)
 
-    def declare_again(self) -> None:
+    def redeclare_if_due(self) -> None:
         """Repeat the declarations if that is due, to restore what somebody has deleted.
 
         The broker does not tell a consumer that a binding is gone. The declarations run in the
@@ -152,8 +152,10 @@ class Receiver:
         """
         if self._declaring is None:
             if self.queue and time.monotonic() > self._declare_at:
-                self.check()  # if the channel is closed, this error says why
-                self._declaring = in_background(partial(self._declare, self.broker.channel))
+                self.raise_if_channel_closed()  # if the channel is closed, this error says why
+                self._declaring = in_background(
+                    partial(self._declare_topology, self.broker.channel)
+                )
         elif self._declaring.done():
             declaration = self._declaring
             self._declaring = None
@@ -165,17 +167,17 @@ class Receiver:
     def receive(self, timeout_s: float = 0) -> Delivery | None:
         """Return the next delivery, or None if none arrives in time."""
         arrival = self._inbox.take(timeout_s)
-        self.check()
+        self.raise_if_channel_closed()
         if arrival is None:
             if timeout_s:
-                self.traffic.update()
+                self.traffic.sample_byte_counts()
             return None
         if isinstance(arrival, ChannelLost):
             raise arrival
         _arrived_at, message = arrival
-        return self._delivery_of(*message)
+        return self._build_delivery(*message)
 
-    def _delivery_of(
+    def _build_delivery(
         self, channel: Channel, method: Any, properties: pika.BasicProperties, body: bytes
     ) -> Delivery:
         attempt = 1
@@ -183,7 +185,7 @@ class Receiver:
         self.foreign_dead_letter = None
         if properties.headers:  # they may hold the history of earlier attempts
             if not method.exchange:  # through an exchange, its own consumer gets a copy too
-                self.foreign_dead_letter = self._as_foreign_dead_letter(properties, body)
+                self.foreign_dead_letter = self._parse_other_queue_dead_letter(properties, body)
             properties.headers = retry.headers_on_arrival(
                 properties.headers, self._settings.dead_letter_queue, self.queue
             )
@@ -196,7 +198,7 @@ class Receiver:
         delivery.routing_key = routing_key
         return delivery
 
-    def _as_foreign_dead_letter(
+    def _parse_other_queue_dead_letter(
         self, properties: pika.BasicProperties, body: bytes
     ) -> DeadLetter | None:
         """Return the message if it became a dead letter in another queue, and was moved here."""
@@ -211,7 +213,7 @@ class Receiver:
         journey = retry.journey_of(found.headers)
         return found if journey and journey[-1]["to"] == dead_letter_queue else None
 
-    def check(self) -> None:
+    def raise_if_channel_closed(self) -> None:
         """Raise one of the errors in LOST if the channel is closed."""
         try:
             self.broker.check()
@@ -225,7 +227,7 @@ class Receiver:
 
     # ------------------------------------------------------------ messages that wait too long
 
-    def has_waiting_message(self, for_s: float) -> bool:
+    def has_stale_prefetched_message(self, for_s: float) -> bool:
         """Return whether a prefetched message has waited so long, and a lower prefetch can help."""
         oldest = self._inbox.peek()
         if self.prefetch_count == 1 or oldest is None or isinstance(oldest, ChannelLost):
@@ -233,7 +235,7 @@ class Receiver:
         arrived_at: float = oldest[0]
         return time.monotonic() - arrived_at >= for_s
 
-    def return_waiting_messages(self) -> None:
+    def requeue_and_lower_prefetch(self) -> None:
         """Return the prefetched messages to the queue, and prefetch fewer from now on.
 
         It changes the channel, because a closed channel returns its messages in order, and a nack

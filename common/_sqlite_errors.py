@@ -7,9 +7,9 @@ gives no error code either, so the kind of an error is read from SQLite's fixed 
 import re
 import sqlite3
 
-_OF_A_DISK = re.compile("disk is full|disk I/O error")
-_OF_A_FILE = re.compile(
-    f"{_OF_A_DISK.pattern}|image is malformed|not a database|readonly database"
+_DISK_ERROR_PATTERN = re.compile("disk is full|disk I/O error")
+_FILE_ERROR_PATTERN = re.compile(
+    f"{_DISK_ERROR_PATTERN.pattern}|image is malformed|not a database|readonly database"
     "|unable to open database|locking protocol|database is locked"
 )
 _MORE_THAN_CACHE_BYTES = 4_000_000  # A row of this size has to reach the disk before its commit.
@@ -19,14 +19,14 @@ def is_file_error(error: BaseException) -> bool:
     """Return whether SQLite says that some file, or its disk, cannot be used."""
     if isinstance(error, sqlite3.IntegrityError):  # A trigger raises this, with any text.
         return False
-    return isinstance(error, sqlite3.Error) and bool(_OF_A_FILE.search(str(error)))
+    return isinstance(error, sqlite3.Error) and bool(_FILE_ERROR_PATTERN.search(str(error)))
 
 
-def is_locked(error: BaseException) -> bool:
+def is_lock_error(error: BaseException) -> bool:
     return is_file_error(error) and "database is locked" in str(error)
 
 
-def confirmed_file_error(
+def reproduce_file_error(
     db: sqlite3.Connection, error: BaseException, writes: bool
 ) -> BaseException | None:
     """Return `error` if the file of `db` fails in the same way, and otherwise None.
@@ -37,11 +37,13 @@ def confirmed_file_error(
 
     The result for a lock is None, because no later trial can show who had it.
     """
-    if not is_file_error(error) or is_locked(error):
+    if not is_file_error(error) or is_lock_error(error):
         return None
     try:
         if writes:
-            _write_trial_row(db, _MORE_THAN_CACHE_BYTES if _OF_A_DISK.search(str(error)) else 0)
+            _write_trial_row(
+                db, _MORE_THAN_CACHE_BYTES if _DISK_ERROR_PATTERN.search(str(error)) else 0
+            )
         elif db.execute("PRAGMA main.quick_check(1)").fetchone()[0] != "ok":
             return error if "malformed" in str(error) else None
     except sqlite3.Error as trial_error:

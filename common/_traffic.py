@@ -14,13 +14,13 @@ import pika
 
 from ._pika_patches import byte_counts, socket_of
 
-SILENCE_S = 10  # A request fails after this long a silence.
+INACTIVITY_TIMEOUT_S = 10  # A request fails after this long a silence.
 # A larger backlog stays with pika, where its progress shows. The system could take megabytes.
 _UNSENT_BYTES = 64 * 1024
 _SEND_BUFFER_BYTES = 128 * 1024
 _TCP_NOTSENT_LOWAT = 25  # This is from linux/tcp.h. Some builds of Python lack the name.
 _HEARTBEATS_BYTES = 16  # At most two heartbeats arrive between two looks.
-_SMALL_BYTES = 1024  # Less than this may wait for a moment on any link.
+_MIN_BACKLOG_BYTES = 1024  # Less than this may wait for a moment on any link.
 
 
 def keep_backlog_visible(connection: pika.Connection) -> None:
@@ -37,8 +37,8 @@ def keep_backlog_visible(connection: pika.Connection) -> None:
                 sock.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, _SEND_BUFFER_BYTES)
 
 
-class Traffic:
-    """Follows the bytes of one connection. Whoever waits calls update() several times a second.
+class TrafficMonitor:
+    """Follows the bytes of one connection. Whoever waits calls sample_byte_counts() several times a second.
 
     Attributes, both of time.monotonic():
         transferred_at: When a transfer that takes time last advanced, in either direction.
@@ -51,12 +51,12 @@ class Traffic:
         self._connection = connection
         self._counts = byte_counts(connection)
 
-    def update(self) -> None:
+    def sample_byte_counts(self) -> None:
         before = self._counts
         now = byte_counts(self._connection)
         self._counts = now
         # The system accepts bytes even for a black hole, but then no backlog ever shrinks.
-        is_sending = before.unsent > _SMALL_BYTES and now.sent > before.sent
+        is_sending = before.unsent > _MIN_BACKLOG_BYTES and now.sent > before.sent
         is_receiving = now.received - before.received > _HEARTBEATS_BYTES
         if is_receiving:
             self.received_at = time.monotonic()
@@ -64,14 +64,14 @@ class Traffic:
             self.transferred_at = time.monotonic()
 
 
-def make_silence_check(connection: pika.Connection) -> Callable[[], bool]:
+def make_inactivity_check(connection: pika.Connection) -> Callable[[], bool]:
     """Return a give_up() for a request that is made now. Its answer may wait behind deliveries."""
     asked_at = time.monotonic()
-    traffic = Traffic(connection)
+    traffic = TrafficMonitor(connection)
 
-    def is_silent() -> bool:
-        traffic.update()
+    def is_connection_inactive() -> bool:
+        traffic.sample_byte_counts()
         silent_since = max(asked_at, traffic.transferred_at, traffic.received_at)
-        return time.monotonic() - silent_since > SILENCE_S
+        return time.monotonic() - silent_since > INACTIVITY_TIMEOUT_S
 
-    return is_silent
+    return is_connection_inactive

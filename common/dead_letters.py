@@ -52,12 +52,12 @@ def can_be_source(queue: str, dead_letter_queue: str = DEAD_LETTER_QUEUE) -> boo
     return is_name and queue not in ("", dead_letter_queue, f"{dead_letter_queue}.turn")
 
 
-def _fingerprint(queue: str, body: bytes, properties: pika.BasicProperties) -> int:
+def _message_fingerprint(queue: str, body: bytes, properties: pika.BasicProperties) -> int:
     """Return a number that a replayed copy keeps if it comes back as a dead letter."""
     return hash((queue, body, properties.message_id, replays_of(properties.headers)))
 
 
-trip = _fingerprint  # Services with a copy of this package may import this name.
+trip = _message_fingerprint  # Services with a copy of this package may import this name.
 
 
 class DeadLetter:
@@ -89,7 +89,7 @@ class DeadLetter:
         self.attempts = attempt_of(self.headers)
         self.replays = replays_of(self.headers)
 
-        death = _newest_death(self.headers)
+        death = _newest_x_death_entry(self.headers)
         self.reason = str(death.get("reason", ""))
         self.source_queue = self.text("x-source-queue") or str(death.get("queue", ""))
         self.consumer = self.text("x-consumer")
@@ -113,7 +113,7 @@ class DeadLetter:
         return value if isinstance(value, str) else ""
 
 
-def _newest_death(headers: dict[Any, Any]) -> dict[Any, Any]:
+def _newest_x_death_entry(headers: dict[Any, Any]) -> dict[Any, Any]:
     """Return the newest entry of x-death. A message that a Subscriber wrote has none."""
     deaths = headers.get("x-death")
     if isinstance(deaths, list) and deaths and isinstance(deaths[0], dict):
@@ -121,7 +121,7 @@ def _newest_death(headers: dict[Any, Any]) -> dict[Any, Any]:
     return {}
 
 
-class _State(Enum):
+class _DeadLetterState(Enum):
     """Where a dead letter is, once it has been received."""
 
     HELD = auto()  # It has no ack, so it returns to the queue at the end.
@@ -203,7 +203,7 @@ class DeadLetters:
             self.close()
         else:
             with suppress(Exception):  # It must not hide the error of the block.
-                self._return_all(count=False)
+                self._requeue_and_unlock(count=False)
 
     def __iter__(self) -> Iterator[DeadLetter]:
         """Yield a DeadLetter for each message that had failed when the iteration began.
@@ -221,7 +221,7 @@ class DeadLetters:
         later_at_last_check = 0
         while True:
             dead_letter = self._receive()
-            self._check_stop()
+            self._raise_if_stop_requested()
             if dead_letter is None:
                 self.on_idle()
                 if time.monotonic() > quiet_since + self._reader.idle_timeout_s():
@@ -267,7 +267,7 @@ class DeadLetters:
         Raises:
             MessageRefused, BrokerRefuses, FatalError: As for replay().
         """
-        if self._state_of(found) is not _State.HELD:
+        if self._get_message_state(found) is not _DeadLetterState.HELD:
             return False
         if not can_be_source(found.source_queue, self._settings.dead_letter_queue):
             return False
@@ -279,7 +279,7 @@ class DeadLetters:
         # The copy is noted first, because basic_publish() may raise after it has accepted it.
         self._originals[id(properties)] = found
         self._replaying.add(found.tag)
-        self._fingerprints.add(_fingerprint(found.source_queue, body, properties))
+        self._fingerprints.add(_message_fingerprint(found.source_queue, body, properties))
         # The default exchange routes to the queue of that name alone.
         self._copies.basic_publish("", found.source_queue, body, properties, mandatory=True)
         return True
@@ -312,7 +312,7 @@ class DeadLetters:
         Raises:
             FatalError: The dead letter belongs to another `with` block.
         """
-        if self._state_of(found) is not _State.REMOVED:
+        if self._get_message_state(found) is not _DeadLetterState.REMOVED:
             self._reader.ack(found.tag)
 
     def sleep(self, seconds: float) -> None:
@@ -322,8 +322,8 @@ class DeadLetters:
         """
         ends_at = time.monotonic() + seconds
         while (left_s := ends_at - time.monotonic()) > 0:
-            self._check_stop()
-            self._reader.pause(min(left_s, _STOP_CHECK_S))
+            self._raise_if_stop_requested()
+            self._reader.sleep_and_check_connection(min(left_s, _STOP_CHECK_S))
 
     def close(self) -> None:
         """Finish the replays under way, return the other messages to the queue, and set `missing`.
@@ -336,15 +336,15 @@ class DeadLetters:
         try:
             list(self.ack_confirmed())  # Otherwise a copy and its original would both stay.
         finally:
-            self._return_all(count=True)
+            self._requeue_and_unlock(count=True)
 
-    def _return_all(self, count: bool) -> None:
+    def _requeue_and_unlock(self, count: bool) -> None:
         self._copies.give_all_up()  # The original of a copy without a confirm stays.
         self._copies.close()
         if self._reader.has_lock:
-            self._reader.return_unacked()
+            self._reader.requeue_unacked()
             if count:  # The lock keeps other programs from taking them meanwhile.
-                self.missing = self._reader.count_missing()
+                self.missing = self._reader.count_lost_messages()
             self._reader.unlock()
 
     def _receive(self) -> DeadLetter | None:
@@ -363,26 +363,33 @@ class DeadLetters:
             return False
         # A copy that failed again is recognised even if its consumer's clock is wrong.
         queue = dead_letter.source_queue
-        return _fingerprint(queue, dead_letter.body, dead_letter.properties) in self._fingerprints
+        return (
+            _message_fingerprint(queue, dead_letter.body, dead_letter.properties)
+            in self._fingerprints
+        )
 
-    def _state_of(self, dead_letter: DeadLetter) -> _State:
+    def _get_message_state(self, dead_letter: DeadLetter) -> _DeadLetterState:
         # On another channel, its tag would remove another message.
         if dead_letter.channel not in (None, self._reader.channel):
             advice = "a dead letter can be used only in the `with` block that yielded it"
             raise FatalError(advice, "call_order")
         check(self._connection, self._reader.channel)
         if dead_letter.tag not in self._reader.unacked:
-            return _State.REMOVED
-        return _State.REPLAYING if dead_letter.tag in self._replaying else _State.HELD
+            return _DeadLetterState.REMOVED
+        return (
+            _DeadLetterState.REPLAYING
+            if dead_letter.tag in self._replaying
+            else _DeadLetterState.HELD
+        )
 
-    def _check_stop(self) -> None:
+    def _raise_if_stop_requested(self) -> None:
         if self.stop_wanted:
             raise KeyboardInterrupt
 
 
 class _QueueReader:
     """Takes all messages of a queue without an ack, and gives them back. The calls come in this
-    order: lock(), start(), receive() and ack(), return_unacked(), count_missing(), unlock()."""
+    order: lock(), start(), receive() and ack(), requeue_unacked(), count_lost_messages(), unlock()."""
 
     channel: Channel  # lock() opens it.
 
@@ -421,11 +428,11 @@ class _QueueReader:
             attempts += 1
             if attempts == _LOCK_ATTEMPTS_BEFORE_WARNING:
                 log.warning("waiting for another reader of dead letters", extra={"code": "no_turn"})
-            self.pause(_LOCK_PAUSE_S)
+            self.sleep_and_check_connection(_LOCK_PAUSE_S)
 
     def start(self) -> None:
         """Note what the queue holds before an iteration."""
-        self._at_start = self._read_counts()
+        self._at_start = self._fetch_queue_counts()
         self._most_ready = max(self._most_ready, self._at_start.message_count or 0)
         self._is_shared = (self._at_start.consumer_count or 0) > len(self._consumer_tags)
         self.channel.basic_qos(prefetch_count=WINDOW)
@@ -458,10 +465,12 @@ class _QueueReader:
         """Return whether no message is left to receive."""
         # Ask twice, because a message may still arrive after the first answer.
         is_empty = self._is_empty() and self._is_empty()
-        self.pause(POLL_S)  # By then, pika has handed over what arrived before the answer.
+        self.sleep_and_check_connection(
+            POLL_S
+        )  # By then, pika has handed over what arrived before the answer.
         return not self._inbox.peek() and (is_empty or not need_empty_queue)
 
-    def return_unacked(self) -> None:
+    def requeue_unacked(self) -> None:
         """Stop consuming, and give every message without an ack back to the queue."""
         for consumer_tag in self._consumer_tags:
             self.channel.basic_cancel(consumer_tag)
@@ -471,7 +480,7 @@ class _QueueReader:
             self.channel.close()
             self.channel = open_channel(self._connection)
 
-    def count_missing(self) -> int | None:
+    def count_lost_messages(self) -> int | None:
         """Return how many of the returned messages are not in the queue, or None if another
         consumer may have them. A delivery-limit deletes some (docs/facts.md, broker 29)."""
         acked = self._received - len(self.unacked)
@@ -479,7 +488,7 @@ class _QueueReader:
         counted = 0
         counted_at = time.monotonic()
         while counted < expected:  # The count rises while the messages return.
-            counts = self._read_counts()
+            counts = self._fetch_queue_counts()
             ready = counts.message_count or 0
             if ready > counted:
                 counted = ready
@@ -490,16 +499,16 @@ class _QueueReader:
                 # RabbitMQ 3.10 also counts this program's consumer until all have returned.
                 if counts.consumer_count:
                     return None
-                return max(0, expected - (counted or self._count_with_get()))
+                return max(0, expected - (counted or self._count_ready_with_basic_get()))
             else:
-                self.pause(POLL_S)
+                self.sleep_and_check_connection(POLL_S)
         return 0
 
     def unlock(self) -> None:
         self.channel.queue_delete(self._lock_queue)
         self.channel.close()
 
-    def pause(self, seconds: float) -> None:
+    def sleep_and_check_connection(self, seconds: float) -> None:
         """Sleep, and then raise if the connection was lost."""
         time.sleep(seconds)
         check_connection(self._connection)
@@ -509,7 +518,7 @@ class _QueueReader:
     ) -> None:
         self._inbox.put((method, properties, body))
 
-    def _read_counts(self) -> pika.spec.Queue.DeclareOk:
+    def _fetch_queue_counts(self) -> pika.spec.Queue.DeclareOk:
         """Ask how many messages are ready, and how many consumers there are."""
         reply = self.channel.queue_declare(self._queue, durable=True, arguments=self._arguments)
         return reply.method
@@ -520,10 +529,10 @@ class _QueueReader:
         A busy broker wrongly reports 0 messages. It then also reports 0 consumers, although this
         program is one, so such a reply does not count (docs/facts.md, broker 31).
         """
-        counts = self._read_counts()
+        counts = self._fetch_queue_counts()
         return bool(counts.consumer_count) and not counts.message_count
 
-    def _count_with_get(self) -> int:
+    def _count_ready_with_basic_get(self) -> int:
         """Return the number of ready messages, counted with basic.get.
 
         A busy broker wrongly reports 0 messages, but basic.get waits (docs/facts.md, broker 31).

@@ -12,7 +12,7 @@ from typing import TypeVar
 
 Result = TypeVar("Result")
 # A call that returns one of these types has not run the body of its function.
-_NOT_RUN = {CoroutineType, GeneratorType, AsyncGeneratorType}
+_LAZY_RESULT_TYPES = {CoroutineType, GeneratorType, AsyncGeneratorType}
 
 
 class PermanentError(Exception):
@@ -143,7 +143,7 @@ def require_result(result: Result) -> Result:
     Raises FatalError if the function is async or a generator. Its body has not run then, and an ack
     would lose the event.
     """
-    if type(result) not in _NOT_RUN:
+    if type(result) not in _LAZY_RESULT_TYPES:
         return result
     if isinstance(result, CoroutineType):
         result.close()  # Otherwise Python warns that it was never awaited.

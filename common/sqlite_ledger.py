@@ -16,7 +16,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from ._sqlite_errors import confirmed_file_error, is_file_error
+from ._sqlite_errors import is_file_error, reproduce_file_error
 from ._waiting import never
 from .errors import FatalError, PermanentError, Stopped, require_result
 
@@ -31,8 +31,8 @@ TURN_S = 0.5
 # during the pause.
 PAUSE_S = 0.005
 # A handler may not begin or end a transaction or a savepoint, because its batch shares them.
-_DENIED = (sqlite3.SQLITE_TRANSACTION, sqlite3.SQLITE_SAVEPOINT)
-_UNDONE = "the transaction is lost (undone); if a handler has OR ROLLBACK, remove it"
+_DENIED_HANDLER_ACTIONS = (sqlite3.SQLITE_TRANSACTION, sqlite3.SQLITE_SAVEPOINT)
+_ROLLED_BACK_MESSAGE = "the transaction is lost (undone); if a handler has OR ROLLBACK, remove it"
 log = logging.getLogger(__name__)
 
 
@@ -160,7 +160,7 @@ class SQLiteLedger(SharedFile, ABC):
         self._committed_at = 0.0
         self._turn_ends_at = 0.0
         super().__init__(path, tables, stop_wanted)
-        self.db.set_authorizer(self._authorize)
+        self.db.set_authorizer(self._authorize_sql_action)
 
     @abstractmethod
     def note(self, event: Any) -> bool:
@@ -191,10 +191,10 @@ class SQLiteLedger(SharedFile, ABC):
         try:
             result = self.handle(event, handler) if self.note(event) else None
         except BaseException as error:
-            self._raise_if_undone(error)
+            self._raise_if_rolled_back(error)
             self.undo_event(event)
             raise
-        self._raise_if_undone()
+        self._raise_if_rolled_back()
         return result
 
     def handle(self, event: Any, handler: Callable[[Any, sqlite3.Connection], Any]) -> Any:
@@ -210,7 +210,7 @@ class SQLiteLedger(SharedFile, ABC):
             return require_result(handler(event, self.db))
         except sqlite3.Error as error:
             self._in_handler = False
-            if self._is_ledger_error(error) or confirmed_file_error(self.db, error, writes=True):
+            if self._is_ledger_error(error) or reproduce_file_error(self.db, error, writes=True):
                 raise self.explain(error) from error
             raise  # The ledger is sound, so only this event fails.
         finally:
@@ -222,9 +222,9 @@ class SQLiteLedger(SharedFile, ABC):
             return True
         return is_file_error(error) and self._in_batch and not self.db.in_transaction
 
-    def _authorize(self, action: int, *_: str | None) -> int:
+    def _authorize_sql_action(self, action: int, *_: str | None) -> int:
         """Tell SQLite, which asks when it compiles a statement, whether an action is allowed."""
-        if self._in_handler and action in _DENIED:
+        if self._in_handler and action in _DENIED_HANDLER_ACTIONS:
             self._has_denied = True
             return sqlite3.SQLITE_DENY
         return sqlite3.SQLITE_OK
@@ -236,7 +236,7 @@ class SQLiteLedger(SharedFile, ABC):
         is gone.
         """
         if not self.db.in_transaction:
-            self._raise_if_undone()
+            self._raise_if_rolled_back()
             self._require_file()
             if turn_is_over := time.monotonic() > self._turn_ends_at:
                 time.sleep(max(0, self._committed_at + PAUSE_S - time.monotonic()))
@@ -254,7 +254,7 @@ class SQLiteLedger(SharedFile, ABC):
         """
         if self._in_handler:
             raise self.explain(sqlite3.DatabaseError("not authorized"))
-        self._raise_if_undone()
+        self._raise_if_rolled_back()
         if self.db.in_transaction:
             # SQLite authorizes a statement when it compiles it, and Python reuses a compiled one
             # for the same text. The comment keeps a handler's COMMIT from passing as this one.
@@ -282,7 +282,7 @@ class SQLiteLedger(SharedFile, ABC):
         self.db.rollback()
         self._in_batch = False
 
-    def _raise_if_undone(self, cause: BaseException | None = None) -> None:
+    def _raise_if_rolled_back(self, cause: BaseException | None = None) -> None:
         """Raise FatalError if the transaction of the batch was begun and is gone.
 
         SQLite undoes the whole transaction after some errors, such as a full disk or a handler's OR
@@ -291,7 +291,7 @@ class SQLiteLedger(SharedFile, ABC):
         if self._in_batch and not self.db.in_transaction:
             if isinstance(cause, FatalError):
                 raise cause
-            raise self.explain(sqlite3.Error(_UNDONE)) from cause
+            raise self.explain(sqlite3.Error(_ROLLED_BACK_MESSAGE)) from cause
 
 
-fault_of = confirmed_file_error  # Version 8.0 had the function here, under this name.
+fault_of = reproduce_file_error  # Version 8.0 had the function here, under this name.

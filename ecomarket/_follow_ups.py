@@ -13,7 +13,7 @@ from typing import Any
 
 from terminal import console
 from common import OutboxSender, Settings
-from common._sqlite_errors import is_locked
+from common._sqlite_errors import is_lock_error
 from common.sqlite_ledger import LOCK_POLL_S, SharedFile
 from ecomarket._sqlite_uri import sqlite_uri
 from ecomarket.database import problem, state_errors
@@ -37,15 +37,15 @@ class _SharedTableSender(OutboxSender):
         )
         self._lock_path = path.with_name(f"{path.name}-sender")
 
-    def _send_round(self) -> bool:
+    def _send_due_rows(self) -> bool:
         with closing(sqlite3.connect(self._lock_path, timeout=LOCK_POLL_S)) as lock:
             try:
                 lock.executescript("PRAGMA journal_mode = MEMORY; BEGIN IMMEDIATE;")
             except sqlite3.Error as error:
-                if is_locked(error):
+                if is_lock_error(error):
                     return False
                 raise problem(self._lock_path, error) from None
-            return super()._send_round()
+            return super()._send_due_rows()
 
 
 @contextmanager

@@ -13,8 +13,8 @@ from urllib.parse import urlsplit
 
 from terminal import _mistakes, class_vhost, console
 from common import OutboxSender, exchange, retry
-from common._locations import location_of
-from common._sqlite_errors import confirmed_file_error
+from common._locations import format_frame_location
+from common._sqlite_errors import reproduce_file_error
 from common.dead_letters import DeadLetter
 from common.delivery import State
 from common.errors import FatalError, PermanentError
@@ -105,7 +105,7 @@ class Consumer(Subscriber):
         self._has_connected = False
         self._has_explained_turns = False
         self._outcomes = Counter[str]()
-        self._tracebacks = _mistakes.Tracebacks()
+        self._tracebacks = _mistakes.TracebackPrinter()
         self._summary = summary
         self._done_at_last_summary = 0
         self._summary_at = 0.0  # the time.monotonic() of the next summary
@@ -147,7 +147,7 @@ class Consumer(Subscriber):
         if self._has_begun and kind in (None, Stopped):
             console.print_totals(self.name, self._outcomes)
         # A query of --report or of the summary may have met a damaged ledger.
-        fault = confirmed_file_error(self.ledger.db, error, writes=False)
+        fault = reproduce_file_error(self.ledger.db, error, writes=False)
         self.ledger.db.close()
         if fault:
             raise problem(self.ledger.path, fault) from None
@@ -211,7 +211,7 @@ class Consumer(Subscriber):
             # Undoing its work has also restored the count of its starts, but this was no crash.
             crash_loop.forget(self.ledger, delivery.event_id)
 
-    def _on_foreign_dead_letter(self, delivery: Delivery, found: DeadLetter) -> None:
+    def _on_other_queue_dead_letter(self, delivery: Delivery, found: DeadLetter) -> None:
         """Send it back to the dead letter queue. An ack alone would take it from its consumer."""
         is_of_copy = found.source_queue in _copied_scripts.queues_of(self.ledger)
         if found.consumer == self.name and not is_of_copy:
@@ -238,7 +238,9 @@ class Consumer(Subscriber):
 
     def _error_location(self, error: Exception) -> str:
         return (
-            location_of(_mistakes.deepest_user_frame(error)) if _is_unexpected_error(error) else ""
+            format_frame_location(_mistakes.deepest_user_frame(error))
+            if _is_unexpected_error(error)
+            else ""
         )
 
     def finished(self, deliveries: list[Delivery]) -> None:

@@ -12,7 +12,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from terminal import console
-from common._sqlite_errors import confirmed_file_error, is_locked
+from common._sqlite_errors import is_lock_error, reproduce_file_error
 from common.retry import PermanentError
 from common.sqlite_ledger import LOCK_POLL_S, SharedFile
 from ecomarket import _row_counts, _tables
@@ -143,12 +143,12 @@ class Database:
                 yield self._db
             except BaseException as error:  # The block is the program's own code.
                 with state_errors(self._path):
-                    fault = confirmed_file_error(self._db, error, writes=True)
+                    fault = reproduce_file_error(self._db, error, writes=True)
                     self._db.rollback()
                     if fault:
                         raise
                 # After its first write, a transaction has the lock of its own file.
-                if is_locked(error) and self._db.total_changes == changes_before:
+                if is_lock_error(error) and self._db.total_changes == changes_before:
                     raise StateError(
                         f"No se puede usar {self._path}, u otro archivo de SQLite que abra el"
                         " script: otro programa lo tiene bloqueado: ciérralo, o espera a que"
@@ -218,7 +218,7 @@ def problem(path: Path, error: BaseException) -> BaseException:
     """Return the kit's error for a known SQLite error, and any other error unchanged.
 
     Pass only an error of the kit's own statements. For the program's code, see
-    confirmed_file_error()."""
+    reproduce_file_error()."""
     if not isinstance(error, sqlite3.Error):
         return error
     if "not authorized" in str(error):  # Ledger.once() forbids commit and rollback.

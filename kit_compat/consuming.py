@@ -46,7 +46,7 @@ class Consumer(consumer.Consumer):
 
     def dead_letter(self, delivery: Delivery, error: Exception) -> None:
         """Also for a KitError, as InvalidUser. The kit's ledger commits no batch that is lost."""
-        self._fail(delivery, error, None)
+        self._settle_as_failed(delivery, error, None)
 
     def is_fatal(self, error: Exception) -> bool:
         """The verb decides, except for a handler that never ran."""

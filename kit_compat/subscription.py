@@ -67,17 +67,17 @@ class Subscription(Subscriber):
 
     def check(self) -> None:
         """Raise one of LOST if the channel is closed."""
-        self._receiver.check()
+        self._receiver.raise_if_channel_closed()
 
     def lost(self, error: BaseException) -> float:
         """Print why, and return how long to pause before the next connect()."""
         return self._receiver.broker.lost(error)
 
     def return_what_waited(self) -> None:
-        self._return_waiting_events()
+        self._requeue_stale_messages()
 
     def declare_again(self) -> None:
-        self._receiver.declare_again()
+        self._receiver.redeclare_if_due()
 
     def close(self) -> None:
         """Return to the queue what has no ack, and close the connection."""

@@ -10,7 +10,7 @@ MAX_WRITES = 10_000  # a few megabytes of lines
 PAUSE_S = 0.02  # Lines gather for this long, because waking the writer for each one is slow.
 
 
-class Backlog:
+class BackgroundWriter:
     """A queue of writes, which a thread of its own carries out in order.
 
     When MAX_WRITES are waiting, further lines for people are dropped, and report_gap(lines) is
@@ -22,7 +22,7 @@ class Backlog:
         self._waiting: deque[Callable[[], Any] | int] = deque()
         self._changed = threading.Condition()
         self._is_closed = False
-        self._thread = threading.Thread(target=self._write_all, daemon=True)
+        self._thread = threading.Thread(target=self._write_until_closed, daemon=True)
         self._thread.start()
 
     def add(self, write: Callable[[], Any], lines: int, is_data: bool) -> bool:
@@ -46,16 +46,16 @@ class Backlog:
             self._changed.notify()
         self._thread.join()
 
-    def _write_all(self) -> None:
+    def _write_until_closed(self) -> None:
         while True:
             with self._changed:
                 self._changed.wait_for(lambda: self._waiting or self._is_closed)
                 if not self._waiting:
                     return
             time.sleep(PAUSE_S)
-            self._write_waiting()
+            self._flush_pending_writes()
 
-    def _write_waiting(self) -> None:
+    def _flush_pending_writes(self) -> None:
         while self._waiting:
             with self._changed:
                 entry = self._waiting.popleft()

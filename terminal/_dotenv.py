@@ -51,7 +51,7 @@ def read(folder: Path) -> dict[str, str]:
         value = line.value
         is_broken = line.error or (name and value is None)
         is_unreadable = not is_readable(f"{name}{value}")
-        if (is_broken or is_unreadable) and _is_of_another_program(line.original.string):
+        if (is_broken or is_unreadable) and _is_unrelated_variable(line.original.string):
             warn(f"la línea {_line_number(line)} de .env no se entiende y no se usa.")
             continue
         if is_broken:
@@ -73,7 +73,7 @@ def read(folder: Path) -> dict[str, str]:
     return values
 
 
-def _is_of_another_program(text: str) -> bool:
+def _is_unrelated_variable(text: str) -> bool:
     """Return whether a line begins with a name, and has none of the kit's names.
 
     After an unclosed quote, `text` holds several lines of the file."""
@@ -96,16 +96,16 @@ def _expand_variables(value: str, earlier: dict[str, str]) -> str:
     login, the environment takes precedence, as in docker compose. An unknown name stays as it is,
     because it may be part of a password."""
 
-    def known(match: re.Match) -> str:
+    def resolve_variable(match: re.Match) -> str:
         name, default = match.groups()
         if name in COMPOSE_NAMES and os.environ.get(name):
             return os.environ[name]
         return earlier.get(name, os.environ.get(name, match[0] if default is None else default))
 
-    return re.sub(r"\$\{([^}:]*)(?::-([^}]*))?\}", known, value)
+    return re.sub(r"\$\{([^}:]*)(?::-([^}]*))?\}", resolve_variable, value)
 
 
-def check_names(names: Iterable[str]) -> None:
+def warn_of_unknown_settings(names: Iterable[str]) -> None:
     """Warn of each name in `.env` that is not a setting. It is mistyped, or another program's."""
     for name in names:
         if name in NAMES:

@@ -15,7 +15,7 @@ _TOPOLOGY = _ROOT / TOPOLOGY_FILE
 _KIT_FOLDERS = [_ROOT / name for name in (*PACKAGES, "tools")]
 _MAX_LINE_LENGTH = 1000
 # What to write instead of a habit from pika, by the text of Python's error
-_HABITS = {
+_PIKA_USAGE_HINTS = {
     r"'(Consumer|Subscriber|Delivery)' object has no attribute '(basic_)?(nack|reject)'": (
         "Aquí un evento no se rechaza con basic_nack ni con basic_reject: escribe"
         " consumer.retry(delivery, error) para reintentarlo, o consumer.dead_letter(delivery,"
@@ -42,7 +42,7 @@ def deepest_user_frame(error: BaseException) -> FrameSummary | None:
     return _locations.deepest_user_frame(error, *_KIT_FOLDERS, kept=_TOPOLOGY)
 
 
-def describe_user_line(error: BaseException) -> str:
+def describe_error_location(error: BaseException) -> str:
     """Return the file, the number and the text of the user's line, or "" if there is none."""
     frame = deepest_user_frame(error)
     if not frame:
@@ -52,20 +52,20 @@ def describe_user_line(error: BaseException) -> str:
     return console.clean(masked(f"{name}, línea {frame.lineno}: {frame.line}"))
 
 
-def summary(error: BaseException) -> str:
+def format_error_summary(error: BaseException) -> str:
     """Return one line with the error and its place."""
     message = console.clean(masked(f"{type(error).__name__}: {error}"))[:_MAX_LINE_LENGTH]
-    return " · ".join(filter(None, (message, describe_user_line(error))))
+    return " · ".join(filter(None, (message, describe_error_location(error))))
 
 
-def print_advice(error: BaseException) -> None:
+def print_pika_usage_hint(error: BaseException) -> None:
     """Say what to write instead, if the error comes from using the kit as if it were pika."""
-    for pattern, advice in _HABITS.items():
+    for pattern, advice in _PIKA_USAGE_HINTS.items():
         if isinstance(error, AttributeError | TypeError) and re.search(pattern, str(error)):
             console.print_error(advice)
 
 
-class Tracebacks:
+class TracebackPrinter:
     """Prints the errors after which a program goes on."""
 
     def __init__(self) -> None:
@@ -73,7 +73,7 @@ class Tracebacks:
 
     def print_error(self, error: BaseException) -> None:
         """Print the line that raised the error and, the first time it does, the traceback."""
-        line = describe_user_line(error)
+        line = describe_error_location(error)
         if line:
             console.print_notice(f"         {line}")
         if line not in self._printed:
@@ -83,7 +83,7 @@ class Tracebacks:
             # An error may quote an event, so its lines are indented: none passes for the kit's own.
             lines = masked("".join(traceback.format())).splitlines()
             console.print_error("\n".join(f"  {line[:_MAX_LINE_LENGTH]}" for line in lines))
-            print_advice(error)
+            print_pika_usage_hint(error)
 
 
 def _remove_kit_frames(traceback: TracebackException) -> None:

@@ -6,7 +6,7 @@ import shlex
 from pathlib import Path
 
 
-def former_path(venv: Path) -> str:
+def find_original_path(venv: Path) -> str:
     """Return the other folder that the environment's activate script selects, or ""."""
     script = venv / ("Scripts/activate.bat" if os.name == "nt" else "bin/activate")
     try:
@@ -23,7 +23,7 @@ def former_path(venv: Path) -> str:
 
 def explain_move(venv: Path) -> str:
     """Return the cause and its remedy, or "" if the environment has not moved."""
-    former = former_path(venv)
+    former = find_original_path(venv)
     if former and venv.is_symlink():  # The kit does not repair what a link leads to.
         return (
             f"El enlace {venv.name} lleva a un entorno que se creó en {former}, y al activarlo se"

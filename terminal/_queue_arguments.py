@@ -7,10 +7,15 @@ from common.settings import Settings
 from terminal.config import EXCHANGE_TYPE
 
 QUEUE_TYPES = ("quorum", "classic")
-_FLAGS = {"type": EXCHANGE_TYPE, "durable": "true", "auto_delete": "false", "internal": "false"}
+_EXPECTED_DECLARE_FIELDS = {
+    "type": EXCHANGE_TYPE,
+    "durable": "true",
+    "auto_delete": "false",
+    "internal": "false",
+}
 
 
-def arguments_of_kit(settings: Settings, queue: str) -> list[exchange.Arguments]:
+def expected_queue_arguments(settings: Settings, queue: str) -> list[exchange.Arguments]:
     """Return the arguments that the kit gives a queue of this name, for each QUEUE_TYPE."""
     variants = [replace(settings, queue_type=queue_type) for queue_type in QUEUE_TYPES]
     if queue == settings.dead_letter_queue:
@@ -25,9 +30,9 @@ def main_queue(queue: str) -> str:
     return queue if exchange.retry_delay_s(queue) is None else queue.rpartition(".retry.")[0]
 
 
-def is_value_of_kit(name: str, argument: str, quoted: str) -> bool:
+def is_expected_argument_value(name: str, argument: str, quoted: str) -> bool:
     """Return whether the kit gives this value, as the broker quotes it, to a queue or exchange."""
     return any(
-        str((_FLAGS | arguments).get(argument, "none")) == quoted.strip("'")
-        for arguments in arguments_of_kit(Settings(), name)
+        str((_EXPECTED_DECLARE_FIELDS | arguments).get(argument, "none")) == quoted.strip("'")
+        for arguments in expected_queue_arguments(Settings(), name)
     )

@@ -19,7 +19,7 @@ from common.exchange import retry_delay_s
 PURGE_REFUSALS = (403, 404)
 PURGE_PAUSE_S = 0.05
 MAX_PURGES = 10  # A program may never stop publishing to the queue.
-MAY_PURGE_AND_DELETE = {"configure": ".*", "write": "", "read": ".*"}
+PURGE_AND_DELETE_PERMISSIONS = {"configure": ".*", "write": "", "read": ".*"}
 
 
 def delete_queues(connection: Any, queues: Iterable[str], expiring: Collection[str] = ()) -> None:
@@ -52,9 +52,11 @@ def delete_vhost(request: Callable[..., Any], user: str, name: str) -> None:
     """Delete a virtual host with the request() of a ManagementClient, whose errors it raises."""
     vhost = quote(name, safe="")
     listed = request("GET", f"queues/{vhost}?disable_stats=true&columns=name,arguments")
-    at_risk = [queue["name"] for queue in listed if is_at_least_once(queue.get("arguments"))]
+    at_risk = [
+        queue["name"] for queue in listed if dead_letters_at_least_once(queue.get("arguments"))
+    ]
     if at_risk:  # Even an administrator needs a permission to purge.
-        request("PUT", f"permissions/{vhost}/{quote(user, safe='')}", MAY_PURGE_AND_DELETE)
+        request("PUT", f"permissions/{vhost}/{quote(user, safe='')}", PURGE_AND_DELETE_PERMISSIONS)
     for queue in at_risk:
         path = f"queues/{vhost}/{quote(queue, safe='')}"
         with suppress(HTTPError):  # A queue that has stopped is deleted with the virtual host.
@@ -63,6 +65,6 @@ def delete_vhost(request: Callable[..., Any], user: str, name: str) -> None:
     request("DELETE", f"vhosts/{vhost}")
 
 
-def is_at_least_once(arguments: dict[str, Any] | None) -> bool:
+def dead_letters_at_least_once(arguments: dict[str, Any] | None) -> bool:
     """Return whether a queue with these arguments has the kind of dead-lettering that can fail."""
     return (arguments or {}).get("x-dead-letter-strategy") == "at-least-once"

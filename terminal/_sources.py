@@ -16,8 +16,8 @@ _FLAG = "la línea de comandos"
 _ENVIRONMENT = "el entorno de esta terminal"
 _FILE = ".env"
 
-_source_of: dict[str, str] = {}  # by setting; one with its default has none
-_parts: list[str] = []  # the settings of which RABBITMQ_URL was made
+_source_by_setting: dict[str, str] = {}  # by setting; one with its default has none
+_url_part_settings: list[str] = []  # the settings of which RABBITMQ_URL was made
 _overridden: dict[str, str] = {}  # a name in `.env` -> the variable that takes precedence
 _warned: set[str] = set()
 
@@ -26,29 +26,29 @@ def record_sources(
     flags: Mapping[str, str], exported: Mapping[str, str], in_file: Mapping[str, str]
 ) -> None:
     """Begin again with these values. One of `flags` that nobody has typed is a tool's own."""
-    _source_of.clear()
-    _parts.clear()
+    _source_by_setting.clear()
+    _url_part_settings.clear()
     _overridden.clear()
-    _note(_without_keys(exported, flags), _without_keys(in_file, flags))
+    _record_env_and_file_sources(_without_keys(exported, flags), _without_keys(in_file, flags))
     options = [word.partition("=")[0] for word in sys.argv]
-    _source_of.update({name: _FLAG for name in flags if _flag_of(name) in options})
+    _source_by_setting.update({name: _FLAG for name in flags if _setting_to_flag(name) in options})
 
 
-def note_url_parts(exported: Mapping[str, str], in_file: Mapping[str, str]) -> None:
+def record_url_part_sources(exported: Mapping[str, str], in_file: Mapping[str, str]) -> None:
     """Note the settings of which RABBITMQ_URL is made, because nobody has set it."""
-    _note(exported, in_file)
-    _parts.extend({**in_file, **exported})
+    _record_env_and_file_sources(exported, in_file)
+    _url_part_settings.extend({**in_file, **exported})
 
 
-def note_overridden(name: str, by: str) -> None:
+def record_dotenv_override(name: str, by: str) -> None:
     _overridden.setdefault(name, by)
 
 
-def is_exported(name: str) -> bool:
-    return _source_of.get(name) == _ENVIRONMENT
+def is_from_environment(name: str) -> bool:
+    return _source_by_setting.get(name) == _ENVIRONMENT
 
 
-def new_warnings() -> list[str]:
+def take_override_warnings() -> list[str]:
     """Return a sentence for each variable that hides a value of `.env`, once in a process.
 
     It shows no value, because that may be a password."""
@@ -71,16 +71,16 @@ def new_warnings() -> list[str]:
 
 def source_of(name: str) -> str:
     """Return a clause such as "SMTP_URL viene de .env", or "" if the setting has its default."""
-    names = _parts if name == "RABBITMQ_URL" and _parts else [name]
+    names = _url_part_settings if name == "RABBITMQ_URL" and _url_part_settings else [name]
     clauses = []
     for source in _FLAG, _ENVIRONMENT, _FILE:
-        if of_source := [each for each in names if _source_of.get(each) == source]:
+        if of_source := [each for each in names if _source_by_setting.get(each) == source]:
             verb = "vienen" if len(of_source) > 1 else "viene"
             clauses.append(f"{', '.join(of_source)} {verb} de {source}".replace("de el ", "del "))
     return "; ".join(clauses)
 
 
-def with_sources(sentence: str) -> str:
+def append_setting_sources(sentence: str) -> str:
     """Add to a sentence where the settings that it names came from."""
     names = dict.fromkeys(re.findall(r"\b[A-Z]+(?:_[A-Z]+)+\b", sentence))
     sources = "; ".join(dict.fromkeys(filter(None, map(source_of, names))))
@@ -89,18 +89,18 @@ def with_sources(sentence: str) -> str:
     return f"{sentence.removesuffix('.')}. Ahora, {sources}."
 
 
-def _note(exported: Mapping[str, str], in_file: Mapping[str, str]) -> None:
-    _source_of.update(dict.fromkeys(in_file, _FILE) | dict.fromkeys(exported, _ENVIRONMENT))
+def _record_env_and_file_sources(exported: Mapping[str, str], in_file: Mapping[str, str]) -> None:
+    _source_by_setting.update(dict.fromkeys(in_file, _FILE) | dict.fromkeys(exported, _ENVIRONMENT))
     for name, value in exported.items():
         if in_file.get(name, value) != value:
-            note_overridden(name, by=name)
+            record_dotenv_override(name, by=name)
 
 
 def _without_keys(values: Mapping[str, str], names: Mapping[str, str]) -> dict[str, str]:
     return {name: value for name, value in values.items() if name not in names}
 
 
-def _flag_of(name: str) -> str:
+def _setting_to_flag(name: str) -> str:
     return "--" + name.removeprefix("RABBITMQ_").lower().replace("_", "-")
 
 

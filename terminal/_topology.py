@@ -15,16 +15,20 @@ _APPLICATION = "ecomarket"
 TOPOLOGY_FILE = f"{_APPLICATION}/__init__.py"
 _TOPOLOGY = vars(import_module(_APPLICATION)) if find_spec(_APPLICATION) else {}
 CONSUMERS: dict[str, str] = _TOPOLOGY.get("CONSUMERS", {})
-_COURSE = settings.Settings()  # It has the exchange that the lessons and the challenges name.
-EXCHANGE: str = _TOPOLOGY.get("EXCHANGE", _COURSE.exchange)
-_TYPE = _TOPOLOGY.get("EXCHANGE_TYPE", _COURSE.exchange_type)
-EXCHANGE_TYPE: str = getattr(_TYPE, "value", _TYPE)  # It may be one of pika's ExchangeType.
+_COURSE_SETTINGS = (
+    settings.Settings()
+)  # It has the exchange that the lessons and the challenges name.
+EXCHANGE: str = _TOPOLOGY.get("EXCHANGE", _COURSE_SETTINGS.exchange)
+_RAW_EXCHANGE_TYPE = _TOPOLOGY.get("EXCHANGE_TYPE", _COURSE_SETTINGS.exchange_type)
+EXCHANGE_TYPE: str = getattr(
+    _RAW_EXCHANGE_TYPE, "value", _RAW_EXCHANGE_TYPE
+)  # It may be one of pika's ExchangeType.
 _EXCHANGE_TYPES = re.compile("fanout|direct|topic|headers|x-.+")  # A plugin's type begins with x-.
 
 
 def check_exchange() -> None:
     """Check the name and the type of the exchange. Raises ConfigError."""
-    if not (EXCHANGE and _is_name(EXCHANGE)):
+    if not (EXCHANGE and _is_valid_amqp_name(EXCHANGE)):
         raise ConfigError(
             f"En {TOPOLOGY_FILE}, EXCHANGE no vale: escribe un nombre entre comillas, como"
             ' "user_events".'
@@ -36,40 +40,42 @@ def check_exchange() -> None:
         )
 
 
-def _is_name(value: object) -> bool:
+def _is_valid_amqp_name(value: object) -> bool:
     """Return whether AMQP takes this value as a name or as a key."""
     return isinstance(value, str) and len(value.encode()) <= NAME_BYTES
 
 
 def require_course_exchange(who: str) -> None:
     """Raise ConfigError if the kit's exchange has been changed. `who` is a plural subject."""
-    if (_COURSE.exchange, _COURSE.exchange_type) != (EXCHANGE, EXCHANGE_TYPE):
+    if (_COURSE_SETTINGS.exchange, _COURSE_SETTINGS.exchange_type) != (EXCHANGE, EXCHANGE_TYPE):
         raise ConfigError(
-            f"{who} usan el exchange {_COURSE.exchange}, de tipo {_COURSE.exchange_type}, y este"
+            f"{who} usan el exchange {_COURSE_SETTINGS.exchange}, de tipo {_COURSE_SETTINGS.exchange_type}, y este"
             f" kit usa {EXCHANGE}, de tipo {EXCHANGE_TYPE}: deshaz ese cambio en {TOPOLOGY_FILE}, o"
             " usa otra copia del kit."
         )
 
 
-def _keys_in(entry: str) -> list[str]:
+def _entry_binding_keys(entry: str) -> list[str]:
     """Return the keys of an entry of CONSUMERS, whose `key` may be one or several."""
     key = getattr(entry, "key", "")
     return list(key) if isinstance(key, list | tuple | set) else [key]
 
 
-def listed_keys(queue: str) -> tuple[str, ...]:
+def queue_binding_keys(queue: str) -> tuple[str, ...]:
     """Return each key that CONSUMERS gives to a queue. Several entries may name the same queue."""
-    keys = [key for entry in CONSUMERS.values() if entry == queue for key in _keys_in(entry)]
+    keys = [
+        key for entry in CONSUMERS.values() if entry == queue for key in _entry_binding_keys(entry)
+    ]
     return tuple(dict.fromkeys(keys))
 
 
-def own_delays() -> dict[str, tuple[float, ...]]:
+def load_per_queue_retry_delays() -> dict[str, tuple[float, ...]]:
     """Check the entries of CONSUMERS, and return their delays by queue. Raises ConfigError."""
     delays = {}
     for consumer, queue in CONSUMERS.items():
         wrong = f"En {TOPOLOGY_FILE}, la línea de {consumer} no vale"
-        keys = _keys_in(queue)
-        if not (queue and isinstance(queue, str) and keys and all(map(_is_name, keys))):
+        keys = _entry_binding_keys(queue)
+        if not (queue and isinstance(queue, str) and keys and all(map(_is_valid_amqp_name, keys))):
             raise ConfigError(f"{wrong}: escríbela como muestra el comentario de CONSUMERS.")
         if (own := getattr(queue, "retry_delays", None)) is not None:
             try:

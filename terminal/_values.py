@@ -30,10 +30,12 @@ NAMES = (*DEFAULTS, *url_parts.NAMES)  # every setting that the kit reads
 EVENT_FORMATS = "cloudevents", "flat", "course"
 SMTP_PORTS = {"smtp": 587, "smtps": 465}
 MAX_DELAY_S = 24 * 3600
-_SECONDS_IN = {"ms": 0.001, "s": 1, "min": 60, "m": 60, "h": 3600}
-_ENCODED = "con los caracteres especiales codificados (/ es %2F, @ es %40, la coma %2C)"
+_SECONDS_PER_UNIT = {"ms": 0.001, "s": 1, "min": 60, "m": 60, "h": 3600}
+_PERCENT_ENCODING_ADVICE = (
+    "con los caracteres especiales codificados (/ es %2F, @ es %40, la coma %2C)"
+)
 ADVICE = {  # what to write instead of a value that is not valid
-    "RABBITMQ_URL": f"escribe amqp:// o amqps://usuario:contraseña@servidor:5672/vhost, {_ENCODED}"
+    "RABBITMQ_URL": f"escribe amqp:// o amqps://usuario:contraseña@servidor:5672/vhost, {_PERCENT_ENCODING_ADVICE}"
     " y sin opciones detrás de ? (el puerto 15672 es el de la página de gestión);"
     f" ejemplo: {DEFAULTS['RABBITMQ_URL']}",
     "RETRY_DELAYS": f"escribe de 1 a {MAX_DELAYS} retardos, en segundos, de 0.001 a {MAX_DELAY_S};"
@@ -83,7 +85,7 @@ def parse_smtp_url(text: str) -> str:
     return text
 
 
-def parse_address(text: str) -> str:
+def parse_email_address(text: str) -> str:
     """Validate SMTP_FROM. A domain without a dot, as in root@localhost, is left to the server."""
     part = r'[^\s@<>,;:"()\\]+'
     if text and not (
@@ -126,7 +128,7 @@ def parse_delays(text: str) -> tuple[float, ...]:
 
 
 def _parse_seconds(text: str) -> float:
-    for unit, seconds in _SECONDS_IN.items():
+    for unit, seconds in _SECONDS_PER_UNIT.items():
         if text.strip().endswith(unit):
             return float(text.strip().removesuffix(unit)) * seconds
     return float(text)

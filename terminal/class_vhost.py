@@ -63,8 +63,8 @@ def is_given_by_a_class(settings: Settings) -> bool:
     urls = tuple(BrokerUrl(url).with_vhost(CLASS_VHOST) for url in settings.urls)
     try:
         with connect(replace(settings, urls=urls)) as connection:
-            own_code = _reply_code_of_read(connection, f"probe.{user}.{unique}")
-            other_code = _reply_code_of_read(connection, f"probe.{unique}")
+            own_code = _basic_get_reply_code(connection, f"probe.{user}.{unique}")
+            other_code = _basic_get_reply_code(connection, f"probe.{unique}")
             if user == TEACHER:
                 return own_code == other_code == NOT_FOUND and _has_exchange(connection)
             return (own_code, other_code) == (NOT_FOUND, ACCESS_REFUSED)
@@ -72,7 +72,7 @@ def is_given_by_a_class(settings: Settings) -> bool:
         return False
 
 
-def _reply_code_of_read(connection: Connection, missing_queue: str) -> int:
+def _basic_get_reply_code(connection: Connection, missing_queue: str) -> int:
     """Return the reply code. The broker checks the permission before it looks for the queue."""
     try:
         connection.channel().basic_get(missing_queue)

@@ -90,7 +90,7 @@ def _before_run(kind, error, traceback) -> None:
     message = message or old_pika()
     if not message:
         sys.__excepthook__(kind, error, traceback)
-        return _mistakes.print_advice(error)
+        return _mistakes.print_pika_usage_hint(error)
     console.print_error(message)
     if not stopping.is_interactive():
         os._exit(EXIT_INTERRUPTED if stopped else EXIT_BAD_CONFIG)
@@ -324,7 +324,7 @@ def run(main: Callable[[], int | None]) -> None:
             and _mistakes.deepest_user_frame(error.__cause__)
         ):
             raise error.__cause__ from None  # The program's own code has ended the batch.
-        sentence = _sources.with_sources(problems.sentence(error))
+        sentence = _sources.append_setting_sources(problems.sentence(error))
         (console.print_error if error.exit_code else console.print_notice)(sentence)
         code = error.exit_code
     except KeyboardInterrupt:

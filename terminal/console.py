@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import TextIO
 
 from terminal import windows
-from terminal._backlog import Backlog
+from terminal._backlog import BackgroundWriter
 from terminal.config import KitError
 
 # These are bold and neither light nor dark, so they are readable on white and on black.
@@ -50,7 +50,7 @@ OUTCOMES = {
 OUTCOME_COLOURS = {"done": "ok", "retry": "warn", "dead": "error"}
 _lock = threading.Lock()
 _dropped: list[TextIO] = []  # the streams that nobody reads any longer
-_backlog: Backlog | None = None  # It is set within in_background().
+_backlog: BackgroundWriter | None = None  # It is set within in_background().
 json_mode = False
 # Whether a closed pipe raises PipeClosed. Otherwise the output is dropped and the work goes on.
 ends_at_closed_pipe = True
@@ -227,7 +227,7 @@ def in_background() -> Iterator[None]:
     On Windows, a click can pause the terminal. The end of the block waits until all is printed."""
     global _backlog
     previous = _backlog
-    backlog = Backlog(_print_gap)
+    backlog = BackgroundWriter(_print_gap)
     _backlog = backlog
     try:
         yield

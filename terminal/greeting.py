@@ -74,9 +74,9 @@ def read_greeting(url: str, ca_file: Path | None = None) -> Greeting:
     except (OSError, UnicodeError):
         return Greeting()
     return Greeting(
-        product=_text_field(frame, b"product"),
-        version=_text_field(frame, b"version"),
-        cluster_name=_text_field(frame, b"cluster_name"),
+        product=_extract_string_field(frame, b"product"),
+        version=_extract_string_field(frame, b"version"),
+        cluster_name=_extract_string_field(frame, b"cluster_name"),
         certificate_expires_at=expires_at,
     )
 
@@ -124,7 +124,7 @@ def _read_method_frame(connection: socket.socket) -> bytes:
         return stream.read(min(size, MAX_FRAME_BYTES))
 
 
-def _text_field(frame: bytes, name: bytes) -> str:
+def _extract_string_field(frame: bytes, name: bytes) -> str:
     """Return the text of the frame's field with this name, or "".
 
     A field is the length of its name, the name, the type S, a four-byte length and the text."""

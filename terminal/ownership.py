@@ -17,7 +17,7 @@ from common import exchange
 from common._waiting import in_background
 from common.connection import OF_ARGUMENTS, Channel, Connection
 from common.settings import Settings
-from terminal._queue_arguments import arguments_of_kit
+from terminal._queue_arguments import expected_queue_arguments
 from terminal._queue_arguments import main_queue as main_queue
 
 RESOURCE_LOCKED = 405
@@ -89,14 +89,14 @@ class Probe:
         """Return whether the queue exists, and the kit can declare it with some QUEUE_TYPE."""
         return self.exists(queue) and any(
             not self._try_declare(queue=queue, durable=True, arguments=arguments)
-            for arguments in arguments_of_kit(settings, queue)
+            for arguments in expected_queue_arguments(settings, queue)
         )
 
     def of_others(self, settings: Settings, queues: Collection[str]) -> list[str]:
         """Return those of these existing queues that the kit does not seem to have made.
 
         A dead letter queue without arguments counts as the kit's among its other classic queues."""
-        foreign = [queue for queue in queues if self._differs_from_kit(settings, queue)]
+        foreign = [queue for queue in queues if self._has_unexpected_arguments(settings, queue)]
         dead = settings.dead_letter_queue
         if dead in queues and self.fits_kit(settings, dead) and not self.is_kits(settings, dead):
             classic = declarations(replace(settings, queue_type="classic"))
@@ -104,10 +104,10 @@ class Probe:
                 return [dead, *foreign]
         return foreign
 
-    def _differs_from_kit(self, settings: Settings, queue: str) -> bool:
+    def _has_unexpected_arguments(self, settings: Settings, queue: str) -> bool:
         return all(
             self.differences(Declaration(queue, arguments=arguments))
-            for arguments in arguments_of_kit(settings, queue)
+            for arguments in expected_queue_arguments(settings, queue)
         )
 
     def differences(self, wanted: Declaration) -> list[str]:
@@ -201,12 +201,12 @@ def undoing_on_conflict(connection: Connection, settings: Settings, *queues: str
         with Probe(connection) as probe:
             for queue in absent:
                 if probe.is_kits(settings, queue):
-                    _delete_if_unused(connection, queue)
+                    _delete_queue_if_unused(connection, queue)
             probe.refuse_differences(settings, declarations(settings, *queues))
         raise
 
 
-def _delete_if_unused(connection: Connection, queue: str) -> None:
+def _delete_queue_if_unused(connection: Connection, queue: str) -> None:
     """Delete the queue if it has no ready messages and no consumers.
 
     A quorum queue supports neither if_empty nor if_unused, so ask for its counts."""

@@ -69,7 +69,7 @@ def stop_on_signals(
         undo.callback(timer.cancel)
 
     for number in SIGNALS:
-        _handle(number, on_signal, undo)
+        _install_signal_handler(number, on_signal, undo)
     return undo
 
 
@@ -77,14 +77,14 @@ def signals_of_a_script() -> ExitStack:
     """Let SIGTERM end the script, and restore each handler when the returned stack is closed."""
     undo = ExitStack()
     for number in SIGNALS:
-        _handle(number, signal.getsignal(number), undo)
+        _install_signal_handler(number, signal.getsignal(number), undo)
     # The first process of a container ignores each signal for which it has no handler.
     if os.getpid() == 1 and signal.getsignal(signal.SIGTERM) == signal.SIG_DFL:
-        _handle(signal.SIGTERM, lambda *_: os._exit(EXIT_TERMINATED), undo)
+        _install_signal_handler(signal.SIGTERM, lambda *_: os._exit(EXIT_TERMINATED), undo)
     return undo
 
 
-def _handle(number: int, handler: Callable | int | None, undo: ExitStack) -> None:
+def _install_signal_handler(number: int, handler: Callable | int | None, undo: ExitStack) -> None:
     # It is None if the handler was not set from Python, and then it cannot be restored.
     previous = signal.getsignal(number)
     if previous is not None and threading.current_thread() is threading.main_thread():

@@ -19,7 +19,7 @@ from terminal.problems import NO_BROKER_ADVICE, sentence
 LINES_AT_MOST = 20  # With more events, one progress line replaces their lines.
 PROGRESS_S = 0.2
 _SLOW_RATE = 20  # Below so many events a second, each answer is shown before the next event.
-_UNDER_WAY_AT_MOST = 5000  # more events than a channel keeps without an answer
+_MAX_IN_FLIGHT_EVENTS = 5000  # more events than a channel keeps without an answer
 WORDS = {
     "sent": ("enviado, sin confirmación", "ok"),
     "confirmed": ("confirmado por el broker", "ok"),
@@ -28,7 +28,7 @@ WORDS = {
     "unconfirmed": ("SIN CONFIRMAR: no se sabe si llegó", "error"),
 }
 _NEVER_SENT = "SIN ENVIAR: no llegó a salir hacia el broker"
-_REBUILD = (
+_REBUILD_ADVICE = (
     "--resume envía cada mensaje tal como se publicó. Si el error estaba en el script o en"
     f" {TOPOLOGY_FILE}, corrígelo y ejecuta python events_publisher_levels.py --resume --rebuild."
 )
@@ -73,7 +73,7 @@ class Tally:
         until_silence = takewhile(lambda _: not self.counts["unconfirmed"], events)
         for event in paced(until_silence, self.options.rate, sleep):
             self._under_way[event.id] = event
-            if len(self._under_way) > _UNDER_WAY_AT_MOST:  # Their outcomes come under other ids.
+            if len(self._under_way) > _MAX_IN_FLIGHT_EVENTS:  # Their outcomes come under other ids.
                 self._under_way.popitem(last=False)
             yield event
 
@@ -127,7 +127,7 @@ class Tally:
             console.print_error(sentence(error))
         is_refused = isinstance(error, BrokerRefuses | MessageRefused)
         is_expected = kind in (None, KeyboardInterrupt) or is_refused or self._broke_off
-        if is_expected or self._has_lost_outbox():
+        if is_expected or self._is_outbox_file_missing():
             self._print_totals(ended=kind is None)
         if self._broke_off:
             console.print_error(
@@ -136,7 +136,7 @@ class Tally:
             )
         return self._broke_off or self._refusal is not None
 
-    def _has_lost_outbox(self) -> bool:
+    def _is_outbox_file_missing(self) -> bool:
         is_in_place = getattr(self.outbox, "is_in_place", None)  # A program's own may lack it.
         return is_in_place is not None and not is_in_place()
 
@@ -170,7 +170,7 @@ class Tally:
         if self.options.count > 1:
             speed = f" · {format_number(rate)} eventos/s" if round(rate, 2) else ""
             console.print_line(f"enviados {sent}, {answers}{speed}")
-        if self.outbox and unconfirmed and self._has_lost_outbox():
+        if self.outbox and unconfirmed and self._is_outbox_file_missing():
             console.print_error(
                 f"Eventos sin confirmar: {unconfirmed}. Estaban en {self.outbox.path}, que se borró"
                 " o se movió, así que --resume no los enviará."
@@ -195,7 +195,7 @@ class Tally:
                 f" {NO_BROKER_ADVICE} Si está en marcha, mira si hay colas llenas."
             )
         if self.wanted != "returned":
-            self._explain_undelivered()
+            self._print_undelivered_reasons()
         if self.counts.total() == self.counts["sent"] + self.counts[self.wanted]:
             return EXIT_OK
         if self.counts["confirmed"] or self.counts["returned"]:
@@ -206,13 +206,15 @@ class Tally:
     def _undelivered_messages(self) -> list[Any]:
         return list(getattr(self.channel, "undelivered", {}).values())
 
-    def _explain_undelivered(self) -> None:
+    def _print_undelivered_reasons(self) -> None:
         """Say where the returned and the refused messages were going, and what to do."""
-        causes = dict.fromkeys(filter(None, map(_why_undelivered, self._undelivered_messages())))
+        causes = dict.fromkeys(
+            filter(None, map(_describe_undelivered_message, self._undelivered_messages()))
+        )
         for cause in causes:
             console.print_error(cause)
         if causes and self.outbox and "rebuild" in self.options:
-            console.print_error(_REBUILD)
+            console.print_error(_REBUILD_ADVICE)
         if self.counts["returned"] and not causes:
             shared = "settings" in self.options and in_class(self.options.settings)
             console.print_error(
@@ -225,7 +227,7 @@ class Tally:
             )
 
 
-def _why_undelivered(message: Any) -> str:
+def _describe_undelivered_message(message: Any) -> str:
     """Return a sentence that says why the message reached no queue.
 
     Return "" for a message that the kit's fanout exchange has returned: no queue is bound."""

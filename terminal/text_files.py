@@ -4,7 +4,7 @@ import codecs
 import re
 from pathlib import Path
 
-_MARKS = {codecs.BOM_UTF16_LE: "utf-16-le", codecs.BOM_UTF16_BE: "utf-16-be"}
+_ENCODING_BY_BOM = {codecs.BOM_UTF16_LE: "utf-16-le", codecs.BOM_UTF16_BE: "utf-16-be"}
 _CTRL_Z = "\x1a"  # the end of a file for MS-DOS; cmd's copy still writes it
 _LINE_IN_UTF16 = re.compile(rb"(?:\xff\xfe)?((?=[^\0]\0)(?:..)*?\n\0)", re.DOTALL)
 
@@ -17,7 +17,7 @@ def read_text(file: Path) -> str:
     cut short."""
     raw = in_one_encoding(file.read_bytes())
     encoding = (
-        _MARKS.get(raw[:2])
+        _ENCODING_BY_BOM.get(raw[:2])
         or (  # Without a mark, UTF-16 shows in a NUL byte in the first letter.
             "utf-16-le" if raw[1:2] == b"\0" else "utf-16-be" if raw[:1] == b"\0" else ""
         )

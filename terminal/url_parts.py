@@ -47,7 +47,7 @@ def parts_in(values: Mapping[str, str]) -> dict[str, str]:
 def url_of(parts: Mapping[str, str]) -> str:
     """Return the URL, with the default of each missing part. Raises ConfigError."""
     for name, value in parts.items():
-        if not _is_valid(name, value):
+        if not _is_valid_part(name, value):
             raise ConfigError(f"{name} no vale: {_ADVICE[name]}.")
     parts = DEFAULTS | dict(parts)
     port = int(parts[PORT])
@@ -78,18 +78,18 @@ def contradicting(parts: Mapping[str, str], url: str) -> list[str]:
     ]
 
 
-def _is_valid(name: str, value: str) -> bool:
+def _is_valid_part(name: str, value: str) -> bool:
     if not is_readable(value):
         return False
     if name == HOST:
-        return _is_host(value)
+        return _is_valid_host(value)
     if name == PORT:
         is_number = re.fullmatch("[0-9]{1,5}", value)
         return bool(is_number) and 0 < int(value) < 2**16 and int(value) != MANAGEMENT_PORT
     return name != VHOST or len(value.encode()) <= NAME_BYTES
 
 
-def _is_host(text: str) -> bool:
+def _is_valid_host(text: str) -> bool:
     with suppress(ValueError):
         if ":" in text:
             return bool(IPv6Address(text.strip("[]")))

@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import NamedTuple, NoReturn
 
 from terminal import console, stopping
-from terminal._moved_venv import former_path
+from terminal._moved_venv import find_original_path
 from terminal.config import ROOT, KitError
 from tools.system.own_files import set_aside
 from tools.system.packages import (
@@ -233,7 +233,7 @@ def _is_link(venv: Path) -> bool:
 def _is_copied(venv: Path) -> bool:
     """Return whether the environment was created in another folder or on another computer."""
     if not _is_own(venv):
-        return not _is_link(venv) and bool(former_path(venv))
+        return not _is_link(venv) and bool(find_original_path(venv))
     try:
         os.stat(_setting(venv, "home") or venv)
     except FileNotFoundError:

@@ -25,7 +25,7 @@ _TOO_LONG = {
     431: "Las cabeceras son demasiadas, o demasiado largas: envía solo las necesarias.",
 }
 _Match = tuple[Callable[[Request], Response], dict[str, str]]  # a route, and its path's variables
-_tracebacks = _mistakes.Tracebacks()
+_tracebacks = _mistakes.TracebackPrinter()
 
 
 class Handler(BaseHTTPRequestHandler):

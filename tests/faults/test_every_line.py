@@ -121,7 +121,9 @@ def resume(kit, run) -> None:
     with closing(outbox.db):
         outbox.write((one.id, encode(one)) for one in (event() for _ in range(EVENTS // 2)))
         outbox.write(
-            OutboxEntry.of(Message(one.id, EXCHANGE, "", encode(one), properties(one, 2), True))
+            OutboxEntry.from_message(
+                Message(one.id, EXCHANGE, "", encode(one), properties(one, 2), True)
+            )
             for one in (event() for _ in range(EVENTS // 2))
         )
     left = outbox_ids(kit)

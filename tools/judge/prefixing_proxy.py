@@ -11,7 +11,7 @@ from typing import Any
 from pika.frame import decode_frame
 from pika.spec import Basic, Exchange, Queue
 
-from terminal._safe_deletion import is_at_least_once
+from terminal._safe_deletion import dead_letters_at_least_once
 from tools.judge.declarations import SERVER_NAMED
 from tools.trace.topology import REPLY_TO
 from tools.wire.events import WireEvent
@@ -100,7 +100,7 @@ class PrefixingProxy(AmqpProxy):
             case Queue.Declare(passive=False, exclusive=False):  # the broker deletes the others
                 if str(method.queue).startswith(self._prefix):
                     self.created_queues.add(str(method.queue))
-                    if is_at_least_once(method.arguments):
+                    if dead_letters_at_least_once(method.arguments):
                         self.at_least_once_queues.add(str(method.queue))
             case Exchange.Declare(passive=False):
                 if str(method.exchange).startswith(self._prefix):

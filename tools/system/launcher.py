@@ -39,7 +39,7 @@ def main() -> None:
         runpy.run_path(sys.argv[0], run_name="__main__")
     except Exception as error:
         sys.excepthook(type(error), error, error.__traceback__)
-        console.print_error(_mistakes.summary(error))
+        console.print_error(_mistakes.format_error_summary(error))
         sys.exit(EXIT_CRASHED)
 
 

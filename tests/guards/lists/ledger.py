@@ -43,7 +43,7 @@ GUARDS = [
     Guard(
         promise="A handler cannot end the transaction of its batch.",
         file="common/sqlite_ledger.py",
-        text="self.db.set_authorizer(self._authorize)",
+        text="self.db.set_authorizer(self._authorize_sql_action)",
         broken="pass",
         test=(
             "tests/ecomarket/test_ledger_contract.py::"
@@ -92,7 +92,7 @@ GUARDS = [
     Guard(
         promise="A handler's error stops the consumer if the ledger's own file has failed.",
         file="common/sqlite_ledger.py",
-        text="confirmed_file_error(self.db, error, writes=True)",
+        text="reproduce_file_error(self.db, error, writes=True)",
         broken="None",
         test=(
             "tests/common/test_own_errors.py::"

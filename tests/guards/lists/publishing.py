@@ -44,8 +44,8 @@ GUARDS = [
     Guard(
         promise="A late answer of an old channel finds no message of the new one.",
         file="common/_confirms.py",
-        text="sent.take_confirm(",
-        broken="self._sent.take_confirm(",
+        text="sent.pop_confirmed(",
+        broken="self._sent.pop_confirmed(",
         test=LOOP + "test_a_late_answer_of_an_old_connection_means_no_message_of_the_new_one",
     ),
     Guard(
@@ -100,7 +100,7 @@ GUARDS = [
     Guard(
         promise="A return is not matched by an id that two messages share.",
         file="common/_in_flight.py",
-        text="self._match_by_content()",
+        text="self._switch_to_content_matching()",
         broken="pass",
         test=LOOP + "test_a_return_is_of_the_copy_to_its_own_queue",
     ),
@@ -191,8 +191,8 @@ GUARDS = [
     Guard(
         promise="A dead letter has one copy under way at most.",
         file="common/dead_letters.py",
-        text="is not _State.HELD:",
-        broken="is _State.REMOVED:",
+        text="is not _DeadLetterState.HELD:",
+        broken="is _DeadLetterState.REMOVED:",
         test=SCRIPT
         + "test_a_copy_is_published_once_and_the_end_of_the_block_acks_only_the_confirmed",
     ),

@@ -127,7 +127,7 @@ GUARDS = [
     Guard(
         promise="A retry after once() undoes the work, so that it is not skipped.",
         file="common/subscribing.py",
-        text="self._undo_work(delivery)",
+        text="self._roll_back_event(delivery)",
         broken="pass",
         test=(
             "tests/common/test_run.py::"
