@@ -15,11 +15,11 @@ _SHORT_INTEGER = re.compile(r"0|-?[1-9]\d{0,14}")  # a double holds it exactly
 
 
 @dataclass(frozen=True)
-class Number:
+class NumberLiteral:
     text: str  # as it was written
 
 
-class Object(dict[str, Any]):
+class MultiValueDict(dict[str, Any]):
     """A dict of the last value of each key. `pairs` also has the earlier values."""
 
     def __init__(self, pairs: Iterable[tuple[str, Any]]) -> None:
@@ -28,7 +28,10 @@ class Object(dict[str, Any]):
 
 
 DECODER = json.JSONDecoder(
-    parse_float=Number, parse_int=Number, parse_constant=Number, object_pairs_hook=Object
+    parse_float=NumberLiteral,
+    parse_int=NumberLiteral,
+    parse_constant=NumberLiteral,
+    object_pairs_hook=MultiValueDict,
 )
 
 
@@ -38,18 +41,18 @@ def loads(text: str) -> Any:
 
 def dumps(value: Any, repeated_keys: bool = True) -> str:
     """Write in the layout of json.dumps(). A lone surrogate is written as an escape."""
-    if isinstance(value, Number):
+    if isinstance(value, NumberLiteral):
         return value.text
     if isinstance(value, list):
         return "[" + ", ".join(dumps(item, repeated_keys) for item in value) + "]"
-    if isinstance(value, Object):
+    if isinstance(value, MultiValueDict):
         pairs = value.pairs if repeated_keys else value.items()
         members = (f"{dumps(key)}: {dumps(item, repeated_keys)}" for key, item in pairs)
         return "{" + ", ".join(members) + "}"
     return json.dumps(value, ensure_ascii=False).encode("utf-8", "backslashreplace").decode()
 
 
-def _scalars(value: Any) -> list[Any]:
+def _collect_nested_scalars(value: Any) -> list[Any]:
     """Return the nested values that are not arrays or objects, whatever the order of the keys."""
     result = []
     pending = [value]
@@ -64,11 +67,11 @@ def _scalars(value: Any) -> list[Any]:
     return result
 
 
-def fragile_values(value: Any) -> list[Number | str]:
+def find_fragile_values(value: Any) -> list[NumberLiteral | str]:
     """Return the values inside that another program may change by reading and writing them."""
     return [
         scalar
-        for scalar in _scalars(value)
-        if (isinstance(scalar, Number) and not _SHORT_INTEGER.fullmatch(scalar.text))
+        for scalar in _collect_nested_scalars(value)
+        if (isinstance(scalar, NumberLiteral) and not _SHORT_INTEGER.fullmatch(scalar.text))
         or (isinstance(scalar, str) and not scalar.isascii() and not is_readable(scalar))
     ]

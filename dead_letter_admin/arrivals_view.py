@@ -51,13 +51,13 @@ class Watcher:
         started_at = time.monotonic()
         if ready == self._depth and (not ready or started_at < self._look_at):
             return POLL_S
-        self._depth = self._show_new(connection)
+        self._depth = self._show_new_dead_letters(connection)
         took_s = time.monotonic() - started_at
         self._look_at = time.monotonic() + max(LOOK_AGAIN_S, 20 * took_s)
         pause_s = max(POLL_S, min(30, 4 * took_s))  # Give other views their turn.
         return pause_s * random.uniform(0.5, 1)  # The jitter keeps two views out of step.
 
-    def _show_new(self, connection) -> int:
+    def _show_new_dead_letters(self, connection) -> int:
         """Show the dead letters that are new, and return how many the queue holds."""
         seen: Counter = Counter()
         # The script has read the policies before the first look. One may have been added since.

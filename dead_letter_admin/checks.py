@@ -23,23 +23,23 @@ NAMES_SHOWN = 10
 def check_combination(parser: cli.Parser, options: Namespace) -> None:
     """End the script with a usage error if its flags do not go together."""
 
-    def has_any(*flags: str) -> bool:
+    def has_any_flag(*flags: str) -> bool:
         return any(vars(options)[flag] for flag in flags)
 
     if "" in (options.id, options.error, options.file):
         parser.error("--id, --error y --from no pueden estar vacíos: elegirían todos los mensajes")
-    if has_any("rate", "file", "max_replays", "force") and not options.replay:
+    if has_any_flag("rate", "file", "max_replays", "force") and not options.replay:
         parser.error("--rate, --from, --max-replays y --force van con --replay")
-    if has_any("consumer", "id", "error", "since", "limit") and options.file:
+    if has_any_flag("consumer", "id", "error", "since", "limit") and options.file:
         parser.error(
             "--from elige los de su archivo: no va con --consumer,"
             " --id, --error, --since ni --limit"
         )
     if options.yes and not options.discard:
         parser.error("--yes va con --discard")
-    if options.dry_run and not has_any("replay", "discard"):
+    if options.dry_run and not has_any_flag("replay", "discard"):
         parser.error("--dry-run va con --replay o --discard")
-    if has_any("idle_timeout", "full") and not options.live:
+    if has_any_flag("idle_timeout", "full") and not options.live:
         parser.error("--idle-timeout y --full son de la vista en vivo")
 
 
@@ -57,13 +57,13 @@ def check_names(options: Namespace) -> None:
     """End the script if --queue or --consumer names something that this vhost does not have."""
     if options.queue:
         with connect(options.settings) as connection:
-            _check_queue(connection, options.settings)
+            _require_dead_letter_queue(connection, options.settings)
     if options.consumer not in (None, *CONSUMERS):
         with connect(options.settings) as connection:
-            _check_consumer(connection, options.settings, options.consumer)
+            _require_known_consumer(connection, options.settings, options.consumer)
 
 
-def _check_queue(connection: Connection, settings: Settings) -> None:
+def _require_dead_letter_queue(connection: Connection, settings: Settings) -> None:
     queue = settings.dead_letter_queue
     if not depth(connection, queue):
         raise ConfigError(
@@ -78,7 +78,7 @@ def _check_queue(connection: Connection, settings: Settings) -> None:
         raise NoDeadLetterQueue(settings) from None
 
 
-def _check_consumer(connection: Connection, settings: Settings, name: str) -> None:
+def _require_known_consumer(connection: Connection, settings: Settings, name: str) -> None:
     """Refuse a name that matches neither a queue nor the consumer of a dead letter."""
     queues = {name, f"{name}_queue"} - {settings.dead_letter_queue}
     if any(depth(connection, queue) for queue in queues if len(queue.encode()) <= NAME_BYTES):

@@ -31,11 +31,11 @@ def to_delete(
     if asked is None:
         return chosen(dead_letters, options)
 
-    def keep(_: DeadLetter) -> None:
+    def count_late_arrival(_: DeadLetter) -> None:
         if not options.limit:  # With --limit, it may have been there before the question.
             dead_letters.later += 1
 
-    return only_agreed(chosen(dead_letters, options, every=True), asked, keep)
+    return only_agreed(chosen(dead_letters, options, every=True), asked, count_late_arrival)
 
 
 def only_agreed(

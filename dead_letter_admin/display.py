@@ -48,17 +48,17 @@ def lines(found: DeadLetter, number: int) -> list[str]:
         f"{console.paint(title, 'bold')} · id {console.short(found.id)}",
         *([f"  usuario   {user}"] if event.email else []),
         f"  error     {error}",
-        *_titled_lines("lugar", _truncate(found.error_location)),
+        *_format_labelled_lines("lugar", _truncate(found.error_location)),
         f"  intentos  {found.attempts}{replays}",
         *(
             f"  {'' if index else 'historial':9} {line}"
-            for index, line in enumerate(_timeline(journey_of(found.headers)))
+            for index, line in enumerate(_format_retry_timeline(journey_of(found.headers)))
         ),
-        *_headers_and_body(found),
+        *_format_headers_and_body(found),
     ]
 
 
-def _headers_and_body(dead_letter: DeadLetter) -> list[str]:
+def _format_headers_and_body(dead_letter: DeadLetter) -> list[str]:
     """Return another library's error headers.
 
     For an event without a user, add its data. If the message is not an event, add its other headers
@@ -69,8 +69,8 @@ def _headers_and_body(dead_letter: DeadLetter) -> list[str]:
     if event.email or (event.id and not event.is_flat):
         data = "" if event.email or not event.data else json.dumps(event.data, ensure_ascii=False)
         return [
-            *_titled_lines("cabeceras", "\n".join(headers)),
-            *_titled_lines("datos", _truncate(data)),
+            *_format_labelled_lines("cabeceras", "\n".join(headers)),
+            *_format_labelled_lines("datos", _truncate(data)),
         ]
     others = "\n".join(
         f"{name}: {value}"
@@ -78,8 +78,8 @@ def _headers_and_body(dead_letter: DeadLetter) -> list[str]:
         if name not in error_headers
     )
     return [
-        *_titled_lines("cabeceras", "\n".join([*headers, _truncate(others)])),
-        *_titled_lines("cuerpo", _truncate(dead_letter.body.decode("utf-8", "replace"))),
+        *_format_labelled_lines("cabeceras", "\n".join([*headers, _truncate(others)])),
+        *_format_labelled_lines("cuerpo", _truncate(dead_letter.body.decode("utf-8", "replace"))),
     ]
 
 
@@ -89,14 +89,14 @@ def _truncate(text: str) -> str:
     return f"{text[:SHOWN]}… ({len(text)} caracteres; --export lo copia entero)"
 
 
-def _titled_lines(title: str, text: str) -> list[str]:
+def _format_labelled_lines(title: str, text: str) -> list[str]:
     return [
         f"  {'' if index else title:9} {console.clean(line.expandtabs(2))}"
         for index, line in enumerate(text.splitlines())
     ]
 
 
-def _timeline(journey: list[dict]) -> list[str]:
+def _format_retry_timeline(journey: list[dict]) -> list[str]:
     """Return a line for each failed attempt.
 
     Between two, say where the event waited and how long."""

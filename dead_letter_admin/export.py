@@ -20,7 +20,11 @@ import pika
 
 from terminal import console, windows
 from dead_letter_admin import _exact_json
-from dead_letter_admin._body_edits import OTHER_ENCODING, Edits, controls_of
+from dead_letter_admin._body_edits import (
+    WRONG_ENCODING_MESSAGE,
+    JsonEditMerger,
+    build_control_values,
+)
 from ecomarket import CONSUMERS
 from ecomarket.dead_letters import UNKNOWN, DeadLetter
 from ecomarket.events import MalformedEvent, decode
@@ -37,12 +41,12 @@ _SURROGATE_ESCAPE = re.compile(r"\\u[dD][89a-fA-F]")
 _TIME = re.compile(r"(\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d)(?:\.(\d+))?(Z|[+-]\d\d:?\d\d)?")
 _DECODER = json.JSONDecoder()
 # json.dumps() with an option makes a new encoder at each call.
-_as_line = json.JSONEncoder(ensure_ascii=False, default=str).encode
+_as_json_line = json.JSONEncoder(ensure_ascii=False, default=str).encode
 _as_strict_json = json.JSONEncoder(allow_nan=False).encode
 _as_sorted_json = json.JSONEncoder(sort_keys=True).encode
 # Where an object begins
 _NOT_BLANK = re.compile(r"\S")
-_IN_ARRAY = re.compile(r"[^\s,\[\]]")
+_ARRAY_ITEM_START = re.compile(r"[^\s,\[\]]")
 
 
 class EditError(KitError):
@@ -61,7 +65,7 @@ class Key(NamedTuple):
 
 
 def key_of(found: DeadLetter) -> Key:
-    checksum = _checksum_of(found, _object_of(found))
+    checksum = _body_checksum(found, _parse_body_as_object(found))
     return Key(found.id, found.consumer, _normalize_time(found.failed_at), checksum)
 
 
@@ -93,16 +97,16 @@ class Bodies:
 
     def pop(self, key: Key) -> bytes:
         """The last first: a person may have left the line as it was above the edited one."""
-        self._taken.add(self._key_in_file(key))
-        return self._by_key[self._key_in_file(key)].pop()
+        self._taken.add(self._find_matching_key(key))
+        return self._by_key[self._find_matching_key(key)].pop()
 
     def __contains__(self, key: Key) -> bool:
-        return bool(self._by_key.get(self._key_in_file(key)))
+        return bool(self._by_key.get(self._find_matching_key(key)))
 
     def __iter__(self) -> Iterator[Key]:
         return (key for key in self._by_key if key not in self._taken)
 
-    def _key_in_file(self, key: Key) -> Key:
+    def _find_matching_key(self, key: Key) -> Key:
         """Return the key as the file has it.
 
         Earlier versions wrote no checksum, and named no other service."""
@@ -129,7 +133,7 @@ def write(target: Path, letters: Iterable[DeadLetter]) -> int:
         # A lone surrogate is written as \ud800, which JSON reads again
         with draft.open("w", encoding="utf-8", errors="backslashreplace") as file:
             for dead_letter in letters:
-                file.write(_line_of(dead_letter) + "\n")
+                file.write(_serialize_dead_letter(dead_letter) + "\n")
                 number += 1
         if os.path.lexists(target):  # since the script looked
             raise KitError(f"{target} ya existe: elige otro nombre.")
@@ -147,7 +151,7 @@ def write(target: Path, letters: Iterable[DeadLetter]) -> int:
     return number
 
 
-def _line_of(dead_letter: DeadLetter) -> str:
+def _serialize_dead_letter(dead_letter: DeadLetter) -> str:
     fields = dead_letter.as_json()
     # What read() needs for a body that is no event by itself
     if dead_letter.properties.content_encoding:
@@ -155,49 +159,51 @@ def _line_of(dead_letter: DeadLetter) -> str:
     if attributes := cloudevents.attributes_in(dead_letter.headers):
         fields["attributes"] = attributes
 
-    simple_body = _simple_object_of(dead_letter)
-    body = simple_body or _object_of(dead_letter)
-    if (checksum := _checksum_of(dead_letter, body)) is not None:
+    simple_body = _parse_body_if_lossless(dead_letter)
+    body = simple_body or _parse_body_as_object(dead_letter)
+    if (checksum := _body_checksum(dead_letter, body)) is not None:
         fields["body_checksum"] = checksum
     if body is None:
-        return _as_line(fields)
+        return _as_json_line(fields)
     if simple_body:
-        return _as_line(fields | {"body_json": body})
+        return _as_json_line(fields | {"body_json": body})
     try:
-        return _line_with_controls(fields, dead_letter.body.decode())
-    except RecursionError:  # The body has hundreds of levels: see _edited_deep_body().
+        return _serialize_with_exact_numbers(fields, dead_letter.body.decode())
+    except RecursionError:  # The body has hundreds of levels: see _apply_edits_to_deep_body().
         if _survives_json_round_trip(dead_letter.body.decode()):
             fields["body_json"] = body
-        return _as_line(fields)
+        return _as_json_line(fields)
 
 
-def _line_with_controls(fields: dict, body: str) -> str:
+def _serialize_with_exact_numbers(fields: dict, body: str) -> str:
     """Return a line whose `body_json` has each number as the body writes it."""
     exact = _exact_json.loads(body)
-    line = _as_line(fields).removesuffix("}")
-    if controls := controls_of(exact):
+    line = _as_json_line(fields).removesuffix("}")
+    if controls := build_control_values(exact):
         line += f', "body_controls": {_exact_json.dumps(controls)}'
     return f'{line}, "body_json": {_exact_json.dumps(exact, repeated_keys=False)}}}'
 
 
-def _short_integer(text: str) -> int:
+def _parse_safe_integer(text: str) -> int:
     if len(text) > _SAFE_DIGITS or text == "-0" or not text.lstrip("-").isdigit():
         raise ValueError(text)
     return int(text)
 
 
-_decode_simple = json.JSONDecoder(
-    parse_int=_short_integer, parse_float=_short_integer, parse_constant=_short_integer
+_decode_with_safe_integers = json.JSONDecoder(
+    parse_int=_parse_safe_integer,
+    parse_float=_parse_safe_integer,
+    parse_constant=_parse_safe_integer,
 ).decode
 
 
-def _simple_object_of(dead_letter: DeadLetter) -> dict | None:
+def _parse_body_if_lossless(dead_letter: DeadLetter) -> dict | None:
     """Return the body if it is a JSON object that certainly needs no `body_controls`.
 
     Most bodies are, and this finds it out while it parses them."""
     try:
         text = dead_letter.body.decode()
-        body = _decode_simple(text)
+        body = _decode_with_safe_integers(text)
     except (ValueError, RecursionError):
         return None
     return body if isinstance(body, dict) and not _SURROGATE_ESCAPE.search(text) else None
@@ -206,38 +212,38 @@ def _simple_object_of(dead_letter: DeadLetter) -> dict | None:
 def _survives_json_round_trip(body: str) -> bool:
     """Return whether the json module reads and writes this body without changing a value."""
 
-    def check_keys(pairs: list[tuple[str, object]]) -> None:
+    def reject_duplicate_keys(pairs: list[tuple[str, object]]) -> None:
         if len(dict(pairs)) < len(pairs):
             raise ValueError("a key is repeated")
 
     try:
-        json.loads(body.removeprefix("\ufeff"), object_pairs_hook=check_keys)
-        return _json_module_keeps_values(_exact_json.loads(body))
+        json.loads(body.removeprefix("\ufeff"), object_pairs_hook=reject_duplicate_keys)
+        return _scalars_survive_round_trip(_exact_json.loads(body))
     except (ValueError, RecursionError):
         return False
 
 
-def _json_module_keeps_values(exact: object) -> bool:
-    texts = [_exact_json.dumps(value) for value in _exact_json.fragile_values(exact)]
-    return all(_as_line(json.loads(text)) == text for text in texts)
+def _scalars_survive_round_trip(exact: object) -> bool:
+    texts = [_exact_json.dumps(value) for value in _exact_json.find_fragile_values(exact)]
+    return all(_as_json_line(json.loads(text)) == text for text in texts)
 
 
-def _checksum_of(dead_letter: DeadLetter, body: dict | None) -> int | None:
+def _body_checksum(dead_letter: DeadLetter, body: dict | None) -> int | None:
     """Return the body's checksum, or None if it is the kit's and is not a JSON object.
 
     body: as a JSON object, if it is one. Another service may send any bytes, and no id."""
     if body is not None:
-        return _checksum(body)
+        return _json_checksum(body)
     return None if dead_letter.is_of_kit else zlib.crc32(dead_letter.body)
 
 
-def _object_of(dead_letter: DeadLetter) -> dict | None:
+def _parse_body_as_object(dead_letter: DeadLetter) -> dict | None:
     with suppress(UnicodeDecodeError):
-        return _object_in(dead_letter.body.decode())
+        return _parse_json_object(dead_letter.body.decode())
     return None
 
 
-def _object_in(body: str) -> dict | None:
+def _parse_json_object(body: str) -> dict | None:
     with suppress(ValueError, RecursionError):
         content = cloudevents.from_json(body.removeprefix("\ufeff"))
         _as_strict_json(content)  # 1e999 is read as Infinity, which is no JSON
@@ -246,7 +252,7 @@ def _object_in(body: str) -> dict | None:
     return None
 
 
-def _checksum(body: object) -> int:
+def _json_checksum(body: object) -> int:
     """Return a checksum that does not depend on how the JSON is written."""
     return zlib.crc32(_as_sorted_json(body).encode())
 
@@ -264,7 +270,9 @@ def read(file: Path) -> Bodies:
     bodies = Bodies()
     line = 1
     end = 0
-    start = _IN_ARRAY if re.match(r"\s*\[\s*\{", text) else _NOT_BLANK  # jq -s writes an array
+    start = (
+        _ARRAY_ITEM_START if re.match(r"\s*\[\s*\{", text) else _NOT_BLANK
+    )  # jq -s writes an array
     while begin := start.search(text, end):  # jq writes an object in many lines
         line += text.count("\n", end, begin.start())
         try:
@@ -274,7 +282,7 @@ def read(file: Path) -> Bodies:
         except Exception as error:  # whatever an edit made of it
             why = str(error) if isinstance(error, MalformedEvent) else "no es de --export"
             if isinstance(error, json.JSONDecodeError):
-                line, why = _syntax_error(text, begin.start(), error.pos)
+                line, why = _describe_syntax_error(text, begin.start(), error.pos)
             raise EditError(
                 f"La línea {line} de {file} no vale: {why.rstrip('.')}. No se ha"
                 " reenviado nada: corrígela o quítala."
@@ -284,7 +292,7 @@ def read(file: Path) -> Bodies:
     return bodies
 
 
-def _syntax_error(text: str, start: int, position: int) -> tuple[int, str]:
+def _describe_syntax_error(text: str, start: int, position: int) -> tuple[int, str]:
     """Return the line and the description of an error in the object that begins at `start`.
 
     A missing comma or brace is noticed only at the next sign, which may be on a later line."""
@@ -302,9 +310,9 @@ def _parse_line(fields: dict, exact: dict) -> tuple[Key, bytes, Key]:
     exact: the same fields, with their numbers as they are written."""
     failed_at = _normalize_time(fields["failed_at"])
     key = Key(fields["id"], fields["consumer"], failed_at, fields.get("body_checksum"))
-    body = _body_in(fields, exact)
-    if not _is_of_kit(fields):  # only its own service knows what a valid body is
-        if "body_json" in fields and _object_in(body.decode()) is None:
+    body = _extract_body(fields, exact)
+    if not _is_from_kit_consumer(fields):  # only its own service knows what a valid body is
+        if "body_json" in fields and _parse_json_object(body.decode()) is None:
             content = cloudevents.content_of(body, None)
             why = f" ({content})" if isinstance(content, MalformedEvent) else ""
             raise MalformedEvent(f"el cuerpo era un objeto JSON, y ya no lo es{why}")
@@ -327,7 +335,7 @@ def _parse_line(fields: dict, exact: dict) -> tuple[Key, bytes, Key]:
     return key, body, key
 
 
-def _is_of_kit(fields: dict) -> bool:
+def _is_from_kit_consumer(fields: dict) -> bool:
     queue = CONSUMERS.get(fields["consumer"])
     return queue is not None and fields.get("source_queue", queue) == queue
 
@@ -340,55 +348,58 @@ def _is_placeholder_id(line_id: str) -> bool:
     return not line_id or (uuid is not None and uuid.version == 4)
 
 
-def _body_in(fields: dict, exact: dict) -> bytes:
+def _extract_body(fields: dict, exact: dict) -> bytes:
     """Return the line's body. Of `body` and `body_json`, use the one that was edited."""
     if "body_base64" in fields:
         return base64.b64decode(fields["body_base64"], validate=True)
     if "body_json" not in fields:
         return _encode_utf8(fields["body"])
     try:
-        return _edited_body(fields, exact["body_json"], exact.get("body_controls"))
+        return _apply_body_edits(fields, exact["body_json"], exact.get("body_controls"))
     except RecursionError:
-        return _edited_deep_body(fields, exact["body_json"])
+        return _apply_edits_to_deep_body(fields, exact["body_json"])
 
 
-def _edited_body(fields: dict, body_json: object, controls: list | None) -> bytes:
+def _apply_body_edits(fields: dict, body_json: object, controls: list | None) -> bytes:
     if "body" not in fields:
-        return Edits(None, controls).edited_body(body_json).encode()
+        return JsonEditMerger(None, controls).build_edited_body(body_json).encode()
     body = _encode_utf8(fields["body"])
-    in_body = _object_in(fields["body"])
-    edits = Edits(None if in_body is None else _exact_json.loads(fields["body"]), controls)
+    in_body = _parse_json_object(fields["body"])
+    edits = JsonEditMerger(None if in_body is None else _exact_json.loads(fields["body"]), controls)
     checksum = fields.get("body_checksum")
-    if edits.agrees_with_body(body_json):
+    if edits.is_equivalent_to_body(body_json):
         return body
-    if _checksum(in_body) == checksum and edits.body_has_exported_values():
-        return edits.edited_body(body_json).encode()
-    if _checksum(fields["body_json"]) == checksum and edits.has_exported_values(body_json):
+    if _json_checksum(in_body) == checksum and edits.body_keeps_fragile_values():
+        return edits.build_edited_body(body_json).encode()
+    if _json_checksum(fields["body_json"]) == checksum and edits.body_json_keeps_fragile_values(
+        body_json
+    ):
         return body
     raise MalformedEvent(_BOTH_EDITED)
 
 
-def _edited_deep_body(fields: dict, body_json: object) -> bytes:
-    """Return the edited body if it has more levels than Edits can compare.
+def _apply_edits_to_deep_body(fields: dict, body_json: object) -> bytes:
+    """Return the edited body if it has more levels than JsonEditMerger can compare.
 
     The json module reaches deeper. It writes the whole of `body_json` anew, so it is used only if
     that changes no value."""
     checksum = fields.get("body_checksum")
     if "body" in fields:
-        in_body = _checksum(_object_in(fields["body"]))
-        is_unedited = _checksum(fields["body_json"]) in (checksum, in_body)
-        if is_unedited and _json_module_keeps_values(body_json):
+        in_body = _json_checksum(_parse_json_object(fields["body"]))
+        is_unedited = _json_checksum(fields["body_json"]) in (checksum, in_body)
+        if is_unedited and _scalars_survive_round_trip(body_json):
             return _encode_utf8(fields["body"])
         if in_body != checksum:
             raise MalformedEvent(_BOTH_EDITED)
     if not (
-        _survives_json_round_trip(fields.get("body", "{}")) and _json_module_keeps_values(body_json)
+        _survives_json_round_trip(fields.get("body", "{}"))
+        and _scalars_survive_round_trip(body_json)
     ):
         raise MalformedEvent("body_json tiene demasiados niveles; quítalo y edita body")
-    return _encode_utf8(_as_line(fields["body_json"]))
+    return _encode_utf8(_as_json_line(fields["body_json"]))
 
 
 def _encode_utf8(text: str) -> bytes:
     if not is_readable(text):
-        raise MalformedEvent(OTHER_ENCODING)
+        raise MalformedEvent(WRONG_ENCODING_MESSAGE)
     return text.encode()

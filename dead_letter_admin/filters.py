@@ -28,14 +28,14 @@ def wanted(found: DeadLetter, options: Namespace) -> bool:
     """Return whether a dead letter passes all filters."""
     error = f"{found.error_type}: {found.error_message}"
     return (
-        (not options.id or _has_id(found, options.id))
+        (not options.id or _matches_id(found, options.id))
         and (not options.consumer or found.is_of(options.consumer))
         and (options.error or "").lower() in error.lower()
         and found.failed_at >= (options.since or "")
     )
 
 
-def _has_id(found: DeadLetter, wanted_id: str) -> bool:
+def _matches_id(found: DeadLetter, wanted_id: str) -> bool:
     """Return whether the id matches. Its end is enough, because the screen shows no more."""
     is_its_end = len(wanted_id) >= console.SHORT_ID and found.id.endswith(wanted_id)
     return is_its_end or wanted_id in (found.id, found.message_id)

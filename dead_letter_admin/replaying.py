@@ -50,16 +50,16 @@ class Replay:
         """Ack the originals of the confirmed copies whenever no dead letter arrives, and at the end
         of the block, even after Ctrl-C."""
 
-        def settle(show: Callable[[Any, str], None] = self.show) -> None:
+        def ack_confirmed_replays(show: Callable[[Any, str], None] = self.show) -> None:
             for found, answer in dead_letters.ack_confirmed():
                 show(found, answer)
 
-        dead_letters.on_idle = settle
+        dead_letters.on_idle = ack_confirmed_replays
         try:
             yield
-            settle()
+            ack_confirmed_replays()
         finally:
-            settle(self.show_if_possible)
+            ack_confirmed_replays(self.show_if_possible)
 
     def show(self, found: DeadLetter, answer: str) -> None:
         """Print the broker's answer to a copy. Raises OutputError."""

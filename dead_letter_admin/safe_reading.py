@@ -48,7 +48,9 @@ def refuse_under_delivery_limit(settings: Settings) -> bool:
         with suppress(*API_ERRORS):
             in_effect = policy_settings(client, segment(BrokerUrl(url).vhost), [queue])[queue.name]
             for setting in in_effect:
-                if setting.key == "delivery-limit" and _reading_can_delete(setting.value, client):
+                if setting.key == "delivery-limit" and _requeue_can_drop_messages(
+                    setting.value, client
+                ):
                     raise ConfigError(
                         f"La {console.clean(setting.source)} pone delivery-limit ="
                         f" {setting.value} en {queue.name}, y en este RabbitMQ cada lectura cuenta"
@@ -60,7 +62,7 @@ def refuse_under_delivery_limit(settings: Settings) -> bool:
     return False
 
 
-def _reading_can_delete(limit: int, client: ManagementClient) -> bool:
+def _requeue_can_drop_messages(limit: int, client: ManagementClient) -> bool:
     version = client.request("GET", "overview").get("rabbitmq_version", "")
     numbers = tuple(map(int, re.findall(r"\d+", version)[:2]))
     if limit < 0:

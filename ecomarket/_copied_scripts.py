@@ -24,11 +24,11 @@ _SHARE_EARLIER_ROWS = """UPDATE done SET done_at = done_at - 0.25
     WHERE done_at - CAST(done_at AS INTEGER) = 0.5 AND NOT EXISTS (SELECT 1 FROM kit_scripts)"""
 
 
-class _Script(NamedTuple):
+class _ConsumerScript(NamedTuple):
     file: str  # It is relative to the kit's folder if it is inside, because that folder may move.
     queue: str
 
-    def comparable_code(self) -> list[str]:
+    def read_normalized_code(self) -> list[str]:
         """Return its code, without comments, its docstring, its declare() and its queue's name."""
         try:
             statements = ast.parse((ROOT / self.file).read_bytes()).body
@@ -41,20 +41,20 @@ class _Script(NamedTuple):
         ]
 
 
-def ledger_scope(ledger: Ledger, consumer: str, queue: str) -> str:
+def assign_ledger_scope(ledger: Ledger, consumer: str, queue: str) -> str:
     """Return the scope under which the running script records its events. The original has ""."""
     file = Path(sys.argv[0]).resolve()
     file = file.relative_to(ROOT) if file.is_relative_to(ROOT) else file
-    this = _Script(console.clean(file.as_posix()), queue)
+    this = _ConsumerScript(console.clean(file.as_posix()), queue)
     listed = this
     if consumer in CONSUMER_SCRIPTS:
-        listed = _Script(f"{CONSUMER_SCRIPTS[consumer]}.py", CONSUMERS[consumer])
-    if not _scripts_of(ledger):
+        listed = _ConsumerScript(f"{CONSUMER_SCRIPTS[consumer]}.py", CONSUMERS[consumer])
+    if not _read_recorded_scripts(ledger):
         ledger.execute(_SHARE_EARLIER_ROWS)
         ledger.execute(
             "INSERT OR IGNORE INTO kit_scripts (rowid, file, queue) VALUES (1, ?, ?)", *listed
         )
-    original, *copies = _scripts_of(ledger)
+    original, *copies = _read_recorded_scripts(ledger)
     if this.queue == original.queue:
         return ""
     known = next((copy for copy in copies if copy.file == this.file or copy.queue == queue), None)
@@ -68,23 +68,23 @@ def ledger_scope(ledger: Ledger, consumer: str, queue: str) -> str:
     )
     if known:
         return known.queue
-    if this.comparable_code() == original.comparable_code():
+    if this.read_normalized_code() == original.read_normalized_code():
         return ""
     ledger.execute("INSERT OR IGNORE INTO kit_scripts VALUES (?, ?)", *this)
     return queue
 
 
-def queues_of(ledger: Ledger) -> list[str]:
+def read_script_queues(ledger: Ledger) -> list[str]:
     """Return the queues of the original and of its copies."""
-    return [script.queue for script in _scripts_of(ledger)]
+    return [script.queue for script in _read_recorded_scripts(ledger)]
 
 
-def _scripts_of(ledger: Ledger) -> list[_Script]:
+def _read_recorded_scripts(ledger: Ledger) -> list[_ConsumerScript]:
     rows = ledger.execute("SELECT file, queue FROM kit_scripts ORDER BY rowid")
-    return [_Script(*row) for row in rows]
+    return [_ConsumerScript(*row) for row in rows]
 
 
-def warn_of_borrowed_queue(consumer: str, queue: str) -> None:
+def warn_if_queue_is_taken(consumer: str, queue: str) -> None:
     """Warn a copy that has its own name, but has kept the queue of the original."""
     for other, its_queue in CONSUMERS.items():
         if its_queue == queue and other != consumer:
@@ -94,7 +94,7 @@ def warn_of_borrowed_queue(consumer: str, queue: str) -> None:
             )
 
 
-def warn_of_unlisted_queue(consumer: str, queue: str) -> None:
+def warn_of_queue_mismatch(consumer: str, queue: str) -> None:
     """Warn a script whose queue is not the one that CONSUMERS has under its name."""
     listed = CONSUMERS.get(consumer, queue)
     if listed != queue:

@@ -19,11 +19,11 @@ from ecomarket._sqlite_uri import sqlite_uri
 from ecomarket.database import problem, state_errors
 from ecomarket.events import as_message
 
-LAST_EVENTS_S = 0.4  # how long a consumer that ends waits for its table to be empty
+DRAIN_TIMEOUT_S = 0.4  # how long a consumer that ends waits for its table to be empty
 POLL_S = 0.02
 
 
-class _SharedTableSender(OutboxSender):
+class _LockingOutboxSender(OutboxSender):
     """A sender that shares its table with the other processes of its consumer.
 
     It holds a lock from reading the rows until it has deleted them, so only one process sends a
@@ -33,7 +33,9 @@ class _SharedTableSender(OutboxSender):
 
     def __init__(self, settings: Settings, path: Path, table: str) -> None:
         super().__init__(
-            settings, partial(_oldest_rows, path, table), partial(_delete, path, table)
+            settings,
+            partial(_read_oldest_messages, path, table),
+            partial(_delete_events, path, table),
         )
         self._lock_path = path.with_name(f"{path.name}-sender")
 
@@ -49,12 +51,12 @@ class _SharedTableSender(OutboxSender):
 
 
 @contextmanager
-def run_sender(settings: Settings, path: Path, table: str) -> Iterator[OutboxSender]:
+def run_outbox_sender(settings: Settings, path: Path, table: str) -> Iterator[OutboxSender]:
     """Run an OutboxSender for a table with the columns event_id and body, while the block lasts."""
-    _oldest_rows(path, table, 0)  # A wrong name raises here, before any event is handled.
-    with _SharedTableSender(settings, path, table) as sender:
+    _read_oldest_messages(path, table, 0)  # A wrong name raises here, before any event is handled.
+    with _LockingOutboxSender(settings, path, table) as sender:
         yield sender
-        ends_at = time.monotonic() + LAST_EVENTS_S
+        ends_at = time.monotonic() + DRAIN_TIMEOUT_S
         while _count_rows(path, table) and time.monotonic() < ends_at:
             sender.wake()
             time.sleep(POLL_S)
@@ -63,22 +65,22 @@ def run_sender(settings: Settings, path: Path, table: str) -> Iterator[OutboxSen
         console.print_notice(f"Eventos en espera en {table}: {count}. {later}")
 
 
-def _oldest_rows(path: Path, table: str, count: int) -> list[tuple[Any, ...]]:
-    rows = _select(path, f"SELECT event_id, body FROM {table} ORDER BY rowid LIMIT {count}")
+def _read_oldest_messages(path: Path, table: str, count: int) -> list[tuple[Any, ...]]:
+    rows = _fetch_rows(path, f"SELECT event_id, body FROM {table} ORDER BY rowid LIMIT {count}")
     return [as_message(event_id, body) for event_id, body in rows]
 
 
 def _count_rows(path: Path, table: str) -> int:
-    [[count]] = _select(path, f"SELECT count(*) FROM {table}")
+    [[count]] = _fetch_rows(path, f"SELECT count(*) FROM {table}")
     return int(count)
 
 
-def _select(path: Path, query: str) -> list[Any]:
+def _fetch_rows(path: Path, query: str) -> list[Any]:
     with state_errors(path), closing(sqlite3.connect(sqlite_uri(path, "mode=rw"), uri=True)) as db:
         return db.execute(query).fetchall()
 
 
-def _delete(path: Path, table: str, event_ids: list[str]) -> None:
+def _delete_events(path: Path, table: str, event_ids: list[str]) -> None:
     file = SharedFile(path)
     with closing(file.db):
         file.execute("BEGIN IMMEDIATE")  # It waits for its turn, as a second consumer does.

@@ -8,12 +8,12 @@ from functools import partial
 from typing import Any
 from urllib.parse import SplitResult, unquote
 
-CLOSING = 421  # With this reply, a server says that it is hanging up.
+CLOSING_REPLY_CODE = 421  # With this reply, a server says that it is hanging up.
 MASK = "***"
 LONG_WORD = re.compile(r"[A-Za-z0-9+/]{8,}")
 
 
-class Account:
+class SmtpCredentials:
     """The user and the password of an SMTP_URL."""
 
     def __init__(self, url: SplitResult) -> None:
@@ -35,17 +35,22 @@ class Account:
         refusal = None
         for name in [name for name in methods if name in offered]:
             try:
-                server.auth(name, partial(self._respond, methods[name]))
+                server.auth(name, partial(self._answer_auth_challenge, methods[name]))
                 return True
             except smtplib.SMTPException as error:
-                if refusal and getattr(error, "smtp_code", CLOSING) == CLOSING:
+                if (
+                    refusal
+                    and getattr(error, "smtp_code", CLOSING_REPLY_CODE) == CLOSING_REPLY_CODE
+                ):
                     break
                 refusal = error
         if refusal:
             raise refusal
         return False
 
-    def _respond(self, method: Callable[..., Any], challenge: bytes | None = None) -> Any:
+    def _answer_auth_challenge(
+        self, method: Callable[..., Any], challenge: bytes | None = None
+    ) -> Any:
         """Return a method's response to the server's challenge, and note it as a secret."""
         response = method(challenge)
         if response and response != self.user:
@@ -54,7 +59,7 @@ class Account:
             self._secrets.add(response.removeprefix(f"{self.user} ").rpartition("\0")[2])
         return response
 
-    def mask(self, reply: str) -> str:
+    def mask_password(self, reply: str) -> str:
         """Hide the password in a reply, also if the server has folded it or cut it short."""
         secrets = sorted(filter(None, self._secrets), key=len, reverse=True)
         for secret in secrets:

@@ -38,22 +38,22 @@ def message_for(event: Event, compose: Compose, sender: str) -> bytes:
             )
         match compose(event):
             case str(subject), str(text):
-                subject = _one_line(subject)
+                subject = _replace_line_breaks(subject)
             case _:
                 raise TypeError("la función del correo debe devolver dos textos: asunto, texto")
         if not _PLAIN_SUBJECT.fullmatch(subject):
             subject = encoded_words(subject)
-        messages[compose, sender] = assemble(event, sender, subject, text)
+        messages[compose, sender] = build_mime_message(event, sender, subject, text)
     return messages[compose, sender]
 
 
-def assemble(event: Event, sender: str, encoded_subject: str, text: str) -> bytes:
+def build_mime_message(event: Event, sender: str, encoded_subject: str, text: str) -> bytes:
     """Return a complete message. The same arguments always give the same bytes."""
     date = format_datetime(_EPOCH + timedelta(seconds=clock_seconds(event.time)))
     zone = "-0000" if event.time[-1] in "zZ" else event.time[-6:].replace(":", "")
     head = (
         f"From: Ecomarket <{sender}>\n"
-        f"To: {encoded_words(_one_line(event.nombre))}\n <{event.email}>\n"
+        f"To: {encoded_words(_replace_line_breaks(event.nombre))}\n <{event.email}>\n"
         f"Subject: {encoded_subject}\nDate: {date[:-5]}{zone}\n"
         f"Message-ID: <{id_of(event)}@ecomarket.example>\nMIME-Version: 1.0\n"
         'Content-Type: text/plain; charset="utf-8"\n'
@@ -63,7 +63,7 @@ def assemble(event: Event, sender: str, encoded_subject: str, text: str) -> byte
     return (head.encode("ascii") + binascii.b2a_qp(lines, istext=True)).replace(b"\n", b"\r\n")
 
 
-def _one_line(text: str) -> str:
+def _replace_line_breaks(text: str) -> str:
     """Replace each line break with a space. Some readers refuse one in a header, even encoded."""
     return " ".join(text.splitlines())
 

@@ -11,13 +11,13 @@ _POLL_S = 0.02
 pause_s = 0.0
 
 
-def set_pause(seconds: float) -> None:
+def set_pause_duration(seconds: float) -> None:
     """Set the length of the pause, also of one that has begun. Any thread may call this."""
     global pause_s
     pause_s = seconds
 
 
-def pause(stop_wanted: Callable[[], bool]) -> None:
+def pause_before_event(stop_wanted: Callable[[], bool]) -> None:
     began_at = time.monotonic()
     while not stop_wanted() and time.monotonic() < began_at + pause_s:
         time.sleep(_POLL_S)

@@ -11,7 +11,7 @@ Source: https://www.sqlite.org/pragma.html#pragma_data_version
 
 import sqlite3
 
-SET_UP = """
+SETUP_SQL = """
 PRAGMA temp_store = MEMORY;
 CREATE TEMP TABLE row_counts (name TEXT PRIMARY KEY, total INTEGER, data_version INTEGER);
 """
@@ -26,8 +26,8 @@ def disable_if_file_has_triggers(db: sqlite3.Connection) -> bool:
     return True
 
 
-def count(db: sqlite3.Connection, table: str) -> int:
-    """Return the number of rows. Call it in a transaction, on a connection that has run SET_UP."""
+def count_rows(db: sqlite3.Connection, table: str) -> int:
+    """Return the number of rows. Call it in a transaction, on a connection that has run SETUP_SQL."""
     count_all = f'SELECT count(*) FROM main."{table}"'
     if disable_if_file_has_triggers(db):
         return db.execute(count_all).fetchone()[0]

@@ -4,9 +4,11 @@ from ecomarket import CONSUMERS
 from terminal.config import ROOT
 
 
-def _script_of(consumer: str) -> str:
+def _find_consumer_script(consumer: str) -> str:
     simple = f"{consumer}_consumer_simple"
     return simple if (ROOT / f"{simple}.py").exists() else f"{consumer}_consumer"
 
 
-CONSUMER_SCRIPTS = {consumer: _script_of(consumer) for consumer in CONSUMERS}  # without ".py"
+CONSUMER_SCRIPTS = {
+    consumer: _find_consumer_script(consumer) for consumer in CONSUMERS
+}  # without ".py"

@@ -10,17 +10,17 @@ from pathlib import Path
 
 from terminal import console
 
-Columns = dict[str, list[str]]  # by table
+ColumnsByTable = dict[str, list[str]]  # by table
 
 
-def expected_and_actual_columns(path: Path, tables: str) -> tuple[Columns, Columns]:
+def expected_and_actual_columns(path: Path, tables: str) -> tuple[ColumnsByTable, ColumnsByTable]:
     """Return the columns that the SQL `tables` creates, and those of the file."""
     with closing(sqlite3.connect(":memory:")) as new, closing(sqlite3.connect(path)) as db:
         new.executescript(tables)
         return _columns_by_table(new), _columns_by_table(db)
 
 
-def differences(expected: Columns, actual: Columns) -> list[str]:
+def describe_column_differences(expected: ColumnsByTable, actual: ColumnsByTable) -> list[str]:
     """Return a clause for each table that has other columns than expected."""
     return [
         f"la tabla {table} tiene las columnas ({', '.join(actual[table])}), y TABLES pide"
@@ -30,14 +30,14 @@ def differences(expected: Columns, actual: Columns) -> list[str]:
     ]
 
 
-def warn_of_old_tables(path: Path, tables: str) -> None:
+def warn_of_column_mismatch(path: Path, tables: str) -> None:
     """Warn if the file's tables have other columns than `tables` creates.
 
     It is not an error: the script may not use the new columns yet, or may add them itself."""
     if not os.path.isfile(path) or "attach " in tables.lower():  # A trial would write other files.
         return
     with suppress(sqlite3.Error):  # Opening the file for the work reports it.
-        if clauses := differences(*expected_and_actual_columns(path, tables)):
+        if clauses := describe_column_differences(*expected_and_actual_columns(path, tables)):
             console.print_error(
                 f"Aviso: en {path.name}, {'; '.join(clauses)}. CREATE TABLE IF NOT EXISTS no cambia"
                 " una tabla que ya existe, así que los eventos pueden fallar. Dale otro nombre a la"
@@ -46,7 +46,7 @@ def warn_of_old_tables(path: Path, tables: str) -> None:
             )
 
 
-def _columns_by_table(db: sqlite3.Connection) -> Columns:
+def _columns_by_table(db: sqlite3.Connection) -> ColumnsByTable:
     names = db.execute("SELECT name FROM sqlite_master WHERE type = 'table'").fetchall()
     return {
         name: [column for [column] in db.execute("SELECT name FROM pragma_table_info(?)", [name])]

@@ -29,10 +29,10 @@ from ecomarket._sqlite_uri import sqlite_uri
 _NO_MARK = "none"  # stands for the mark of a file that has none
 
 
-class WalFile:
+class WalDatabaseFile:
     """A database file with its log and its mark file.
 
-    Call has_foreign_wal() before SQLite opens the database, and note_opened() afterwards. Only one
+    Call has_mismatched_wal() before SQLite opens the database, and record_file_identity() afterwards. Only one
     thread may use this object at a time, but other processes may use the same files."""
 
     def __init__(self, path: Path) -> None:
@@ -46,7 +46,7 @@ class WalFile:
 
     # ------------------------------------------------------------ opening
 
-    def has_foreign_wal(self) -> bool:
+    def has_mismatched_wal(self) -> bool:
         """Return whether the log holds commits of a database file that has been replaced.
 
         A mark file that has become useless is deleted."""
@@ -55,24 +55,24 @@ class WalFile:
             return False
         if self._has_accepted_mark():
             return False
-        if not self.has_commits():  # the file may be another one, but no log can corrupt it
+        if not self.wal_has_commits():  # the file may be another one, but no log can corrupt it
             self._delete_mark_file()
             return False
         # Without a mark file, nothing speaks against the log. Earlier versions wrote none.
         return self._mark_file.exists()
 
-    def note_opened(self) -> None:
+    def record_file_identity(self) -> None:
         """Remember which file SQLite has opened."""
         self._known_inode = self._path.stat().st_ino
-        self._known_mark = self._mark_on_disk()
+        self._known_mark = self._read_mark_ignoring_wal()
 
     # ------------------------------------------------------------ while it is open
 
-    def has_commits(self) -> bool:
+    def wal_has_commits(self) -> bool:
         """Return whether the log may hold commits that the database file lacks."""
         return _file_size(self._wal) > 0
 
-    def is_in_place(self) -> bool:
+    def is_same_file_on_disk(self) -> bool:
         """Return False if the opened file has been deleted, moved or overwritten."""
         try:
             status = self._path.stat()
@@ -110,22 +110,24 @@ class WalFile:
             db.execute("BEGIN IMMEDIATE")
             db.execute("CREATE TABLE IF NOT EXISTS kit_mark (mark TEXT)")
             # These two differ if the mark of an unfinished checkpoint is still in the log.
-            mark_on_disk = self._mark_on_disk() or _NO_MARK
-            committed_mark = _select_mark(db)
+            mark_on_disk = self._read_mark_ignoring_wal() or _NO_MARK
+            committed_mark = _read_mark_from_table(db)
             self._write_accepted_marks(mark_on_disk, committed_mark, new_mark)
             db.execute("REPLACE INTO kit_mark (rowid, mark) VALUES (1, ?)", [new_mark])
 
     def _reject_old_marks(self, db: sqlite3.Connection, new_mark: str) -> None:
         with db:
             db.execute("BEGIN IMMEDIATE")
-            if _select_mark(db) == new_mark:  # otherwise, another process has set a newer one
+            if (
+                _read_mark_from_table(db) == new_mark
+            ):  # otherwise, another process has set a newer one
                 self._write_accepted_marks(new_mark)
 
     # ------------------------------------------------------------ closing
 
     def close(self, db: sqlite3.Connection) -> None:
         """Close the connection. The last one to close removes the log, and so the mark file."""
-        if not self.is_in_place():
+        if not self.is_same_file_on_disk():
             self._close_without_checkpoint(db)
             return
         db.close()
@@ -153,7 +155,7 @@ class WalFile:
         Another process may be making a checkpoint. So the mark file is read both before and after
         the mark, and a half-written file counts as no sign of a replacement."""
         accepted_before = self._read_accepted_marks()
-        mark = self._mark_on_disk()
+        mark = self._read_mark_ignoring_wal()
         accepted_after = self._read_accepted_marks()
         is_half_written = mark is None or accepted_before == [] or accepted_after == []
         if is_half_written:
@@ -181,14 +183,14 @@ class WalFile:
         with suppress(OSError):
             self._mark_file.unlink()
 
-    def _mark_on_disk(self) -> str | None:
+    def _read_mark_ignoring_wal(self) -> str | None:
         """Return the mark in the database file itself, whatever the log holds.
 
         Return None if the file cannot be read, as in the middle of a checkpoint."""
         try:
             # With `immutable`, SQLite ignores the log and takes no lock.
             with closing(self._connect("mode=ro&immutable=1")) as db:
-                return _select_mark(db)
+                return _read_mark_from_table(db)
         except sqlite3.Error as error:
             has_no_mark = "no such table" in str(error) or "not a database" in str(error)
             return _NO_MARK if has_no_mark else None
@@ -197,7 +199,7 @@ class WalFile:
         return sqlite3.connect(sqlite_uri(self._path, options), uri=True)
 
 
-def _select_mark(db: sqlite3.Connection) -> str:
+def _read_mark_from_table(db: sqlite3.Connection) -> str:
     row = db.execute("SELECT mark FROM kit_mark").fetchone()
     return row[0] if row else _NO_MARK
 

@@ -75,7 +75,9 @@ class Consumer(Subscriber):
         settings = options.settings
         self.options = options
         self._counted = ""  # the id of the event whose start crash_loop has counted, while it runs
-        self._signals = stop_on_signals(self, before_exit=self._forget_start)  # sets stop_wanted
+        self._signals = stop_on_signals(
+            self, before_exit=self._clear_crash_count
+        )  # sets stop_wanted
         listen(options.steps)
         if not (options.limit or options.idle_timeout):
             console.ends_at_closed_pipe = True
@@ -113,7 +115,7 @@ class Consumer(Subscriber):
 
     def _open_ledger(self, name: str, tables: str) -> Ledger:
         options = self.options
-        _tables.warn_of_old_tables(options.settings.state_dir / f"{name}.db", tables)
+        _tables.warn_of_column_mismatch(options.settings.state_dir / f"{name}.db", tables)
         if not options.report:
             own_tables = crash_loop.TABLE + _copied_scripts.TABLE + announcement(options.settings)
             tables = own_tables + tables
@@ -126,13 +128,13 @@ class Consumer(Subscriber):
 
     def basic_consume(self, queue: str, prefetch_count: int = 200) -> Iterator[Delivery]:
         if queue != self._queue and not self.options.report:
-            self.ledger.scope = _copied_scripts.ledger_scope(self.ledger, self.name, queue)
+            self.ledger.scope = _copied_scripts.assign_ledger_scope(self.ledger, self.name, queue)
             if not self.ledger.scope:  # A copy has been told to take a name of its own.
-                _copied_scripts.warn_of_unlisted_queue(self.name, queue)
+                _copied_scripts.warn_of_queue_mismatch(self.name, queue)
             if not self._ephemeral:
-                _copied_scripts.warn_of_borrowed_queue(self.name, queue)
+                _copied_scripts.warn_if_queue_is_taken(self.name, queue)
         if self._outbox and not self._has_begun:
-            sending = _follow_ups.run_sender(self.settings, self.ledger.path, self._outbox)
+            sending = _follow_ups.run_outbox_sender(self.settings, self.ledger.path, self._outbox)
             self._sender = self._sending.enter_context(sending)
         self._queue = queue
         self._has_begun = True
@@ -162,7 +164,7 @@ class Consumer(Subscriber):
         """
         if _pace.pause_s:
             self.finish()  # The events that are done get their acks before the pause.
-            _pace.pause(self._is_stop_wanted)
+            _pace.pause_before_event(self._is_stop_wanted)
         event = decode(delivery.body, delivery.properties)
         delivery.event = event
         delivery.event_id = event.id
@@ -174,19 +176,19 @@ class Consumer(Subscriber):
             delivery.event = event
             delivery.event_id = event.id
         if not delivery.redelivered:
-            return self._simulate_and_run(delivery, handler, before)
+            return self._run_with_simulated_failure(delivery, handler, before)
         self._counted = event.id
         try:
             with crash_loop.counted(self.ledger, event.id):
-                return self._simulate_and_run(delivery, handler, before)
+                return self._run_with_simulated_failure(delivery, handler, before)
         finally:
             self._counted = ""
 
-    def _forget_start(self) -> None:
+    def _clear_crash_count(self) -> None:
         if self._counted:
             crash_loop.forget_at_exit(self.ledger, self._counted)
 
-    def _simulate_and_run(
+    def _run_with_simulated_failure(
         self, delivery: Delivery, handler: Callable, before: Callable | None
     ) -> Any:
         headers = delivery.properties.headers
@@ -213,7 +215,7 @@ class Consumer(Subscriber):
 
     def _on_other_queue_dead_letter(self, delivery: Delivery, found: DeadLetter) -> None:
         """Send it back to the dead letter queue. An ack alone would take it from its consumer."""
-        is_of_copy = found.source_queue in _copied_scripts.queues_of(self.ledger)
+        is_of_copy = found.source_queue in _copied_scripts.read_script_queues(self.ledger)
         if found.consumer == self.name and not is_of_copy:
             return  # It is this consumer's own, from before its queue was renamed.
         prepare_copy(found.body, found.properties)
@@ -263,9 +265,9 @@ class Consumer(Subscriber):
         self._outcomes.update(delivery.outcome for delivery in deliveries)
         for delivery in deliveries:
             if delivery.outcome == "skipped" and delivery.event:
-                self._explain_skipped_type(delivery.event.type)
+                self._print_skipped_event_hint(delivery.event.type)
 
-    def _explain_skipped_type(self, event_type: str) -> None:
+    def _print_skipped_event_hint(self, event_type: str) -> None:
         """Say once for each type how the handler would get its events."""
         if event_type not in self._skipped_types and len(self._skipped_types) < _MAX_SKIPPED_TYPES:
             self._skipped_types.add(event_type)
@@ -305,10 +307,10 @@ class Consumer(Subscriber):
         else:
             self._source = self._queue
         if self.name == "email" and not self._has_connected:
-            self._warn_of_real_mail(channel)
+            self._warn_of_remote_smtp_server(channel)
         return self._source
 
-    def _warn_of_real_mail(self, channel: Any) -> None:
+    def _warn_of_remote_smtp_server(self, channel: Any) -> None:
         server = urlsplit(self.settings.smtp_url).hostname
         if server and server not in LOCAL_HOSTS:
             waiting = channel.queue_declare(self._source, passive=True).method.message_count
@@ -340,17 +342,17 @@ class Consumer(Subscriber):
         now = time.monotonic()
         if not self._has_connected:
             self._has_connected = True
-            self._print_greeting()
+            self._print_startup_message()
         if now > self._summary_at:
             self._summary_at = now + SUMMARY_S
             self._print_summary()
-        self._explain_lock_contention()
+        self._warn_of_lock_contention()
         super().now_and_then()
         if now > self._forget_at:
             self._forget_at = now + FORGET_S
             self.ledger.forget_old()
 
-    def _explain_lock_contention(self) -> None:
+    def _warn_of_lock_contention(self) -> None:
         """Say once why several processes with a slow handler are no faster than one."""
         seconds = self.ledger.slowest_handler_s
         if self._consumer_count > 1 and seconds > SLOW_HANDLER_S and not self._has_explained_turns:
@@ -363,7 +365,7 @@ class Consumer(Subscriber):
                 "warn",
             )
 
-    def _print_greeting(self) -> None:
+    def _print_startup_message(self) -> None:
         queue = "una cola efímera" if self._ephemeral else self._queue
         console.print_line(
             f"{console.clock()} {self.name}: escucha {queue} en"

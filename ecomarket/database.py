@@ -16,13 +16,13 @@ from common._sqlite_errors import is_lock_error, reproduce_file_error
 from common.retry import PermanentError
 from common.sqlite_ledger import LOCK_POLL_S, SharedFile
 from ecomarket import _row_counts, _tables
-from ecomarket._wal import WalFile
+from ecomarket._wal import WalDatabaseFile
 from terminal.config import KitError
 from terminal.stopping import Stopped
 
 NO_DATA_LOST = "Lo que ya estaba en el broker o en STATE_DIR no se pierde."
 _LOCK_TIMEOUT_S = 2  # how long a request waits while another program writes
-_CHECKPOINT_S = 1
+_CHECKPOINT_INTERVAL_S = 1
 _ADVICE = {
     "disk is full": "el disco está lleno: libera espacio",
     "image is malformed": "está dañado: apártalo, sin borrarlo,",
@@ -83,10 +83,10 @@ class Database:
 
     def __init__(self, folder: Path | None, name: str, tables: str) -> None:
         self._path = folder / name if folder else Path(":memory:")
-        self._file = WalFile(self._path) if folder else None
+        self._file = WalDatabaseFile(self._path) if folder else None
         self._lock = threading.RLock()
         self._closed = threading.Event()
-        if self._file and self._file.has_foreign_wal():
+        if self._file and self._file.has_mismatched_wal():
             raise StateError(
                 f"El archivo {self._path} se ha sustituido, y {name}-wal guarda cambios del"
                 f" anterior. Si restauraste una copia, aparta {name}-wal, sin borrarlo, y arranca"
@@ -94,15 +94,15 @@ class Database:
             )
         with state_errors(self._path):
             if os.path.isfile(self._path):
-                _refuse_other_tables(self._path, tables)
+                _require_matching_tables(self._path, tables)
             open_database(self._path, tables).close()
             self._db = sqlite3.connect(
                 self._path, timeout=_LOCK_TIMEOUT_S, isolation_level=None, check_same_thread=False
             )
             self._db.executescript("PRAGMA synchronous = FULL; PRAGMA fullfsync = ON;")
-            self._db.executescript(f"{_row_counts.SET_UP} {tables}")
+            self._db.executescript(f"{_row_counts.SETUP_SQL} {tables}")
         if self._file:
-            self._file.note_opened()
+            self._file.record_file_identity()
 
     def __enter__(self) -> "Database":
         self._checkpoint()
@@ -112,7 +112,7 @@ class Database:
     def __exit__(self, *_: object) -> None:
         with self._lock:
             is_whole = self._checkpoint(_LOCK_TIMEOUT_S)
-            if not is_whole and self._file and self._file.is_in_place():
+            if not is_whole and self._file and self._file.is_same_file_on_disk():
                 name = self._path.name
                 console.print_error(
                     f"Lo último sigue en {name}-wal, quizá porque otro programa usa {name}: si"
@@ -135,7 +135,7 @@ class Database:
         Raises StateError if the file has been deleted, moved or replaced."""
         with self._lock:
             with state_errors(self._path):
-                self._check_file()
+                self._require_usable_file()
                 _row_counts.disable_if_file_has_triggers(self._db)
                 self._db.execute("BEGIN")
             changes_before = self._db.total_changes
@@ -157,28 +157,28 @@ class Database:
                 raise
             with state_errors(self._path), self._db:  # It commits, or rolls back if that fails.
                 pass
-            self._check_file()
+            self._require_usable_file()
 
     def count(self, table: str) -> int:
         """Return the number of rows, at the same cost for any number. Call it in a transaction."""
         with self._lock:
-            return _row_counts.count(self._db, table)
+            return _row_counts.count_rows(self._db, table)
 
-    def _check_file(self) -> None:
+    def _require_usable_file(self) -> None:
         """Raise StateError if the file is closed or gone.
 
         SQLite would go on writing to a deleted file."""
         if self._closed.is_set():
             raise StateError("El servicio está terminando: repite la petición cuando arranque.")
-        if self._file and not self._file.is_in_place():
+        if self._file and not self._file.is_same_file_on_disk():
             raise StateError(
                 f"El archivo {self._path} se borró, se movió o se sustituyó con el servicio en"
                 " marcha, y ya no se guarda nada: arranca el servicio de nuevo."
             )
 
     def _checkpoint_until_closed(self) -> None:
-        while not self._closed.wait(_CHECKPOINT_S):
-            if self._file and self._file.has_commits():
+        while not self._closed.wait(_CHECKPOINT_INTERVAL_S):
+            if self._file and self._file.wal_has_commits():
                 self._checkpoint()
 
     def _checkpoint(self, timeout_s: float = 0) -> bool:
@@ -186,7 +186,7 @@ class Database:
 
         If it did not, the commits stay in the -wal file and are not lost."""
         with self._lock, suppress(sqlite3.Error, OSError):
-            if self._file and not self._closed.is_set() and self._file.is_in_place():
+            if self._file and not self._closed.is_set() and self._file.is_same_file_on_disk():
                 self._db.execute(f"PRAGMA busy_timeout = {timeout_s * 1000:.0f}")
                 try:
                     return self._file.checkpoint(self._db)
@@ -195,10 +195,10 @@ class Database:
         return False
 
 
-def _refuse_other_tables(path: Path, tables: str) -> None:
+def _require_matching_tables(path: Path, tables: str) -> None:
     """Raise StateError if another program has made the file: the kit must not delete its rows."""
     expected, actual = _tables.expected_and_actual_columns(path, tables)
-    clauses = _tables.differences(expected, actual)
+    clauses = _tables.describe_column_differences(expected, actual)
     if clauses or (actual and not expected.keys() & actual.keys()):
         detail = f" En ese archivo, {'; '.join(clauses)}." if clauses else ""
         raise StateError(

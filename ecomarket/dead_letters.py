@@ -26,8 +26,8 @@ REASONS = {
 UNKNOWN = "desconocido"
 # In the names of the headers in which other libraries say what failed: Spring's x-exception-message
 # and x-original-exchange, MassTransit's MT-Fault-Message, Watermill's reason_poisoned
-_OF_AN_ERROR = re.compile("(?i)exception|error|(?<!de)fault|fail|reason|^x-original-")
-_NAMES = {queue: name for name, queue in CONSUMERS.items()}
+_ERROR_HEADER_NAME = re.compile("(?i)exception|error|(?<!de)fault|fail|reason|^x-original-")
+_CONSUMER_BY_QUEUE = {queue: name for name, queue in CONSUMERS.items()}
 
 
 class NoDeadLetterQueue(ConfigError):
@@ -48,10 +48,10 @@ class DeadLetter(dead_letters.DeadLetter):
         super().__init__(properties, body, tag)
         if not dead_letters.can_be_source(self.source_queue):
             self.source_queue = ""
-        self.is_of_kit = self.source_queue in _NAMES
+        self.is_of_kit = self.source_queue in _CONSUMER_BY_QUEUE
         # A dead letter that the broker made has no x-consumer, so it is named after its queue.
         self.consumer = (
-            _NAMES.get(self.source_queue)
+            _CONSUMER_BY_QUEUE.get(self.source_queue)
             or cut(self.consumer, NAME_BYTES)
             or self.source_queue.removesuffix("_queue")
             or UNKNOWN
@@ -93,9 +93,9 @@ class DeadLetter(dead_letters.DeadLetter):
         """What another library wrote about the failure. The longest value comes last."""
         names = kept_headers(dict.fromkeys(self.headers, ""))  # not the kit's or the broker's
         headers = [
-            (name, _as_text(self.headers[name]))
+            (name, _decode_header_value(self.headers[name]))
             for name in names
-            if isinstance(name, str) and _OF_AN_ERROR.search(name)
+            if isinstance(name, str) and _ERROR_HEADER_NAME.search(name)
         ]
         return dict(sorted(headers, key=lambda header: len(header[1])))
 
@@ -140,7 +140,7 @@ class DeadLetter(dead_letters.DeadLetter):
             return shown | {"body_base64": base64.b64encode(self.body).decode()}
 
 
-def _as_text(value: object) -> str:
+def _decode_header_value(value: object) -> str:
     return value.decode("utf-8", "replace") if isinstance(value, bytes) else str(value)
 
 

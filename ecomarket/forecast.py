@@ -13,7 +13,7 @@ from ecomarket._topics import topic_matches
 from ecomarket.events import USER_CREATED, Event
 
 # How each type of exchange compares the key of a binding with a routing key
-_MATCHES = {"direct": operator.eq, "topic": topic_matches}
+_KEY_MATCHERS = {"direct": operator.eq, "topic": topic_matches}
 
 
 class Forecast:
@@ -43,10 +43,10 @@ class Forecast:
 
     def reaches_nobody(self) -> bool:
         """Return whether the keys keep the events from each consumer that is meant to fail."""
-        return bool(self._failing) and not any(map(self._count_routed_to, self._failing))
+        return bool(self._failing) and not any(map(self._count_routed_events, self._failing))
 
-    def _count_routed_to(self, consumer: str) -> int:
-        matches = _MATCHES.get(self._settings.exchange_type)
+    def _count_routed_events(self, consumer: str) -> int:
+        matches = _KEY_MATCHERS.get(self._settings.exchange_type)
         if self._skips_exchange or not matches:
             return self._keys.total()
         bound = self._settings.keys_of(CONSUMERS[consumer])
@@ -67,11 +67,11 @@ class Forecast:
         if not events:
             return
         by_delays: dict[tuple[float, ...], list[str]] = {}
-        reached = list(filter(self._count_routed_to, self._failing))
+        reached = list(filter(self._count_routed_events, self._failing))
         if others := [name for name in self._failing if name not in reached]:
             key = console.clean(next(iter(self._keys), ""))
             console.print_notice(
-                f'Con las claves de CONSUMERS, "{key}" no llega a {_join(others, "ni a")}: ahí no'
+                f'Con las claves de CONSUMERS, "{key}" no llega a {_join_with_conjunction(others, "ni a")}: ahí no'
                 " pasará nada."
             )
         for name in reached:
@@ -79,7 +79,7 @@ class Forecast:
         for delays, names in by_delays.items():
             for sentence in self._describe_failures(events, names, delays):
                 console.print_notice(sentence)
-        for name in filter(self._count_routed_to, self._absent):
+        for name in filter(self._count_routed_events, self._absent):
             console.print_notice(
                 f"Nadie escucha {CONSUMERS[name]}, así que ahí no pasará nada hasta que ejecutes:"
                 f"\n  python {CONSUMER_SCRIPTS[name]}.py"
@@ -98,11 +98,11 @@ class Forecast:
         delays = delays[:failures]
 
         times = "una vez" if failures == 1 else f"{failures} veces"
-        condition = self._describe_condition(names)
-        yield f"Cada evento fallará {times} en {_join(names)}{condition}."
+        condition = self._describe_failure_conditions(names)
+        yield f"Cada evento fallará {times} en {_join_with_conjunction(names)}{condition}."
         when = "Enseguida"
         if delays:
-            yield f"Entre sus intentos esperará {_join([f'{delay:g}' for delay in delays])} s."
+            yield f"Entre sus intentos esperará {_join_with_conjunction([f'{delay:g}' for delay in delays])} s."
             when = f"Tras esa espera de {sum(delays):g} s"
         if recovers:
             yield f"{when} saldrá bien."
@@ -112,17 +112,20 @@ class Forecast:
         at_most = "como mucho " if condition else ""
         yield f"{when} habrá {at_most}{dead_letters} más en {self._settings.dead_letter_queue}."
 
-    def _describe_condition(self, names: list[str]) -> str:
+    def _describe_failure_conditions(self, names: list[str]) -> str:
         """Return a clause with what else it takes for these consumers to fail, or "" if nothing."""
         conditions = []
-        is_known = self._skips_exchange or self._settings.exchange_type in ("fanout", *_MATCHES)
-        if not is_known or min(map(self._count_routed_to, names)) < self._keys.total():
+        is_known = self._skips_exchange or self._settings.exchange_type in (
+            "fanout",
+            *_KEY_MATCHERS,
+        )
+        if not is_known or min(map(self._count_routed_events, names)) < self._keys.total():
             conditions.append("llega a su cola")
         if self._has_other_type and self._options.mode != "malformed":
             conditions.append("su tipo está en types=")
-        return f", si {_join(conditions)}" if conditions else ""
+        return f", si {_join_with_conjunction(conditions)}" if conditions else ""
 
 
-def _join(words: list[str], conjunction: str = "y") -> str:
+def _join_with_conjunction(words: list[str], conjunction: str = "y") -> str:
     *first, last = words
     return f"{', '.join(first)} {conjunction} {last}" if first else last

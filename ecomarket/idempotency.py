@@ -34,8 +34,8 @@ def store_key(db: sqlite3.Connection, request: Request | None, event: Event) -> 
     If the key is already stored, raises Repeated for the same body and Refusal for another one."""
     if request is None or not request.idempotency_key:
         return
-    key_hash = _hash(request.idempotency_key)
-    body_hash = _hash([request.idempotency_key, request])
+    key_hash = _hash_json(request.idempotency_key)
+    body_hash = _hash_json([request.idempotency_key, request])
     db.execute(_TABLE)
     row = key_hash, body_hash, event.user_id, event.id
     if db.execute("INSERT OR IGNORE INTO kit_requests VALUES (?, ?, ?, ?)", row).rowcount:
@@ -47,6 +47,6 @@ def store_key(db: sqlite3.Connection, request: Request | None, event: Event) -> 
     raise Repeated(user_id, event_id)
 
 
-def _hash(value: object) -> str:
+def _hash_json(value: object) -> str:
     """Return a hash of a JSON value. Spacing and the order of the fields do not change it."""
     return hashlib.sha256(json.dumps(value, sort_keys=True).encode()).hexdigest()

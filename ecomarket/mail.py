@@ -18,8 +18,8 @@ from urllib.parse import unquote, urlsplit
 from terminal import console
 from common._waiting import breakable
 from common.retry import PermanentError
-from ecomarket._mail_account import Account
-from ecomarket._mail_format import Compose, assemble, encoded_words, message_for
+from ecomarket._mail_account import SmtpCredentials
+from ecomarket._mail_format import Compose, build_mime_message, encoded_words, message_for
 from ecomarket._mail_format import as_text as as_text
 from ecomarket._mail_format import id_of as id_of
 from ecomarket.database import NO_DATA_LOST
@@ -43,8 +43,8 @@ TEXT = "Hola, {nombre}:\n\nTu cuenta de Ecomarket está lista. ¡Te damos la bie
 TIMEOUT_S = 10  # for each answer of the server
 DEADLINE_S = 30  # for the whole conversation, because a server may answer one byte at a time
 HELLO = "[127.0.0.1]"  # Looking up this machine's own name may take seconds for each message.
-_ANSWERS = "el servidor de correo contesta"
-_PORTS = "smtps:// suele ir con el puerto 465, y smtp:// con el 587"
+_REPLY_PREFIX = "el servidor de correo contesta"
+_PORT_ADVICE = "smtps:// suele ir con el puerto 465, y smtp:// con el 587"
 
 
 class MailNotSent(Exception):
@@ -72,7 +72,9 @@ class WrongPort(MailNotSent):
 def welcome(event: Event, smtp_url: str = "", smtp_from: str = "") -> bytes:
     """Return the message of a program that has no text of its own."""
     subject = f"Te damos la bienvenida,\n {encoded_words(event.nombre)}"
-    return assemble(event, smtp_from or sender(smtp_url), subject, TEXT.format(nombre=event.nombre))
+    return build_mime_message(
+        event, smtp_from or sender(smtp_url), subject, TEXT.format(nombre=event.nombre)
+    )
 
 
 def sender(smtp_url: str) -> str:
@@ -94,10 +96,10 @@ def send(smtp_url: str, event: Event, smtp_from: str = "", compose: Compose | No
         message = message_for(event, compose, smtp_from)
     else:
         message = welcome(event, smtp_url, smtp_from)
-    breakable(partial(_Conversation(smtp_url, smtp_from).send, event.email, message))
+    breakable(partial(_SmtpSession(smtp_url, smtp_from).send, event.email, message))
 
 
-class _Step(Enum):
+class _SmtpStep(Enum):
     """How far a conversation has come. The value says so in a sentence."""
 
     CONNECTION = "al conectar"
@@ -109,7 +111,7 @@ class _Step(Enum):
     MESSAGE = "al enviar el correo"
 
 
-class _Conversation:
+class _SmtpSession:
     """One connection to the mail server, for one message."""
 
     def __init__(self, smtp_url: str, smtp_from: str) -> None:
@@ -117,31 +119,31 @@ class _Conversation:
         self._host = self._url.hostname or ""
         self._name = f"El servidor de correo ({masked(smtp_url)})"
         self._sender = smtp_from
-        self._account = Account(self._url)
+        self._account = SmtpCredentials(self._url)
         self._server = smtplib.SMTP(local_hostname=HELLO, timeout=TIMEOUT_S)
-        self._step = _Step.CONNECTION
+        self._step = _SmtpStep.CONNECTION
         keep_host(self._server, self._host)
 
     def send(self, recipient: str, message: bytes) -> None:
         finished = threading.Event()
         threading.Thread(
-            target=_shut_down_at_deadline, args=(self._server, finished), daemon=True
+            target=_shut_down_socket_at_deadline, args=(self._server, finished), daemon=True
         ).start()
         try:
             self._connect()
-            self._say_hello()
+            self._send_ehlo_or_helo()
             if self._url.scheme == "smtp" and self._server.has_extn("starttls"):
-                self._step = _Step.STARTTLS
+                self._step = _SmtpStep.STARTTLS
                 self._server.starttls(context=ssl.create_default_context())
-                self._say_hello()  # The server forgets the first one.
+                self._send_ehlo_or_helo()  # The server forgets the first one.
             if self._url.username:
                 self._log_in()
             self._send_message(recipient, message)
         except smtplib.SMTPResponseException as reply:
-            raise self._explain_reply(reply) from None
+            raise self._build_error_from_reply(reply) from None
         # smtplib's errors are OSErrors. Bad base64 raises ValueError.
         except (OSError, ValueError) as error:
-            raise self._explain_failure(error) from None
+            raise self._build_connection_error(error) from None
         finally:
             finished.set()
             self._server.close()
@@ -153,18 +155,18 @@ class _Conversation:
         port = self._url.port or SMTP_PORTS[self._url.scheme]
         self._server.sock = socket.create_connection((self._host, port), TIMEOUT_S)
         if self._url.scheme == "smtps":
-            self._step = _Step.TLS
+            self._step = _SmtpStep.TLS
             context = ssl.create_default_context()
             self._server.sock = context.wrap_socket(self._server.sock, server_hostname=self._host)
-        self._step = _Step.GREETING
+        self._step = _SmtpStep.GREETING
         code, reply = self._server.getreply()
         if code != 220:
             raise smtplib.SMTPConnectError(code, reply)
 
-    def _say_hello(self) -> None:
+    def _send_ehlo_or_helo(self) -> None:
         """Send EHLO, and HELO if that is refused. Unlike ehlo_or_helo_if_needed(), this keeps the
         answer of a server that refuses EHLO and hangs up."""
-        self._step = _Step.HELLO
+        self._step = _SmtpStep.HELLO
         code, reply = self._server.ehlo()
         if code // 100 != 2:
             with suppress(smtplib.SMTPServerDisconnected):
@@ -175,7 +177,7 @@ class _Conversation:
             raise smtplib.SMTPHeloError(code, reply)
 
     def _log_in(self) -> None:
-        self._step = _Step.LOGIN
+        self._step = _SmtpStep.LOGIN
         if not isinstance(self._server.sock, ssl.SSLSocket) and self._host not in LOCAL_HOSTS:
             raise ConfigError(
                 f"{self._name} no ofrece TLS, y sin él no se envía una contraseña: usa smtps:// o"
@@ -187,25 +189,25 @@ class _Conversation:
                 " el puerto de envío (587)."
             )
         if not self._account.log_in(self._server):
-            offered = console.clean(_reply_as_line(self._server.esmtp_features["auth"]))
+            offered = console.clean(_reply_as_single_line(self._server.esmtp_features["auth"]))
             raise ConfigError(
                 f"{self._name} solo deja iniciar sesión con {offered}, y el kit usa una contraseña:"
                 f" pon otro servidor en SMTP_URL. {NO_DATA_LOST}"
             )
 
     def _send_message(self, recipient: str, message: bytes) -> None:
-        self._step = _Step.MESSAGE
+        self._step = _SmtpStep.MESSAGE
         try:
             self._server.sendmail(self._sender, [recipient], message)
         except smtplib.SMTPRecipientsRefused as refused:
-            failure = self._explain_refusal(*refused.recipients[recipient])
-            if isinstance(failure, MailRefused) and self._refuses_only_recipient(recipient):
+            failure = self._build_send_error(*refused.recipients[recipient])
+            if isinstance(failure, MailRefused) and self._is_only_recipient_refused(recipient):
                 failure = PermanentError(str(failure))
             raise failure from None
         with suppress(OSError):  # The server has the message, so a failed QUIT does not matter.
             self._server.quit()
 
-    def _refuses_only_recipient(self, recipient: str) -> bool:
+    def _is_only_recipient_refused(self, recipient: str) -> bool:
         """Return whether the server refuses this recipient in particular. No message is sent.
 
         It must accept the domain's postmaster, who always exists (RFC 5321, 4.5.1), and then refuse
@@ -221,7 +223,7 @@ class _Conversation:
     # ------------------------------------------------------------ the errors
     # The class of each error says whether to retry the event, give it up, or stop.
 
-    def _explain_failure(self, error: Exception) -> Exception:
+    def _build_connection_error(self, error: Exception) -> Exception:
         """Return the error to raise for a conversation that has ended without a reply."""
         if isinstance(error, ssl.SSLCertVerificationError):
             return ConfigError(
@@ -230,58 +232,62 @@ class _Conversation:
             )
         # smtplib raises an error of its own for a timeout.
         cause = error.__context__ if isinstance(error.__context__, TimeoutError) else error
-        if self._step is _Step.CONNECTION:
+        if self._step is _SmtpStep.CONNECTION:
             return MailNotSent(f"no hay servidor de correo ({describe(cause)})")
         problem = f"la conversación con el servidor de correo se cortó {self._step.value}"
         if isinstance(cause, TimeoutError):
             problem += ", porque no responde a tiempo"
         # A server that only hangs up raises a subclass, SSLEOFError.
-        if self._step is _Step.TLS and type(error) is ssl.SSLError:
-            return WrongPort(f"la conexión con el servidor de correo no se pudo cifrar; {_PORTS}")
-        if self._step is _Step.GREETING and self._url.scheme == "smtp":
+        if self._step is _SmtpStep.TLS and type(error) is ssl.SSLError:
+            return WrongPort(
+                f"la conexión con el servidor de correo no se pudo cifrar; {_PORT_ADVICE}"
+            )
+        if self._step is _SmtpStep.GREETING and self._url.scheme == "smtp":
             # A server that expects TLS from the start does not greet.
             error_class = WrongPort if self._url.port == SMTP_PORTS["smtps"] else MailNotSent
-            return error_class(f"{problem}; {_PORTS}")
+            return error_class(f"{problem}; {_PORT_ADVICE}")
         return MailNotSent(problem)
 
-    def _explain_reply(self, reply: smtplib.SMTPResponseException) -> Exception:
+    def _build_error_from_reply(self, reply: smtplib.SMTPResponseException) -> Exception:
         """Return the error to raise for a reply that has ended the conversation."""
         code, text = reply.smtp_code, reply.smtp_error
         if isinstance(reply, smtplib.SMTPDataError | smtplib.SMTPSenderRefused):
             # 552 is about the size of the message.
             is_of_sender = isinstance(reply, smtplib.SMTPSenderRefused) and code != 552
-            return self._explain_refusal(code, text, is_of_sender)
-        if self._step is _Step.LOGIN and code >= 500:
-            return self._explain_refused_account(code, text)
-        if self._step is _Step.GREETING and code == -1:  # The reply has no code, as in IMAP.
-            return WrongPort(f"en ese puerto contesta un servidor que no habla SMTP; {_PORTS}")
-        step = _Step.CONNECTION if self._step is _Step.GREETING else self._step
+            return self._build_send_error(code, text, is_of_sender)
+        if self._step is _SmtpStep.LOGIN and code >= 500:
+            return self._build_authentication_error(code, text)
+        if self._step is _SmtpStep.GREETING and code == -1:  # The reply has no code, as in IMAP.
+            return WrongPort(
+                f"en ese puerto contesta un servidor que no habla SMTP; {_PORT_ADVICE}"
+            )
+        step = _SmtpStep.CONNECTION if self._step is _SmtpStep.GREETING else self._step
         # smtplib makes up a 500 of its own, with a str, when a reply is too long.
         error_class = ClientRefused if code >= 500 and isinstance(text, bytes) else MailNotSent
-        return error_class(f"{step.value}, {_ANSWERS} {self._format_reply(code, text)}")
+        return error_class(f"{step.value}, {_REPLY_PREFIX} {self._format_reply(code, text)}")
 
-    def _explain_refusal(self, code: int, text: bytes | str, of_sender: bool = False) -> Exception:
+    def _build_send_error(self, code: int, text: bytes | str, of_sender: bool = False) -> Exception:
         """Return the error to raise for a reply to the sender, the recipient or the message."""
         quoted = self._format_reply(code, text)
         if code in (530, 534, 535, 538):  # RFC 4954
-            return self._explain_refused_account(code, text)
+            return self._build_authentication_error(code, text)
         if code < 500:
-            return MailNotSent(f"{_ANSWERS} {quoted}")
-        if _reply_as_line(text).startswith(QUOTA):
+            return MailNotSent(f"{_REPLY_PREFIX} {quoted}")
+        if _reply_as_single_line(text).startswith(QUOTA):
             return ConfigError(
                 f"La cuenta de SMTP_URL no puede enviar más correos por ahora ({quoted}): arranca"
                 f" de nuevo más tarde, o usa otra. {NO_DATA_LOST}"
             )
-        if of_sender or SENDER_REFUSED.match(_reply_as_line(text)):
+        if of_sender or SENDER_REFUSED.match(_reply_as_single_line(text)):
             return ConfigError(
                 f"El servidor de correo no acepta el remitente {self._sender} ({quoted}): pon en"
                 f" SMTP_FROM una dirección que admita. {NO_DATA_LOST}"
             )
-        too_large = code == 552 and not _reply_as_line(text).startswith("5.")
-        is_of_message = too_large or OF_THE_MESSAGE.match(_reply_as_line(text))
-        return (PermanentError if is_of_message else MailRefused)(f"{_ANSWERS} {quoted}")
+        too_large = code == 552 and not _reply_as_single_line(text).startswith("5.")
+        is_of_message = too_large or OF_THE_MESSAGE.match(_reply_as_single_line(text))
+        return (PermanentError if is_of_message else MailRefused)(f"{_REPLY_PREFIX} {quoted}")
 
-    def _explain_refused_account(self, code: int, text: bytes | str) -> ConfigError:
+    def _build_authentication_error(self, code: int, text: bytes | str) -> ConfigError:
         if not self._url.username:
             advice = "Pon una cuenta en SMTP_URL, como usuario:contraseña@servidor"
         else:
@@ -290,16 +296,16 @@ class _Conversation:
             )
             if " " in self._account.password:
                 advice += ", y prueba a quitarle los espacios"
-        refused = "el inicio de sesión" if self._step is _Step.LOGIN else "el envío"
+        refused = "el inicio de sesión" if self._step is _SmtpStep.LOGIN else "el envío"
         refusal = f"rechaza {refused}: «{self._format_reply(code, text)}»"
         return ConfigError(f"{self._name} {refusal}. {advice}. {NO_DATA_LOST}")
 
     def _format_reply(self, code: int, text: bytes | str) -> str:
         """Return a reply for the screen, or for a dead letter."""
-        return f"{code} {console.clean(self._account.mask(_reply_as_line(text)))}"
+        return f"{code} {console.clean(self._account.mask_password(_reply_as_single_line(text)))}"
 
 
-def _shut_down_at_deadline(server: smtplib.SMTP, finished: threading.Event) -> None:
+def _shut_down_socket_at_deadline(server: smtplib.SMTP, finished: threading.Event) -> None:
     """Shut the socket down after DEADLINE_S. Keep trying: there is none until it has connected."""
     ended = finished.wait(DEADLINE_S)
     while not ended:
@@ -308,7 +314,7 @@ def _shut_down_at_deadline(server: smtplib.SMTP, finished: threading.Event) -> N
         ended = finished.wait(0.5)
 
 
-def _reply_as_line(text: bytes | str) -> str:
+def _reply_as_single_line(text: bytes | str) -> str:
     """Return a reply as one line.
 
     smtplib gives a str instead of bytes if the reply was too long."""

@@ -29,7 +29,7 @@ def add_from_files(ledger: Ledger, state_dir: Path) -> None:
     The newest e-mail stays in the last row, because --report shows that row."""
     if not ledger.execute("SELECT 1 FROM sqlite_master WHERE name = 'outbox'").fetchone():
         return  # The consumer is of that earlier version, and still writes files.
-    emails = sorted(_unrecorded_emails(state_dir / "outbox", ledger))
+    emails = sorted(_read_emails_to_import(state_dir / "outbox", ledger))
     if not emails:
         return
     ledger.begin()
@@ -46,7 +46,7 @@ def add_from_files(ledger: Ledger, state_dir: Path) -> None:
     ledger.commit()
 
 
-def _unrecorded_emails(maildir: Path, ledger: Ledger) -> Iterator[Email]:
+def _read_emails_to_import(maildir: Path, ledger: Ledger) -> Iterator[Email]:
     """Yield the e-mails that have no row.
 
     Files that cannot be read are reported in one sentence, and tried again at the next start."""

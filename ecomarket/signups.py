@@ -23,7 +23,7 @@ def print_stored(event: Event, waiting: int) -> None:
     with suppress(console.OutputError):
         if console.json_mode:
             user = {"user_id": event.user_id, "waiting": waiting}
-            console.print_json(_record("stored", event.id) | user)
+            console.print_json(_build_json_log_entry("stored", event.id) | user)
         else:
             console.print_line(
                 f"{console.clock()} usuario guardado: {console.clean(event.nombre)}"
@@ -40,7 +40,9 @@ def print_confirmed(event_ids: list[str]) -> None:
     """Print a line for each event, all in one write."""
     with suppress(console.OutputError):
         if console.json_mode:
-            console.print_json(*(_record("confirmed", event_id) for event_id in event_ids))
+            console.print_json(
+                *(_build_json_log_entry("confirmed", event_id) for event_id in event_ids)
+            )
         elif event_ids:
             start = f"{console.clock()} confirmado por el broker · id "
             lines = [start + console.short(event_id) for event_id in event_ids]
@@ -66,5 +68,5 @@ def _format_counts(counts: dict[str, int]) -> str:
     return f"usuarios: {counts['users']}, eventos en espera: {counts['waiting']}"
 
 
-def _record(outcome: str, event_id: str) -> dict[str, object]:
+def _build_json_log_entry(outcome: str, event_id: str) -> dict[str, object]:
     return {"time": now(), "outcome": outcome, "event_id": event_id}

@@ -24,7 +24,7 @@ def delete_agreed_queues(connection: Connection, most_ready: Mapping[str, float]
     Quorum queues do not support if_empty, so each one is counted right before it is deleted."""
     kept = []
 
-    def agreed_queues() -> Iterator[str]:
+    def iter_deletable_queues() -> Iterator[str]:
         for queue, agreed in most_ready.items():
             ready, _consumers = status.depth(connection, queue) or (0, 0)
             if ready > agreed:
@@ -32,7 +32,7 @@ def delete_agreed_queues(connection: Connection, most_ready: Mapping[str, float]
             else:
                 yield queue
 
-    delete_queues(connection, agreed_queues())
+    delete_queues(connection, iter_deletable_queues())
     return kept
 
 

@@ -25,9 +25,11 @@ def delete_topology(options: Namespace) -> int:
     if settings.queue_type == "quorum":  # An old broker could not create the queues again.
         require_quorum_queues(settings.urls[0], ca_file=settings.ca_file)
     management = Management(settings)
-    warned_of: set[tuple[str, tuple[str, ...]]] = set()  # look() runs again after the question.
+    warned_of: set[tuple[str, tuple[str, ...]]] = (
+        set()
+    )  # find_queues_to_delete() runs again after the question.
 
-    def look(connection: Connection) -> list[Found]:
+    def find_queues_to_delete(connection: Connection) -> list[Found]:
         foreign_bindings.must_replace_exchange(connection, settings)  # It may refuse.
         states = status.look(connection, settings, management, surely=True)
         for state in states:
@@ -39,7 +41,7 @@ def delete_topology(options: Namespace) -> int:
                 )
         return states
 
-    code = delete_queues(options, look)
+    code = delete_queues(options, find_queues_to_delete)
     with connect(settings) as connection:
         if foreign_bindings.must_replace_exchange(connection, settings):
             foreign_bindings.delete_unused_exchange(connection, settings)
@@ -73,16 +75,18 @@ def delete_queues(
                     " con todo, --force."
                 )
             needs_no_question = are_kits and not any(state.messages for state in states)
-            is_covered = agreed is not None and _losses(states) <= agreed
+            is_covered = agreed is not None and _count_items_to_delete(states) <= agreed
             if options.yes or needs_no_question or is_covered:
-                return _delete(connection, states, with_arrivals=options.yes and force)
+                return _delete_queues_and_report(
+                    connection, states, with_arrivals=options.yes and force
+                )
             of_others = status.of_others(connection, options.settings, states)
         if agreed is not None:
             console.print_line("Las colas han cambiado desde la pregunta.", "warn")
         if of_others:
             console.print_line(of_others, "warn")
         _require_confirmation(states)
-        agreed = _losses(states)
+        agreed = _count_items_to_delete(states)
 
 
 def _print_busy_queues(states: list[Found]) -> bool:
@@ -104,7 +108,7 @@ def _require_confirmation(states: list[Found]) -> None:
         raise KitError("No se borra nada. Para no preguntar: --yes.")
 
 
-def _losses(states: list[Found]) -> Agreement:
+def _count_items_to_delete(states: list[Found]) -> Agreement:
     """Return what a question about these queues names: each queue, its messages and consumers."""
     losses = Agreement()
     for state in states:
@@ -114,7 +118,9 @@ def _losses(states: list[Found]) -> Agreement:
     return losses
 
 
-def _delete(connection: Connection, states: list[Found], with_arrivals: bool) -> int:
+def _delete_queues_and_report(
+    connection: Connection, states: list[Found], with_arrivals: bool
+) -> int:
     most_ready = {
         state.queue.name: math.inf if with_arrivals else state.messages for state in states
     }

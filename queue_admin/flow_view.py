@@ -41,7 +41,9 @@ class Flow:
 
     def _show(self, states: list[Found]) -> None:
         returns = {
-            state.queue.name: self._next_return_s(state) for state in states if state.is_retry
+            state.queue.name: self._seconds_until_next_retry(state)
+            for state in states
+            if state.is_retry
         }
         if console.json_mode:
             console.print_json(
@@ -81,7 +83,7 @@ class Flow:
                 console.print_line(f"{console.clock()} {line}")
             self._last_line = line
 
-    def _next_return_s(self, state: Found) -> float | None:
+    def _seconds_until_next_retry(self, state: Found) -> float | None:
         waiting = self._waiting.setdefault(
             state.queue.name, Waiting(state.queue.arguments["x-message-ttl"] / 1000)
         )
@@ -130,7 +132,7 @@ def picture(
         unacked = "" if state.unacked is None else str(state.unacked)
         held = len(console.bar(state.unacked or 0, most, BAR_WIDTH))
         bar = console.bar(state.messages, most, BAR_WIDTH)[held:] + "░" * held
-        note, colour = _note_and_colour(state, returns.get(state.queue.name))
+        note, colour = _status_text_and_colour(state, returns.get(state.queue.name))
         lines.append(
             (
                 f"{_queue_label(state):{width}} {ready:>7} {unacked:>7} {bar:{BAR_WIDTH}} {note}",
@@ -149,7 +151,7 @@ def _queue_label(state: Found) -> str:
     return f"├─ {state.queue.name}" if state.queue.bound else state.queue.name
 
 
-def _note_and_colour(state: Found, return_s: float | None) -> tuple[str, str]:
+def _status_text_and_colour(state: Found, return_s: float | None) -> tuple[str, str]:
     """Return the end of the line, and its colour if the queue has messages."""
     if state.is_retry:
         other = "otro RETRY_DELAYS" if state.other else ""

@@ -38,14 +38,14 @@ def free_names(options: Namespace) -> int:
     """Run `setup_queues.py --free`, and return its exit code. Raises KitError."""
     settings = options.settings
 
-    def look(connection: Connection) -> list[Found]:
+    def find_queues_to_delete(connection: Connection) -> list[Found]:
         states = kit_queues(connection, settings)
         if states:
             refuse_if_in_use(settings, [state.queue.name for state in states if state.consumers])
         return states
 
     had_any = has_kit_queues(settings)
-    if had_any and (code := delete_queues(options, look, are_kits=True)):
+    if had_any and (code := delete_queues(options, find_queues_to_delete, are_kits=True)):
         return code
     console.print_notice(outcome(settings, had_any))
     return cli.EXIT_OK

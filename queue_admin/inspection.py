@@ -64,7 +64,8 @@ class Inspection:
         self._channel = connection.channel()
         self._queues = exchange.topology(settings)
         self._answers = {
-            queue.name: self._ask(partial(_declare_passively, queue.name)) for queue in self._queues
+            queue.name: self._try_on_shared_channel(partial(_declare_passively, queue.name))
+            for queue in self._queues
         }
         self.counts = {  # only for the queues that exist
             name: answer
@@ -73,7 +74,7 @@ class Inspection:
         }
         self._listed: dict[str, dict] = {}
 
-    def _ask(self, question: Callable[[Channel], Any]) -> Any:
+    def _try_on_shared_channel(self, question: Callable[[Channel], Any]) -> Any:
         """Like ask(), but on one channel for as long as it lasts: closing one takes 50 ms."""
         try:
             return question(self._channel)
@@ -92,16 +93,20 @@ class Inspection:
         name = self._settings.exchange
         kind = self._settings.exchange_type
         results = [
-            self._compare(
+            self._check_declaration(
                 f"el exchange {name}",
-                self._ask(lambda channel: channel.exchange_declare(name, passive=True)),
+                self._try_on_shared_channel(
+                    lambda channel: channel.exchange_declare(name, passive=True)
+                ),
                 partial(exchange.declare_exchange, name=name, exchange_type=kind),
             )
         ]
         for queue in self._queues:
             declare = partial(exchange.declare_queue, queue=queue)
-            finding = self._compare(f"la cola {queue.name}", self._answers[queue.name], declare)
-            results.append(self._with_all_differences(finding, queue))
+            finding = self._check_declaration(
+                f"la cola {queue.name}", self._answers[queue.name], declare
+            )
+            results.append(self._add_argument_differences(finding, queue))
         findings = [finding for finding in results if finding]
         refused = [finding.detail for finding in findings if finding.status == NOT_CHECKED]
         if not refused:
@@ -114,11 +119,11 @@ class Inspection:
         )
         return [*(finding for finding in findings if finding.status != NOT_CHECKED), unchecked]
 
-    def _compare(
+    def _check_declaration(
         self, subject: str, answer: Any, declare: Callable[[Channel], Any]
     ) -> Finding | None:
         if not isinstance(answer, ChannelClosedByBroker):
-            answer = self._ask(declare)
+            answer = self._try_on_shared_channel(declare)
         if not isinstance(answer, ChannelClosedByBroker):
             return None
         if answer.reply_code == ACCESS_REFUSED:
@@ -134,7 +139,7 @@ class Inspection:
         advice = ALTERNATE_ADVICE if is_about_alternate_exchange(answer.reply_text) else RESET
         return Finding(FAILED, "arguments", difference(answer.reply_text), advice)
 
-    def _with_all_differences(
+    def _add_argument_differences(
         self, finding: Finding | None, queue: exchange.Queue
     ) -> Finding | None:
         if not finding or finding.code != "arguments":
@@ -148,20 +153,22 @@ class Inspection:
         for url in self._settings.urls:
             client = ManagementClient.for_settings(self._settings, url)
             try:
-                return self._findings_from_api(client, segment(BrokerUrl(url).vhost))
+                return self._check_via_management_api(client, segment(BrokerUrl(url).vhost))
             except API_ERRORS as error:
                 unchecked = without_api(client, error)
         return [unchecked]
 
-    def _findings_from_api(self, client: ManagementClient, vhost: str) -> list[Finding]:
+    def _check_via_management_api(self, client: ManagementClient, vhost: str) -> list[Finding]:
         self._listed = {queue["name"]: queue for queue in client.request("GET", f"queues/{vhost}")}
         if self.counts.keys() - self._listed.keys():
             self._listed = {}
             raise LookupError("this API belongs to another broker")
         settings = policy_settings(client, vhost, self._queues)
-        findings = self._binding_findings(client, vhost)
+        findings = self._check_bindings(client, vhost)
         running = running_queues(client, vhost)
-        findings += [_stopped_queue_finding(name) for name in self.counts if name not in running]
+        findings += [
+            _build_stopped_queue_finding(name) for name in self.counts if name not in running
+        ]
         version = client.request("GET", "overview").get("rabbitmq_version", "")
         findings += policies.harmful(self._queues, settings, version)
         for queue in self._queues:
@@ -170,8 +177,8 @@ class Inspection:
                 findings += policies.full(queue, settings[queue.name], counts)
         return findings
 
-    def _binding_findings(self, client: ManagementClient, vhost: str) -> list[Finding]:
-        bindings = _Bindings(client, vhost, self._settings)
+    def _check_bindings(self, client: ManagementClient, vhost: str) -> list[Finding]:
+        bindings = _ExchangeBindings(client, vhost, self._settings)
         findings = []
         for name in [name for name in self._settings.queues if name in self.counts]:
             if keys := bindings.missing_keys(name):
@@ -182,7 +189,7 @@ class Inspection:
                     detail += f" con {named_keys(keys)}: no recibe esos eventos"
                 advice = "El enlace lo crea python setup_queues.py, sin borrar nada."
                 findings.append(Finding(FAILED, "binding", detail, advice))
-            if keys := bindings.other_keys(name):
+            if keys := bindings.unexpected_keys(name):
                 detail = f"{name} está enlazada también con {quoted_keys(keys)}"
                 advice = (
                     f"Si {name} necesita {named_keys(keys)}, escribe todas sus claves en CONSUMERS,"
@@ -207,7 +214,7 @@ class Inspection:
             findings.append(Finding(WARNING, "no_consumer", detail, "Arranca los que falten."))
         for name in names:
             if self.counts[name].consumer_count:
-                findings += _stuck_consumer_findings(name, self._listed.get(name, {}))
+                findings += _check_for_stuck_consumer(name, self._listed.get(name, {}))
         return findings
 
 
@@ -215,7 +222,7 @@ def _declare_passively(queue: str, channel: Channel) -> Any:
     return channel.queue_declare(queue, passive=True).method
 
 
-def _stopped_queue_finding(name: str) -> Finding:
+def _build_stopped_queue_finding(name: str) -> Finding:
     detail = f"la cola {name} existe, pero está parada: no recibe ni entrega mensajes"
     advice = (
         "Arranca los nodos del broker que estén parados. Si todos están en marcha, busca la causa"
@@ -224,7 +231,7 @@ def _stopped_queue_finding(name: str) -> Finding:
     return Finding(FAILED, "stopped", detail, advice)
 
 
-def _stuck_consumer_findings(name: str, listed: dict[str, Any]) -> list[Finding]:
+def _check_for_stuck_consumer(name: str, listed: dict[str, Any]) -> list[Finding]:
     unacked = listed.get("messages_unacknowledged")
     if unacked is None:
         detail = f"no se sabe si el consumidor de {name} avanza: faltan sus estadísticas"
@@ -251,10 +258,10 @@ def running_queues(client: ManagementClient, vhost: str) -> set[str]:
 
 def bound_queues(client: ManagementClient, vhost: str, source: str) -> set[str]:
     """Return the queues that a fanout exchange reaches, also through other exchanges."""
-    return _reachable_queues(client.request("GET", f"bindings/{vhost}"), source)
+    return _find_reachable_queues(client.request("GET", f"bindings/{vhost}"), source)
 
 
-def _reachable_queues(bindings: list[dict[str, Any]], source: str) -> set[str]:
+def _find_reachable_queues(bindings: list[dict[str, Any]], source: str) -> set[str]:
     exchanges = [source]
     queues = set()
     for name in exchanges:
@@ -268,12 +275,12 @@ def _reachable_queues(bindings: list[dict[str, Any]], source: str) -> set[str]:
     return queues
 
 
-class _Bindings:
+class _ExchangeBindings:
     """The bindings that the kit's exchange has on the broker, compared with the settings."""
 
     def __init__(self, client: ManagementClient, vhost: str, settings: Settings) -> None:
         listed = client.request("GET", f"bindings/{vhost}")
-        self.queues = _reachable_queues(listed, settings.exchange)
+        self.queues = _find_reachable_queues(listed, settings.exchange)
         self._settings = settings
         self._keys: dict[str, set[str]] = {}
         if settings.exchange_type in TYPES_WITH_KEYS:
@@ -288,7 +295,7 @@ class _Bindings:
             key for key in self._settings.keys_of(queue) if key not in self._keys.get(queue, ())
         ]
 
-    def other_keys(self, queue: str) -> list[str]:
+    def unexpected_keys(self, queue: str) -> list[str]:
         return sorted(self._keys.get(queue, set()).difference(self._settings.keys_of(queue)))
 
 
@@ -296,9 +303,9 @@ def bindings_of(
     client: ManagementClient, vhost: str, settings: Settings
 ) -> tuple[set[str], dict[str, list[str]]]:
     """Return the queues that are bound as the settings say, and each queue's other keys."""
-    bindings = _Bindings(client, vhost, settings)
+    bindings = _ExchangeBindings(client, vhost, settings)
     bound = {queue for queue in bindings.queues if not bindings.missing_keys(queue)}
-    return bound, {queue: bindings.other_keys(queue) for queue in bindings.queues}
+    return bound, {queue: bindings.unexpected_keys(queue) for queue in bindings.queues}
 
 
 def quoted_keys(keys: Iterable[str]) -> str:

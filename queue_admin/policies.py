@@ -61,14 +61,14 @@ def policy_settings(
         defined = {policy["name"]: policy for policy in client.request("GET", f"{path}/{vhost}")}
         of_operator = field == "operator_policy"
         if of_operator and defined and not any(field in queue for queue in listed):
-            listed = _queues_with_operator_policies(client, vhost, settings, defined)
+            listed = _poll_queue_operator_policies(client, vhost, settings, defined)
         in_effect = {queue["name"]: defined.get(queue.get(field)) for queue in listed}
         for queue in queues:
             exists = queue.name in in_effect
             if (
                 policy := in_effect[queue.name]
                 if exists
-                else _expected_policy(queue, defined.values())
+                else _predict_queue_policy(queue, defined.values())
             ):
                 settings[queue.name] += [
                     Setting(policy["name"], key, value, of_operator)
@@ -77,7 +77,7 @@ def policy_settings(
     return settings
 
 
-def _expected_policy(queue: Queue, policies: Iterable[dict]) -> dict | None:
+def _predict_queue_policy(queue: Queue, policies: Iterable[dict]) -> dict | None:
     """Return the policy that a queue will probably get when it is declared."""
     queue_type = queue.arguments["x-queue-type"]
     matching = [
@@ -90,14 +90,14 @@ def _expected_policy(queue: Queue, policies: Iterable[dict]) -> dict | None:
     return max(matching, key=lambda policy: policy["priority"], default=None)
 
 
-def _queues_with_operator_policies(
+def _poll_queue_operator_policies(
     client: ManagementClient, vhost: str, names: Iterable[str], operator_policies: dict[str, dict]
 ) -> list[dict]:
     """Return the queues with their operator policies, which older brokers name only seconds late.
 
     Wait while a policy that could do harm may still be on its way to one of them."""
 
-    def may_be_late(queue: dict) -> bool:
+    def may_have_unreported_policy(queue: dict) -> bool:
         reported = operator_policies.get(queue.get("operator_policy", ""))
         return any(
             policy["definition"].keys() & RISKY_KEYS
@@ -110,7 +110,7 @@ def _queues_with_operator_policies(
     while True:
         listed = client.request("GET", f"queues/{vhost}?columns=name,operator_policy")
         ours = [queue for queue in listed if queue["name"] in names]
-        if not any(map(may_be_late, ours)) or time.monotonic() > ends_at:
+        if not any(map(may_have_unreported_policy, ours)) or time.monotonic() > ends_at:
             return ours
         time.sleep(POLL_S)
 
@@ -120,7 +120,7 @@ def harmful(queues: list[Queue], settings: dict[str, list[Setting]], version: st
     affected = defaultdict(list)
     for queue in queues:
         for setting in settings[queue.name]:
-            if harm := _describe_harm(queue, setting, settings[queue.name], version):
+            if harm := _describe_harmful_effect(queue, setting, settings[queue.name], version):
                 text = f"la {setting.source} pone {setting.key} = {setting.value}"
                 affected[text, harm, setting.advice].append(queue.name)
     return [
@@ -147,7 +147,7 @@ def advice_on_suspects(settings: dict[str, list[Setting]]) -> str:
     return " ".join(sorted({setting.advice for setting in risky}))
 
 
-def _describe_harm(
+def _describe_harmful_effect(
     queue: Queue, setting: Setting, all_settings: list[Setting], version: str
 ) -> str:
     if setting.key == "delivery-limit" and setting.value < 0 and not version.startswith("3."):
@@ -157,10 +157,14 @@ def _describe_harm(
         return ""  # The lower of the two values applies.
     if setting.key == "message-ttl" and declared:
         return "los reintentos vuelven antes de tiempo"
-    if setting.key == "overflow" and declared and not _refuses_when_full(queue, all_settings):
+    if (
+        setting.key == "overflow"
+        and declared
+        and not _rejects_publish_when_full(queue, all_settings)
+    ):
         # The queue falls back from at-least-once (docs/facts.md, broker 1).
         return "un reintento o un mensaje fallido puede perderse al pasar a otra cola"
-    if setting.key in LENGTH_LIMITS and _refuses_when_full(queue, all_settings):
+    if setting.key in LENGTH_LIMITS and _rejects_publish_when_full(queue, all_settings):
         return ""
     if setting.key == "delivery-limit" and queue.arguments["x-queue-type"] == "classic":
         return ""
@@ -170,7 +174,7 @@ def _describe_harm(
     return ""
 
 
-def _refuses_when_full(queue: Queue, settings: list[Setting]) -> bool:
+def _rejects_publish_when_full(queue: Queue, settings: list[Setting]) -> bool:
     """Return whether the full queue rejects new messages.
 
     A policy's overflow takes precedence over the argument (docs/facts.md, broker 29)."""
@@ -194,6 +198,6 @@ def full(queue: Queue, settings: list[Setting], counts: dict[str, Any]) -> list[
         )
         for setting in settings
         if setting.key in LENGTH_LIMITS
-        and _refuses_when_full(queue, settings)
+        and _rejects_publish_when_full(queue, settings)
         and (counts.get(LENGTH_LIMITS[setting.key]) or 0) >= setting.value
     ]

@@ -55,7 +55,7 @@ def look(
     consumer's queue instead of the kit's queues."""
     queues = (only,) if only else settings.queues
     unacked = management.queues()
-    others = _recorded_retry_delays(settings, queues) | {
+    others = _read_recorded_retry_delays(settings, queues) | {
         exchange.retry_delay_s(name) for name in unacked if name.startswith(queues)
     }
     wider = settings.with_more_delays(*sorted(filter(None, others)))
@@ -85,7 +85,7 @@ def look(
     return [state for state in states if state.ready is not None or not state.other]
 
 
-def _recorded_retry_delays(settings: Settings, queues: tuple[str, ...]) -> set[float | None]:
+def _read_recorded_retry_delays(settings: Settings, queues: tuple[str, ...]) -> set[float | None]:
     """Return the delays that consumers of this STATE_DIR have used."""
     delays: set[float | None] = set()
     for consumer in {*CONSUMERS, *(queue.removesuffix("_queue") for queue in queues)}:
@@ -111,12 +111,12 @@ def sure_depth(connection, queue: str) -> tuple[int, int] | None:
 
     A busy broker reports 0 for a queue that it has no time to count (docs/facts.md, broker 31)."""
     counts = depth(connection, queue)
-    while counts == (0, 0) and _holds_a_message(connection, queue):
+    while counts == (0, 0) and _has_ready_message(connection, queue):
         counts = depth(connection, queue)
     return counts
 
 
-def _holds_a_message(connection, queue: str) -> bool:
+def _has_ready_message(connection, queue: str) -> bool:
     """Try to get a message. It returns to the queue when ask() closes the channel."""
     answer = ask(connection, lambda channel: channel.basic_get(queue))
     return not isinstance(answer, ChannelClosedByBroker) and answer[0] is not None

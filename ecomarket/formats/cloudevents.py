@@ -21,11 +21,13 @@ from ecomarket.formats import times
 from ecomarket.formats.fields import MalformedEvent, shown
 
 MAX_BYTES = 256 * 1024  # the largest body, both before and after it is decompressed
-_HEADER = re.compile("(?:cloudevents[:_]|ce-)(.+)", re.IGNORECASE)
-_GZIP = b"\x1f\x8b"  # A body that begins with these bytes is gzip, whatever content_encoding says.
+_ATTRIBUTE_HEADER = re.compile("(?:cloudevents[:_]|ce-)(.+)", re.IGNORECASE)
+_GZIP_MAGIC = (
+    b"\x1f\x8b"  # A body that begins with these bytes is gzip, whatever content_encoding says.
+)
 # The prefix of a body that an AMQP 1.0 client sent as a value instead of as data (docs/facts.md,
 # broker 30).
-_AMQP_VALUE = re.compile(rb"\0Sw(?:[\xa0\xa1].|[\xb0\xb1].{4})", re.DOTALL)
+_AMQP_VALUE_PREFIX = re.compile(rb"\0Sw(?:[\xa0\xa1].|[\xb0\xb1].{4})", re.DOTALL)
 
 from_json = json.JSONDecoder(parse_constant=int).decode  # NaN is not JSON, so let int() refuse it.
 
@@ -45,9 +47,9 @@ def content_of(body: bytes, properties) -> object:
     if len(body) > MAX_BYTES:
         raise MalformedEvent(f"el cuerpo tiene {len(body)} bytes, más de {MAX_BYTES}")
     encoding = str(getattr(properties, "content_encoding", None) or "").lower()
-    if value := _AMQP_VALUE.match(body):
+    if value := _AMQP_VALUE_PREFIX.match(body):
         body = body[value.end() :]
-    return _json_or_error("el cuerpo", _decompress(body, encoding))
+    return _parse_json_or_return_error("el cuerpo", _decompress(body, encoding))
 
 
 def event_in(content: object, properties) -> dict:
@@ -56,7 +58,7 @@ def event_in(content: object, properties) -> dict:
     if in_headers and not (isinstance(content, dict) and "specversion" in content):
         fields = in_headers | {"data": content}
     elif isinstance(content, dict):
-        fields = content | {"data": _event_data(content)}
+        fields = content | {"data": _extract_event_data(content)}
     elif isinstance(content, MalformedEvent):
         raise content
     else:
@@ -70,20 +72,20 @@ def attributes_in(headers: dict | None) -> dict:
     """Return the CloudEvents attributes that the headers hold, by name."""
     attributes = {}
     for name, value in (headers or {}).items():
-        if isinstance(name, str) and (match := _HEADER.fullmatch(name)):
+        if isinstance(name, str) and (match := _ATTRIBUTE_HEADER.fullmatch(name)):
             attributes[match[1].lower()] = (
                 times.as_text(value) if isinstance(value, datetime) else value
             )
     return attributes
 
 
-def _event_data(fields: dict) -> object:
+def _extract_event_data(fields: dict) -> object:
     """Return `data`, or else the decoded content of `data_base64`."""
     encoded = fields.get("data_base64")
     if fields.get("data") is not None or not isinstance(encoded, str):
         return fields.get("data")
     try:
-        return _json_or_error("data_base64", base64.b64decode(encoded))
+        return _parse_json_or_return_error("data_base64", base64.b64decode(encoded))
     except ValueError:
         return MalformedEvent(f"data_base64 es {shown(encoded)}. Debe ser base64")
 
@@ -93,7 +95,7 @@ def _decompress(body: bytes, encoding: str) -> bytes:
 
     Stop at MAX_BYTES, so that memory cannot run out."""
     try:
-        if body.startswith(_GZIP):
+        if body.startswith(_GZIP_MAGIC):
             plain = gzip.GzipFile(fileobj=io.BytesIO(body)).read(MAX_BYTES + 1)
         elif "deflate" in encoding:  # Spring writes deflate:UTF-8
             # HTTP's deflate begins with a zlib header (RFC 1950), but some clients leave it out.
@@ -109,7 +111,7 @@ def _decompress(body: bytes, encoding: str) -> bytes:
     return plain
 
 
-def _json_or_error(subject: str, body: bytes) -> object:
+def _parse_json_or_return_error(subject: str, body: bytes) -> object:
     """Parse JSON in UTF-8, with or without a byte order mark.
 
     If that fails, return a MalformedEvent instead of raising it. The failure matters only for the

@@ -14,15 +14,17 @@ MAX_NAME_LENGTH = 200
 NAME = re.compile(rf"(?=.*\S)[^\0-\x1f\x7f-\x9f\ud800-\udfff\u2028\u2029]{{1,{MAX_NAME_LENGTH}}}")
 # https://html.spec.whatwg.org/multipage/input.html#valid-e-mail-address, with a dot in the domain;
 # at most 254 characters (RFC 5321, 4.5.3.1.3: a path of 256 less its two angle brackets)
-_LABEL = r"[A-Za-z0-9](?:[A-Za-z0-9-]{0,61}[A-Za-z0-9])?"
+_DOMAIN_LABEL = r"[A-Za-z0-9](?:[A-Za-z0-9-]{0,61}[A-Za-z0-9])?"
 EMAIL = re.compile(
-    rf"(?=.{{3,254}}\Z)[A-Za-z0-9.!#$%&'*+/=?^_`{{|}}~-]{{1,64}}@{_LABEL}"
-    rf"(?:\.{_LABEL})+"
+    rf"(?=.{{3,254}}\Z)[A-Za-z0-9.!#$%&'*+/=?^_`{{|}}~-]{{1,64}}@{_DOMAIN_LABEL}"
+    rf"(?:\.{_DOMAIN_LABEL})+"
 )
-_GROUPS = [f"[0-9a-fA-F]{{{digits}}}" for digits in (8, 4, 4, 4, 12)]  # re.IGNORECASE is slower
-UUID = re.compile("-".join(_GROUPS))
+_UUID_GROUPS = [
+    f"[0-9a-fA-F]{{{digits}}}" for digits in (8, 4, 4, 4, 12)
+]  # re.IGNORECASE is slower
+UUID = re.compile("-".join(_UUID_GROUPS))
 # This also matches a UUID without hyphens, in braces, or as a URN.
-ANY_UUID = re.compile(r"(?i:urn:uuid:)?\{?" + "-?".join(_GROUPS) + r"\}?", re.ASCII)
+ANY_UUID = re.compile(r"(?i:urn:uuid:)?\{?" + "-?".join(_UUID_GROUPS) + r"\}?", re.ASCII)
 TEXT = re.compile(r"[^\0-\x1f\x7f-\x9f\ud800-\udfff]+")
 _TIME = re.compile(  # RFC 3339, 5.6; also with a space, as its note allows, and without seconds
     r"(?!0000|9999)[0-9]{4}-(?:0[1-9]|1[0-2])-(?:0[1-9]|[12][0-9]|3[01])[T ](?:[01][0-9]|2[0-3])"
@@ -48,12 +50,12 @@ USER = {  # `data` of a UsuarioCreado
     "user_id": (ANY_UUID, "Debe ser un UUID, como 01890a5d-ac96-774b-bcce-b302099a8057"),
 }
 # Other names that publishers give each field, in lower case and without separators.
-_OTHER_NAMES = {
+_COMMON_WRONG_NAMES = {
     "nombre": ("name", "username"),
     "email": ("mail", "correo"),
     "user_id": ("userid", "id", "usuarioid"),
 }
-_SHOWN = 60  # characters of a value
+_MAX_SHOWN_CHARACTERS = 60  # characters of a value
 PAGE = "docs/servicios/publicar-desde-fuera.md"
 
 
@@ -106,7 +108,7 @@ def _misspelling_hint(name: str, fields: dict) -> str:
     """Return a hint that names the key that was probably written instead of `name`, or ""."""
     for key in fields:
         plain = re.sub("[^a-z]", "", key.lower())
-        if key != name and plain in (name, *_OTHER_NAMES.get(name, ())):
+        if key != name and plain in (name, *_COMMON_WRONG_NAMES.get(name, ())):
             return f" (¿es {shown(key)}?)"
     return ""
 
@@ -120,5 +122,5 @@ def shown(value: object) -> str:
     if isinstance(value, (dict, list)):
         return "un objeto" if isinstance(value, dict) else "una lista"
     text = value if isinstance(value, str) else json.dumps(value, default=str)
-    text = clean(text if len(text) <= _SHOWN else text[:_SHOWN] + "…")
+    text = clean(text if len(text) <= _MAX_SHOWN_CHARACTERS else text[:_MAX_SHOWN_CHARACTERS] + "…")
     return f'"{text}"' if isinstance(value, str) else text

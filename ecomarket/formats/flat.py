@@ -20,22 +20,29 @@ from ecomarket.formats.fields import PAGE, TEXT, USER_CREATED, MalformedEvent
 SOURCE = ""  # A flat event has no source, and every CloudEvent has one.
 ENVELOPE = "event_type", "event_id", "timestamp", "specversion"  # No data can have these names.
 MADE_UP = "sin-id-"  # the prefix of a message_id that the kit made up for a copy
-_NAMESPACE = uuid.UUID("5f1d0c52-7b0e-4c58-9a43-6e2b8d1f3a77")  # Ledgers hold ids derived from it.
+_UUID_NAMESPACE = uuid.UUID(
+    "5f1d0c52-7b0e-4c58-9a43-6e2b8d1f3a77"
+)  # Ledgers hold ids derived from it.
 # These fields suggest an envelope, or a type under another name. A body that has one may not be a
 # UsuarioCreado.
-_NOT_FLAT = re.compile("(?i)data|data_base64|(event.?)?type|evento?|tipo")
-_ID = (re.compile(rf"(?=.*\S){TEXT.pattern}"), 'Debe ser un texto o un número entero, como "A-1"')
-_FORMS = {
+_NON_FLAT_FIELD = re.compile("(?i)data|data_base64|(event.?)?type|evento?|tipo")
+_ID_RULE = (
+    re.compile(rf"(?=.*\S){TEXT.pattern}"),
+    'Debe ser un texto o un número entero, como "A-1"',
+)
+_FIELD_RULES = {
     "event_type": fields.ATTRIBUTES["type"],
-    "event_id": _ID,
-    "user_id": _ID,
-    "id": _ID,
+    "event_id": _ID_RULE,
+    "user_id": _ID_RULE,
+    "id": _ID_RULE,
     "timestamp": (fields.ATTRIBUTES["time"][0], "Debe ser una hora, como 2026-01-31T10:00:00"),
 }
-_USER = {name: fields.USER[name] for name in ("email", "nombre")}
+_USER_FIELD_RULES = {name: fields.USER[name] for name in ("email", "nombre")}
 # Each accepted spelling, in lower case, and the field that it names
-_SPELLINGS = {"name": "nombre"} | {
-    name.replace("_", separator): name for name in (*_FORMS, *_USER) for separator in ("_", "-", "")
+_FIELD_BY_SPELLING = {"name": "nombre"} | {
+    name.replace("_", separator): name
+    for name in (*_FIELD_RULES, *_USER_FIELD_RULES)
+    for separator in ("_", "-", "")
 }
 _NO_ID = (
     "el evento no trae ningún id (event_id, user_id o id), y sin él no se sabe si ya se procesó;"
@@ -49,24 +56,24 @@ def is_flat(content: object, properties) -> TypeGuard[dict]:
         return False
     if cloudevents.attributes_in(getattr(properties, "headers", None)):
         return False
-    names = {_SPELLINGS.get(key.lower()) for key in content}
+    names = {_FIELD_BY_SPELLING.get(key.lower()) for key in content}
     if "event_type" in names:
         return True
     if (getattr(properties, "type", None) or USER_CREATED) != USER_CREATED:
         return False  # It may be a UsuarioCreado under another name, so it must not be skipped.
     describes_user = len(names & {"user_id", "nombre", "email"}) >= 2
-    return describes_user and not any(map(_NOT_FLAT.fullmatch, content))
+    return describes_user and not any(map(_NON_FLAT_FIELD.fullmatch, content))
 
 
 def value_of(content: dict, name: str) -> Any:
     """Return a field, however it is spelled, or None if it is missing or empty.
 
     Raises MalformedEvent if two spellings of it have different values."""
-    keys = [key for key in _spellings_in(content, name) if content[key] not in (None, "")]
+    keys = [key for key in _find_keys_for_field(content, name) if content[key] not in (None, "")]
     for key in keys[1:]:
         first = content[keys[0]]
         other = content[key]
-        if _canonical_text(first) != _canonical_text(other):
+        if _normalize_to_text(first) != _normalize_to_text(other):
             raise MalformedEvent(
                 f"{keys[0]} es {fields.shown(first)} y {key} es {fields.shown(other)}, pero son el"
                 " mismo campo: escribe solo uno de los dos"
@@ -74,43 +81,49 @@ def value_of(content: dict, name: str) -> Any:
     return content[keys[0]] if keys else None
 
 
-def _canonical_text(value: object) -> str:
+def _normalize_to_text(value: object) -> str:
     """Return a value as text. A UUID is the same id however it is written."""
     return str(fields.as_uuid(str(value)) or value)
 
 
-def _spellings_in(content: dict, name: str) -> list[str]:
-    return [key for key in content if _SPELLINGS.get(key.lower()) == name]
+def _find_keys_for_field(content: dict, name: str) -> list[str]:
+    return [key for key in content if _FIELD_BY_SPELLING.get(key.lower()) == name]
 
 
 def type_of(content: dict) -> str:
     """Return `event_type`, else UsuarioCreado. Raises MalformedEvent."""
     return (
-        _checked_text_field(content, "event_type")
-        if _spellings_in(content, "event_type")
+        _require_text_field(content, "event_type")
+        if _find_keys_for_field(content, "event_type")
         else USER_CREATED
     )
 
 
 def without(content: dict, names: tuple[str, ...]) -> dict:
     """Return the content without these fields, however they are spelled."""
-    return {key: content[key] for key in content if _SPELLINGS.get(key.lower(), key) not in names}
+    return {
+        key: content[key]
+        for key in content
+        if _FIELD_BY_SPELLING.get(key.lower(), key) not in names
+    }
 
 
 def own_id_of(content: dict, properties) -> str:
     """Return the id that the publisher gave the event, or "". Raises MalformedEvent."""
-    if event_id := _id_in(content, "event_id"):
+    if event_id := _read_id_field(content, "event_id"):
         return event_id
     message_id = getattr(properties, "message_id", None)
-    return message_id if isinstance(message_id, str) and _is_of_publisher(message_id) else ""
+    return (
+        message_id if isinstance(message_id, str) and _is_publisher_assigned_id(message_id) else ""
+    )
 
 
 def id_of(content: dict, properties) -> str:
     """Return the id of the event, or "" if it has no id at all. Raises MalformedEvent."""
     if event_id := own_id_of(content, properties):
         return event_id
-    if user_id := _user_id(content):
-        return str(uuid.uuid5(_NAMESPACE, f"{type_of(content)}\n{user_id}"))
+    if user_id := _read_user_id(content):
+        return str(uuid.uuid5(_UUID_NAMESPACE, f"{type_of(content)}\n{user_id}"))
     return ""
 
 
@@ -118,11 +131,11 @@ def user_of(content: dict, properties) -> tuple[str, str, str]:
     """Return the user's id, name and e-mail address. Raises MalformedEvent."""
     if not id_of(content, properties):
         raise MalformedEvent(_NO_ID)
-    user_id = _user_id(content)
+    user_id = _read_user_id(content)
     if not user_id:
         raise MalformedEvent("falta el id del usuario: user_id o id")
     user = name_and_address_of(content)
-    fields.check(content | user, _USER)
+    fields.check(content | user, _USER_FIELD_RULES)
     return user_id, user["nombre"], user["email"]
 
 
@@ -142,7 +155,7 @@ def time_of(content: dict, properties) -> str:
 
     A time that cannot be read is refused only under the exact name `timestamp`."""
     timestamp = value_of(content, "timestamp")
-    pattern, _ = _FORMS["timestamp"]
+    pattern, _ = _FIELD_RULES["timestamp"]
     if type(timestamp) in (int, float) and 1 <= timestamp < times.MAX_TIMESTAMP:
         return times.of_timestamp(int(timestamp))
     if isinstance(timestamp, str) and pattern.fullmatch(f"{timestamp}Z"):
@@ -150,28 +163,28 @@ def time_of(content: dict, properties) -> str:
     if isinstance(timestamp, str) and pattern.fullmatch(timestamp):
         return timestamp
     if content.get("timestamp") not in (None, ""):
-        raise fields.refusal(content, "timestamp", _FORMS)
+        raise fields.refusal(content, "timestamp", _FIELD_RULES)
     return times.of_timestamp(getattr(properties, "timestamp", None))
 
 
-def _is_of_publisher(message_id: str) -> bool:
-    return bool(_ID[0].fullmatch(message_id)) and not message_id.startswith(MADE_UP)
+def _is_publisher_assigned_id(message_id: str) -> bool:
+    return bool(_ID_RULE[0].fullmatch(message_id)) and not message_id.startswith(MADE_UP)
 
 
-def _user_id(content: dict) -> str:
+def _read_user_id(content: dict) -> str:
     """Return the user's id, or ""."""
-    return _canonical_text(_id_in(content, "user_id") or _id_in(content, "id"))
+    return _normalize_to_text(_read_id_field(content, "user_id") or _read_id_field(content, "id"))
 
 
-def _id_in(content: dict, name: str) -> str:
+def _read_id_field(content: dict, name: str) -> str:
     """Return an id as text, so that 7 and "7" are the same one. Return "" if it is missing."""
     value = value_of(content, name)
     if value is None:
         return ""
-    return str(value) if type(value) is int else _checked_text_field(content, name)
+    return str(value) if type(value) is int else _require_text_field(content, name)
 
 
-def _checked_text_field(content: dict, name: str) -> str:
+def _require_text_field(content: dict, name: str) -> str:
     value = value_of(content, name)
-    fields.check({name: value}, {name: _FORMS[name]})
+    fields.check({name: value}, {name: _FIELD_RULES[name]})
     return str(value)

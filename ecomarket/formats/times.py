@@ -7,8 +7,8 @@ from common.retry import now
 _EPOCH = datetime(1970, 1, 1, tzinfo=timezone.utc)
 # A larger timestamp is in milliseconds, as from JavaScript's Date.now(). In seconds, it would be
 # after the year 5138.
-_MILLISECONDS = 10**11
-MAX_TIMESTAMP = 1000 * _MILLISECONDS
+_MILLISECONDS_THRESHOLD = 10**11
+MAX_TIMESTAMP = 1000 * _MILLISECONDS_THRESHOLD
 
 
 def as_text(moment: datetime) -> str:
@@ -19,25 +19,25 @@ def of_timestamp(timestamp: object) -> str:
     """Return a message's AMQP timestamp in RFC 3339, or the current time if it has no valid one."""
     if not isinstance(timestamp, int) or not 0 < timestamp < MAX_TIMESTAMP:
         return now()
-    seconds = timestamp / 1000 if timestamp > _MILLISECONDS else timestamp
+    seconds = timestamp / 1000 if timestamp > _MILLISECONDS_THRESHOLD else timestamp
     return as_text(_EPOCH + timedelta(seconds=seconds))
 
 
 def clock_seconds(time: str) -> int:
     """Return the date and time as they are written, without their zone, in seconds since 1970."""
     seconds = int(time[17:19]) if time[16] == ":" else 0
-    return int(_minute_of(time).replace(tzinfo=timezone.utc).timestamp()) + seconds
+    return int(_parse_without_seconds(time).replace(tzinfo=timezone.utc).timestamp()) + seconds
 
 
 def utc_day(time: str) -> str:
     """Return the date in UTC. For `2026-01-31T23:30:00-05:00`, that is 2026-02-01."""
-    minute = _minute_of(time)
+    minute = _parse_without_seconds(time)
     if minute < datetime.min.replace(tzinfo=timezone.utc):
         return "0000-12-31"  # datetime has no year 0.
     return minute.astimezone(timezone.utc).date().isoformat()
 
 
-def _minute_of(time: str) -> datetime:
+def _parse_without_seconds(time: str) -> datetime:
     """Parse a time without its seconds, because datetime knows no leap second.
 
     An event is not refused for a day that its month lacks: February 31 counts as a day in March."""

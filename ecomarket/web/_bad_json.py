@@ -11,20 +11,20 @@ from typing import Any
 from ecomarket.web._messages import Refusal
 
 _EXAMPLE = '{"nombre": "Juan", "email": "juan@eco.com"}'
-_SEND_ONE = f"envía un objeto como {_EXAMPLE}"
-_SHELL = "comprueba que tu terminal no le quita las comillas"
+_SEND_OBJECT_ADVICE = f"envía un objeto como {_EXAMPLE}"
+_SHELL_QUOTES_ADVICE = "comprueba que tu terminal no le quita las comillas"
 # The first pattern that matches the start of the body names the mistake.
-_OTHER_THINGS = {
-    r"\s*\Z": f"está vacío, o falta su Content-Length; {_SEND_ONE}",
-    r"[\w%.+-]+=": f"son los campos de un formulario; {_SEND_ONE}",
-    r"--\S": f"es un formulario (multipart); {_SEND_ONE}",
+_NON_JSON_BODIES = {
+    r"\s*\Z": f"está vacío, o falta su Content-Length; {_SEND_OBJECT_ADVICE}",
+    r"[\w%.+-]+=": f"son los campos de un formulario; {_SEND_OBJECT_ADVICE}",
+    r"--\S": f"es un formulario (multipart); {_SEND_OBJECT_ADVICE}",
     r"\[object ": "es un objeto de JavaScript sin convertir; usa JSON.stringify()",
     r"System\.|@\{": "es un objeto de PowerShell sin convertir; usa ConvertTo-Json",
     r"\s*'": "empieza por una comilla simple, que cmd.exe no quita; ahí, escríbelo entre comillas"
     r" dobles, con \" en las de dentro",
 }
 # The same, for the text from where Python has stopped reading
-_MISTAKES = {
+_SYNTAX_MISTAKES = {
     r"\s*\Z": "termina antes de tiempo; cierra sus llaves, y revisa su Content-Length",
     r",\s*[}\]]": "sobra una coma antes del cierre; quítala",
     r"//|/\*|#": "hay un comentario, y JSON no los admite; quítalo",
@@ -36,7 +36,7 @@ _MISTAKES = {
     "[\xa0\u200b\ufeff]": "hay un espacio invisible, de los que deja copiar y pegar; bórralo",
     r"(True|False|None|undefined)\b": "hay un valor que JSON no tiene; usa true, false o null",
 }
-_KINDS = {list: "una lista", str: "un texto", bool: "true o false", type(None): "null"}
+_JSON_TYPE_NAMES = {list: "una lista", str: "un texto", bool: "true o false", type(None): "null"}
 
 
 def parse_json(body: bytes) -> Any:
@@ -44,13 +44,15 @@ def parse_json(body: bytes) -> Any:
     try:
         return json.loads(_decode_body(body))
     except json.JSONDecodeError as error:
-        raise _refusal(_describe_syntax_error(error)) from None
+        raise _build_bad_request_error(_describe_syntax_error(error)) from None
     except UnicodeDecodeError as error:
-        raise _refusal(f"su byte {error.start + 1} no es texto; envíalo en UTF-8") from None
+        raise _build_bad_request_error(
+            f"su byte {error.start + 1} no es texto; envíalo en UTF-8"
+        ) from None
     except RecursionError:
-        raise _refusal(f"tiene demasiados niveles; {_SEND_ONE}") from None
+        raise _build_bad_request_error(f"tiene demasiados niveles; {_SEND_OBJECT_ADVICE}") from None
     except ValueError:
-        raise _refusal("tiene un número demasiado largo; quítalo") from None
+        raise _build_bad_request_error("tiene un número demasiado largo; quítalo") from None
 
 
 def parse_json_object(body: bytes) -> dict[str, Any]:
@@ -59,11 +61,15 @@ def parse_json_object(body: bytes) -> dict[str, Any]:
     if isinstance(content, dict):
         return content
     if isinstance(content, str) and content.lstrip().startswith("{"):
-        raise _refusal("es un texto con JSON dentro; conviértelo a JSON una sola vez")
-    raise _refusal(f"es {_KINDS.get(type(content), 'un número')}; {_SEND_ONE}")
+        raise _build_bad_request_error(
+            "es un texto con JSON dentro; conviértelo a JSON una sola vez"
+        )
+    raise _build_bad_request_error(
+        f"es {_JSON_TYPE_NAMES.get(type(content), 'un número')}; {_SEND_OBJECT_ADVICE}"
+    )
 
 
-def _refusal(cause: str) -> Refusal:
+def _build_bad_request_error(cause: str) -> Refusal:
     return Refusal(400, f"El cuerpo no es un objeto JSON: {cause}.")
 
 
@@ -76,7 +82,7 @@ def _decode_body(body: bytes) -> str:
 
 def _describe_syntax_error(error: json.JSONDecodeError) -> str:
     text = error.doc
-    if cause := _first_match(_OTHER_THINGS, text):
+    if cause := _find_cause_by_pattern(_NON_JSON_BODIES, text):
         return cause
     position = error.pos
     before = text[:position].rstrip()
@@ -84,15 +90,17 @@ def _describe_syntax_error(error: json.JSONDecodeError) -> str:
         position = len(before) - 1  # before Python 3.13, the error is at the bracket
     line = text.count("\n", 0, position) + 1
     column = position - text.rfind("\n", 0, position)
-    cause = _first_match(_MISTAKES, text[position:]) or _what_was_expected(error)
+    cause = _find_cause_by_pattern(_SYNTAX_MISTAKES, text[position:]) or _describe_expected_token(
+        error
+    )
     return f"en la línea {line}, columna {column}, {cause}"
 
 
-def _first_match(causes: dict[str, str], text: str) -> str:
+def _find_cause_by_pattern(causes: dict[str, str], text: str) -> str:
     return next((cause for pattern, cause in causes.items() if re.match(pattern, text)), "")
 
 
-def _what_was_expected(error: json.JSONDecodeError) -> str:
+def _describe_expected_token(error: json.JSONDecodeError) -> str:
     if error.msg.startswith("Unterminated string"):
         return "empieza un texto que no termina; cierra sus comillas, y revisa el Content-Length"
     if error.msg.startswith("Extra data"):
@@ -102,5 +110,5 @@ def _what_was_expected(error: json.JSONDecodeError) -> str:
     if "':'" in error.msg:
         return "faltan los dos puntos (:) tras el nombre del campo; añádelos"
     if error.doc[error.pos].isalpha():
-        return f"hay un texto sin comillas dobles; ponlas, y {_SHELL}"
-    return f"falta un campo o su valor; {_SEND_ONE}"
+        return f"hay un texto sin comillas dobles; ponlas, y {_SHELL_QUOTES_ADVICE}"
+    return f"falta un campo o su valor; {_SEND_OBJECT_ADVICE}"

@@ -17,14 +17,16 @@ from ecomarket.web._messages import Refusal, Request, Response
 from terminal.config import KitError
 
 SILENCE_S = 10  # a client that sends nothing for so long is disconnected
-_FAILED = "El servicio no pudo atender la petición: mira la causa en su terminal."
+_SERVER_ERROR = "El servicio no pudo atender la petición: mira la causa en su terminal."
 _NO_HTTP = "La petición no se entiende: envíala con HTTP/1.1, a una dirección con http://."
-_SPACE = "La ruta de la petición lleva un espacio: quítalo, o escríbelo como %20."
+_SPACE_IN_PATH = "La ruta de la petición lleva un espacio: quítalo, o escríbelo como %20."
 _TOO_LONG = {
     414: "La ruta de la petición es demasiado larga: envía los datos en el cuerpo.",
     431: "Las cabeceras son demasiadas, o demasiado largas: envía solo las necesarias.",
 }
-_Match = tuple[Callable[[Request], Response], dict[str, str]]  # a route, and its path's variables
+_RouteMatch = tuple[
+    Callable[[Request], Response], dict[str, str]
+]  # a route, and its path's variables
 _tracebacks = _mistakes.TracebackPrinter()
 
 
@@ -37,7 +39,7 @@ class Handler(BaseHTTPRequestHandler):
     _allowed_origin = ""
     _is_body_read = False
 
-    def answer(self) -> None:
+    def dispatch_request(self) -> None:
         origin = self.headers.get("Origin", "")
         self._allowed_origin = origin if _origins.is_allowed(origin) else ""
         objection = _origins.refusal_reason(origin)
@@ -45,36 +47,36 @@ class Handler(BaseHTTPRequestHandler):
             if self.command == "OPTIONS" and objection:
                 raise Refusal(403, objection)
             if self.command == "OPTIONS" and self._allowed_origin:
-                self._send(204, None, _origins.preflight_headers(self.headers))
+                self._send_json_response(204, None, _origins.preflight_headers(self.headers))
             else:
-                self._call_route(*self._find_route(), objection)
+                self._serve_route(*self._find_route(), objection)
         except Refusal as refusal:
-            self._refuse(refusal)
+            self._reject_request(refusal)
 
-    do_GET = do_HEAD = do_POST = do_PUT = do_PATCH = do_DELETE = do_OPTIONS = answer
+    do_GET = do_HEAD = do_POST = do_PUT = do_PATCH = do_DELETE = do_OPTIONS = dispatch_request
 
-    def _find_route(self) -> _Match:
-        routes = self._routes_of_path()
+    def _find_route(self) -> _RouteMatch:
+        routes = self._find_routes_for_path()
         if route := routes.get("GET" if self.command == "HEAD" else self.command):
             return route
-        path = shown(_reading.path_as_sent(self.requestline))
+        path = shown(_reading.format_path_for_display(self.requestline))
         cause = (
             f"La ruta {path} no admite {self.command}" if routes else f"No existe la ruta {path}"
         )
         raise Refusal(405 if routes else 404, f"{cause}: usa {' o '.join(self.server.routes)}.")
 
-    def _routes_of_path(self) -> dict[str, _Match]:
+    def _find_routes_for_path(self) -> dict[str, _RouteMatch]:
         """Return the routes of the request's path, by their method. One without variables wins."""
-        path = _reading.path_of(self.path)
-        matches: dict[str, _Match] = {}
+        path = _reading.parse_request_path(self.path)
+        matches: dict[str, _RouteMatch] = {}
         for name, route in self.server.routes.items():
             method, pattern, *_ = name.split()
-            variables = _reading.path_variables(path, pattern)
+            variables = _reading.match_route_pattern(path, pattern)
             if variables is not None and (method not in matches or not variables):
                 matches[method] = route, variables
         return matches
 
-    def _call_route(
+    def _serve_route(
         self, route: Callable[[Request], Response], variables: dict[str, str], objection: str
     ) -> None:
         request = _reading.read_request(self)
@@ -84,21 +86,23 @@ class Handler(BaseHTTPRequestHandler):
             request.warnings.append(objection)
         self.server.answering.add(self)
         try:
-            status, content = _response_of(route, request)
+            status, content = _call_route_handler(route, request)
             if request.warnings:
                 warning = " ".join(request.warnings)
                 _print_warning(f"aviso: {warning}")
                 content = {**content, "warning": warning}
-            self._send(status, content, {})
+            self._send_json_response(status, content, {})
         finally:
             self.server.answering.remove(self)
 
-    def _refuse(self, refusal: Refusal) -> None:
+    def _reject_request(self, refusal: Refusal) -> None:
         _print_warning(f"petición rechazada ({refusal.status}): {refusal.sentence}")
-        headers = {"Allow": ", ".join(self._routes_of_path())} if refusal.status == 405 else {}
-        self._send(refusal.status, {"error": refusal.sentence}, headers)
+        headers = (
+            {"Allow": ", ".join(self._find_routes_for_path())} if refusal.status == 405 else {}
+        )
+        self._send_json_response(refusal.status, {"error": refusal.sentence}, headers)
 
-    def _send(self, status: int, content: object, headers: dict[str, str]) -> None:
+    def _send_json_response(self, status: int, content: object, headers: dict[str, str]) -> None:
         headers = headers | {"Connection": "close", "Vary": "Origin"}
         if self._allowed_origin:
             headers["Access-Control-Allow-Origin"] = self._allowed_origin
@@ -124,15 +128,15 @@ class Handler(BaseHTTPRequestHandler):
         """Refuse a request that http.server cannot parse."""
         words = self.requestline.split()
         if code in _TOO_LONG:
-            self._refuse(Refusal(code, _TOO_LONG[code]))
+            self._reject_request(Refusal(code, _TOO_LONG[code]))
         elif code == HTTPStatus.NOT_IMPLEMENTED:
             routes = " o ".join(self.server.routes)
             sentence = f"El método {shown(self.command)} no se entiende: usa {routes}."
-            self._refuse(Refusal(400, sentence))
+            self._reject_request(Refusal(400, sentence))
         elif len(words) > 3 and words[-1].startswith("HTTP/"):
-            self._refuse(Refusal(400, _SPACE))
+            self._reject_request(Refusal(400, _SPACE_IN_PATH))
         else:
-            self._refuse(Refusal(400, _NO_HTTP))
+            self._reject_request(Refusal(400, _NO_HTTP))
 
     def finish(self) -> None:
         """Read what the client still sends. Otherwise closing resets the connection, and the client
@@ -150,7 +154,7 @@ class Handler(BaseHTTPRequestHandler):
         """Disable the access log, because the service prints lines of its own."""
 
 
-def _response_of(route: Callable[[Request], Response], request: Request) -> Response:
+def _call_route_handler(route: Callable[[Request], Response], request: Request) -> Response:
     """Call the route and return its response, or a 5xx if it fails. Raises Refusal."""
     try:
         return route(request)
@@ -159,11 +163,11 @@ def _response_of(route: Callable[[Request], Response], request: Request) -> Resp
     except InvalidUser as error:
         raise Refusal(422, str(error)) from None
     except Exception as error:
-        print_failure(error)
-        return 503 if isinstance(error, KitError) else 500, {"error": _FAILED}
+        print_request_error(error)
+        return 503 if isinstance(error, KitError) else 500, {"error": _SERVER_ERROR}
 
 
-def print_failure(error: BaseException | None) -> None:
+def print_request_error(error: BaseException | None) -> None:
     why = str(error) if isinstance(error, KitError) else f"{type(error).__name__}: {error}"
     console.print_error(f"{console.clock()} Falló una petición. {why}")
     if error and not isinstance(error, KitError):

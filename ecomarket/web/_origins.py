@@ -12,20 +12,20 @@ from email.message import Message
 
 from ecomarket.formats.fields import shown
 
-_PAGE = re.compile(r"https?://(?:\[([0-9a-f:]+)\]|([a-z0-9.-]+))(?::[0-9]+)?")
-_APPLICATION = re.compile(r"(?!https?:)[a-z][a-z0-9+.-]*://\S*", re.IGNORECASE)
+_WEB_ORIGIN = re.compile(r"https?://(?:\[([0-9a-f:]+)\]|([a-z0-9.-]+))(?::[0-9]+)?")
+_NON_WEB_ORIGIN = re.compile(r"(?!https?:)[a-z][a-z0-9+.-]*://\S*", re.IGNORECASE)
 _ADVICE = "sírvela con python -m http.server 8080, y ábrela en http://localhost:8080."
 
 
 def is_allowed(origin: str) -> bool:
-    page = _PAGE.fullmatch(origin)
-    return bool(page and _is_this_computer(page[1] or page[2]))
+    page = _WEB_ORIGIN.fullmatch(origin)
+    return bool(page and _is_local_host(page[1] or page[2]))
 
 
 def refusal_reason(origin: str) -> str:
     """Say why pages of this origin may not call. Return "" if they may, or if the client is no
     page, such as curl or a browser's extension."""
-    if not origin or is_allowed(origin) or _APPLICATION.fullmatch(origin):
+    if not origin or is_allowed(origin) or _NON_WEB_ORIGIN.fullmatch(origin):
         return ""
     if origin == "null":  # a frame of any site can send it too
         cause = "La página no dice de dónde viene (Origin: null), como pasa al abrirla como archivo"
@@ -37,20 +37,20 @@ def refusal_reason(origin: str) -> str:
 def preflight_headers(asked: Message) -> dict[str, str]:
     """Allow all that the page asks for. If its request is then refused, it can read why."""
     return {
-        "Access-Control-Allow-Methods": _sanitize_names(
+        "Access-Control-Allow-Methods": _sanitize_header_list(
             asked.get("Access-Control-Request-Method", "")
         ),
-        "Access-Control-Allow-Headers": _sanitize_names(
+        "Access-Control-Allow-Headers": _sanitize_header_list(
             asked.get("Access-Control-Request-Headers", "")
         ),
     }
 
 
-def _sanitize_names(header: str) -> str:
+def _sanitize_header_list(header: str) -> str:
     return ", ".join(re.findall(r"[A-Za-z0-9_-]+", header))
 
 
-def _is_this_computer(host: str) -> bool:
+def _is_local_host(host: str) -> bool:
     try:
         address = ipaddress.ip_address(host)
     except ValueError:

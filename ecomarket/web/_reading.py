@@ -14,7 +14,7 @@ _MAX_TRAILERS = 100
 _JSON_TYPE = re.compile(r"application/([\w.-]+\+)?json")
 _SCHEME_AND_HOST = re.compile(r"^https?://[^/?]*", re.IGNORECASE)
 _CHUNK_SIZE = re.compile(rb"([0-9A-Fa-f]+)[ \t]*(;.*)?\r?\n")
-_VARIABLE = re.compile(r"[{<](\w+)[}>]")  # as FastAPI and Flask write it
+_PATH_VARIABLE = re.compile(r"[{<](\w+)[}>]")  # as FastAPI and Flask write it
 _LINE_ENDS = b"\r\n", b"\n"
 _TOO_LARGE = f"El cuerpo tiene más de {MAX_BODY_BYTES // 1000} kB: envía solo nombre y email."
 _INCOMPLETE = "El cuerpo no llegó entero: revisa su Content-Length y envíalo otra vez."
@@ -23,13 +23,13 @@ _NO_HOST = "Una petición de HTTP/1.1 lleva una cabecera Host, y solo una."
 _EMPTY_KEY = "Idempotency-Key está vacía, así que no evita un segundo usuario: dale un valor."
 
 
-def path_of(target: str) -> str:
+def parse_request_path(target: str) -> str:
     """Return the path of a target, which may be a whole URL (3.2.2)."""
     path = _SCHEME_AND_HOST.sub("", target).partition("?")[0]
     return path.removesuffix("/")
 
 
-def path_variables(path: str, pattern: str) -> dict[str, str] | None:
+def match_route_pattern(path: str, pattern: str) -> dict[str, str] | None:
     """Return the parts of a path that stand for the {names} of a route's pattern, or None if the
     path is not of that route."""
     parts = [unquote(part) for part in path.split("/")]  # %2F does not divide a path.
@@ -38,14 +38,14 @@ def path_variables(path: str, pattern: str) -> dict[str, str] | None:
         return None
     variables = {}
     for part, wanted in zip(parts, expected):
-        if part and (variable := _VARIABLE.fullmatch(wanted)):
+        if part and (variable := _PATH_VARIABLE.fullmatch(wanted)):
             variables[variable[1]] = part
         elif part != wanted:
             return None
     return variables
 
 
-def path_as_sent(request_line: str) -> str:
+def format_path_for_display(request_line: str) -> str:
     """Return the path for a sentence. The query is left out, as it may hold a password."""
     target = request_line.split()[1].encode("latin-1").decode(errors="replace")
     return _SCHEME_AND_HOST.sub("", target).partition("?")[0] or "/"
@@ -96,7 +96,7 @@ def _read_body(http: BaseHTTPRequestHandler) -> bytes:
     codings = [coding.lower() for coding in _header_values(http, "Transfer-Encoding") if coding]
     try:
         if not codings:
-            return _read(
+            return _read_exact_bytes(
                 http.rfile,
                 _parse_content_length(_header_values(http, "Content-Length")),
                 _INCOMPLETE,
@@ -124,7 +124,9 @@ def _parse_content_length(values: list[str]) -> int:
     return int(values[0])
 
 
-def _read(stream: BufferedIOBase, length: int, if_short: str, already_read: int = 0) -> bytes:
+def _read_exact_bytes(
+    stream: BufferedIOBase, length: int, if_short: str, already_read: int = 0
+) -> bytes:
     if already_read + length > MAX_BODY_BYTES:
         raise Refusal(413, _TOO_LARGE)
     data = stream.read(length)
@@ -136,8 +138,8 @@ def _read(stream: BufferedIOBase, length: int, if_short: str, already_read: int 
 def _read_chunks(stream: BufferedIOBase) -> bytes:
     """Read a chunked body (7.1), as the clients of Node and .NET send it."""
     body = b""
-    while length := _chunk_size(stream):
-        body += _read(stream, length, _BAD_CHUNKS, len(body))
+    while length := _read_chunk_size(stream):
+        body += _read_exact_bytes(stream, length, _BAD_CHUNKS, len(body))
         if stream.readline(2) not in _LINE_ENDS:
             raise Refusal(400, _BAD_CHUNKS)
     for _ in range(_MAX_TRAILERS):
@@ -146,7 +148,7 @@ def _read_chunks(stream: BufferedIOBase) -> bytes:
     raise Refusal(400, _BAD_CHUNKS)
 
 
-def _chunk_size(stream: BufferedIOBase) -> int:
+def _read_chunk_size(stream: BufferedIOBase) -> int:
     if size := _CHUNK_SIZE.fullmatch(stream.readline(MAX_BODY_BYTES)):
         return int(size[1], 16)
     raise Refusal(400, _BAD_CHUNKS)

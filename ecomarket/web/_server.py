@@ -14,7 +14,7 @@ from typing import Any
 
 from terminal import console
 from common._process import stop_on_signals
-from ecomarket.web._handler import Handler, print_failure
+from ecomarket.web._handler import Handler, print_request_error
 from ecomarket.web._messages import Routes
 from terminal.config import ConfigError
 
@@ -40,7 +40,7 @@ def serving(host: str, port: int, routes: Routes) -> Iterator[str]:
         yield f"http://[{host}]:{port}" if ":" in host else f"http://{host}:{port}"
 
 
-class _Server(socketserver.ThreadingTCPServer):
+class _ThreadPoolHttpServer(socketserver.ThreadingTCPServer):
     """An HTTP server that skips http.server's lookup of its host name, which can take seconds."""
 
     allow_reuse_address = os.name != "nt"  # on Windows, it would let two programs share the port
@@ -78,11 +78,11 @@ class _Server(socketserver.ThreadingTCPServer):
         """Print one line instead of a traceback, and none for a client that has hung up."""
         error = sys.exc_info()[1]
         if not isinstance(error, OSError):
-            print_failure(error)
+            print_request_error(error)
 
 
 @contextmanager
-def _serve_in_thread(server: _Server) -> Iterator[_Server]:
+def _serve_in_thread(server: _ThreadPoolHttpServer) -> Iterator[_ThreadPoolHttpServer]:
     with server:
         threading.Thread(target=server.serve_forever, args=[POLL_S], daemon=True).start()
         try:
@@ -94,10 +94,10 @@ def _serve_in_thread(server: _Server) -> Iterator[_Server]:
                 time.sleep(POLL_S)
 
 
-def _bind_server(host: str, port: int, routes: Routes) -> _Server:
+def _bind_server(host: str, port: int, routes: Routes) -> _ThreadPoolHttpServer:
     try:
-        if not _is_in_use(host, port):
-            return _Server(host, port, routes)
+        if not _is_port_in_use(host, port):
+            return _ThreadPoolHttpServer(host, port, routes)
         code = errno.EADDRINUSE
     except (OSError, ValueError, TypeError) as error:  # the last two: a host that is no name
         code = getattr(error, "errno", 0)
@@ -110,7 +110,7 @@ def _bind_server(host: str, port: int, routes: Routes) -> _Server:
     raise ConfigError(problem)
 
 
-def _is_in_use(host: str, port: int) -> bool:
+def _is_port_in_use(host: str, port: int) -> bool:
     """Return whether another program answers on this local port. On Linux, return False.
 
     macOS and Windows would let this server take the requests of one that listens on 0.0.0.0."""
@@ -120,12 +120,12 @@ def _is_in_use(host: str, port: int) -> bool:
     return False
 
 
-def _bind_ipv6_server(port: int, routes: Routes) -> _Server | None:
+def _bind_ipv6_server(port: int, routes: Routes) -> _ThreadPoolHttpServer | None:
     """Return a server on ::1, or None if it cannot listen there.
 
     For Node and on Windows, localhost means ::1 first. A computer may have no such address."""
     try:
-        return _Server("::1", port, routes)
+        return _ThreadPoolHttpServer("::1", port, routes)
     except OSError as error:
         if error.errno == errno.EADDRINUSE:
             console.print_line(

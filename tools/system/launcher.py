@@ -28,10 +28,10 @@ def main() -> None:
     sys.argv = [str(root / sys.argv[1]), *sys.argv[2:]]
     # These are imported here, after sys.path has been set.
     from terminal import _mistakes, console
-    from ecomarket._pace import set_pause
+    from ecomarket._pace import set_pause_duration
 
     threading.Thread(
-        target=read_parent_commands, args=[take_stdin(), set_pause], daemon=True
+        target=read_parent_commands, args=[take_stdin(), set_pause_duration], daemon=True
     ).start()
     if not os.path.isfile(sys.argv[0]):
         sys.exit(f"Falta el archivo {Path(sys.argv[0]).name} en la carpeta del kit.")
