@@ -22,7 +22,7 @@ from terminal import cli
 from terminal.config import ROOT, KitError
 from tools import environment
 from tools.commands.arguments import parser
-from tools.system.files import explaining_errors_in
+from tools.system.files import translate_os_errors
 
 NEEDS = {"test": "tests", "bench": "benchmarks"}  # command -> a folder that is not installed
 WITHOUT_VENV = ("doctor", "join", "take")  # they need only the standard library
@@ -38,7 +38,7 @@ def main(argv=None):
     ):
         environment.enter(arguments.yes)
     # The import comes last, because most commands import pika, which is in .venv.
-    with explaining_errors_in(ROOT):
+    with translate_os_errors(ROOT):
         return importlib.import_module("tools.commands." + command).run(arguments)
 
 

@@ -27,7 +27,7 @@ from ecomarket.events import encode, properties, user_created
 from terminal._sources import OVERRIDDEN_ON_PURPOSE
 from tools.brokers.node import Node
 from tools.system import wait
-from tools.system._supervisor import Supervised, kill_all, kill_new_on_exit
+from tools.system._supervisor import Supervised, kill_all, kill_new_processes_on_exit
 
 PUBLISHER = (
     "events_publisher_levels.py",
@@ -101,7 +101,7 @@ class Bench:
 
     def ending_programs(self) -> AbstractContextManager[None]:
         """Kill the programs that start inside this block and still run at its end."""
-        return kill_new_on_exit(self.started)
+        return kill_new_processes_on_exit(self.started)
 
     def start(self, *command: object, out: Path = Path(os.devnull)) -> subprocess.Popen:
         """Start a script, or a program given by its absolute path. Its stderr goes to the log."""

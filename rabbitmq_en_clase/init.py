@@ -14,7 +14,7 @@ from pathlib import Path
 
 from terminal import cli, config, console
 from tools.commands.arguments import Parser
-from tools.system.own_files import set_aside
+from tools.system.own_files import move_to_backup
 
 KIT = Path(__file__).parent / "kit"
 FOLDER = "rabbitmq-en-clase"
@@ -95,7 +95,7 @@ def _copy(folder: Path, update: bool) -> list[str]:
         return differing  # The folder has another version, and a mix of the two would not run.
     for name in [name for name in new if name not in existing or (update and name in differing)]:
         if name in existing and existing[name] != written.get(name):
-            console.print_line(f"Tu {name} se llama ahora {set_aside(folder / name).name}.")
+            console.print_line(f"Tu {name} se llama ahora {move_to_backup(folder / name).name}.")
         write(folder / name, (KIT / name).read_bytes())
     if update:
         obsolete = digests(folder, written.keys() - new.keys())

@@ -38,7 +38,7 @@ QUESTIONS = {
     "create_accounts_on_a_named_broker": ["classroom._may_create", "discovery.ask_to_use"],
     "delete_the_class": ["classroom.down"],
     "install_rabbitmq": ["discovery.require_server"],
-    "set_old_data_aside": ["local._set_data_aside"],
+    "set_old_data_aside": ["local._move_data_to_backup"],
     "install_test_tools": ["test.install_tools"],
     "discard": ["discarding.question"],
     "reset": ["deletion._require_confirmation"],
@@ -49,7 +49,7 @@ QUESTIONS = {
 NOT_QUESTIONS = {
     "_reaper.main",  # it waits for a pipe to close
     "cli.confirm",  # how the others ask
-    "piped_input._read",
+    "piped_input._read_stdin_once",
     "relay_process.main",  # reads its settings from the board
     "demo_runner.begin_act",  # a pause between two acts, which happen in a vhost of the demo
 }
@@ -234,7 +234,7 @@ def computer(tmp_path, monkeypatch):
     monkeypatch.setattr(node, "LOCAL_NODE", tmp_path / "data" / "broker")
     monkeypatch.setattr(compose, "STATE", tmp_path)
     monkeypatch.setattr(compose, "up", lambda: False)
-    monkeypatch.setattr(external, "LAST_BOARD", tmp_path / "board.json")
+    monkeypatch.setattr(external, "LAST_BOARD_FILE", tmp_path / "board.json")
     monkeypatch.setattr(store, "FOLDER", tmp_path / "classroom")
 
 
@@ -279,7 +279,7 @@ def use_a_broker_for_the_board(computer, kit, monkeypatch):
     )
 
     def state():  # a board notes the port at which it stood before the broker
-        return queues(kit), external.LAST_BOARD.exists()
+        return queues(kit), external.LAST_BOARD_FILE.exists()
 
     return Scene(asked, command, state, needs_an_answer=False)
 
@@ -343,7 +343,7 @@ def set_old_data_aside(without_broker, start_nothing, monkeypatch):
 @pytest.fixture
 def install_test_tools(without_broker, monkeypatch):
     installed = []
-    monkeypatch.setattr(dev_tools, "missing_packages", list)
+    monkeypatch.setattr(dev_tools, "missing_python_packages", list)
     monkeypatch.setattr(dev_tools, "install", lambda *what: installed.append(what))
     monkeypatch.setattr(test_command, "COMPILED", ())
     monkeypatch.setattr(test_command, "run_pytest", lambda *_: cli.EXIT_OK)

@@ -223,7 +223,9 @@ def test_the_shards_have_each_test_once_and_take_equally_long(run_stage, tmp_pat
 
 
 @pytest.mark.extras
-@pytest.mark.skipif(bool(dev_tools.missing_packages(dev_tools.XDIST)), reason="no pytest-xdist")
+@pytest.mark.skipif(
+    bool(dev_tools.missing_python_packages(dev_tools.XDIST)), reason="no pytest-xdist"
+)
 @pytest.mark.parametrize("scope, workers", [("function", 2), ("module", 1), ("session", 1)])
 def test_the_fault_tests_of_a_file_are_divided_unless_they_share_a_fixture(
     run_stage, tmp_path, scope, workers

@@ -20,7 +20,7 @@ from typing import NamedTuple, NoReturn
 from terminal import console, stopping
 from terminal._moved_venv import find_original_path
 from terminal.config import ROOT, KitError
-from tools.system.own_files import set_aside
+from tools.system.own_files import move_to_backup
 from tools.system.packages import (
     OFFLINE_FOLDER,
     PIP_TIMEOUT_S,
@@ -167,7 +167,7 @@ def _make(venv: Path, yes: bool) -> None:
         _write_stamp(venv, "")
     # Only on Windows do all versions of Python keep their packages in the same folder.
     if os.name == "nt" and _setting(venv, "home") and (venv / "Lib").exists():
-        set_aside(venv / "Lib")
+        move_to_backup(venv / "Lib")
     _run_venv(venv, sys.executable)
 
 
@@ -187,7 +187,7 @@ def _run_venv(venv: Path, base_python: str, *options: str) -> None:
         if INTERPRETER.fullmatch(file.name):
             file.unlink()  # venv does not replace a link, even if it is broken
         elif ACTIVATION_SCRIPT.fullmatch(file.name):
-            set_aside(file)
+            move_to_backup(file)
     failure = failure_of([base_python, "-m", "venv", *options, str(venv)], PIP_TIMEOUT_S)
     if failure is not None:
         raise VenvError(f"No se pudo crear {venv.name}:\n{failure}")

@@ -14,7 +14,7 @@ from xml.sax.saxutils import escape
 from terminal import cli, console
 from terminal.config import DEFAULTS, ROOT
 from tools.brokers.node import Node
-from tools.system.child import Script
+from tools.system.child import ScriptProcess
 from tools.system.wait import wait_until
 
 COLUMNS = 84
@@ -30,7 +30,7 @@ COLOUR = re.compile(r"\x1b\[([\d;]*)m")
 FILLS = {"1;38;5;28": "#5fd787", "1;38;5;130": "#ffaf5f", "1;38;5;196": "#ff8787"}
 
 
-class Screen(Script):
+class Screen(ScriptProcess):
     """A script on a terminal of its own. `lines` is what that terminal shows now."""
 
     def __init__(self, broker: dict[str, str], state: Path, command: str):

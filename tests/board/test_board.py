@@ -28,7 +28,7 @@ from tools.brokers.probes import answers_amqp
 from tools.brokers.sync_channel import SyncChannel
 from tools.trace.clients import Processes
 from tools.trace.entries import Snapshot
-from tools.wire.events import Counted, Opened, Published, WireEvent
+from tools.wire.events import Opened, Published, TrafficCounted, WireEvent
 
 pytestmark = pytest.mark.any_broker
 
@@ -107,8 +107,8 @@ def test_events_that_may_be_lost_on_their_way_are_not_called_sent(desk, shared_n
         )
 
         def cut() -> None:
-            wait_until(lambda: {Published, Counted} & {*map(type, events)}, "an event")
-            behind.relay.cut(1)
+            wait_until(lambda: {Published, TrafficCounted} & {*map(type, events)}, "an event")
+            behind.relay.cut_connection(1)
 
         threading.Thread(target=cut).start()
         with pytest.raises(KitError, match="De lo enviado puede haberse perdido algo"):
@@ -243,7 +243,7 @@ def test_dead_letters_are_replayed_and_discarded(desk, kit):
     ],
 )
 def test_a_request_that_no_button_makes_starts_nothing(request_, monkeypatch):
-    monkeypatch.setattr(scripts, "Script", None)
+    monkeypatch.setattr(scripts, "ScriptProcess", None)
     do = Actions(
         Log(),
         Scripts(print),

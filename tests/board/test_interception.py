@@ -274,7 +274,7 @@ def foreign(shared_node, tmp_path, monkeypatch):
     """Return a Kit on a broker that the kit did not start. RABBITMQ_URL names it."""
     monkeypatch.setattr(node, "LOCAL_NODE", tmp_path / "broker")
     monkeypatch.setattr(compose, "STATE", tmp_path)
-    monkeypatch.setattr("tools.brokers.external.LAST_BOARD", tmp_path / "board.json")
+    monkeypatch.setattr("tools.brokers.external.LAST_BOARD_FILE", tmp_path / "board.json")
     monkeypatch.setenv("RABBITMQ_MANAGEMENT_URL", shared_node.management_url)
     with own_vhost(shared_node, tmp_path) as kit:
         monkeypatch.setenv("RABBITMQ_URL", kit.url)

@@ -67,7 +67,7 @@ def test_a_restart_opens_no_class_and_keeps_an_open_one_if_the_address_is_still_
     monkeypatch.setattr(compose, "_published_addresses", lambda: published)
     monkeypatch.setattr(compose, "answers_amqp", lambda *_: True)
     monkeypatch.setattr(compose, "STATE", tmp_path)
-    (tmp_path / compose.CLASS_FILE).write_text(host)
+    (tmp_path / compose.CLASSROOM_HOST_FILE).write_text(host)
     compose.ComposeBroker().reclaim_port()
     [command] = commands
     assert ("docker-compose.classroom.yml" in command) == stays_open
@@ -77,8 +77,8 @@ def test_a_class_at_an_address_that_this_computer_has_lost_is_said_to_be_closed(
     tmp_path, monkeypatch, capsys
 ):
     monkeypatch.setattr(compose, "STATE", tmp_path)
-    (tmp_path / compose.CLASS_FILE).write_text("192.0.2.1")
-    compose.ComposeBroker().restore_class_access()
+    (tmp_path / compose.CLASSROOM_HOST_FILE).write_text("192.0.2.1")
+    compose.ComposeBroker().restore_classroom_access()
     assert "La clase está cerrada" in capsys.readouterr().out
 
 
@@ -89,7 +89,7 @@ def test_a_broker_whose_logins_cannot_be_tried_is_not_published_to_a_class(tmp_p
     monkeypatch.setattr(compose, "AMQP_PORT", free_port())
     monkeypatch.setattr(compose, "STATE", tmp_path)
     with pytest.raises(config.KitError, match="no se pueden comprobar sus cuentas"):
-        compose.ComposeBroker().listen_for_class("127.0.0.1")
+        compose.ComposeBroker().listen_for_classroom("127.0.0.1")
     assert not any("docker-compose.classroom.yml" in command for command in commands)
 
 

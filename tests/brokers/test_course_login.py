@@ -19,7 +19,7 @@ from tools.brokers import compose
 from tools.brokers.compose import ComposeBroker
 from tools.brokers.external import ExternalBroker
 from tools.brokers.local import LocalBroker
-from tools.brokers.management import Administrator
+from tools.brokers.management import AdminClient
 from tools.brokers.node import Node
 from tools.brokers.probes import answers_amqp
 from tools.classroom import access
@@ -153,7 +153,7 @@ def test_a_password_that_a_person_chose_ends_the_courses_login_and_the_kits_does
 ):
     node = teacher.node
     monkeypatch.setattr(config, "ROOT", tmp_path)
-    access.change_guest_password(Administrator(node.url, node.management_url, config.load()))
+    access.change_guest_password(AdminClient(node.url, node.management_url, config.load()))
     broker_up(teacher)
     assert at(node) == EVERYWHERE
     from_kit = config.dotenv()["RABBITMQ_PASSWORD"]
@@ -249,7 +249,7 @@ def test_the_login_of_compose_is_shown_unless_it_has_a_class_or_a_chosen_passwor
     assert broker.login_to_show == GUEST
     (tmp_path / ".env").write_text("RABBITMQ_PASSWORD=mine\n")
     assert ComposeBroker().login_to_show is None
-    (tmp_path / compose.CLASS_FILE).write_text(ROOM)
+    (tmp_path / compose.CLASSROOM_HOST_FILE).write_text(ROOM)
     assert broker.login_to_show is None
 
 

@@ -119,7 +119,7 @@ def test_the_container_of_the_tests_is_removed_after_a_signal(docker, tmp_path, 
         [sys.executable, *KIT_TEST],
         cwd=copy.folder,
         env=copy.environment(HANG="1"),
-        **processes.own_group(),
+        **processes.new_process_group_options(),
     ) as process:
         wait_until(lambda: read_or_empty(copy.folder / "container"), "the test", timeout=240)
         its_name = f"--filter=name={read_or_empty(copy.folder / 'container')}"

@@ -131,13 +131,16 @@ def test_a_stored_path_with_other_letters_is_read_as_erlang_writes_it(tmp_path, 
     path = str(file.parents[1])
     written = f'"{path}"' if name == "año" else list(map(ord, path))
     file.write_text(f"#{{data_dir =>\n  {written},\n  name => quorum_queues}}.", encoding)
-    assert node_folder.former_folder(tmp_path / name) is None
-    assert node_folder.former_folder((tmp_path / name).rename(tmp_path / "new")) == tmp_path / name
+    assert node_folder.find_previous_location(tmp_path / name) is None
+    assert (
+        node_folder.find_previous_location((tmp_path / name).rename(tmp_path / "new"))
+        == tmp_path / name
+    )
 
 
 def test_on_a_disk_that_ignores_chmod_the_cookie_is_kept_elsewhere(server, tmp_path, monkeypatch):
     """Mounting such a disk needs root, so the test only tells the kit that this is one."""
-    monkeypatch.setattr(node_folder, "_keeps_files_private", lambda folder: False)
+    monkeypatch.setattr(node_folder, "_supports_file_permissions", lambda folder: False)
     with new_node(tmp_path / "node") as node:
         cookie = node_folder.runtime_folder(node.folder) / ".erlang.cookie"
         assert "guest" in node.ctl("list_users")

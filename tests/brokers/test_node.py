@@ -12,7 +12,7 @@ from tests.support.paths import ROOT
 from tools.brokers import node
 from tools.brokers.node import Node, NodeError, PortTaken, new_node
 from tools.brokers.probes import answers_amqp
-from tools.system.ports import PORTS_AT_ONCE, free_port, is_free
+from tools.system.ports import PORT_BLOCK_SIZE, free_port, is_free
 
 
 def test_a_node_that_does_not_answer_rabbitmqctl_is_an_error_of_the_kit(shared_node):
@@ -71,8 +71,8 @@ def test_a_stopped_node_waits_for_the_board_to_close_its_port(
 def test_processes_at_the_same_time_choose_different_ports():
     program = """if True:
         import sys
-        from tools.system.ports import PORTS_AT_ONCE, free_port
-        print(*(free_port() for _ in range(PORTS_AT_ONCE + 50)), flush=True)
+        from tools.system.ports import PORT_BLOCK_SIZE, free_port
+        print(*(free_port() for _ in range(PORT_BLOCK_SIZE + 50)), flush=True)
         sys.stdin.read()  # until all have chosen
     """
     with ExitStack() as running:
@@ -92,7 +92,7 @@ def test_processes_at_the_same_time_choose_different_ports():
         chosen = [port for process in processes for port in process.stdout.readline().split()]
         for process in processes:
             process.stdin.close()
-    assert len(set(chosen)) == len(chosen) == 5 * (PORTS_AT_ONCE + 50)
+    assert len(set(chosen)) == len(chosen) == 5 * (PORT_BLOCK_SIZE + 50)
 
 
 @pytest.mark.any_broker

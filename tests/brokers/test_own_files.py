@@ -20,5 +20,5 @@ def test_unpacking_keeps_the_folders_of_the_user(tmp_path, monkeypatch):
     (tmp_path / "incompleto").mkdir()
     with zipfile.ZipFile(tmp_path / "otp.zip", "w") as archive:
         archive.writestr("erl.exe", "")
-    portable._unpack(tmp_path / "otp.zip")
+    portable._unpack_atomically(tmp_path / "otp.zip")
     assert {path.name for path in tmp_path.iterdir()} == {"incompleto", "otp", "otp.zip"}

@@ -15,7 +15,7 @@ from tests.support.teacher import ROOM, channel, classroom, up
 from tests.support.waiting import wait_until
 from tools import environment
 from tools.brokers import compose, node
-from tools.brokers.management import Administrator
+from tools.brokers.management import AdminClient
 from tools.brokers.probes import answers_amqp
 from tools.classroom import access, network, store
 from tools.system import shell
@@ -99,11 +99,11 @@ def test_a_class_on_docker_compose_leaves_guest_on_this_computer(docker):
 
     broker = compose.ComposeBroker()  # as the board and its buttons do
     broker.release_port()
-    compose.ctl("eval", 'file:write_file("/tmp/same-container", "").')
+    compose.run_rabbitmqctl("eval", 'file:write_file("/tmp/same-container", "").')
     broker.kill()
     broker.start()
     channel(students["alumno-01"]).close()
-    assert "true" in compose.ctl("eval", 'filelib:is_file("/tmp/same-container").')
+    assert "true" in compose.run_rabbitmqctl("eval", 'filelib:is_file("/tmp/same-container").')
     broker.reclaim_port()
     wait_until(lambda: answers_amqp(ROOM, compose.AMQP_PORT), "the class", timeout=TIMEOUT_S)
     channel(students["alumno-01"]).close()
@@ -140,7 +140,9 @@ def test_an_administrator_with_the_courses_login_keeps_the_class_closed_until_it
     channel(up(docker, timeout=TIMEOUT_S, **port)["alumno-01"]).close()
     assert course_login_at(ROOM) == set()
 
-    compose.ctl("add_user", "ecomarket_user", "ecomarket_password")  # It may use no vhost yet.
+    compose.run_rabbitmqctl(
+        "add_user", "ecomarket_user", "ecomarket_password"
+    )  # It may use no vhost yet.
     said = docker.call_ok("kit.py", "broker", "up", timeout=TIMEOUT_S, **port).stdout
     assert "change_password ecomarket_user" in said and CLOSED in said and not is_open()
 
@@ -170,7 +172,7 @@ def test_a_container_whose_ports_a_person_has_opened_keeps_them_and_loses_the_kn
     ports += f' "127.0.0.1:{compose.MANAGEMENT_PORT}:15672"]\n'
     edited = re.sub(r"ports:\n(      .*\n)+", ports, file.read_text("utf-8"), count=1)
     file.write_text(edited, "utf-8")
-    monkeypatch.setattr(compose, "EVERY_ADDRESS", {ROOM})
+    monkeypatch.setattr(compose, "WILDCARD_ADDRESSES", {ROOM})
     type_in_terminal("docker compose up -d --wait")
     url = up(docker, "--students", "1", timeout=TIMEOUT_S)["alumno-01"]
     channel(url).close()
@@ -188,12 +190,12 @@ def test_one_volume_has_the_courses_login_only_without_the_file_of_the_class(doc
     type_in_terminal(f"{failing} up -d --wait")
     assert course_login_at("127.0.0.1") == EVERYWHERE
     broker = compose.ComposeBroker()
-    access.change_guest_password(Administrator(broker.url, broker.management_url, config.load()))
+    access.change_guest_password(AdminClient(broker.url, broker.management_url, config.load()))
     with log_in(config.load().urls[0]) as earlier:
-        broker.listen_for_class(ROOM)
+        broker.listen_for_classroom(ROOM)
         assert earlier.is_closed
     assert course_login_at("127.0.0.1") == course_login_at(ROOM) == set()
-    broker.listen_for_class("")
+    broker.listen_for_classroom("")
     assert course_login_at("127.0.0.1") == EVERYWHERE
     # Now only the container can delete them.
     type_in_terminal(
@@ -216,11 +218,13 @@ def test_the_compose_file_alone_serves_the_courses_programs_until_a_password_is_
             program.basic_publish("", "x", b"hola")
             assert program.basic_get("x", auto_ack=True)[2] == b"hola"
     # Debian's build permits that queue anyway, so the setting is checked too.
-    assert "transient_nonexcl_queues => true" in compose.ctl("environment")
+    assert "transient_nonexcl_queues => true" in compose.run_rabbitmqctl("environment")
     assert "docker compose down" in docker.call("kit.py", "broker", "down").stdout
 
-    compose.ctl("set_user_tags", "user", "management")  # It is no longer the kit's.
-    compose.ctl("change_password", "guest", "mine")
+    compose.run_rabbitmqctl("set_user_tags", "user", "management")  # It is no longer the kit's.
+    compose.run_rabbitmqctl("change_password", "guest", "mine")
     assert compose.run("up", "-d", "--wait", "--force-recreate") is None
-    users = [line.split()[0] for line in compose.ctl("list_users", "--silent").splitlines()]
+    users = [
+        line.split()[0] for line in compose.run_rabbitmqctl("list_users", "--silent").splitlines()
+    ]
     assert sorted(users) == ["ana", "guest", "user"]

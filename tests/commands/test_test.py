@@ -43,7 +43,7 @@ def pytest_in(folder, *options: str) -> subprocess.CompletedProcess:
 @pytest.fixture
 def run(tmp_path, monkeypatch):
     """Return a function that runs test files, and returns the exit code and the totals."""
-    if missing := dev_tools.missing_packages(dev_tools.XDIST | dev_tools.RERUNS):
+    if missing := dev_tools.missing_python_packages(dev_tools.XDIST | dev_tools.RERUNS):
         (pytest.fail if os.environ.get("CI") else pytest.skip)(f"no {missing[0]}")
 
     def run_files(files: dict[str, str], flags=("--rerun-failed",)) -> tuple[int, str]:
@@ -169,18 +169,18 @@ def test_the_shared_node_is_in_memory_only_if_there_is_room(
 ):
     for folder in ("memory", "disk"):
         (tmp_path / folder).mkdir()
-    monkeypatch.setattr(for_tests, "IN_MEMORY", tmp_path / name)
+    monkeypatch.setattr(for_tests, "RAM_DISK_FOLDER", tmp_path / name)
     monkeypatch.setattr(for_tests, "MIN_FREE_BYTES", needed_bytes)
     monkeypatch.setattr(for_tests.tempfile, "tempdir", str(tmp_path / "disk"))
-    assert for_tests.folder_for_shared_node().parent == tmp_path / expected
+    assert for_tests.create_shared_node_folder().parent == tmp_path / expected
 
 
 @pytest.fixture
 def planned(monkeypatch, capsys, tmp_path):
     """Return a function that says what the command would do on a machine that has nothing."""
     steps = []
-    monkeypatch.setattr(dev_tools, "missing_programs", lambda: ["chromium"])
-    monkeypatch.setattr(dev_tools, "missing_packages", list)
+    monkeypatch.setattr(dev_tools, "missing_apt_packages", lambda: ["chromium"])
+    monkeypatch.setattr(dev_tools, "missing_python_packages", list)
     monkeypatch.setattr(
         dev_tools, "install", lambda *what: steps.append((capsys.readouterr().out, *what))
     )

@@ -76,7 +76,7 @@ def test_any_option_that_kit_py_passes_on_also_reaches_the_slow_tests(copy):
 def test_rabbitmq_is_installed_if_docker_fails_unless_the_user_says_no(tmp_path, monkeypatch):
     fake_docker(WITHOUT_IMAGE, tmp_path, monkeypatch)
     monkeypatch.setattr(for_tests, "find_server", lambda: None)
-    monkeypatch.setattr(for_tests, "folder_for_shared_node", lambda: tmp_path)
+    monkeypatch.setattr(for_tests, "create_shared_node_folder", lambda: tmp_path)
     monkeypatch.setattr(for_tests, "new_node", lambda folder, stock: nullcontext("a node"))
     with for_tests.new_shared_broker(install=lambda: True) as broker:
         assert broker == "a node"

@@ -14,7 +14,7 @@ from pathlib import Path
 from tests.guards.guard import Guard, areas, guards_of
 from tests.guards.trial import CAUGHT, trials_on
 from tests.support.nodes import SharedNode
-from tools.brokers.for_tests import folder_for_shared_node
+from tools.brokers.for_tests import create_shared_node_folder
 from tools.brokers.node import Node, NodeError, new_node
 from tools.commands.test import SHARED_NODE
 
@@ -43,7 +43,7 @@ def shared_node() -> Iterator[Node]:
     if folder := os.environ.get(SHARED_NODE):
         yield SharedNode(Path(folder))
     else:
-        with new_node(folder_for_shared_node(), stock=True) as node:
+        with new_node(create_shared_node_folder(), stock=True) as node:
             yield node
 
 

@@ -110,7 +110,7 @@ class Trials:
             stdin=subprocess.DEVNULL,
             stdout=subprocess.DEVNULL,
             stderr=subprocess.DEVNULL,
-            **processes.own_group(),
+            **processes.new_process_group_options(),
         )
         try:
             return process.wait(self._timeout_s)

@@ -16,7 +16,7 @@ def laptop(kit, monkeypatch):
         monkeypatch.setattr(module, "find_server", lambda: None)
     for name in ("has_apt", "has_brew"):
         monkeypatch.setattr(discovery, name, lambda: False)
-    monkeypatch.setattr(compose, "engine_problem", lambda: compose.DockerProblem.NOT_INSTALLED)
+    monkeypatch.setattr(compose, "find_engine_problem", lambda: compose.DockerProblem.NOT_INSTALLED)
     monkeypatch.setattr(discovery, "stop_it_on_signals", lambda: None)  # keep pytest's handlers
     monkeypatch.setenv("RABBITMQ_URL", kit.url)
     kit.declare()

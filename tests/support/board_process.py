@@ -23,7 +23,7 @@ BOARD = """if True:
 
     node.LOCAL_NODE = Path(sys.argv.pop(1))
     compose.STATE = Path("none")
-    external.LAST_BOARD = Path("board.json").absolute()
+    external.LAST_BOARD_FILE = Path("board.json").absolute()
     compose.up = lambda: False  # it would take the ports of this machine's own broker
     # more
     kit.cli.run(kit.main)

@@ -9,9 +9,9 @@ from tools.trace.polling import LISTING_DELAY_S, Counts
 from tools.trace.topology import Topology, assumed_topology
 from tools.trace.tracker import Tracker
 from tools.wire.events import (
-    Closed,
     Confirmed,
-    Consuming,
+    ConnectionClosed,
+    ConsumerStarted,
     Delivered,
     Message,
     Opened,
@@ -95,11 +95,11 @@ class WrittenWire:
         """Open a connection with a consumer, and return its number."""
         connection = self.connect(name, pid)
         queue = queue or CONSUMERS.get(name, DEAD_LETTER_QUEUE)
-        self.handle(Consuming, connection, 1, "tag", queue)
+        self.handle(ConsumerStarted, connection, 1, "tag", queue)
         return connection
 
     def close(self, connection: int, cause: str = "killed") -> None:
-        self.handle(Closed, connection, cause)
+        self.handle(ConnectionClosed, connection, cause)
 
     def publish(self, connection: int, message: Message, *, level: int = 2) -> int:
         """Return the delivery tag of the confirm, or 0 below level 3."""

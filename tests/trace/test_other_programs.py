@@ -27,7 +27,7 @@ from tools.trace.entries import (
 )
 from tools.trace.topology import Binding, BrokerQueue, Topology
 from tools.trace.tracker import TOPOLOGY_TIMEOUT_S
-from tools.wire.events import Cancelled, Message, Published, TopologyChanged
+from tools.wire.events import ConsumerCancelled, Message, Published, TopologyChanged
 
 pytestmark = pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")
 
@@ -295,7 +295,7 @@ def test_a_message_that_comes_after_its_queue_has_gone_was_never_in_it(wire, fla
     if flag == "exclusive":
         wire.close(subscriber, "closed")
     else:
-        wire.handle(Cancelled, subscriber, 1, "tag")
+        wire.handle(ConsumerCancelled, subscriber, 1, "tag")
     publish_and_leave(wire, addressed(TEXT, "", "temporary"))
     wire.set_topology(Topology())
     assert [step.state for step in wire.steps] == [PUBLISHED, LOST]

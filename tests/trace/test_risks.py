@@ -23,10 +23,10 @@ from tools.trace.topology import Binding, BrokerQueue, Topology
 from tools.wire.events import (
     BrokerBack,
     BrokerGone,
-    Consuming,
+    ConsumerStarted,
     Message,
     Published,
-    Refused,
+    RequestRefused,
     TopologyChanged,
 )
 
@@ -280,7 +280,7 @@ def test_a_careful_publisher_does_not_remove_the_entries_of_a_careless_one(wire)
 
 def test_a_consumer_of_another_queue_does_not_remove_the_entry_of_one_that_had_its_name(wire):
     careless = wire.connect("amqplib")
-    wire.handle(Consuming, careless, 1, "tag", "q", manual_ack=False)
+    wire.handle(ConsumerStarted, careless, 1, "tag", "q", manual_ack=False)
     wire.close(careless)
     wire.consume("amqplib", "quorum")
     [risk] = wire.snapshot().risks
@@ -299,7 +299,7 @@ def test_each_kind_has_one_entry_with_losses_first_and_ended_programs_last(wire)
     publish_and_leave(wire, level=2, name="terminado.py")
     wire.at += risk_list.FOLD_AFTER_S
     for name in "a.py", "b.py", "c.py":
-        wire.handle(Consuming, wire.connect(name), 1, "tag", "q", has_prefetch=False)
+        wire.handle(ConsumerStarted, wire.connect(name), 1, "tag", "q", has_prefetch=False)
     loser = wire.consume("pierde.py", "q")
     wire.settle(loser, wire.deliver(loser, "q", Message("m", "uno", "")), verb="reject")
     wire.close(loser)
@@ -352,7 +352,7 @@ def test_a_rejection_into_a_dead_letter_exchange_that_leads_nowhere_is_a_loss(bo
 
 def test_a_consumer_of_two_queues_stands_beside_each_with_its_own_deliveries(wire):
     connection = wire.consume("amqplib", "q")
-    wire.handle(Consuming, connection, 1, "other tag", "otra")
+    wire.handle(ConsumerStarted, connection, 1, "other tag", "otra")
     programs = wire.processes.programs(wire.at, (), ())
     assert [(each.name, each.queue) for each in programs] == [
         ("consumidor de q", "q"),
@@ -457,6 +457,6 @@ def test_one_refusal_names_all_differences_and_offers_to_free_only_the_kits_name
 
 
 def test_an_unknown_refusal_is_quoted_as_text():
-    event = Refused(0, 1, "mío.py", "", 540, "NOT_IMPLEMENTED - {0}\u202e")
+    event = RequestRefused(0, 1, "mío.py", "", 540, "NOT_IMPLEMENTED - {0}\u202e")
     sentence = refusals.Refusal("mío.py", event).explain(Topology(), None).text
     assert "«NOT_IMPLEMENTED - {0}\ufffd»" in sentence

@@ -436,7 +436,7 @@ def test_another_consumer_of_the_queue_gets_what_a_dead_one_held(wire):
 def test_a_consumer_that_ends_returns_what_it_had_not_begun(wire):
     loyalty = wire.consume("loyalty")
     tag = wire.deliver(loyalty, "loyalty_queue", event_message())
-    wire.handle(events.Cancelled, loyalty, 1, "tag")
+    wire.handle(events.ConsumerCancelled, loyalty, 1, "tag")
     wire.settle(loyalty, tag, verb="nack", requeue=True)
     wire.count(loyalty_queue=1)
     assert wire.steps[-1].why == (
@@ -608,7 +608,7 @@ def test_after_heavy_traffic_only_the_copies_with_a_certain_location_stay(wire):
     tag = wire.deliver(email, "email_queue", message)
     later = event_message()
     wire.publish(publisher, later)
-    wire.handle(events.Counted, 0, 500, 1000, 900)
+    wire.handle(events.TrafficCounted, 0, 500, 1000, 900)
     wire.count(email_queue=0, loyalty_queue=502, analytics_queue=502)
     assert wire.tracker.busy
     assert wire.tracker.rates() == {"published": 500, "delivered": 1000, "settled": 900}

@@ -25,7 +25,7 @@ NOT_COPIED = ".git", ".venv", ".state", ".env", "*_cache", "__pycache__", "node_
 
 
 def on_linux(*arguments: str) -> int:
-    from tools.brokers.for_tests import folder_for_shared_node
+    from tools.brokers.for_tests import create_shared_node_folder
     from tools.brokers.node import new_node
     from tools.commands.test import SHARED_NODE
 
@@ -33,7 +33,7 @@ def on_linux(*arguments: str) -> int:
         copy = shutil.copytree(
             ROOT, Path(folder, "mi código"), ignore=shutil.ignore_patterns(*NOT_COPIED)
         )
-        with new_node(folder_for_shared_node(), stock=True) as node:
+        with new_node(create_shared_node_folder(), stock=True) as node:
             settings = os.environ | {SHARED_NODE: f"Z:{node.folder}"}
             settings.pop("PYTHONDONTWRITEBYTECODE", None)  # each start would compile the library
             if not arguments:
@@ -50,7 +50,7 @@ def on_windows(*arguments: str) -> int:
     from tools.commands.test import parallel_options, rerun_options
     from tools.system import dev_tools
 
-    dev_tools.install([], dev_tools.missing_packages(dev_tools.XDIST | dev_tools.RERUNS))
+    dev_tools.install([], dev_tools.missing_python_packages(dev_tools.XDIST | dev_tools.RERUNS))
     options = arguments or [*parallel_options(WORKERS), *rerun_options()]
     return subprocess.call([sys.executable, "-m", "pytest", *options])
 

@@ -16,7 +16,7 @@ from tools.brokers import discovery, node, portable
 from tools.judge.program import Program
 from tools.judge.submission import split_command
 from tools.system import processes
-from tools.system.child import Script
+from tools.system.child import ScriptProcess
 from tools.system.ports import free_port
 
 pytestmark = [
@@ -125,7 +125,7 @@ def test_the_judge_kills_a_program_with_its_children_without_taskkill(tmp_path):
 
 
 def test_the_board_kills_a_consumer(kit):
-    script = Script("loyalty_consumer_simple", (), kit.environment())
+    script = ScriptProcess("loyalty_consumer_simple", (), kit.environment())
     script.read_lines(lambda _: None)
     wait_until(lambda: kit.consumers("loyalty_queue"), "the consumer")
     script.kill()
@@ -210,8 +210,8 @@ def test_two_zips_are_unpacked_and_the_start_script_of_one_finds_the_erlang_of_t
 
 def test_a_zip_that_is_cut_or_missing_is_named(zips):
     zips[0].write_bytes(zips[0].read_bytes()[:50])
-    with pytest.raises(portable.NotUnpacked, match="otp_win64_27.3.4.zip está cortado"):
+    with pytest.raises(portable.UnpackError, match="otp_win64_27.3.4.zip está cortado"):
         discovery.require_server(yes=False)
     zips[0].unlink()
-    with pytest.raises(portable.NotUnpacked, match="falta otp_win64_"):
+    with pytest.raises(portable.UnpackError, match="falta otp_win64_"):
         discovery.require_server(yes=False)

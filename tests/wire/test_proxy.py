@@ -18,7 +18,7 @@ def test_an_earlier_connection_that_stays_open_is_cut_and_its_event_goes_to_the_
     try:
         earlier, later = SyncChannel(address), SyncChannel(address)
         assert earlier.basic_get(QUEUE)[0]
-        proxy.end_connections(1, timeout_s=0.1)
+        proxy.wait_then_cut_connections(1, timeout_s=0.1)
         wait_until(lambda: not earlier.is_open, "the end of the earlier connection")
         kit.wait_for_depth(QUEUE, 1)
         method, properties, _ = later.basic_get(QUEUE)

@@ -31,15 +31,14 @@ from tests.support.paths import ROOT
 from tests.support.waiting import WAIT_S, wait_until
 from tools.brokers import sync_channel
 from tools.system.ports import can_connect
-from tools.system.processes import own_group
+from tools.system.processes import new_process_group_options
 from tools.wire import relay_process
 from tools.wire.events import (
-    Cancelled,
     ChannelClosed,
-    Closed,
     Confirmed,
-    Consuming,
-    Counted,
+    ConnectionClosed,
+    ConsumerCancelled,
+    ConsumerStarted,
     Delivered,
     Message,
     Opened,
@@ -47,6 +46,7 @@ from tools.wire.events import (
     Returned,
     Settled,
     TopologyChanged,
+    TrafficCounted,
     Unreadable,
 )
 from tools.wire.relay import Relay
@@ -133,7 +133,7 @@ def test_both_directions_arrive_unchanged_and_each_end_by_itself(cable):
     other.join()
     assert arrived == {"broker": up, "program": down}
     wait_until(lambda: len(cable.events) == 2, "the events", lambda: str(cable.events))
-    assert [type(event) for event in cable.events] == [Unreadable, Closed]
+    assert [type(event) for event in cable.events] == [Unreadable, ConnectionClosed]
 
 
 def test_after_the_end_of_a_program_the_broker_may_still_answer(cable):
@@ -145,7 +145,7 @@ def test_after_the_end_of_a_program_the_broker_may_still_answer(cable):
     broker.close()
     assert read_all(program) == b"answer"
     program.close()
-    wait_until(lambda: cable.relay.open_connections() == 0, "the end of the connection")
+    wait_until(lambda: cable.relay.count_open_connections() == 0, "the end of the connection")
 
 
 @pytest.mark.skipif(
@@ -202,14 +202,14 @@ def test_a_side_that_does_not_read_stops_the_other_and_not_the_rest(cable):
 @pytest.mark.not_on_windows("Wine reports no reset, not even between two plain sockets")
 def test_a_cut_resets_both_sides_of_one_connection(cable):
     (program, broker), (other_program, other_broker) = cable.connect(), cable.connect()
-    cable.relay.cut(1)
+    cable.relay.cut_connection(1)
     for end in (program, broker):
         with pytest.raises(ConnectionResetError):
             end.recv(1)
     other_program.sendall(b"x")
     assert other_broker.recv(1) == b"x"
-    assert cable.relay.open_connections() == 1
-    cable.relay.cut(1)  # A second cut has no effect.
+    assert cable.relay.count_open_connections() == 1
+    cable.relay.cut_connection(1)  # A second cut has no effect.
 
 
 def test_a_connection_that_the_broker_refuses_is_closed_at_once(cable):
@@ -217,12 +217,12 @@ def test_a_connection_that_the_broker_refuses_is_closed_at_once(cable):
     with suppress(ConnectionResetError):  # it may come as soon as the connection is open
         program = socket.create_connection(("127.0.0.1", cable.port), 10)
         assert program.recv(1) == b""
-    assert cable.relay.open_connections() == 0
+    assert cable.relay.count_open_connections() == 0
 
 
 def test_a_released_port_is_free_and_its_connections_keep_their_target(cable):
     program, broker = cable.connect()
-    cable.relay.release()
+    cable.relay.stop_listening()
     with socket.create_server(("127.0.0.1", cable.port)):
         program.sendall(b"x")
         assert broker.recv(1) == b"x"
@@ -230,7 +230,7 @@ def test_a_released_port_is_free_and_its_connections_keep_their_target(cable):
             cable.relay.listen(cable.port, cable.server.getsockname())
     assert cable.relay.listen(cable.port, cable.server.getsockname()) == cable.port
     with socket.create_server(("127.0.0.1", 0)) as other:
-        cable.relay.release()
+        cable.relay.stop_listening()
         cable.relay.listen(cable.port, ("localhost", other.getsockname()[1]))
         socket.create_connection(("127.0.0.1", cable.port)).close()
         other.settimeout(10)
@@ -242,12 +242,15 @@ def test_a_released_port_is_free_and_its_connections_keep_their_target(cable):
 def test_a_class_of_forty_with_three_consumers_each_passes(cable):
     """A consumer has two connections once an event has failed."""
     count = 40 * 3 * 2
-    assert relay_process.reserve_connections(count) == count  # This process has both ends.
+    assert relay_process.reserve_connection_capacity(count) == count  # This process has both ends.
     ends = [cable.connect() for _ in range(count)]
     for program, broker in ends:
         program.sendall(b"x")
         assert broker.recv(1) == b"x"
-    assert cable.relay.open_connections() == count and cable.relay.connection_limit_notice() == ""
+    assert (
+        cable.relay.count_open_connections() == count
+        and cable.relay.connection_limit_notice() == ""
+    )
 
 
 @pytest.mark.parametrize("cable", [3], indirect=True)
@@ -295,7 +298,7 @@ def test_the_backlog_of_a_slow_board_is_bounded_and_delays_no_traffic(cable):
     broker.close()
     cable.reading.set()
     wait_until(lambda: len(cable.events) == 3, "the events", lambda: str(cable.events))
-    assert [type(event) for event in cable.events] == [Unreadable, Unreadable, Closed]
+    assert [type(event) for event in cable.events] == [Unreadable, Unreadable, ConnectionClosed]
 
 
 BOARD = """
@@ -320,7 +323,7 @@ def test_when_the_board_is_killed_its_relay_serves_what_is_open_and_ends(name):
             stdout=subprocess.PIPE,
             stderr=subprocess.PIPE,
             text=True,
-            **own_group(),
+            **new_process_group_options(),
         )
         port, pid = map(int, board.stdout.readline().split())
         program = socket.create_connection(("127.0.0.1", port), 10)
@@ -407,7 +410,7 @@ def test_each_step_of_a_message_is_an_event_with_all_its_fields(observed):
         channel.basic_ack(arrived.get(timeout=WAIT_S)[1].delivery_tag)
         channel.basic_cancel(tag)
         channel.queue_delete("q")
-    observed.wait_for(Closed)
+    observed.wait_for(ConnectionClosed)
     message = Message("m1", "", "q", headers, b"hola")
     assert without_times(observed.events) == [
         Opened(0, 1, observed.of_type(Opened)[0].name, vhost, "guest"),
@@ -416,13 +419,13 @@ def test_each_step_of_a_message_is_an_event_with_all_its_fields(observed):
         Confirmed(0, 1, 1, (1,), True),
         Delivered(0, 1, 1, 1, "q", False, message),
         Settled(0, 1, 1, (1,), "nack", True),
-        Consuming(0, 1, 1, tag, "q"),
+        ConsumerStarted(0, 1, 1, tag, "q"),
         Delivered(0, 1, 1, 2, "q", True, message),
         Settled(0, 1, 1, (2,), "ack"),
-        Cancelled(0, 1, 1, tag),
+        ConsumerCancelled(0, 1, 1, tag),
         TopologyChanged(0, 1, vhost),
         ChannelClosed(0, 1, 1),
-        Closed(0, 1, "closed"),
+        ConnectionClosed(0, 1, "closed"),
     ]
 
 
@@ -488,10 +491,10 @@ def test_names_that_the_broker_chooses_and_requests_without_an_answer_are_read(o
     program.send(1, spec.Basic.Recover(requeue=True))
     observed.wait_for(Delivered, 6)
     program.socket.close()
-    observed.wait_for(Closed)
+    observed.wait_for(ConnectionClosed)
     [opened] = observed.of_type(Opened)
     assert (opened.name, opened.user, opened.pid) == ("raw", "guest", 0)
-    assert [(event.consumer_tag, event.queue) for event in observed.of_type(Consuming)] == [
+    assert [(event.consumer_tag, event.queue) for event in observed.of_type(ConsumerStarted)] == [
         (tag, queue),
         ("mine", queue),
     ]
@@ -509,7 +512,7 @@ def test_messages_that_no_queue_takes_come_back_and_a_large_one_is_cut_short(obs
         channel.queue_declare("q", exclusive=True)
         channel.basic_publish("", "q", body)
         assert channel.basic_get("q", auto_ack=True)[2] == body
-    observed.wait_for(Closed)
+    observed.wait_for(ConnectionClosed)
     [returned], [delivered] = observed.of_type(Returned), observed.of_type(Delivered)
     assert (returned.reason, returned.message.routing_key) == ("NO_ROUTE", "nowhere")
     assert returned.message.body == delivered.message.body == body[: relay_process.MAX_BODY_BYTES]
@@ -523,8 +526,13 @@ def test_after_a_broken_frame_a_connection_is_passed_on_unread(observed):
     program.socket.sendall(b"\x01\x00\x01\x00\x00\x00\x04no frame at all")
     assert program.read(spec.Connection.Close).reply_code in (501, 505)
     program.socket.close()
-    observed.wait_for(Closed)
-    assert [type(event) for event in observed.events] == [Opened, Published, Unreadable, Closed]
+    observed.wait_for(ConnectionClosed)
+    assert [type(event) for event in observed.events] == [
+        Opened,
+        Published,
+        Unreadable,
+        ConnectionClosed,
+    ]
 
 
 def test_the_closed_event_says_how_the_connection_ended(observed):
@@ -533,12 +541,12 @@ def test_the_closed_event_says_how_the_connection_ended(observed):
     killed.socket.close()
     cut = RawClient(observed.kit.url)
     observed.wait_for(Opened, 3)
-    observed.kit.node.relay.cut(3)
+    observed.kit.node.relay.cut_connection(3)
     refused = RawClient(observed.kit.url)
     refused.send(1, spec.Channel.Open())  # twice: the broker ends the connection
     refused.read(spec.Connection.Close)
-    observed.wait_for(Closed, 4)
-    assert {event.connection: event.cause for event in observed.of_type(Closed)} == {
+    observed.wait_for(ConnectionClosed, 4)
+    assert {event.connection: event.cause for event in observed.of_type(ConnectionClosed)} == {
         1: "closed",
         2: "killed",
         3: "cut",
@@ -553,13 +561,13 @@ def test_a_closed_channel_and_a_deleted_queue_are_reported(observed):
         tag = channel.basic_consume("q", lambda *event: None)
         with observed.kit.channel() as other:
             other.queue_delete("q")
-        observed.wait_for(Cancelled)
+        observed.wait_for(ConsumerCancelled)
         with pytest.raises(pika.exceptions.ChannelClosedByBroker):
             channel.queue_declare("q", passive=True)
-    observed.wait_for(Closed, 2)
-    assert [(event.connection, event.consumer_tag) for event in observed.of_type(Cancelled)] == [
-        (1, tag)
-    ]
+    observed.wait_for(ConnectionClosed, 2)
+    assert [
+        (event.connection, event.consumer_tag) for event in observed.of_type(ConsumerCancelled)
+    ] == [(1, tag)]
     assert Counter(event.connection for event in observed.of_type(ChannelClosed)) == {1: 1, 2: 1}
 
 
@@ -580,7 +588,7 @@ def test_the_scripts_of_the_kit_are_identified_by_name_and_process(observed):
     )
     wait_until(lambda: observed.kit.depth("dead_letter_queue") == 5, "5 dead letters")
     assert consumer.interrupt() == 0
-    observed.wait_for(Closed, len(observed.of_type(Opened)))
+    observed.wait_for(ConnectionClosed, len(observed.of_type(Opened)))
     assert ("loyalty_consumer_simple.py", consumer.process.pid) in {
         (event.name, event.pid) for event in observed.of_type(Opened)
     }
@@ -617,7 +625,7 @@ def test_heavy_traffic_is_only_counted_and_decoding_resumes_afterwards(observed)
         spec.Basic.Consume(queue="q"),
     )
     program.read(spec.Basic.ConsumeOk)
-    observed.wait_for(Consuming)
+    observed.wait_for(ConsumerStarted)
     observed.reading.clear()
     sender = threading.Thread(target=lambda: program.publish("q", *[body] * count))
     sender.start()
@@ -634,7 +642,7 @@ def test_heavy_traffic_is_only_counted_and_decoding_resumes_afterwards(observed)
         return any(event.message.body == b"again" for event in observed.of_type(Delivered))
 
     def counted(name: str) -> int:
-        return sum(getattr(event, name) for event in observed.of_type(Counted))
+        return sum(getattr(event, name) for event in observed.of_type(TrafficCounted))
 
     def tags(kind: type) -> list[int]:
         return sorted(tag for event in observed.of_type(kind) for tag in event.delivery_tags)

@@ -97,7 +97,7 @@ class Board:
             self._scripts,
             find_program=self._find_program,
             is_consuming=self._is_consuming,
-            cut_connection=self._relay.cut,
+            cut_connection=self._relay.cut_connection,
             control_broker=self._control_broker,
             provide_queues=self._ensure_queues,
             extra_handlers={
@@ -369,7 +369,7 @@ class Board:
         announced = ""
 
         def is_drained() -> bool:
-            return not self._call_relay(self._relay.open_connections)
+            return not self._call_relay(self._relay.count_open_connections)
 
         def is_finished() -> bool:
             nonlocal announced
@@ -395,7 +395,7 @@ class Board:
         for program in self._connected_programs():
             if _will_reconnect(program, waited_s):
                 for connection in list(program.connections):
-                    self._relay.cut(connection)
+                    self._relay.cut_connection(connection)
             elif program.label not in VIEW_SCRIPTS or waited_s > COMMAND_S:
                 names.add(program.name)
         return sorted(names)

@@ -13,7 +13,7 @@ from terminal.management import segment
 from tools.board.interception import Interception
 from tools.board.log import Log
 from tools.brokers import health
-from tools.brokers.management import Administrator, NotFound
+from tools.brokers.management import AdminClient, NotFound
 from tools.classroom import status, store
 from tools.classroom.accounts import Student
 from tools.classroom.status import StudentStatus
@@ -163,9 +163,13 @@ def _student_tile(student: StudentStatus, title: str) -> Tile:
         unacked=student.unacked,
         dead=student.dead,
         problems=student.problems,
-        programs=[status.short_name(name) for name in student.programs if name != health.NAME],
+        programs=[
+            status.short_name(name)
+            for name in student.programs
+            if name != health.BOARD_CONNECTION_NAME
+        ],
     )
 
 
-def _admin_client(interception: Interception) -> Administrator:
-    return Administrator(interception.url, interception.management_url, config.load())
+def _admin_client(interception: Interception) -> AdminClient:
+    return AdminClient(interception.url, interception.management_url, config.load())

@@ -17,7 +17,7 @@ from terminal.urls import BrokerUrl
 from tools.board import earlier_connections
 from tools.brokers.base import Broker, url_with_password_placeholder
 from tools.brokers.discovery import configured_url, find_for_board
-from tools.brokers.health import Health, HealthCheck
+from tools.brokers.health import HealthCheck, HealthStatus
 from tools.brokers.local import LocalBroker
 from tools.system.wait import wait_until
 from tools.wire.events import BrokerBack, BrokerGone, WireEvent
@@ -50,7 +50,7 @@ class Interception:
         self.description = broker.description
         self.notice = ""  # what the user must do to see a program on the board
         self._health_check = HealthCheck(self.url)
-        self._health = Health.UP
+        self._health = HealthStatus.UP
         self._port = broker.public_port
         self._is_listening = False
         self._class_host = ""  # the address at which the relay also listens for a class
@@ -93,7 +93,7 @@ class Interception:
             thread.join()
         self._stop_listening()
         self._health_check.close()
-        if self._health is Health.FROZEN:
+        if self._health is HealthStatus.FROZEN:
             self._broker.thaw()
         self._broker.reclaim_port()
 
@@ -128,7 +128,7 @@ class Interception:
         if host == self._class_host:
             return
         if self._class_host:
-            self._relay.release(self._class_host)
+            self._relay.stop_listening(self._class_host)
             self._class_host = ""
         if host:
             self._relay.listen(self._port, (host, self._broker.inner_address[1]), host)
@@ -136,7 +136,7 @@ class Interception:
 
     def _stop_listening(self) -> None:
         with suppress(OSError):  # the relay's process may have exited
-            self._relay.release()
+            self._relay.stop_listening()
         self._is_listening = False
         self._class_host = ""
 
@@ -145,9 +145,11 @@ class Interception:
     def _monitor_health(self) -> None:
         while not self._detaching.wait(HEALTH_INTERVAL_S):
             health = self._health_check.check()
-            if health is Health.FROZEN and self._health is Health.DOWN:
-                health = Health.DOWN  # Docker accepts connections before the broker has started
-            if health is Health.DOWN:
+            if health is HealthStatus.FROZEN and self._health is HealthStatus.DOWN:
+                health = (
+                    HealthStatus.DOWN
+                )  # Docker accepts connections before the broker has started
+            if health is HealthStatus.DOWN:
                 self._stop_listening()  # programs are refused, as they would be without the board
                 self._take_over_after_restart()
             else:
@@ -156,8 +158,8 @@ class Interception:
                 self._health = health
                 self._on_event(
                     BrokerBack(time.time(), 0)
-                    if health is Health.UP
-                    else BrokerGone(time.time(), 0, frozen=health is Health.FROZEN)
+                    if health is HealthStatus.UP
+                    else BrokerGone(time.time(), 0, frozen=health is HealthStatus.FROZEN)
                 )
 
     def _take_over_after_restart(self) -> None:
@@ -194,37 +196,37 @@ class Interception:
 
     def restart(self) -> None:
         """Shut the broker down cleanly, and start it again."""
-        if self._health is not Health.DOWN:
+        if self._health is not HealthStatus.DOWN:
             self._broker.stop()
-            self._wait_for(Health.DOWN)  # by then the relay has closed the public port
+            self._wait_for(HealthStatus.DOWN)  # by then the relay has closed the public port
         self.start()
 
     def start(self) -> None:
         self._broker.start()
-        self._wait_for(Health.UP, START_TIMEOUT_S)
+        self._wait_for(HealthStatus.UP, START_TIMEOUT_S)
 
     def kill(self) -> None:
         """Kill the broker without a clean shutdown, as in a crash."""
         self._check_running()
         self._broker.kill()
-        self._wait_for(Health.DOWN)
+        self._wait_for(HealthStatus.DOWN)
 
     def freeze(self) -> None:
         """Suspend the broker: it accepts connections and answers none."""
         self._check_running()
         self._broker.freeze()
-        self._wait_for(Health.FROZEN)
+        self._wait_for(HealthStatus.FROZEN)
 
     def thaw(self) -> None:
         self._check_running()
         self._broker.thaw()
-        self._wait_for(Health.UP)
+        self._wait_for(HealthStatus.UP)
 
     def _check_running(self) -> None:
-        if self.is_managed and self._health is Health.DOWN:
+        if self.is_managed and self._health is HealthStatus.DOWN:
             raise KitError("El broker no está en marcha: arráncalo antes.")
 
-    def _wait_for(self, health: Health, timeout_s: float = ACTION_TIMEOUT_S) -> None:
+    def _wait_for(self, health: HealthStatus, timeout_s: float = ACTION_TIMEOUT_S) -> None:
         wait_until(lambda: self._health is health, timeout_s, POLL_S)
 
 

@@ -13,7 +13,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, field
 
-from tools.system.child import Script
+from tools.system.child import ScriptProcess
 from tools.system.wait import wait_until
 
 STOP_TIMEOUT_S = 10  # for a clean shutdown
@@ -25,7 +25,7 @@ DETAIL = re.compile(TIMESTAMP.pattern + " ")  # an indented line, which adds to 
 class ScriptRun:
     """A script that the board has started, and a summary of its output so far."""
 
-    script: Script
+    script: ScriptProcess
     command: tuple[str, ...]  # the script's name and its arguments
     outcomes: Counter[str] = field(default_factory=Counter)  # of its --json lines
     last_line: str = ""  # of its other lines, without the timestamp
@@ -76,7 +76,7 @@ class Scripts:
         self._runs: dict[int, ScriptRun] = {}
 
     def start(self, name: str, *arguments: str, **environment: str) -> ScriptRun:
-        script = Script(name, arguments, self.environment | environment)
+        script = ScriptProcess(name, arguments, self.environment | environment)
         run = ScriptRun(script, (name, *arguments))
         self._runs[script.script_pid] = run
         self.pids.add(script.script_pid)

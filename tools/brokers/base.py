@@ -9,7 +9,7 @@ from terminal import cli, console
 from terminal.config import KitError, masked
 from terminal.urls import BrokerUrl
 from tools.brokers.probes import answers_amqp
-from tools.system.ports import is_own_address
+from tools.system.ports import is_local_address
 
 
 class NoBroker(KitError):
@@ -85,49 +85,49 @@ class Broker(ABC):
 
     @property
     @abstractmethod
-    def class_host(self) -> str:
+    def classroom_host(self) -> str:
         """The address at which the broker should listen for a class, or "" if it has none."""
 
     @abstractmethod
-    def listen_for_class(self, host: str) -> None:
+    def listen_for_classroom(self, host: str) -> None:
         """Also listen at this address, and remember it. With "", stop doing so.
 
         If known_logins.py refuses the broker, it listens on this computer only."""
 
-    def restore_class_access(self) -> None:
+    def restore_classroom_access(self) -> None:
         """If the broker serves a class, make sure that it is open to it, or print a warning."""
-        host = self.class_host
+        host = self.classroom_host
         if not host:
             return
-        if is_own_address(host):
+        if is_local_address(host):
             try:
-                self.listen_for_class(host)
+                self.listen_for_classroom(host)
                 return
             except KitError as error:
                 console.print_line(str(error), "warn")
-        warn_if_class_is_closed(host, self.public_port)
+        warn_if_classroom_closed(host, self.public_port)
 
 
-def public_login(url: str) -> tuple[str, str] | None:
+def default_guest_login(url: str) -> tuple[str, str] | None:
     """Return the URL's user and password if they are guest's well-known ones."""
     broker = BrokerUrl(url)
     return ("guest", "guest") if broker.user == broker.password == "guest" else None
 
 
-def display_url(url: str) -> str:
+def url_for_display(url: str) -> str:
     """Return the URL without its password, unless that is guest's well-known one."""
     return url if url.startswith("amqp://guest:guest@") else masked(url)
 
 
 def url_with_password_placeholder(url: str) -> str:
-    """Like display_url(), but with a placeholder where the password has to be typed."""
-    shown = display_url(url)
+    """Like url_for_display(), but with a placeholder where the password has to be typed."""
+    shown = url_for_display(url)
     return url if shown == url else shown.replace("@", ":CONTRASEÑA@")
 
 
-def warn_if_class_is_closed(host: str, port: int) -> None:
+def warn_if_classroom_closed(host: str, port: int) -> None:
     """Print a warning unless a broker of this computer answers at the students' address."""
-    if not (is_own_address(host) and answers_amqp(host, port)):
+    if not (is_local_address(host) and answers_amqp(host, port)):
         console.print_line(
             f"La clase está cerrada: el broker no contesta en {host}, la dirección de las fichas,"
             " y los estudiantes no pueden entrar. Ábrela con python kit.py classroom up.",

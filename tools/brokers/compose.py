@@ -3,7 +3,7 @@
 Docker cannot change the ports of a running container. To release its port or to open it to a class,
 compose recreates the container; the data stays in its volume.
 
-Only listen_for_class() opens the ports of a class, after it has checked the broker's logins. The
+Only listen_for_classroom() opens the ports of a class, after it has checked the broker's logins. The
 board keeps them open when it restarts the container, as Docker itself does after a reboot.
 """
 
@@ -18,27 +18,27 @@ from terminal import config, console
 from terminal.config import KitError
 from terminal.urls import AMQP_PORTS, BrokerUrl
 from tools.brokers import accounts, known_logins
-from tools.brokers.base import Broker, public_login
-from tools.brokers.management import management_url_of
+from tools.brokers.base import Broker, default_guest_login
+from tools.brokers.management import resolve_management_url
 from tools.brokers.node import POLL_S, START_TIMEOUT_S, run_ctl
 from tools.brokers.probes import answers_amqp
 from tools.system.files import read_or_empty
-from tools.system.ports import can_connect, free_port, is_own_address
+from tools.system.ports import can_connect, free_port, is_local_address
 from tools.system.shell import failure_of, output_of
 from tools.system.wait import wait_until
 
 SERVICE = "rabbitmq"  # its name in docker-compose.yml
 AMQP_PORT = AMQP_PORTS["amqp"]
 MANAGEMENT_PORT = config.MANAGEMENT_PORT
-AMQP_BINDINGS = '--format={{json (index .HostConfig.PortBindings "5672/tcp")}}'
-EVERY_ADDRESS = {"", "0.0.0.0"}  # as Docker lists a port that is published without an address
+PORT_BINDINGS_FORMAT = '--format={{json (index .HostConfig.PortBindings "5672/tcp")}}'
+WILDCARD_ADDRESSES = {"", "0.0.0.0"}  # as Docker lists a port that is published without an address
 EMPTY_ENV = Path(__file__).with_name("empty.env")
 CTL_WITH_FILE = 'file=$(mktemp); trap "rm $file" EXIT; cat >$file && rabbitmqctl "$@" $file'
 
 STATE = config.ROOT / ".state"
 UP_FILE = "compose-up"  # exists between `broker up` and `broker down`
 PORT_FILE = "compose-port"  # the published port, while the board has AMQP_PORT
-CLASS_FILE = "compose-class"  # this computer's address for a class
+CLASSROOM_HOST_FILE = "compose-class"  # this computer's address for a class
 
 CHECK_TIMEOUT_S = 20
 PULL_TIMEOUT_S = 900  # the first start downloads the image
@@ -75,7 +75,7 @@ class ComposeBroker(Broker):
         url = BrokerUrl(f"amqp://127.0.0.1:{AMQP_PORT}/%2F").with_login(
             values.get("RABBITMQ_USER") or "guest", values.get("RABBITMQ_PASSWORD") or "guest"
         )
-        super().__init__(url, management_url_of(url, config.load()), "el de docker compose")
+        super().__init__(url, resolve_management_url(url, config.load()), "el de docker compose")
         self.public_port = AMQP_PORT
 
     @cached_property
@@ -85,10 +85,10 @@ class ComposeBroker(Broker):
 
     @property
     def login_to_show(self) -> tuple[str, str] | None:
-        return None if (STATE / CLASS_FILE).exists() else public_login(self.url)
+        return None if (STATE / CLASSROOM_HOST_FILE).exists() else default_guest_login(self.url)
 
     def holds_public_port(self) -> bool:
-        return is_up() and answers_amqp("127.0.0.1", self.public_port)
+        return is_marked_as_up() and answers_amqp("127.0.0.1", self.public_port)
 
     def release_port(self) -> None:
         (STATE / PORT_FILE).write_text(str(self.inner_address[1]), encoding="utf-8")
@@ -109,26 +109,26 @@ class ComposeBroker(Broker):
                 f"El broker de Docker no ha contestado en {START_TIMEOUT_S} s:"
                 " docker compose logs dice por qué."
             )
-        self.restore_class_access()
+        self.restore_classroom_access()
 
     def _start_container(self) -> None:
         """Start it on the port that it should have now. A class that is open stays open."""
-        host = self.class_host
+        host = self.classroom_host
         # Docker refuses to start a container that publishes at an address this computer has lost.
-        is_open = host and is_own_address(host) and host in _published_addresses()
-        self._run("up", "-d", class_host=host if is_open else "")
+        is_open = host and is_local_address(host) and host in _published_addresses()
+        self._run_service_command("up", "-d", class_host=host if is_open else "")
 
     def stop(self) -> None:
-        self._run("stop")
+        self._run_service_command("stop")
 
     def kill(self) -> None:
-        self._run("kill")
+        self._run_service_command("kill")
 
     def freeze(self) -> None:
-        self._run("pause")
+        self._run_service_command("pause")
 
     def thaw(self) -> None:
-        self._run("unpause")
+        self._run_service_command("unpause")
 
     def shut_down(self) -> bool:
         if not down():
@@ -140,32 +140,34 @@ class ComposeBroker(Broker):
         return True
 
     def update_course_accounts(self) -> None:
-        accounts.update_course_accounts(ctl, (STATE / CLASS_FILE).exists())
+        accounts.update_course_accounts(run_rabbitmqctl, (STATE / CLASSROOM_HOST_FILE).exists())
 
     @property
-    def class_host(self) -> str:
-        return read_or_empty(STATE / CLASS_FILE)
+    def classroom_host(self) -> str:
+        return read_or_empty(STATE / CLASSROOM_HOST_FILE)
 
-    def listen_for_class(self, host: str) -> None:
+    def listen_for_classroom(self, host: str) -> None:
         if not host:
-            (STATE / CLASS_FILE).unlink(missing_ok=True)
+            (STATE / CLASSROOM_HOST_FILE).unlink(missing_ok=True)
             self._publish_ports("")
             return
         # Wait until the container is healthy: before that, it may still create the accounts.
-        self._run("up", "-d", "--wait", "--no-recreate")
+        self._run_service_command("up", "-d", "--wait", "--no-recreate")
         try:
             # Behind Docker's port mapping, the broker cannot tell this computer from any other.
-            known_logins.remove_or_refuse(ctl, published_port(), self._password_advice)
+            known_logins.ensure_no_default_logins(
+                run_rabbitmqctl, published_port(), self._password_advice
+            )
         except KitError:
             self._publish_ports("")
             raise
         STATE.mkdir(exist_ok=True)
-        (STATE / CLASS_FILE).write_text(host, encoding="utf-8")
-        if not _published_addresses() & EVERY_ADDRESS:  # a person may have edited the ports
+        (STATE / CLASSROOM_HOST_FILE).write_text(host, encoding="utf-8")
+        if not _published_addresses() & WILDCARD_ADDRESSES:  # a person may have edited the ports
             self._publish_ports(host)
 
     def _password_advice(self, user: str) -> str:
-        if user == "guest" and public_login(self.url):
+        if user == "guest" and default_guest_login(self.url):
             return "El comando python kit.py classroom up le da otra."
         return (
             "Dale otra contraseña con este comando, escríbela en .env si usas ahí esa cuenta, y"
@@ -178,7 +180,7 @@ class ComposeBroker(Broker):
         if failure is not None:
             raise KitError(f"docker compose no pudo cambiar los puertos del broker:\n{failure}")
 
-    def _run(self, *arguments: str, class_host: str = "") -> None:
+    def _run_service_command(self, *arguments: str, class_host: str = "") -> None:
         failure = run(*arguments, SERVICE, class_host=class_host)
         if failure is not None:
             raise KitError(f"docker compose {arguments[0]} no funcionó:\n{failure}")
@@ -186,16 +188,16 @@ class ComposeBroker(Broker):
 
 def _published_addresses() -> set[str]:
     """Ask Docker at which addresses the container publishes AMQP, even if it is stopped."""
-    command, environment = _command_and_environment()
+    command, environment = _base_command_and_environment()
     listed = output_of([*command, "ps", "--all", "--quiet", SERVICE], CHECK_TIMEOUT_S, environment)
     if not listed.strip():
         return set()
     container = listed.split()[-1]
-    bindings = output_of(["docker", "inspect", AMQP_BINDINGS, container], CHECK_TIMEOUT_S)
+    bindings = output_of(["docker", "inspect", PORT_BINDINGS_FORMAT, container], CHECK_TIMEOUT_S)
     return {binding["HostIp"] for binding in json.loads(bindings or "null") or ()}
 
 
-def is_up() -> bool:
+def is_marked_as_up() -> bool:
     """Return whether `kit.py broker up` has started this broker and nothing has shut it down."""
     return (STATE / UP_FILE).exists()
 
@@ -217,7 +219,7 @@ def up() -> bool:
     """Start the broker and wait until it is healthy. Return False if Docker cannot start it."""
     if answers_amqp("127.0.0.1", AMQP_PORT):
         return False  # another broker has the port
-    problem = compose_problem()
+    problem = find_compose_problem()
     # A user without Docker, or with a stopped one, does not expect it to be used: say nothing.
     if problem is DockerProblem.NO_COMPOSE:
         console.print_error(f"{problem.value}. Mientras tanto se busca otro broker.")
@@ -228,7 +230,9 @@ def up() -> bool:
     )
     try:
         failure = run("up", "-d", "--wait")
-        if failure is None and not wait_until(_is_on_public_port, BOARD_TIMEOUT_S, POLL_S):
+        if failure is None and not wait_until(
+            _is_reachable_on_public_port, BOARD_TIMEOUT_S, POLL_S
+        ):
             (STATE / PORT_FILE).unlink()  # left by a board that was killed
             failure = run("up", "-d", "--wait")
     except BaseException:  # after Ctrl-C, the container would go on starting
@@ -249,7 +253,7 @@ def up() -> bool:
     return False
 
 
-def _is_on_public_port() -> bool:
+def _is_reachable_on_public_port() -> bool:
     """Return whether the public port leads to the broker, directly or through the board."""
     return published_port() == AMQP_PORT or answers_amqp("127.0.0.1", AMQP_PORT)
 
@@ -280,14 +284,14 @@ def docker_compose(
     arguments: list[str], timeout_s: float, variables: dict[str, str] | None = None
 ) -> str | None:
     """Run docker compose. Return None on success, else its last lines."""
-    command, environment = _command_and_environment()
+    command, environment = _base_command_and_environment()
     environment |= variables or {}
     return failure_of([*command, *arguments], timeout_s, environment=environment)
 
 
-def ctl(*arguments: str, text: str = "") -> str:
+def run_rabbitmqctl(*arguments: str, text: str = "") -> str:
     """Run rabbitmqctl in the container, as Node.ctl() does on a node. Raises KitError."""
-    command, environment = _command_and_environment()
+    command, environment = _base_command_and_environment()
     program = ["sh", "-c", CTL_WITH_FILE, "sh"] if text else ["rabbitmqctl"]
     return run_ctl([*command, "exec", "-T", SERVICE, *program], arguments, environment, text)
 
@@ -298,7 +302,7 @@ def has_running_container() -> bool:
     return is_published and docker_compose(["exec", "-T", SERVICE, "true"], CHECK_TIMEOUT_S) is None
 
 
-def _command_and_environment() -> tuple[list[str], dict[str, str]]:
+def _base_command_and_environment() -> tuple[list[str], dict[str, str]]:
     """Return the command and the environment with which to run docker compose.
 
     Compose cannot read UTF-16, and expands a $ in a password. It therefore gets the values of
@@ -308,7 +312,7 @@ def _command_and_environment() -> tuple[list[str], dict[str, str]]:
     return ["docker", "compose"], dict(os.environ)
 
 
-def engine_problem() -> DockerProblem | None:
+def find_engine_problem() -> DockerProblem | None:
     """Return why Docker cannot run containers here, or None if it can."""
     if shutil.which("docker") is None:
         return DockerProblem.NOT_INSTALLED
@@ -318,9 +322,9 @@ def engine_problem() -> DockerProblem | None:
     return DockerProblem.NO_PERMISSION if "permission denied" in failure else DockerProblem.STOPPED
 
 
-def compose_problem() -> DockerProblem | None:
+def find_compose_problem() -> DockerProblem | None:
     """Return why docker compose cannot be used here, or None if it can."""
-    if problem := engine_problem():
+    if problem := find_engine_problem():
         return problem
     has_compose = docker_compose(["version"], CHECK_TIMEOUT_S) is None
     return None if has_compose else DockerProblem.NO_COMPOSE

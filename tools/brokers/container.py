@@ -118,7 +118,7 @@ class Container:
 
 
 @contextmanager
-def new_container() -> Iterator[Container]:
+def temporary_container() -> Iterator[Container]:
     """Yield a started container, and remove it afterwards, or if this program dies.
 
     Raises NodeError."""

@@ -1,8 +1,8 @@
 """Delete the queues of a vhost only with proof that a demo made them, and that it has ended.
 
-A running demo holds the exclusive queue LOCK, which the broker deletes with its connection. That
+A running demo holds the exclusive queue LOCK_QUEUE, which the broker deletes with its connection. That
 tells a running demo from a killed one on any computer. In a vhost that it did not create, the demo
-also declares the exchange MARK, once it has seen that none of the kit's queues exist.
+also declares the exchange MARKER_EXCHANGE, once it has seen that none of the kit's queues exist.
 """
 
 from collections.abc import Iterator
@@ -25,10 +25,10 @@ from terminal.config import EXCHANGE, KitError, Settings
 from tools.system.wait import wait_until
 
 # A user who may declare the kit's queues, by the beginning of their names, may declare these too.
-LOCK = f"{DEAD_LETTER_QUEUE}.demo-runs"
-MARK = f"{DEAD_LETTER_QUEUE}.made-by-demo"
+LOCK_QUEUE = f"{DEAD_LETTER_QUEUE}.demo-runs"
+MARKER_EXCHANGE = f"{DEAD_LETTER_QUEUE}.made-by-demo"
 EMAIL = "ana@eco.example"  # of the demo's only event that simulates no failure
-_ADDRESSES = EMAIL.encode(), b"ana@eco.com"  # A demo of 8.0 or earlier may have left the second.
+_DEMO_EMAILS = EMAIL.encode(), b"ana@eco.com"  # A demo of 8.0 or earlier may have left the second.
 EXIT_TIMEOUT_S = 10  # for the scripts of a killed demo to notice it and exit
 
 
@@ -44,7 +44,7 @@ def lock_vhost(settings: Settings) -> Iterator[None]:
     held = ExitStack()
     try:
         channel = held.enter_context(connect(settings)).channel()
-        channel.queue_declare(LOCK, exclusive=True)
+        channel.queue_declare(LOCK_QUEUE, exclusive=True)
     except BaseException as error:
         if getattr(error, "reply_code", 0) == RESOURCE_LOCKED:
             held.close()
@@ -58,15 +58,19 @@ def lock_vhost(settings: Settings) -> Iterator[None]:
         yield
     finally:
         with suppress(KitError), held:  # if the connection is lost, the lock is gone already
-            channel.queue_delete(LOCK)  # the broker would delete it only a moment after the close
+            channel.queue_delete(
+                LOCK_QUEUE
+            )  # the broker would delete it only a moment after the close
 
 
-def mark(connection: Connection) -> None:
-    connection.channel().exchange_declare(MARK, exchange_type="fanout", durable=True)
+def declare_marker_exchange(connection: Connection) -> None:
+    connection.channel().exchange_declare(MARKER_EXCHANGE, exchange_type="fanout", durable=True)
 
 
-def is_marked(connection: Connection) -> bool:
-    answer = ask(connection, lambda channel: channel.exchange_declare(MARK, passive=True))
+def has_marker_exchange(connection: Connection) -> bool:
+    answer = ask(
+        connection, lambda channel: channel.exchange_declare(MARKER_EXCHANGE, passive=True)
+    )
     return not isinstance(answer, ChannelClosedByBroker)
 
 
@@ -91,37 +95,41 @@ def is_used_by_others(connection: Connection, settings: Settings) -> bool:
     # The consumers of these states prove nothing: a quorum queue counts a look at it as one.
     states = existing_queues(connection, settings)
     return any(state.queue.name not in names for state in states) or any(
-        _holds_a_real_event(connection, state.queue.name) for state in states if state.ready
+        _has_non_demo_message(connection, state.queue.name) for state in states if state.ready
     )
 
 
-def _holds_a_real_event(connection: Connection, queue: str) -> bool:
+def _has_non_demo_message(connection: Connection, queue: str) -> bool:
     """Return whether the queue holds a message that is neither a demo's nor a simulation's.
 
     The messages return when the channel closes. A queue that cannot be read may hold one."""
 
-    def find_one(channel: Any) -> bool:  # pika's type says that basic_get() always finds one
+    def scan_for_non_demo_message(
+        channel: Any,
+    ) -> bool:  # pika's type says that basic_get() always finds one
         while True:
             method, properties, body = channel.basic_get(queue)
             if method is None:
                 return False
-            has_address = any(address in body for address in _ADDRESSES)
+            has_address = any(address in body for address in _DEMO_EMAILS)
             if simulation.HEADER not in (properties.headers or {}) and not has_address:
                 return True
 
-    return ask(connection, find_one) is not False
+    return ask(connection, scan_for_non_demo_message) is not False
 
 
-def remove_marked(connection: Connection, settings: Settings) -> bool:
+def delete_unless_used_by_others(connection: Connection, settings: Settings) -> bool:
     """Delete what a demo made, unless others have used it since. Return whether it is deleted."""
     is_the_demos = not is_used_by_others(connection, settings)
     if is_the_demos:
-        delete(connection, [queue.name for queue in exchange.topology(settings)])
-    connection.channel().exchange_delete(MARK)
+        delete_queues_and_exchange(
+            connection, [queue.name for queue in exchange.topology(settings)]
+        )
+    connection.channel().exchange_delete(MARKER_EXCHANGE)
     return is_the_demos
 
 
-def delete(connection: Connection, queues: list[str]) -> None:
+def delete_queues_and_exchange(connection: Connection, queues: list[str]) -> None:
     """Delete these queues, and the exchange unless another queue is bound to it."""
     delete_queues(connection, queues)
     ask(connection, lambda channel: channel.exchange_delete(EXCHANGE, if_unused=True))

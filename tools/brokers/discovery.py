@@ -28,13 +28,13 @@ from terminal.greeting import read_greeting
 from terminal.problems import sentence
 from terminal.urls import BrokerUrl
 from tools.brokers import compose, portable
-from tools.brokers.base import Broker, NoBroker, display_url
+from tools.brokers.base import Broker, NoBroker, url_for_display
 from tools.brokers.compose import ComposeBroker
-from tools.brokers.external import ExternalBroker, last_board
+from tools.brokers.external import ExternalBroker, load_board_endpoints
 from tools.brokers.health import is_broker_answering
 from tools.brokers.install import find_server, install_rabbitmq
 from tools.brokers.local import LocalBroker
-from tools.brokers.management import management_url_of
+from tools.brokers.management import resolve_management_url
 from tools.brokers.node import local_node, new_node, refuse_stray_node
 from tools.brokers.probes import answers_amqp
 from tools.brokers.vhosts import isolated_url
@@ -47,7 +47,7 @@ CHOICES = f"""No hay ningún broker. Elige una de estas opciones y repite el com
   - Instalar RabbitMQ: en Debian o Ubuntu, repite el comando con --yes; en macOS,
     brew install rabbitmq; en Windows, el instalador de
     https://www.rabbitmq.com/docs/install-windows.
-  - En Windows, {portable.ADVICE}.
+  - En Windows, {portable.INSTALL_HINT}.
   - Usar uno que ya tengas: RABBITMQ_URL=amqp://usuario:clave@servidor:5672/%2F, en el entorno
     o en .env."""
 WHOSE_BROKER = (
@@ -96,7 +96,7 @@ def _candidates(source: Source, settings: Settings | None) -> Iterator[Broker]:
         if node and node.running:
             yield LocalBroker(node)
     elif source is Source.COMPOSE:
-        if compose.is_up():
+        if compose.is_marked_as_up():
             yield ComposeBroker()
     else:
         # Loaded only here, so that `broker down` can stop a node in spite of a wrong setting.
@@ -105,7 +105,9 @@ def _candidates(source: Source, settings: Settings | None) -> Iterator[Broker]:
 
 def _external_candidates(source: Source, settings: Settings) -> Iterator[Broker]:
     def at(url: str, description: str, needs_consent: bool = False) -> Broker:
-        return ExternalBroker(url, management_url_of(url, settings), description, needs_consent)
+        return ExternalBroker(
+            url, resolve_management_url(url, settings), description, needs_consent
+        )
 
     def unasked(url: str) -> Broker:
         return at(url, "uno que el kit no arrancó", needs_consent=True)
@@ -117,7 +119,7 @@ def _external_candidates(source: Source, settings: Settings) -> Iterator[Broker]
     elif source is Source.DEFAULT_URL and default_url not in settings.urls:
         yield unasked(default_url)
     elif source is Source.LAST_BOARD:
-        last = last_board()
+        last = load_board_endpoints()
         if last and BrokerUrl(settings.urls[0]).address == ("127.0.0.1", last.port):
             yield at(last.url, "el que estaba detrás del último tablero")
 
@@ -257,7 +259,7 @@ def _use_private_node(stack: ExitStack, yes: bool) -> str:
 
 def _isolate(stack: ExitStack, broker: Broker, description: str, delays: str) -> str:
     url = stack.enter_context(isolated_url(broker.url, broker.management_url, delays))
-    console.print_line(f"Broker: {description}, {display_url(url)}")
+    console.print_line(f"Broker: {description}, {url_for_display(url)}")
     return url
 
 
@@ -266,7 +268,7 @@ def _isolate(stack: ExitStack, broker: Broker, description: str, delays: str) ->
 
 def require_server(yes: bool) -> None:
     """Make sure that `rabbitmq-server` is installed; install it with consent. Raises NoBroker."""
-    portable.unpack()
+    portable.unpack_archives()
     if find_server():
         return
     if not (has_apt() or has_brew()) or os.name == "nt":

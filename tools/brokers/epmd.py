@@ -15,15 +15,15 @@ NAMES_REQUEST = b"\x00\x01n"
 
 def is_answering(port: int) -> bool:
     """Return whether the program on this port is an epmd."""
-    return _request(port, NAMES_REQUEST) == port.to_bytes(4, "big")
+    return _send_request(port, NAMES_REQUEST) == port.to_bytes(4, "big")
 
 
 def stop(port: int) -> None:
     """Stop an epmd and wait until its port is free. It refuses while a node is still registered."""
-    wait_until(lambda: _request(port, KILL_REQUEST) is None, TIMEOUT_S)
+    wait_until(lambda: _send_request(port, KILL_REQUEST) is None, TIMEOUT_S)
 
 
-def _request(port: int, request: bytes) -> bytes | None:
+def _send_request(port: int, request: bytes) -> bytes | None:
     """Return the first bytes of the response, or None if nothing answers."""
     try:
         with socket.create_connection(("127.0.0.1", port), 1) as connection:

@@ -9,14 +9,14 @@ from terminal import console
 from terminal.config import ROOT, KitError
 from terminal.urls import BrokerUrl
 from tools.brokers.base import Broker
-from tools.system.files import write_private
+from tools.system.files import write_private_file
 from tools.system.ports import free_port
 
-LAST_BOARD = ROOT / ".state" / "board.json"
+LAST_BOARD_FILE = ROOT / ".state" / "board.json"
 
 
 @dataclass(frozen=True)
-class LastBoard:
+class SavedBoardEndpoints:
     """The port on which the last board listened, and the URL of the broker behind it."""
 
     port: int
@@ -43,7 +43,7 @@ class ExternalBroker(Broker):
 
     @cached_property
     def public_port(self) -> int:  # type: ignore[override]
-        last = last_board()
+        last = load_board_endpoints()
         return free_port(last.port if last else None)  # `.env` may still name the last one
 
     @property
@@ -54,7 +54,9 @@ class ExternalBroker(Broker):
         return False
 
     def release_port(self) -> None:
-        write_private(LAST_BOARD, json.dumps(asdict(LastBoard(self.public_port, self.url))))
+        write_private_file(
+            LAST_BOARD_FILE, json.dumps(asdict(SavedBoardEndpoints(self.public_port, self.url)))
+        )
 
     def reclaim_port(self) -> None:
         console.print_line(
@@ -62,28 +64,28 @@ class ExternalBroker(Broker):
             " terminales la línea RABBITMQ_URL que lleva ahí."
         )
 
-    def _refuse(self) -> NoReturn:
+    def _raise_unmanaged_error(self) -> NoReturn:
         raise KitError(
             "Este broker no lo arrancó el kit, así que el tablero no lo para ni lo congela: hazlo"
             " tú, y se verá."
         )
 
-    start = stop = kill = freeze = thaw = shut_down = _refuse
+    start = stop = kill = freeze = thaw = shut_down = _raise_unmanaged_error
 
     def update_course_accounts(self) -> None:
         """Do nothing: the kit adds no well-known password to somebody else's broker."""
 
     @property
-    def class_host(self) -> str:
+    def classroom_host(self) -> str:
         return ""
 
-    def listen_for_class(self, host: str) -> None:
+    def listen_for_classroom(self, host: str) -> None:
         """Do nothing: its own administrator opens it to the network."""
 
 
-def last_board() -> LastBoard | None:
+def load_board_endpoints() -> SavedBoardEndpoints | None:
     """Return what the last board in front of an external broker saved, if there was one."""
     try:
-        return LastBoard(**json.loads(LAST_BOARD.read_text(encoding="utf-8")))
+        return SavedBoardEndpoints(**json.loads(LAST_BOARD_FILE.read_text(encoding="utf-8")))
     except (OSError, ValueError, TypeError):
         return None

@@ -13,11 +13,11 @@ from pathlib import Path
 from terminal import console
 from tools.brokers import compose, discovery
 from tools.brokers.base import NoBroker
-from tools.brokers.container import Container, new_container
+from tools.brokers.container import Container, temporary_container
 from tools.brokers.install import find_server
 from tools.brokers.node import Node, NodeError, new_node
 
-IN_MEMORY = Path("/dev/shm")  # Linux has it
+RAM_DISK_FOLDER = Path("/dev/shm")  # Linux has it
 MIN_FREE_BYTES = 2 * 1024**3  # a container, or a machine with little memory, has less there
 STARTING_CONTAINER = (
     "Arrancando con Docker un RabbitMQ solo para las pruebas (la primera vez descarga la imagen)…"
@@ -35,10 +35,12 @@ def new_shared_broker(install: Callable[[], bool] | None = None) -> Iterator[Nod
 
     If Docker cannot start one either, install() is called. It returns whether RabbitMQ is there."""
     with ExitStack() as stack:
-        yield _start(stack, install)
+        yield _start_node_or_container(stack, install)
 
 
-def _start(stack: ExitStack, install: Callable[[], bool] | None) -> Node | Container:
+def _start_node_or_container(
+    stack: ExitStack, install: Callable[[], bool] | None
+) -> Node | Container:
     if not find_server():
         try:
             return _start_container(stack)
@@ -46,19 +48,22 @@ def _start(stack: ExitStack, install: Callable[[], bool] | None) -> Node | Conta
             if not (install and install()):
                 raise NoBroker(NO_BROKER.format(docker_problem=problem)) from None
     console.print_line(discovery.STARTING)
-    return stack.enter_context(new_node(folder_for_shared_node(), stock=True))
+    return stack.enter_context(new_node(create_shared_node_folder(), stock=True))
 
 
 def _start_container(stack: ExitStack) -> Container:
-    if problem := compose.engine_problem():
+    if problem := compose.find_engine_problem():
         clause = problem.value
         raise NodeError(f"{clause[0].upper()}{clause[1:]}.")
     console.print_line(STARTING_CONTAINER)
-    return stack.enter_context(new_container())
+    return stack.enter_context(temporary_container())
 
 
-def folder_for_shared_node() -> Path:
+def create_shared_node_folder() -> Path:
     """Create a folder, in memory if there is room: the tests create and delete thousands of quorum
     queues, and each of them waits for the disk several times."""
-    has_room = os.access(IN_MEMORY, os.W_OK) and shutil.disk_usage(IN_MEMORY).free > MIN_FREE_BYTES
-    return Path(tempfile.mkdtemp(prefix="kit-test-", dir=IN_MEMORY if has_room else None))
+    has_room = (
+        os.access(RAM_DISK_FOLDER, os.W_OK)
+        and shutil.disk_usage(RAM_DISK_FOLDER).free > MIN_FREE_BYTES
+    )
+    return Path(tempfile.mkdtemp(prefix="kit-test-", dir=RAM_DISK_FOLDER if has_room else None))

@@ -21,10 +21,10 @@ ANSWER_TIMEOUT_S = 0.7  # a broker that takes longer counts as frozen
 # Windows takes two seconds to refuse a connection.
 CONNECT_TIMEOUT_S = 0.5 if os.name == "nt" else ANSWER_TIMEOUT_S
 FRAME_BYTES = 128 * 1024
-NAME = "kit.py board"  # the connection name of the board's own connections
+BOARD_CONNECTION_NAME = "kit.py board"  # the connection name of the board's own connections
 
 
-class Health(Enum):
+class HealthStatus(Enum):
     UP = "answers"
     FROZEN = "accepts connections and answers none"
     DOWN = "accepts no connection"
@@ -68,21 +68,21 @@ class HealthCheck:
         self._received = b""
         self._unanswered = 0  # requests on this connection
 
-    def check(self) -> Health:
+    def check(self) -> HealthStatus:
         try:
             if self._socket is None and not self._connect():
-                return Health.UP  # rejecting the login is an answer too
-            self._send(1, spec.Basic.Qos(prefetch_count=1))
+                return HealthStatus.UP  # rejecting the login is an answer too
+            self._send_method(1, spec.Basic.Qos(prefetch_count=1))
             self._unanswered += 1
             while self._unanswered:
-                self._wait_for(spec.Basic.QosOk)
+                self._wait_for_reply(spec.Basic.QosOk)
                 self._unanswered -= 1
-            return Health.UP
+            return HealthStatus.UP
         except TimeoutError:
-            return Health.FROZEN  # keep the connection: the answer may still arrive
+            return HealthStatus.FROZEN  # keep the connection: the answer may still arrive
         except OSError:
             self.close()
-            return Health.DOWN
+            return HealthStatus.DOWN
 
     def close(self) -> None:
         if self._socket:
@@ -102,16 +102,18 @@ class HealthCheck:
         greeted = False
         try:
             self._socket.sendall(AMQP_HEADER)
-            self._wait_for(spec.Connection.Start)
+            self._wait_for_reply(spec.Connection.Start)
             greeted = True
-            self._call(
+            self._send_and_wait(
                 0,
-                spec.Connection.StartOk({"connection_name": NAME}, "PLAIN", self._login, "en_US"),
+                spec.Connection.StartOk(
+                    {"connection_name": BOARD_CONNECTION_NAME}, "PLAIN", self._login, "en_US"
+                ),
                 spec.Connection.Tune,
             )
-            self._send(0, spec.Connection.TuneOk(channel_max=1, frame_max=FRAME_BYTES))
-            self._call(0, spec.Connection.Open(self._vhost), spec.Connection.OpenOk)
-            self._call(1, spec.Channel.Open(), spec.Channel.OpenOk)
+            self._send_method(0, spec.Connection.TuneOk(channel_max=1, frame_max=FRAME_BYTES))
+            self._send_and_wait(0, spec.Connection.Open(self._vhost), spec.Connection.OpenOk)
+            self._send_and_wait(1, spec.Channel.Open(), spec.Channel.OpenOk)
         except OSError:
             self.close()
             if greeted:
@@ -119,15 +121,15 @@ class HealthCheck:
             raise
         return True
 
-    def _call(self, channel: int, method: Method, answer: type[Method]) -> None:
-        self._send(channel, method)
-        self._wait_for(answer)
+    def _send_and_wait(self, channel: int, method: Method, answer: type[Method]) -> None:
+        self._send_method(channel, method)
+        self._wait_for_reply(answer)
 
-    def _send(self, channel: int, method: Method) -> None:
+    def _send_method(self, channel: int, method: Method) -> None:
         assert self._socket is not None
         self._socket.sendall(frame.Method(channel, method).marshal())
 
-    def _wait_for(self, answer: type[Method]) -> None:
+    def _wait_for_reply(self, answer: type[Method]) -> None:
         """Read until this method arrives.
 
         Raises TimeoutError, or ConnectionError if anything else arrives, as at shutdown."""

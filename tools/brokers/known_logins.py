@@ -11,8 +11,11 @@ from terminal.urls import BrokerUrl
 from tools.brokers import accounts
 
 
-def remove_or_refuse(
-    ctl: accounts.Ctl, port: int, advice: Callable[[str], str], local_users: Collection[str] = ()
+def ensure_no_default_logins(
+    ctl: accounts.RabbitmqctlRunner,
+    port: int,
+    advice: Callable[[str], str],
+    local_users: Collection[str] = (),
 ) -> None:
     """Delete the kit's accounts of the course, and raise KitError if a known login still works.
 

@@ -9,11 +9,11 @@ from terminal import config, console
 from terminal.config import KitError
 from terminal.urls import BrokerUrl
 from tools.brokers import accounts, compose, discovery
-from tools.brokers.base import Broker, NoBroker, display_url, url_with_password_placeholder
+from tools.brokers.base import Broker, NoBroker, url_for_display, url_with_password_placeholder
 from tools.brokers.discovery import MANAGED, configured_url, find_broker
 from tools.brokers.health import refuses_login
 from tools.brokers.local import LocalBroker, start_local_broker
-from tools.brokers.management import management_url_of
+from tools.brokers.management import resolve_management_url
 from tools.brokers.node import POLL_S, local_node, stray_node
 from tools.system.wait import wait_until
 
@@ -44,7 +44,7 @@ def up(yes: bool, reopens_class: bool = True) -> Broker | None:
     _add_configured_login(broker)
     describe(broker)
     if reopens_class:
-        broker.restore_class_access()
+        broker.restore_classroom_access()
     return broker
 
 
@@ -54,11 +54,11 @@ def _add_configured_login(broker: Broker) -> None:
     login = BrokerUrl(url)
     if not login.is_local or login.port != BrokerUrl(broker.url).port or not refuses_login(url):
         return
-    ctl: accounts.Ctl
+    ctl: accounts.RabbitmqctlRunner
     if isinstance(broker, LocalBroker):
         ctl = broker.node.ctl
     elif login.port == compose.AMQP_PORT and compose.has_running_container():
-        ctl = compose.ctl
+        ctl = compose.run_rabbitmqctl
     else:
         console.print_line(
             f"Este broker no acepta al usuario {login.user} con esa contraseña, y el kit solo crea"
@@ -120,12 +120,12 @@ def down() -> bool:
 
 def describe(broker: Broker) -> None:
     """Print the broker's addresses, and the settings that the scripts lack to find it."""
-    console.print_line(f"Broker:   {display_url(broker.url)}  ({broker.description})")
+    console.print_line(f"Broker:   {url_for_display(broker.url)}  ({broker.description})")
     console.print_line(f"Gestión:  {broker.management_url}  ({_account(broker.url)})")
     missing = []
     if not _leads_to(configured_url(), broker):
         missing.append(f"  RABBITMQ_URL={url_with_password_placeholder(broker.url)}")
-    if broker.management_url != management_url_of(broker.url, config.load()):
+    if broker.management_url != resolve_management_url(broker.url, config.load()):
         missing.append(f"  RABBITMQ_MANAGEMENT_URL={broker.management_url}")
     if missing:
         console.print_line("Para que los scripts lo encuentren, pon en .env (créalo si no existe):")

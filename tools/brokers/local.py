@@ -8,7 +8,7 @@ from terminal.management import PORT_OFFSET
 from terminal.urls import AMQP_PORTS, BrokerUrl
 from tools.brokers import accounts
 from tools.brokers import node as nodes
-from tools.brokers.base import Broker, NoBroker, public_login
+from tools.brokers.base import Broker, NoBroker, default_guest_login
 from tools.brokers.node import MovedData, Node, OldData, local_node, refuse_stray_node
 from tools.brokers.probes import answers_amqp
 from tools.system.ports import free_port
@@ -28,7 +28,7 @@ class LocalBroker(Broker):
 
     @property
     def login_to_show(self) -> tuple[str, str] | None:
-        return None if self.node.class_host else public_login(self.url)
+        return None if self.node.class_host else default_guest_login(self.url)
 
     def holds_public_port(self) -> bool:
         return (
@@ -54,7 +54,7 @@ class LocalBroker(Broker):
     def start(self) -> None:
         self.node.start()
         self.update_course_accounts()
-        self.restore_class_access()
+        self.restore_classroom_access()
 
     def stop(self) -> None:
         self.node.stop()
@@ -84,10 +84,10 @@ class LocalBroker(Broker):
             console.print_line(f"No se han comprobado las cuentas del curso. {error}", "warn")
 
     @property
-    def class_host(self) -> str:
+    def classroom_host(self) -> str:
         return self.node.class_host
 
-    def listen_for_class(self, host: str) -> None:
+    def listen_for_classroom(self, host: str) -> None:
         self.node.listen_for_class(host)
 
 
@@ -97,17 +97,17 @@ def start_local_broker(url: str, yes: bool) -> LocalBroker:
     If RabbitMQ cannot read its data, offer to set that data aside and create a new node."""
     refuse_stray_node()
     try:
-        return _start(local_node() or _create_node(url))
+        return _start_node(local_node() or _create_node(url))
     except OldData:
         console.print_line(
             f"Los datos de {nodes.LOCAL_NODE} son de un RabbitMQ más antiguo, y el de ahora no los"
             " lee."
         )
-        _set_data_aside(yes, needed="el RabbitMQ de antes")
+        _move_data_to_backup(yes, needed="el RabbitMQ de antes")
     except MovedData as error:
         console.print_line(str(error))
-        _set_data_aside(yes, needed="que el kit esté donde estaba")
-    return _start(_create_node(url))
+        _move_data_to_backup(yes, needed="que el kit esté donde estaba")
+    return _start_node(_create_node(url))
 
 
 def _create_node(url: str) -> Node:
@@ -120,7 +120,7 @@ def _create_node(url: str) -> Node:
     )
 
 
-def _start(node: Node) -> LocalBroker:
+def _start_node(node: Node) -> LocalBroker:
     try:
         node.start()
     except (KeyboardInterrupt, OldData):
@@ -129,7 +129,7 @@ def _start(node: Node) -> LocalBroker:
     return LocalBroker(node)
 
 
-def _set_data_aside(yes: bool, needed: str) -> None:
+def _move_data_to_backup(yes: bool, needed: str) -> None:
     """Rename the node's folder, after confirmation. `needed` says what it takes to read its data.
 
     Quorum queues store their own path, so the data is readable only under its original name."""

@@ -22,7 +22,7 @@ START_TIMEOUT_S = 30
 POLL_S = 0.2
 
 
-class NoAnswer(KitError):
+class ApiUnreachable(KitError):
     """No management API answers at the address."""
 
     exit_code = cli.EXIT_NO_BROKER
@@ -32,7 +32,7 @@ class NotFound(KitError):
     """The management API answered 404."""
 
 
-class Administrator:
+class AdminClient:
     """A ManagementClient with the login of `url` that raises KitError and yields to Ctrl-C."""
 
     def __init__(self, url: str, management_url: str, settings: Settings) -> None:
@@ -42,13 +42,13 @@ class Administrator:
 
     def request(self, method: str, path: str, body: dict | None = None) -> Any:
         """Return the JSON of the response. Raises KitError."""
-        return self._call(lambda: self._client.request(method, path, body))
+        return self._call_translating_errors(lambda: self._client.request(method, path, body))
 
     def delete_vhost(self, name: str) -> None:
         """Delete a virtual host and everything in it. Raises KitError."""
-        self._call(lambda: self._client.delete_vhost(name))
+        self._call_translating_errors(lambda: self._client.delete_vhost(name))
 
-    def _call(self, requests: Callable[[], Any]) -> Any:
+    def _call_translating_errors(self, requests: Callable[[], Any]) -> Any:
         try:
             return breakable(requests)
         except HTTPError as error:
@@ -56,29 +56,29 @@ class Administrator:
                 raise self._not_administrator_error() from None
             refusal = NotFound if error.code == 404 else KitError
             raise refusal(
-                f"El broker no acepta la petición ({error.code}): {_error_reason(error)}."
+                f"El broker no acepta la petición ({error.code}): {_parse_error_reason(error)}."
             ) from None
         except (OSError, HTTPException, ValueError):
-            raise NoAnswer(
+            raise ApiUnreachable(
                 f"En {self.address} no responde la página de gestión del broker, con la que se crea"
                 " la clase: actívala en ese equipo con rabbitmq-plugins enable rabbitmq_management,"
                 " o di dónde está con RABBITMQ_MANAGEMENT_URL."
             ) from None
 
-    def list_names(self, resource: str) -> set[str]:
+    def list_resource_names(self, resource: str) -> set[str]:
         """Return the names of the broker's "vhosts" or "users"."""
         return {item["name"] for item in self.request("GET", resource)}
 
-    def has_account(self, user: str, password: str) -> bool:
+    def accepts_login(self, user: str, password: str) -> bool:
         """Return whether the API accepts this login. Raises KitError if it does not answer."""
         client = replace(self._client, user=user, password=password)
         try:
-            self._call(lambda: client.request("GET", "whoami"))
+            self._call_translating_errors(lambda: client.request("GET", "whoami"))
         except ConfigError:
             return False
         return True
 
-    def check_rights(self) -> None:
+    def require_administrator(self) -> None:
         """Raise KitError unless the user has the administrator tag."""
         if "administrator" not in self.request("GET", "whoami")["tags"]:
             raise self._not_administrator_error()
@@ -103,12 +103,12 @@ class Administrator:
         )
 
 
-def management_url_of(url: str, settings: Settings) -> str:
+def resolve_management_url(url: str, settings: Settings) -> str:
     """Return where the scripts look for the management API of the broker at `url`."""
     return settings.management_url or default_address(url)
 
 
-def _error_reason(error: HTTPError) -> str:
+def _parse_error_reason(error: HTTPError) -> str:
     with suppress(OSError, ValueError, KeyError, TypeError):
         return console.clean(json.loads(error.read())["reason"])
     return console.clean(error.reason)

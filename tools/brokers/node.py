@@ -29,7 +29,7 @@ from terminal.management import ManagementClient
 from terminal.urls import BrokerUrl
 from tools.brokers import epmd, known_logins, portable
 from tools.brokers.install import find_server
-from tools.brokers.node_folder import former_folder, home_folder, runtime_folder
+from tools.brokers.node_folder import erlang_cookie_folder, find_previous_location, runtime_folder
 from tools.brokers.probes import answers_amqp
 from tools.system import processes
 from tools.system.files import read_or_empty
@@ -228,7 +228,7 @@ class Node:
 
     def check_folder(self) -> None:
         """Raise MovedData if this stopped node would use the data of another folder."""
-        if former := former_folder(self.folder):
+        if former := find_previous_location(self.folder):
             raise MovedData(
                 f"Los datos del broker se crearon en {former}, y esta versión de RabbitMQ solo los"
                 " lee allí. Para conservar sus mensajes, usa la carpeta original del kit, o"
@@ -348,7 +348,7 @@ class Node:
         Raises PortTaken or KitError."""
         if host:
             try:
-                known_logins.remove_or_refuse(
+                known_logins.ensure_no_default_logins(
                     self.ctl, self._listening_port, self._password_advice, self._local_users
                 )
             except KitError:
@@ -402,7 +402,7 @@ class Node:
                 stdin=subprocess.DEVNULL,
                 stdout=console,
                 stderr=subprocess.STDOUT,
-                **processes.own_group(outlives_terminal=is_kept),
+                **processes.new_process_group_options(outlives_terminal=is_kept),
             )
         (self.folder / "pid").write_text(str(process.pid), encoding="utf-8")
         if is_kept:  # With these copies, stray_node() finds the node after its folder is deleted.
@@ -442,10 +442,10 @@ class Node:
         if self._resolver_file.exists():  # not on Windows, nor if an earlier release started it
             inherited["ERL_INETRC"] = str(self._resolver_file)
         folder = self.folder
-        home = home_folder(folder)
+        home = erlang_cookie_folder(folder)
         return {
             **inherited,
-            **portable.environment(),
+            **portable.erlang_environment(),
             # Erlang stores its cookie in the home folder.
             "HOME": str(home),
             "HOMEDRIVE": home.drive,
@@ -521,7 +521,7 @@ def start_reaper(kind: str, name: str) -> subprocess.Popen:
         stdin=subprocess.PIPE,
         stdout=subprocess.DEVNULL,
         stderr=subprocess.DEVNULL,
-        **processes.own_group(outlives_terminal=True),
+        **processes.new_process_group_options(outlives_terminal=True),
     )
 
 

@@ -13,9 +13,9 @@ from pathlib import Path
 
 from terminal.config import KitError
 
-OPEN_TO_OTHERS = 0o077
+GROUP_AND_OTHER_BITS = 0o077
 # Erlang writes a path as text or, if it has unusual characters, as a list of their numbers.
-STORED_PATH = re.compile(r'\bdata_dir =>\s*(?:"(.+)"|\[([\d,\s]+)\])')
+DATA_DIR_PATTERN = re.compile(r'\bdata_dir =>\s*(?:"(.+)"|\[([\d,\s]+)\])')
 
 
 def runtime_folder(folder: Path) -> Path:
@@ -31,27 +31,27 @@ def runtime_folder(folder: Path) -> Path:
     return runtime
 
 
-def home_folder(folder: Path) -> Path:
+def erlang_cookie_folder(folder: Path) -> Path:
     """Return the folder for Erlang's cookie. Erlang refuses a cookie that others can read."""
-    if os.name == "nt" or _keeps_files_private(folder):
+    if os.name == "nt" or _supports_file_permissions(folder):
         return folder
     runtime = runtime_folder(folder)
     runtime.mkdir(mode=0o700, exist_ok=True)
     return runtime
 
 
-def _keeps_files_private(folder: Path) -> bool:
+def _supports_file_permissions(folder: Path) -> bool:
     """Return False on a disk that ignores chmod, such as a USB stick or a shared folder."""
     with tempfile.NamedTemporaryFile(dir=folder) as trial:
-        return not os.stat(trial.name).st_mode & OPEN_TO_OTHERS
+        return not os.stat(trial.name).st_mode & GROUP_AND_OTHER_BITS
 
 
-def former_folder(folder: Path) -> Path | None:
+def find_previous_location(folder: Path) -> Path | None:
     """Return the other folder in which this node's queues would look for their messages, if any.
 
     On an old RabbitMQ, each quorum queue stores its absolute path (docs/facts.md, broker 50)."""
     for file in folder.glob("data/*/quorum/*/*/config"):
-        if match := STORED_PATH.search(file.read_text(encoding="latin-1")):
+        if match := DATA_DIR_PATTERN.search(file.read_text(encoding="latin-1")):
             former = Path(_decode_erlang_path(*match.groups())).parents[3]
             if not (os.path.exists(former) and former.samefile(folder)):
                 return former

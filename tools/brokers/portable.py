@@ -18,37 +18,41 @@ from terminal.config import KitError
 from tools.system.packages import OFFLINE_FOLDER
 
 FOLDER = OFFLINE_FOLDER
-ERLANG = "otp_win64_*"
-RABBITMQ = "rabbitmq-server-windows-*"
-ADVICE = (
-    f"sin permisos de administrador, pon {ERLANG}.zip y {RABBITMQ}.zip en la carpeta"
+ERLANG_PATTERN = "otp_win64_*"
+RABBITMQ_PATTERN = "rabbitmq-server-windows-*"
+INSTALL_HINT = (
+    f"sin permisos de administrador, pon {ERLANG_PATTERN}.zip y {RABBITMQ_PATTERN}.zip en la carpeta"
     f" {FOLDER.name} del kit (docs/estudiantes/instalar.md)"
 )
 
 
-class NotUnpacked(KitError):
+class UnpackError(KitError):
     exit_code = cli.EXIT_NO_BROKER
 
 
 def find_archives() -> dict[str, Path]:
     """Return the zips that are present, by name pattern."""
-    return {name: file for name in (ERLANG, RABBITMQ) if (file := _newest_match(f"{name}.zip"))}
+    return {
+        name: file
+        for name in (ERLANG_PATTERN, RABBITMQ_PATTERN)
+        if (file := _find_newest_version(f"{name}.zip"))
+    }
 
 
-def unpack() -> None:
-    """Unpack each zip into a folder of the same name, as Explorer does. Raises NotUnpacked."""
+def unpack_archives() -> None:
+    """Unpack each zip into a folder of the same name, as Explorer does. Raises UnpackError."""
     downloaded = find_archives()
     for archive in downloaded.values():
         if not archive.with_suffix("").exists():
-            _unpack(archive)
+            _unpack_atomically(archive)
     if downloaded and not find_server_script():
-        raise NotUnpacked(
-            f"En {FOLDER} falta {RABBITMQ if _find_erl() else ERLANG}.zip: descárgalo como"
+        raise UnpackError(
+            f"En {FOLDER} falta {RABBITMQ_PATTERN if _find_erl() else ERLANG_PATTERN}.zip: descárgalo como"
             " dice docs/estudiantes/instalar.md y repite el comando."
         )
 
 
-def _unpack(archive: Path) -> None:
+def _unpack_atomically(archive: Path) -> None:
     """Unpack under a temporary name, so that an interrupted attempt does not count as complete."""
     console.print_line(f"Descomprimiendo {archive.name}…")
     draft = FOLDER / ".kit-incompleto"
@@ -57,9 +61,9 @@ def _unpack(archive: Path) -> None:
             opened.extractall(draft)
         draft.rename(archive.with_suffix(""))
     except (zipfile.BadZipFile, zlib.error, EOFError):
-        raise NotUnpacked(f"{archive} está cortado o dañado: descárgalo otra vez.") from None
+        raise UnpackError(f"{archive} está cortado o dañado: descárgalo otra vez.") from None
     except OSError as error:
-        raise NotUnpacked(
+        raise UnpackError(
             f"No se puede descomprimir {archive} ({console.reason(error)}): libera"
             " espacio, o lleva el kit a una carpeta de nombre corto."
         ) from None
@@ -69,10 +73,12 @@ def _unpack(archive: Path) -> None:
 
 def find_server_script() -> Path | None:
     """Return RabbitMQ's start script, if both zips are unpacked."""
-    return _find_erl() and _newest_match(f"{RABBITMQ}/rabbitmq_server-*/sbin/rabbitmq-server.bat")
+    return _find_erl() and _find_newest_version(
+        f"{RABBITMQ_PATTERN}/rabbitmq_server-*/sbin/rabbitmq-server.bat"
+    )
 
 
-def environment() -> dict[str, str]:
+def erlang_environment() -> dict[str, str]:
     """Return the variables that the start script needs.
 
     Python's folder is added to PATH because it has the C runtime, which a new Windows lacks."""
@@ -86,10 +92,10 @@ def environment() -> dict[str, str]:
 
 
 def _find_erl() -> Path | None:
-    return _newest_match(f"{ERLANG}/bin/erl.exe")
+    return _find_newest_version(f"{ERLANG_PATTERN}/bin/erl.exe")
 
 
-def _newest_match(pattern: str) -> Path | None:
+def _find_newest_version(pattern: str) -> Path | None:
     return max(
         FOLDER.glob(pattern) if os.name == "nt" else (),
         default=None,

@@ -8,7 +8,7 @@ from datetime import datetime, timedelta, timezone
 from terminal.greeting import AMQP_HEADER, METHOD_FRAME, Greeting
 from terminal.urls import LOCAL_HOSTS
 
-CERTIFICATE_NOTICE = timedelta(days=30)
+EXPIRY_WARNING_PERIOD = timedelta(days=30)
 RENEW_CERTIFICATE = "Renuévalo, o avisa a quien administra el broker: después nadie podrá conectar."
 
 
@@ -37,9 +37,9 @@ def known_faults(version: str) -> str:
     )
 
 
-def certificate_warning(greeting: Greeting) -> str:
+def certificate_expiry_warning(greeting: Greeting) -> str:
     """Return a clause that says when the broker's certificate expires, or "" if that is far off."""
     expires_at = greeting.certificate_expires_at
-    if not expires_at or expires_at - datetime.now(timezone.utc) > CERTIFICATE_NOTICE:
+    if not expires_at or expires_at - datetime.now(timezone.utc) > EXPIRY_WARNING_PERIOD:
         return ""
     return f"el certificado del broker caduca el {expires_at:%d/%m/%Y a las %H:%M} UTC"

@@ -30,7 +30,7 @@ HOW_TO_DECLARE = (  # The broker tells only the program that it refuses.
     "Si tu programa recibe un 406 al declarar {exchange}, decláralo como el kit: {kind}, durable"
     " y sin alternate-exchange."
 )
-MENDED_BY_A_SCRIPT = "missing", "binding"  # each consumer declares and binds what it needs
+CODES_FIXED_BY_CONSUMERS = "missing", "binding"  # each consumer declares and binds what it needs
 
 
 def check_alarm(settings: Settings, url: str) -> Finding:
@@ -53,14 +53,14 @@ def check_alarm(settings: Settings, url: str) -> Finding:
         finally:
             connection.close(CLOSE_TIMEOUT_S)
     if blocked := next((answer for answer in answers if isinstance(answer, Alarm.Blocked)), None):
-        return alarm_finding(str(blocked.reason))
+        return diagnose_alarm(str(blocked.reason))
     if answers:
         return Finding(OK, "", "el broker no tiene ninguna alarma de memoria ni de disco")
     detail = "el broker no contesta a un mensaje de prueba"
     return Finding(FAILED, "timeout", detail, "Mira por qué con python kit.py smoke.")
 
 
-def alarm_finding(reason: str) -> Finding:
+def diagnose_alarm(reason: str) -> Finding:
     """Explain the reason with which the broker blocked a connection, such as "low on disk"."""
     active = [words for resource, words in ALARMS.items() if resource in reason]
     kinds = " y de ".join(kind for kind, _ in active) or "memoria o de disco"
@@ -79,12 +79,12 @@ def check_queues(settings: Settings) -> list[Finding]:
             findings = [*inspection.declarations(), *inspection.bindings_and_policies()]
     except KitError as problem:
         return [Finding(NOT_CHECKED, "lost", "no se han comprobado las colas", sentence(problem))]
-    findings = [finding for finding in findings if finding.code not in MENDED_BY_A_SCRIPT]
+    findings = [finding for finding in findings if finding.code not in CODES_FIXED_BY_CONSUMERS]
     advice = HOW_TO_DECLARE.format(exchange=settings.exchange, kind=settings.exchange_type)
     return findings or [Finding(OK, "", NO_CONFLICT, advice)]
 
 
-def check_trial_queue(settings: Settings) -> Finding:
+def check_queue_creation(settings: Settings) -> Finding:
     """Do what a consumer does at its start, with a retry queue that has a name of its own."""
     if in_class(settings):
         settings = at_home(settings)

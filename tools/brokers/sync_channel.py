@@ -75,14 +75,14 @@ class SyncChannel:
         Raises Refused, Returned, or the error that closed the connection or the channel."""
         self.confirm_delivery()
         self._channel.basic_publish(exchange, routing_key, body, properties, mandatory)
-        answer = self._next_answer()
+        answer = self._wait_for_confirm_or_return()
         if isinstance(answer, Basic.Return):
-            self._next_answer()  # discard the ack that follows a return
+            self._wait_for_confirm_or_return()  # discard the ack that follows a return
             raise Returned(answer.reply_text)
         if isinstance(answer, Basic.Nack):
             raise Refused
 
-    def _next_answer(self) -> Any:
+    def _wait_for_confirm_or_return(self) -> Any:
         while True:
             with suppress(Empty):
                 return self._answers.get(timeout=POLL_S)

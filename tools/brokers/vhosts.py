@@ -126,7 +126,7 @@ def _is_abandoned(settings: Settings, management: ManagementClient, vhost: str) 
     with connect(settings) as connection:
         if demo_queues.is_used_by_others(connection, settings):
             return False
-    of_demo = {demo_queues.LOCK, f"{settings.dead_letter_queue}.turn"}
+    of_demo = {demo_queues.LOCK_QUEUE, f"{settings.dead_letter_queue}.turn"}
     of_demo.update(queue.name for queue in exchange.topology(settings))
     return all(queue["name"] in of_demo for queue in management.request("GET", f"queues/{vhost}"))
 
@@ -143,15 +143,15 @@ def _vhost_of_url(settings: Settings) -> Iterator[str]:
     is_students = is_given_by_a_class(settings)
     with demo_queues.lock_vhost(settings), ExitStack() as undo:
         with connect(settings) as connection:
-            if demo_queues.is_marked(connection) and demo_queues.remove_marked(
-                connection, settings
-            ):
+            if demo_queues.has_marker_exchange(
+                connection
+            ) and demo_queues.delete_unless_used_by_others(connection, settings):
                 console.print_line(f"{REMOVED}: sus colas.")
             if is_students:
                 _make_room(connection, settings, undo)
             else:
                 _refuse_if_anything_exists(connection, settings)
-            demo_queues.mark(connection)
+            demo_queues.declare_marker_exchange(connection)
         undo.callback(_clean_up, settings)
         yield settings.urls[0]
 
@@ -178,7 +178,7 @@ def _make_room(connection: Connection, settings: Settings, undo: ExitStack) -> N
     others = bound_to_exchange(settings)
     if not others:
         undo.callback(_declare_as_usual, settings)
-        demo_queues.delete(connection, [state.queue.name for state in existing])
+        demo_queues.delete_queues_and_exchange(connection, [state.queue.name for state in existing])
     if status.has_exchange(connection):
         raise IsolationError(
             f"En tu vhost, {others[0] if others else 'otra cola'} tiene un enlace con {EXCHANGE},"
@@ -189,7 +189,7 @@ def _make_room(connection: Connection, settings: Settings, undo: ExitStack) -> N
 
 def _clean_up(settings: Settings) -> None:
     with connect(settings) as connection:
-        if not demo_queues.remove_marked(connection, settings):
+        if not demo_queues.delete_unless_used_by_others(connection, settings):
             console.print_notice("Las colas de la demo se quedan: otro programa las ha usado.")
 
 

@@ -16,7 +16,7 @@ from tools.brokers.discovery import Source, find_broker
 from tools.brokers.external import ExternalBroker
 from tools.brokers.health import is_broker_answering
 from tools.brokers.local import LocalBroker, start_local_broker
-from tools.brokers.management import Administrator
+from tools.brokers.management import AdminClient
 from tools.brokers.node import local_node
 from tools.classroom.network import choose_host
 from tools.classroom.passwords import new_password
@@ -47,18 +47,18 @@ class ClassBroker:
         port = f":{parts.port}" if parts.port else ""
         return f"{parts.scheme}://{url_host(self.host)}{port}"
 
-    def open(self, administrator: Administrator) -> None:
+    def open(self, administrator: AdminClient) -> None:
         """Accept connections from the students' computers. Raises KitError."""
         login = BrokerUrl(self.broker.url)
         # Behind Docker's port mapping the broker cannot tell local clients from remote ones, so
         # guest's well-known password would work from the whole network.
         if isinstance(self.broker, ComposeBroker) and login.user == login.password == "guest":
             change_guest_password(administrator)
-        self.broker.listen_for_class(self.host)
+        self.broker.listen_for_classroom(self.host)
 
     def close(self) -> None:
         """Accept connections from this computer only. Raises KitError."""
-        self.broker.listen_for_class("")
+        self.broker.listen_for_classroom("")
 
 
 def prepare_broker(
@@ -101,7 +101,7 @@ def running_broker(classroom: Classroom, settings: Settings) -> ClassBroker:
     return ClassBroker(broker, classroom.host)
 
 
-def change_guest_password(administrator: Administrator) -> None:
+def change_guest_password(administrator: AdminClient) -> None:
     """Give guest a random password, and write it to `.env` for the scripts."""
     password = new_password()
     url = BrokerUrl(config.load().urls[0]).with_login("guest", password)
@@ -114,7 +114,7 @@ def change_guest_password(administrator: Administrator) -> None:
         " scripts de esta carpeta la usan solos."
     )
     # This records that no person chose the password, for when the class has ended.
-    guest = Administrator(url, administrator.address, config.load())
+    guest = AdminClient(url, administrator.address, config.load())
     password_hash = guest.request("GET", "users/guest")["password_hash"]
     guest.request("PUT", f"global-parameters/{GUEST_HASH_PARAMETER}", {"value": password_hash})
 

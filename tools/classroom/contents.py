@@ -8,14 +8,14 @@ from common.connection import connect
 from queue_admin.status import sure_depth
 from terminal.config import KitError
 from terminal.urls import BrokerUrl
-from tools.brokers.management import Administrator
+from tools.brokers.management import AdminClient
 from tools.classroom.store import Classroom
 
 QUEUES = "queues?columns=vhost,name,messages_ready,messages_unacknowledged"
 
 
 def count_messages(
-    administrator: Administrator, url: str, classroom: Classroom, vhosts: list[str]
+    administrator: AdminClient, url: str, classroom: Classroom, vhosts: list[str]
 ) -> Counter[tuple[str, str]]:
     """Return the number of messages by virtual host and queue. Raises KitError.
 

@@ -7,7 +7,7 @@ from common.exchange import DEAD_LETTER_QUEUE
 from ecomarket import CONSUMERS
 from terminal.config import CLASS_VHOST, KitError, endpoints
 from terminal.management import segment
-from tools.brokers.management import Administrator
+from tools.brokers.management import AdminClient
 from tools.classroom import store
 from tools.classroom.access import ClassBroker
 from tools.classroom.accounts import TEACHER, Student, enrol
@@ -29,7 +29,7 @@ class Inventory:
 
 def plan(
     target: ClassBroker,
-    administrator: Administrator,
+    administrator: AdminClient,
     people: list[Person],
     existing: Classroom | None,
     is_for_class: bool,
@@ -53,7 +53,7 @@ def plan(
 
 def create(
     target: ClassBroker,
-    administrator: Administrator,
+    administrator: AdminClient,
     classroom: Classroom,
     listed: list[Student],
     existing: Classroom | None,
@@ -71,10 +71,10 @@ def create(
     store.save(classroom)
 
 
-def take_inventory(administrator: Administrator, classroom: Classroom) -> Inventory:
+def take_inventory(administrator: AdminClient, classroom: Classroom) -> Inventory:
     """Return what delete() would remove. Raises KitError."""
-    all_vhosts = administrator.list_names("vhosts")
-    all_users = administrator.list_names("users")
+    all_vhosts = administrator.list_resource_names("vhosts")
+    all_users = administrator.list_resource_names("users")
     users = _own_users(administrator, classroom, all_users)
     own_vhosts = {*users, *([CLASS_VHOST, classroom.teacher.user] if users else [])}
     own_vhosts.update(  # of a student whose user was deleted by hand
@@ -89,7 +89,7 @@ def take_inventory(administrator: Administrator, classroom: Classroom) -> Invent
     return Inventory(vhosts, users, sorted(namesakes))
 
 
-def _own_users(administrator: Administrator, classroom: Classroom, names: set[str]) -> list[str]:
+def _own_users(administrator: AdminClient, classroom: Classroom, names: set[str]) -> list[str]:
     """Return the users that have a student's permissions in `clase`, or the stored password.
 
     A name proves nothing: the broker may have been emptied, and others may use it by now."""
@@ -98,7 +98,7 @@ def _own_users(administrator: Administrator, classroom: Classroom, names: set[st
     def is_own(account: Student) -> bool:
         given = {"user": account.user, "vhost": CLASS_VHOST, **rights_in_class(account.user)}
         return account.user in names and (
-            given in permissions or administrator.has_account(account.user, account.password)
+            given in permissions or administrator.accepts_login(account.user, account.password)
         )
 
     users = [student.user for student in classroom.students if is_own(student)]
@@ -109,7 +109,7 @@ def _own_users(administrator: Administrator, classroom: Classroom, names: set[st
     return users
 
 
-def delete(target: ClassBroker, administrator: Administrator, contents: Inventory) -> None:
+def delete(target: ClassBroker, administrator: AdminClient, contents: Inventory) -> None:
     """Close the class, and delete it from the broker and from this computer. Raises KitError."""
     target.close()
     for vhost in contents.vhosts:
@@ -120,9 +120,9 @@ def delete(target: ClassBroker, administrator: Administrator, contents: Inventor
     target.broker.update_course_accounts()
 
 
-def _names_of_others(administrator: Administrator, existing: Classroom | None) -> set[str]:
+def _names_of_others(administrator: AdminClient, existing: Classroom | None) -> set[str]:
     """Return the virtual hosts and users that are not the class's. Raises KitError."""
-    names = administrator.list_names("vhosts") | administrator.list_names("users")
+    names = administrator.list_resource_names("vhosts") | administrator.list_resource_names("users")
     if existing:
         if namesakes := take_inventory(administrator, existing).namesakes:
             raise KitError(
@@ -141,7 +141,7 @@ def _names_of_others(administrator: Administrator, existing: Classroom | None) -
     return names
 
 
-def _full_vhosts(administrator: Administrator) -> set[str]:
+def _full_vhosts(administrator: AdminClient) -> set[str]:
     """Return the virtual hosts in which the kit's queues might exceed the limit.
 
     The broker rejects the whole import if one queue does."""

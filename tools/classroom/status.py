@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from common import exchange
-from tools.brokers.management import Administrator
+from tools.brokers.management import AdminClient
 from tools.classroom.accounts import Student
 
 MANY_UNACKED = 200  # the default prefetch of the kit's consumers
@@ -39,7 +39,7 @@ class StudentStatus:
         return "; ".join(parts).replace("_queue", "")
 
 
-def query(administrator: Administrator, students: Iterable[Student]) -> list[StudentStatus]:
+def query(administrator: AdminClient, students: Iterable[Student]) -> list[StudentStatus]:
     """Return each student's status. The figures are a few seconds old. Raises KitError."""
     queues = administrator.request("GET", QUEUES)
     connections = administrator.request("GET", CONNECTIONS)

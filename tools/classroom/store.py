@@ -12,7 +12,7 @@ from terminal.config import CLASS_VHOST, ROOT, KitError
 from terminal.urls import BrokerUrl
 from tools.classroom.accounts import Student
 from tools.system import own_files
-from tools.system.files import write_private
+from tools.system.files import write_private_file
 
 FOLDER = ROOT / ".state" / "classroom"
 FILE = "class.json"
@@ -79,18 +79,18 @@ def load() -> Classroom | None:
 
 
 def save(classroom: Classroom) -> None:
-    write_private(FOLDER / FILE, json.dumps(asdict(classroom), ensure_ascii=False, indent=1))
+    write_private_file(FOLDER / FILE, json.dumps(asdict(classroom), ensure_ascii=False, indent=1))
 
 
 def save_sheet(html: str) -> None:
     """Write the sheet. One that a person has changed is set aside. Raises KitError."""
     file = FOLDER / SHEET
     try:
-        own_files.set_aside_if_changed(file, FOLDER.parent, _has_sheet_format)
+        own_files.move_to_backup_if_changed(file, FOLDER.parent, _has_sheet_format)
     except OSError as error:
         raise KitError(f"No se puede escribir {file}: {console.reason(error)}.") from None
-    write_private(file, html)
-    own_files.record(file, FOLDER.parent)
+    write_private_file(file, html)
+    own_files.record_digest(file, FOLDER.parent)
 
 
 def _has_sheet_format(content: bytes) -> bool:
@@ -101,7 +101,7 @@ def delete() -> None:
     """Delete the stored class, and its sheet unless a person has changed it."""
     (FOLDER / FILE).unlink(missing_ok=True)
     with suppress(OSError):
-        if own_files.may_replace(FOLDER / SHEET, FOLDER.parent, _has_sheet_format):
+        if own_files.is_safe_to_overwrite(FOLDER / SHEET, FOLDER.parent, _has_sheet_format):
             (FOLDER / SHEET).unlink()
     with suppress(OSError):
         FOLDER.rmdir()

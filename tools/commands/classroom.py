@@ -10,9 +10,9 @@ from terminal.config import KitError, Settings
 from terminal.greeting import read_greeting, require_quorum_queues
 from terminal.urls import BrokerUrl
 from tools.brokers import discovery, lifecycle
-from tools.brokers.base import Broker, NoBroker, warn_if_class_is_closed
+from tools.brokers.base import Broker, NoBroker, warn_if_classroom_closed
 from tools.brokers.local import LocalBroker
-from tools.brokers.management import Administrator
+from tools.brokers.management import AdminClient
 from tools.brokers.probes import known_faults
 from tools.classroom import access, network, provisioning, roster, status, store
 from tools.classroom.access import ClassBroker
@@ -39,8 +39,8 @@ def _load_settings(url: str | None, management_url: str | None) -> Settings:
     return config.load({"RABBITMQ_URL": url, "RABBITMQ_MANAGEMENT_URL": management_url})
 
 
-def _admin_client(target: ClassBroker, settings: Settings) -> Administrator:
-    return Administrator(target.broker.url, target.broker.management_url, settings)
+def _admin_client(target: ClassBroker, settings: Settings) -> AdminClient:
+    return AdminClient(target.broker.url, target.broker.management_url, settings)
 
 
 # ---------------------------------------------------------------- up
@@ -63,12 +63,12 @@ def up(
     administrator = _admin_client(target, settings)
     if target.broker.is_managed:
         administrator.wait_until_ready()
-    administrator.check_rights()
+    administrator.require_administrator()
     require_quorum_queues(target.broker.url, "una clase", settings.ca_file)
     faults = known_faults(read_greeting(target.broker.url, settings.ca_file).rabbitmq_version)
     classroom, listed = provisioning.plan(target, administrator, people, existing, is_for_class)
     if not target.broker.is_managed:
-        new_users = set(classroom.users) - administrator.list_names("users")
+        new_users = set(classroom.users) - administrator.list_resource_names("users")
         if new_users and not _may_create(target.broker, len(new_users), url is not None, yes):
             return cli.EXIT_CHECK_FAILED
     provisioning.create(target, administrator, classroom, listed, existing)
@@ -179,7 +179,7 @@ def show(url: str | None = None, management_url: str | None = None) -> int:
     else:
         _print_table(students)
     if target.broker.is_managed:
-        warn_if_class_is_closed(*BrokerUrl(classroom.address).address)
+        warn_if_classroom_closed(*BrokerUrl(classroom.address).address)
     return cli.EXIT_OK
 
 
@@ -222,7 +222,7 @@ def down(yes: bool, url: str | None = None, management_url: str | None = None) -
     except NoBroker as error:
         raise NoBroker(f"{error} Si ese broker ya no existe, borra {store.FOLDER}.") from None
     administrator = _admin_client(target, settings)
-    administrator.check_rights()
+    administrator.require_administrator()
     inventory, messages = _inventory_and_counts(target, administrator, classroom)
     _print_what_is_deleted(classroom, inventory, messages)
     while not yes:
@@ -248,7 +248,7 @@ def down(yes: bool, url: str | None = None, management_url: str | None = None) -
 
 
 def _inventory_and_counts(
-    target: ClassBroker, administrator: Administrator, classroom: Classroom
+    target: ClassBroker, administrator: AdminClient, classroom: Classroom
 ) -> tuple[Inventory, Counter]:
     inventory = provisioning.take_inventory(administrator, classroom)
     return inventory, count_messages(administrator, target.broker.url, classroom, inventory.vhosts)

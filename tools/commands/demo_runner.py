@@ -11,7 +11,7 @@ from typing import NoReturn
 from terminal import console
 from terminal._sources import OVERRIDDEN_ON_PURPOSE
 from terminal.config import ROOT
-from tools.system.child import Script
+from tools.system.child import ScriptProcess
 from tools.system.wait import wait_until
 
 RUN_TIMEOUT_S = 60
@@ -28,7 +28,7 @@ class StepFailed(Exception):
     """A step did not go as expected, so the steps that build on it cannot either."""
 
 
-class ShownScript(Script):
+class ShownScript(ScriptProcess):
     """A script whose lines appear in the demo, behind its name. `lines` has all of them.
 
     `words` is a regular expression. The lines that match it are shown, without their time of day so

@@ -26,7 +26,12 @@ from tools.brokers import compose, portable
 from tools.brokers.compose import DockerProblem
 from tools.brokers.install import find_server
 from tools.brokers.node import NodeError, local_node, refuse_stray_node
-from tools.brokers.probes import RENEW_CERTIFICATE, answers_amqp, certificate_warning, known_faults
+from tools.brokers.probes import (
+    RENEW_CERTIFICATE,
+    answers_amqp,
+    certificate_expiry_warning,
+    known_faults,
+)
 from tools.system.packages import has_apt, has_brew
 from tools.system.ports import can_connect
 
@@ -244,7 +249,7 @@ def version_and_certificate(greeting: Greeting, queue_type: str) -> Iterator[Fin
         yield OK, f"el broker es {greeting.name}"
     else:
         yield NOT_CHECKED, "no se pudo leer la versión del broker ni, si lo tiene, su certificado"
-    if warning := certificate_warning(greeting):
+    if warning := certificate_expiry_warning(greeting):
         yield WARNING, f"{warning}. {RENEW_CERTIFICATE}"
 
 
@@ -254,7 +259,7 @@ def alarms_and_queues(loaded: config.Settings) -> Iterator[Finding]:
 
     findings = [readiness.check_alarm(loaded, loaded.urls[0]), *readiness.check_queues(loaded)]
     if all(finding.status != FAILED for finding in findings):
-        findings.append(readiness.check_trial_queue(loaded))
+        findings.append(readiness.check_queue_creation(loaded))
     advised = set()
     for finding in findings:
         text = finding.detail
@@ -295,7 +300,7 @@ def login(loaded: config.Settings, url: str, endpoint: str) -> Finding:
 @functools.cache
 def how_to_start_a_broker() -> str:
     """Return advice for this machine, naming what would make `kit.py broker up` fail."""
-    problem = compose.compose_problem()
+    problem = compose.find_compose_problem()
     taken = None if problem else compose.describe_port_conflict()
     if not problem and not taken:
         return "hay Docker: arráncalo con python kit.py broker up"
@@ -315,7 +320,7 @@ def how_to_start_a_broker() -> str:
     if is_docker_running:
         return f"{obstacle}; después, python kit.py broker up"
     if os.name == "nt":
-        return f"{obstacle}; o, {portable.ADVICE}"
+        return f"{obstacle}; o, {portable.INSTALL_HINT}"
     if problem is not DockerProblem.NOT_INSTALLED:
         return obstacle
     if has_apt() or has_brew():

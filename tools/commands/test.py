@@ -154,8 +154,8 @@ def install_tools(arguments: Namespace) -> None:
     programs = []
     if arguments.all or arguments.only_broker:
         required |= dev_tools.EXTRAS
-        programs = dev_tools.missing_programs()
-    packages = dev_tools.missing_packages(required)
+        programs = dev_tools.missing_apt_packages()
+    packages = dev_tools.missing_python_packages(required)
     if programs:
         console.print_line(f"Estas pruebas instalan con apt-get: {', '.join(programs)}.")
     if packages:
@@ -183,7 +183,7 @@ def pytest_options(arguments: Namespace, has_broker: bool = True) -> list[str]:
 
 def rerun_options() -> list[str]:
     """Enable the plugin that repeats the tests marked `flaky`; pyproject.toml disables it."""
-    if dev_tools.missing_packages(dev_tools.RERUNS):
+    if dev_tools.missing_python_packages(dev_tools.RERUNS):
         console.print_line("Falta pytest-rerunfailures: no se repite ninguna prueba.")
         return []
     return ["-p", "rerunfailures", "-raR"]
@@ -201,7 +201,7 @@ def parallel_options(workers: int, by_test: bool = False) -> list[str]:
     """Give each worker one whole file after another, in the order of collection.
 
     by_test: divide the long files, as far as tests/support/scheduling.py allows."""
-    if dev_tools.missing_packages(dev_tools.XDIST):
+    if dev_tools.missing_python_packages(dev_tools.XDIST):
         console.print_line("Falta pytest-xdist: las pruebas van una tras otra, y tardan más.")
         return []
     distribution = "--dist=loadgroup" if by_test else "--dist=loadfile"

@@ -11,7 +11,7 @@ from terminal.class_vhost import at_home, in_class
 from terminal.urls import BrokerUrl
 from tools.brokers import compose, discovery
 from tools.brokers.base import NoBroker
-from tools.brokers.container import Container, new_container
+from tools.brokers.container import Container, temporary_container
 from tools.brokers.discovery import Source
 from tools.brokers.install import find_server
 from tools.brokers.node import MAX_COUNT_AGE_MS, NodeError, new_node
@@ -68,13 +68,13 @@ def _start_container(stack: ExitStack) -> Container | None:
     """Start a broker in a container, and return it.
 
     Return None without Docker, or after printing why it could not start the broker."""
-    if compose.engine_problem():
+    if compose.find_engine_problem():
         return None
     console.print_line(
         "Arrancando con Docker un RabbitMQ solo para el juez (la primera vez descarga la imagen)…"
     )
     try:
-        return stack.enter_context(new_container())
+        return stack.enter_context(temporary_container())
     except NodeError as error:
         console.print_error(f"{error}\nSe busca otro broker.")
         return None

@@ -129,7 +129,7 @@ def inspect_publisher(harness: Harness) -> None:
     """End the program, and record which of its events are in the queue."""
     harness.program.end()
     harness.program.drain_output()
-    harness.proxy.cut()
+    harness.proxy.cut_connections()
     harness.history.left = {QUEUE: [event or "?" for event, _ in harness.drain(QUEUE)]}
 
 
@@ -179,7 +179,7 @@ def kill_before_ack(harness: Harness, *other_events: Event) -> None:
         harness.wait(lambda: users <= set(harness.effects.totals), 2, "el ack está retenido")
     harness.kill()
     harness.program.end()
-    harness.proxy.cut()
+    harness.proxy.cut_connections()
     harness.announce(f"proceso {harness.program.number} matado entre su commit y su ack")
     harness.restart()
 
@@ -381,7 +381,7 @@ def run_publisher_challenge(harness: Harness) -> None:
     ):
         if catch(kind, skip, f"la conexión se corta: {text}"):
             harness.record("cut", f"la conexión se corta: {text}")
-            harness.proxy.cut()
+            harness.proxy.cut_connections()
     harness.proxy.release()
     claims_seen = -1
     with suppress(ProgramEnded):  # a publisher is expected to exit

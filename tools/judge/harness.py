@@ -203,7 +203,7 @@ class Harness:
         self.wait(lambda: self.proxy.accepted > accepted, START_TIMEOUT_S, activity)
         # Under Wine, the socket of a killed process sometimes stays open. The broker would keep
         # its unacked events from the new process.
-        self.proxy.end_connections(accepted, CLOSE_TIMEOUT_S)
+        self.proxy.wait_then_cut_connections(accepted, CLOSE_TIMEOUT_S)
         # The broker's count may still include the consumer of the dead process.
         self.wait(
             lambda: self.consumer_count() if self.proxy.saw_unreadable else self.recorder.consuming,
@@ -217,7 +217,7 @@ class Harness:
         An ack that the proxy is holding is lost.
         """
         self.program.end()
-        self.proxy.cut()
+        self.proxy.cut_connections()
         self.recorder.read_effects()
         exclusive = [each.name for each in self.history.declared.queues.values() if each.exclusive]
         wait_until(

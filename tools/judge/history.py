@@ -10,7 +10,7 @@ from common.exchange import EXCHANGE
 from tools.judge.declarations import Declarations
 from tools.judge.program import Program
 from tools.judge.results import HistoryItem, Violation
-from tools.wire.events import Closed, Delivered, Message, Opened, Published, WireEvent
+from tools.wire.events import ConnectionClosed, Delivered, Message, Opened, Published, WireEvent
 
 POINTS = 100  # what one event adds to its user's account
 MAX_SHOWN_ENTRIES = 300
@@ -180,7 +180,7 @@ class Recording:
         if isinstance(event, Opened):
             number = program.number
             event = replace(event, name=f"proceso {number}", pid=number, vhost=VHOST)
-        elif isinstance(event, Closed) and program.killed:
+        elif isinstance(event, ConnectionClosed) and program.killed:
             event = replace(event, cause="killed")  # even if the judge then cut the connection
         self.add(event)
 

@@ -31,7 +31,7 @@ KEY_FIELDS = {"routing_key", "x-dead-letter-routing-key"}
 class PrefixingProxy(AmqpProxy):
     """Adds and removes the prefix. `on_request` gets each method of the client, without it."""
 
-    renames = True
+    rewrites_names = True
 
     def __init__(
         self,
@@ -50,8 +50,8 @@ class PrefixingProxy(AmqpProxy):
         self._on_request = on_request
         super().__init__(target, on_message, on_event)
 
-    def cut(self) -> None:
-        super().cut()
+    def cut_connections(self) -> None:
+        super().cut_connections()
         self.unanswered.clear()
 
     def rewrite_for_broker(self, frame: bytes) -> bytes:
@@ -77,7 +77,7 @@ class PrefixingProxy(AmqpProxy):
         self._note_creation(sent.method)
         return sent.marshal()
 
-    def rewrite_for_program(self, frame: bytes) -> bytes:
+    def rewrite_for_client(self, frame: bytes) -> bytes:
         if frame[0] == METHOD:
             self.unanswered.discard(int.from_bytes(frame[1:3], "big"))
         if frame[0] == BODY or self._prefix.encode() not in frame:

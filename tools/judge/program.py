@@ -16,7 +16,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from terminal.config import ROOT
-from tools.system.child import CHUNK_BYTES, Child, split_lines
+from tools.system.child import CHUNK_BYTES, ChildProcess, make_line_splitter
 from tools.system.wait import wait_until
 
 TAIL_BYTES = 4096
@@ -71,15 +71,15 @@ class Program:
                 "PYTHONPATH": os.pathsep.join(path),
             }
         )
-        self._child: Child | None = None
+        self._child: ChildProcess | None = None
         self._tail = b""
 
     def start(self) -> None:
         """Start a new process. Raises OSError if the command cannot be run."""
         self.number += 1
         self.killed = False  # reset first: a breakpoint may kill the process as soon as it exists
-        self._child = Child(self._command, self._folder, self._environment)
-        read_claims = split_lines(self._read_claim, TAIL_BYTES)
+        self._child = ChildProcess(self._command, self._folder, self._environment)
+        read_claims = make_line_splitter(self._read_claim, TAIL_BYTES)
 
         def on_output(chunk: bytes) -> None:
             self._tail = (self._tail + chunk)[-KEPT_BYTES:]

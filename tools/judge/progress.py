@@ -8,8 +8,8 @@ from typing import Any
 
 from terminal import config, console
 from tools.judge.results import BuildResult, Evidence, StageFailure
-from tools.system.files import write_private
-from tools.system.own_files import set_aside
+from tools.system.files import write_private_file
+from tools.system.own_files import move_to_backup
 
 DAMAGED = OSError, ValueError, LookupError, TypeError  # the record is missing or damaged
 
@@ -40,7 +40,7 @@ def update(
         "result": asdict(result),
     }
     try:
-        write_private(file, json.dumps(stored))
+        write_private_file(file, json.dumps(stored))
     except config.KitError as error:  # the result is still valid
         console.print_error(str(error))
     return Progress(best, hints)
@@ -52,7 +52,7 @@ def _load(file: Path) -> dict[str, Any]:
         with suppress(ValueError):
             if isinstance(stored := json.loads(file.read_bytes()), dict):
                 return stored
-        console.print_line(f"{file} no se entiende, y se llama ahora {set_aside(file).name}.")
+        console.print_line(f"{file} no se entiende, y se llama ahora {move_to_backup(file).name}.")
     return {}
 
 

@@ -25,9 +25,9 @@ from tools.judge.prefixing_proxy import is_polling_request
 from tools.judge.program import Program
 from tools.wire.events import (
     ChannelClosed,
-    Closed,
     Confirmed,
-    Consuming,
+    ConnectionClosed,
+    ConsumerStarted,
     Delivered,
     Opened,
     Published,
@@ -187,7 +187,7 @@ class Recorder:
         match wire_event:
             case Opened():
                 self.connections += 1
-            case Consuming():
+            case ConsumerStarted():
                 self.consuming.add(wire_event.queue)
             case Delivered():
                 self._add_delivery(wire_event)
@@ -199,7 +199,7 @@ class Recorder:
                 for tag in _delivery_tags(wire_event):
                     if copy := self._unconfirmed.pop(tag, None):
                         copy.confirmed_at = self.now
-            case Closed() | ChannelClosed():
+            case ConnectionClosed() | ChannelClosed():
                 self._requeue_unsettled(wire_event)
 
     # ------------------------------------------------------------ deliveries and copies
@@ -258,7 +258,7 @@ class Recorder:
             self._unconfirmed[tag] = copy
         self.history.copies.setdefault(self.id_of(message.body) or "", []).append(copy)
 
-    def _requeue_unsettled(self, closed: Closed | ChannelClosed) -> None:
+    def _requeue_unsettled(self, closed: ConnectionClosed | ChannelClosed) -> None:
         for tag, (_, delivery) in self._unsettled.copy().items():
             connection, channel, _ = tag
             if connection == closed.connection and channel == getattr(closed, "channel", channel):

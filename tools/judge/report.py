@@ -28,13 +28,13 @@ def write(harness: Harness, violation: Violation | None, title: str, file: Path)
     Return an empty string if there is no violation, or if the page cannot be written.
     """
     try:
-        own_files.set_aside_if_changed(file, file.parent, lambda content: PAGE_MARK in content)
+        own_files.move_to_backup_if_changed(file, file.parent, lambda content: PAGE_MARK in content)
         file.unlink(missing_ok=True)
         if not violation:
             return ""
         file.parent.mkdir(parents=True, exist_ok=True)
         file.write_text(_render(harness, violation, title), encoding="utf-8", errors="replace")
-        own_files.record(file, file.parent)
+        own_files.record_digest(file, file.parent)
     except Exception as error:
         why = console.reason(error) if isinstance(error, OSError) else type(error).__name__
         console.print_error(f"No se pudo escribir la página {file} ({why}).")

@@ -295,7 +295,7 @@ class SharedVhost:
             if name != exchange.DEAD_LETTER_QUEUE and not queue.exclusive
         }
         if QUEUE in counts:
-            counts[QUEUE] += self._proxy.unacked
+            counts[QUEUE] += self._proxy.unacked_count
         return counts
 
     def is_bound(self) -> bool:

@@ -438,7 +438,7 @@ def cut_the_connection(scenario: Scenario) -> None:
     """Record whether the program consumes again after a lost connection. This fails no stage."""
     scenario.harness.record("cut", "la conexión se corta")
     scenario.harness.recorder.consuming.clear()
-    scenario.harness.proxy.cut()
+    scenario.harness.proxy.cut_connections()
     try:
         scenario.history.reconnects = scenario.wait(scenario.is_consuming, RECONNECT_TIMEOUT_S)
     except ProgramEnded:

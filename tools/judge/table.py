@@ -38,7 +38,9 @@ class Table:
                 self._check(path)
 
     def _check(self, path: Path) -> None:
-        if path.is_file() and not own_files.may_replace(path, self._state, _has_table_format):
+        if path.is_file() and not own_files.is_safe_to_overwrite(
+            path, self._state, _has_table_format
+        ):
             cli.wrong_usage(
                 f"{path} ya existe y no es una tabla tal como la dejó grade, así que se queda"
                 " como está: da otro nombre a --csv"
@@ -79,7 +81,7 @@ class Table:
             self._writer.writerow(map(_escape_formula, cells))
             self._stream.flush()
         if self._path and self._path.is_file():
-            own_files.record(self._path, self._state)
+            own_files.record_digest(self._path, self._state)
 
     @contextmanager
     def _explain_errors(self) -> Iterator[None]:

@@ -18,7 +18,7 @@ from tools.trace.listing import topology_of
 from tools.trace.polling import Counts
 from tools.trace.topology import Binding, BrokerQueue, Topology, assumed_topology
 from tools.trace.tracker import Tracker
-from tools.wire.events import Closed, Delivered, Published, WireEvent
+from tools.wire.events import ConnectionClosed, Delivered, Published, WireEvent
 
 SNAPSHOT_INTERVAL_S = 0.1
 
@@ -26,7 +26,7 @@ SNAPSHOT_INTERVAL_S = 0.1
 def trace_of(harness: Harness) -> list[Entry]:
     """Return the entries up to the moment when the judge ended the program."""
     wire_events = harness.recording.events.copy()
-    while isinstance(wire_events[-1], Closed) and not harness.history.ended:
+    while isinstance(wire_events[-1], ConnectionClosed) and not harness.history.ended:
         wire_events.pop()
     return _replay(wire_events, *_bound_and_unbound_topology(harness, wire_events))
 

@@ -10,7 +10,7 @@ from pathlib import Path
 from terminal import console
 from terminal.config import KitError
 from tools.lessons.parser import Lesson
-from tools.system.files import write_private
+from tools.system.files import write_private_file
 
 
 class Progress:
@@ -33,6 +33,6 @@ class Progress:
         if title not in titles:
             titles.add(title)
             try:
-                write_private(self._file, json.dumps(self._titles, default=sorted))
+                write_private_file(self._file, json.dumps(self._titles, default=sorted))
             except KitError as error:  # the lesson can continue without saved progress
                 console.print_error(str(error))

@@ -19,7 +19,7 @@ from terminal.config import Settings
 from terminal.greeting import Greeting, read_greeting
 from terminal.management import ManagementClient, segment
 from terminal.urls import BrokerUrl, url_host
-from tools.brokers.probes import RENEW_CERTIFICATE, certificate_warning
+from tools.brokers.probes import RENEW_CERTIFICATE, certificate_expiry_warning
 from tools.smoke import cluster, diagnosis
 from tools.smoke.round_trip import DELAY_S, EXPIRES_S, RoundTrip
 
@@ -266,7 +266,7 @@ class SmokeTest:
 def certificate_steps(greeting: Greeting, broker: BrokerUrl, ms: int) -> Iterator[Step]:
     """Yield a step only if the certificate expires soon, or if its date could not be read."""
     title = "revisar el certificado"
-    if warning := certificate_warning(greeting):
+    if warning := certificate_expiry_warning(greeting):
         yield Step(
             "certificate", title, Finding(WARNING, "expires", warning, RENEW_CERTIFICATE), ms
         )

@@ -12,7 +12,7 @@ from common.errors import BrokerRefuses, MessageRefused, NotConfirmed, root_caus
 from common.publishing import RETURN
 from queue_admin.findings import FAILED, NOT_CHECKED, Finding
 from terminal.greeting import Greeting
-from tools.brokers.readiness import alarm_finding
+from tools.brokers.readiness import diagnose_alarm
 
 READ_THE_LOG = "Mira el log del broker, y rabbitmq-diagnostics cluster_status."
 RESOURCE = re.compile(r"\b(queue|exchange) '(.*?)'")  # as RabbitMQ and LavinMQ name it in a refusal
@@ -79,7 +79,7 @@ def explain_connection_error(error: BaseException, url: str) -> Finding:
 def explain_step_error(error: BaseException, troubles: LoggedProblems, alarm: str) -> Finding:
     """Explain why a step of the round trip failed."""
     if troubles.is_blocked:
-        return alarm_finding(alarm)
+        return diagnose_alarm(alarm)
     error = troubles.connection_error or error
     if isinstance(error, Refused):
         return _permission_finding(error.permission, str(error))

@@ -1,6 +1,6 @@
 """The processes that a test or a benchmark starts, and must not leave running.
 
-Unlike a Child, they stay in this process's group, so Ctrl-C at the terminal ends them too.
+Unlike a ChildProcess, they stay in this process's group, so Ctrl-C at the terminal ends them too.
 """
 
 import os
@@ -59,7 +59,7 @@ def kill_all(started: Iterable[Supervised]) -> None:
 
 
 @contextmanager
-def kill_new_on_exit(started: Sequence[Supervised]) -> Iterator[None]:
+def kill_new_processes_on_exit(started: Sequence[Supervised]) -> Iterator[None]:
     """At the end of the block, kill the programs that it has appended to `started`."""
     count_before = len(started)
     try:

@@ -21,7 +21,7 @@ MAX_LINE_BYTES = 1_048_576
 DRAIN_TIMEOUT_S = 5  # a process that the child started may keep the pipe open
 
 
-class Child:
+class ChildProcess:
     """A process in its own process group, so that Ctrl-C at the terminal does not reach it.
 
     Its stdout and stderr go to one pipe, or with `terminal` to a pseudo-terminal (POSIX only).
@@ -35,7 +35,7 @@ class Child:
         stdin: bool = False,
         terminal: bool = False,
     ) -> None:
-        self._output, write_end = _open_terminal() if terminal else os.pipe()
+        self._output, write_end = _open_pseudo_terminal() if terminal else os.pipe()
         try:
             self._process = subprocess.Popen(
                 command,
@@ -45,7 +45,7 @@ class Child:
                 stdin=subprocess.PIPE if stdin else subprocess.DEVNULL,
                 stdout=write_end,
                 stderr=write_end,
-                **processes.own_group(),
+                **processes.new_process_group_options(),
             )
         except BaseException:
             os.close(self._output)
@@ -61,14 +61,16 @@ class Child:
     ) -> None:
         """In a new thread, pass each chunk of output to `on_output`, and b"" at its end. Then wait
         for the process to exit, and call `on_exit`."""
-        threading.Thread(target=self._read, args=(on_output, on_exit), daemon=True).start()
+        threading.Thread(
+            target=self._read_until_exit, args=(on_output, on_exit), daemon=True
+        ).start()
 
     def read_lines(
         self, on_line: Callable[[str], None], on_exit: Callable[[], None] = lambda: None
     ) -> None:
         """Like read_output(), but pass each line as text, without its line end."""
         self.read_output(
-            split_lines(lambda line: on_line(line.decode("utf-8", "replace"))), on_exit
+            make_line_splitter(lambda line: on_line(line.decode("utf-8", "replace"))), on_exit
         )
 
     @property
@@ -101,9 +103,11 @@ class Child:
         """Kill the whole process group at once."""
         processes.kill(self.pid)
 
-    def _read(self, on_output: Callable[[bytes], None], on_exit: Callable[[], None]) -> None:
+    def _read_until_exit(
+        self, on_output: Callable[[bytes], None], on_exit: Callable[[], None]
+    ) -> None:
         try:
-            while chunk := self._next_chunk():
+            while chunk := self._read_chunk():
                 on_output(chunk)
                 self._is_reading = False
             on_output(b"")
@@ -114,7 +118,7 @@ class Child:
         self._process.wait()
         on_exit()
 
-    def _next_chunk(self) -> bytes:
+    def _read_chunk(self) -> bytes:
         try:
             self._is_reading = _is_readable(self._output, None)
             chunk = os.read(self._output, CHUNK_BYTES)
@@ -124,7 +128,7 @@ class Child:
         return chunk
 
 
-class Script(Child):
+class ScriptProcess(ChildProcess):
     """One of the kit's scripts, run through launcher.py so that it ends when this process does.
 
     script_pid is the id of the Python that runs it. On Windows that differs from `pid`, because the
@@ -166,10 +170,10 @@ class Script(Child):
             super().kill()
 
 
-def split_lines(
+def make_line_splitter(
     on_line: Callable[[bytes], None], max_bytes: int = MAX_LINE_BYTES
 ) -> Callable[[bytes], None]:
-    """Return a callback for Child.read_output() that calls `on_line` for each line.
+    """Return a callback for ChildProcess.read_output() that calls `on_line` for each line.
 
     Of a line that is not complete yet, only the last `max_bytes` are kept."""
     unfinished = b""
@@ -186,7 +190,7 @@ def split_lines(
     return on_output
 
 
-def _open_terminal() -> tuple[int, int]:
+def _open_pseudo_terminal() -> tuple[int, int]:
     assert sys.platform != "win32"
     return os.openpty()
 

@@ -73,7 +73,7 @@ def has_smtp_server() -> bool:
     return failure_of([SMTP_PYTHON, "-c", "import aiosmtpd"], 60) is None
 
 
-def missing_programs() -> list[str]:
+def missing_apt_packages() -> list[str]:
     """Return the Debian packages that the tests lack. Without apt-get, return none."""
     if not has_apt():
         return []
@@ -87,7 +87,7 @@ def missing_programs() -> list[str]:
     return [package for package, is_there in installed.items() if not is_there]
 
 
-def missing_packages(required: dict[str, str]) -> list[str]:
+def missing_python_packages(required: dict[str, str]) -> list[str]:
     """Return those of the Python packages that are not installed."""
     importlib.invalidate_caches()
     return [package for package, module in required.items() if not importlib.util.find_spec(module)]

@@ -27,8 +27,8 @@ def write(file: Path, values: dict[str, str]) -> bool:
             in_one_encoding(file.read_bytes() if file.exists() else b"")
         )
         for name, value in changes.items():
-            text = with_setting(text, name, value)
-        _replace(file.resolve(), text.encode(encoding, "surrogateescape") + end)
+            text = update_setting_in_text(text, name, value)
+        _write_atomically(file.resolve(), text.encode(encoding, "surrogateescape") + end)
     except OSError as error:
         raise config.ConfigError(
             f"No se puede escribir el archivo {file} ({console.reason(error)})"
@@ -52,7 +52,7 @@ def decode_file(raw: bytes) -> tuple[str, str, bytes]:
     return encoding, body.decode(encoding, "surrogateescape"), raw[len(body) :]
 
 
-def with_setting(text: str, name: str, value: str) -> str:
+def update_setting_in_text(text: str, name: str, value: str) -> str:
     """Return the text with NAME=value. An earlier value is kept as a comment, once."""
     from dotenv.parser import parse_stream  # not at the top: it may not be installed yet
 
@@ -88,7 +88,7 @@ def _comment_out(string: str) -> str:
     return re.sub(r"(?:^|(?<=[\r\n]))(?=[^\r\n]*\S)", "#", string)
 
 
-def _replace(file: Path, content: bytes) -> None:
+def _write_atomically(file: Path, content: bytes) -> None:
     """Replace the file atomically, so that a full disk cannot destroy the old one.
 
     An existing file keeps its mode. A new one is readable by its owner only."""

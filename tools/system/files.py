@@ -18,7 +18,7 @@ def read_or_empty(file: Path) -> str:
         return ""
 
 
-def write_private(file: Path, text: str) -> None:
+def write_private_file(file: Path, text: str) -> None:
     """Atomically write a file that only its owner can read. Raises KitError."""
     try:
         file.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -35,7 +35,7 @@ def write_private(file: Path, text: str) -> None:
 
 
 @contextmanager
-def explaining_errors_in(folder: Path) -> Iterator[None]:
+def translate_os_errors(folder: Path) -> Iterator[None]:
     """Turn an OSError about anything in this folder into a KitError that names the file."""
     try:
         yield

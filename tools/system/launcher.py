@@ -31,7 +31,7 @@ def main() -> None:
     from ecomarket._pace import set_pause_duration
 
     threading.Thread(
-        target=read_parent_commands, args=[take_stdin(), set_pause_duration], daemon=True
+        target=read_parent_commands, args=[detach_stdin_pipe(), set_pause_duration], daemon=True
     ).start()
     if not os.path.isfile(sys.argv[0]):
         sys.exit(f"Falta el archivo {Path(sys.argv[0]).name} en la carpeta del kit.")
@@ -43,7 +43,7 @@ def main() -> None:
         sys.exit(EXIT_CRASHED)
 
 
-def take_stdin() -> int:
+def detach_stdin_pipe() -> int:
     """Return the pipe from the parent, and give the script an empty stdin instead."""
     pipe = os.dup(0)
     with open(os.devnull) as nothing:

@@ -12,36 +12,40 @@ from pathlib import Path
 
 from terminal import console
 
-RECORDS = "written"  # in a state folder: one file for each path, with the digest of its content
+DIGESTS_FOLDER = (
+    "written"  # in a state folder: one file for each path, with the digest of its content
+)
 
 
-def record(file: Path, state: Path) -> None:
+def record_digest(file: Path, state: Path) -> None:
     """Note in the folder `state` that the kit wrote what the file now contains."""
     with suppress(OSError):  # the file is still useful; at worst, it is not replaced later
-        entry = _record_path(file, state)
+        entry = _digest_path(file, state)
         entry.parent.mkdir(parents=True, exist_ok=True)
-        entry.write_bytes(_digest(file.read_bytes()))
+        entry.write_bytes(_sha256_digest(file.read_bytes()))
 
 
-def may_replace(file: Path, state: Path, has_kit_format: Callable[[bytes], bool]) -> bool:
+def is_safe_to_overwrite(file: Path, state: Path, has_kit_format: Callable[[bytes], bool]) -> bool:
     """Return whether the file is missing, empty, or as the kit wrote it. Raises OSError.
 
     Earlier releases recorded nothing, so a file without a record is judged by its format."""
     if not file.exists() or not (content := file.read_bytes()):
         return True
     try:
-        return _record_path(file, state).read_bytes() == _digest(content)
+        return _digest_path(file, state).read_bytes() == _sha256_digest(content)
     except OSError:
         return has_kit_format(content)
 
 
-def set_aside_if_changed(file: Path, state: Path, has_kit_format: Callable[[bytes], bool]) -> None:
+def move_to_backup_if_changed(
+    file: Path, state: Path, has_kit_format: Callable[[bytes], bool]
+) -> None:
     """Set the file aside and say so, unless the kit may replace it. Raises OSError."""
-    if not may_replace(file, state, has_kit_format):
-        console.print_line(f"Tu {file} se llama ahora {set_aside(file).name}.")
+    if not is_safe_to_overwrite(file, state, has_kit_format):
+        console.print_line(f"Tu {file} se llama ahora {move_to_backup(file).name}.")
 
 
-def set_aside(file: Path) -> Path:
+def move_to_backup(file: Path) -> Path:
     """Rename it to NAME.orig; if that exists, to NAME.orig2, and so on. Return the new path."""
     names = (f"{file.name}.orig{number if number > 1 else ''}" for number in count(1))
     return file.rename(
@@ -49,9 +53,9 @@ def set_aside(file: Path) -> Path:
     )
 
 
-def _record_path(file: Path, state: Path) -> Path:
-    return state / RECORDS / _digest(os.fsencode(file.resolve())).decode()[:16]
+def _digest_path(file: Path, state: Path) -> Path:
+    return state / DIGESTS_FOLDER / _sha256_digest(os.fsencode(file.resolve())).decode()[:16]
 
 
-def _digest(content: bytes) -> bytes:
+def _sha256_digest(content: bytes) -> bytes:
     return hashlib.sha256(content).hexdigest().encode()

@@ -46,7 +46,7 @@ def pip_install(python: Path, *arguments: str) -> str | None:
     pip = [str(python), "-I", "-X", "utf8", "-m", "pip"]  # -I ignores PYTHONPATH
     if failure_of([str(python), "-I", "-c", "import pip"], PIP_TIMEOUT_S):  # uv venv omits pip
         failure_of([str(python), "-I", "-m", "ensurepip"], PIP_TIMEOUT_S)
-    settings = _configured_settings(pip) | os.environ
+    settings = _read_pip_config(pip) | os.environ
     environment = {
         name: value
         for name, value in settings.items()
@@ -66,7 +66,7 @@ def pip_install_offline(python: Path, *packages: str) -> str | None:
     return pip_install(python, *packages, "--no-index", "--find-links", str(OFFLINE_FOLDER))
 
 
-def _configured_settings(pip: list[str]) -> dict[str, str]:
+def _read_pip_config(pip: list[str]) -> dict[str, str]:
     """Return the settings of pip's configuration files as environment variables.
 
     pip lists [install] after [global], so [install] takes precedence."""

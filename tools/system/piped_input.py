@@ -16,7 +16,7 @@ MAX_BYTES = 100
 def piped_line() -> str | None:
     """Return the first line of the input, or None if it is closed, empty or silent."""
     try:
-        text = _read(sys.stdin) if sys.stdin else ""
+        text = _read_stdin_once(sys.stdin) if sys.stdin else ""
     except (OSError, ValueError):
         return None
     # PowerShell may put a byte order mark before what it pipes.
@@ -24,17 +24,17 @@ def piped_line() -> str | None:
 
 
 @cache  # a no must still be there if the question is asked again
-def _read(stdin: TextIO) -> str:
+def _read_stdin_once(stdin: TextIO) -> str:
     try:
         descriptor = stdin.fileno()
     except io.UnsupportedOperation:  # a program has put another object in its place
         return stdin.readline()
-    if not wait_until(lambda: _is_ready(descriptor), SILENCE_S):
+    if not wait_until(lambda: _is_readable(descriptor), SILENCE_S):
         return ""
     return os.read(descriptor, MAX_BYTES).decode(errors="replace")
 
 
-def _is_ready(descriptor: int) -> bool:
+def _is_readable(descriptor: int) -> bool:
     """Return whether a read would return at once."""
     if sys.platform == "win32":  # where select() works on sockets only
         import ctypes

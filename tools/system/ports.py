@@ -11,7 +11,7 @@ from terminal.config import KitError
 # These lie below the range that operating systems use for outgoing connections, so no connection
 # takes a server's port while that server restarts.
 PORTS = range(20_000, 32_000)
-PORTS_AT_ONCE = 250  # the size of the blocks that a process reserves
+PORT_BLOCK_SIZE = 250  # the size of the blocks that a process reserves
 MAX_PORT = 65_535
 CONNECT_TIMEOUT_S = 3
 
@@ -28,15 +28,15 @@ def free_port(preferred: int | None = None) -> int:
     No reserved port is returned twice while this process runs, so its server may start later."""
     if preferred and is_free(preferred):
         return preferred
-    for port in _own_ports:
+    for port in _reserved_ports:
         if is_free(port):
             return port
     raise NoFreePort("No hay puertos libres en 127.0.0.1.")
 
 
-def _ports_of_this_process() -> Iterator[int]:
+def _iter_reserved_ports() -> Iterator[int]:
     """Yield each port once. A process reserves a block of ports by binding the first of them."""
-    blocks = PORTS[::PORTS_AT_ONCE]
+    blocks = PORTS[::PORT_BLOCK_SIZE]
     bound = []
     for first in random.sample(blocks, len(blocks)):
         bound.append(socket.socket())  # stays open until the process exits
@@ -44,10 +44,10 @@ def _ports_of_this_process() -> Iterator[int]:
             bound[-1].bind(("127.0.0.1", first))
         except OSError:  # another process has reserved this block
             continue
-        yield from range(first + 1, first + PORTS_AT_ONCE)
+        yield from range(first + 1, first + PORT_BLOCK_SIZE)
 
 
-_own_ports = _ports_of_this_process()
+_reserved_ports = _iter_reserved_ports()
 
 
 def is_free(port: int) -> bool:
@@ -73,7 +73,7 @@ def can_connect(host: str, port: int) -> bool:
         return False
 
 
-def is_own_address(address: str) -> bool:
+def is_local_address(address: str) -> bool:
     """Return whether this computer has this IPv4 address at present."""
     with socket.socket() as probe:
         try:

@@ -27,7 +27,7 @@ if sys.platform == "win32":
     STILL_ACTIVE = 259
     ALL_PROCESSES = 2
 
-    class Entry(ctypes.Structure):
+    class WindowsProcessEntry(ctypes.Structure):
         """A process in Windows' list of processes: the structure PROCESSENTRY32W."""
 
         _fields_ = (
@@ -97,7 +97,7 @@ if sys.platform == "win32":
 
     def _parent_pids() -> dict[int, int]:
         kernel = ctypes.WinDLL("kernel32")
-        entry = Entry(ctypes.sizeof(Entry))
+        entry = WindowsProcessEntry(ctypes.sizeof(WindowsProcessEntry))
         parents = {}
         kernel.CreateToolhelp32Snapshot.restype = ctypes.c_void_p
         snapshot = ctypes.c_void_p(kernel.CreateToolhelp32Snapshot(ALL_PROCESSES, 0))
@@ -146,7 +146,7 @@ else:
             os.killpg(pid, signal.SIGKILL)
 
 
-def own_group(outlives_terminal: bool = False) -> dict[str, Any]:
+def new_process_group_options(outlives_terminal: bool = False) -> dict[str, Any]:
     """Return Popen arguments for a new process group, which Ctrl-C at the terminal does not reach.
 
     With `outlives_terminal` the process also gets its own console on Windows, where closing a

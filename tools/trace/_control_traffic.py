@@ -18,6 +18,6 @@ def is_control_name(queue_or_exchange: str) -> bool:
 def is_control_event(event: events.WireEvent) -> bool:
     if isinstance(event, (events.Published, events.Returned)):
         return is_control_name(event.message.exchange)
-    if isinstance(event, (events.Consuming, events.Delivered)):
+    if isinstance(event, (events.ConsumerStarted, events.Delivered)):
         return is_control_name(event.queue)
     return isinstance(event, events.TopologyChanged) and is_control_name(event.declared)

@@ -9,13 +9,13 @@ from tools.trace.entries import Program
 from tools.trace.process import PUBLISHER, Process, add_if_new, consumer_label
 from tools.trace.topology import REPLY_TO
 from tools.wire.events import (
-    Cancelled,
     ChannelClosed,
-    Closed,
-    Consuming,
+    ConnectionClosed,
+    ConsumerCancelled,
+    ConsumerStarted,
     Opened,
     Published,
-    Refused,
+    RequestRefused,
     Unreadable,
 )
 
@@ -164,7 +164,7 @@ class Processes:
             self._processes.append(process)
         self._attach(event.connection, process)
 
-    def refused_process(self, event: Refused) -> Process:
+    def refused_process(self, event: RequestRefused) -> Process:
         """Return the process that the broker has refused. It is a new one if its login failed."""
         known = self._by_connection.get(event.connection)
         return known or Process.from_client(event.connection, event.name, event.library)
@@ -207,7 +207,7 @@ class Processes:
         }
         self.cancelled_channels.discard(channel)
 
-    def on_closed(self, event: Closed) -> None:
+    def on_closed(self, event: ConnectionClosed) -> None:
         connection = event.connection
         self._consumers = {
             key: queue for key, queue in self._consumers.items() if key[0] != connection
@@ -224,7 +224,7 @@ class Processes:
             self.version += 1
         self._forget_oldest()
 
-    def disconnect_cause_of(self, event: Closed) -> str:
+    def disconnect_cause_of(self, event: ConnectionClosed) -> str:
         """Return why a connection has ended, as a key of sentences.DISCONNECT_CAUSES.
 
         The kit's programs close their connections unless they die. Many other programs end without
@@ -299,13 +299,13 @@ class Processes:
         return known
 
     def mark_consumer(self, process: Process, queue: str) -> None:
-        """Record the queue of a delivery. With basic.get, no Consuming event has done that."""
+        """Record the queue of a delivery. With basic.get, no ConsumerStarted event has done that."""
         if process.role == "other":
             self._name_by_role(process, consumer_label(queue))
         if process.is_foreign or not process.queue:
             self.version += add_if_new(process.queues, queue)
 
-    def on_consuming(self, event: Consuming) -> None:
+    def on_consuming(self, event: ConsumerStarted) -> None:
         process = self.of(event.connection)
         if process.role == "other":
             self._name_by_role(process, consumer_label(event.queue))
@@ -335,7 +335,7 @@ class Processes:
             if is_cause or process.risks.get(rule) == queue:
                 process.losses.add(rule)
 
-    def on_cancelled(self, event: Cancelled) -> None:
+    def on_cancelled(self, event: ConsumerCancelled) -> None:
         self._consumers.pop((event.connection, event.channel, event.consumer_tag), None)
         self.cancelled_channels.add((event.connection, event.channel))
 
@@ -357,7 +357,7 @@ class Processes:
 
 
 def _precautions_of(event: Published) -> tuple[bool, ...]:
-    return event.persistent, event.mandatory, event.is_confirmed
+    return event.persistent, event.mandatory, event.expects_confirmation
 
 
 def _is_same_publisher(known: Process, new: Process, event: Published) -> bool:

@@ -41,7 +41,7 @@ class Deliveries:
         elif queue == REPLY_TO:
             state.finish(copy, DONE, sentences.direct_reply_delivered(process.name), event.at)
         else:
-            process.note_risks([risks.AUTO_ACK])  # basic.get has no Consuming event.
+            process.note_risks([risks.AUTO_ACK])  # basic.get has no ConsumerStarted event.
             copy.location = f"program:{process.program_id(queue)}"
             copy.holder = process
             self._finish_done(copy, sentences.auto_acked(process.name), event.at, AUTO_ACKED)

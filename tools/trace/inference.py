@@ -291,7 +291,9 @@ class Inference:
         self._state.unseen_consumers.clear()
         for copy in self._copies.all():
             if copy.delivery:
-                copy.release_cause = "broker"  # Replaces the cause that the Closed event suggested.
+                copy.release_cause = (
+                    "broker"  # Replaces the cause that the ConnectionClosed event suggested.
+                )
                 self.requeue(copy, at)
         self._ready_at_stop = self._state.ready.copy()
         self._state.restart_counts = {}

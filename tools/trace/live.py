@@ -13,7 +13,14 @@ from tools.trace.entries import Entry
 from tools.trace.polling import Counts, Poller
 from tools.trace.topology import Topology
 from tools.trace.tracker import Tracker
-from tools.wire.events import BrokerBack, ChannelClosed, Closed, Settled, TopologyChanged, WireEvent
+from tools.wire.events import (
+    BrokerBack,
+    ChannelClosed,
+    ConnectionClosed,
+    Settled,
+    TopologyChanged,
+    WireEvent,
+)
 
 TICK_INTERVAL_S = 0.1  # Each tick emits a snapshot if something has changed.
 
@@ -46,7 +53,7 @@ class LiveTracker:
             is_requeue = isinstance(event, Settled) and event.requeue
             if has_removed or isinstance(event, (TopologyChanged, BrokerBack)):
                 self._poller.refresh_topology()
-            if is_requeue or isinstance(event, (Closed, ChannelClosed)):
+            if is_requeue or isinstance(event, (ConnectionClosed, ChannelClosed)):
                 self._poller.set_fast(self.tracker.inference.expects_change(event.at))
 
     def close(self) -> None:

@@ -18,7 +18,7 @@ from pika.spec import Queue
 
 from common.connection import LOST, Channel, parameters
 from terminal.config import Settings
-from tools.brokers.health import NAME
+from tools.brokers.health import BOARD_CONNECTION_NAME
 from tools.brokers.sync_channel import DECLARE_TIMEOUT_S
 from tools.trace import sentences
 from tools.trace.listing import probed_topology, topology_of
@@ -99,7 +99,7 @@ class Poller(threading.Thread):
             parameters(
                 self._settings.urls[0],
                 self._settings.ca_file,
-                client_properties={"connection_name": NAME},
+                client_properties={"connection_name": BOARD_CONNECTION_NAME},
             )
         )
         if not self._broker_up_since:

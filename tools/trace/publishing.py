@@ -133,7 +133,7 @@ class Publishing:
         listed = self._state.topology.queues
         has_classic = any(queue in listed and listed[queue].kind == "classic" for queue in queues)
         broken = risks.rules_broken_by_publish(
-            event.is_confirmed, event.persistent or not has_classic
+            event.expects_confirmation, event.persistent or not has_classic
         )
         self._state.processes.of(event.connection).note_risks(broken)
 

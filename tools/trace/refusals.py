@@ -9,7 +9,7 @@ from terminal.windows import as_typed_here
 from tools.trace.messages import displayable
 from tools.trace.sentences import format_list
 from tools.trace.topology import BrokerQueue, Topology
-from tools.wire.events import Declaration, Opened, Refused
+from tools.wire.events import Opened, QueueDeclaration, RequestRefused
 
 MAX_TEXT = 200  # Characters of the broker's own text.
 REFUSED_LOGIN = r"^ACCESS_REFUSED - Login was refused"
@@ -76,7 +76,7 @@ class Refusal(NamedTuple):
     """A channel or a connection that the broker has closed with an error."""
 
     program: str
-    event: Refused
+    event: RequestRefused
 
     def is_corrected_by(self, opened: Opened) -> bool:
         """Return whether a login was refused, and a program of the same name has now logged in."""
@@ -120,7 +120,7 @@ def _reason_in(reply_text: str) -> str:
     return f"«{displayable(reply_text, MAX_TEXT)}». Corrige esa llamada, y arráncalo otra vez"
 
 
-def _describe_differences(queue: BrokerQueue, declaration: Declaration, reported: str) -> str:
+def _describe_differences(queue: BrokerQueue, declaration: QueueDeclaration, reported: str) -> str:
     """Return all that the queue has otherwise than the declaration asks, or "".
 
     The broker reports only the first difference that it finds, whose name is `reported`."""
@@ -142,7 +142,7 @@ def _describe_differences(queue: BrokerQueue, declaration: Declaration, reported
 
 
 def _queue_properties(
-    queue: BrokerQueue | Declaration, arguments: Mapping[str, Any]
+    queue: BrokerQueue | QueueDeclaration, arguments: Mapping[str, Any]
 ) -> dict[str, Any]:
     return {**arguments, "durable": queue.durable, "auto_delete": queue.auto_delete}
 

@@ -3,15 +3,15 @@
 from tools.wire.events import (
     BrokerBack,
     BrokerGone,
-    Cancelled,
     ChannelClosed,
-    Closed,
-    Consuming,
-    Counted,
+    ConnectionClosed,
+    ConsumerCancelled,
+    ConsumerStarted,
     Delivered,
     Opened,
     Settled,
     TopologyChanged,
+    TrafficCounted,
     Unreadable,
     WireEvent,
 )
@@ -42,17 +42,17 @@ class RetainedEvents:
                     retained.pop((event.connection, event.channel, delivery_tag), None)
             case Opened() | Unreadable():
                 retained[event.connection, 0, type(event).__name__] = event
-            case Consuming():
+            case ConsumerStarted():
                 retained[event.connection, event.channel, event.consumer_tag] = event
             case TopologyChanged(declared=queue) if queue and len(retained) < MAX_RETAINED_EVENTS:
                 retained[event.connection, 0, f"queue:{queue}"] = event
-            case Cancelled():
+            case ConsumerCancelled():
                 retained.pop((event.connection, event.channel, event.consumer_tag), None)
             case ChannelClosed():
                 self._forget(event.connection, event.channel)
-            case Closed():
+            case ConnectionClosed():
                 self._forget(event.connection)
-            case Counted():
+            case TrafficCounted():
                 # The acks of the retained deliveries may be among those that were only counted.
                 self._events = {
                     key: kept for key, kept in retained.items() if not isinstance(kept, Delivered)

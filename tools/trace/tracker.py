@@ -19,9 +19,9 @@ from tools.trace.republishing import Republishing
 from tools.trace.state import State
 from tools.trace.topology import REPLY_TO, Topology, UnknownRoute
 from tools.wire import events
-from tools.wire.events import Counted, Published, WireEvent
+from tools.wire.events import Published, TrafficCounted, WireEvent
 
-BUSY_WINDOW_S = 1.0  # The tracker is busy for this long after a Counted event.
+BUSY_WINDOW_S = 1.0  # The tracker is busy for this long after a TrafficCounted event.
 # On a slow machine, events reach the tracker late. After an event that lagged by more than
 # MAX_LAG_S, the tracker is considered to be behind until no event has arrived for CATCH_UP_S.
 MAX_LAG_S = 0.3
@@ -50,19 +50,19 @@ class Tracker:
         # Each deferred publish is stored with the copy that is displayed at the exchange.
         self._deferred = deque[tuple[WireEvent, Copy | None]]()
         self._new_bindings = set[tuple[str, str, str]]()  # Those made since the last full listing.
-        self._recent_counts = deque[Counted]()  # Those of the last BUSY_WINDOW_S.
+        self._recent_counts = deque[TrafficCounted]()  # Those of the last BUSY_WINDOW_S.
         processes = self.state.processes
         self._immediate_handlers: dict[type, Callable[[Any], object]] = {
             events.Opened: self._on_opened,
-            events.Refused: self._on_refused,
+            events.RequestRefused: self._on_refused,
             events.Delivered: self._republishing.note_delivery,
-            events.Closed: self._on_consumers_ended,
+            events.ConnectionClosed: self._on_consumers_ended,
             events.Unreadable: processes.on_unreadable,
             events.ChannelClosed: self._on_consumers_ended,
-            events.Consuming: processes.on_consuming,
-            events.Cancelled: self._on_consumers_ended,
+            events.ConsumerStarted: processes.on_consuming,
+            events.ConsumerCancelled: self._on_consumers_ended,
             events.TopologyChanged: self._on_topology_changed,
-            events.Counted: self._on_traffic_counted,
+            events.TrafficCounted: self._on_traffic_counted,
             events.BrokerGone: self._on_broker_gone,
             events.BrokerBack: self._on_broker_back,
         }
@@ -73,7 +73,7 @@ class Tracker:
             events.Delivered: self._deliveries.on_delivered,
             events.Settled: self._deliveries.on_settled,
             events.ChannelClosed: self._on_closed,
-            events.Closed: self._on_closed,
+            events.ConnectionClosed: self._on_closed,
             events.Blocked: self._publishing.on_blocked,
         }
 
@@ -84,7 +84,7 @@ class Tracker:
         self._last_event_handled_at = at or event.at
         self._last_event_lag_s = self._last_event_handled_at - event.at
         if event.connection in self._ignored_connections:
-            if isinstance(event, events.Closed):
+            if isinstance(event, events.ConnectionClosed):
                 self._ignored_connections.discard(event.connection)
             return
         if is_control_event(event):
@@ -197,7 +197,7 @@ class Tracker:
             if copy:
                 publisher = self.state.processes.of(event.connection).name
                 self.state.finish(copy, LOST, sentences.never_read(publisher), at)
-            elif isinstance(event, events.Closed):
+            elif isinstance(event, events.ConnectionClosed):
                 self._on_closed(event)
 
     # ------------------------------------------------------------ client events
@@ -210,20 +210,20 @@ class Tracker:
         else:
             self._ignored_connections.add(event.connection)
 
-    def _on_refused(self, event: events.Refused) -> None:
+    def _on_refused(self, event: events.RequestRefused) -> None:
         """Store a refusal for the page, except for the kit's programs, which explain their own."""
         process = self.state.processes.refused_process(event)
         if process.is_foreign:
             self.state.refusal = Refusal(process.name, event)
 
     def _on_consumers_ended(
-        self, event: events.Closed | events.ChannelClosed | events.Cancelled
+        self, event: events.ConnectionClosed | events.ChannelClosed | events.ConsumerCancelled
     ) -> None:
         """Forget the consumers that end with this event, and note the queues that end with them."""
         processes = self.state.processes
         removals = self.state.removals
         consumed = processes.consumer_counts().keys()
-        if isinstance(event, events.Closed):
+        if isinstance(event, events.ConnectionClosed):
             processes.on_closed(event)
             removals.on_connection_closed(event.connection, event.at)
         elif isinstance(event, events.ChannelClosed):
@@ -232,7 +232,7 @@ class Tracker:
             processes.on_cancelled(event)
         removals.on_last_consumer_left(consumed - processes.consumer_counts().keys(), event.at)
 
-    def _on_closed(self, event: events.Closed | events.ChannelClosed) -> None:
+    def _on_closed(self, event: events.ConnectionClosed | events.ChannelClosed) -> None:
         """Release the unacknowledged deliveries, and stop waiting for publisher confirms."""
         if isinstance(event, events.ChannelClosed):
             channel = event.channel
@@ -292,6 +292,6 @@ class Tracker:
             for name in ("published", "delivered", "settled")
         }
 
-    def _on_traffic_counted(self, event: Counted) -> None:
+    def _on_traffic_counted(self, event: TrafficCounted) -> None:
         self._recent_counts.append(event)
         self.state.rates = self.rates()

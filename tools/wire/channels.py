@@ -27,13 +27,13 @@ from pika.spec import (
 from common._pika_patches import without_deep_headers
 from ecomarket import events
 from tools.wire.events import (
-    Cancelled,
     Confirmed,
-    Consuming,
-    Declaration,
+    ConsumerCancelled,
+    ConsumerStarted,
     Delivered,
     Message,
     Published,
+    QueueDeclaration,
     Returned,
     Settled,
     TopologyChanged,
@@ -46,13 +46,13 @@ MAX_PENDING = 100_000  # Per channel. Above it, the oldest tenth of the delivery
 
 
 @dataclass
-class Emitter:
+class EventEmitter:
     """Adds the time to events and passes them to `on_event`. All decoders of a proxy share one."""
 
     on_event: Callable[[WireEvent], None]
     at: float = 0.0  # When the frames that are being decoded were captured.
     methods_only: bool = False  # Content frames are not captured at the moment.
-    # Totals for the next Counted event.
+    # Totals for the next TrafficCounted event.
     counts: dict[str, int] = field(
         default_factory=lambda: {"published": 0, "delivered": 0, "settled": 0}
     )
@@ -108,7 +108,7 @@ class PartialMessage:
         )
 
 
-class PendingTags:
+class PendingDeliveryTags:
     """Delivery tags that wait for an acknowledgement or a confirm."""
 
     def __init__(self) -> None:
@@ -141,7 +141,7 @@ class PendingTags:
 class ChannelDecoder:
     """Decodes both directions of one open channel."""
 
-    def __init__(self, emitter: Emitter, connection: int, channel: int, vhost: str) -> None:
+    def __init__(self, emitter: EventEmitter, connection: int, channel: int, vhost: str) -> None:
         self._emitter = emitter
         self._connection = connection
         self._channel = channel
@@ -153,22 +153,22 @@ class ChannelDecoder:
         self._has_prefetch = False
         self._publish_tag = 0  # Counts the messages published since confirm.select.
         self._uncommitted: list[Callable[[], None]] | None = None  # None until tx.select.
-        self._unconfirmed = PendingTags()
-        self._unacked = PendingTags()
+        self._unconfirmed = PendingDeliveryTags()
+        self._unacked = PendingDeliveryTags()
         self._partial: dict[bool, PartialMessage] = {}  # One per direction; the key is from_client.
 
     @property
-    def is_probing(self) -> bool:
+    def has_pending_passive_declare(self) -> bool:
         """Whether the broker has yet to answer a passive declaration."""
         return bool(self._requests and getattr(self._requests[0], "passive", False))
 
     @property
-    def pending_declaration(self) -> Declaration | None:
+    def pending_declaration(self) -> QueueDeclaration | None:
         """The request that the broker has to answer next, if that is a queue.declare."""
         request = self._requests[0] if self._requests else None
         if not isinstance(request, Queue.Declare):
             return None
-        return Declaration(
+        return QueueDeclaration(
             queue=field_as_text(request.queue),
             durable=request.durable,
             exclusive=request.exclusive,
@@ -185,13 +185,21 @@ class ChannelDecoder:
                     self._publish_tag += 1
                 self._begin_message(PartialMessage(method, self._publish_tag), from_client=True)
             case Basic.Ack():
-                self._on_commit(self._settle, method.delivery_tag, method.multiple, "ack", False)
+                self._call_on_commit(
+                    self._settle_deliveries, method.delivery_tag, method.multiple, "ack", False
+                )
             case Basic.Nack():
-                self._on_commit(
-                    self._settle, method.delivery_tag, method.multiple, "nack", method.requeue
+                self._call_on_commit(
+                    self._settle_deliveries,
+                    method.delivery_tag,
+                    method.multiple,
+                    "nack",
+                    method.requeue,
                 )
             case Basic.Reject():
-                self._on_commit(self._settle, method.delivery_tag, False, "reject", method.requeue)
+                self._call_on_commit(
+                    self._settle_deliveries, method.delivery_tag, False, "reject", method.requeue
+                )
             case Tx.Select():
                 self._uncommitted = self._uncommitted or []
             case Tx.Commit() if self._uncommitted:
@@ -202,7 +210,7 @@ class ChannelDecoder:
             case Tx.Rollback() if self._uncommitted:
                 self._uncommitted.clear()
             case Basic.Recover() | Basic.RecoverAsync():
-                self._settle(0, multiple=True, verb="nack", requeue=True)
+                self._settle_deliveries(0, multiple=True, verb="nack", requeue=True)
             case Confirm.Select():
                 self._uses_confirms = True
             case Basic.Qos():
@@ -231,16 +239,16 @@ class ChannelDecoder:
                 self._begin_delivery(method, queue, manual_ack)
             case Basic.GetOk():
                 request = self._requests.popleft()
-                self._begin_delivery(method, self._queue_of(request), not request.no_ack)
+                self._begin_delivery(method, self._resolve_queue_name(request), not request.no_ack)
                 self._complete_nowait_requests()
             case Basic.Return():
                 self._begin_message(PartialMessage(method), from_client=False)
             case Basic.Ack() | Basic.Nack():
                 tags, _ = self._unconfirmed.remove(method.delivery_tag, method.multiple)
                 if tags:
-                    self._emit(Confirmed, tags, isinstance(method, Basic.Ack))
+                    self._emit_event(Confirmed, tags, isinstance(method, Basic.Ack))
             case Basic.Cancel():
-                self._emit(Cancelled, field_as_text(method.consumer_tag))
+                self._emit_event(ConsumerCancelled, field_as_text(method.consumer_tag))
             case (
                 Basic.GetEmpty()
                 | Basic.ConsumeOk()
@@ -255,10 +263,10 @@ class ChannelDecoder:
                 | Queue.UnbindOk()
                 | Queue.PurgeOk()
             ):
-                self._complete(self._requests.popleft(), method)
+                self._complete_request(self._requests.popleft(), method)
                 self._complete_nowait_requests()
 
-    def _on_commit(self, action: Callable[..., None], *args: Any) -> None:
+    def _call_on_commit(self, action: Callable[..., None], *args: Any) -> None:
         """Call `action` when the transaction is committed, or at once if there is none."""
         if self._uncommitted is None:
             action(*args)
@@ -269,52 +277,56 @@ class ChannelDecoder:
         """Complete `nowait` requests once all earlier requests are answered."""
         while self._requests and getattr(self._requests[0], "nowait", False):
             request = self._requests.popleft()
-            self._complete(request, request)
+            self._complete_request(request, request)
 
-    def _complete(self, request: Any, reply: Any) -> None:
+    def _complete_request(self, request: Any, reply: Any) -> None:
         """Emit the event for a request that succeeded. A `nowait` request is its own reply."""
         match request:
             case Basic.Consume():
-                queue = self._queue_of(request)
+                queue = self._resolve_queue_name(request)
                 self._consumers[reply.consumer_tag] = queue, not request.no_ack
                 tag = field_as_text(reply.consumer_tag)
-                self._emit(Consuming, tag, queue, not request.no_ack, self._has_prefetch)
+                self._emit_event(
+                    ConsumerStarted, tag, queue, not request.no_ack, self._has_prefetch
+                )
             case Basic.Cancel():
-                self._emit(Cancelled, field_as_text(request.consumer_tag))
+                self._emit_event(ConsumerCancelled, field_as_text(request.consumer_tag))
             case Basic.Get():
                 pass  # The queue was empty.
             case Queue.Purge():
-                self._emit_change(purged=self._queue_of(request))
+                self._emit_topology_change(purged=self._resolve_queue_name(request))
             case Queue.Delete():
-                self._emit_change(deleted=self._queue_of(request))
+                self._emit_topology_change(deleted=self._resolve_queue_name(request))
             case Queue.Bind():
                 source = field_as_text(request.exchange), field_as_text(request.routing_key)
-                self._emit_change(bound=(*source, self._queue_of(request)))
+                self._emit_topology_change(bound=(*source, self._resolve_queue_name(request)))
             case Queue.Unbind() | Exchange.Unbind() | Exchange.Delete():
-                self._emit_change(unbound=True)
+                self._emit_topology_change(unbound=True)
             case Queue.Declare():
                 self._last_queue = field_as_text(reply.queue)
                 if not request.passive:
-                    self._emit_change(
+                    self._emit_topology_change(
                         declared=self._last_queue,
                         durable=request.durable,
                         exclusive=request.exclusive,
                         auto_delete=request.auto_delete,
                     )
             case _ if not getattr(request, "passive", False):
-                self._emit_change()
+                self._emit_topology_change()
 
-    def _emit_change(self, **details: Any) -> None:
+    def _emit_topology_change(self, **details: Any) -> None:
         self._emitter.emit(TopologyChanged, self._connection, self._vhost, **details)
 
-    def _queue_of(self, request: Any) -> str:
+    def _resolve_queue_name(self, request: Any) -> str:
         return field_as_text(request.queue) or self._last_queue
 
-    def _settle(self, delivery_tag: int, multiple: bool, verb: str, requeue: bool) -> None:
+    def _settle_deliveries(
+        self, delivery_tag: int, multiple: bool, verb: str, requeue: bool
+    ) -> None:
         tags, only_counted = self._unacked.remove(delivery_tag, multiple)
         self._emitter.counts["settled"] += only_counted
         if tags:
-            self._emit(Settled, tags, verb, requeue)
+            self._emit_event(Settled, tags, verb, requeue)
 
     # ------------------------------------------------------------ content frames
 
@@ -325,9 +337,9 @@ class ChannelDecoder:
     def _begin_message(self, pending: PartialMessage, from_client: bool) -> None:
         self._partial[from_client] = pending
         if self._emitter.methods_only:
-            self.drop_incomplete()
+            self.drop_partial_messages()
 
-    def drop_incomplete(self) -> None:
+    def drop_partial_messages(self) -> None:
         """Count the partly received messages, whose remaining frames will not be captured."""
         for pending in self._partial.values():
             if isinstance(pending.method, Basic.Publish):
@@ -338,7 +350,7 @@ class ChannelDecoder:
                 self._unacked.add(pending.delivery_tag, has_event=False)
         self._partial.clear()
 
-    def handle_content(
+    def handle_content_frame(
         self, from_client: bool, frame_type: int, payload: bytes, length: int
     ) -> None:
         """Add a header or body frame to its message, and emit the event when that is complete.
@@ -354,8 +366,8 @@ class ChannelDecoder:
             case Basic.Publish():
                 self._unconfirmed.add(pending.delivery_tag, has_event=True)
                 persistent = pending.properties.delivery_mode == PERSISTENT_DELIVERY_MODE
-                self._on_commit(
-                    self._emit,
+                self._call_on_commit(
+                    self._emit_event,
                     Published,
                     message,
                     persistent,
@@ -364,11 +376,11 @@ class ChannelDecoder:
                     self._uncommitted is not None,
                 )
             case Basic.Return():
-                self._emit(Returned, message, field_as_text(method.reply_text))
+                self._emit_event(Returned, message, field_as_text(method.reply_text))
             case _:
                 self._unacked.add(pending.delivery_tag, has_event=True)
                 manual_ack = pending.delivery_tag > 0
-                self._emit(
+                self._emit_event(
                     Delivered,
                     method.delivery_tag,
                     pending.queue,
@@ -377,7 +389,7 @@ class ChannelDecoder:
                     manual_ack,
                 )
 
-    def _emit(self, event_type: Callable[..., WireEvent], *args: Any) -> None:
+    def _emit_event(self, event_type: Callable[..., WireEvent], *args: Any) -> None:
         self._emitter.emit(event_type, self._connection, self._channel, *args)
 
 

@@ -10,16 +10,16 @@ from typing import Any
 from pika.data import decode_table
 from pika.spec import Channel, Connection, methods
 
-from tools.wire.channels import ChannelDecoder, Emitter, field_as_text
+from tools.wire.channels import ChannelDecoder, EventEmitter, field_as_text
 from tools.wire.events import (
     Blocked,
     ChannelClosed,
     CloseCause,
-    Closed,
-    Counted,
-    Declaration,
+    ConnectionClosed,
     Opened,
-    Refused,
+    QueueDeclaration,
+    RequestRefused,
+    TrafficCounted,
     Unreadable,
     WireEvent,
 )
@@ -29,11 +29,11 @@ from tools.wire.relay_process import (
     ENDED_BY_CLIENT,
     FRAME_HEADER,
     FROM_CLIENT,
+    LOAD_CHECK_INTERVAL_S,
     METHOD,
     METHODS_ONLY,
-    TICK_S,
     UNREADABLE,
-    captured_size,
+    captured_frame_size,
 )
 
 FIRST_ERROR_CODE = 400  # Lower reply codes are not the client's fault, such as 320 at a shutdown.
@@ -43,7 +43,7 @@ class CaptureDecoder:
     """Decodes the relay process's records of all connections, and calls `on_event` in order."""
 
     def __init__(self, on_event: Callable[[WireEvent], None]) -> None:
-        self._emitter = Emitter(on_event)
+        self._emitter = EventEmitter(on_event)
         self._connections: dict[int, ConnectionDecoder] = {}
         self._counted_at = 0.0
 
@@ -53,11 +53,11 @@ class CaptureDecoder:
         if kind in (METHODS_ONLY, ALL_FRAMES):
             self._emitter.methods_only = kind == METHODS_ONLY
             for decoder in self._connections.values():
-                decoder.drop_incomplete()
+                decoder.drop_partial_messages()
         else:
             self._decode_for_connection(connection, kind, frames)
-        if not self._emitter.methods_only or at - self._counted_at > TICK_S:
-            self._emit_counts()
+        if not self._emitter.methods_only or at - self._counted_at > LOAD_CHECK_INTERVAL_S:
+            self._emit_traffic_counts()
 
     def close(self) -> None:
         """Report every open connection as cut, because the relay process has exited."""
@@ -77,10 +77,10 @@ class CaptureDecoder:
         else:
             decoder.decode(kind == FROM_CLIENT, frames)
 
-    def _emit_counts(self) -> None:
+    def _emit_traffic_counts(self) -> None:
         counts = self._emitter.counts
         if any(counts.values()):
-            self._emitter.emit(Counted, 0, **counts)
+            self._emitter.emit(TrafficCounted, 0, **counts)
             self._emitter.counts = dict.fromkeys(counts, 0)
         self._counted_at = self._emitter.at
 
@@ -88,7 +88,7 @@ class CaptureDecoder:
 class ConnectionDecoder:
     """Decodes both directions of one connection."""
 
-    def __init__(self, emitter: Emitter, connection: int) -> None:
+    def __init__(self, emitter: EventEmitter, connection: int) -> None:
         self._emitter = emitter
         self._connection = connection
         self._name = ""
@@ -96,7 +96,9 @@ class ConnectionDecoder:
         self._user = ""
         self._vhost = ""
         self._pid = 0
-        self._needs_closed_event = False  # Opened or Unreadable was emitted, and Closed was not.
+        self._needs_closed_event = (
+            False  # Opened or Unreadable was emitted, and ConnectionClosed was not.
+        )
         self._is_finished = False  # Further frames are ignored.
         self._channels: dict[int, ChannelDecoder] = {}
 
@@ -106,22 +108,22 @@ class ConnectionDecoder:
         try:
             while start < len(frames) and not self._is_finished:
                 frame_type, channel, length = FRAME_HEADER.unpack_from(frames, start)
-                end = start + captured_size(frame_type, length)
+                end = start + captured_frame_size(frame_type, length)
                 payload = frames[start + FRAME_HEADER.size : end - 1]
                 self._decode_frame(from_client, frame_type, channel, length, payload)
                 start = end
         except Exception:  # A malformed frame can raise almost any exception.
             self.mark_unreadable()
 
-    def drop_incomplete(self) -> None:
+    def drop_partial_messages(self) -> None:
         """Count the partly received messages, whose remaining frames will not be captured."""
         for channel in self._channels.values():
-            channel.drop_incomplete()
+            channel.drop_partial_messages()
 
     def close(self, cause: CloseCause = "killed") -> None:
-        """Emit Closed, unless that was done already, and ignore further frames."""
+        """Emit ConnectionClosed, unless that was done already, and ignore further frames."""
         if self._needs_closed_event:
-            self._emitter.emit(Closed, self._connection, cause)
+            self._emitter.emit(ConnectionClosed, self._connection, cause)
         self._needs_closed_event = False
         self._is_finished = True
         self._channels.clear()
@@ -140,7 +142,7 @@ class ConnectionDecoder:
         channel = self._channels.get(number)
         if frame_type != METHOD:
             if channel:  # Otherwise this is a heartbeat, or one side has closed the channel.
-                channel.handle_content(from_client, frame_type, payload, length)
+                channel.handle_content_frame(from_client, frame_type, payload, length)
             return
         method: Any = methods[int.from_bytes(payload[:4], "big")]()
         method.decode(payload, 4)
@@ -153,7 +155,7 @@ class ConnectionDecoder:
         elif channel and isinstance(method, Channel.Close):
             # Do not wait for close-ok, for the same reason as with connection.close.
             del self._channels[number]
-            if not from_client and not channel.is_probing:
+            if not from_client and not channel.has_pending_passive_declare:
                 self._emit_if_refused(method, channel.pending_declaration)
             self._emitter.emit(ChannelClosed, self._connection, number)
         elif channel and from_client:
@@ -180,10 +182,10 @@ class ConnectionDecoder:
                 # Do not wait for close-ok: the broker requeues the deliveries before it replies.
                 self.close("closed" if from_client else "cut")
 
-    def _emit_if_refused(self, close: Any, declaration: Declaration | None = None) -> None:
+    def _emit_if_refused(self, close: Any, declaration: QueueDeclaration | None = None) -> None:
         if close.reply_code >= FIRST_ERROR_CODE:
             reply = close.reply_code, field_as_text(close.reply_text), declaration
-            self._emitter.emit(Refused, self._connection, self._name, self._library, *reply)
+            self._emitter.emit(RequestRefused, self._connection, self._name, self._library, *reply)
 
     def _identify_client(self, start_ok: Any) -> None:
         """Store the client's name, process id and user name."""

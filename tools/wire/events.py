@@ -23,7 +23,7 @@ class Message:
 
 
 @dataclass(frozen=True)
-class Declaration:
+class QueueDeclaration:
     """What a client asked for with queue.declare."""
 
     queue: str
@@ -56,7 +56,7 @@ class Opened(WireEvent):
 
 
 @dataclass(frozen=True)
-class Refused(WireEvent):
+class RequestRefused(WireEvent):
     """The broker closed a channel or the connection with an error. A login may be refused too.
 
     The reply to a passive declaration is not a refusal, because that only asks a question."""
@@ -65,11 +65,11 @@ class Refused(WireEvent):
     library: str
     code: int
     text: str
-    declaration: Declaration | None = None  # Set if the refused request was a queue.declare.
+    declaration: QueueDeclaration | None = None  # Set if the refused request was a queue.declare.
 
 
 @dataclass(frozen=True)
-class Closed(WireEvent):
+class ConnectionClosed(WireEvent):
     """The connection ended. The broker requeues its unacknowledged deliveries."""
 
     cause: CloseCause = "killed"
@@ -83,7 +83,7 @@ class ChannelClosed(WireEvent):
 
 
 @dataclass(frozen=True)
-class Consuming(WireEvent):
+class ConsumerStarted(WireEvent):
     """The client registered a consumer."""
 
     channel: int
@@ -94,7 +94,7 @@ class Consuming(WireEvent):
 
 
 @dataclass(frozen=True)
-class Cancelled(WireEvent):
+class ConsumerCancelled(WireEvent):
     """The client or the broker cancelled a consumer."""
 
     channel: int
@@ -113,7 +113,7 @@ class Published(WireEvent):
     in_transaction: bool = field(default=False, compare=False)
 
     @property
-    def is_confirmed(self) -> bool:
+    def expects_confirmation(self) -> bool:
         """Whether the client learns that the broker has it, from a confirm or from a commit."""
         return bool(self.delivery_tag) or self.in_transaction
 
@@ -193,8 +193,8 @@ class Unreadable(WireEvent):
 
 
 @dataclass(frozen=True)
-class Counted(WireEvent):
-    """Totals of the traffic that was too heavy to decode, since the previous Counted event.
+class TrafficCounted(WireEvent):
+    """Totals of the traffic that was too heavy to decode, since the previous TrafficCounted event.
 
     These messages and acknowledgements have no Published, Delivered or Settled event."""
 

@@ -17,7 +17,7 @@ from dataclasses import dataclass, field
 from pika.spec import Basic, Channel, Connection
 
 from tools.system.wait import wait_until
-from tools.wire.channels import Emitter
+from tools.wire.channels import EventEmitter
 from tools.wire.decoder import ConnectionDecoder
 from tools.wire.events import ChannelClosed, Delivered, Settled, WireEvent
 from tools.wire.relay_process import (
@@ -26,7 +26,7 @@ from tools.wire.relay_process import (
     FRAME_OVERHEAD,
     METHOD,
     PROTOCOL_HEADER,
-    captured_size,
+    captured_frame_size,
 )
 from tools.wire.sockets import CHUNK_BYTES, Listener, close_sockets, connect_upstream, reset_sockets
 
@@ -39,7 +39,7 @@ JOIN_TIMEOUT_S = 1
 PUBLISH = Basic.Publish.INDEX.to_bytes(4, "big")
 DELIVER = Basic.Deliver.INDEX.to_bytes(4, "big")
 ACK = Basic.Ack.INDEX.to_bytes(4, "big")
-CLOSES = {method.INDEX.to_bytes(4, "big") for method in (Channel.Close, Connection.Close)}
+CLOSE_METHODS = {method.INDEX.to_bytes(4, "big") for method in (Channel.Close, Connection.Close)}
 
 # Actions that `on_message` receives, besides the client's "ack", "nack" and "reject".
 FIRST_DELIVERY = "first"
@@ -70,7 +70,7 @@ class ProxiedConnection:
         self.is_cut = False
         self.unacked: dict[tuple[int, int], bytes] = {}  # (channel, delivery tag) -> body
         self._events: list[WireEvent] = []
-        self._emitter = Emitter(self._events.append)
+        self._emitter = EventEmitter(self._events.append)
         self._decoder = ConnectionDecoder(self._emitter, number)
         self._lock = threading.Lock()  # Each direction has its own thread.
 
@@ -102,7 +102,7 @@ class ProxiedConnection:
             return b""
         return frame[7:11]
 
-    def decode(
+    def decode_frame(
         self, from_client: bool, frame: bytes
     ) -> tuple[list[WireEvent], list[tuple[str, bytes]]]:
         """Return the frame's events, and an (action, body) pair for each message they affect."""
@@ -110,24 +110,24 @@ class ProxiedConnection:
             return [], []
         with self._lock:
             self._emitter.at = time.time()
-            size = captured_size(frame[0], len(frame) - FRAME_OVERHEAD)
+            size = captured_frame_size(frame[0], len(frame) - FRAME_OVERHEAD)
             self._decoder.decode(from_client, frame[:size])
-            events = self._take_events()
-            return events, [action for event in events for action in self._track(event)]
+            events = self._drain_events()
+            return events, [action for event in events for action in self._track_deliveries(event)]
 
-    def finish(self) -> list[WireEvent]:
+    def finish_decoding(self) -> list[WireEvent]:
         """Return the last events. Call this just before the sockets are closed."""
         with self._lock:
             self._emitter.at = time.time()
             self._decoder.close("cut" if self.is_cut else "killed")
-            return self._take_events()
+            return self._drain_events()
 
-    def _take_events(self) -> list[WireEvent]:
+    def _drain_events(self) -> list[WireEvent]:
         events = self._events.copy()
         self._events.clear()
         return events
 
-    def _track(self, event: WireEvent) -> Iterator[tuple[str, bytes]]:
+    def _track_deliveries(self, event: WireEvent) -> Iterator[tuple[str, bytes]]:
         """Update `unacked`, and yield an (action, body) pair for each message of the event."""
         match event:
             case Delivered():
@@ -171,16 +171,16 @@ class AmqpProxy:
         self.refusal = ""  # The broker's reply text when it last closed a channel or a connection.
         self._connections: set[ProxiedConnection] = set()
         self._breakpoint: Breakpoint | None = None
-        self._listener = Listener(self._serve)
+        self._listener = Listener(self._serve_client)
         self.port = self._listener.port
 
     @property
-    def unacked(self) -> int:
+    def unacked_count(self) -> int:
         """The number of deliveries that the client has not settled."""
         return sum(len(connection.unacked) for connection in list(self._connections))
 
     def catch(self, kind: str, skip: int = 0, then: Callable[[], None] | None = None) -> Breakpoint:
-        """Hold a frame, and the traffic behind it, until release() or cut() is called.
+        """Hold a frame, and the traffic behind it, until release() or cut_connections() is called.
 
         `kind` is "ack" or "publish" for a frame of the client, and "deliver" or "confirm" for a
         frame of the broker. The first `skip` frames of that kind pass. If `then` is given, it is
@@ -198,36 +198,36 @@ class AmqpProxy:
         if current:
             current.released.set()
 
-    def cut(self) -> None:
+    def cut_connections(self) -> None:
         """End every connection with a TCP reset. A frame that a breakpoint holds is lost."""
         for connection in list(self._connections):
             self._cut_connection(connection)
         self.release()
 
-    def end_connections(self, last_number: int, timeout_s: float) -> None:
+    def wait_then_cut_connections(self, last_number: int, timeout_s: float) -> None:
         """Wait for the connections up to this number to close, and cut those that do not."""
 
-        def still_open() -> list[ProxiedConnection]:
+        def remaining_connections() -> list[ProxiedConnection]:
             return [
                 connection
                 for connection in list(self._connections)
                 if connection.number <= last_number
             ]
 
-        wait_until(lambda: not still_open(), timeout_s)
-        for connection in still_open():
+        wait_until(lambda: not remaining_connections(), timeout_s)
+        for connection in remaining_connections():
             self._cut_connection(connection)
 
     def close(self) -> None:
         """Stop listening and cut every connection."""
         self._listener.close()
-        self.cut()
+        self.cut_connections()
         self._listener.join(JOIN_TIMEOUT_S)
 
     # ------------------------------------------------------------ renaming
 
     @property
-    def renames(self) -> bool:
+    def rewrites_names(self) -> bool:
         """Whether the broker gets other names than the client uses."""
         return False
 
@@ -235,13 +235,13 @@ class AmqpProxy:
         """Return a frame of the client as the broker gets it. Subclasses may override this."""
         return frame
 
-    def rewrite_for_program(self, frame: bytes) -> bytes:
+    def rewrite_for_client(self, frame: bytes) -> bytes:
         """Return a frame of the broker as the client gets it. Subclasses may override this."""
         return frame
 
     # ------------------------------------------------------------ forwarding
 
-    def _serve(self, client: socket.socket) -> None:
+    def _serve_client(self, client: socket.socket) -> None:
         self.accepted += 1
         broker = connect_upstream(client, self._target)
         if not broker:
@@ -250,10 +250,10 @@ class AmqpProxy:
         self._connections.add(connection)
         for source, sink in (client, broker), (broker, client):
             threading.Thread(
-                target=self._forward, args=(connection, source, sink), daemon=True
+                target=self._forward_frames, args=(connection, source, sink), daemon=True
             ).start()
 
-    def _forward(
+    def _forward_frames(
         self, connection: ProxiedConnection, source: socket.socket, sink: socket.socket
     ) -> None:
         """Forward frames from `source` to `sink` until the stream ends, and then close both."""
@@ -265,13 +265,13 @@ class AmqpProxy:
                 for frame in connection.split_frames(buffer):
                     if connection.is_unreadable:
                         self.saw_unreadable = True
-                        if self.renames:
+                        if self.rewrites_names:
                             self._close_connection(connection)
                             return
                     if from_client:
                         events = self._inspect_client_frame(connection, frame)
                     else:
-                        frame = self.rewrite_for_program(frame)
+                        frame = self.rewrite_for_client(frame)
                         events = self._inspect_broker_frame(connection, frame)
                     if connection.is_cut:
                         return
@@ -290,7 +290,7 @@ class AmqpProxy:
 
     def _close_connection(self, connection: ProxiedConnection, reset: bool = False) -> None:
         self._connections.discard(connection)
-        for event in connection.finish():
+        for event in connection.finish_decoding():
             self._on_event(event)
         if reset:
             reset_sockets(connection.client, connection.broker)
@@ -301,16 +301,16 @@ class AmqpProxy:
         """Decode the frame, wait if it is at a breakpoint, and return its events."""
         method = connection.method_id(frame)
         if method == PUBLISH:
-            self._wait_at(self._match_breakpoint("publish"))
+            self._wait_at_breakpoint(self._match_breakpoint("publish"))
             if not connection.is_cut:
                 self.published += 1
         received_at = time.monotonic()
         matched = self._match_breakpoint("ack") if method == ACK else None
-        events, actions = connection.decode(True, frame)
+        events, actions = connection.decode_frame(True, frame)
         for action, body in actions:
             self._on_message(action, body, received_at)
         bodies = [body for _, body in actions]
-        self._wait_at(matched, bodies)
+        self._wait_at_breakpoint(matched, bodies)
         if connection.is_cut:
             for body in bodies:
                 self._on_message(ACK_LOST, body, time.monotonic())
@@ -319,13 +319,13 @@ class AmqpProxy:
     def _inspect_broker_frame(self, connection: ProxiedConnection, frame: bytes) -> list[WireEvent]:
         """Wait if the frame is at a breakpoint, decode it, and return its events."""
         method = connection.method_id(frame)
-        if method in CLOSES:
-            self.refusal = _reply_text(frame)
+        if method in CLOSE_METHODS:
+            self.refusal = _parse_reply_text(frame)
         elif method == ACK:
-            self._wait_at(self._match_breakpoint("confirm"))
+            self._wait_at_breakpoint(self._match_breakpoint("confirm"))
         elif method == DELIVER:
-            self._wait_at(self._match_breakpoint("deliver"))
-        events, actions = connection.decode(False, frame)
+            self._wait_at_breakpoint(self._match_breakpoint("deliver"))
+        events, actions = connection.decode_frame(False, frame)
         for action, body in actions:
             self._on_message(action, body, time.monotonic())
         return events
@@ -344,7 +344,9 @@ class AmqpProxy:
             self._breakpoint = None
         return current
 
-    def _wait_at(self, matched: Breakpoint | None, bodies: list[bytes] | None = None) -> None:
+    def _wait_at_breakpoint(
+        self, matched: Breakpoint | None, bodies: list[bytes] | None = None
+    ) -> None:
         """Mark a breakpoint as caught. Unless it has a `then`, wait until it is released."""
         if matched:
             matched.bodies = bodies or []
@@ -353,7 +355,7 @@ class AmqpProxy:
                 matched.released.wait()
 
 
-def _reply_text(close_frame: bytes) -> str:
+def _parse_reply_text(close_frame: bytes) -> str:
     """Return the reply text of a close method: a short string after the two-byte reply code."""
     length = close_frame[13]
     return close_frame[14 : 14 + length].decode(errors="replace")

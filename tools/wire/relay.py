@@ -20,7 +20,7 @@ from contextlib import suppress
 from typing import Any
 
 from terminal.config import KitError
-from tools.system.processes import own_group
+from tools.system.processes import new_process_group_options
 from tools.system.wait import wait_until
 from tools.wire import relay_process
 from tools.wire.decoder import CaptureDecoder
@@ -56,31 +56,33 @@ class Relay:
         with socket.create_server(("127.0.0.1", 0)) as server:
             server.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, BUFFER_BYTES)
             server.settimeout(ACCEPT_TIMEOUT_S)
-            # This is not a system.child.Child: it must outlive the board and its terminal, and
+            # This is not a system.child.ChildProcess: it must outlive the board and its terminal, and
             # nobody reads its output.
             self._process = subprocess.Popen(
                 [sys.executable, "-I", relay_process.__file__],
                 stdin=subprocess.PIPE,
                 stdout=subprocess.DEVNULL,
                 stderr=subprocess.DEVNULL,
-                **own_group(outlives_terminal=True),
+                **new_process_group_options(outlives_terminal=True),
             )
             try:
                 assert self._process.stdin is not None
                 with self._process.stdin as stdin:
                     stdin.write(f"{server.getsockname()[1]} {secret} {max_connections}\n".encode())
-                self._control = self._accept_process(server, secret)
-                capture = self._accept_process(server, secret)
+                self._control = self._accept_from_subprocess(server, secret)
+                capture = self._accept_from_subprocess(server, secret)
             except BaseException:
                 self._process.kill()
                 self._process.wait()
                 raise
         self.pid = self._process.pid
         self._replies = self._control.makefile("rb")
-        self._reader = threading.Thread(target=self._read_capture, args=[capture], daemon=True)
+        self._reader = threading.Thread(
+            target=self._decode_captured_traffic, args=[capture], daemon=True
+        )
         self._reader.start()
 
-    def _accept_process(self, server: socket.socket, secret: str) -> socket.socket:
+    def _accept_from_subprocess(self, server: socket.socket, secret: str) -> socket.socket:
         """Return the relay process's next connection. Other programs do not know the secret."""
         accepted: socket.socket | None = None
 
@@ -104,15 +106,15 @@ class Relay:
         Port 0 selects a free port. The relay can listen on several of this machine's addresses."""
         return self._send_command("listen", host, port, *_resolve_address(target))
 
-    def release(self, host: str = "") -> None:
+    def stop_listening(self, host: str = "") -> None:
         """Stop listening on one address, or by default on all. Open connections keep working."""
         self._send_command("release", host)
 
-    def cut(self, connection: int) -> None:
+    def cut_connection(self, connection: int) -> None:
         """End a connection with a TCP reset to both sides, to simulate a network failure."""
         self._send_command("cut", connection)
 
-    def open_connections(self) -> int:
+    def count_open_connections(self) -> int:
         """Return the number of open connections."""
         return self._send_command("open_connections")
 
@@ -121,7 +123,7 @@ class Relay:
         if self._send_command("free_slots"):
             return ""
         return (
-            f"Por el tablero ya pasan {self.open_connections()} conexiones y no caben más:"
+            f"Por el tablero ya pasan {self.count_open_connections()} conexiones y no caben más:"
             " cierra programas que no uses, y entrarán los que esperan."
         )
 
@@ -146,10 +148,10 @@ class Relay:
             raise OSError(reply["errno"], reply["error"])
         return reply["result"]
 
-    def _read_capture(self, capture: socket.socket) -> None:
+    def _decode_captured_traffic(self, capture: socket.socket) -> None:
         """Decode capture records until the relay process exits."""
         capture.settimeout(None)
-        decoder = CaptureDecoder(self._emit)
+        decoder = CaptureDecoder(self._emit_event)
         within_budget_at = 0.0  # Time at which the reader is back within its CPU budget.
         with capture, capture.makefile("rb", BUFFER_BYTES) as stream, suppress(OSError):
             while len(header := stream.read(RECORD_HEADER.size)) == RECORD_HEADER.size:
@@ -164,7 +166,7 @@ class Relay:
                     time.sleep(within_budget_at - now - MAX_BURST_S)
         decoder.close()
 
-    def _emit(self, event: WireEvent) -> None:
+    def _emit_event(self, event: WireEvent) -> None:
         try:
             self._on_event(event)
         except Exception:  # A bug in the callback must not stop the events that follow.
@@ -178,13 +180,13 @@ def _accept_with_secret(server: socket.socket, secret: str) -> socket.socket | N
     except TimeoutError:
         return None
     connection.settimeout(REPLY_TIMEOUT_S)
-    if hmac.compare_digest(_receive(connection, len(secret)), secret.encode()):
+    if hmac.compare_digest(_receive_bytes(connection, len(secret)), secret.encode()):
         return connection
     connection.close()
     return None
 
 
-def _receive(connection: socket.socket, size: int) -> bytes:
+def _receive_bytes(connection: socket.socket, size: int) -> bytes:
     """Read `size` bytes, or fewer if the connection ends or times out first."""
     received = b""
     with suppress(OSError):

@@ -33,7 +33,11 @@ RESERVED_FILES = 20  # File descriptors that the process needs besides those of 
 # A side that keeps sending after its peer has gone gets a reset. The delay lets it read what the
 # peer sent last.
 RESET_AFTER_S = 1
-CONNECTING = {0, errno.EINPROGRESS, errno.EWOULDBLOCK}  # Results of connect_ex() that are no error.
+CONNECT_OK_CODES = {
+    0,
+    errno.EINPROGRESS,
+    errno.EWOULDBLOCK,
+}  # Results of connect_ex() that are no error.
 # The value of SO_LINGER with which close() sends a TCP reset.
 RESET_AT_CLOSE = struct.pack("hh" if os.name == "nt" else "ii", 1, 0)
 
@@ -65,7 +69,9 @@ HIGH_BACKLOG_BYTES = 1024 * 1024  # Above it, only method frames are captured.
 MAX_BACKLOG_BYTES = 16 * HIGH_BACKLOG_BYTES  # Above it, an active connection becomes UNREADABLE.
 SEND_BUFFER_BYTES = 128 * 1024  # Records in the socket's buffer do not count as backlog.
 SEND_INTERVAL_S = 0.005  # Records are sent in batches, so that the board wakes up less often.
-TICK_S = 0.1  # While only method frames are captured, the load is checked this often.
+LOAD_CHECK_INTERVAL_S = (
+    0.1  # While only method frames are captured, the load is checked this often.
+)
 # All frames are captured again after a window with less traffic than QUIET_BYTES. A shorter window
 # would not do: busy publishers pause for a tenth of a second and then continue.
 QUIET_WINDOW_S = 0.5
@@ -111,7 +117,7 @@ class FrameSplitter:
             if data[end - 1] != FRAME_END:
                 raise CaptureError
             if frame_type != METHOD and (methods_only or length > MAX_BODY_BYTES):
-                kept = 0 if methods_only else captured_size(frame_type, length)
+                kept = 0 if methods_only else captured_frame_size(frame_type, length)
                 if start < offset + kept:
                     pieces.append(data[start : offset + kept])
                 start = end
@@ -121,7 +127,7 @@ class FrameSplitter:
         return b"".join(pieces)
 
 
-def captured_size(frame_type: int, length: int) -> int:
+def captured_frame_size(frame_type: int, length: int) -> int:
     """Return the size of a frame in the capture, given the length of its payload.
 
     A truncated body frame also has one byte after its payload, though that is not FRAME_END."""
@@ -130,7 +136,7 @@ def captured_size(frame_type: int, length: int) -> int:
     return length + FRAME_OVERHEAD
 
 
-class Capture:
+class CaptureBuffer:
     """Buffers capture records and sends them to the board without blocking."""
 
     def __init__(self, board: socket.socket) -> None:
@@ -147,7 +153,7 @@ class Capture:
             self._backlog += RECORD_HEADER.pack(connection, kind, time.time(), len(frames))
             self._backlog += frames
 
-    def add_chunk(self, direction: "Direction", chunk: bytes) -> None:
+    def add_chunk(self, direction: "OneWayStream", chunk: bytes) -> None:
         """Capture a chunk that has just been forwarded."""
         connection = direction.connection
         if not self._board or not connection.is_captured:
@@ -164,7 +170,7 @@ class Capture:
         if frames:
             self.add_record(connection.number, direction.kind, frames)
 
-    def send(self) -> float | None:
+    def send_backlog(self) -> float | None:
         """Send as much of the backlog as the socket accepts, at most once in SEND_INTERVAL_S.
 
         Return the seconds until the next call is due, or None if no call is needed."""
@@ -179,10 +185,10 @@ class Capture:
                 pass
             except OSError:
                 self.close()
-        self._update_mode()
+        self._adapt_mode_to_load()
         if self._backlog:
             return max(0, wait_s)
-        return TICK_S if self._methods_only else None
+        return LOAD_CHECK_INTERVAL_S if self._methods_only else None
 
     def close(self) -> None:
         """Stop capturing, because the board has exited."""
@@ -190,24 +196,24 @@ class Capture:
         self._methods_only = False
         self._backlog.clear()
 
-    def _update_mode(self) -> None:
+    def _adapt_mode_to_load(self) -> None:
         """Capture only method frames when the board falls behind, and all once it can keep up."""
         if self._methods_only and time.monotonic() - self._window_start > QUIET_WINDOW_S:
             if self._window_bytes < QUIET_BYTES and not self._backlog:
                 self._methods_only = False
                 self.add_record(0, ALL_FRAMES)
-            self._start_window()
+            self._reset_traffic_window()
         elif not self._methods_only and len(self._backlog) > HIGH_BACKLOG_BYTES:
             self._methods_only = True
             self.add_record(0, METHODS_ONLY)
-            self._start_window()
+            self._reset_traffic_window()
 
-    def _start_window(self) -> None:
+    def _reset_traffic_window(self) -> None:
         self._window_bytes = 0
         self._window_start = time.monotonic()
 
 
-class Direction:
+class OneWayStream:
     """One direction of a connection, from `source` to `sink`."""
 
     def __init__(
@@ -250,8 +256,8 @@ class Connection:
         self.number = number
         self.is_captured = True
         self._server = server
-        self._upstream = Direction(self, FROM_CLIENT, client, broker)
-        self._downstream = Direction(self, FROM_BROKER, broker, client)
+        self._upstream = OneWayStream(self, FROM_CLIENT, client, broker)
+        self._downstream = OneWayStream(self, FROM_BROKER, broker, client)
         self._is_open = True
         self._is_end_recorded = False
         # The socket becomes writable when the broker has accepted or refused the connection.
@@ -273,14 +279,16 @@ class Connection:
         else:
             self._update_selector()
 
-    def _on_ready(self, direction: Direction, opposite: Direction, events: int) -> None:
+    def _on_socket_ready(
+        self, direction: OneWayStream, opposite: OneWayStream, events: int
+    ) -> None:
         """Handle the events of a socket: the source of `direction`, and the sink of `opposite`."""
         if events & EVENT_WRITE and self._is_open:
             self._flush(opposite, direction)
         if events & EVENT_READ and self._is_open and direction.can_read:
-            self._read(direction, opposite)
+            self._read_and_forward(direction, opposite)
 
-    def _read(self, direction: Direction, opposite: Direction) -> None:
+    def _read_and_forward(self, direction: OneWayStream, opposite: OneWayStream) -> None:
         try:
             size = direction.source.recv_into(_receive_buffer)
         except BlockingIOError:
@@ -289,7 +297,7 @@ class Connection:
             size = 0
         if not size:
             direction.eof_received = True
-            self._record_end(ENDED_BY_CLIENT if direction is self._upstream else CUT)
+            self._record_disconnect(ENDED_BY_CLIENT if direction is self._upstream else CUT)
             self._flush(direction, opposite)
         elif not direction.sink_failed_at:
             direction.send(_receive_buffer[:size])
@@ -299,7 +307,7 @@ class Connection:
         elif opposite.eof_sent and time.monotonic() - direction.sink_failed_at > RESET_AFTER_S:
             self.reset()
 
-    def _flush(self, direction: Direction, opposite: Direction) -> None:
+    def _flush(self, direction: OneWayStream, opposite: OneWayStream) -> None:
         """Send the unsent bytes. If the source has ended, pass that on after the last byte."""
         if direction.unsent:
             direction.send(direction.unsent)
@@ -324,18 +332,18 @@ class Connection:
             if opposite.unsent:
                 events |= EVENT_WRITE
             if events != direction.event_mask:
-                self._unregister(direction)
+                self._unregister_socket(direction)
                 if events:
-                    callback = partial(self._on_ready, direction, opposite)
+                    callback = partial(self._on_socket_ready, direction, opposite)
                     self._server.selector.register(direction.source, events, callback)
                 direction.event_mask = events
 
-    def _unregister(self, direction: Direction) -> None:
+    def _unregister_socket(self, direction: OneWayStream) -> None:
         if direction.event_mask:
             self._server.selector.unregister(direction.source)
             direction.event_mask = 0
 
-    def _record_end(self, kind: int) -> None:
+    def _record_disconnect(self, kind: int) -> None:
         """Record the end once. For the broker, a connection is over when either side has ended."""
         if not self._is_end_recorded:
             self._is_end_recorded = True
@@ -344,9 +352,9 @@ class Connection:
 
     def _close(self) -> None:
         self._is_open = False
-        self._record_end(CUT)
+        self._record_disconnect(CUT)
         for direction in (self._upstream, self._downstream):
-            self._unregister(direction)
+            self._unregister_socket(direction)
             direction.source.close()
         self._server.remove_connection(self.number)
 
@@ -358,7 +366,7 @@ class RelayServer:
         self, control: socket.socket, capture: socket.socket, max_connections: int
     ) -> None:
         self.selector = DefaultSelector()
-        self.capture = Capture(capture)
+        self.capture = CaptureBuffer(capture)
         self._max_connections = max_connections  # Further clients wait in the listen backlog.
         self._connections: dict[int, Connection] = {}
         self._last_number = 0
@@ -369,12 +377,12 @@ class RelayServer:
         self._partial_command = b""
         self._commands: dict[str, Callable] = {
             "listen": self._listen,
-            "release": self._release,
-            "cut": self._cut,
+            "release": self._stop_listening,
+            "cut": self._cut_connection,
             "open_connections": lambda: len(self._connections),
             "free_slots": lambda: self._max_connections - len(self._connections),
         }
-        self._register(control, self._read_commands)
+        self._register_socket(control, self._read_and_run_commands)
 
     def run(self) -> None:
         """Serve until the board has exited and the last connection has closed."""
@@ -382,31 +390,31 @@ class RelayServer:
         while self._control in self._registered or self._connections:
             for key, events in self.selector.select(wait_s):
                 key.data(events)
-            wait_s = self.capture.send()
+            wait_s = self.capture.send_backlog()
 
     def remove_connection(self, number: int) -> None:
         del self._connections[number]
-        self._update_listeners()
+        self._pause_or_resume_accepting()
 
-    def _register(self, sock: socket.socket, on_readable: Callable[[int], None]) -> None:
+    def _register_socket(self, sock: socket.socket, on_readable: Callable[[int], None]) -> None:
         if sock not in self._registered:
             self.selector.register(sock, EVENT_READ, on_readable)
             self._registered.add(sock)
 
-    def _unregister(self, sock: socket.socket) -> None:
+    def _unregister_socket(self, sock: socket.socket) -> None:
         if sock in self._registered:
             self.selector.unregister(sock)
             self._registered.discard(sock)
 
-    def _update_listeners(self) -> None:
+    def _pause_or_resume_accepting(self) -> None:
         """Accept clients only while the number of connections is below the limit."""
         for listener in self._targets:
             if len(self._connections) < self._max_connections:
-                self._register(listener, partial(self._accept, listener))
+                self._register_socket(listener, partial(self._accept_client, listener))
             else:
-                self._unregister(listener)
+                self._unregister_socket(listener)
 
-    def _accept(self, listener: socket.socket, _events: int) -> None:
+    def _accept_client(self, listener: socket.socket, _events: int) -> None:
         if listener not in self._targets:  # It was released after select() had returned.
             return
         with suppress(OSError):  # The client has already gone, or no file descriptor is left.
@@ -416,17 +424,17 @@ class RelayServer:
             for sock in (client, broker):
                 sock.setblocking(False)
                 sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            is_refused = broker.connect_ex(target) not in CONNECTING
+            is_refused = broker.connect_ex(target) not in CONNECT_OK_CODES
             self._last_number += 1
             connection = Connection(self, self._last_number, client, broker)
             self._connections[connection.number] = connection
             if is_refused:
                 connection.reset()
-            self._update_listeners()
+            self._pause_or_resume_accepting()
 
     # ------------------------------------------------------------ commands; see relay.Relay
 
-    def _read_commands(self, _events: int) -> None:
+    def _read_and_run_commands(self, _events: int) -> None:
         """Run the commands that have arrived. Each command and each reply is one line of JSON."""
         try:
             received = self._control.recv(CHUNK_BYTES)
@@ -444,32 +452,32 @@ class RelayServer:
             self._control.sendall(json.dumps(reply).encode() + b"\n")
 
     def _on_board_exit(self) -> None:
-        self._release()
+        self._stop_listening()
         self.capture.close()
-        self._unregister(self._control)
+        self._unregister_socket(self._control)
 
     def _listen(self, host: str, port: int, family: int, target: list) -> int:
-        self._release(host)
+        self._stop_listening(host)
         listener = socket.create_server((host, port), backlog=self._max_connections)
         listener.setblocking(False)
         self._targets[listener] = family, tuple(target)
-        self._update_listeners()
+        self._pause_or_resume_accepting()
         return listener.getsockname()[1]
 
-    def _release(self, host: str = "") -> None:
+    def _stop_listening(self, host: str = "") -> None:
         """Close the listener on this address, or by default all listeners."""
         for listener in list(self._targets):
             if host in ("", listener.getsockname()[0]):
-                self._unregister(listener)
+                self._unregister_socket(listener)
                 listener.close()
                 del self._targets[listener]
 
-    def _cut(self, number: int) -> None:
+    def _cut_connection(self, number: int) -> None:
         if number in self._connections:
             self._connections[number].reset()
 
 
-def reserve_connections(wanted: int) -> int:
+def reserve_connection_capacity(wanted: int) -> int:
     """Raise the limit on open files for `wanted` connections, and return how many of them fit.
 
     On macOS the soft limit is only 256 files."""
@@ -494,7 +502,7 @@ def main() -> None:
         sock.sendall(secret.encode())
     capture.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, SEND_BUFFER_BYTES)
     capture.setblocking(False)
-    RelayServer(control, capture, reserve_connections(int(max_connections))).run()
+    RelayServer(control, capture, reserve_connection_capacity(int(max_connections))).run()
 
 
 if __name__ == "__main__":

@@ -18,7 +18,7 @@ class Listener:
         self._on_accept = on_accept
         self._server = socket.create_server(("127.0.0.1", 0))
         self.port: int = self._server.getsockname()[1]
-        self._thread = threading.Thread(target=self._accept, daemon=True)
+        self._thread = threading.Thread(target=self._accept_clients, daemon=True)
         self._thread.start()
 
     def close(self) -> None:
@@ -31,7 +31,7 @@ class Listener:
         """After close(), wait until the last call of `on_accept` has returned."""
         self._thread.join(timeout_s)
 
-    def _accept(self) -> None:
+    def _accept_clients(self) -> None:
         while True:
             try:
                 client, _ = self._server.accept()
