@@ -15,7 +15,7 @@ from tools.lessons import excerpts, page, parser, waiting
 from tools.lessons.conditions import KEYWORDS, Observer
 from tools.lessons.player import StepPlayer
 from tools.lessons.progress import Progress
-from tools.trace.entries import DEAD, DONE, QUEUED, SURVIVED, Program, Queue, Snapshot, Step
+from tools.trace.entries import DEAD, DONE, QUEUED, SURVIVED, ClientProgram, Queue, Snapshot, Step
 
 [EXAMPLE] = re.findall(
     r"```ini\n(.*?)```", (ROOT / "docs/docentes/lecciones.md").read_text("utf-8"), re.S
@@ -28,7 +28,7 @@ def lesson_of(tmp_path, text, encoding="utf-8"):
 
 
 def player_of(name, *consumers):
-    programs = tuple(Program(who, who, "consumer", f"{who}_queue") for who in consumers)
+    programs = tuple(ClientProgram(who, who, "consumer", f"{who}_queue") for who in consumers)
     return StepPlayer(parser.read(parser.FOLDER / name), 0, Snapshot(0, 0, "up", "", (), programs))
 
 
@@ -386,7 +386,9 @@ def test_a_consumer_too_few_or_too_many_is_named(consumers, words):
     ],
 )
 def test_a_second_consumer_in_a_terminal_is_named_if_it_spoils_the_step(tmp_path, keys, is_named):
-    programs = tuple(Program("", "", "consumer", "email_queue", ours) for ours in (True, False))
+    programs = tuple(
+        ClientProgram("", "", "consumer", "email_queue", ours) for ours in (True, False)
+    )
     snapshot = Snapshot(0, 0, "up", "", (), programs)
     player = StepPlayer(lesson_of(tmp_path, f"[a]\n{keys}"), 0, snapshot)
     assert ("otro email en una terminal" in player.status()["detour"]) == is_named
@@ -442,16 +444,16 @@ def test_a_changed_field_is_named_until_it_is_done_right(changed, words):
     [
         (
             "pedidos listos 12+, envios listos 0",
-            Program("p", "almacén", "consumer", "pedidos_queue"),
+            ClientProgram("p", "almacén", "consumer", "pedidos_queue"),
             r"que los mensajes listos en pedidos_queue sean 12 o más \(ahora hay 0\)\. .*almacén",
         ),
         (
             "3 eventos, pedidos: recibe ack",
-            Program("p", "envios", "consumer", "envios_queue"),
+            ClientProgram("p", "envios", "consumer", "envios_queue"),
             r"se entregue y reciba el ack en pedidos_queue \(van 0 de 3\)\. Nadie lee de pedidos",
         ),
-        ("publicadores 0", Program("p", "altas", "publisher"), "publicadores sean 0.*altas"),
-        ("cupones: llega", Program("p", "altas", "publisher"), "no ve cupones_queue"),
+        ("publicadores 0", ClientProgram("p", "altas", "publisher"), "publicadores sean 0.*altas"),
+        ("cupones: llega", ClientProgram("p", "altas", "publisher"), "no ve cupones_queue"),
     ],
 )
 def test_an_overdue_task_says_what_it_waits_for_and_what_is_in_its_way(

@@ -28,13 +28,13 @@ from tests.support.written_board import WrittenBoard, WrittenLog
 from tools.board.export import saved_page
 from tools.trace.entries import (
     DUPLICATE,
-    GIVEN_BACK,
+    REJECTED_WITH_REQUEUE,
     SURVIVED,
     UNKNOWN,
-    Publish,
+    MessageLossRisk,
+    PublishedMessage,
+    PublisherSummary,
     Queue,
-    Risk,
-    Sent,
     as_json,
 )
 
@@ -195,7 +195,7 @@ def test_only_an_ack_is_called_processed_and_each_outcome_has_its_own_words(page
     log.end(email)
     email = log.start("email")
     log.deliver(copy, email, again=True)
-    log.step(copy, "queued", "queue:email_queue", "", again=True, reason=GIVEN_BACK)
+    log.step(copy, "queued", "queue:email_queue", "", again=True, reason=REJECTED_WITH_REQUEUE)
     log.deliver(copy, email, again=True)
     copy = log.fail(copy)
     log.back(copy, "email")
@@ -250,8 +250,8 @@ def test_many_outcomes_fold_into_a_count_and_the_last_few_and_no_box_moves(page,
     ],
 )
 def test_the_publisher_keeps_what_it_has_sent_with_its_answer(page, shown, answer, words):
-    publish = Publish(1, "m", "6705ec63", "Ana", "", "", answer)
-    shown(WrittenLog(), sent=(Sent("kit", {answer: 1}, (publish,)),))
+    publish = PublishedMessage(1, "m", "6705ec63", "Ana", "", "", answer)
+    shown(WrittenLog(), sent=(PublisherSummary("kit", {answer: 1}, (publish,)),))
     expect(outcomes(page, "Publicador")).to_have_text([f"Ana 6705ec63 {words}"])
 
 
@@ -407,10 +407,10 @@ def test_real_losses_stand_out_and_the_risks_of_ended_programs_fold_away(page, s
     programs = tuple(log.start(name).id for name in ("email", "loyalty"))
     board = shown(log)
     risks = (
-        Risk("p0", "perdió uno", "", "", lost=True, ended=True),
-        Risk(programs[0], "siguen en marcha", "", "", programs),
-        Risk("p0", "terminó antes", "", "", ended=True),
-        Risk("p0", "terminó después", "", "", ended=True),
+        MessageLossRisk("p0", "perdió uno", "", "", lost=True, ended=True),
+        MessageLossRisk(programs[0], "siguen en marcha", "", "", programs),
+        MessageLossRisk("p0", "terminó antes", "", "", ended=True),
+        MessageLossRisk("p0", "terminó después", "", "", ended=True),
     )
     log.snapshot(risks=risks)
     board.flush()

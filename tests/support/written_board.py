@@ -14,7 +14,7 @@ from ecomarket import CONSUMERS
 from terminal.config import KitError
 from tools.board.log import Log, Record
 from tools.board.server import Server
-from tools.trace.entries import LEAVING, Entry, Program, Queue, Snapshot, Step
+from tools.trace.entries import LEAVING, ClientProgram, LogEntry, Queue, Snapshot, Step
 
 DELAYS_S = (5.0, 30.0, 120.0)
 
@@ -25,9 +25,9 @@ class WrittenLog:
     def __init__(self, at: float | None = None, delays: tuple[float, ...] = DELAYS_S) -> None:
         self.at = at or time.time()
         self.delays = delays
-        self.entries: list[Entry] = []
+        self.entries: list[LogEntry] = []
         self.copies: dict[str, Step] = {}
-        self.programs: dict[str, Program] = {}
+        self.programs: dict[str, ClientProgram] = {}
         self.broker, self.notice, self.rates = "up", "", {}
         self._ids, self._copy_ids = count(0x6705EC63, 7919 * 65537), count(1)
         self.snapshot()
@@ -83,9 +83,9 @@ class WrittenLog:
         } | changes
         self.entries.append(Snapshot(len(self.entries) + 1, self.at, **values))
 
-    def start(self, consumer: str, ours: bool = True, **more: Any) -> Program:
+    def start(self, consumer: str, ours: bool = True, **more: Any) -> ClientProgram:
         others = sum(each.queue == CONSUMERS[consumer] for each in self.programs.values())
-        program = Program(
+        program = ClientProgram(
             f"p{len(self.entries) + 1}",
             f"{consumer} {others + 1}" if others else consumer,
             "consumer",
@@ -124,7 +124,7 @@ class WrittenLog:
             )
         return copies
 
-    def deliver(self, copy: str, program: Program, again: bool = False) -> None:
+    def deliver(self, copy: str, program: ClientProgram, again: bool = False) -> None:
         name = program.name
         why = (
             f"{name} lo recibe otra vez (reentregado), porque {name} murió antes del ack."
@@ -192,7 +192,7 @@ class WrittenLog:
             f"Ya esperó: el broker lo devuelve a {CONSUMERS[consumer]}.",
         )
 
-    def end(self, program: Program, gone: str = "") -> None:
+    def end(self, program: ClientProgram, gone: str = "") -> None:
         """End a program and requeue its messages. With `gone`, it stays visible with that text."""
         del self.programs[program.id]
         if gone:

@@ -1,13 +1,13 @@
-"""Drive a Tracker with hand-written wire events, without a broker."""
+"""Drive a MessageTracker with hand-written wire events, without a broker."""
 
 from terminal import config
 from common.exchange import DEAD_LETTER_QUEUE, EXCHANGE
 from ecomarket import CONSUMERS, events
 from tests.support.kit import failed_headers
 from tools.trace.entries import Snapshot, Step
-from tools.trace.polling import LISTING_DELAY_S, Counts
-from tools.trace.topology import Topology, assumed_topology
-from tools.trace.tracker import Tracker
+from tools.trace.polling import LISTING_DELAY_S, QueueCounts
+from tools.trace.topology import Topology, build_assumed_topology
+from tools.trace.tracker import MessageTracker
 from tools.wire.events import (
     Confirmed,
     ConnectionClosed,
@@ -48,11 +48,11 @@ class WrittenWire:
     def __init__(self, topology: Topology | None = None) -> None:
         self.at = 1000.0
         self.steps: list[Step] = []
-        self.tracker = Tracker("/", self._on_entry)
+        self.tracker = MessageTracker("/", self._on_entry)
         self.processes = self.tracker.state.processes
         self._last_tag: dict[int, int] = {}  # By connection.
         self.set_topology(
-            topology or assumed_topology(config.load({"RETRY_DELAYS": "5,30"}), 0.0, "")
+            topology or build_assumed_topology(config.load({"RETRY_DELAYS": "5,30"}), 0.0, "")
         )
 
     def _on_entry(self, entry) -> None:
@@ -147,4 +147,4 @@ class WrittenWire:
     ) -> None:
         """Report the number of ready messages in these queues."""
         self.at += after_s
-        self.tracker.handle_counts(Counts(self.at, ready, consumers or {}), self.at)
+        self.tracker.handle_counts(QueueCounts(self.at, ready, consumers or {}), self.at)

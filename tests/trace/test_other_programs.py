@@ -273,7 +273,7 @@ def test_a_rejection_waits_for_the_exchange_that_has_just_been_declared(is_liste
         wire.set_topology(project())
         assert wire.steps[-1].state == DEAD
     else:
-        wire.tracker.tick(wire.at + TOPOLOGY_TIMEOUT_S + 1)
+        wire.tracker.apply_timeouts(wire.at + TOPOLOGY_TIMEOUT_S + 1)
         assert (wire.steps[-1].state, wire.steps[-1].reason) == (GONE, UNKNOWN)
     assert wire.snapshot().risks == ()
 

@@ -20,17 +20,19 @@ def test_without_the_management_api_only_queues_that_exist_are_assumed(kit, monk
 
     def wait_for(queues):
         poller.refresh_topology()
-        wait_until(lambda: latest(polling.Counts).ready.keys() == queues, f"the counts of {queues}")
+        wait_until(
+            lambda: latest(polling.QueueCounts).ready.keys() == queues, f"the counts of {queues}"
+        )
         assert latest(Topology).queues.keys() == queues
 
-    monkeypatch.setattr(polling, "topology_of", refuse)
+    monkeypatch.setattr(polling, "fetch_topology", refuse)
     settings = replace(kit.settings, queue_type="classic")
     of_the_kit = {queue.name for queue in exchange.topology(settings, "loyalty_queue")}
     results = []
-    poller = polling.Poller(settings, results.append)
+    poller = polling.BrokerPoller(settings, results.append)
     poller.start()
     try:
-        wait_until(lambda: latest(polling.Counts), "the first counts")
+        wait_until(lambda: latest(polling.QueueCounts), "the first counts")
         assert latest(Topology).problem
         assert not latest(Topology).queues
         with kit.channel() as channel:

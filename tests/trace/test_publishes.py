@@ -8,18 +8,18 @@ from tests.support.waiting import wait_until
 from tests.support.watched_broker import watched
 from tests.support.written_wire import WrittenWire, event_message, failed_copy
 from tools.trace.entries import (
-    AWAITED,
+    AWAITING_CONFIRM,
+    CONFIRM_NOT_REQUESTED,
     CONFIRMED,
-    GIVEN_BACK,
     KIT_PUBLISHER,
     NACKED,
     QUEUED,
+    REJECTED_WITH_REQUEUE,
     RESENT,
     RETURNED,
     UNANSWERED,
-    UNASKED,
 )
-from tools.trace.publishes import MAX_LATEST
+from tools.trace.publishes import MAX_LATEST_PUBLISHES
 from tools.wire.events import Returned
 
 
@@ -33,7 +33,9 @@ def answers(wire):
     return [publish.answer for publish in sent.latest]
 
 
-@pytest.mark.parametrize("level, answer", [(1, UNASKED), (2, UNASKED), (3, AWAITED)])
+@pytest.mark.parametrize(
+    "level, answer", [(1, CONFIRM_NOT_REQUESTED), (2, CONFIRM_NOT_REQUESTED), (3, AWAITING_CONFIRM)]
+)
 def test_a_message_that_a_consumer_has_acked_is_not_confirmed_by_that(wire, level, answer):
     publisher, email, message = wire.connect("publisher"), wire.consume("email"), event_message()
     wire.publish(publisher, message, level=level)
@@ -85,8 +87,11 @@ def test_another_program_has_its_own_totals_and_only_its_latest_messages_are_kep
     for number in range(20):
         wire.publish(other, event_message(f"Eva {number}"))
     of_kit, of_other = wire.snapshot().sent
-    assert (of_kit.publisher, of_kit.totals) == (KIT_PUBLISHER, {UNASKED: 1})
-    assert (of_other.totals, len(of_other.latest)) == ({UNASKED: 20}, MAX_LATEST)
+    assert (of_kit.publisher, of_kit.totals) == (KIT_PUBLISHER, {CONFIRM_NOT_REQUESTED: 1})
+    assert (of_other.totals, len(of_other.latest)) == (
+        {CONFIRM_NOT_REQUESTED: 20},
+        MAX_LATEST_PUBLISHES,
+    )
     assert of_other.latest[-1].name == "Eva 19"
 
 
@@ -101,7 +106,7 @@ def test_the_answers_are_those_that_a_real_broker_gave(kit):
         def totals():
             return [sent.totals for sent in board.snapshot().sent]
 
-        expected = [{UNASKED: 1, CONFIRMED: 1, RETURNED: 1}]
+        expected = [{CONFIRM_NOT_REQUESTED: 1, CONFIRMED: 1, RETURNED: 1}]
         wait_until(lambda: totals() == expected, "the three answers", lambda: str(totals()))
 
 
@@ -116,7 +121,11 @@ def test_a_reject_is_told_from_a_missing_ack(wire, is_rejected):
         wire.close(email)
     wire.count(email_queue=1)
     step = wire.last("email_queue")
-    assert (step.state, step.again, step.reason == GIVEN_BACK) == (QUEUED, True, is_rejected)
+    assert (step.state, step.again, step.reason == REJECTED_WITH_REQUEUE) == (
+        QUEUED,
+        True,
+        is_rejected,
+    )
 
 
 def test_a_format_that_has_just_failed_is_not_offered_again(wire):

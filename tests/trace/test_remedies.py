@@ -137,7 +137,9 @@ def test_a_remedy_removes_the_harm_that_its_mistake_does(kit, rule, follows):
 
 def test_the_remedies_for_a_restart_keep_the_message(own_kit):
     queues = {"remedy": (True, 2), "TRANSIENT": (True, 1), "NOT_DURABLE": (False, 2)}
-    rules = {name for name, value in vars(risks).items() if isinstance(value, risks.Rule)}
+    rules = {
+        name for name, value in vars(risks).items() if isinstance(value, risks.ReliabilityRule)
+    }
     assert rules <= {*PROGRAMS, *queues}
     with connect(own_kit) as connection:
         channel = connection.channel()

@@ -35,7 +35,7 @@ pytestmark = pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated
 PERSISTENT = pika.BasicProperties(delivery_mode=2)
 # Without a routing key of its own, a dead letter would return to the queue that it came from.
 TO_REJECTED = {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "rejected"}
-RULES = [value for value in vars(risks).values() if isinstance(value, risks.Rule)]
+RULES = [value for value in vars(risks).values() if isinstance(value, risks.ReliabilityRule)]
 
 
 @pytest.fixture
@@ -163,7 +163,7 @@ def test_a_committed_transaction_counts_as_a_confirm(board):
 
 
 def test_the_kits_level_3_and_its_consumer_would_get_no_entry_under_other_names(board, monkeypatch):
-    monkeypatch.setattr(process, "KIT_NAMES", ())
+    monkeypatch.setattr(process, "KIT_CONNECTION_NAMES", ())
     board.kit.declare()
     consumer = board.kit.start_consumer("email")
     board.kit.run_ok("events_publisher_levels.py", "--level=3", "--nombre=Ana", "--email=a@eco.com")
@@ -219,7 +219,7 @@ def publish_and_leave(wire, exchange="uno", level=1, name="amqplib"):
 
 
 def names(wire, later_s=0):
-    return [each.name for each in wire.processes.programs(wire.at + later_s, (), ())]
+    return [each.name for each in wire.processes.displayed_programs(wire.at + later_s, (), ())]
 
 
 def test_a_publisher_that_connects_for_each_message_is_one_program(wire):
@@ -254,8 +254,8 @@ def test_a_message_is_unroutable_although_an_equal_one_with_another_key_was_deli
 
 def test_a_dead_letter_exchange_that_nobody_has_declared_has_no_type():
     topology = Topology([BrokerQueue("q", {"x-dead-letter-exchange": "olvidado"})])
-    found = links.links_of(topology, [Queue("q")], ())
-    assert links.exchanges_of(topology, found, ()) == (Exchange("olvidado", ""),)
+    found = links.build_routing_links(topology, [Queue("q")], ())
+    assert links.displayed_exchanges(topology, found, ()) == (Exchange("olvidado", ""),)
 
 
 def test_two_publishers_that_stay_connected_are_two_programs(wire):
@@ -353,7 +353,7 @@ def test_a_rejection_into_a_dead_letter_exchange_that_leads_nowhere_is_a_loss(bo
 def test_a_consumer_of_two_queues_stands_beside_each_with_its_own_deliveries(wire):
     connection = wire.consume("amqplib", "q")
     wire.handle(ConsumerStarted, connection, 1, "other tag", "otra")
-    programs = wire.processes.programs(wire.at, (), ())
+    programs = wire.processes.displayed_programs(wire.at, (), ())
     assert [(each.name, each.queue) for each in programs] == [
         ("consumidor de q", "q"),
         ("consumidor de q", "otra"),
@@ -458,5 +458,5 @@ def test_one_refusal_names_all_differences_and_offers_to_free_only_the_kits_name
 
 def test_an_unknown_refusal_is_quoted_as_text():
     event = RequestRefused(0, 1, "mío.py", "", 540, "NOT_IMPLEMENTED - {0}\u202e")
-    sentence = refusals.Refusal("mío.py", event).explain(Topology(), None).text
+    sentence = refusals.BrokerRefusal("mío.py", event).explain(Topology(), None).text
     assert "«NOT_IMPLEMENTED - {0}\ufffd»" in sentence

@@ -13,7 +13,7 @@ from tools.trace.topology import Binding, BrokerQueue, Topology
 
 def listed(kit):
     settings = replace(kit.settings, management_url=kit.node.management.address)
-    return listing.topology_of(settings, 0.0)
+    return listing.fetch_topology(settings, 0.0)
 
 
 def queue(name, exchange=None, key=None, ttl_ms=None):
@@ -63,7 +63,7 @@ def test_a_queue_with_a_name_of_the_kit_is_neither_hidden_nor_the_kits(kit):
     assert not model.queues["game"].durable
     for has_role in model.is_kit_queue, model.receives_dead_letters, model.is_retry_queue:
         assert not any(map(has_role, model.queues))
-    assert sorted(model.queues, key=model.sort_key) == sorted(model.queues)
+    assert sorted(model.queues, key=model.queue_sort_key) == sorted(model.queues)
 
 
 @pytest.mark.parametrize("queue_type", ["quorum", "classic"])
@@ -113,7 +113,7 @@ def test_a_retry_queue_is_recognised_by_any_way_back(retry, ttl_ms):
         ],
     )
     assert list(filter(model.is_retry_queue, model.queues)) == [retry.name]
-    assert model.work_queue_of(retry.name) == "mail"
+    assert model.retry_target_queue(retry.name) == "mail"
     assert list(filter(model.receives_dead_letters, model.queues)) == ["dead_letters"]
     assert not model.is_dead_letter_queue("dead_letters")
 

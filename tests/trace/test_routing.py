@@ -18,7 +18,7 @@ REJECTIONS = 2  # Of each message.
 
 
 def listed(kit):
-    return listing.topology_of(
+    return listing.fetch_topology(
         replace(kit.settings, management_url=kit.node.management.address), 0.0
     )
 
@@ -98,7 +98,7 @@ class Comparison:
         return paths
 
     def _routed(self, exchange, key, headers):
-        paths = self._ask("published", self.model.paths, exchange, key, headers)
+        paths = self._ask("published", self.model.find_paths_to_queues, exchange, key, headers)
         return self._arrived(paths, key, headers)
 
     def _dead_lettered(self, copy, rejected):
@@ -204,7 +204,7 @@ def test_a_policy_that_cannot_be_read_is_not_guessed(kit, monkeypatch):
     monkeypatch.setattr(listing, "_list_policies", lambda *_: {})  # As after a refusal.
     model = listed(kit)
     assert model.dead_letter_paths("rest", "", {}) == {}
-    assert cause_of(model.paths, "x", "", {}) == "policy"
+    assert cause_of(model.find_paths_to_queues, "x", "", {}) == "policy"
     if model.queues["q"].has_unknown_policy:
         assert cause_of(model.dead_letter_paths, "q", "", {}) == "policy"
     else:  # The queue's statistics, which come late, include its policy.
@@ -258,11 +258,11 @@ def test_each_queue_gets_one_short_path_through_exchanges_that_are_all_bound_to_
     names = [f"x{number}" for number in range(30)]
     bindings = [Binding(one, "", other, to_exchange=True) for one in names for other in names]
     bindings += [Binding(name, "", f"q{name}") for name in names]
-    paths = Topology([], dict.fromkeys(names, "fanout"), bindings).paths("x0", "")
+    paths = Topology([], dict.fromkeys(names, "fanout"), bindings).find_paths_to_queues("x0", "")
     assert Counter(map(len, paths.values())) == {1: 1, 2: 29}
 
 
 def test_a_path_names_the_key_that_matched():
     model = Topology([BrokerQueue("q")], {"x": "topic"}, [Binding("x", "user.*", "q")])
-    [binding] = model.paths("x", "order.new", {"BCC": ["user.new"]})["q"]
+    [binding] = model.find_paths_to_queues("x", "order.new", {"BCC": ["user.new"]})["q"]
     assert (binding.routing_key, binding.matched_key) == ("user.*", "user.new")

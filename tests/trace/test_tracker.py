@@ -610,10 +610,10 @@ def test_after_heavy_traffic_only_the_copies_with_a_certain_location_stay(wire):
     wire.publish(publisher, later)
     wire.handle(events.TrafficCounted, 0, 500, 1000, 900)
     wire.count(email_queue=0, loyalty_queue=502, analytics_queue=502)
-    assert wire.tracker.busy
-    assert wire.tracker.rates() == {"published": 500, "delivered": 1000, "settled": 900}
-    wire.tracker.tick(wire.at + 2)
-    assert not wire.tracker.busy
+    assert wire.tracker.is_traffic_heavy
+    assert wire.tracker.message_rates() == {"published": 500, "delivered": 1000, "settled": 900}
+    wire.tracker.apply_timeouts(wire.at + 2)
+    assert not wire.tracker.is_traffic_heavy
     [gone] = [step for step in wire.steps if step.state == GONE]
     assert (gone.place, gone.message) == ("queue:email_queue", later.id)
     wire.settle(email, tag)
@@ -668,7 +668,7 @@ def test_a_process_is_one_program_with_all_its_connections(wire):
         wire.consume("loyalty", pid=pid)
         wire.connect("loyalty", pid=pid)
     wire.connect("publisher", pid=9)
-    found = wire.processes.programs(wire.at, ours={8}, slow=set())
+    found = wire.processes.displayed_programs(wire.at, ours={8}, slow=set())
     assert [(each.id, each.name, each.role, each.queue, each.ours) for each in found] == [
         ("p1", "loyalty", "consumer", "loyalty_queue", False),
         ("p3", "loyalty 2", "consumer", "loyalty_queue", True),
@@ -696,13 +696,16 @@ def test_a_program_that_connects_again_is_still_the_same(wire):
 )
 def test_every_program_has_a_name_that_a_sentence_can_use(wire, name, shown):
     wire.consume(name, "tasks")
-    [program] = wire.processes.programs(wire.at, (), ())
+    [program] = wire.processes.displayed_programs(wire.at, (), ())
     assert program.name == shown
 
 
 def disconnect_labels(wire: WrittenWire, later_s: float = 0, ours=()) -> dict[str, str]:
-    """Return Program.gone of each displayed program, by its id."""
-    return {each.id: each.gone for each in wire.processes.programs(wire.at + later_s, ours, ())}
+    """Return ClientProgram.gone of each displayed program, by its id."""
+    return {
+        each.id: each.gone
+        for each in wire.processes.displayed_programs(wire.at + later_s, ours, ())
+    }
 
 
 def test_a_program_is_seen_for_a_moment_after_its_end(wire):
@@ -739,7 +742,7 @@ def test_connections_to_another_vhost_are_ignored(wire):
     elsewhere = wire.connect("publisher", vhost="other")
     wire.publish(elsewhere, event_message())
     assert wire.steps == []
-    assert wire.processes.programs(wire.at, (), ()) == ()
+    assert wire.processes.displayed_programs(wire.at, (), ()) == ()
 
 
 # ---------------------------------------------------------------- what a message is called
@@ -885,7 +888,7 @@ def test_a_management_api_that_is_silent_for_a_moment_causes_no_notice(board, ki
         asked.append(1)
         raise URLError("refused")
 
-    monkeypatch.setattr(polling, "topology_of", refuse)
+    monkeypatch.setattr(polling, "fetch_topology", refuse)
     wait_until(lambda: len(asked) > 1, "two requests")
     assert board.snapshot().notice == ""
     assert len(board.snapshot().queues) == 4

@@ -38,7 +38,7 @@ from tools.lessons.actions import RATES
 from tools.system.launcher import EXIT_CRASHED, PAUSES_S
 from tools.system.shell import output_of
 from tools.system.wait import wait_until
-from tools.trace.process import Process
+from tools.trace.process import ClientProcess
 
 DOUBLE_CLICK_S = 0.5  # the default of Windows
 START_TIMEOUT_S = 20  # for the first line of a script
@@ -82,7 +82,7 @@ class Actions:
         log: Log,
         scripts: Scripts,
         *,
-        find_program: Callable[[str], Process | None],
+        find_program: Callable[[str], ClientProcess | None],
         is_consuming: Callable[[int], bool],
         cut_connection: Callable[[int], None],
         control_broker: Callable[[str], None],
@@ -323,24 +323,28 @@ class Actions:
             self._cut_connection(connection)
         return f"La conexión de {program.name} está cortada: {unacked}."
 
-    def _describe_unacked(self, program: Process) -> str:
+    def _describe_unacked(self, program: ClientProcess) -> str:
         """Describe what happens to the program's unacked messages when it loses its connection."""
         snapshot = self._log.snapshot
         if (
             snapshot
             and not snapshot.busy
-            and not any(queue.unacked for queue in snapshot.queues if queue.name == program.queue)
+            and not any(
+                queue.unacked
+                for queue in snapshot.queues
+                if queue.name == program.last_consumed_queue
+            )
         ):
             return "no tenía nada sin ack"
         return "lo que tenía sin ack vuelve a su cola"
 
-    def _requested_program(self, request: Request) -> Process:
+    def _requested_program(self, request: Request) -> ClientProcess:
         program = self._find_program(str(request.get("program")))
         if not program:
             raise KitError("Ese programa ya no está.")
         return program
 
-    def _own_program(self, request: Request) -> tuple[Process, ScriptRun]:
+    def _own_program(self, request: Request) -> tuple[ClientProcess, ScriptRun]:
         """Return the requested program. Raises KitError unless the board started it."""
         program = self._requested_program(request)
         run = self._scripts.get(program.pid)

@@ -37,10 +37,10 @@ from tools.brokers.node import local_node
 from tools.system.launcher import EXIT_CRASHED
 from tools.system.wait import wait_until
 from tools.trace.clients import Processes
-from tools.trace.entries import Entry, Snapshot
+from tools.trace.entries import LogEntry, Snapshot
 from tools.trace.live import LiveTracker
-from tools.trace.process import Process
-from tools.trace.retained import RetainedEvents
+from tools.trace.process import ClientProcess
+from tools.trace.retained import EventReplayBuffer
 from tools.wire.events import Opened, Published, WireEvent
 from tools.wire.relay import Relay
 
@@ -80,7 +80,9 @@ class Board:
         self._exit_notice_until = 0.0
 
         self._tracker: LiveTracker | None = None  # of the virtual host that is shown
-        self._retained_events = RetainedEvents()  # of all virtual hosts; replayed to a new tracker
+        self._retained_events = (
+            EventReplayBuffer()
+        )  # of all virtual hosts; replayed to a new tracker
         self._events_lock = threading.Lock()
         self._relay = Relay(self._handle_event)
 
@@ -280,11 +282,11 @@ class Board:
             if self._tracker:
                 if isinstance(event, Published):
                     self._note_own_publish(
-                        event, self._tracker.state.processes.of(event.connection)
+                        event, self._tracker.state.processes.get_by_connection(event.connection)
                     )
                 self._tracker.handle(event)
 
-    def _note_own_publish(self, event: Published, publisher: Process) -> None:
+    def _note_own_publish(self, event: Published, publisher: ClientProcess) -> None:
         """Record the event's id if one of the board's publishers has sent it.
 
         A publisher prints an event's id only after the confirm, and never if it is killed."""
@@ -294,18 +296,18 @@ class Board:
         ):
             self._work.note_published(event.message.id)
 
-    def _handle_entry(self, entry: Entry) -> None:
+    def _handle_entry(self, entry: LogEntry) -> None:
         self.log.add(entry)
         if not self.students.watched:
             self.lessons.handle(entry)
 
-    def _find_program(self, program_id: str) -> Process | None:
+    def _find_program(self, program_id: str) -> ClientProcess | None:
         return self._tracker.state.processes.get(program_id) if self._tracker else None
 
     def _is_consuming(self, pid: int) -> bool:
         with self._events_lock:
             programs = self._tracker.state.processes.connected() if self._tracker else []
-        return any(program.pid == pid and program.queue for program in programs)
+        return any(program.pid == pid and program.last_consumed_queue for program in programs)
 
     def _call_relay(self, method: Callable[[], T]) -> T:
         """Call a method of the relay. Raises KitError if the relay's process has exited."""
@@ -400,13 +402,13 @@ class Board:
                 names.add(program.name)
         return sorted(names)
 
-    def _connected_programs(self) -> list[Process]:
+    def _connected_programs(self) -> list[ClientProcess]:
         """Return the programs of all virtual hosts. The tracker knows only those of one."""
         processes = Processes()
         with self._events_lock:
             for event in self._retained_events.events():
                 if isinstance(event, Opened):
-                    processes.opened(event)
+                    processes.on_opened(event)
         return processes.connected()
 
 
@@ -417,7 +419,7 @@ def _broker_settings(interception: Interception) -> config.Settings:
     )
 
 
-def _will_reconnect(program: Process, waited_s: float) -> bool:
+def _will_reconnect(program: ClientProcess, waited_s: float) -> bool:
     # A live view has one connection. A replay, which must not be interrupted, has two.
     is_live_view = (
         program.label in VIEW_SCRIPTS and waited_s > COMMAND_S and len(program.connections) == 1

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from ecomarket import CONSUMERS
-from tools.trace.entries import Entry, as_json
+from tools.trace.entries import LogEntry, as_json
 
 PAGE = Path(__file__).parent / "page"
 STYLE = re.compile(r'<link rel="stylesheet" href="([^"]+)">')
@@ -31,7 +31,7 @@ def index_page(event_format: str = "") -> str:
 
 
 def saved_page(
-    entries: Iterable[Entry | dict[str, Any]], *, title: str = "", message: str = ""
+    entries: Iterable[LogEntry | dict[str, Any]], *, title: str = "", message: str = ""
 ) -> str:
     """Return the text of the HTML file.
 

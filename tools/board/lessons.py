@@ -33,7 +33,7 @@ from tools.lessons.parser import Lesson, LessonStep
 from tools.lessons.player import StepPlayer, StepStatus, with_venv_python
 from tools.lessons.progress import Progress
 from tools.system.wait import wait_until
-from tools.trace.entries import Entry, Snapshot, Step
+from tools.trace.entries import LogEntry, Snapshot, Step
 
 SETUP_TIMEOUT_S = 30
 EMPTY_TIMEOUT_S = 5  # for the tracker to notice that the deleted messages are gone
@@ -110,7 +110,7 @@ class Lessons:
         self._player_lock = threading.Lock()
         self._setup_lock = threading.Lock()
 
-    def handle(self, entry: Entry) -> None:
+    def handle(self, entry: LogEntry) -> None:
         """Pass an entry of the trace to the current step."""
         self.inventory.handle(entry)
         with self._player_lock:

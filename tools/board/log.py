@@ -11,7 +11,7 @@ import time
 from dataclasses import dataclass, replace
 
 from terminal.config import EXCHANGE
-from tools.trace.entries import LEAVING, Entry, Snapshot, Step
+from tools.trace.entries import LEAVING, LogEntry, Snapshot, Step
 
 MAX_BYTES = 16_000_000  # of JSON: half a minute at 100 events per second
 MAX_COPIES = 5_000  # live copies whose last step is retained after its eviction
@@ -58,7 +58,7 @@ class Log:
             if self.snapshot:
                 self.add(replace(self.snapshot, at=time.time(), notice=self._snapshot_notice))
 
-    def add(self, entry: Entry) -> None:
+    def add(self, entry: LogEntry) -> None:
         """Append an entry. Steps that arrive before the first snapshot are dropped."""
         with self._changed:
             if isinstance(entry, Snapshot):

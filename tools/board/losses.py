@@ -20,7 +20,7 @@ from tools.board import queues
 from tools.board.queues import UNKNOWN
 from tools.system.wait import wait_until
 from tools.trace.copies import MAX_COPIES_PER_QUEUE
-from tools.trace.entries import HELD, LEAVING, Entry, Program, Snapshot, Step
+from tools.trace.entries import HELD, LEAVING, ClientProgram, LogEntry, Snapshot, Step
 
 SETTLE_S = 3  # for the trace to catch up with messages that are moving
 STATISTICS_LAG_S = 10  # the management API may go on counting an unacked message for this long
@@ -113,7 +113,7 @@ class Inventory:
 
     # ------------------------------------------------------------ the trace
 
-    def handle(self, entry: Entry) -> None:
+    def handle(self, entry: LogEntry) -> None:
         with self._lock:
             if isinstance(entry, Snapshot):
                 self._handle_snapshot(entry)
@@ -318,5 +318,5 @@ class Inventory:
                 losses.of_others[losses.message_item(queue, message_id)] += count
 
 
-def _is_kit_consumer(program: Program) -> bool:
+def _is_kit_consumer(program: ClientProgram) -> bool:
     return program.role == "consumer" and not program.foreign

@@ -15,7 +15,7 @@ from tools.board.consent import Consent
 from tools.board.log import Log
 from tools.board.validation import Request
 from tools.trace.entries import Snapshot
-from tools.trace.messages import MAX_NAME, displayable
+from tools.trace.messages import MAX_NAME, clean_for_display
 from tools.trace.sentences import format_list
 
 MAX_NAMED = 8  # queues in the question
@@ -74,7 +74,7 @@ def describe_consumers_elsewhere(snapshot: Snapshot | None) -> str:
     }
     if not bindings:
         return ""
-    clauses = [displayable(clause, MAX_NAME) for clause in sorted(bindings)[:MAX_ELSEWHERE]]
+    clauses = [clean_for_display(clause, MAX_NAME) for clause in sorted(bindings)[:MAX_ELSEWHERE]]
     return f"«Publicar» solo envía a {EXCHANGE}, y {format_list(clauses)}."
 
 
@@ -123,7 +123,7 @@ def _read_binding_destinations(settings: Settings) -> set[str]:
 
 
 def _question_text(strangers: set[str]) -> str:
-    names = [displayable(name, MAX_NAME) for name in sorted(strangers - {UNKNOWN})]
+    names = [clean_for_display(name, MAX_NAME) for name in sorted(strangers - {UNKNOWN})]
     if not names:
         return (
             f"La página de gestión no contesta, y el tablero no sabe qué colas están enlazadas con"

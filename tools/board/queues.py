@@ -10,7 +10,7 @@ from terminal.config import Settings
 from terminal.ownership import DeclareAllOrNone, Probe, declarations
 from tools.board.validation import MAX_EVENTS
 from tools.system.wait import wait_until
-from tools.trace.messages import subject_of
+from tools.trace.messages import summarize_event
 from tools.wire.channels import PartialMessage
 from tools.wire.relay_process import MAX_BODY_BYTES
 
@@ -70,4 +70,4 @@ def _take_ready(channel: Any, queue: str, ids: list[str]) -> int:
 def _id_of(method: Any, properties: Any, body: bytes) -> str:
     """Return the id under which the trace knows a message."""
     captured = PartialMessage(method, properties=properties, body=body[:MAX_BODY_BYTES])
-    return subject_of(captured.to_message()).id
+    return summarize_event(captured.to_message()).id

@@ -75,7 +75,7 @@ def warning(why: str, **details: object) -> str:
     return WARNINGS[why].format(**details)
 
 
-def risk_warning(rule: risks.Rule, queue: str = "") -> str:
+def risk_warning(rule: risks.ReliabilityRule, queue: str = "") -> str:
     return rule.describe(PROGRAM, queue).replace("`", "")
 
 

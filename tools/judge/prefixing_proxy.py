@@ -13,7 +13,7 @@ from pika.spec import Basic, Exchange, Queue
 
 from terminal._safe_deletion import dead_letters_at_least_once
 from tools.judge.declarations import SERVER_NAMED
-from tools.trace.topology import REPLY_TO
+from tools.trace.topology import DIRECT_REPLY_TO
 from tools.wire.events import WireEvent
 from tools.wire.proxy import AmqpProxy
 from tools.wire.relay_process import BODY, METHOD
@@ -89,7 +89,7 @@ class PrefixingProxy(AmqpProxy):
 
     def _needs_prefix(self, field: str, value: object) -> bool:
         """Return False for the broker's own exchanges, and for the empty name of a queue."""
-        if not isinstance(value, (str, bytes)) or str(value).startswith(REPLY_TO):
+        if not isinstance(value, (str, bytes)) or str(value).startswith(DIRECT_REPLY_TO):
             return False
         if field in EXCHANGE_FIELDS:
             return bool(value) and not str(value).startswith("amq.")

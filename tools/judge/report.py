@@ -10,8 +10,8 @@ from tools.judge.harness import Harness
 from tools.judge.results import Violation
 from tools.judge.tracking import trace_of
 from tools.system import own_files
-from tools.trace.entries import EFFECT, FAILED, HELD, LEAVING, LOST, Entry, Snapshot, Step
-from tools.trace.messages import subject_of
+from tools.trace.entries import EFFECT, FAILED, HELD, LEAVING, LOST, LogEntry, Snapshot, Step
+from tools.trace.messages import summarize_event
 
 # The kinds of journal entries that become steps, and their labels on the page
 LABELS = {"effect": "efecto", "call": "servicio", "claim": "dice"}
@@ -46,7 +46,7 @@ def _render(harness: Harness, violation: Violation, title: str) -> str:
     """Return the page's HTML. The harness must still be open."""
     event = violation.events[0] if violation.events else _last_handled_event(harness)
     ids = {
-        subject_of(message).id
+        summarize_event(message).id
         for message in harness.recording.messages()
         if harness.recorder.id_of(message.body) == event
     }
@@ -77,7 +77,7 @@ def _last_handled_event(harness: Harness) -> str:
     )
 
 
-def _steps_of(entries: list[Entry], ids: set[str]) -> list[Step]:
+def _steps_of(entries: list[LogEntry], ids: set[str]) -> list[Step]:
     return [entry for entry in entries if isinstance(entry, Step) and entry.message in ids]
 
 
@@ -148,7 +148,7 @@ def _as_sentence(text: str) -> str:
     return f"{text[0].upper()}{text[1:]}."
 
 
-def _entries_between(entries: list[Entry], first: Step, last: Step) -> list[Entry]:
+def _entries_between(entries: list[LogEntry], first: Step, last: Step) -> list[LogEntry]:
     """Return the entries from `first` to `last`, both included.
 
     They are preceded by the latest snapshot and by the messages that were already present.

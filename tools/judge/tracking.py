@@ -13,17 +13,17 @@ from common import exchange
 from tools.judge.harness import Harness
 from tools.judge.history import VHOST, BindingChanged
 from tools.judge.sandbox import QUEUE, PrivateVhost
-from tools.trace.entries import Entry
-from tools.trace.listing import topology_of
-from tools.trace.polling import Counts
-from tools.trace.topology import Binding, BrokerQueue, Topology, assumed_topology
-from tools.trace.tracker import Tracker
+from tools.trace.entries import LogEntry
+from tools.trace.listing import fetch_topology
+from tools.trace.polling import QueueCounts
+from tools.trace.topology import Binding, BrokerQueue, Topology, build_assumed_topology
+from tools.trace.tracker import MessageTracker
 from tools.wire.events import ConnectionClosed, Delivered, Published, WireEvent
 
 SNAPSHOT_INTERVAL_S = 0.1
 
 
-def trace_of(harness: Harness) -> list[Entry]:
+def trace_of(harness: Harness) -> list[LogEntry]:
     """Return the entries up to the moment when the judge ended the program."""
     wire_events = harness.recording.events.copy()
     while isinstance(wire_events[-1], ConnectionClosed) and not harness.history.ended:
@@ -31,16 +31,16 @@ def trace_of(harness: Harness) -> list[Entry]:
     return _replay(wire_events, *_bound_and_unbound_topology(harness, wire_events))
 
 
-def _replay(wire_events: list[WireEvent], bound: Topology, unbound: Topology) -> list[Entry]:
+def _replay(wire_events: list[WireEvent], bound: Topology, unbound: Topology) -> list[LogEntry]:
     """Return the tracker's entries. `bound` and `unbound` are the two states of the topology."""
-    entries: list[Entry] = []
-    tracker = Tracker(VHOST, entries.append)
+    entries: list[LogEntry] = []
+    tracker = MessageTracker(VHOST, entries.append)
     shown_at = 0.0
     tracker.state.emit_snapshot(wire_events[0].at)
     tracker.handle_topology(bound, wire_events[0].at)
     for wire_event in wire_events:
-        tracker.tick(wire_event.at)
-        if tracker.inference.expects_change(wire_event.at):
+        tracker.apply_timeouts(wire_event.at)
+        if tracker.inference.expects_count_change(wire_event.at):
             tracker.handle_counts(_simulated_counts(tracker, wire_event.at), wire_event.at)
         if isinstance(wire_event, BindingChanged):
             tracker.handle_topology(bound if wire_event.is_bound else unbound, wire_event.at)
@@ -51,7 +51,7 @@ def _replay(wire_events: list[WireEvent], bound: Topology, unbound: Topology) ->
     return entries
 
 
-def _simulated_counts(tracker: Tracker, at: float) -> Counts:
+def _simulated_counts(tracker: MessageTracker, at: float) -> QueueCounts:
     """Return what the broker would have counted at that time.
 
     By then it had requeued the deliveries of a dead process, and dead-lettered expired messages.
@@ -62,7 +62,7 @@ def _simulated_counts(tracker: Tracker, at: float) -> Counts:
         for copy in state.copies.all()
         if (copy.release_cause or not copy.delivery) and not 0 < copy.due < at
     )
-    return Counts(at, {queue: ready[queue] for queue in state.topology.queues}, {})
+    return QueueCounts(at, {queue: ready[queue] for queue in state.topology.queues}, {})
 
 
 def _bound_and_unbound_topology(
@@ -87,10 +87,10 @@ def _bound_and_unbound_topology(
         - sent_to
         - {queue.name for queue in exchange.topology(harness.settings, QUEUE)}
     )
-    topology = assumed_topology(harness.settings, inf, "", QUEUE)
+    topology = build_assumed_topology(harness.settings, inf, "", QUEUE)
     with suppress(OSError):  # the broker may be down
         address = harness.sandbox.node.management.address
-        topology = topology_of(replace(harness.settings, management_url=address), inf, others)
+        topology = fetch_topology(replace(harness.settings, management_url=address), inf, others)
     topology.queues = {
         name: queue for name, queue in topology.queues.items() if not queue.exclusive
     }

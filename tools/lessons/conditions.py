@@ -21,7 +21,7 @@ from tools.lessons.excerpts import SCRIPTS
 from tools.lessons.spelling import Mistake, Warn, normalize, not_understood_error, quoted
 from tools.trace import entries
 from tools.trace.copies import MAX_COPIES_PER_QUEUE
-from tools.trace.entries import Entry, Snapshot, Step
+from tools.trace.entries import LogEntry, Snapshot, Step
 
 # The keywords of a path in a lesson file. Most of them name a state of the message.
 STATE_KEYWORDS = {
@@ -166,7 +166,7 @@ class Observer:
         self._latest_steps: dict[str, Step] = {}  # by queue alias
         self.was_down = False
 
-    def handle(self, entry: Entry) -> None:
+    def handle(self, entry: LogEntry) -> None:
         if isinstance(entry, Step):
             self._handle_step(entry)
         else:

@@ -16,7 +16,7 @@ from tools.lessons.conditions import Observer, queue_alias
 from tools.lessons.excerpts import ShownExcerpt
 from tools.lessons.flowchart import Row, without_answer
 from tools.lessons.parser import Lesson, Task
-from tools.trace.entries import DONE, Entry, Snapshot
+from tools.trace.entries import DONE, LogEntry, Snapshot
 
 BROKER_HINTS: dict[str, tuple[str, Action]] = {  # each with the action that resolves it
     "down": (
@@ -127,7 +127,7 @@ class StepPlayer:
     def _needs_broker_down(self) -> bool:
         return bool(self.task and self.task.until and self.task.until.stopped)
 
-    def handle(self, entry: Entry) -> None:
+    def handle(self, entry: LogEntry) -> None:
         """Process an entry of the trace."""
         if self.task:
             if isinstance(entry, Snapshot):

@@ -34,7 +34,7 @@ entries.py      the log entries: Step and Snapshot
 sentences.py    the Spanish text of the entries
 refusals.py     the Spanish text for a request that the broker has refused
 retained.py     the events that a tracker needs if it starts after its clients
-live.py         runs a Tracker against a live broker
+live.py         runs a MessageTracker against a live broker
   polling.py      polls the broker for its topology and its message counts
   listing.py      reads the topology from the management API
 """

@@ -8,16 +8,18 @@ import re
 
 from tools.wire import events
 
-NAMES = re.compile(r"celeryev(\..+)?|.+\.pidbox")  # Celery's monitoring and remote control
+CONTROL_NAME_PATTERN = re.compile(
+    r"celeryev(\..+)?|.+\.pidbox"
+)  # Celery's monitoring and remote control
 
 
-def is_control_name(queue_or_exchange: str) -> bool:
-    return bool(NAMES.fullmatch(queue_or_exchange))
+def is_celery_control_name(queue_or_exchange: str) -> bool:
+    return bool(CONTROL_NAME_PATTERN.fullmatch(queue_or_exchange))
 
 
-def is_control_event(event: events.WireEvent) -> bool:
+def is_celery_control_event(event: events.WireEvent) -> bool:
     if isinstance(event, (events.Published, events.Returned)):
-        return is_control_name(event.message.exchange)
+        return is_celery_control_name(event.message.exchange)
     if isinstance(event, (events.ConsumerStarted, events.Delivered)):
-        return is_control_name(event.queue)
-    return isinstance(event, events.TopologyChanged) and is_control_name(event.declared)
+        return is_celery_control_name(event.queue)
+    return isinstance(event, events.TopologyChanged) and is_celery_control_name(event.declared)

@@ -63,7 +63,7 @@ class BrokerQueue:
             return limit
         return None
 
-    def exceeded_limit(self, count: int, size: float) -> str:
+    def find_exceeded_length_limit(self, count: int, size: float) -> str:
         """Return the length limit that `count` messages of this size exceed, or "".
 
         The result is text such as "x-max-length: 10"."""

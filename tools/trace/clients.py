@@ -5,9 +5,9 @@ from collections.abc import Collection, Iterator
 from itertools import count
 
 from tools.trace import risks, sentences
-from tools.trace.entries import Program
-from tools.trace.process import PUBLISHER, Process, add_if_new, consumer_label
-from tools.trace.topology import REPLY_TO
+from tools.trace.entries import ClientProgram
+from tools.trace.process import PUBLISHER, ClientProcess, add_if_new, consumer_label
+from tools.trace.topology import DIRECT_REPLY_TO
 from tools.wire.events import (
     ChannelClosed,
     ConnectionClosed,
@@ -29,7 +29,9 @@ LINGER_S = 3.0
 # Programs that are not the kit's stay longer, unless another one takes their place.
 FOREIGN_CONSUMER_LINGER_S = 20.0
 FOREIGN_PUBLISHER_LINGER_S = 600.0
-SHUTDOWN_S = 2.0  # A broker closes its connections at most this long before it is seen to be down.
+BROKER_SHUTDOWN_S = (
+    2.0  # A broker closes its connections at most this long before it is seen to be down.
+)
 
 
 class Processes:
@@ -38,31 +40,31 @@ class Processes:
     def __init__(self) -> None:
         self.unreadable_connections = set[int]()
         self.cancelled_channels = set[tuple[int, int]]()  # Their consumer was cancelled.
-        self.version = 0  # Incremented when the result of programs() changes.
+        self.version = 0  # Incremented when the result of displayed_programs() changes.
         self._broker_stopped_at = 0.0  # 0 while the broker runs.
-        self._processes: list[Process] = []  # Oldest first.
-        self._by_connection: dict[int, Process] = {}  # Includes closed connections.
+        self._processes: list[ClientProcess] = []  # Oldest first.
+        self._by_connection: dict[int, ClientProcess] = {}  # Includes closed connections.
         # (connection, channel, consumer tag) -> queue
         self._consumers: dict[tuple[int, int, str], str] = {}
 
     # ------------------------------------------------------------ lookups
 
-    def of(self, connection: int) -> Process:
+    def get_by_connection(self, connection: int) -> ClientProcess:
         """Return the process that owns a connection, or an unnamed one if it is unknown."""
-        return self._by_connection.get(connection) or Process(f"p{connection}")
+        return self._by_connection.get(connection) or ClientProcess(f"p{connection}")
 
-    def get(self, process_id: str) -> Process | None:
-        """Return the process with this Program.id. It is safe to call this from any thread."""
+    def get(self, process_id: str) -> ClientProcess | None:
+        """Return the process with this ClientProgram.id. It is safe to call this from any thread."""
         for process in list(self._processes):
             if process.id == process_id.partition("/")[0]:
                 return process
         return None
 
-    def all(self) -> list[Process]:
+    def all(self) -> list[ClientProcess]:
         """Return the processes, oldest first. That includes those that have disconnected."""
         return list(self._processes)
 
-    def connected(self) -> list[Process]:
+    def connected(self) -> list[ClientProcess]:
         return [process for process in self._processes if process.connections]
 
     def consumer_counts(self) -> Counter[str]:
@@ -79,12 +81,12 @@ class Processes:
 
     # ------------------------------------------------------------ for a snapshot
 
-    def programs(
+    def displayed_programs(
         self, at: float, ours: Collection[int], slow: Collection[int]
-    ) -> tuple[Program, ...]:
+    ) -> tuple[ClientProgram, ...]:
         """Return the programs to display. `ours` and `slow` hold process ids."""
         return tuple(
-            Program(
+            ClientProgram(
                 id=process.program_id(queue),
                 name=process.name,
                 role=process.role,
@@ -101,16 +103,17 @@ class Processes:
             for index, queue in enumerate(process.queues or [""])
         )
 
-    def addressed_queues(self, at: float) -> set[str]:
+    def default_exchange_routing_keys(self, at: float) -> set[str]:
         """Return the routing keys with which the current publishers use the default exchange."""
         return {
             queue
             for process in self._processes
-            if process.addressed and self._is_current(process, at, FOREIGN_PUBLISHER_LINGER_S)
+            if process.addressed
+            and self._is_running_or_recent(process, at, FOREIGN_PUBLISHER_LINGER_S)
             for queue in process.addressed
         }
 
-    def _is_displayed(self, process: Process, at: float, ours: Collection[int]) -> bool:
+    def _is_displayed(self, process: ClientProcess, at: float, ours: Collection[int]) -> bool:
         if process.connections:
             return True
         if process.role == "other":
@@ -119,31 +122,32 @@ class Processes:
             return True
         if not process.is_foreign:
             return False
-        if not process.queue:
-            return self._is_current(process, at, FOREIGN_PUBLISHER_LINGER_S)
-        return self._is_current(process, at, FOREIGN_CONSUMER_LINGER_S) and not any(
-            other.queue == process.queue for other in self._successors(process)
+        if not process.last_consumed_queue:
+            return self._is_running_or_recent(process, at, FOREIGN_PUBLISHER_LINGER_S)
+        return self._is_running_or_recent(process, at, FOREIGN_CONSUMER_LINGER_S) and not any(
+            other.last_consumed_queue == process.last_consumed_queue
+            for other in self._later_processes(process)
         )
 
-    def _is_current(self, process: Process, at: float, linger_s: float) -> bool:
+    def _is_running_or_recent(self, process: ClientProcess, at: float, linger_s: float) -> bool:
         """Return whether the process runs, or has just run and no later one has its name."""
         if process.connections:
             return True
-        is_replaced = any(other.name == process.name for other in self._successors(process))
-        return not (is_replaced or process.has_been_gone_for(linger_s, at))
+        is_replaced = any(other.name == process.name for other in self._later_processes(process))
+        return not (is_replaced or process.has_been_disconnected_for(linger_s, at))
 
-    def _successors(self, process: Process) -> Iterator[Process]:
+    def _later_processes(self, process: ClientProcess) -> Iterator[ClientProcess]:
         """Yield the later processes, except those that have only just connected."""
         for other in self._processes[self._processes.index(process) + 1 :]:
-            if other.has_shown_role:
+            if other.is_role_determined:
                 yield other
 
-    def _may_reconnect(self, process: Process, ours: Collection[int]) -> bool:
+    def _may_reconnect(self, process: ClientProcess, ours: Collection[int]) -> bool:
         """Return whether the board still runs the process, or the process waits for the broker."""
         waits_for_broker = bool(self._broker_stopped_at) and process.disconnect_cause == "broker"
         return process.pid in ours or waits_for_broker
 
-    def _disconnect_label(self, process: Process, ours: Collection[int]) -> str:
+    def _disconnect_label(self, process: ClientProcess, ours: Collection[int]) -> str:
         if process.connections:
             return ""
         cause = "broker" if self._may_reconnect(process, ours) else process.disconnect_cause
@@ -151,31 +155,31 @@ class Processes:
 
     # ------------------------------------------------------------ connections
 
-    def opened(self, event: Opened, is_ours: bool = False) -> None:
+    def on_opened(self, event: Opened, is_ours: bool = False) -> None:
         """Add a connection to its process. A process that reconnects keeps its identity."""
-        new = Process.from_client(event.connection, event.name, event.library)
+        new = ClientProcess.from_connection(event.connection, event.name, event.library)
         new.pid = event.pid
         new.user = event.user
         new.is_foreign &= not is_ours
-        process = self._find(new)
+        process = self._find_known_process(new)
         if not process:
             process = new
-            process.number = self._lowest_free_number(process)
+            process.number = self._lowest_free_name_suffix(process)
             self._processes.append(process)
-        self._attach(event.connection, process)
+        self._attach_connection(event.connection, process)
 
-    def refused_process(self, event: RequestRefused) -> Process:
+    def get_refused_process(self, event: RequestRefused) -> ClientProcess:
         """Return the process that the broker has refused. It is a new one if its login failed."""
         known = self._by_connection.get(event.connection)
-        return known or Process.from_client(event.connection, event.name, event.library)
+        return known or ClientProcess.from_connection(event.connection, event.name, event.library)
 
-    def _attach(self, connection: int, process: Process) -> None:
+    def _attach_connection(self, connection: int, process: ClientProcess) -> None:
         process.connections.add(connection)
         process.disconnected_at = 0.0
         self.version += 1
         self._by_connection[connection] = process
 
-    def _find(self, new: Process) -> Process | None:
+    def _find_known_process(self, new: ClientProcess) -> ClientProcess | None:
         """Return the known process, if any. A client that sends no pid is always a new process."""
         if new.pid:
             for process in self._processes:
@@ -184,7 +188,7 @@ class Processes:
                     return process
         return None
 
-    def _lowest_free_number(self, process: Process) -> int:
+    def _lowest_free_name_suffix(self, process: ClientProcess) -> int:
         """Return the lowest number that no connected process with the same label has.
 
         An unnamed publisher keeps its number between its connections."""
@@ -197,7 +201,7 @@ class Processes:
         }
         return next(number for number in count(1) if number not in taken)
 
-    def on_unreadable(self, event: Unreadable) -> None:
+    def on_unreadable_connection(self, event: Unreadable) -> None:
         self.unreadable_connections.add(event.connection)
 
     def on_channel_closed(self, event: ChannelClosed) -> None:
@@ -214,26 +218,26 @@ class Processes:
         }
         self.cancelled_channels = {key for key in self.cancelled_channels if key[0] != connection}
         self.unreadable_connections.discard(connection)
-        process = self.of(connection)
+        process = self.get_by_connection(connection)
         process.connections.discard(connection)
         if not process.connections:
             process.disconnected_at = event.at
             process.disconnect_cause = (
-                "broker" if self._broker_stopped_at else self.disconnect_cause_of(event)
+                "broker" if self._broker_stopped_at else self.classify_disconnect(event)
             )
             self.version += 1
         self._forget_oldest()
 
-    def disconnect_cause_of(self, event: ConnectionClosed) -> str:
+    def classify_disconnect(self, event: ConnectionClosed) -> str:
         """Return why a connection has ended, as a key of sentences.DISCONNECT_CAUSES.
 
         The kit's programs close their connections unless they die. Many other programs end without
         closing theirs, which looks the same on the wire."""
-        if event.cause == "killed" and self.of(event.connection).is_foreign:
+        if event.cause == "killed" and self.get_by_connection(event.connection).is_foreign:
             return "dropped"
         return event.cause
 
-    def merge(self, process: Process, into: Process) -> None:
+    def merge(self, process: ClientProcess, into: ClientProcess) -> None:
         """Give the connections of a process to the one that it has turned out to be."""
         if process is into:
             return
@@ -266,9 +270,9 @@ class Processes:
 
     # ------------------------------------------------------------ roles
 
-    def mark_publisher(self, event: Published) -> None:
+    def record_publish_target(self, event: Published) -> None:
         """Record where a message was published to."""
-        process = self.of(event.connection)
+        process = self.get_by_connection(event.connection)
         message = event.message
         if process.role == "other" and process.is_foreign:
             process = self._identify_publisher(process, event)
@@ -277,9 +281,9 @@ class Processes:
             is_new |= add_if_new(process.addressed, message.routing_key)
         self.version += is_new
 
-    def _identify_publisher(self, new: Process, event: Published) -> Process:
+    def _identify_publisher(self, new: ClientProcess, event: Published) -> ClientProcess:
         """Return the publisher that has connected anew for this message, or else `new`."""
-        new.precautions = _precautions_of(event)
+        new.precautions = _publish_safety_flags(event)
         for known in self._processes:
             if known is not new and _is_same_publisher(known, new, event):
                 break
@@ -298,15 +302,15 @@ class Processes:
         self.merge(new, into=known)
         return known
 
-    def mark_consumer(self, process: Process, queue: str) -> None:
+    def record_consumed_queue(self, process: ClientProcess, queue: str) -> None:
         """Record the queue of a delivery. With basic.get, no ConsumerStarted event has done that."""
         if process.role == "other":
             self._name_by_role(process, consumer_label(queue))
-        if process.is_foreign or not process.queue:
+        if process.is_foreign or not process.last_consumed_queue:
             self.version += add_if_new(process.queues, queue)
 
     def on_consuming(self, event: ConsumerStarted) -> None:
-        process = self.of(event.connection)
+        process = self.get_by_connection(event.connection)
         if process.role == "other":
             self._name_by_role(process, consumer_label(event.queue))
         self._consumers[event.connection, event.channel, event.consumer_tag] = event.queue
@@ -316,17 +320,17 @@ class Processes:
         ]
         process.queues = list(dict.fromkeys(consumed)) if process.is_foreign else [event.queue]
         self.version += 1
-        if event.queue != REPLY_TO:  # The broker allows no acks there.
-            process.note_risks(
+        if event.queue != DIRECT_REPLY_TO:  # The broker allows no acks there.
+            process.record_loss_risks(
                 risks.rules_broken_by_consumer(event.manual_ack, event.has_prefetch), event.queue
             )
 
-    def _name_by_role(self, process: Process, label: str) -> None:
+    def _name_by_role(self, process: ClientProcess, label: str) -> None:
         if not process.is_named:
             process.label = label
-            process.number = self._lowest_free_number(process)
+            process.number = self._lowest_free_name_suffix(process)
 
-    def note_loss(self, rule: risks.Rule, queue: str, publisher: str) -> None:
+    def record_message_loss(self, rule: risks.ReliabilityRule, queue: str, publisher: str) -> None:
         """Record that a rule has lost a message of this publisher and queue.
 
         A rule about a queue counts for the processes that have broken it with that queue."""
@@ -345,7 +349,7 @@ class Processes:
         """Attribute the most recent disconnects to the broker. Those processes have not died."""
         self._broker_stopped_at = at
         for process in self._processes:
-            if process.disconnected_at > at - SHUTDOWN_S:
+            if process.disconnected_at > at - BROKER_SHUTDOWN_S:
                 process.disconnect_cause = "broker"
 
     def on_broker_started(self, at: float) -> None:
@@ -356,11 +360,11 @@ class Processes:
                 process.disconnected_at = at
 
 
-def _precautions_of(event: Published) -> tuple[bool, ...]:
+def _publish_safety_flags(event: Published) -> tuple[bool, ...]:
     return event.persistent, event.mandatory, event.expects_confirmation
 
 
-def _is_same_publisher(known: Process, new: Process, event: Published) -> bool:
+def _is_same_publisher(known: ClientProcess, new: ClientProcess, event: Published) -> bool:
     """Guess whether a connection that publishes for the first time belongs to a known publisher.
 
     It does if it has the same name or, without a name, the same library, destination and

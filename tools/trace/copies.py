@@ -5,9 +5,9 @@ from collections.abc import Hashable, Mapping
 from dataclasses import dataclass, replace
 from itertools import count
 
-from tools.trace.entries import Link, Step
-from tools.trace.messages import MAX_NAME, Subject, displayable, preview
-from tools.trace.process import Process
+from tools.trace.entries import RoutingLink, Step
+from tools.trace.messages import MAX_NAME, EventSummary, clean_for_display, format_body_preview
+from tools.trace.process import ClientProcess
 from tools.wire.events import Message
 
 # Messages beyond these limits appear only in their queue's count. Such a message gets a copy when
@@ -21,14 +21,14 @@ DeliveryKey = tuple[int, int, int]  # connection, channel, delivery tag
 
 
 @dataclass(eq=False, slots=True)
-class Copy:
+class MessageCopy:
     """One copy of a message. The broker makes one for each queue that it routes the message to.
 
     A copy is "released" when its consumer has requeued it, or has lost the channel without an ack.
     It stays with that consumer until the broker shows that it is back in its queue."""
 
     id: str
-    subject: Subject  # A retry has that of its original, even if it lacks the original's id.
+    subject: EventSummary  # A retry has that of its original, even if it lacks the original's id.
     persistent: bool
     # These two identify it in a delivery or a retry.
     message_id: str
@@ -57,10 +57,10 @@ class Copy:
     due: float = 0.0  # Step.due
     exceeded_limit: str = ""  # The length limit that its queue seemed to exceed when it arrived.
     arrival_sentence: str = ""  # The sentence for the step in which it enters its first queue.
-    via: tuple[Link, ...] = ()  # The links to that queue, until the copy has entered it.
+    via: tuple[RoutingLink, ...] = ()  # The links to that queue, until the copy has entered it.
 
     delivery: DeliveryKey | None = None  # Set while a consumer holds it.
-    holder: Process | None = None  # The consumer that holds it, or held it last.
+    holder: ClientProcess | None = None  # The consumer that holds it, or held it last.
     redelivered: bool = False
     release_cause: str = ""  # A key of sentences.RELEASE_CAUSES while it is released, or else "".
     last_release_cause: str = ""  # The cause of the last release, kept after the requeue.
@@ -70,10 +70,12 @@ class Copy:
     ack_outcome: tuple[str, str] | None = None
 
     @property
-    def holder_name(self) -> str:
+    def consumer_name(self) -> str:
         return self.holder.name if self.holder else ""
 
-    def to_step(self, n: int, why: str, at: float, reason: str, via: tuple[Link, ...]) -> Step:
+    def to_log_step(
+        self, n: int, why: str, at: float, reason: str, via: tuple[RoutingLink, ...]
+    ) -> Step:
         """Return the log entry number `n`, with the copy's current state."""
         return Step(
             n=n,
@@ -100,7 +102,7 @@ class Copy:
         )
 
 
-class RecentKeys:
+class DuplicateDetector:
     """Detects duplicates among the last MAX_RECENT_KEYS keys."""
 
     def __init__(self) -> None:
@@ -123,33 +125,33 @@ class RecentKeys:
         return False
 
 
-class Copies:
+class MessageCopyIndex:
     """All tracked copies, indexed by message, by queue and by delivery."""
 
     def __init__(self) -> None:
         self._numbers = count(1)
         # The dictionaries whose values are None serve as ordered sets.
-        self._all: dict[Copy, None] = {}
-        self._by_message: dict[str, list[Copy]] = {}
-        self._by_queue: dict[str, dict[Copy, None]] = {}  # Ready copies, oldest first.
-        self._by_delivery: dict[DeliveryKey, Copy] = {}
+        self._all: dict[MessageCopy, None] = {}
+        self._by_message: dict[str, list[MessageCopy]] = {}
+        self._by_queue: dict[str, dict[MessageCopy, None]] = {}  # Ready copies, oldest first.
+        self._by_delivery: dict[DeliveryKey, MessageCopy] = {}
         self.unacked = Counter[str]()  # By queue.
-        self.processed = RecentKeys()  # (queue, event id) of each ack that meant "done".
-        self.last_acked = deque[Copy](maxlen=MAX_LAST_ACKED)  # They are no longer tracked.
+        self.processed = DuplicateDetector()  # (queue, event id) of each ack that meant "done".
+        self.last_acked = deque[MessageCopy](maxlen=MAX_LAST_ACKED)  # They are no longer tracked.
 
     @property
     def is_full(self) -> bool:
         return len(self._all) >= MAX_COPIES
 
-    def has_capacity(self, queue: str) -> bool:
+    def has_capacity_for_queue(self, queue: str) -> bool:
         """Return whether one more copy can be tracked in this queue."""
         return not self.is_full and len(self._by_queue.get(queue, ())) < MAX_COPIES_PER_QUEUE
 
     def create(
-        self, subject: Subject, message: Message, persistent: bool, seen_at: Process
-    ) -> Copy:
+        self, subject: EventSummary, message: Message, persistent: bool, seen_at: ClientProcess
+    ) -> MessageCopy:
         """Track a new copy. `seen_at` is the process that has published or received it."""
-        copy = Copy(
+        copy = MessageCopy(
             id=self._next_id(),
             subject=subject,
             persistent=persistent,
@@ -158,38 +160,38 @@ class Copies:
             routing_key=message.routing_key,
             headers=message.headers,
             exchange=message.exchange,
-            key=displayable(message.routing_key, MAX_NAME),
+            key=clean_for_display(message.routing_key, MAX_NAME),
         )
         if seen_at.is_foreign and not subject.name:
-            copy.text = preview(message)
-        return self._track(copy)
+            copy.text = format_body_preview(message)
+        return self._add(copy)
 
-    def duplicate(self, copy: Copy) -> Copy:
+    def duplicate(self, copy: MessageCopy) -> MessageCopy:
         """Track one more copy of a message that the broker dead-letters to several queues."""
         other = replace(copy, id=self._next_id(), origin=copy.id, state="", delivery=None)
-        return self._track(other)
+        return self._add(other)
 
     def _next_id(self) -> str:
         return f"c{next(self._numbers)}"
 
-    def _track(self, copy: Copy) -> Copy:
+    def _add(self, copy: MessageCopy) -> MessageCopy:
         self._all[copy] = None
         self._by_message.setdefault(copy.message_id, []).append(copy)
         return copy
 
-    def enqueue(self, copy: Copy, queue: str) -> None:
-        self.detach(copy)
+    def enqueue(self, copy: MessageCopy, queue: str) -> None:
+        self.clear_location(copy)
         copy.queue = queue
         self._by_queue.setdefault(queue, {})[copy] = None
 
-    def deliver(self, copy: Copy, delivery: DeliveryKey) -> None:
-        self.detach(copy)
+    def mark_delivered(self, copy: MessageCopy, delivery: DeliveryKey) -> None:
+        self.clear_location(copy)
         copy.delivery = delivery
         self._by_delivery[delivery] = copy
         self.unacked[copy.queue] += 1
 
-    def remove(self, copy: Copy) -> None:
-        self.detach(copy)
+    def remove(self, copy: MessageCopy) -> None:
+        self.clear_location(copy)
         self._all.pop(copy, None)
         siblings = self._by_message.get(copy.message_id, [])
         if copy in siblings:
@@ -197,7 +199,7 @@ class Copies:
         if not siblings:
             self._by_message.pop(copy.message_id, None)
 
-    def detach(self, copy: Copy) -> None:
+    def clear_location(self, copy: MessageCopy) -> None:
         """Take the copy out of its queue or away from its consumer, but keep tracking it."""
         if copy.delivery:
             del self._by_delivery[copy.delivery]
@@ -210,28 +212,30 @@ class Copies:
 
     # ------------------------------------------------------------ lookups
 
-    def find_by_message(self, message_id: str) -> list[Copy]:
+    def find_by_message(self, message_id: str) -> list[MessageCopy]:
         return list(self._by_message.get(message_id, ()))
 
-    def ready_in(self, queue: str) -> list[Copy]:
+    def ready_in_queue(self, queue: str) -> list[MessageCopy]:
         """Return the copies that are ready in a queue, oldest first."""
         return list(self._by_queue.get(queue, ()))
 
-    def queues(self) -> list[str]:
+    def queues_with_ready_messages(self) -> list[str]:
         """Return the queues in which some copy is ready."""
         return list(self._by_queue)
 
-    def delivered(self) -> list[Copy]:
+    def all_unacked(self) -> list[MessageCopy]:
         """Return the unacknowledged copies, oldest first."""
         return list(self._by_delivery.values())
 
-    def released(self) -> list[Copy]:
+    def awaiting_requeue(self) -> list[MessageCopy]:
         return [copy for copy in self._by_delivery.values() if copy.release_cause]
 
-    def find_by_delivery(self, delivery: DeliveryKey) -> Copy | None:
+    def find_by_delivery(self, delivery: DeliveryKey) -> MessageCopy | None:
         return self._by_delivery.get(delivery)
 
-    def unacked_on(self, connection: int, channel: int | None = None) -> list[Copy]:
+    def unacked_on_connection(
+        self, connection: int, channel: int | None = None
+    ) -> list[MessageCopy]:
         """Return the unacknowledged copies of one channel, or by default of all channels."""
         return [
             copy
@@ -239,5 +243,5 @@ class Copies:
             if on_connection == connection and channel in (None, on_channel)
         ]
 
-    def all(self) -> list[Copy]:
+    def all(self) -> list[MessageCopy]:
         return list(self._all)

@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from dataclasses import replace
 
 from tools.trace.broker_queue import BrokerQueue
-from tools.trace.routing import Envelope, Paths, Router, UnknownRoute
+from tools.trace.routing import PathsByQueue, Router, RoutingEnvelope, UnknownRoute
 
 # The broker writes these headers itself.
 BROKER_HEADERS = frozenset(
@@ -17,19 +17,21 @@ BROKER_HEADERS = frozenset(
 )
 
 
-def paths_from(
+def route_dead_letter(
     queue: BrokerQueue, routing_key: str, headers: Mapping | None, rejected: bool, router: Router
-) -> Paths:
+) -> PathsByQueue:
     """Return the paths of a dead letter of this queue. Raises UnknownRoute."""
     exchange = queue.dead_letter_exchange
     if queue.has_unknown_policy and (exchange is None or queue.dead_letter_key is None):
         raise UnknownRoute("policy")
     if exchange is None:
         return {}
-    paths = router.paths(exchange, _dead_letter_envelope(queue, routing_key, headers))
+    paths = router.find_paths_to_queues(
+        exchange, _build_dead_letter_envelope(queue, routing_key, headers)
+    )
     if not paths and queue.arguments.get("x-dead-letter-strategy") == "at-least-once":
         raise UnknownRoute("kept", exchange)  # docs/facts.md, broker 2
-    if not rejected and paths.keys() & {queue.name, *_queues_left_without_reject(headers)}:
+    if not rejected and paths.keys() & {queue.name, *_non_rejection_death_queues(headers)}:
         raise UnknownRoute("cycle", exchange)  # docs/facts.md, broker 48
     return paths
 
@@ -43,15 +45,15 @@ def headers_with_x_death(headers: Mapping | None, queue: str, rejected: bool) ->
     return {**headers, "x-death": [death, *earlier]}
 
 
-def _dead_letter_envelope(
+def _build_dead_letter_envelope(
     queue: BrokerQueue, routing_key: str, headers: Mapping | None
-) -> Envelope:
+) -> RoutingEnvelope:
     """Return the envelope with which a dead letter leaves the queue. Raises UnknownRoute.
 
     A dead letter keeps its keys, unless its queue replaces them (docs/facts.md, broker 46)."""
-    envelope = Envelope.from_message(routing_key, headers)
+    envelope = RoutingEnvelope.from_message(routing_key, headers)
     if queue.dead_letter_key is not None:
-        return Envelope(
+        return RoutingEnvelope(
             keys=(queue.dead_letter_key,),
             headers=envelope.headers,
             uncertain_headers=BROKER_HEADERS | ({"CC"} & set(headers or ())),
@@ -61,7 +63,7 @@ def _dead_letter_envelope(
     return replace(envelope, uncertain_headers=BROKER_HEADERS)
 
 
-def _queues_left_without_reject(headers: Mapping | None) -> set[str]:
+def _non_rejection_death_queues(headers: Mapping | None) -> set[str]:
     """Return the queues that have dead-lettered the message although nobody had rejected it."""
     return {
         str(death.get("queue"))

@@ -2,19 +2,19 @@
 
 from common.retry import attempt_of, replays_of
 from tools.trace import departures, risks, sentences
-from tools.trace.copies import Copy
+from tools.trace.copies import MessageCopy
 from tools.trace.entries import AUTO_ACKED, DEAD, DONE, DUPLICATE, GONE
-from tools.trace.inference import Inference
-from tools.trace.process import Process
-from tools.trace.state import State
-from tools.trace.topology import REPLY_TO
+from tools.trace.inference import BrokerReconciler
+from tools.trace.process import ClientProcess
+from tools.trace.state import TrackerState
+from tools.trace.topology import DIRECT_REPLY_TO
 from tools.wire.events import Delivered, Message, Settled
 
 
-class Deliveries:
+class DeliveryTracker:
     """Handles the Delivered and Settled events."""
 
-    def __init__(self, state: State, inference: Inference) -> None:
+    def __init__(self, state: TrackerState, inference: BrokerReconciler) -> None:
         self._state = state
         self._inference = inference
 
@@ -22,9 +22,9 @@ class Deliveries:
         state = self._state
         queue = event.queue
         headers = event.message.headers
-        process = state.processes.of(event.connection)
-        state.processes.mark_consumer(process, queue)
-        copy = self._take_copy(event, process)
+        process = state.processes.get_by_connection(event.connection)
+        state.processes.record_consumed_queue(process, queue)
+        copy = self._get_or_create_message_copy(event, process)
         if not copy:
             return
         copy.attempt = max(copy.attempt, attempt_of(headers))  # Only the kit sets that header.
@@ -37,26 +37,34 @@ class Deliveries:
         copy.failures = failures if isinstance(failures, int) else 0
         if event.manual_ack:
             delivery = event.connection, event.channel, event.delivery_tag
-            state.deliver(copy, process, delivery, self._delivery_sentence(copy, process), event.at)
-        elif queue == REPLY_TO:
-            state.finish(copy, DONE, sentences.direct_reply_delivered(process.name), event.at)
+            state.move_to_consumer(
+                copy, process, delivery, self._describe_delivery(copy, process), event.at
+            )
+        elif queue == DIRECT_REPLY_TO:
+            state.finish_tracking(
+                copy, DONE, sentences.describe_direct_reply(process.name), event.at
+            )
         else:
-            process.note_risks([risks.AUTO_ACK])  # basic.get has no ConsumerStarted event.
+            process.record_loss_risks([risks.AUTO_ACK])  # basic.get has no ConsumerStarted event.
             copy.location = f"program:{process.program_id(queue)}"
             copy.holder = process
-            self._finish_done(copy, sentences.auto_acked(process.name), event.at, AUTO_ACKED)
+            self._finish_as_processed(
+                copy, sentences.describe_auto_ack(process.name), event.at, AUTO_ACKED
+            )
 
-    def _take_copy(self, event: Delivered, process: Process) -> Copy | None:
+    def _get_or_create_message_copy(
+        self, event: Delivered, process: ClientProcess
+    ) -> MessageCopy | None:
         """Return the copy that was delivered, or None if no more copies can be tracked."""
         state = self._state
         queue = event.queue
         message = event.message
         # A stream keeps the messages that it delivers, so each delivery is a new copy.
         if not state.topology.is_stream(queue):
-            if copy := self._find_copy(event):
+            if copy := self._find_delivered_message(event):
                 # The delivery proves that the broker has requeued or dead-lettered the copy.
                 if copy.release_cause:
-                    self._inference.requeue(copy, event.at)
+                    self._inference.record_requeue(copy, event.at)
                 if copy.queue != queue:
                     self._inference.move_dead_lettered(copy, queue, event.at)
                 return copy
@@ -68,14 +76,14 @@ class Deliveries:
         copy.queue = queue
         return copy
 
-    def _find_copy(self, event: Delivered) -> Copy | None:
+    def _find_delivered_message(self, event: Delivered) -> MessageCopy | None:
         """Return the best match among the copies that are in the queue or may have reached it."""
         state = self._state
         headers = event.message.headers
         attempt = attempt_of(headers)
         replays = replays_of(headers)
 
-        def is_candidate(copy: Copy) -> bool:
+        def is_candidate(copy: MessageCopy) -> bool:
             if copy.delivery and not copy.release_cause:
                 return False  # Another consumer holds it.
             if copy.queue == event.queue:
@@ -85,7 +93,7 @@ class Deliveries:
                 return _was_dead_lettered_from(copy.queue, event.message)
             return event.queue in targets
 
-        def similarity(copy: Copy) -> tuple[bool, bool, bool]:
+        def match_score(copy: MessageCopy) -> tuple[bool, bool, bool]:
             return (
                 copy.queue == event.queue,
                 (copy.attempt, copy.replays) == (attempt, replays),
@@ -93,69 +101,85 @@ class Deliveries:
             )
 
         copies = state.copies.find_by_message(state.subjects.get(event.message).id)
-        return max(filter(is_candidate, copies), key=similarity, default=None)
+        return max(filter(is_candidate, copies), key=match_score, default=None)
 
-    def _delivery_sentence(self, copy: Copy, process: Process) -> str:
+    def _describe_delivery(self, copy: MessageCopy, process: ClientProcess) -> str:
         if self._state.topology.is_dead_letter_queue(copy.queue):
-            return sentences.dead_letter_viewed(process.name)
+            return sentences.describe_dead_letter_viewed(process.name)
         if copy.redelivered:
-            return sentences.redelivered(
+            return sentences.describe_redelivery(
                 process.name,
                 copy.last_release_cause,
-                copy.holder_name,
+                copy.consumer_name,
                 is_same_process=copy.holder is process,
             )
         if copy.attempt > 1:
-            return sentences.tried_again(process.name, copy.attempt)
-        return sentences.held_without_ack(process.name, copy.queue)
+            return sentences.describe_retry_attempt(process.name, copy.attempt)
+        return sentences.describe_unacked_delivery(process.name, copy.queue)
 
     def on_settled(self, event: Settled) -> None:
         state = self._state
-        process = state.processes.of(event.connection)
+        process = state.processes.get_by_connection(event.connection)
         for delivery_tag in event.delivery_tags:
             copy = state.copies.find_by_delivery((event.connection, event.channel, delivery_tag))
             if not copy:
                 continue
             if process.is_foreign and (event.verb != "ack" or copy.ack_outcome):
-                state.note_possible_format_problem(copy, event.at)
+                state.record_possible_format_error(copy, event.at)
             if event.verb == "ack":
-                self._ack(copy, process, event.at)
+                self._handle_ack(copy, process, event.at)
             elif event.is_rejection:
-                is_certain = state.is_topology_certain_at(event.at)
-                state.depart(copy, departures.rejection(state.topology, copy, is_certain), event.at)
+                is_certain = state.is_missing_route_certain(event.at)
+                state.dead_letter_or_drop(
+                    copy,
+                    departures.build_rejection_departure(state.topology, copy, is_certain),
+                    event.at,
+                )
             elif (event.connection, event.channel) in state.processes.cancelled_channels:
-                self._inference.release([copy], "cancelled", event.at)
+                self._inference.release_unacked([copy], "cancelled", event.at)
             else:
-                self._note_requeue(copy, process)
-                self._inference.release([copy], event.verb, event.at)
+                self._record_requeue(copy, process)
+                self._inference.release_unacked([copy], event.verb, event.at)
 
-    def _note_requeue(self, copy: Copy, process: Process) -> None:
+    def _record_requeue(self, copy: MessageCopy, process: ClientProcess) -> None:
         topology = self._state.topology
         copy.requeues += 1
         # A program that only looks at dead letters requeues them too.
-        is_harmless = topology.is_dead_letter_queue(copy.queue) or topology.delays_requeues(
+        is_harmless = topology.is_dead_letter_queue(copy.queue) or topology.uses_delayed_retry(
             copy.queue
         )
         if copy.requeues > risks.MAX_REQUEUES and not is_harmless:
-            process.note_risks([risks.REQUEUE_LOOP], copy.queue)
+            process.record_loss_risks([risks.REQUEUE_LOOP], copy.queue)
 
-    def _ack(self, copy: Copy, process: Process, at: float) -> None:
+    def _handle_ack(self, copy: MessageCopy, process: ClientProcess, at: float) -> None:
         state = self._state
         if copy.ack_outcome:
-            state.finish(copy, *copy.ack_outcome, at)
+            state.finish_tracking(copy, *copy.ack_outcome, at)
         elif state.topology.is_stream(copy.queue):
-            state.finish(copy, DONE, sentences.acked_in_stream(process.name, copy.queue), at)
+            state.finish_tracking(
+                copy, DONE, sentences.describe_stream_ack(process.name, copy.queue), at
+            )
         elif state.topology.is_dead_letter_queue(copy.queue):
-            state.finish(copy, GONE, sentences.discarded(process.name), at)
+            state.finish_tracking(
+                copy, GONE, sentences.describe_dead_letter_discarded(process.name), at
+            )
         elif copy.has_failed and state.topology.receives_dead_letters(copy.queue):
-            self._finish_done(copy, sentences.read_dead_letter(process.name, copy.queue), at)
-        elif self._is_duplicate(copy):
-            state.finish(copy, DONE, sentences.duplicate_acked(process.name), at, DUPLICATE)
+            self._finish_as_processed(
+                copy, sentences.describe_dead_letter_consumed(process.name, copy.queue), at
+            )
+        elif self._record_and_check_duplicate(copy):
+            state.finish_tracking(
+                copy, DONE, sentences.describe_ack_of_duplicate(process.name), at, DUPLICATE
+            )
         else:
-            describe = sentences.acked if process.is_foreign else sentences.processed_and_acked
-            self._finish_done(copy, describe(process.name, copy.queue), at)
+            describe = (
+                sentences.describe_ack
+                if process.is_foreign
+                else sentences.describe_ack_after_processing
+            )
+            self._finish_as_processed(copy, describe(process.name, copy.queue), at)
 
-    def _is_duplicate(self, copy: Copy) -> bool:
+    def _record_and_check_duplicate(self, copy: MessageCopy) -> bool:
         """Note that the copy is processed, and return whether its event was processed before.
 
         A body that is not an event may have no id. A dead letter queue gets an event once for each
@@ -164,9 +188,11 @@ class Deliveries:
             return False
         return self._state.copies.processed.check_and_add((copy.queue, copy.subject.id))
 
-    def _finish_done(self, copy: Copy, why: str, at: float, reason: str = "") -> None:
+    def _finish_as_processed(
+        self, copy: MessageCopy, why: str, at: float, reason: str = ""
+    ) -> None:
         """Remember the copy for a moment, because its consumer may still publish a retry."""
-        self._state.finish(copy, DONE, why, at, reason)
+        self._state.finish_tracking(copy, DONE, why, at, reason)
         copy.since = at
         self._state.copies.last_acked.append(copy)
 

@@ -3,29 +3,31 @@
 from dataclasses import dataclass
 
 from tools.trace import risks, sentences
-from tools.trace.copies import Copy
+from tools.trace.copies import MessageCopy
 from tools.trace.entries import GONE, LOST, REJECTED, UNKNOWN
-from tools.trace.sentences import Targets
+from tools.trace.sentences import DeadLetterTargets
 from tools.trace.topology import Topology, UnknownRoute
 
 
 @dataclass(frozen=True)
-class Departure:
+class QueueDeparture:
     """The last step of a copy in its queue."""
 
     why: str
-    targets: Targets = ()  # The queues that it is dead-lettered to.
+    targets: DeadLetterTargets = ()  # The queues that it is dead-lettered to.
     state: str = GONE  # Its final state, if the broker drops it.
     reason: str = ""  # Step.reason
-    loss: risks.Rule | None = None  # The weakness because of which the broker drops it.
+    loss: risks.ReliabilityRule | None = None  # The weakness because of which the broker drops it.
 
 
-def unknown(why: str) -> Departure:
+def build_unknown_departure(why: str) -> QueueDeparture:
     """Return the departure of a copy whose whereabouts are not known."""
-    return Departure(why, targets=None, reason=UNKNOWN)
+    return QueueDeparture(why, targets=None, reason=UNKNOWN)
 
 
-def dead_letter_targets(topology: Topology, copy: Copy, rejected: bool = False) -> Targets:
+def dead_letter_targets(
+    topology: Topology, copy: MessageCopy, rejected: bool = False
+) -> DeadLetterTargets:
     """Return the queues that get the copy if its queue dead-letters it."""
     try:
         paths = topology.dead_letter_paths(
@@ -36,28 +38,36 @@ def dead_letter_targets(topology: Topology, copy: Copy, rejected: bool = False) 
     return tuple(paths)
 
 
-def rejection(topology: Topology, copy: Copy, is_topology_certain: bool) -> Departure:
+def build_rejection_departure(
+    topology: Topology, copy: MessageCopy, is_topology_certain: bool
+) -> QueueDeparture:
     """Return the departure of a copy that its consumer has rejected without requeue."""
-    consumer = copy.holder_name
+    consumer = copy.consumer_name
     targets = dead_letter_targets(topology, copy, rejected=True)
     if targets:
-        return Departure(sentences.rejected(consumer, targets), targets, reason=REJECTED)
+        return QueueDeparture(
+            sentences.describe_rejection(consumer, targets), targets, reason=REJECTED
+        )
     if targets is None or not is_topology_certain:
-        return unknown(sentences.rejected(consumer, None))
+        return build_unknown_departure(sentences.describe_rejection(consumer, None))
     exchange = topology.dead_letter_exchange(copy.queue)
     if exchange is None:
-        why = sentences.rejected_without_exchange(consumer, copy.queue)
-        return Departure(why, reason=REJECTED, loss=risks.NO_DEAD_LETTERS)
-    why = sentences.rejected_to_nowhere(consumer, exchange, topology.has_exchange(exchange))
-    return Departure(why, state=LOST, reason=REJECTED, loss=risks.UNROUTABLE_DEAD_LETTERS)
+        why = sentences.describe_rejection_without_dlx(consumer, copy.queue)
+        return QueueDeparture(why, reason=REJECTED, loss=risks.NO_DEAD_LETTERS)
+    why = sentences.describe_unroutable_rejection(
+        consumer, exchange, topology.has_exchange(exchange)
+    )
+    return QueueDeparture(why, state=LOST, reason=REJECTED, loss=risks.UNROUTABLE_DEAD_LETTERS)
 
 
-def overflow(topology: Topology, copy: Copy, publisher: str = "") -> Departure:
+def build_overflow_departure(
+    topology: Topology, copy: MessageCopy, publisher: str = ""
+) -> QueueDeparture:
     """Return the departure of a copy that a full queue has refused.
 
     Pass `publisher` only if it received a nack."""
-    why = sentences.queue_full(copy.queue, copy.exceeded_limit, publisher)
+    why = sentences.describe_full_queue_rejection(copy.queue, copy.exceeded_limit, publisher)
     queue = topology.queues.get(copy.queue)
     if queue and queue.arguments.get("x-overflow") == "reject-publish-dlx":
-        return Departure(why, dead_letter_targets(topology, copy), LOST)
-    return Departure(why, state=LOST)
+        return QueueDeparture(why, dead_letter_targets(topology, copy), LOST)
+    return QueueDeparture(why, state=LOST)

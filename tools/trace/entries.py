@@ -30,7 +30,7 @@ EFFECT = "effect"  # The consumer did the work for the message. Only the judge c
 UNROUTABLE = "unroutable"  # The exchange had no queue for the message.
 AUTO_ACKED = "auto-acked"  # The broker deleted the copy when it delivered it.
 REJECTED = "rejected"  # Its consumer rejected it without requeue.
-GIVEN_BACK = "given-back"  # Its consumer rejected it with requeue.
+REJECTED_WITH_REQUEUE = "given-back"  # Its consumer rejected it with requeue.
 DUPLICATE = "duplicate"  # The same event has been acknowledged in this queue before.
 UNKNOWN = "unknown"  # The copy is GONE from the page because its whereabouts are unknown.
 
@@ -38,23 +38,25 @@ UNKNOWN = "unknown"  # The copy is GONE from the page because its whereabouts ar
 REQUEUED = "again"  # Its consumer did not acknowledge it, so the broker delivers it again.
 REPLAYED = "replayed"  # Somebody has sent the dead letter back.
 
-# Values of Publish.answer: what the publisher has learned from the broker.
-UNASKED = "unasked"  # It has not asked for a confirm.
+# Values of PublishedMessage.answer: what the publisher has learned from the broker.
+CONFIRM_NOT_REQUESTED = "unasked"  # It has not asked for a confirm.
 COMMITTED = "committed"  # It has used a transaction instead.
-AWAITED = "awaited"
+AWAITING_CONFIRM = "awaited"
 CONFIRMED = "confirmed"
 RETURNED = "returned"  # No queue has taken the message.
 NACKED = "nacked"
 UNANSWERED = "unanswered"  # The channel was closed before the confirm.
 RESENT = "resent"  # It was nacked or unanswered, and the same event has been published again.
-KIT_PUBLISHER = "kit"  # The value of Sent.publisher for all of the kit's programs together.
+KIT_PUBLISHER = (
+    "kit"  # The value of PublisherSummary.publisher for all of the kit's programs together.
+)
 
-# Values of Link.kind. An ordinary binding has none.
+# Values of RoutingLink.kind. An ordinary binding has none.
 ALTERNATE = "alternate"  # From an exchange to its alternate exchange.
 DEAD_LETTERS = "dead-letters"  # From a queue to its dead-letter exchange.
 
 
-class Link(NamedTuple):
+class RoutingLink(NamedTuple):
     """An arrow inside the broker. Its ends are "exchange:NAME" or "queue:NAME".
 
     In JSON it is a list of its four fields."""
@@ -90,14 +92,14 @@ class Step:
     text: str = ""  # The beginning of the body, if another program's message is not an event.
     publisher: str = ""  # Program.id, if the publish was seen.
     first_copy: str = ""  # Id of the first copy of the same publish, or "" if this is that one.
-    via: tuple[Link, ...] = ()  # The links that have just brought the copy to its queue.
+    via: tuple[RoutingLink, ...] = ()  # The links that have just brought the copy to its queue.
     comeback: str = field(init=False)  # Derived here, so that the page and the lessons agree.
 
     def __post_init__(self) -> None:
-        object.__setattr__(self, "comeback", _comeback_kind(self))  # The class is frozen.
+        object.__setattr__(self, "comeback", _queue_reentry_reason(self))  # The class is frozen.
 
 
-def _comeback_kind(step: Step) -> str:
+def _queue_reentry_reason(step: Step) -> str:
     if step.state != QUEUED:
         return ""
     if step.again:
@@ -106,10 +108,10 @@ def _comeback_kind(step: Step) -> str:
 
 
 @dataclass(frozen=True)
-class Program:
+class ClientProgram:
     """A client process. It stays visible for a while after it has disconnected.
 
-    A process that consumes from several queues is one Program for each of them."""
+    A process that consumes from several queues is one ClientProgram for each of them."""
 
     id: str
     name: str
@@ -124,7 +126,7 @@ class Program:
 
 
 @dataclass(frozen=True)
-class Publish:
+class PublishedMessage:
     """A message that a publisher has sent. The fields that Step has too mean the same."""
 
     number: int  # It counts the publishes of all publishers, from 1.
@@ -137,16 +139,16 @@ class Publish:
 
 
 @dataclass(frozen=True)
-class Sent:
+class PublisherSummary:
     """What one publisher has sent so far."""
 
     publisher: str  # Program.id, or KIT_PUBLISHER.
     totals: dict[str, int]  # How many of its messages have each answer.
-    latest: tuple[Publish, ...]  # Oldest first.
+    latest: tuple[PublishedMessage, ...]  # Oldest first.
 
 
 @dataclass(frozen=True)
-class Risk:
+class MessageLossRisk:
     """One way of losing events (see risks.py), with all the programs that have shown it."""
 
     program: str  # Program.id of the first program that the text names.
@@ -199,25 +201,25 @@ class Snapshot:
     broker: str  # "up", "down" or "frozen"
     exchange: str
     queues: tuple[Queue, ...]  # Bound queues first, then the others, and dead_letter_queue last.
-    programs: tuple[Program, ...]
+    programs: tuple[ClientProgram, ...]
     busy: bool = False
     # Messages per second, under the keys "published", "delivered" and "settled".
     rates: dict[str, float] = field(default_factory=dict)
     notice: str = ""  # A Spanish sentence for the whole class, or "".
     exchanges: tuple[Exchange, ...] = ()  # If empty, the page draws `exchange` and Queue.bound.
-    links: tuple[Link, ...] = ()
-    risks: tuple[Risk, ...] = ()  # Real losses first, then those of running programs.
+    links: tuple[RoutingLink, ...] = ()
+    risks: tuple[MessageLossRisk, ...] = ()  # Real losses first, then those of running programs.
     refusal: str = ""  # A Spanish sentence about the program that the broker has just refused.
     name_taken: bool = False  # The cause of `refusal` is that one of the kit's queues has the name.
     refusal_details: str = ""  # The page folds these away.
     format_hint: str = ""  # It says that another program has not accepted the kit's event.
     other_format: str = ""  # The format to try then, or "" if that has just failed too.
-    sent: tuple[Sent, ...] = ()
+    sent: tuple[PublisherSummary, ...] = ()
 
 
-Entry = Step | Snapshot
+LogEntry = Step | Snapshot
 
 
-def as_json(entry: Entry) -> dict[str, Any]:
+def as_json(entry: LogEntry) -> dict[str, Any]:
     """Return {"step": {…}} for a Step, and {"scene": {…}} for a Snapshot."""
     return {"step" if isinstance(entry, Step) else "scene": asdict(entry)}

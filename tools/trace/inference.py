@@ -9,11 +9,11 @@ from collections import Counter
 from dataclasses import replace
 
 from tools.trace import departures, risks, sentences
-from tools.trace.copies import Copy
-from tools.trace.departures import Departure
-from tools.trace.entries import GIVEN_BACK, GONE, LOST, SURVIVED
-from tools.trace.polling import Counts
-from tools.trace.state import State
+from tools.trace.copies import MessageCopy
+from tools.trace.departures import QueueDeparture
+from tools.trace.entries import GONE, LOST, REJECTED_WITH_REQUEUE, SURVIVED
+from tools.trace.polling import QueueCounts
+from tools.trace.state import TrackerState
 from tools.trace.topology import Topology
 
 # Grace periods: how long a queue may count too few messages before they are considered missing.
@@ -27,13 +27,13 @@ DELIVERY_LIMIT_GRACE_S = 0.1  # For a released copy that has reached the deliver
 OVERDUE_S = 3.0
 TTL_MARGIN_S = 0.2  # The broker starts a message's TTL slightly before the tracker does.
 # Release causes that do not always count against the delivery limit (docs/facts.md, broker 5).
-NOT_ALWAYS_COUNTED = {"nack", "cancelled", "broker"}
+CAUSES_NOT_ALWAYS_COUNTED = {"nack", "cancelled", "broker"}
 
 
-class Inference:
+class BrokerReconciler:
     """Reconciles the tracked copies with the broker's counts and topology."""
 
-    def __init__(self, state: State) -> None:
+    def __init__(self, state: TrackerState) -> None:
         self._state = state
         self._copies = state.copies
         self.purged_at: dict[str, float] = {}  # By queue, for the purges seen on the wire.
@@ -43,14 +43,17 @@ class Inference:
         self._short_since: dict[str, float] = {}  # By queue: since when its count is too low.
         self._ready_at_stop = Counter[str]()  # By queue: its count when the broker last stopped.
 
-    def expects_change(self, at: float) -> bool:
+    def expects_count_change(self, at: float) -> bool:
         """Return whether a copy is released, missing or overdue, so that a count may explain it."""
-        if self._copies.released() or self._short_since:
+        if self._copies.awaiting_requeue() or self._short_since:
             return True
-        oldest = (self._copies.ready_in(queue)[0] for queue in self._copies.queues())
+        oldest = (
+            self._copies.ready_in_queue(queue)[0]
+            for queue in self._copies.queues_with_ready_messages()
+        )
         return any(copy.due and copy.due < at for copy in oldest)
 
-    def handle_counts(self, counts: Counts, at: float, compare: bool = True) -> None:
+    def handle_counts(self, counts: QueueCounts, at: float, compare: bool = True) -> None:
         """Store the broker's counts, and explain the copies that they do not include.
 
         Pass compare=False while deliveries are only counted or arrive late."""
@@ -58,23 +61,25 @@ class Inference:
         self._state.consumers = counts.consumers
         seen_consumers = self._state.processes.consumer_counts()
         self._state.unseen_consumers = Counter(counts.consumers) - seen_consumers
-        self._requeue_released(counts, at)
+        self._resolve_pending_requeues(counts, at)
         if compare:
-            for queue in self._copies.queues():
-                is_count_exact = not (topology.delays_requeues(queue) or topology.is_stream(queue))
+            for queue in self._copies.queues_with_ready_messages():
+                is_count_exact = not (
+                    topology.uses_delayed_retry(queue) or topology.is_stream(queue)
+                )
                 if queue in counts.ready and is_count_exact:
-                    self._compare_count(queue, counts, at)
+                    self._reconcile_queue_count(queue, counts, at)
         self._state.ready = Counter(counts.ready)
         for queue, ready in counts.ready.items():
             if topology.is_stream(queue):  # The count of a stream lags.
-                self._state.ready[queue] = max(ready, len(self._copies.ready_in(queue)))
+                self._state.ready[queue] = max(ready, len(self._copies.ready_in_queue(queue)))
 
     def handle_topology(self, topology: Topology, at: float) -> None:
         """Store the new topology, and remove the copies whose queue no longer exists."""
         self._previous_topology = self._state.topology
         self._state.topology = topology
         unlisted = self._previous_topology.queues.keys() - topology.queues.keys()
-        self._state.removals.on_queues_unlisted(unlisted, at)
+        self._state.removals.on_queues_no_longer_listed(unlisted, at)
         self.purged_at = {
             queue: purged_at
             for queue, purged_at in self.purged_at.items()
@@ -82,32 +87,34 @@ class Inference:
         }
         if topology.problem:
             return
-        for queue in self._copies.queues():
+        for queue in self._copies.queues_with_ready_messages():
             if queue not in topology.queues:
-                for copy in self._copies.ready_in(queue):
-                    self._depart(copy, at)
-        for copy in self._copies.released():
+                for copy in self._copies.ready_in_queue(queue):
+                    self._remove_from_queue(copy, at)
+        for copy in self._copies.awaiting_requeue():
             if copy.queue not in topology.queues:
-                self._depart(copy, at)
+                self._remove_from_queue(copy, at)
 
-    def drop_uncertain_copies(self, at: float) -> None:
+    def untrack_uncertain_messages(self, at: float) -> None:
         """After heavy traffic, stop tracking the copies that may have left their queue unseen.
 
         Only a queue without consumers has certainly kept its messages. Copies that were delivered
         earlier are kept too, because their acks are always decoded."""
         consumers = self._state.processes.consumer_counts() + Counter(self._state.consumers)
-        for queue in self._copies.queues():
-            for copy in self._copies.ready_in(queue):
+        for queue in self._copies.queues_with_ready_messages():
+            for copy in self._copies.ready_in_queue(queue):
                 if consumers[queue] or (copy.due and copy.due < at):
-                    self._state.depart(
-                        copy, departures.unknown(sentences.untracked_in_heavy_traffic()), at
+                    self._state.dead_letter_or_drop(
+                        copy,
+                        departures.build_unknown_departure(sentences.describe_tracking_overload()),
+                        at,
                     )
 
     # ------------------------------------------------------------ comparing counts
 
-    def _compare_count(self, queue: str, counts: Counts, at: float) -> None:
+    def _reconcile_queue_count(self, queue: str, counts: QueueCounts, at: float) -> None:
         """Compare the count of one queue with the copies that are ready in it."""
-        copies = self._copies.ready_in(queue)
+        copies = self._copies.ready_in_queue(queue)
         asked_at = counts.asked_at
         missing = len(copies) - counts.ready[queue]
         for copy in copies:
@@ -115,32 +122,36 @@ class Inference:
                 continue
             is_overdue = copy.due + OVERDUE_S < asked_at
             if missing > 0 or (missing < 0 and is_overdue):
-                self._depart(copy, at)
+                self._remove_from_queue(copy, at)
                 missing -= 1
         if missing <= 0:
             self._short_since.pop(queue, None)
             for copy in copies:
-                if copy.since + self._grace_s(queue) < asked_at:
+                if copy.since + self._count_grace_period_s(queue) < asked_at:
                     copy.exceeded_limit = ""  # By now the broker has enforced the length limit.
-            self._report_survivors(queue, counts.ready[queue], at)
+            self._report_restart_survivors(queue, counts.ready[queue], at)
             return
         short_since = self._short_since.setdefault(queue, asked_at)
-        if asked_at - short_since >= self._grace_s(queue):
+        if asked_at - short_since >= self._count_grace_period_s(queue):
             del self._short_since[queue]
-            self._remove_missing(queue, counts.ready[queue], short_since, at)
+            self._remove_missing_messages(queue, counts.ready[queue], short_since, at)
 
-    def _grace_s(self, queue: str) -> float:
+    def _count_grace_period_s(self, queue: str) -> float:
         definition = self._state.topology.queues.get(queue)
         if definition and definition.exclusive:
             return EXCLUSIVE_GRACE_S
         may_be_quorum = not definition or definition.kind == "quorum"
         return RESTART_GRACE_S if queue in self._recovering and may_be_quorum else GRACE_S
 
-    def _remove_missing(self, queue: str, ready: int, short_since: float, at: float) -> None:
+    def _remove_missing_messages(
+        self, queue: str, ready: int, short_since: float, at: float
+    ) -> None:
         """Remove as many copies as the count lacks, by default the oldest ones.
 
         Copies that arrived after `short_since` are kept, because they may not be counted yet."""
-        candidates = [copy for copy in self._copies.ready_in(queue) if copy.since < short_since]
+        candidates = [
+            copy for copy in self._copies.ready_in_queue(queue) if copy.since < short_since
+        ]
         missing = max(0, len(candidates) - ready)
         definition = self._state.topology.queues.get(queue)
         if queue in self._recovering:
@@ -152,11 +163,11 @@ class Inference:
             excess = [copy for copy in reversed(candidates) if copy.exceeded_limit]
             candidates = excess + [copy for copy in candidates if not copy.exceeded_limit]
         for copy in candidates[:missing]:
-            self._depart(copy, at)
+            self._remove_from_queue(copy, at)
 
     # ------------------------------------------------------------ released copies
 
-    def release(self, copies: list[Copy], cause: str, at: float) -> None:
+    def release_unacked(self, copies: list[MessageCopy], cause: str, at: float) -> None:
         """Record that a consumer no longer holds these copies, although it did not ack them.
 
         `cause` is a key of sentences.RELEASE_CAUSES."""
@@ -164,51 +175,55 @@ class Inference:
             if copy.release_cause:
                 continue  # It was released earlier.
             if self._state.topology.is_stream(copy.queue):
-                self._state.finish(copy, GONE, sentences.stays_in_stream(copy.queue), at)
+                self._state.finish_tracking(
+                    copy, GONE, sentences.describe_kept_in_stream(copy.queue), at
+                )
                 continue
             copy.release_cause = cause
             copy.since = at
-            if cause not in NOT_ALWAYS_COUNTED and self._is_at_delivery_limit(copy):
+            if cause not in CAUSES_NOT_ALWAYS_COUNTED and self._is_at_delivery_limit(copy):
                 copy.failures += 1
-                self._depart(copy, at)
+                self._remove_from_queue(copy, at)
 
-    def requeue(self, copy: Copy, at: float) -> None:
+    def record_requeue(self, copy: MessageCopy, at: float) -> None:
         """Put a released copy back in its queue."""
         queue = copy.queue
         cause = copy.release_cause
         if self._state.topology.is_dead_letter_queue(queue) and cause != "broker":
-            self._state.enqueue(
-                copy, queue, sentences.requeued_after_viewing(copy.holder_name, queue), at
+            self._state.move_to_queue(
+                copy, queue, sentences.describe_requeue_after_viewing(copy.consumer_name, queue), at
             )
             return
         if cause == "killed" and copy.holder and copy.holder.connections:
             cause = "lost"  # The process has another connection, so it did not die.
         copy.last_release_cause = cause
         copy.failures += 1
-        why = sentences.requeued(copy.holder_name, cause, queue)
-        self._state.enqueue(copy, queue, why, at, redelivered=True, reason=_reason_of(cause))
+        why = sentences.describe_requeue(copy.consumer_name, cause, queue)
+        self._state.move_to_queue(
+            copy, queue, why, at, redelivered=True, reason=_requeue_reason_code(cause)
+        )
 
-    def _requeue_released(self, counts: Counts, at: float) -> None:
+    def _resolve_pending_requeues(self, counts: QueueCounts, at: float) -> None:
         """Requeue the released copies that the counts include, or whose grace period is over."""
         released = [
             copy
-            for copy in self._copies.released()
+            for copy in self._copies.awaiting_requeue()
             if copy.since < counts.asked_at and copy.queue in counts.ready
         ]
         remaining = Counter(copy.queue for copy in released)
         for copy in released:
             queue = copy.queue
-            expected = len(self._copies.ready_in(queue)) + remaining[queue]
+            expected = len(self._copies.ready_in_queue(queue)) + remaining[queue]
             waited_s = counts.asked_at - copy.since
             is_counted = counts.ready[queue] >= expected
-            if is_counted or waited_s > GRACE_S or self._state.topology.delays_requeues(queue):
-                self.requeue(copy, at)
+            if is_counted or waited_s > GRACE_S or self._state.topology.uses_delayed_retry(queue):
+                self.record_requeue(copy, at)
             elif self._is_at_delivery_limit(copy) and waited_s > DELIVERY_LIMIT_GRACE_S:
                 copy.failures += 1
-                self._depart(copy, at)
+                self._remove_from_queue(copy, at)
             remaining[queue] -= 1
 
-    def _is_at_delivery_limit(self, copy: Copy) -> bool:
+    def _is_at_delivery_limit(self, copy: MessageCopy) -> bool:
         """Return whether one more failed delivery would exceed the limit of the copy's queue."""
         definition = self._state.topology.queues.get(copy.queue)
         limit = definition.delivery_limit if definition else None
@@ -216,19 +231,19 @@ class Inference:
 
     # ------------------------------------------------------------ copies that leave a queue
 
-    def move_dead_lettered(self, copy: Copy, queue: str, at: float) -> None:
+    def move_dead_lettered(self, copy: MessageCopy, queue: str, at: float) -> None:
         """Put the copy in the queue that it has just been delivered from."""
-        departure = self._explain_departure(copy, at)
+        departure = self._explain_queue_departure(copy, at)
         if queue not in (departure.targets or ()):
-            departure = Departure(sentences.dead_lettered(queue), (queue,))
+            departure = QueueDeparture(sentences.describe_dead_lettering(queue), (queue,))
         others = (target for target in departure.targets or () if target != queue)
-        self._state.depart(copy, replace(departure, targets=(queue, *others)), at)
+        self._state.dead_letter_or_drop(copy, replace(departure, targets=(queue, *others)), at)
 
-    def _depart(self, copy: Copy, at: float) -> None:
+    def _remove_from_queue(self, copy: MessageCopy, at: float) -> None:
         """Take a copy out of its queue: the broker no longer counts it, and no client has it."""
-        self._state.depart(copy, self._explain_departure(copy, at), at)
+        self._state.dead_letter_or_drop(copy, self._explain_queue_departure(copy, at), at)
 
-    def _explain_departure(self, copy: Copy, at: float) -> Departure:
+    def _explain_queue_departure(self, copy: MessageCopy, at: float) -> QueueDeparture:
         """Use the arguments of its queue to explain why a copy has left it."""
         queue = copy.queue
         topology = self._state.topology
@@ -236,52 +251,65 @@ class Inference:
         if not definition:
             return self._explain_missing_queue(copy)
         if self.purged_at.get(queue, 0) >= copy.since:
-            return Departure(sentences.purged(queue))
+            return QueueDeparture(sentences.describe_purge(queue))
         targets = departures.dead_letter_targets(topology, copy)
         if definition.ttl_s and copy.since + definition.ttl_s < at + TTL_MARGIN_S:
             if targets and topology.is_retry_queue(queue):
-                return Departure(
-                    sentences.retry_delay_elapsed(definition.ttl_s, targets, copy.attempt), targets
+                return QueueDeparture(
+                    sentences.describe_retry_delay_elapsed(definition.ttl_s, targets, copy.attempt),
+                    targets,
                 )
-            return Departure(sentences.queue_ttl_expired(queue, definition.ttl_s, targets), targets)
+            return QueueDeparture(
+                sentences.describe_queue_ttl_expired(queue, definition.ttl_s, targets), targets
+            )
         if copy.expires_s and copy.since + copy.expires_s < at + TTL_MARGIN_S:
-            return Departure(sentences.message_ttl_expired(queue, copy.expires_s, targets), targets)
+            return QueueDeparture(
+                sentences.describe_message_ttl_expired(queue, copy.expires_s, targets), targets
+            )
         if definition.delivery_limit is not None and copy.failures > definition.delivery_limit:
             cause = copy.release_cause or copy.last_release_cause
-            why = sentences.delivery_limit_exceeded(
-                copy.holder_name, cause, queue, definition.delivery_limit, targets
+            why = sentences.describe_delivery_limit_exceeded(
+                copy.consumer_name, cause, queue, definition.delivery_limit, targets
             )
-            return Departure(why, targets, reason=_reason_of(cause))
+            return QueueDeparture(why, targets, reason=_requeue_reason_code(cause))
         if queue in self._recovering and copy.since < self._restarted_at:
-            why = sentences.lost_by_restart(queue, copy.persistent, copy.confirmed)
+            why = sentences.describe_loss_in_restart(queue, copy.persistent, copy.confirmed)
             loss = risks.UNCONFIRMED if copy.persistent else risks.TRANSIENT
-            return Departure(why, state=LOST, loss=loss)
+            return QueueDeparture(why, state=LOST, loss=loss)
         if definition.rejects_when_full and copy.exceeded_limit:
-            return departures.overflow(topology, copy)
-        limit = max((other.exceeded_limit for other in self._copies.ready_in(queue)), default="")
+            return departures.build_overflow_departure(topology, copy)
+        limit = max(
+            (other.exceeded_limit for other in self._copies.ready_in_queue(queue)), default=""
+        )
         if limit and not definition.rejects_when_full:
-            return Departure(sentences.dropped_from_full_queue(queue, limit, targets), targets)
+            return QueueDeparture(
+                sentences.describe_full_queue_drop(queue, limit, targets), targets
+            )
         if self._state.unseen_consumers[queue]:
-            return departures.unknown(sentences.taken_by_unseen_consumer(queue))
-        return departures.unknown(sentences.missing_from_queue(queue))
+            return departures.build_unknown_departure(sentences.describe_untraced_delivery(queue))
+        return departures.build_unknown_departure(sentences.describe_missing_message(queue))
 
-    def _explain_missing_queue(self, copy: Copy) -> Departure:
+    def _explain_missing_queue(self, copy: MessageCopy) -> QueueDeparture:
         queue = copy.queue
         if queue in self._state.topology.omitted:
-            return departures.unknown(sentences.in_omitted_queue(queue))
+            return departures.build_unknown_departure(sentences.describe_undisplayed_queue(queue))
         existed_until = self._state.removals.deleted_at.get(queue, self._previous_topology.asked_at)
         has_entered = copy.holder or copy.since < existed_until
         if not has_entered:
-            return departures.unknown(sentences.may_have_missed_queue(queue))
+            return departures.build_unknown_departure(sentences.describe_uncertain_enqueue(queue))
         previous = self._previous_topology.queues.get(queue)
         if previous and previous.is_temporary:
             loss = risks.EXCLUSIVE if previous.exclusive else risks.AUTO_DELETE
-            return Departure(sentences.gone_with_owner(queue, previous.exclusive), loss=loss)
+            return QueueDeparture(
+                sentences.describe_temporary_queue_loss(queue, previous.exclusive), loss=loss
+            )
         if previous and not previous.durable and queue in self._recovering:
-            return Departure(sentences.was_not_durable(queue), loss=risks.NOT_DURABLE)
+            return QueueDeparture(
+                sentences.describe_non_durable_queue_loss(queue), loss=risks.NOT_DURABLE
+            )
         if not previous or queue in self._recovering or "x-expires" in previous.arguments:
-            return Departure(sentences.queue_is_gone(queue))
-        return Departure(sentences.queue_deleted(queue))
+            return QueueDeparture(sentences.describe_unexplained_queue_loss(queue))
+        return QueueDeparture(sentences.describe_queue_deleted(queue))
 
     # ------------------------------------------------------------ broker restarts
 
@@ -294,24 +322,26 @@ class Inference:
                 copy.release_cause = (
                     "broker"  # Replaces the cause that the ConnectionClosed event suggested.
                 )
-                self.requeue(copy, at)
+                self.record_requeue(copy, at)
         self._ready_at_stop = self._state.ready.copy()
         self._state.restart_counts = {}
 
     def on_broker_started(self, at: float) -> None:
         self._short_since = {}
-        self._recovering = set(self._copies.queues())
+        self._recovering = set(self._copies.queues_with_ready_messages())
         self._restarted_at = at
 
-    def _report_survivors(self, queue: str, ready: int, at: float) -> None:
+    def _report_restart_survivors(self, queue: str, ready: int, at: float) -> None:
         if queue not in self._recovering:
             return
         self._recovering.discard(queue)
         self._state.restart_counts[queue] = self._ready_at_stop[queue], ready
-        for copy in self._copies.ready_in(queue):
+        for copy in self._copies.ready_in_queue(queue):
             if copy.since < self._restarted_at:
-                self._state.emit_step(copy, sentences.survived_restart(queue), at, SURVIVED)
+                self._state.emit_log_step(
+                    copy, sentences.describe_restart_survival(queue), at, SURVIVED
+                )
 
 
-def _reason_of(release_cause: str) -> str:
-    return GIVEN_BACK if release_cause in ("reject", "nack") else ""
+def _requeue_reason_code(release_cause: str) -> str:
+    return REJECTED_WITH_REQUEUE if release_cause in ("reject", "nack") else ""

@@ -3,9 +3,9 @@
 from collections.abc import Collection, Iterator
 
 from common.exchange import DEAD_LETTER_QUEUE
-from tools.trace.copies import Copy
-from tools.trace.entries import ALTERNATE, DEAD_LETTERS, Exchange, Link, Program, Queue
-from tools.trace.messages import MAX_NAME, displayable
+from tools.trace.copies import MessageCopy
+from tools.trace.entries import ALTERNATE, DEAD_LETTERS, ClientProgram, Exchange, Queue, RoutingLink
+from tools.trace.messages import MAX_NAME, clean_for_display
 from tools.trace.topology import UNKNOWN_EXCHANGE, Binding, Topology, UnknownRoute
 
 # The page displays no more.
@@ -13,7 +13,7 @@ MAX_EXCHANGES = 30
 MAX_LINKS = 300
 
 
-def link_of(binding: Binding, topology: Topology) -> Link:
+def binding_to_link(binding: Binding, topology: Topology) -> RoutingLink:
     """Return a binding as the page draws it. Its key is the text that a message must match."""
     exchange_type = topology.exchange_type(binding.source)
     key = binding.routing_key
@@ -23,12 +23,12 @@ def link_of(binding: Binding, topology: Topology) -> Link:
         key = ", ".join(f"{name}={value}" for name, value in sorted(binding.arguments.items()))
     target = f"{'exchange' if binding.to_exchange else 'queue'}:{binding.target}"
     kind = ALTERNATE if binding.is_alternate else ""
-    return Link(f"exchange:{binding.source}", target, displayable(key, MAX_NAME), kind)
+    return RoutingLink(f"exchange:{binding.source}", target, clean_for_display(key, MAX_NAME), kind)
 
 
-def links_of(
+def build_routing_links(
     topology: Topology, queues: Collection[Queue], addressed: Collection[str]
-) -> tuple[Link, ...]:
+) -> tuple[RoutingLink, ...]:
     """Return the links between the exchanges and these queues.
 
     Every queue is bound to the default exchange. That binding is drawn only for the `addressed`
@@ -41,7 +41,7 @@ def links_of(
         if link.target == "exchange:"
     }
     rows = {queue.name for queue in queues}
-    names = rows | _retry_queues_in(queues)
+    names = rows | _retry_queue_names(queues)
     bindings = [
         *(Binding("", name, name) for name in sorted(names & addressed)),
         *(
@@ -51,35 +51,35 @@ def links_of(
         ),
         *(binding for binding in topology.alternate_bindings if binding.target != UNKNOWN_EXCHANGE),
     ]
-    links = dict.fromkeys(link_of(binding, topology) for binding in bindings)
+    links = dict.fromkeys(binding_to_link(binding, topology) for binding in bindings)
     return (*dead_lettering, *links)[:MAX_LINKS]
 
 
-def _retry_queues_in(queues: Collection[Queue]) -> set[str]:
+def _retry_queue_names(queues: Collection[Queue]) -> set[str]:
     return {retry.name for queue in queues for retry in queue.retries}
 
 
-def feeds_kit_dead_letters(topology: Topology, queue: str) -> bool:
+def dead_letters_to_kit_dlq(topology: Topology, queue: str) -> bool:
     """Return whether a queue dead-letters straight into the kit's dead letter queue."""
     target = topology.dead_letter_target(queue)
     is_by_name = not topology.dead_letter_exchange(queue)
     return is_by_name and target == DEAD_LETTER_QUEUE and topology.is_kit_queue(target)
 
 
-def _dead_letter_links(topology: Topology, queues: Collection[Queue]) -> Iterator[Link]:
+def _dead_letter_links(topology: Topology, queues: Collection[Queue]) -> Iterator[RoutingLink]:
     """Yield a link from each queue to its dead-letter exchange.
 
     The page has its own line to the kit's dead letter queue, so that gets no link."""
     for queue in queues:
         exchange = topology.dead_letter_exchange(queue.name)
-        if exchange is not None and not feeds_kit_dead_letters(topology, queue.name):
-            yield Link(f"queue:{queue.name}", f"exchange:{exchange}", "", DEAD_LETTERS)
+        if exchange is not None and not dead_letters_to_kit_dlq(topology, queue.name):
+            yield RoutingLink(f"queue:{queue.name}", f"exchange:{exchange}", "", DEAD_LETTERS)
 
 
-def exchanges_of(
+def displayed_exchanges(
     topology: Topology,
-    links: Collection[Link],
-    programs: Collection[Program],
+    links: Collection[RoutingLink],
+    programs: Collection[ClientProgram],
     queues: Collection[Queue] = (),
 ) -> tuple[Exchange, ...]:
     """Return the exchanges that somebody has declared, and the broker's own that are in use.
@@ -90,7 +90,7 @@ def exchanges_of(
     published = {name for program in programs for name in program.exchanges}
     declared = {name for name in topology.exchanges if name and not name.startswith("amq.")}
     used = linked | set(filter(topology.has_exchange, published))
-    retry_queues = _retry_queues_in(queues)
+    retry_queues = _retry_queue_names(queues)
     for_retries = {
         binding.source for binding in topology.bindings if binding.target in retry_queues
     }
@@ -101,7 +101,7 @@ def exchanges_of(
     )
 
 
-def dead_letter_path(topology: Topology, copy: Copy, target: str) -> tuple[Link, ...]:
+def dead_letter_path(topology: Topology, copy: MessageCopy, target: str) -> tuple[RoutingLink, ...]:
     """Return the links by which the broker moves a copy from its queue to `target`."""
     try:
         paths = topology.dead_letter_paths(
@@ -112,5 +112,5 @@ def dead_letter_path(topology: Topology, copy: Copy, target: str) -> tuple[Link,
     path = paths.get(target)
     if not path:
         return ()
-    first = Link(f"queue:{copy.queue}", f"exchange:{path[0].source}", "", DEAD_LETTERS)
-    return (first, *(link_of(binding, topology) for binding in path))
+    first = RoutingLink(f"queue:{copy.queue}", f"exchange:{path[0].source}", "", DEAD_LETTERS)
+    return (first, *(binding_to_link(binding, topology) for binding in path))

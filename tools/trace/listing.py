@@ -12,8 +12,14 @@ from terminal.config import Settings
 from terminal.management import ManagementClient, segment
 from terminal.urls import BrokerUrl
 from tools.trace import roles
-from tools.trace._control_traffic import is_control_name
-from tools.trace.topology import UNKNOWN_EXCHANGE, Binding, BrokerQueue, Topology, assumed_topology
+from tools.trace._control_traffic import is_celery_control_name
+from tools.trace.topology import (
+    UNKNOWN_EXCHANGE,
+    Binding,
+    BrokerQueue,
+    Topology,
+    build_assumed_topology,
+)
 
 MAX_QUEUES = 60  # The page displays no more.
 EFFECTIVE_POLICY = "effective_policy_definition"
@@ -21,14 +27,14 @@ EFFECTIVE_POLICY = "effective_policy_definition"
 Policies = dict[str, dict[str, Any]]  # The definitions, by name.
 
 
-def topology_of(settings: Settings, asked_at: float, hidden: Collection[str] = ()) -> Topology:
+def fetch_topology(settings: Settings, asked_at: float, hidden: Collection[str] = ()) -> Topology:
     """Return the topology of the vhost in the first URL. Raises what ManagementClient raises.
 
     The `hidden` queues are left out, and so are a framework's control queues and the lock queues
     of common/dead_letters.py."""
 
     def is_shown(name: str) -> bool:
-        return name not in hidden and not is_control_name(name)
+        return name not in hidden and not is_celery_control_name(name)
 
     client = ManagementClient.for_settings(settings)
     vhost = segment(BrokerUrl(settings.urls[0]).vhost)
@@ -39,13 +45,13 @@ def topology_of(settings: Settings, asked_at: float, hidden: Collection[str] = (
         if is_shown(queue["name"])
     }
     exchanges = client.request("GET", f"exchanges/{vhost}?disable_stats=true")
-    exchanges = [exchange for exchange in exchanges if not is_control_name(exchange["name"])]
+    exchanges = [exchange for exchange in exchanges if not is_celery_control_name(exchange["name"])]
     bindings = [
         _parse_binding(binding)
         for binding in client.request("GET", f"bindings/{vhost}")
         if binding["source"] and is_shown(binding["destination"])
     ]
-    for name in _lock_queues(queues, bindings):
+    for name in _find_lock_queues(queues, bindings):
         del queues[name]
     topology = Topology(
         queues=_displayed_queues(queues),
@@ -63,7 +69,7 @@ def topology_of(settings: Settings, asked_at: float, hidden: Collection[str] = (
     return topology
 
 
-def probed_topology(
+def probe_topology(
     settings: Settings, asked_at: float, problem: str, exists: Callable[[str], bool]
 ) -> Topology:
     """Return those queues with the kit's names that exist, for when the API does not respond.
@@ -77,7 +83,11 @@ def probed_topology(
         if queue in existing
         and all(exists(retry_queue(queue, delay_s)) for delay_s in settings.delays_of(queue))
     ]
-    kit = assumed_topology(settings, asked_at, problem, *of_the_kit) if of_the_kit else Topology()
+    kit = (
+        build_assumed_topology(settings, asked_at, problem, *of_the_kit)
+        if of_the_kit
+        else Topology()
+    )
     queues = {name: BrokerQueue(name, kind="") for name in existing} | kit.queues
     if DEAD_LETTER_QUEUE not in existing:
         queues.pop(DEAD_LETTER_QUEUE, None)
@@ -86,9 +96,9 @@ def probed_topology(
     )
 
 
-def _lock_queues(queues: dict[str, BrokerQueue], bindings: list[Binding]) -> set[str]:
+def _find_lock_queues(queues: dict[str, BrokerQueue], bindings: list[Binding]) -> set[str]:
     """Return the locks of dead letter queues. A lock is exclusive and unbound, and stays empty."""
-    names = {LOCK_QUEUE, *(f"{name}.turn" for name in roles.dead_letter_queues(queues))}
+    names = {LOCK_QUEUE, *(f"{name}.turn" for name in roles.find_dead_letter_queues(queues))}
     bound = {binding.target for binding in bindings if not binding.to_exchange}
     return {
         name
@@ -99,7 +109,7 @@ def _lock_queues(queues: dict[str, BrokerQueue], bindings: list[Binding]) -> set
 
 def _displayed_queues(queues: dict[str, BrokerQueue]) -> list[BrokerQueue]:
     """Return the queues that fit on the page: first the kit's and those for dead letters."""
-    preferred = roles.kit_queues(queues) | roles.dead_letter_queues(queues)
+    preferred = roles.find_kit_queues(queues) | roles.find_dead_letter_queues(queues)
     names = sorted(queues, key=lambda name: (name not in preferred, name))
     return [queues[name] for name in names[:MAX_QUEUES]]
 

@@ -1,4 +1,4 @@
-"""Run a Tracker against a live broker."""
+"""Run a MessageTracker against a live broker."""
 
 import threading
 import time
@@ -9,10 +9,10 @@ from contextlib import contextmanager
 from common.exchange import topology
 from terminal.config import Settings
 from terminal.urls import BrokerUrl
-from tools.trace.entries import Entry
-from tools.trace.polling import Counts, Poller
+from tools.trace.entries import LogEntry
+from tools.trace.polling import BrokerPoller, QueueCounts
 from tools.trace.topology import Topology
-from tools.trace.tracker import Tracker
+from tools.trace.tracker import MessageTracker
 from tools.wire.events import (
     BrokerBack,
     ChannelClosed,
@@ -31,16 +31,16 @@ class LiveTracker:
     The caller supplies the wire events. One background thread polls the broker, and another one
     advances the time. A lock ensures that only one thread uses the tracker at a time."""
 
-    def __init__(self, settings: Settings, on_entry: Callable[[Entry], None]) -> None:
+    def __init__(self, settings: Settings, on_entry: Callable[[LogEntry], None]) -> None:
         self._on_entry = on_entry
         self._lock = threading.Lock()
         self._closed = threading.Event()
-        self.tracker = Tracker(BrokerUrl(settings.urls[0]).vhost, self._emit)
+        self.tracker = MessageTracker(BrokerUrl(settings.urls[0]).vhost, self._emit_log_entry)
         self.state = self.tracker.state
         # Assume that the retry queues of the settings are in use until a client declares others.
         self.state.rows.declared_at = {queue.name: 0.0 for queue in topology(settings)}
         self.state.emit_snapshot(time.time())
-        self._poller = Poller(settings, self._handle_poll_result)
+        self._poller = BrokerPoller(settings, self._handle_poll_result)
         self._poller.start()
         threading.Thread(target=self._tick_until_closed, name="tracker", daemon=True).start()
 
@@ -54,7 +54,7 @@ class LiveTracker:
             if has_removed or isinstance(event, (TopologyChanged, BrokerBack)):
                 self._poller.refresh_topology()
             if is_requeue or isinstance(event, (ConnectionClosed, ChannelClosed)):
-                self._poller.set_fast(self.tracker.inference.expects_change(event.at))
+                self._poller.set_fast_polling(self.tracker.inference.expects_count_change(event.at))
 
     def close(self) -> None:
         """Stop the threads. No entry is emitted after this method returns."""
@@ -62,12 +62,12 @@ class LiveTracker:
             self._closed.set()
         self._poller.close()
 
-    def _emit(self, entry: Entry) -> None:
+    def _emit_log_entry(self, entry: LogEntry) -> None:
         if not self._closed.is_set():
             self._on_entry(entry)
 
     @contextmanager
-    def _locked(self) -> Iterator[float]:
+    def _lock_and_print_errors(self) -> Iterator[float]:
         """Hold the lock and yield the time. Print any exception, so that the thread survives it."""
         with self._lock:
             try:
@@ -75,18 +75,18 @@ class LiveTracker:
             except Exception:
                 traceback.print_exc()
 
-    def _handle_poll_result(self, result: Topology | Counts) -> None:
-        with self._locked() as at:
+    def _handle_poll_result(self, result: Topology | QueueCounts) -> None:
+        with self._lock_and_print_errors() as at:
             if isinstance(result, Topology):
                 self.tracker.handle_topology(result, at)
-                if not self.state.is_topology_listed_at(at):  # It changed while it was read.
+                if not self.state.is_topology_current_at(at):  # It changed while it was read.
                     self._poller.refresh_topology()
             else:
                 self.tracker.handle_counts(result, at)
 
     def _tick_until_closed(self) -> None:
         while not self._closed.wait(TICK_INTERVAL_S):
-            with self._locked() as at:
-                self.tracker.tick(at)
-                self._poller.set_fast(self.tracker.inference.expects_change(at))
+            with self._lock_and_print_errors() as at:
+                self.tracker.apply_timeouts(at)
+                self._poller.set_fast_polling(self.tracker.inference.expects_count_change(at))
                 self.state.emit_snapshot(at)

@@ -10,8 +10,8 @@ from decimal import Decimal
 from typing import Any
 
 # How the management API lists an argument without a value, and one that is not text.
-LISTED_VOID = "undefined"
-LISTED_BINARY = "Not UTF-8, base64 is: "
+API_VOID_VALUE = "undefined"
+API_BINARY_PREFIX = "Not UTF-8, base64 is: "
 
 
 def headers_match(
@@ -25,7 +25,8 @@ def headers_match(
     matches = {
         None
         if headers is None or name in uncertain
-        else name in headers and _value_matches(_as_text(expected), _as_text(headers[name]))
+        else name in headers
+        and _value_matches(_decode_if_bytes(expected), _decode_if_bytes(headers[name]))
         for name, expected in arguments.items()
         if name != "x-match" and (mode.endswith("-with-x") or not name.startswith("x-"))
     }
@@ -41,9 +42,9 @@ def _value_matches(expected: Any, value: Any) -> bool | None:
     """Compare an argument of a binding with the header of the same name."""
     if expected is None:  # An argument without a value asks only that the header is there.
         return True
-    if expected == LISTED_VOID:
-        return True if value == LISTED_VOID else None
-    if isinstance(expected, str) and expected.startswith(LISTED_BINARY):
+    if expected == API_VOID_VALUE:
+        return True if value == API_VOID_VALUE else None
+    if isinstance(expected, str) and expected.startswith(API_BINARY_PREFIX):
         return None
     if isinstance(expected, (list, dict)):  # The broker compares the types of their items too.
         return None if isinstance(value, (list, dict)) else False
@@ -58,6 +59,6 @@ def _value_matches(expected: Any, value: Any) -> bool | None:
     return bool(expected == value)
 
 
-def _as_text(value: Any) -> Any:
+def _decode_if_bytes(value: Any) -> Any:
     """Decode a value if it is bytes, because the broker does not tell bytes from text."""
     return value.decode(errors="surrogateescape") if isinstance(value, bytes) else value

@@ -22,7 +22,7 @@ MAX_ID = 200
 MAX_PREVIEW = 40
 JSON_ESCAPES = re.compile(r"(?:\\\\|\\u[0-9a-fA-F]{4})+")  # json.dumps() writes á as one.
 
-MAX_CACHED_SUBJECTS = 1000
+MAX_CACHED_SUMMARIES = 1000
 MAX_CACHED_BODY_BYTES = 2000  # The body is part of the cache key.
 # For these error types, the error message is displayed without the name of the type.
 SELF_EXPLANATORY_ERRORS = {
@@ -35,7 +35,7 @@ SELF_EXPLANATORY_ERRORS = {
 
 
 @dataclass(frozen=True, slots=True)
-class Subject:
+class EventSummary:
     """What a message is about."""
 
     id: str  # The event's id, or the message's own id if it holds no event.
@@ -46,7 +46,7 @@ class Subject:
 
 
 @dataclass(frozen=True, slots=True)
-class Failure:
+class FailureHeaders:
     """The headers that a consumer of the kit adds when it republishes an event that failed."""
 
     consumer: str
@@ -55,27 +55,27 @@ class Failure:
     attempts: int  # Number of failed attempts so far.
 
 
-class SubjectCache:
+class EventSummaryCache:
     """Caches subjects, because the tracker sees each message several times."""
 
     def __init__(self) -> None:
-        self._subjects: dict[tuple[str, bytes], Subject] = {}
+        self._subjects: dict[tuple[str, bytes], EventSummary] = {}
 
-    def get(self, message: Message) -> Subject:
+    def get(self, message: Message) -> EventSummary:
         key = message.id, message.body
         if cached := self._subjects.get(key):
             return cached
-        subject = subject_of(message)
+        subject = summarize_event(message)
         # In CloudEvents binary mode, part of the event is in the headers, which the key omits.
         if len(message.body) <= MAX_CACHED_BODY_BYTES and not attributes_in(message.headers):
-            if len(self._subjects) >= MAX_CACHED_SUBJECTS:
+            if len(self._subjects) >= MAX_CACHED_SUMMARIES:
                 oldest = next(iter(self._subjects))
                 del self._subjects[oldest]
             self._subjects[key] = subject
         return subject
 
 
-def subject_of(message: Message) -> Subject:
+def summarize_event(message: Message) -> EventSummary:
     """Decode the event in a message."""
     properties = SimpleNamespace(headers=message.headers, message_id=message.id)
     name = ""
@@ -89,26 +89,26 @@ def subject_of(message: Message) -> Subject:
     except MalformedEvent as error:
         event_id = id_of(message.body, properties)
         if len(message.body) < MAX_BODY_BYTES:  # Otherwise the capture may have truncated it.
-            problem = displayable(error, MAX_ERROR)
-    return Subject(
-        id=displayable(event_id, MAX_ID),
+            problem = clean_for_display(error, MAX_ERROR)
+    return EventSummary(
+        id=clean_for_display(event_id, MAX_ID),
         short=console.short(event_id),
-        name=displayable(name, MAX_NAME),
+        name=clean_for_display(name, MAX_NAME),
         problem=problem,
         is_flat=is_flat,
     )
 
 
-def preview(message: Message) -> str:
+def format_body_preview(message: Message) -> str:
     """Return the beginning of the body, or a general word if that is not text."""
     beginning = message.body[: 16 * MAX_PREVIEW].decode(errors="replace")
     if beginning.startswith(("{", "[", '"')):
         beginning = JSON_ESCAPES.sub(lambda escapes: json.loads(f'"{escapes[0]}"'), beginning)
-    text = displayable(beginning, MAX_PREVIEW)
+    text = clean_for_display(beginning, MAX_PREVIEW)
     return text if text and "\ufffd" not in text else "mensaje"
 
 
-def failure_in(message: Message) -> Failure | None:
+def parse_failure_headers(message: Message) -> FailureHeaders | None:
     """Return the failure headers, or None unless a consumer of the kit republished the message."""
     headers = message.headers
     queue = headers.get("x-source-queue")
@@ -128,10 +128,12 @@ def failure_in(message: Message) -> Failure | None:
     attempts = attempt_of(headers)
     if retry_delay_s(message.routing_key) is not None:
         attempts -= 1  # The header of a retry already counts the next attempt.
-    return Failure(displayable(consumer, MAX_NAME), queue, displayable(error, MAX_ERROR), attempts)
+    return FailureHeaders(
+        clean_for_display(consumer, MAX_NAME), queue, clean_for_display(error, MAX_ERROR), attempts
+    )
 
 
-def is_replay(message: Message) -> bool:
+def is_replayed_dead_letter(message: Message) -> bool:
     """Return whether this is a dead letter that dead_letter_consumer.py sends back to its queue."""
     return (
         not message.exchange
@@ -140,7 +142,7 @@ def is_replay(message: Message) -> bool:
     )
 
 
-def displayable(text: Any, max_length: int) -> str:
+def clean_for_display(text: Any, max_length: int) -> str:
     """Return the text on one line, truncated, and without characters that hide or reorder text."""
     cleaned = console.clean(text)
     if len(cleaned) <= max_length:

@@ -27,7 +27,7 @@ class PendingConfirms(Generic[T]):
             oldest = next(iter(by_tag))
             del by_tag[oldest]
 
-    def values_on(self, connection: int, channel: int) -> Iterable[T]:
+    def values_on_channel(self, connection: int, channel: int) -> Iterable[T]:
         """Return the values of one channel, oldest first."""
         return self._by_channel.get((connection, channel), {}).values()
 
@@ -36,7 +36,7 @@ class PendingConfirms(Generic[T]):
         by_tag = self._by_channel.get((event.connection, event.channel), {})
         return [by_tag.pop(tag) for tag in event.delivery_tags if tag in by_tag]
 
-    def pop_closed(self, connection: int, channel: int | None) -> list[T]:
+    def pop_for_closed_channels(self, connection: int, channel: int | None) -> list[T]:
         """Remove and return the values of one channel, or with None of the whole connection."""
         values: list[T] = []
         for key in list(self._by_channel):

@@ -21,7 +21,7 @@ from terminal.config import Settings
 from tools.brokers.health import BOARD_CONNECTION_NAME
 from tools.brokers.sync_channel import DECLARE_TIMEOUT_S
 from tools.trace import sentences
-from tools.trace.listing import probed_topology, topology_of
+from tools.trace.listing import fetch_topology, probe_topology
 from tools.trace.topology import Topology
 
 COUNT_INTERVAL_S = 1.0
@@ -33,7 +33,7 @@ RECOVERY_S = 8.0  # For this long after it starts, a broker may list only some q
 
 
 @dataclass(frozen=True)
-class Counts:
+class QueueCounts:
     """The broker's counts, by queue. A queue that is missing was not counted."""
 
     asked_at: float  # time.time() just before the first request.
@@ -41,10 +41,12 @@ class Counts:
     consumers: dict[str, int]
 
 
-class Poller(threading.Thread):
-    """A thread that polls the broker, and calls `on_result` with each Topology and Counts."""
+class BrokerPoller(threading.Thread):
+    """A thread that polls the broker, and calls `on_result` with each Topology and QueueCounts."""
 
-    def __init__(self, settings: Settings, on_result: Callable[[Topology | Counts], None]) -> None:
+    def __init__(
+        self, settings: Settings, on_result: Callable[[Topology | QueueCounts], None]
+    ) -> None:
         super().__init__(name="poller", daemon=True)
         self._settings = settings
         self._on_result = on_result
@@ -64,7 +66,7 @@ class Poller(threading.Thread):
         self._is_topology_stale = True
         self._wake_up.set()
 
-    def set_fast(self, is_fast: bool) -> None:
+    def set_fast_polling(self, is_fast: bool) -> None:
         """Choose between FAST_COUNT_INTERVAL_S and COUNT_INTERVAL_S."""
         if is_fast and not self._is_fast:
             self._wake_up.set()
@@ -140,7 +142,7 @@ class Poller(threading.Thread):
         self._is_topology_stale = False
         asked_at = time.time()
         try:
-            topology = topology_of(self._settings, asked_at)
+            topology = fetch_topology(self._settings, asked_at)
             self._last_listed_at = asked_at
         except Exception as error:  # Any kind of server may be listening on that port.
             # This raises one of LOST if the whole broker is down, and not only its management API.
@@ -151,8 +153,8 @@ class Poller(threading.Thread):
                 self._is_topology_stale = True
                 return
             status = error.code if isinstance(error, HTTPError) else None
-            problem = sentences.management_problem(status)
-            topology = probed_topology(self._settings, asked_at, problem, self._queue_exists)
+            problem = sentences.describe_management_api_error(status)
+            topology = probe_topology(self._settings, asked_at, problem, self._queue_exists)
         has_all_known_queues = self._topology.queues.keys() <= topology.queues.keys()
         if has_all_known_queues or asked_at > self._broker_up_since + RECOVERY_S:
             self._topology = topology
@@ -165,7 +167,7 @@ class Poller(threading.Thread):
 
     def _read_counts(self) -> None:
         """Report the counts. Raises one of LOST."""
-        counts = Counts(asked_at=time.time(), ready={}, consumers={})
+        counts = QueueCounts(asked_at=time.time(), ready={}, consumers={})
         for queue in self._topology.queues.values():
             if queue.exclusive or queue.kind == "stream":
                 counts.ready[queue.name] = queue.ready  # Only the management API can count these.

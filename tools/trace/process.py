@@ -4,14 +4,14 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 
 from ecomarket._scripts import CONSUMER_SCRIPTS
-from tools.trace.messages import MAX_NAME, displayable
-from tools.trace.risks import Rule
+from tools.trace.messages import MAX_NAME, clean_for_display
+from tools.trace.risks import ReliabilityRule
 
-MAX_REMEMBERED = 20  # Queues and exchanges of one process. The oldest are forgotten.
+MAX_REMEMBERED_NAMES = 20  # Queues and exchanges of one process. The oldest are forgotten.
 
 SCRIPT_NAMES = {f"{script}.py": consumer for consumer, script in CONSUMER_SCRIPTS.items()}
 # The connection names of the kit's own programs
-KIT_NAMES = {
+KIT_CONNECTION_NAMES = {
     *SCRIPT_NAMES,
     "events_publisher_levels.py",
     "simulate_fail_publisher.py",
@@ -43,7 +43,7 @@ PUBLISHER = "publicador"
 
 
 @dataclass(eq=False)
-class Process:
+class ClientProcess:
     """A client process, with all of its connections."""
 
     id: str
@@ -62,19 +62,23 @@ class Process:
     # Those that it has published to. Republishing a failed event does not count.
     exchanges: list[str] = field(default_factory=list)
     addressed: list[str] = field(default_factory=list)  # Its keys for the default exchange.
-    risks: dict[Rule, str] = field(default_factory=dict)  # With the latest queue that showed each.
-    losses: set[Rule] = field(default_factory=set)  # Those of `risks` that have lost a message.
+    risks: dict[ReliabilityRule, str] = field(
+        default_factory=dict
+    )  # With the latest queue that showed each.
+    losses: set[ReliabilityRule] = field(
+        default_factory=set
+    )  # Those of `risks` that have lost a message.
     # Whether its first message was persistent, was mandatory, and asked for a confirm.
     precautions: tuple[bool, ...] = ()
 
     @classmethod
-    def from_client(cls, connection: int, name: str, library: str) -> "Process":
+    def from_connection(cls, connection: int, name: str, library: str) -> "ClientProcess":
         """Return a new process, given these fields of an Opened event."""
         process = cls(f"p{connection}", language=LANGUAGES.get(library or name, ""))
         if name not in ("", library, *LANGUAGES):
-            process.label = displayable(name, MAX_NAME)
+            process.label = clean_for_display(name, MAX_NAME)
             process.is_named = True
-            process.is_foreign = name not in KIT_NAMES
+            process.is_foreign = name not in KIT_CONNECTION_NAMES
         return process
 
     @property
@@ -85,26 +89,26 @@ class Process:
         return name if not is_generic and self.number == 1 else f"{name} {self.number}"
 
     @property
-    def queue(self) -> str:
+    def last_consumed_queue(self) -> str:
         """The queue that it began to consume from most recently, or ""."""
         return self.queues[-1] if self.queues else ""
 
     @property
     def role(self) -> str:
         """One of "consumer", "publisher" and "other"."""
-        if self.queue:
+        if self.last_consumed_queue:
             return "consumer"
         return "publisher" if self.exchanges else "other"
 
     @property
-    def has_shown_role(self) -> bool:
+    def is_role_determined(self) -> bool:
         """False for a process that has only just connected."""
         return self.role != "other" or not self.connections
 
-    def has_been_gone_for(self, duration_s: float, at: float) -> bool:
+    def has_been_disconnected_for(self, duration_s: float, at: float) -> bool:
         return not self.connections and at >= self.disconnected_at + duration_s
 
-    def is_next_run_of(self, earlier: "Process") -> bool:
+    def is_next_run_of(self, earlier: "ClientProcess") -> bool:
         """Return whether it has the same name or, without a name, consumes from the same queues."""
         if (self.is_named, self.label, self.user) != (
             earlier.is_named,
@@ -115,10 +119,12 @@ class Process:
         return self.is_named or (bool(self.queues) and self.queues == earlier.queues)
 
     def program_id(self, queue: str) -> str:
-        """Return the id of the Program that stands for this process beside one of its queues."""
+        """Return the id of the ClientProgram that stands for this process beside one of its queues."""
         return f"{self.id}/{queue}" if queue in self.queues[1:] else self.id
 
-    def note_risks(self, rules: Iterable[Rule], queue: str = "", is_certain: bool = True) -> None:
+    def record_loss_risks(
+        self, rules: Iterable[ReliabilityRule], queue: str = "", is_certain: bool = True
+    ) -> None:
         """Record the rules that this process has broken, unless it is one of the kit's.
 
         Without `is_certain`, the program may have saved the message that a rule has lost."""
@@ -133,13 +139,13 @@ def consumer_label(queue: str) -> str:
     """Name a consumer by its queue, unless the broker has chosen the name of that queue."""
     if not queue or queue.startswith("amq."):
         return CONSUMER
-    return f"{CONSUMER} de {displayable(queue, MAX_NAME)}"
+    return f"{CONSUMER} de {clean_for_display(queue, MAX_NAME)}"
 
 
 def add_if_new(names: list[str], name: str) -> bool:
-    """Add a name to one of the lists of a Process, and return whether it is new there."""
+    """Add a name to one of the lists of a ClientProcess, and return whether it is new there."""
     if name in names:
         return False
     names.append(name)
-    del names[:-MAX_REMEMBERED]
+    del names[:-MAX_REMEMBERED_NAMES]
     return True

@@ -16,15 +16,15 @@ from common.retry import attempt_of, replays_of
 from ecomarket import CONSUMERS
 from terminal.config import EXCHANGE
 from tools.trace import departures, risks, sentences
-from tools.trace.copies import Copy, RecentKeys
+from tools.trace.copies import DuplicateDetector, MessageCopy
 from tools.trace.entries import LEAVING, LOST, PUBLISHED, UNROUTABLE
-from tools.trace.links import link_of
-from tools.trace.messages import failure_in, is_replay
+from tools.trace.links import binding_to_link
+from tools.trace.messages import is_replayed_dead_letter, parse_failure_headers
 from tools.trace.pending_confirms import PendingConfirms
-from tools.trace.republishing import Republishing
-from tools.trace.routing import Paths
-from tools.trace.state import State
-from tools.trace.topology import REPLY_TO, Binding, BrokerQueue, UnknownRoute
+from tools.trace.republishing import RepublishDetector
+from tools.trace.routing import PathsByQueue
+from tools.trace.state import TrackerState
+from tools.trace.topology import DIRECT_REPLY_TO, Binding, BrokerQueue, UnknownRoute
 from tools.wire.events import Blocked, Confirmed, Published, Returned
 
 MAX_RECENT_PUBLISHES = 200
@@ -32,28 +32,28 @@ OUTCOME_TIMEOUT_S = 5  # How long a copy waits for its return, or for its delive
 MAX_BLOCK_DELAY_S = 1  # connection.blocked arrives within this time of the publish that caused it.
 
 
-class Publishing:
+class PublishTracker:
     """Handles the Published, Returned, Confirmed and Blocked events."""
 
-    def __init__(self, state: State, republishing: Republishing) -> None:
+    def __init__(self, state: TrackerState, republishing: RepublishDetector) -> None:
         self._state = state
         self._republishing = republishing
-        self._event_ids = RecentKeys()
+        self._event_ids = DuplicateDetector()
         self._largest_size = 0  # Of all bodies so far.
-        self._unconfirmed = PendingConfirms[list[Copy]]()  # The copies of each message.
+        self._unconfirmed = PendingConfirms[list[MessageCopy]]()  # The copies of each message.
         # Copies at the exchange for which no confirm will come, oldest first.
-        self._awaiting_outcome = deque[Copy]()
-        self._recent = deque[tuple[Published, list[Copy]]](maxlen=MAX_RECENT_PUBLISHES)
+        self._awaiting_outcome = deque[MessageCopy]()
+        self._recent = deque[tuple[Published, list[MessageCopy]]](maxlen=MAX_RECENT_PUBLISHES)
         self._blocked_connections = set[int]()
-        self._blocked_copies: dict[Copy, Published] = {}  # The broker has not read them yet.
+        self._blocked_copies: dict[MessageCopy, Published] = {}  # The broker has not read them yet.
 
-    def tick(self, at: float) -> None:
+    def expire_and_unblock_messages(self, at: float) -> None:
         """Give up on outcomes that are overdue, and enqueue copies that are no longer blocked."""
         awaiting = self._awaiting_outcome
         while awaiting and awaiting[0].since < at - OUTCOME_TIMEOUT_S:
             copy = awaiting.popleft()
             if copy.state == PUBLISHED:
-                self._lose_track(copy, sentences.no_answer(), at)
+                self._mark_outcome_unknown(copy, sentences.describe_missing_broker_reply(), at)
         if not self._state.topology.alarm:
             for copy, event in list(self._blocked_copies.items()):
                 if event.connection not in self._blocked_connections:
@@ -61,21 +61,24 @@ class Publishing:
 
     # ------------------------------------------------------------ routing
 
-    def show_deferred(self, event: Published) -> Copy | None:
+    def show_deferred_publish(self, event: Published) -> MessageCopy | None:
         """Show a message at its exchange until it can be routed, and return that copy.
 
         A message that may be a retry is not shown, because only its route tells who sent it."""
         if self._republishing.may_be_retry(event) or self._state.copies.is_full:
             return None
-        self._note_publisher(event)
-        return self._create_at_exchange(event)
+        self._record_publish(event)
+        return self._create_message_at_exchange(event)
 
     def on_published(
-        self, event: Published, first: Copy | None = None, delivered_from: tuple[str, ...] = ()
+        self,
+        event: Published,
+        first: MessageCopy | None = None,
+        delivered_from: tuple[str, ...] = (),
     ) -> None:
         """Give a copy to each queue that the message is routed to.
 
-        For an event that was deferred, `first` is the result of show_deferred(), and
+        For an event that was deferred, `first` is the result of show_deferred_publish(), and
         `delivered_from` lists the queues that have delivered the message since."""
         doubt = None
         try:
@@ -83,24 +86,24 @@ class Publishing:
         except UnknownRoute as error:
             paths = {}
             doubt = error
-        failed = None if first else self._republishing.mark_foreign_original(event, paths)
+        failed = None if first else self._republishing.mark_republished_by_non_kit(event, paths)
         if not first and not failed:
-            self._note_publisher(event)
-        self._note_risks(event, paths)
+            self._record_publish(event)
+        self._record_loss_risks(event, paths)
         if failed:
-            self._copy_failure(event, paths, failed)
+            self._route_republished_failure(event, paths, failed)
         elif paths:
             self._copy_to_queues(event, paths, first)
-        elif copy := first or self._create_at_exchange(event):
+        elif copy := first or self._create_message_at_exchange(event):
             if _is_direct_reply(event):
-                copy.queue = REPLY_TO
+                copy.queue = DIRECT_REPLY_TO
                 self._awaiting_outcome.append(copy)
             elif doubt:
-                self._lose_track(copy, sentences.unknown_route(doubt), event.at)
+                self._mark_outcome_unknown(copy, sentences.describe_unknown_route(doubt), event.at)
             else:
                 self._handle_unroutable(event, copy)
 
-    def _paths_to_queues(self, event: Published, delivered_from: tuple[str, ...]) -> Paths:
+    def _paths_to_queues(self, event: Published, delivered_from: tuple[str, ...]) -> PathsByQueue:
         """Return the path to each queue, or none if no queue gets it. Raises UnknownRoute.
 
         A queue that has delivered the message counts too, because it may have been deleted before
@@ -109,24 +112,26 @@ class Publishing:
         message = event.message
         if _is_direct_reply(event):
             return {}
-        if paths := state.topology.paths(message.exchange, message.routing_key, message.headers):
+        if paths := state.topology.find_paths_to_queues(
+            message.exchange, message.routing_key, message.headers
+        ):
             return paths
-        if not delivered_from and not state.is_topology_certain_at(event.at):
+        if not delivered_from and not state.is_missing_route_certain(event.at):
             raise UnknownRoute("unlisted")
         return {
             queue: [] if message.exchange else [Binding("", queue, queue)]
             for queue in delivered_from
         }
 
-    def _note_publisher(self, event: Published) -> None:
+    def _record_publish(self, event: Published) -> None:
         state = self._state
-        if self._shows_exchange(event):
-            state.processes.mark_publisher(event)
-        if not (failure_in(event.message) or is_replay(event.message)):
-            process = state.processes.of(event.connection)
+        if self._is_shown_at_exchange(event):
+            state.processes.record_publish_target(event)
+        if not (parse_failure_headers(event.message) or is_replayed_dead_letter(event.message)):
+            process = state.processes.get_by_connection(event.connection)
             state.publishes.on_published(event, process, state.subjects.get(event.message))
 
-    def _note_risks(self, event: Published, queues: Iterable[str]) -> None:
+    def _record_loss_risks(self, event: Published, queues: Iterable[str]) -> None:
         """Record the rules that this publish breaks.
 
         Only a classic queue loses a message that is not persistent (docs/facts.md, broker 9)."""
@@ -135,78 +140,90 @@ class Publishing:
         broken = risks.rules_broken_by_publish(
             event.expects_confirmation, event.persistent or not has_classic
         )
-        self._state.processes.of(event.connection).note_risks(broken)
+        self._state.processes.get_by_connection(event.connection).record_loss_risks(broken)
 
-    def _copy_to_queues(self, event: Published, paths: Paths, first: Copy | None) -> None:
-        shows_exchange = self._shows_exchange(event)
-        original = self._republishing.mark_kit_original(event)
+    def _copy_to_queues(
+        self, event: Published, paths: PathsByQueue, first: MessageCopy | None
+    ) -> None:
+        shows_exchange = self._is_shown_at_exchange(event)
+        original = self._republishing.mark_republished_by_kit(event)
         subject = self._state.subjects.get(event.message)
         # A body that is not an event may have no id, so two equal bodies are not duplicates.
         is_duplicate = (
             not original and not subject.problem and self._event_ids.check_and_add(subject.id)
         )
-        copies: list[Copy] = []
+        copies: list[MessageCopy] = []
         for queue, path in paths.items():
             copy = first
             first = None  # Only the first queue gets the existing copy.
-            if not copy and self._state.copies.has_capacity(queue):
-                copy = self._create_copy(event, copies[0].id if copies else "")
+            if not copy and self._state.copies.has_capacity_for_queue(queue):
+                copy = self._create_message_copy(event, copies[0].id if copies else "")
                 if copy and shows_exchange:
                     self._show_at_exchange(copy, event)
             if copy:
                 copy.origin = original.id if original else ""
-                copy.via = tuple(link_of(binding, self._state.topology) for binding in path)
-                copy.arrival_sentence = self._arrival_sentence(event, queue, path, is_duplicate)
-                self._route_copy(copy, queue, event)
+                copy.via = tuple(binding_to_link(binding, self._state.topology) for binding in path)
+                copy.arrival_sentence = self._describe_queue_arrival(
+                    event, queue, path, is_duplicate
+                )
+                self._enqueue_or_hold_message(copy, queue, event)
                 copies.append(copy)
             else:
-                self._state.count_untracked(queue)
-        self._await_broker_answers(event, copies, shows_exchange)
+                self._state.count_untracked_message(queue)
+        self._keep_for_broker_replies(event, copies, shows_exchange)
 
-    def _copy_failure(self, event: Published, queues: Iterable[str], failed: Copy) -> None:
+    def _route_republished_failure(
+        self, event: Published, queues: Iterable[str], failed: MessageCopy
+    ) -> None:
         """Show another program's retry or dead letter as the kit's: from consumer to queue."""
         state = self._state
         copies = []
         for queue in queues:
-            copy = self._create_copy(event) if state.copies.has_capacity(queue) else None
+            copy = (
+                self._create_message_copy(event)
+                if state.copies.has_capacity_for_queue(queue)
+                else None
+            )
             if not copy:
-                state.count_untracked(queue)
+                state.count_untracked_message(queue)
                 continue
-            self._republishing.link_to_failed_copy(failed, copy, queue)
-            self._route_copy(copy, queue, event)
+            self._republishing.link_to_failed_original(failed, copy, queue)
+            self._enqueue_or_hold_message(copy, queue, event)
             copies.append(copy)
-        self._await_broker_answers(event, copies, shows_confirm=False)
+        self._keep_for_broker_replies(event, copies, shows_confirm=False)
 
-    def _await_broker_answers(
-        self, event: Published, copies: list[Copy], shows_confirm: bool
+    def _keep_for_broker_replies(
+        self, event: Published, copies: list[MessageCopy], shows_confirm: bool
     ) -> None:
         """Keep the copies at hand for the message's confirm, return or alarm."""
         if shows_confirm or any(copy.state == PUBLISHED for copy in copies):
             self._unconfirmed.add(event, copies)
         self._recent.append((event, copies))
 
-    def _shows_exchange(self, event: Published) -> bool:
+    def _is_shown_at_exchange(self, event: Published) -> bool:
         """Return whether the page shows the message at its exchange.
 
         It does not for retries, dead letters and the kit's other uses of the default exchange."""
         message = event.message
         if message.exchange:
             return True
-        is_foreign = self._state.processes.of(event.connection).is_foreign
-        return is_foreign and not (failure_in(message) or is_replay(message))
+        is_foreign = self._state.processes.get_by_connection(event.connection).is_foreign
+        return is_foreign and not (
+            parse_failure_headers(message) or is_replayed_dead_letter(message)
+        )
 
-    def _route_copy(self, copy: Copy, queue: str, event: Published) -> None:
+    def _enqueue_or_hold_message(self, copy: MessageCopy, queue: str, event: Published) -> None:
         """Put the copy in its queue, or keep it at the exchange if the outcome is still open."""
         state = self._state
         definition = state.topology.queues.get(queue)
         if definition:
-            copy.exceeded_limit = self._limit_exceeded_by(copy, definition)
+            copy.exceeded_limit = self._find_exceeded_length_limit(copy, definition)
         if state.topology.alarm or event.connection in self._blocked_connections:
             copy.queue = queue
-            self._block(copy, event, event.at)
+            self._mark_blocked_by_alarm(copy, event, event.at)
         elif queue in state.topology.omitted:
             copy.location = "exchange"
-            self._lose_track(copy, sentences.in_omitted_queue(queue), event.at)
+            self._mark_outcome_unknown(copy, sentences.describe_undisplayed_queue(queue), event.at)
         elif (
             definition
             and definition.rejects_when_full
@@ -217,39 +234,41 @@ class Publishing:
             if not copy.state:
                 self._show_at_exchange(copy, event)
         else:
-            state.enqueue(copy, queue, copy.arrival_sentence, event.at)
+            state.move_to_queue(copy, queue, copy.arrival_sentence, event.at)
 
-    def _limit_exceeded_by(self, copy: Copy, queue: BrokerQueue) -> str:
+    def _find_exceeded_length_limit(self, copy: MessageCopy, queue: BrokerQueue) -> str:
         """Return the length limit that the queue seems to exceed with this copy, or ""."""
         ready = self._state.ready[queue.name]
         if queue.rejects_when_full:  # The last count may be older than the tracked copies.
-            ready = max(ready, len(self._state.copies.ready_in(queue.name)))
-        if not queue.exceeded_limit(ready + 1, self._largest_size):  # A cheap upper bound.
+            ready = max(ready, len(self._state.copies.ready_in_queue(queue.name)))
+        if not queue.find_exceeded_length_limit(
+            ready + 1, self._largest_size
+        ):  # A cheap upper bound.
             return ""
-        sizes = [other.size for other in (*self._state.copies.ready_in(queue.name), copy)]
-        return queue.exceeded_limit(ready + 1, sum(sizes) / len(sizes))
+        sizes = [other.size for other in (*self._state.copies.ready_in_queue(queue.name), copy)]
+        return queue.find_exceeded_length_limit(ready + 1, sum(sizes) / len(sizes))
 
-    def _enqueue_from_exchange(self, copy: Copy, at: float) -> None:
+    def _enqueue_from_exchange(self, copy: MessageCopy, at: float) -> None:
         """Put a waiting copy in its queue, unless a consumer has already received it from there."""
         self._blocked_copies.pop(copy, None)
         if copy.state == PUBLISHED:
-            self._state.enqueue(copy, copy.queue, copy.arrival_sentence, at)
+            self._state.move_to_queue(copy, copy.queue, copy.arrival_sentence, at)
 
     # ------------------------------------------------------------ new copies and their sentences
 
-    def _create_at_exchange(self, event: Published) -> Copy | None:
+    def _create_message_at_exchange(self, event: Published) -> MessageCopy | None:
         """Create a copy at the exchange. Return None if no more copies can be tracked."""
-        copy = self._create_copy(event)
+        copy = self._create_message_copy(event)
         if copy:
             self._show_at_exchange(copy, event)
         return copy
 
-    def _create_copy(self, event: Published, first_copy: str = "") -> Copy | None:
+    def _create_message_copy(self, event: Published, first_copy: str = "") -> MessageCopy | None:
         if self._state.copies.is_full:
             return None
         message = event.message
         subject = self._state.subjects.get(message)
-        process = self._state.processes.of(event.connection)
+        process = self._state.processes.get_by_connection(event.connection)
         copy = self._state.copies.create(subject, message, event.persistent, process)
         copy.publisher = process.id
         copy.first_copy = first_copy
@@ -261,51 +280,53 @@ class Publishing:
         self._largest_size = max(self._largest_size, copy.size)
         return copy
 
-    def _show_at_exchange(self, copy: Copy, event: Published) -> None:
-        process = self._state.processes.of(event.connection)
+    def _show_at_exchange(self, copy: MessageCopy, event: Published) -> None:
+        process = self._state.processes.get_by_connection(event.connection)
         exchange = event.message.exchange
         if process.is_foreign or exchange not in ("", EXCHANGE):
-            why = sentences.published_with_key(process.name, exchange, copy.key)
+            why = sentences.describe_publish_with_key(process.name, exchange, copy.key)
         else:
-            problem = self._format_problem(event)
+            problem = self._event_validation_error(event)
             self._state.format_hint = None
-            why = sentences.published(process.name, exchange, copy.key, _level_of(event), problem)
-        self._state.publish(copy, why, event.at)
+            why = sentences.describe_kit_publish(
+                process.name, exchange, copy.key, _infer_reliability_level(event), problem
+            )
+        self._state.move_to_exchange(copy, why, event.at)
 
-    def _arrival_sentence(
+    def _describe_queue_arrival(
         self, event: Published, queue: str, path: list[Binding], is_duplicate: bool
     ) -> str:
         """Return the sentence that says why the message enters this queue."""
         message = event.message
         topology = self._state.topology
-        if failure := failure_in(message):
-            if topology.is_dead_letter_queue(queue) or not topology.ttl_s(queue):
-                return sentences.no_retries_left(failure)
-            return sentences.waiting_after_failure(failure, topology.ttl_s(queue))
-        if is_replay(message):
-            return sentences.replayed(self._publisher_name(event), queue)
+        if failure := parse_failure_headers(message):
+            if topology.is_dead_letter_queue(queue) or not topology.message_ttl_s(queue):
+                return sentences.describe_no_retries_left(failure)
+            return sentences.describe_failure_and_retry_wait(failure, topology.message_ttl_s(queue))
+        if is_replayed_dead_letter(message):
+            return sentences.describe_dead_letter_replayed(self._publisher_name(event), queue)
         if is_duplicate:
-            return sentences.queued_twice(self._publisher_name(event), queue)
-        if not self._shows_exchange(event):
-            problem = self._format_problem(event)
-            return sentences.queued_by_name(self._publisher_name(event), queue, problem)
+            return sentences.describe_duplicate_publish(self._publisher_name(event), queue)
+        if not self._is_shown_at_exchange(event):
+            problem = self._event_validation_error(event)
+            return sentences.describe_publish_to_queue(self._publisher_name(event), queue, problem)
         has_consumer = self._state.has_consumer(queue, event.at)
         if not path:
-            return sentences.queued(message.exchange, queue, has_consumer)
+            return sentences.describe_enqueue(message.exchange, queue, has_consumer)
         last = path[-1]
         key = last.matched_key or message.routing_key
-        match = sentences.binding_match_clause(
-            topology.exchange_type(last.source), key, link_of(last, topology)
+        match = sentences.describe_binding_match(
+            topology.exchange_type(last.source), key, binding_to_link(last, topology)
         )
-        return match + sentences.queued(last.source, queue, has_consumer)
+        return match + sentences.describe_enqueue(last.source, queue, has_consumer)
 
-    def _lose_track(self, copy: Copy, why: str, at: float) -> None:
-        self._state.depart(copy, departures.unknown(why), at)
+    def _mark_outcome_unknown(self, copy: MessageCopy, why: str, at: float) -> None:
+        self._state.dead_letter_or_drop(copy, departures.build_unknown_departure(why), at)
 
     def _publisher_name(self, event: Published | Returned | Confirmed) -> str:
-        return self._state.processes.of(event.connection).name
+        return self._state.processes.get_by_connection(event.connection).name
 
-    def _format_problem(self, event: Published) -> str:
+    def _event_validation_error(self, event: Published) -> str:
         """Return why the body is not a valid event, or "".
 
         Only messages for the kit's exchange and queues are checked, because other services have
@@ -316,39 +337,41 @@ class Publishing:
 
     # ------------------------------------------------------------ unroutable messages
 
-    def _handle_unroutable(self, event: Published, copy: Copy) -> None:
+    def _handle_unroutable(self, event: Published, copy: MessageCopy) -> None:
         exchange = event.message.exchange
         if not self._state.topology.has_exchange(exchange):
-            self._state.finish(copy, LOST, sentences.no_exchange(exchange), event.at)
+            self._state.finish_tracking(
+                copy, LOST, sentences.describe_missing_exchange(exchange), event.at
+            )
             return
         if not (event.mandatory and event.delivery_tag):
             # Without confirms, pika reports a return only to a callback, which the wire hides.
-            publisher = self._state.processes.of(event.connection)
-            publisher.note_risks([risks.UNROUTABLE], is_certain=not event.mandatory)
+            publisher = self._state.processes.get_by_connection(event.connection)
+            publisher.record_loss_risks([risks.UNROUTABLE], is_certain=not event.mandatory)
         if event.delivery_tag:
             # The broker's reply shows whether the publisher learns about the loss.
             self._unconfirmed.add(event, [copy])
         elif event.mandatory:
             self._awaiting_outcome.append(copy)
         else:
-            why = sentences.no_queue(exchange, copy.key)
-            self._state.finish(copy, LOST, why, event.at, UNROUTABLE)
+            why = sentences.describe_unroutable(exchange, copy.key)
+            self._state.finish_tracking(copy, LOST, why, event.at, UNROUTABLE)
 
     def on_returned(self, event: Returned) -> None:
         """Mark the copies of the returned message as lost."""
         subject = self._state.subjects.get(event.message)
         self._state.publishes.on_returned(event, subject)
-        for copies in self._return_candidates(event):
+        for copies in self._possibly_returned_messages(event):
             if copies and copies[0].message_id == subject.id and copies[0].state not in LEAVING:
-                why = sentences.returned_to_publisher(self._publisher_name(event))
+                why = sentences.describe_return_to_publisher(self._publisher_name(event))
                 for copy in copies:
                     if copy.state not in LEAVING:
-                        self._state.finish(copy, LOST, why, event.at, UNROUTABLE)
+                        self._state.finish_tracking(copy, LOST, why, event.at, UNROUTABLE)
                 return
 
-    def _return_candidates(self, event: Returned) -> Iterator[list[Copy]]:
+    def _possibly_returned_messages(self, event: Returned) -> Iterator[list[MessageCopy]]:
         """Yield the copies of each message that the return may refer to, most likely first."""
-        yield from self._unconfirmed.values_on(event.connection, event.channel)
+        yield from self._unconfirmed.values_on_channel(event.connection, event.channel)
         for copy in self._awaiting_outcome:
             yield [copy]
         for publish, copies in reversed(self._recent):
@@ -362,12 +385,12 @@ class Publishing:
         self._state.topology.alarm = event.blocked
         if event.blocked:
             self._blocked_connections.add(event.connection)
-            self._block_last_publish(event)
+            self._mark_last_publish_blocked(event)
         else:
             self._blocked_connections.discard(event.connection)
-            self.tick(event.at)
+            self.expire_and_unblock_messages(event.at)
 
-    def _block_last_publish(self, event: Blocked) -> None:
+    def _mark_last_publish_blocked(self, event: Blocked) -> None:
         """Take the connection's last message back to the exchange.
 
         If the tracker did not know about the alarm yet, it has enqueued that message too early."""
@@ -382,11 +405,13 @@ class Publishing:
         for copy in copies:
             is_enqueued = not copy.delivery and copy.state not in (PUBLISHED, *LEAVING)
             if is_enqueued and copy.since == publish.at and not copy.confirmed:
-                self._block(copy, publish, event.at)
+                self._mark_blocked_by_alarm(copy, publish, event.at)
 
-    def _block(self, copy: Copy, event: Published, at: float) -> None:
+    def _mark_blocked_by_alarm(self, copy: MessageCopy, event: Published, at: float) -> None:
         self._blocked_copies[copy] = event
-        self._state.publish(copy, sentences.blocked_by_alarm(self._publisher_name(event)), at)
+        self._state.move_to_exchange(
+            copy, sentences.describe_blocked_publish(self._publisher_name(event)), at
+        )
 
     # ------------------------------------------------------------ publisher confirms
 
@@ -395,54 +420,62 @@ class Publishing:
         for copies in self._unconfirmed.pop_confirmed(event):
             for copy in copies:
                 if copy.state not in LEAVING:
-                    self._confirm_copy(copy, event)
+                    self._apply_confirm(copy, event)
 
-    def _confirm_copy(self, copy: Copy, event: Confirmed) -> None:
+    def _apply_confirm(self, copy: MessageCopy, event: Confirmed) -> None:
         state = self._state
         publisher = self._publisher_name(event)
         if copy.state == PUBLISHED and copy.exceeded_limit and not event.confirmed:
-            state.depart(copy, departures.overflow(state.topology, copy, publisher), event.at)
+            state.dead_letter_or_drop(
+                copy, departures.build_overflow_departure(state.topology, copy, publisher), event.at
+            )
             return
         if copy.state == PUBLISHED and copy.queue:
             copy.exceeded_limit = ""
             self._enqueue_from_exchange(copy, event.at)
         if copy.state == PUBLISHED and copy.mandatory:  # It was not returned, so some queue has it.
-            self._lose_track(copy, sentences.unknown_route(UnknownRoute("unlisted")), event.at)
+            self._mark_outcome_unknown(
+                copy, sentences.describe_unknown_route(UnknownRoute("unlisted")), event.at
+            )
         elif copy.state == PUBLISHED:
-            state.finish(copy, LOST, sentences.no_queue_but_confirmed(), event.at, UNROUTABLE)
+            state.finish_tracking(
+                copy, LOST, sentences.describe_confirmed_unroutable(), event.at, UNROUTABLE
+            )
         elif event.confirmed:
             copy.confirmed = True
-            holder = copy.holder_name if copy.delivery else ""
-            state.emit_step(copy, sentences.confirmed(publisher, copy.queue, holder), event.at)
+            holder = copy.consumer_name if copy.delivery else ""
+            state.emit_log_step(
+                copy, sentences.describe_publisher_confirm(publisher, copy.queue, holder), event.at
+            )
         else:
-            state.emit_step(copy, sentences.publish_nacked(publisher), event.at)
+            state.emit_log_step(copy, sentences.describe_nacked_publish(publisher), event.at)
 
     def on_closed(self, at: float, connection: int, channel: int | None = None) -> None:
         """Stop waiting for the confirms of one channel, or by default of the whole connection."""
         self._state.publishes.on_closed(connection, channel)
-        publisher = self._state.processes.of(connection).name
+        publisher = self._state.processes.get_by_connection(connection).name
         if channel is None:
             self._blocked_connections.discard(connection)
-        for copies in self._unconfirmed.pop_closed(connection, channel):
+        for copies in self._unconfirmed.pop_for_closed_channels(connection, channel):
             for copy in copies:
-                self._abandon_confirm(copy, publisher, at)
+                self._stop_waiting_for_confirm(copy, publisher, at)
 
-    def _abandon_confirm(self, copy: Copy, publisher: str, at: float) -> None:
+    def _stop_waiting_for_confirm(self, copy: MessageCopy, publisher: str, at: float) -> None:
         if copy.state == PUBLISHED and copy.queue:
-            self._lose_track(copy, sentences.no_answer(), at)
+            self._mark_outcome_unknown(copy, sentences.describe_missing_broker_reply(), at)
         elif copy.state == PUBLISHED:
-            self._state.finish(
-                copy, LOST, sentences.no_queue(copy.exchange, copy.key), at, UNROUTABLE
+            self._state.finish_tracking(
+                copy, LOST, sentences.describe_unroutable(copy.exchange, copy.key), at, UNROUTABLE
             )
         elif copy.state not in LEAVING:
-            self._state.emit_step(copy, sentences.never_confirmed(publisher), at)
+            self._state.emit_log_step(copy, sentences.describe_unconfirmed_publish(publisher), at)
 
 
 def _is_direct_reply(event: Published) -> bool:
-    return not event.message.exchange and event.message.routing_key.startswith(REPLY_TO)
+    return not event.message.exchange and event.message.routing_key.startswith(DIRECT_REPLY_TO)
 
 
-def _level_of(event: Published) -> int:
+def _infer_reliability_level(event: Published) -> int:
     """Return the level of events_publisher_levels.py that publishes like this."""
     if event.delivery_tag:
         return 3

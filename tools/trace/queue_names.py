@@ -4,22 +4,24 @@ import re
 from collections.abc import Container
 from itertools import count
 
-GENERATED = re.compile(r"amq\.gen-[\w-]+")
+GENERATED_NAME_PATTERN = re.compile(r"amq\.gen-[\w-]+")
 MAX_NAMES = 1000  # Above it, the oldest name is forgotten.
 
 
-class QueueNames:
+class GeneratedQueueLabeler:
     """Calls such queues "cola temporal 1", "cola temporal 2" and so on."""
 
     def __init__(self) -> None:
         self._numbers: dict[str, int] = {}
         self._in_use = set[str]()  # A new queue does not get the number of one of these.
 
-    def replace_in(self, text: str) -> str:
+    def replace_generated_names(self, text: str) -> str:
         """Return the text with the readable name of each such queue."""
-        return GENERATED.sub(lambda match: f"cola temporal {self._assign_number(match[0])}", text)
+        return GENERATED_NAME_PATTERN.sub(
+            lambda match: f"cola temporal {self._assign_number(match[0])}", text
+        )
 
-    def release_all_but(self, queues: Container[str]) -> None:
+    def release_unused_numbers(self, queues: Container[str]) -> None:
         """Let new queues have the numbers of those that are no longer displayed."""
         self._in_use = {queue for queue in self._in_use if queue in queues}
 

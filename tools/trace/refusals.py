@@ -6,17 +6,17 @@ from typing import Any, NamedTuple
 
 from terminal.config import ROOT
 from terminal.windows import as_typed_here
-from tools.trace.messages import displayable
+from tools.trace.messages import clean_for_display
 from tools.trace.sentences import format_list
 from tools.trace.topology import BrokerQueue, Topology
 from tools.wire.events import Opened, QueueDeclaration, RequestRefused
 
 MAX_TEXT = 200  # Characters of the broker's own text.
-REFUSED_LOGIN = r"^ACCESS_REFUSED - Login was refused"
-DIFFERENT_QUEUE = r"inequivalent arg '(.*?)' for queue "
+REFUSED_LOGIN_PATTERN = r"^ACCESS_REFUSED - Login was refused"
+INEQUIVALENT_ARG_PATTERN = r"inequivalent arg '(.*?)' for queue "
 # The broker compares these when a queue is declared again, and ignores arguments that it does not
 # know (docs/facts.md, broker 18).
-COMPARED = (
+COMPARED_QUEUE_PROPERTIES = (
     "durable",
     "auto_delete",
     "x-queue-type",
@@ -39,7 +39,7 @@ COMPARED = (
 
 # Each pattern matches a part of RabbitMQ's reply text, and its groups fill the explanation.
 EXPLANATIONS = {
-    REFUSED_LOGIN: "el usuario o la contraseña no valen. Usa los de"
+    REFUSED_LOGIN_PATTERN: "el usuario o la contraseña no valen. Usa los de"
     " RABBITMQ_URL, en el archivo .env.example o en tu .env",
     r"vhost (.*) not found": "el vhost {0} no existe. En la URL, el vhost predeterminado se escribe"
     " %2F",
@@ -66,61 +66,69 @@ EXPLANATIONS = {
 }
 
 
-class Explanation(NamedTuple):
+class RefusalExplanation(NamedTuple):
     text: str = ""  # Snapshot.refusal
     name_taken: bool = False  # Snapshot.name_taken
     details: str = ""  # Snapshot.refusal_details
 
 
-class Refusal(NamedTuple):
+class BrokerRefusal(NamedTuple):
     """A channel or a connection that the broker has closed with an error."""
 
     program: str
     event: RequestRefused
 
-    def is_corrected_by(self, opened: Opened) -> bool:
+    def is_resolved_by_login(self, opened: Opened) -> bool:
         """Return whether a login was refused, and a program of the same name has now logged in."""
-        is_login = bool(re.search(REFUSED_LOGIN, self.event.text))
+        is_login = bool(re.search(REFUSED_LOGIN_PATTERN, self.event.text))
         return is_login and (opened.name, opened.library) == (self.event.name, self.event.library)
 
-    def explain(self, topology: Topology, login: tuple[str, str] | None) -> Explanation:
+    def explain(self, topology: Topology, login: tuple[str, str] | None) -> RefusalExplanation:
         """Return the sentences for the page. They are empty once the queue in the way is gone.
 
         `login` is a user and a password that the broker accepts and that anybody may see."""
         declaration = self.event.declaration
         reply_text = self.event.text
         opening = f"El broker contestó a «{self.program}» con el error {self.event.code}:"
-        if login and re.search(REFUSED_LOGIN, reply_text):
+        if login and re.search(REFUSED_LOGIN_PATTERN, reply_text):
             user, password = login
-            return Explanation(
+            return RefusalExplanation(
                 f"{opening} el usuario o la contraseña no valen. Escribe el usuario «{user}» y la"
                 f" contraseña «{password}». Para usar los de tu programa, ponlos en el .env del kit"
                 " (RABBITMQ_USER y RABBITMQ_PASSWORD) y ejecuta ahí python kit.py broker up."
             )
-        reported = re.search(DIFFERENT_QUEUE, reply_text)
+        reported = re.search(INEQUIVALENT_ARG_PATTERN, reply_text)
         if not (declaration and reported) or topology.problem:
-            return Explanation(f"{opening} {_reason_in(reply_text)}.")
+            return RefusalExplanation(f"{opening} {_explain_reply_text(reply_text)}.")
         queue = topology.queues.get(declaration.queue)
-        if queue and (differences := _describe_differences(queue, declaration, reported[1])):
-            name = displayable(queue.name, MAX_TEXT)
+        if queue and (differences := _describe_queue_differences(queue, declaration, reported[1])):
+            name = clean_for_display(queue.name, MAX_TEXT)
             reason = f"«{name}» ya existe {differences}."
             if topology.is_kit_queue(queue.name):
                 return _explain_name_taken(opening, name, reason)
-            return Explanation(f"{opening} {reason} Declara la cola igual, o usa otro nombre.")
+            return RefusalExplanation(
+                f"{opening} {reason} Declara la cola igual, o usa otro nombre."
+            )
         is_resolved = (
             topology.asked_at > self.event.at and declaration.queue not in topology.omitted
         )
-        return Explanation("" if is_resolved else f"{opening} {_reason_in(reply_text)}.")
+        return RefusalExplanation(
+            "" if is_resolved else f"{opening} {_explain_reply_text(reply_text)}."
+        )
 
 
-def _reason_in(reply_text: str) -> str:
+def _explain_reply_text(reply_text: str) -> str:
     for pattern, explanation in EXPLANATIONS.items():
         if match := re.search(pattern, reply_text):
-            return explanation.format(*(displayable(part, MAX_TEXT) for part in match.groups()))
-    return f"«{displayable(reply_text, MAX_TEXT)}». Corrige esa llamada, y arráncalo otra vez"
+            return explanation.format(
+                *(clean_for_display(part, MAX_TEXT) for part in match.groups())
+            )
+    return f"«{clean_for_display(reply_text, MAX_TEXT)}». Corrige esa llamada, y arráncalo otra vez"
 
 
-def _describe_differences(queue: BrokerQueue, declaration: QueueDeclaration, reported: str) -> str:
+def _describe_queue_differences(
+    queue: BrokerQueue, declaration: QueueDeclaration, reported: str
+) -> str:
     """Return all that the queue has otherwise than the declaration asks, or "".
 
     The broker reports only the first difference that it finds, whose name is `reported`."""
@@ -128,11 +136,15 @@ def _describe_differences(queue: BrokerQueue, declaration: QueueDeclaration, rep
     requested = {"x-queue-type": "classic"} | _queue_properties(declaration, declaration.arguments)
     different = [
         name
-        for name in dict.fromkeys((*COMPARED, reported))
-        if _as_text(existing.get(name)) != _as_text(requested.get(name))
+        for name in dict.fromkeys((*COMPARED_QUEUE_PROPERTIES, reported))
+        if _format_property_value(existing.get(name)) != _format_property_value(requested.get(name))
     ]
-    present = [f"{name} = «{_as_text(existing[name])}»" for name in different if name in existing]
-    absent = [displayable(name, MAX_TEXT) for name in different if name not in existing]
+    present = [
+        f"{name} = «{_format_property_value(existing[name])}»"
+        for name in different
+        if name in existing
+    ]
+    absent = [clean_for_display(name, MAX_TEXT) for name in different if name not in existing]
     clauses = []
     if present:
         clauses.append(f"con {format_list(present)}")
@@ -147,18 +159,18 @@ def _queue_properties(
     return {**arguments, "durable": queue.durable, "auto_delete": queue.auto_delete}
 
 
-def _as_text(value: object) -> str:
+def _format_property_value(value: object) -> str:
     if isinstance(value, bool):
         return str(value).lower()  # As the broker writes it.
-    return displayable(value, MAX_TEXT)
+    return clean_for_display(value, MAX_TEXT)
 
 
-def _explain_name_taken(opening: str, queue: str, reason: str) -> Explanation:
+def _explain_name_taken(opening: str, queue: str, reason: str) -> RefusalExplanation:
     """Explain that one of the kit's queues has the name, and how to free it.
 
     The student's project may have a setup_queues.py of its own."""
     command = as_typed_here("python setup_queues.py --free")
-    return Explanation(
+    return RefusalExplanation(
         f"Pulsa «Liberar los nombres», y arranca tu programa otra vez. {opening} «{queue}» ya es"
         " una cola del kit.",
         name_taken=True,

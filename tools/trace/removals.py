@@ -8,7 +8,7 @@ from tools.wire.events import TopologyChanged
 MAX_QUEUES = 1000  # In each dictionary. Above it, the oldest queue is forgotten.
 
 
-class Removals:
+class TopologyRemovalTracker:
     """Follows deletions, and the end of exclusive and auto-delete queues."""
 
     def __init__(self) -> None:
@@ -21,39 +21,39 @@ class Removals:
         if event.unbound:
             self.last_at = event.at
         if event.deleted:
-            self._note_deletion(event.deleted, event.at)
+            self._record_queue_deletion(event.deleted, event.at)
         if event.declared:
             self.deleted_at.pop(event.declared, None)
         if event.exclusive or event.auto_delete:
             self._temporary[event.declared] = event
-            _forget_oldest(self._temporary)
+            _evict_oldest_queue(self._temporary)
 
     def on_connection_closed(self, connection: int, at: float) -> None:
         """Note that the broker deletes the connection's exclusive queues."""
         for queue, declaration in list(self._temporary.items()):
             if declaration.exclusive and declaration.connection == connection:
-                self._note_deletion(queue, at)
+                self._record_queue_deletion(queue, at)
 
     def on_last_consumer_left(self, queues: Iterable[str], at: float) -> None:
         """Note that the broker deletes those of the queues that are auto-delete."""
         for queue in queues:
             if queue in self._temporary and self._temporary[queue].auto_delete:
-                self._note_deletion(queue, at)
+                self._record_queue_deletion(queue, at)
 
-    def on_queues_unlisted(self, queues: Iterable[str], at: float) -> None:
+    def on_queues_no_longer_listed(self, queues: Iterable[str], at: float) -> None:
         """Note that the broker no longer lists these queues.
 
         Unless the wire has shown their deletion, these queues may have existed until now."""
         if any(queue not in self.deleted_at for queue in queues):
             self.unexplained_at = at
 
-    def _note_deletion(self, queue: str, at: float) -> None:
+    def _record_queue_deletion(self, queue: str, at: float) -> None:
         self.last_at = at
         self._temporary.pop(queue, None)
         self.deleted_at[queue] = at
-        _forget_oldest(self.deleted_at)
+        _evict_oldest_queue(self.deleted_at)
 
 
-def _forget_oldest(by_queue: dict) -> None:
+def _evict_oldest_queue(by_queue: dict) -> None:
     if len(by_queue) > MAX_QUEUES:
         del by_queue[next(iter(by_queue))]

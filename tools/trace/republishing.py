@@ -10,47 +10,54 @@ import re
 from collections.abc import Collection, Mapping
 
 from tools.trace import sentences
-from tools.trace.copies import Copy, RecentKeys
+from tools.trace.copies import DuplicateDetector, MessageCopy
 from tools.trace.entries import FAILED, GONE
-from tools.trace.messages import failure_in, is_replay
-from tools.trace.process import Process
-from tools.trace.state import State
+from tools.trace.messages import is_replayed_dead_letter, parse_failure_headers
+from tools.trace.process import ClientProcess
+from tools.trace.state import TrackerState
 from tools.wire.events import Delivered, Message, Published
 
-COUNTER_HEADER = re.compile("retr|tries|attempt|intent", re.IGNORECASE)  # such as x-retry-count
+RETRY_COUNT_HEADER_PATTERN = re.compile(
+    "retr|tries|attempt|intent", re.IGNORECASE
+)  # such as x-retry-count
 MAX_ACK_LEAD_S = 2.0  # Some programs ack first, and publish the retry at most this much later.
 
 
-class Republishing:
+class RepublishDetector:
     """Links retries, dead letters and replays to their originals."""
 
-    def __init__(self, state: State) -> None:
+    def __init__(self, state: TrackerState) -> None:
         self._state = state
-        self._delivered = RecentKeys()  # The ids and the body hashes of what other programs got.
+        self._delivered = (
+            DuplicateDetector()
+        )  # The ids and the body hashes of what other programs got.
 
     # ------------------------------------------------------------ the kit's programs
 
-    def mark_kit_original(self, event: Published) -> Copy | None:
+    def mark_republished_by_kit(self, event: Published) -> MessageCopy | None:
         """Return the original of a retry, a dead letter or a replay that common/ has published."""
         state = self._state
         message = event.message
         target = event.message.routing_key
-        process = state.processes.of(event.connection)
-        failure = failure_in(message)
+        process = state.processes.get_by_connection(event.connection)
+        failure = parse_failure_headers(message)
         if failure:
-            outcome = FAILED, sentences.consumer_failed(failure, state.topology.ttl_s(target))
-        elif is_replay(message):
-            outcome = GONE, sentences.acked_after_replay(process.name, target)
+            outcome = (
+                FAILED,
+                sentences.describe_consumer_failure(failure, state.topology.message_ttl_s(target)),
+            )
+        elif is_replayed_dead_letter(message):
+            outcome = GONE, sentences.describe_ack_after_replay(process.name, target)
         else:
             return None
 
-        def is_source(queue: str) -> bool:
+        def is_source_queue(queue: str) -> bool:
             return queue == failure.queue if failure else state.topology.is_dead_letter_queue(queue)
 
         candidates = [
             copy
             for copy in state.copies.find_by_message(state.subjects.get(message).id)
-            if copy.delivery and is_source(copy.queue)
+            if copy.delivery and is_source_queue(copy.queue)
         ]
         # Prefer a copy that has no outcome yet, and then one that this process holds.
         original = min(
@@ -64,21 +71,23 @@ class Republishing:
 
     # ------------------------------------------------------------ other programs
 
-    def note_delivery(self, event: Delivered) -> None:
-        if self._state.processes.of(event.connection).is_foreign:
+    def record_delivery(self, event: Delivered) -> None:
+        if self._state.processes.get_by_connection(event.connection).is_foreign:
             self._delivered.check_and_add(self._state.subjects.get(event.message).id)
             self._delivered.check_and_add(hash(event.message.body))
 
     def may_be_retry(self, event: Published) -> bool:
-        """Return False if mark_foreign_original() will find nothing. This needs no topology."""
-        process = self._state.processes.of(event.connection)
+        """Return False if mark_republished_by_non_kit() will find nothing. This needs no topology."""
+        process = self._state.processes.get_by_connection(event.connection)
         message = event.message
-        if not process.is_foreign or process.role == "publisher" or failure_in(message):
+        if not process.is_foreign or process.role == "publisher" or parse_failure_headers(message):
             return False
         message_id = self._state.subjects.get(message).id
         return message_id in self._delivered or hash(message.body) in self._delivered
 
-    def mark_foreign_original(self, event: Published, targets: Collection[str]) -> Copy | None:
+    def mark_republished_by_non_kit(
+        self, event: Published, targets: Collection[str]
+    ) -> MessageCopy | None:
         """Return the copy that has failed, if the message is its retry or its dead letter.
 
         `targets` are the queues that get the message. A connection that was opened for it becomes
@@ -86,20 +95,20 @@ class Republishing:
         if not targets or not self.may_be_retry(event):
             return None
         state = self._state
-        sender = state.processes.of(event.connection)
-        original = self._find_original(event, sender, targets)
+        sender = state.processes.get_by_connection(event.connection)
+        original = self._find_original_message(event, sender, targets)
         if not original or not original.holder:
             return None
         state.processes.merge(sender, into=original.holder)
         original.ack_outcome = (
             FAILED,
-            sentences.acked_after_republish(original.holder_name, targets),
+            sentences.describe_ack_after_republish(original.consumer_name, targets),
         )
         if not original.delivery:  # It was acked too early, so the next ack is not a duplicate.
             state.copies.processed.discard((original.queue, original.subject.id))
         return original
 
-    def link_to_failed_copy(self, failed: Copy, copy: Copy, queue: str) -> None:
+    def link_to_failed_original(self, failed: MessageCopy, copy: MessageCopy, queue: str) -> None:
         """Make a new copy, which is about to enter this queue, the successor of a failed one."""
         copy.subject = failed.subject
         copy.exchange = failed.exchange
@@ -108,39 +117,39 @@ class Republishing:
         copy.has_failed = True
         copy.attempt = failed.attempt + 1
         if queue == failed.queue:
-            outlook = sentences.retried_at_once(queue)
+            outlook = sentences.describe_immediate_retry(queue)
         elif delay_s := self._retry_delay_s(queue, copy.expires_s, failed.queue):
-            outlook = sentences.waits_for_retry(delay_s, failed.queue)
+            outlook = sentences.describe_retry_wait(delay_s, failed.queue)
         else:
-            outlook = sentences.republished_as_dead_letter(queue)
+            outlook = sentences.describe_republish_to_dlq(queue)
             copy.attempt = failed.attempt
-        failure = sentences.republished(failed.holder_name, failed.attempt)
+        failure = sentences.describe_republish(failed.consumer_name, failed.attempt)
         copy.arrival_sentence = f"{failure} {outlook}"
 
-    def _find_original(
-        self, event: Published, sender: Process, targets: Collection[str]
-    ) -> Copy | None:
+    def _find_original_message(
+        self, event: Published, sender: ClientProcess, targets: Collection[str]
+    ) -> MessageCopy | None:
         """Return the oldest copy that fits, or None if copies of several consumers do."""
         copies = self._state.copies
         message = event.message
         message_id = self._state.subjects.get(message).id
         body_hash = hash(message.body)
         just_acked = [copy for copy in copies.last_acked if event.at < copy.since + MAX_ACK_LEAD_S]
-        for delivered in copies.delivered(), reversed(just_acked):
+        for delivered in copies.all_unacked(), reversed(just_acked):
             candidates = [
                 copy
                 for copy in delivered
                 if (copy.message_id == message_id or copy.body_hash == body_hash)
                 and not (copy.ack_outcome or copy.release_cause)
-                and all(self._takes_failures_of(copy, target, message) for target in targets)
-                and self._is_sent_by_holder(copy, sender, message, targets)
+                and all(self._is_failure_destination(copy, target, message) for target in targets)
+                and self._is_sent_by_same_consumer(copy, sender, message, targets)
             ]
             if candidates:
                 is_certain = len({copy.holder for copy in candidates}) == 1
                 return candidates[0] if is_certain else None
         return None
 
-    def _takes_failures_of(self, copy: Copy, queue: str, message: Message) -> bool:
+    def _is_failure_destination(self, copy: MessageCopy, queue: str, message: Message) -> bool:
         """Return whether this is the copy's own queue, its retry queue or a dead letter queue."""
         if queue == copy.queue or self._retry_delay_s(queue, message.expires_s, copy.queue):
             return True
@@ -151,12 +160,15 @@ class Republishing:
 
         The delay is the TTL of the queue or that of the message, whichever is shorter."""
         topology = self._state.topology
-        if work_queue not in (topology.work_queue_of(queue), topology.dead_letter_target(queue)):
+        if work_queue not in (
+            topology.retry_target_queue(queue),
+            topology.dead_letter_target(queue),
+        ):
             return 0.0
-        return min(filter(None, (topology.ttl_s(queue), expires_s)), default=0.0)
+        return min(filter(None, (topology.message_ttl_s(queue), expires_s)), default=0.0)
 
-    def _is_sent_by_holder(
-        self, copy: Copy, sender: Process, message: Message, targets: Collection[str]
+    def _is_sent_by_same_consumer(
+        self, copy: MessageCopy, sender: ClientProcess, message: Message, targets: Collection[str]
     ) -> bool:
         """Return whether the sender is the copy's consumer, perhaps on a new connection.
 
@@ -164,22 +176,24 @@ class Republishing:
         holder = copy.holder
         if sender is holder:
             is_set_aside = bool(copy.delivery) and copy.queue not in targets
-            return is_set_aside or _retries_in(message.headers) > _retries_in(copy.headers)
+            return is_set_aside or _parse_retry_count(message.headers) > _parse_retry_count(
+                copy.headers
+            )
         if not holder or not holder.is_foreign or sender.role != "other":
             return False
         if (sender.language, sender.user, sender.pid) != (holder.language, holder.user, holder.pid):
             return False
-        if _retries_in(message.headers) > _retries_in(copy.headers):
+        if _parse_retry_count(message.headers) > _parse_retry_count(copy.headers):
             return True
         is_event = not copy.subject.problem
         return is_event and copy.queue not in targets
 
 
-def _retries_in(headers: Mapping | None) -> int:
+def _parse_retry_count(headers: Mapping | None) -> int:
     """Return the value of the header that counts the retries, or 0 if there is none."""
     counts = [
         int(value)
         for name, value in (headers or {}).items()
-        if COUNTER_HEADER.search(str(name)) and re.fullmatch("[0-9]{1,9}", str(value))
+        if RETRY_COUNT_HEADER_PATTERN.search(str(name)) and re.fullmatch("[0-9]{1,9}", str(value))
     ]
     return max(counts, default=0)

@@ -19,7 +19,7 @@ from tools.wire.events import (
 MAX_RETAINED_EVENTS = 5000  # Above it, deliveries are not retained. Each holds up to 16 KiB.
 
 
-class RetainedEvents:
+class EventReplayBuffer:
     """Current state of all vhosts, replayed to a tracker that starts later.
 
     It keeps the events of open connections, declared queues, active consumers and unacknowledged
@@ -49,9 +49,9 @@ class RetainedEvents:
             case ConsumerCancelled():
                 retained.pop((event.connection, event.channel, event.consumer_tag), None)
             case ChannelClosed():
-                self._forget(event.connection, event.channel)
+                self._discard_connection_events(event.connection, event.channel)
             case ConnectionClosed():
-                self._forget(event.connection)
+                self._discard_connection_events(event.connection)
             case TrafficCounted():
                 # The acks of the retained deliveries may be among those that were only counted.
                 self._events = {
@@ -69,7 +69,7 @@ class RetainedEvents:
             events.append(self._broker_gone)
         return events
 
-    def _forget(self, connection: int, channel: int | None = None) -> None:
+    def _discard_connection_events(self, connection: int, channel: int | None = None) -> None:
         """Forget the events of one channel, or by default of the whole connection."""
         for key in list(self._events):
             if key[0] == connection and channel in (None, key[1]):

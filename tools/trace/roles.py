@@ -13,14 +13,14 @@ from common.settings import Settings
 from ecomarket import CONSUMERS
 from tools.trace.broker_queue import BrokerQueue
 
-QUORUM = Settings(queue_type="quorum")
-CLASSIC = Settings(queue_type="classic")
+QUORUM_SETTINGS = Settings(queue_type="quorum")
+CLASSIC_SETTINGS = Settings(queue_type="classic")
 # Names decide only where arguments and bindings cannot tell a work queue from a dead letter queue.
 RETRY_SUFFIXES = ".retry", ".delay"
 DEAD_LETTER_NAME = re.compile(r"dead|dlq|muert|fail|fall|error|parking|expir|caduc", re.IGNORECASE)
 
 
-class Roles:
+class QueueRoles:
     """The names of the queues in each role.
 
     `targets` maps each queue to those that its dead letters may reach. `subscribed` are the queues
@@ -35,8 +35,8 @@ class Roles:
         self._queues = queues
         self._targets = targets
         self._subscribed = {name for name in subscribed if not DEAD_LETTER_NAME.search(name)}
-        self.dead_letter_queues = dead_letter_queues(queues)
-        self.kit_queues = kit_queues(queues)
+        self.dead_letter_queues = find_dead_letter_queues(queues)
+        self.kit_queues = find_kit_queues(queues)
         # By retry queue, the queue to which its messages return.
         self.work_queues = {
             name: work_queue for name in queues if (work_queue := self._find_work_queue(name))
@@ -46,7 +46,7 @@ class Roles:
             for queue in queues.keys() - self.work_queues.keys()
             for target in targets[queue]
             if target not in (queue, *self.work_queues, *self._subscribed)
-            and not _is_named_retry_of(queue, target)  # Its messages may have their own TTL.
+            and not _has_retry_queue_name(queue, target)  # Its messages may have their own TTL.
         }
 
     def _find_work_queue(self, name: str) -> str:
@@ -63,9 +63,9 @@ class Roles:
         """Return whether what expires in the queue `name` goes to `target` for another attempt."""
         if target == name or target in self.dead_letter_queues or name in self.dead_letter_queues:
             return False
-        if _is_named_retry_of(name, target):
+        if _has_retry_queue_name(name, target):
             return True
-        if _is_named_retry_of(target, name):
+        if _has_retry_queue_name(target, name):
             return False
         definition = self._queues.get(target)
         if definition and definition.ttl_s and name in self._targets[target]:
@@ -85,71 +85,86 @@ class Roles:
         )
 
 
-def _is_named_retry_of(name: str, work_queue: str) -> bool:
+def _has_retry_queue_name(name: str, work_queue: str) -> bool:
     return any(name.startswith(work_queue + suffix) for suffix in RETRY_SUFFIXES)
 
 
-def kit_queues(queues: Mapping[str, BrokerQueue]) -> set[str]:
+def find_kit_queues(queues: Mapping[str, BrokerQueue]) -> set[str]:
     """Return the queues that have one of the kit's names, and the kit's arguments for that name."""
     names = {
         name
         for name, queue in queues.items()
-        if (name in CONSUMERS.values() and _dead_letter_queue_of(queue) == DEAD_LETTER_QUEUE)
-        or _work_queue_of(queue) in CONSUMERS.values()
+        if (name in CONSUMERS.values() and _declared_dead_letter_queue(queue) == DEAD_LETTER_QUEUE)
+        or _declared_retry_target(queue) in CONSUMERS.values()
     }
     if dead_letters := queues.get(DEAD_LETTER_QUEUE):
         # A classic one has no argument of its own, so only its senders show whose it is.
         has_kit_sender = any(
-            _is_declared_with(queues[name], exchange.work_arguments(CLASSIC)) for name in names
+            _is_permanent_with_arguments(queues[name], exchange.work_arguments(CLASSIC_SETTINGS))
+            for name in names
         )
-        if _is_declared_with(dead_letters, exchange.dead_letter_arguments(QUORUM)) or (
-            _is_declared_with(dead_letters, exchange.dead_letter_arguments(CLASSIC))
+        if _is_permanent_with_arguments(
+            dead_letters, exchange.dead_letter_arguments(QUORUM_SETTINGS)
+        ) or (
+            _is_permanent_with_arguments(
+                dead_letters, exchange.dead_letter_arguments(CLASSIC_SETTINGS)
+            )
             and has_kit_sender
         ):
             names.add(DEAD_LETTER_QUEUE)
     return names
 
 
-def dead_letter_queues(queues: Mapping[str, BrokerQueue]) -> set[str]:
+def find_dead_letter_queues(queues: Mapping[str, BrokerQueue]) -> set[str]:
     """Return the dead letter queues of the kit and of other services that are built on common/.
 
     A quorum queue is recognised by its delivery limit. A classic one is recognised by a work queue
     of common/ that dead-letters into it."""
-    work_queues = {*CONSUMERS.values(), *map(_work_queue_of, queues.values())} & queues.keys()
-    targets = {_dead_letter_queue_of(queues[name]) for name in work_queues}
+    work_queues = {
+        *CONSUMERS.values(),
+        *map(_declared_retry_target, queues.values()),
+    } & queues.keys()
+    targets = {_declared_dead_letter_queue(queues[name]) for name in work_queues}
     return {
         name
         for name, queue in queues.items()
         if queue.declared_arguments.get("x-delivery-limit") == DEAD_LETTER_DELIVERY_LIMIT
-        or (name in targets and _is_declared_with(queue, exchange.dead_letter_arguments(CLASSIC)))
+        or (
+            name in targets
+            and _is_permanent_with_arguments(
+                queue, exchange.dead_letter_arguments(CLASSIC_SETTINGS)
+            )
+        )
     }
 
 
-def _dead_letter_queue_of(queue: BrokerQueue) -> str:
+def _declared_dead_letter_queue(queue: BrokerQueue) -> str:
     """For a work queue as common/ declares it, return its dead letter queue. Otherwise, ""."""
     target = queue.declared_arguments.get("x-dead-letter-routing-key")
     if not isinstance(target, str):
         return ""
     is_work_queue = any(
-        _is_declared_with(queue, exchange.work_arguments(each) | exchange.dead_lettering(target))
-        for each in (QUORUM, CLASSIC)
+        _is_permanent_with_arguments(
+            queue, exchange.work_arguments(each) | exchange.dead_lettering(target)
+        )
+        for each in (QUORUM_SETTINGS, CLASSIC_SETTINGS)
     )
     return target if is_work_queue else ""
 
 
-def _work_queue_of(queue: BrokerQueue) -> str:
+def _declared_retry_target(queue: BrokerQueue) -> str:
     """For a retry queue as common/ declares it, return its work queue. Otherwise, ""."""
     delay_s = retry_delay_s(queue.name)
     if delay_s is None:
         return ""
     work_queue = queue.name.rpartition(".retry.")[0]
     is_retry_queue = queue.name == exchange.retry_queue(work_queue, delay_s) and any(
-        _is_declared_with(queue, exchange.retry_arguments(each, work_queue, delay_s))
-        for each in (QUORUM, CLASSIC)
+        _is_permanent_with_arguments(queue, exchange.retry_arguments(each, work_queue, delay_s))
+        for each in (QUORUM_SETTINGS, CLASSIC_SETTINGS)
     )
     return work_queue if is_retry_queue else ""
 
 
-def _is_declared_with(queue: BrokerQueue, arguments: Mapping[str, Any]) -> bool:
+def _is_permanent_with_arguments(queue: BrokerQueue, arguments: Mapping[str, Any]) -> bool:
     is_permanent = queue.durable and not queue.is_temporary
     return is_permanent and queue.declared_arguments == arguments

@@ -30,7 +30,7 @@ class Binding:
     matched_key: str = field(default="", compare=False)
 
 
-Paths = dict[str, list[Binding]]  # By queue, the bindings that bring a message there.
+PathsByQueue = dict[str, list[Binding]]  # By queue, the bindings that bring a message there.
 
 
 class UnknownRoute(Exception):
@@ -53,7 +53,7 @@ class UnknownRoute(Exception):
 
 
 @dataclass(frozen=True)
-class Envelope:
+class RoutingEnvelope:
     """What exchanges look at in a message."""
 
     keys: tuple[str, ...]  # The routing key, and then those of the headers CC and BCC.
@@ -62,7 +62,7 @@ class Envelope:
     uncertain_headers: frozenset[str] = frozenset()  # The broker may have added or removed them.
 
     @classmethod
-    def from_message(cls, routing_key: str, headers: Mapping | None) -> "Envelope":
+    def from_message(cls, routing_key: str, headers: Mapping | None) -> "RoutingEnvelope":
         """Return the envelope of a published message (docs/facts.md, broker 46).
 
         Raises UnknownRoute if the broker refuses the message because of its CC or BCC."""
@@ -97,22 +97,22 @@ class Router:
                 self._alternates[binding.source] = binding
             else:
                 self._bindings.setdefault(binding.source, []).append(binding)
-        self._matching_keys = lru_cache(MAX_CACHED_ROUTES)(self._match_keys)
+        self._matching_keys = lru_cache(MAX_CACHED_ROUTES)(self._bindings_matching_keys)
 
-    def paths(self, exchange: str, envelope: Envelope) -> Paths:
+    def find_paths_to_queues(self, exchange: str, envelope: RoutingEnvelope) -> PathsByQueue:
         """Return a shortest path to each queue that gets the message. Raises UnknownRoute.
 
         Like the broker, it visits each exchange once (docs/facts.md, broker 45)."""
         if not exchange:
-            return self._default_paths(envelope)
-        to_queues: Paths = {}
-        to_exchanges: Paths = {exchange: []}
+            return self._default_exchange_paths(envelope)
+        to_queues: PathsByQueue = {}
+        to_exchanges: PathsByQueue = {exchange: []}
         unvisited = deque([exchange])
         while unvisited:
             source = unvisited.popleft()
-            for binding in self._matching_bindings(source, envelope) or self._alternate_bindings(
-                source
-            ):
+            for binding in self._matching_bindings(
+                source, envelope
+            ) or self._alternate_exchange_bindings(source):
                 reached = to_exchanges if binding.to_exchange else to_queues
                 if binding.target not in reached:
                     reached[binding.target] = [*to_exchanges[source], binding]
@@ -120,14 +120,14 @@ class Router:
                         unvisited.append(binding.target)
         return to_queues
 
-    def _default_paths(self, envelope: Envelope) -> Paths:
+    def _default_exchange_paths(self, envelope: RoutingEnvelope) -> PathsByQueue:
         """Return the paths through the default exchange, which binds each queue by its name."""
         queues = list(filter(self._has_queue, envelope.keys))
         if not queues and not envelope.has_all_keys:
             raise UnknownRoute("headers", "", "direct")
         return {queue: [Binding("", queue, queue, matched_key=queue)] for queue in queues}
 
-    def _matching_bindings(self, exchange: str, envelope: Envelope) -> list[Binding]:
+    def _matching_bindings(self, exchange: str, envelope: RoutingEnvelope) -> list[Binding]:
         """Return the exchange's bindings that match. Raises UnknownRoute."""
         exchange_type = self._exchange_type(exchange)
         if exchange_type not in ("fanout", "direct", "topic", "headers"):
@@ -149,7 +149,7 @@ class Router:
             raise UnknownRoute("headers", exchange, exchange_type)
         return matching
 
-    def _match_keys(self, exchange: str, keys: tuple[str, ...]) -> list[Binding]:
+    def _bindings_matching_keys(self, exchange: str, keys: tuple[str, ...]) -> list[Binding]:
         """Return the bindings of a direct or a topic exchange that match one of the keys."""
         matches = topic_matches if self._exchange_type(exchange) == "topic" else operator.eq
         return [
@@ -159,7 +159,7 @@ class Router:
             if matches(binding.routing_key, key)
         ]
 
-    def _alternate_bindings(self, exchange: str) -> list[Binding]:
+    def _alternate_exchange_bindings(self, exchange: str) -> list[Binding]:
         """Return the binding to the exchange's alternate exchange, if it has one."""
         alternate = self._alternates.get(exchange)
         if alternate and alternate.target == UNKNOWN_EXCHANGE:

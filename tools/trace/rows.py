@@ -5,26 +5,28 @@ from collections.abc import Mapping
 from dataclasses import replace
 
 from terminal.config import EXCHANGE
-from tools.trace.entries import Program, Queue
-from tools.trace.links import feeds_kit_dead_letters
-from tools.trace.queue_names import QueueNames
-from tools.trace.topology import REPLY_TO, Topology
+from tools.trace.entries import ClientProgram, Queue
+from tools.trace.links import dead_letters_to_kit_dlq
+from tools.trace.queue_names import GeneratedQueueLabeler
+from tools.trace.topology import DIRECT_REPLY_TO, Topology
 
 REDECLARE_INTERVAL_S = 12  # A consumer declares the retry queues that it uses at least this often.
 
 
-class Rows:
+class QueueRowBuilder:
     """Remembers how each retry queue has been used, which decides how it is drawn."""
 
-    def __init__(self, queue_names: QueueNames) -> None:
+    def __init__(self, queue_names: GeneratedQueueLabeler) -> None:
         self._queue_names = queue_names
         self.declared_at: dict[str, float] = {}
         self._last_enqueued_at: dict[str, float] = {}
         self._entered_by_binding = set[str]()  # A message has come that was not a retry.
 
-    def note_arrival(self, topology: Topology, retry_queue: str, is_retry: bool, at: float) -> bool:
+    def record_retry_queue_arrival(
+        self, topology: Topology, retry_queue: str, is_retry: bool, at: float
+    ) -> bool:
         """Record that a message has entered a retry queue. Return whether the rows change."""
-        was_hidden = self._is_obsolete(topology, retry_queue)
+        was_hidden = self._is_obsolete_retry_queue(topology, retry_queue)
         self._last_enqueued_at[retry_queue] = at
         needs_row = not is_retry and topology.has_bindings(retry_queue)
         if needs_row and retry_queue not in self._entered_by_binding:
@@ -32,17 +34,17 @@ class Rows:
             return True
         return was_hidden
 
-    def queues(
+    def build(
         self,
         topology: Topology,
-        programs: tuple[Program, ...],
+        programs: tuple[ClientProgram, ...],
         ready: Mapping[str, int],
         unacked: Mapping[str, int],
         restart_counts: Mapping[str, tuple[int, int]],
     ) -> tuple[Queue, ...]:
         """Return the value for Snapshot.queues."""
         bound = topology.queues_bound_to(EXCHANGE)
-        with_own_row = self._queues_with_own_row(topology)
+        with_own_row = self._queues_with_separate_row(topology)
         rows = []
         retries: dict[str, list[Queue]] = {}
         for definition in sorted(topology.queues.values(), key=lambda queue: queue.ttl_s):
@@ -57,19 +59,19 @@ class Rows:
                 dead_letters=topology.receives_dead_letters(name),
                 durable=definition.durable,
                 temporary=definition.is_temporary,
-                feeds_kit_dead_letters=feeds_kit_dead_letters(topology, name),
+                feeds_kit_dead_letters=dead_letters_to_kit_dlq(topology, name),
                 restart_counts=restart_counts.get(name, ()),
             )
             if name in with_own_row:
                 rows.append(queue)
-            elif queue.ready or not self._is_obsolete(topology, name):
-                retries.setdefault(topology.work_queue_of(name), []).append(queue)
+            elif queue.ready or not self._is_obsolete_retry_queue(topology, name):
+                retries.setdefault(topology.retry_target_queue(name), []).append(queue)
         rows += [Queue(name, missing=True) for name in _deleted_queues(topology, programs)]
-        self._queue_names.release_all_but({queue.name for queue in rows})
+        self._queue_names.release_unused_numbers({queue.name for queue in rows})
         rows = [
             replace(
                 queue,
-                label=self._label(queue.name),
+                label=self._label_for_generated_name(queue.name),
                 bound=queue.name in bound,
                 retries=tuple(retries.get(queue.name, ())),
             )
@@ -77,7 +79,7 @@ class Rows:
         ]
         return tuple(sorted(rows, key=lambda queue: _row_sort_key(topology, queue)))
 
-    def _queues_with_own_row(self, topology: Topology) -> set[str]:
+    def _queues_with_separate_row(self, topology: Topology) -> set[str]:
         """Return all queues but the retry queues that are drawn with their work queue.
 
         A retry queue has a row if its bindings bring it anything but retries."""
@@ -91,14 +93,14 @@ class Rows:
         return {
             queue
             for queue in topology.queues
-            if queue in needs_bindings or topology.work_queue_of(queue) not in work_queues
+            if queue in needs_bindings or topology.retry_target_queue(queue) not in work_queues
         }
 
-    def _label(self, queue: str) -> str:
-        label = self._queue_names.replace_in(queue)
+    def _label_for_generated_name(self, queue: str) -> str:
+        label = self._queue_names.replace_generated_names(queue)
         return "" if label == queue else label
 
-    def _is_obsolete(self, topology: Topology, retry_queue: str) -> bool:
+    def _is_obsolete_retry_queue(self, topology: Topology, retry_queue: str) -> bool:
         """Return whether a retry queue is left over from an earlier value of RETRY_DELAYS.
 
         That is the case when other retry queues of the same consumer were declared long after this
@@ -117,12 +119,12 @@ class Rows:
         )
 
 
-def _deleted_queues(topology: Topology, programs: tuple[Program, ...]) -> set[str]:
+def _deleted_queues(topology: Topology, programs: tuple[ClientProgram, ...]) -> set[str]:
     """Return the queues that have gone with a program that is still displayed.
 
     Such a program may have run for less time than the dots of its messages need."""
     queues = {program.queue for program in programs if program.foreign and program.gone}
-    return queues - {"", REPLY_TO, *topology.queues, *topology.omitted}
+    return queues - {"", DIRECT_REPLY_TO, *topology.queues, *topology.omitted}
 
 
 def _row_sort_key(topology: Topology, queue: Queue) -> tuple:
@@ -130,5 +132,5 @@ def _row_sort_key(topology: Topology, queue: Queue) -> tuple:
     return (
         queue.kit and queue.dead_letters,
         not queue.bound,
-        topology.sort_key(queue.label or queue.name),
+        topology.queue_sort_key(queue.label or queue.name),
     )

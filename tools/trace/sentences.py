@@ -6,13 +6,13 @@ error messages must already be safe to display when they are passed in.
 
 from collections.abc import Iterable, Sequence
 
-from tools.trace.entries import Link
-from tools.trace.messages import MAX_NAME, Failure, displayable
+from tools.trace.entries import RoutingLink
+from tools.trace.messages import MAX_NAME, FailureHeaders, clean_for_display
 from tools.trace.topology import UnknownRoute
 
 # The queues that a message is dead-lettered to: () if the broker drops it, None if that is unknown.
-Targets = tuple[str, ...] | None
-MAX_LISTED = 6  # Programs in one sentence.
+DeadLetterTargets = tuple[str, ...] | None
+MAX_LISTED_PROGRAMS = 6  # Programs in one sentence.
 
 
 def format_list(items: Iterable[str]) -> str:
@@ -30,29 +30,31 @@ def format_seconds(duration_s: float) -> str:
 
 
 DEFAULT_EXCHANGE = "el exchange predeterminado"
-LEVELS = {  # The levels of events_publisher_levels.py.
+PUBLISH_LEVEL_CLAUSES = {  # The levels of events_publisher_levels.py.
     1: "sin pedir que se guarde en disco (nivel 1)",
     2: "y pide que se guarde en disco (nivel 2)",
     3: "y espera la confirmación del broker (nivel 3)",
 }
 
 
-def published(program: str, exchange: str, routing_key: str, level: int, problem: str) -> str:
+def describe_kit_publish(
+    program: str, exchange: str, routing_key: str, level: int, problem: str
+) -> str:
     if not exchange:
         return f"{program} lo envía a {routing_key}."
     if problem:
         return f"{program} publica en {exchange} algo que no es un evento: {problem}."
-    return f"{program} lo publica en {exchange}, {LEVELS[level]}."
+    return f"{program} lo publica en {exchange}, {PUBLISH_LEVEL_CLAUSES[level]}."
 
 
-def published_with_key(program: str, exchange: str, routing_key: str) -> str:
+def describe_publish_with_key(program: str, exchange: str, routing_key: str) -> str:
     key = f" con la clave «{routing_key}»" if routing_key else ""
     return f"{program} lo publica en {exchange or DEFAULT_EXCHANGE}{key}."
 
 
-def binding_match_clause(exchange_type: str, routing_key: str, link: Link) -> str:
-    """Return the clause that precedes queued(), or "" if the link takes every message."""
-    key = displayable(routing_key, MAX_NAME)
+def describe_binding_match(exchange_type: str, routing_key: str, link: RoutingLink) -> str:
+    """Return the clause that precedes describe_enqueue(), or "" if the link takes every message."""
+    key = clean_for_display(routing_key, MAX_NAME)
     if link.source == "exchange:":
         return "La clave es el nombre de la cola: "
     if exchange_type == "headers":
@@ -64,7 +66,7 @@ def binding_match_clause(exchange_type: str, routing_key: str, link: Link) -> st
     )
 
 
-def queued(exchange: str, queue: str, has_consumer: bool) -> str:
+def describe_enqueue(exchange: str, queue: str, has_consumer: bool) -> str:
     """Say that a copy enters a queue. Name no consumer: the broker has not chosen one yet."""
     exchange = exchange or DEFAULT_EXCHANGE
     if has_consumer:
@@ -72,42 +74,42 @@ def queued(exchange: str, queue: str, has_consumer: bool) -> str:
     return f"{exchange} pone una copia en {queue}. Nadie escucha esa cola: espera ahí."
 
 
-def queued_by_name(program: str, queue: str, problem: str) -> str:
+def describe_publish_to_queue(program: str, queue: str, problem: str) -> str:
     if problem:
         return f"{program} publica en {queue} algo que no es un evento: {problem}."
     return f"{program} lo publica solo en {queue}."
 
 
-def queued_twice(program: str, queue: str) -> str:
+def describe_duplicate_publish(program: str, queue: str) -> str:
     return (
         f"{program} publica otra vez el mismo evento, con el mismo id: {queue} recibe una"
         " segunda copia."
     )
 
 
-def no_queue(exchange: str, routing_key: str) -> str:
+def describe_unroutable(exchange: str, routing_key: str) -> str:
     if not exchange:
         return "Ninguna cola lo recibe: no hay ninguna con ese nombre, y el broker lo borra."
     what = f"la clave «{routing_key}»" if routing_key else "él"
     return f"Ninguna cola lo recibe: {exchange} no tiene enlaces para {what}, y el broker lo borra."
 
 
-def no_queue_but_confirmed() -> str:
+def describe_confirmed_unroutable() -> str:
     return "Ninguna cola lo recibe: el broker lo borra, y aun así lo confirma."
 
 
-def no_exchange(exchange: str) -> str:
+def describe_missing_exchange(exchange: str) -> str:
     return f"El exchange {exchange} no existe: el broker cierra el canal y el mensaje se pierde."
 
 
-def returned_to_publisher(program: str) -> str:
+def describe_return_to_publisher(program: str) -> str:
     return (
         f"Ninguna cola lo recibe: el broker lo devuelve a {program}, que solo se entera si atiende"
         " las devoluciones."
     )
 
 
-def unknown_route(doubt: UnknownRoute) -> str:
+def describe_unknown_route(doubt: UnknownRoute) -> str:
     exchange = doubt.exchange or DEFAULT_EXCHANGE
     causes = {
         "plugin": f"{exchange} es un exchange de tipo {doubt.exchange_type}",
@@ -118,17 +120,17 @@ def unknown_route(doubt: UnknownRoute) -> str:
     return f"{cause}: no se sabe a qué colas va. Los números de las colas sí lo dicen."
 
 
-def confirmed(program: str, queue: str, holder: str) -> str:
+def describe_publisher_confirm(program: str, queue: str, holder: str) -> str:
     """Describe a publisher confirm. `holder` is the consumer that already has the copy, or ""."""
     where = f"{holder} ya lo tiene, sin ack" if holder else f"está en {queue}"
     return f"El broker confirma a {program} que lo ha guardado; {where}."
 
 
-def publish_nacked(program: str) -> str:
+def describe_nacked_publish(program: str) -> str:
     return f"El broker contesta a {program} con un nack: una cola no pudo guardarlo."
 
 
-def queue_full(queue: str, limit: str, publisher: str = "") -> str:
+def describe_full_queue_rejection(queue: str, limit: str, publisher: str = "") -> str:
     """Describe a rejected message. Pass `publisher` only if it received a nack."""
     if publisher:
         answer = f"y contesta a {publisher} con un nack"
@@ -137,78 +139,78 @@ def queue_full(queue: str, limit: str, publisher: str = "") -> str:
     return f"{queue} está llena ({limit}): el broker rechaza el más nuevo, {answer}."
 
 
-def blocked_by_alarm(program: str) -> str:
+def describe_blocked_publish(program: str) -> str:
     return f"El broker tiene una alarma de memoria o de disco, y no lo lee: {program} espera."
 
 
-def in_omitted_queue(queue: str) -> str:
+def describe_undisplayed_queue(queue: str) -> str:
     return f"Está en {queue}, que no se muestra: hay demasiadas colas para el tablero."
 
 
-def no_answer() -> str:
+def describe_missing_broker_reply() -> str:
     return "El broker no ha dicho qué hizo con él, y el tablero no lo sabe."
 
 
-def never_confirmed(program: str) -> str:
+def describe_unconfirmed_publish(program: str) -> str:
     return (
         f"{program} perdió la conexión sin la confirmación del broker: no sabe si llegó, y"
         " puede enviarlo otra vez."
     )
 
 
-def never_read(program: str) -> str:
+def describe_unread_publish(program: str) -> str:
     return f"El broker murió antes de leer lo que {program} le envió: se ha perdido."
 
 
 # ---------------------------------------------------------------- consuming
 
 
-def held_without_ack(program: str, queue: str) -> str:
+def describe_unacked_delivery(program: str, queue: str) -> str:
     return f"{program} lo tiene, sin ack: hasta el ack, sigue siendo de {queue}."
 
 
-def tried_again(program: str, attempt: int) -> str:
+def describe_retry_attempt(program: str, attempt: int) -> str:
     return f"{program} lo intenta otra vez, intento {attempt}. Todavía sin ack."
 
 
-def auto_acked(program: str) -> str:
+def describe_auto_ack(program: str) -> str:
     return f"{program} lo recibe sin usar acks: el broker lo borra al entregarlo, pase lo que pase."
 
 
-def processed_and_acked(program: str, queue: str) -> str:
+def describe_ack_after_processing(program: str, queue: str) -> str:
     return f"{program} da el ack: trabajo hecho, y el broker lo borra de {queue}."
 
 
-def acked(program: str, queue: str) -> str:
+def describe_ack(program: str, queue: str) -> str:
     """Describe a plain ack. Only the kit's consumers are known to have done the work by then."""
     return f"{program} da el ack, y el broker lo borra de {queue}."
 
 
-def acked_in_stream(program: str, queue: str) -> str:
-    return f"{program} da el ack. {stays_in_stream(queue)}"
+def describe_stream_ack(program: str, queue: str) -> str:
+    return f"{program} da el ack. {describe_kept_in_stream(queue)}"
 
 
-def stays_in_stream(queue: str) -> str:
+def describe_kept_in_stream(queue: str) -> str:
     return f"El mensaje sigue en {queue}: un stream no borra lo que entrega."
 
 
-def direct_reply_delivered(program: str) -> str:
+def describe_direct_reply(program: str) -> str:
     return f"El broker entrega la respuesta a {program}, sin pasar por una cola (direct reply-to)."
 
 
-def duplicate_acked(program: str) -> str:
+def describe_ack_of_duplicate(program: str) -> str:
     return f"{program} da el ack. Era otra copia de un evento al que ya se lo había dado."
 
 
-def rejected(program: str, targets: Targets) -> str:
-    return f"{program} lo rechaza sin pedir que vuelva: el broker {_disposal_clause(targets)}."
+def describe_rejection(program: str, targets: DeadLetterTargets) -> str:
+    return f"{program} lo rechaza sin pedir que vuelva: el broker {_describe_dead_letter_outcome(targets)}."
 
 
-def rejected_without_exchange(program: str, queue: str) -> str:
+def describe_rejection_without_dlx(program: str, queue: str) -> str:
     return f"{program} lo rechaza sin pedir que vuelva, y {queue} no lo pasa a otra cola: se borra."
 
 
-def rejected_to_nowhere(program: str, exchange: str, exists: bool) -> str:
+def describe_unroutable_rejection(program: str, exchange: str, exists: bool) -> str:
     """Describe a rejection that `exchange`, the queue's dead-letter exchange, cannot route."""
     problem = "no lo lleva a ninguna cola" if exists else "no existe"
     return (
@@ -245,25 +247,25 @@ DISCONNECT_CAUSES = {
 }
 
 
-def requeued(program: str, cause: str, queue: str) -> str:
+def describe_requeue(program: str, cause: str, queue: str) -> str:
     """Describe a requeue. `cause` is a key of RELEASE_CAUSES."""
-    reason = _opening_clause(cause, program)
+    reason = _describe_missing_ack_cause(cause, program)
     if cause == "broker":
         return f"{reason}: sigue en {queue}, y se entregará otra vez."
     return f"{reason}: el broker lo devuelve a {queue}."
 
 
-def delivery_limit_exceeded(
-    program: str, cause: str, queue: str, limit: int, targets: Targets
+def describe_delivery_limit_exceeded(
+    program: str, cause: str, queue: str, limit: int, targets: DeadLetterTargets
 ) -> str:
-    reason = _opening_clause(cause, program)
+    reason = _describe_missing_ack_cause(cause, program)
     return (
-        f"{reason}, y {queue} solo lo permite {_format_times(limit)}:"
-        f" el broker {_disposal_clause(targets)}."
+        f"{reason}, y {queue} solo lo permite {_format_repeat_count(limit)}:"
+        f" el broker {_describe_dead_letter_outcome(targets)}."
     )
 
 
-def redelivered(program: str, cause: str, previous: str, is_same_process: bool) -> str:
+def describe_redelivery(program: str, cause: str, previous: str, is_same_process: bool) -> str:
     """Describe a redelivery.
 
     `cause` is a key of RELEASE_CAUSES, or "" if it is unknown. `previous` is the name of the
@@ -283,7 +285,7 @@ def redelivered(program: str, cause: str, previous: str, is_same_process: bool) 
     return f"{program} lo recibe otra vez (reentregado), porque {reason}."
 
 
-def _opening_clause(cause: str, program: str) -> str:
+def _describe_missing_ack_cause(cause: str, program: str) -> str:
     """Return a release cause with a capital letter, unless it begins with the program's name."""
     clause = RELEASE_CAUSES[cause].format(who=program, whose=f" de {program}")
     if clause.startswith(program):
@@ -291,11 +293,11 @@ def _opening_clause(cause: str, program: str) -> str:
     return clause[0].upper() + clause[1:]
 
 
-def _format_times(count: int) -> str:
+def _format_repeat_count(count: int) -> str:
     return "una vez" if count == 1 else f"{count} veces"
 
 
-def _disposal_clause(targets: Targets) -> str:
+def _describe_dead_letter_outcome(targets: DeadLetterTargets) -> str:
     """Say what the broker does with a message that it takes out of a queue."""
     if targets is None:
         return "lo da por fallido, pero no se sabe adónde va"
@@ -305,7 +307,7 @@ def _disposal_clause(targets: Targets) -> str:
 # ---------------------------------------------------------------- retries and dead letters
 
 
-def consumer_failed(failure: Failure, delay_s: float) -> str:
+def describe_consumer_failure(failure: FailureHeaders, delay_s: float) -> str:
     if delay_s:
         return (
             f"{failure.consumer} falló: {failure.error}. Lo intentará otra vez dentro de"
@@ -314,14 +316,14 @@ def consumer_failed(failure: Failure, delay_s: float) -> str:
     return f"{failure.consumer} falló: {failure.error}. No lo intenta más: es un mensaje fallido."
 
 
-def waiting_after_failure(failure: Failure, delay_s: float) -> str:
+def describe_failure_and_retry_wait(failure: FailureHeaders, delay_s: float) -> str:
     return (
         f"{failure.consumer} falló: {failure.error}. Espera aquí {format_seconds(delay_s)}, y el"
-        f" broker lo devuelve a {displayable(failure.queue, MAX_NAME)}."
+        f" broker lo devuelve a {clean_for_display(failure.queue, MAX_NAME)}."
     )
 
 
-def retry_delay_elapsed(delay_s: float, queues: Iterable[str], attempt: int) -> str:
+def describe_retry_delay_elapsed(delay_s: float, queues: Iterable[str], attempt: int) -> str:
     times = f", para el intento {attempt}" if attempt > 1 else ""
     return (
         f"Ya esperó {format_seconds(delay_s)}:"
@@ -329,28 +331,28 @@ def retry_delay_elapsed(delay_s: float, queues: Iterable[str], attempt: int) -> 
     )
 
 
-def republished(program: str, attempt: int) -> str:
+def describe_republish(program: str, attempt: int) -> str:
     """Return the sentence that precedes one of the next three. `attempt` is the failed one."""
     return f"{program} falló en el intento {attempt}, y lo publica otra vez."
 
 
-def waits_for_retry(delay_s: float, queue: str) -> str:
+def describe_retry_wait(delay_s: float, queue: str) -> str:
     return f"Espera aquí {format_seconds(delay_s)}, y el broker lo devuelve a {queue}."
 
 
-def retried_at_once(queue: str) -> str:
+def describe_immediate_retry(queue: str) -> str:
     return f"Vuelve al final de {queue}, sin retardo."
 
 
-def republished_as_dead_letter(queue: str) -> str:
+def describe_republish_to_dlq(queue: str) -> str:
     return f"Va a {queue}: es un mensaje fallido."
 
 
-def acked_after_republish(program: str, queues: Iterable[str]) -> str:
+def describe_ack_after_republish(program: str, queues: Iterable[str]) -> str:
     return f"{program} da el ack del intento que falló: el mensaje sigue en {format_list(queues)}."
 
 
-def no_retries_left(failure: Failure) -> str:
+def describe_no_retries_left(failure: FailureHeaders) -> str:
     times = f" {failure.attempts} veces" if failure.attempts > 1 else ""
     return (
         f"{failure.consumer} falló{times}: {failure.error}. No hay más reintentos: aquí espera"
@@ -358,38 +360,38 @@ def no_retries_left(failure: Failure) -> str:
     )
 
 
-def dead_letter_viewed(program: str) -> str:
+def describe_dead_letter_viewed(program: str) -> str:
     return f"{program} lo mira. Sin ack, volverá a su sitio."
 
 
-def requeued_after_viewing(program: str, queue: str) -> str:
+def describe_requeue_after_viewing(program: str, queue: str) -> str:
     return f"{program} solo lo miró: sin ack, el broker lo devuelve a {queue}."
 
 
-def read_dead_letter(program: str, queue: str) -> str:
+def describe_dead_letter_consumed(program: str, queue: str) -> str:
     return f"{program} lee el mensaje fallido y da el ack: el broker lo borra de {queue}."
 
 
-def replayed(program: str, queue: str) -> str:
+def describe_dead_letter_replayed(program: str, queue: str) -> str:
     return f"{program} lo reenvía a {queue}: empieza de nuevo, con el intento 1."
 
 
-def acked_after_replay(program: str, queue: str) -> str:
+def describe_ack_after_replay(program: str, queue: str) -> str:
     return f"{program} lo ha reenviado a {queue}, y da el ack de este: ya no es un mensaje fallido."
 
 
-def discarded(program: str) -> str:
+def describe_dead_letter_discarded(program: str) -> str:
     return f"{program} lo borra con un ack, sin reenviarlo: nadie lo procesará."
 
 
 # ---------------------------------------------------------------- inferred from the broker's counts
 
 
-def survived_restart(queue: str) -> str:
+def describe_restart_survival(queue: str) -> str:
     return f"El broker ha vuelto: el mensaje estaba en disco, y sigue en {queue}."
 
 
-def lost_by_restart(queue: str, persistent: bool, confirmed: bool) -> str:
+def describe_loss_in_restart(queue: str, persistent: bool, confirmed: bool) -> str:
     if not persistent:
         return (
             "El broker se paró y lo ha perdido: se publicó sin pedir que se guardara en disco"
@@ -403,66 +405,66 @@ def lost_by_restart(queue: str, persistent: bool, confirmed: bool) -> str:
     return f"El broker se paró, y al volver ya no está en {queue}."
 
 
-def queue_deleted(queue: str) -> str:
+def describe_queue_deleted(queue: str) -> str:
     return f"Alguien borró la cola {queue}, con lo que tenía."
 
 
-def gone_with_owner(queue: str, exclusive: bool) -> str:
+def describe_temporary_queue_loss(queue: str, exclusive: bool) -> str:
     if exclusive:
         return f"{queue} era exclusiva: se ha ido con su conexión, con lo que tenía."
     return f"{queue} era auto-delete: se ha ido con su último consumidor, con lo que tenía."
 
 
-def was_not_durable(queue: str) -> str:
+def describe_non_durable_queue_loss(queue: str) -> str:
     return f"{queue} no era durable: se ha ido en el reinicio del broker, con lo que tenía."
 
 
-def queue_is_gone(queue: str) -> str:
+def describe_unexplained_queue_loss(queue: str) -> str:
     return f"La cola {queue} ya no existe, ni lo que tenía. El tablero no sabe por qué."
 
 
-def may_have_missed_queue(queue: str) -> str:
+def describe_uncertain_enqueue(queue: str) -> str:
     return f"La cola {queue} ya no existe, y no se sabe si el mensaje llegó a entrar en ella."
 
 
-def missing_from_queue(queue: str) -> str:
+def describe_missing_message(queue: str) -> str:
     return f"Ya no está en {queue}, y el tablero no sabe por qué: no lo ha visto salir."
 
 
-def purged(queue: str) -> str:
+def describe_purge(queue: str) -> str:
     return f"Ya no está en {queue}: alguien vació la cola."
 
 
-def taken_by_unseen_consumer(queue: str) -> str:
+def describe_untraced_delivery(queue: str) -> str:
     return f"Lo ha tomado de {queue} un programa que no pasa por el tablero."
 
 
-def queue_ttl_expired(queue: str, ttl_s: float, targets: Targets) -> str:
+def describe_queue_ttl_expired(queue: str, ttl_s: float, targets: DeadLetterTargets) -> str:
     return (
         f"Caducó en {queue}, donde nada espera más de {format_seconds(ttl_s)}: el broker"
-        f" {_disposal_clause(targets)}."
+        f" {_describe_dead_letter_outcome(targets)}."
     )
 
 
-def message_ttl_expired(queue: str, ttl_s: float, targets: Targets) -> str:
+def describe_message_ttl_expired(queue: str, ttl_s: float, targets: DeadLetterTargets) -> str:
     return (
         f"Caducó en {queue}: se publicó para esperar {format_seconds(ttl_s)} como mucho,"
-        f" y el broker {_disposal_clause(targets)}."
+        f" y el broker {_describe_dead_letter_outcome(targets)}."
     )
 
 
-def dropped_from_full_queue(queue: str, limit: str, targets: Targets) -> str:
+def describe_full_queue_drop(queue: str, limit: str, targets: DeadLetterTargets) -> str:
     return (
         f"{queue} está llena ({limit}):"
-        f" el broker quita el más antiguo y {_disposal_clause(targets)}."
+        f" el broker quita el más antiguo y {_describe_dead_letter_outcome(targets)}."
     )
 
 
-def dead_lettered(queue: str) -> str:
+def describe_dead_lettering(queue: str) -> str:
     return f"El broker lo ha pasado a {queue}."
 
 
-def untracked_in_heavy_traffic() -> str:
+def describe_tracking_overload() -> str:
     return (
         "Pasaron demasiados mensajes para seguirlos uno a uno: de este ya no se sabe. Los"
         " números de las colas son exactos."
@@ -472,57 +474,59 @@ def untracked_in_heavy_traffic() -> str:
 # ---------------------------------------------------------------- the list of risks
 
 
-def earlier_program(name: str) -> str:
+def format_earlier_program_name(name: str) -> str:
     """Name a program that has ended, and whose name another one has now."""
     return f"el anterior {name}"
 
 
-def also_happens_to(programs: Sequence[tuple[str, str]]) -> str:
+def describe_other_affected_programs(programs: Sequence[tuple[str, str]]) -> str:
     """Name the other programs that break the same rule.
 
     Each program is its name and a queue, or "" if the rule is not about a queue."""
-    names = [f"{name} ({queue})" if queue else name for name, queue in programs[:MAX_LISTED]]
-    if len(programs) > MAX_LISTED:
-        names.append(f"{len(programs) - MAX_LISTED} más")
+    names = [
+        f"{name} ({queue})" if queue else name for name, queue in programs[:MAX_LISTED_PROGRAMS]
+    ]
+    if len(programs) > MAX_LISTED_PROGRAMS:
+        names.append(f"{len(programs) - MAX_LISTED_PROGRAMS} más")
     return f"Ocurre lo mismo con {format_list(names)}."
 
 
 # ---------------------------------------------------------------- notices for the whole class
 
 
-def management_problem(status: int | None) -> str:
-    """Return the reason for no_management(), given the HTTP status if there was a response."""
+def describe_management_api_error(status: int | None) -> str:
+    """Return the reason for describe_management_unavailable(), given the HTTP status if there was a response."""
     return "no responde" if status is None else f"da {status}"
 
 
-def no_management(reason: str) -> str:
+def describe_management_unavailable(reason: str) -> str:
     return (
         f"La página de gestión del broker no contesta ({reason}): el tablero supone los enlaces"
         " del kit."
     )
 
 
-def format_hint(program: str, was_flat: bool) -> str:
+def describe_event_format_failure(program: str, was_flat: bool) -> str:
     difference = "con event_type, sin data" if was_flat else "con data, sin el event_type del curso"
     return f"{program} no aceptó el evento. Puede ser por su formato: iba {difference}."
 
 
-def both_formats_failed(program: str) -> str:
+def describe_both_formats_failed(program: str) -> str:
     return (
         f"{program} no aceptó el evento, y el otro formato también acaba de fallar. Compara los"
         " campos que muestra «Ver JSON» con los que lee tu programa."
     )
 
 
-def alarm() -> str:
+def describe_resource_alarm() -> str:
     return "El broker tiene una alarma de memoria o de disco: quien publica espera a que pase."
 
 
-def too_many_queues(queues: int) -> str:
+def describe_too_many_queues(queues: int) -> str:
     return f"Colas que no caben en el tablero, y no se muestran: {queues}."
 
 
-def unreadable_connections(connections: int) -> str:
+def describe_unreadable_connections(connections: int) -> str:
     if connections == 1:
         return (
             "Una conexión va cifrada o en otro protocolo: sus mensajes no se ven, solo se cuentan."

@@ -14,8 +14,8 @@ from common.exchange import DEAD_LETTER_QUEUE
 from terminal.config import EXCHANGE
 from tools.trace import links, risk_list, sentences
 from tools.trace.clients import Processes
-from tools.trace.copies import Copies, Copy, DeliveryKey
-from tools.trace.departures import Departure
+from tools.trace.copies import DeliveryKey, MessageCopy, MessageCopyIndex
+from tools.trace.departures import QueueDeparture
 from tools.trace.entries import (
     DEAD,
     GONE,
@@ -25,48 +25,48 @@ from tools.trace.entries import (
     REJECTED,
     UNKNOWN,
     WAITING,
-    Entry,
-    Link,
-    Program,
+    ClientProgram,
+    LogEntry,
     Queue,
+    RoutingLink,
     Snapshot,
 )
-from tools.trace.messages import SubjectCache
+from tools.trace.messages import EventSummaryCache
 from tools.trace.polling import LISTING_DELAY_S
-from tools.trace.process import Process
-from tools.trace.publishes import Publishes
-from tools.trace.queue_names import QueueNames
-from tools.trace.refusals import Explanation, Refusal
-from tools.trace.removals import Removals
-from tools.trace.rows import Rows
+from tools.trace.process import ClientProcess
+from tools.trace.publishes import PublishHistory
+from tools.trace.queue_names import GeneratedQueueLabeler
+from tools.trace.refusals import BrokerRefusal, RefusalExplanation
+from tools.trace.removals import TopologyRemovalTracker
+from tools.trace.rows import QueueRowBuilder
 from tools.trace.topology import Topology
 
-REFUSAL_S = 60  # How long the page says that the broker has refused a program.
+REFUSAL_DISPLAY_S = 60  # How long the page says that the broker has refused a program.
 
 
-class FormatHint(NamedTuple):
+class EventFormatHint(NamedTuple):
     text: str = ""  # Snapshot.format_hint
     other_format: str = ""  # Snapshot.other_format
     at: float = 0.0
 
 
-class State:
+class TrackerState:
     """What the tracker knows about one vhost. It calls `on_entry` for each log entry."""
 
-    def __init__(self, on_entry: Callable[[Entry], None]) -> None:
+    def __init__(self, on_entry: Callable[[LogEntry], None]) -> None:
         self.topology = Topology()
         self.topology_changed_at = 0.0  # When a client last declared or deleted something.
-        self.removals = Removals()
+        self.removals = TopologyRemovalTracker()
         self.processes = Processes()
-        self.copies = Copies()
-        self.publishes = Publishes()
-        self.subjects = SubjectCache()
+        self.copies = MessageCopyIndex()
+        self.publishes = PublishHistory()
+        self.subjects = EventSummaryCache()
         self.broker = "up"  # Snapshot.broker
         self.rates: dict[str, float] = {}  # Snapshot.rates; empty unless the traffic is too heavy.
         self.ours = set[int]()  # Ids of the processes that the board started.
         self.slow = set[int]()  # Ids of the processes that the board slows down.
-        self.refusal: Refusal | None = None  # The latest one.
-        self.format_hint: FormatHint | None = None  # About the kit's latest event.
+        self.refusal: BrokerRefusal | None = None  # The latest one.
+        self.format_hint: EventFormatHint | None = None  # About the kit's latest event.
         self._format_failed_at: dict[str, float] = {}  # By format: when a program last refused it.
         self.login: tuple[str, str] | None = None  # A user and password that the page may show.
         # By queue:
@@ -77,71 +77,76 @@ class State:
 
         self._on_entry = on_entry
         self._entry_numbers = count(1)
-        self._queue_names = QueueNames()
-        self.rows = Rows(self._queue_names)
+        self._queue_names = GeneratedQueueLabeler()
+        self.rows = QueueRowBuilder(self._queue_names)
         # The last two snapshots, without their number and time.
         self._last_snapshot: Snapshot | None = None
         self._previous_snapshot: Snapshot | None = None
         self._snapshot_version: tuple[int, float] | None = None  # None forces a new snapshot.
 
-    def is_topology_listed_at(self, at: float) -> bool:
+    def is_topology_current_at(self, at: float) -> bool:
         """Return whether the topology includes all changes that clients made before that time."""
         changed_at = min(at, max(self.topology_changed_at, self.removals.last_at))
         return self.topology.asked_at > changed_at + LISTING_DELAY_S
 
-    def is_topology_certain_at(self, at: float) -> bool:
+    def is_missing_route_certain(self, at: float) -> bool:
         """Return whether a route that the topology lacks was missing at that time too."""
         last_removal_at = max(self.removals.last_at, self.removals.unexplained_at)
-        return self.is_topology_listed_at(at) and last_removal_at <= at
+        return self.is_topology_current_at(at) and last_removal_at <= at
 
     @property
-    def has_unlisted_removal(self) -> bool:
+    def has_removal_since_last_poll(self) -> bool:
         return self.topology.asked_at <= self.removals.last_at + LISTING_DELAY_S
 
     def has_consumer(self, queue: str, at: float) -> bool:
         return self.processes.has_consumer(queue, at) or self.unseen_consumers[queue] > 0
 
-    def note_possible_format_problem(self, copy: Copy, at: float) -> None:
+    def record_possible_format_error(self, copy: MessageCopy, at: float) -> None:
         """Note that another program has not accepted a copy, if the kit's publisher sent it."""
         publisher = self.processes.get(copy.publisher)
         if publisher and publisher.label == "events_publisher_levels.py":
             was_flat = copy.subject.is_flat
             failed, other = ("flat", "cloudevents") if was_flat else ("cloudevents", "flat")
             self._format_failed_at[failed] = at
-            if at < self._format_failed_at.get(other, -math.inf) + REFUSAL_S:
-                self.format_hint = FormatHint(
-                    sentences.both_formats_failed(copy.holder_name), "", at
+            if at < self._format_failed_at.get(other, -math.inf) + REFUSAL_DISPLAY_S:
+                self.format_hint = EventFormatHint(
+                    sentences.describe_both_formats_failed(copy.consumer_name), "", at
                 )
             else:
-                text = sentences.format_hint(copy.holder_name, was_flat)
-                self.format_hint = FormatHint(text, other, at)
+                text = sentences.describe_event_format_failure(copy.consumer_name, was_flat)
+                self.format_hint = EventFormatHint(text, other, at)
 
-    def count_untracked(self, queue: str) -> None:
+    def count_untracked_message(self, queue: str) -> None:
         """Count a message that enters a queue when there is no capacity to track it."""
         self.ready[queue] += 1
 
     # ------------------------------------------------------------ steps
 
-    def emit_step(
-        self, copy: Copy, why: str, at: float, reason: str = "", via: tuple[Link, ...] = ()
+    def emit_log_step(
+        self,
+        copy: MessageCopy,
+        why: str,
+        at: float,
+        reason: str = "",
+        via: tuple[RoutingLink, ...] = (),
     ) -> None:
-        if self._snapshot_version != self._version():
+        if self._snapshot_version != self._current_snapshot_version():
             self.emit_snapshot(at)  # The page must know the queue or program that the step names.
-        why = self._queue_names.replace_in(why)
-        self._on_entry(copy.to_step(next(self._entry_numbers), why, at, reason, via))
+        why = self._queue_names.replace_generated_names(why)
+        self._on_entry(copy.to_log_step(next(self._entry_numbers), why, at, reason, via))
 
-    def publish(self, copy: Copy, why: str, at: float) -> None:
+    def move_to_exchange(self, copy: MessageCopy, why: str, at: float) -> None:
         """Put the copy at the exchange."""
         self._decrement_ready(copy)
-        self.copies.detach(copy)
+        self.copies.clear_location(copy)
         copy.state = PUBLISHED
         copy.location = "exchange"
         copy.since = at
-        self.emit_step(copy, why, at)
+        self.emit_log_step(copy, why, at)
 
-    def enqueue(
+    def move_to_queue(
         self,
-        copy: Copy,
+        copy: MessageCopy,
         queue: str,
         why: str,
         at: float,
@@ -161,70 +166,74 @@ class State:
         if is_dead_letter or self.topology.is_dead_letter_queue(queue):
             copy.state = DEAD
         elif self.topology.is_retry_queue(queue):
-            if self.rows.note_arrival(self.topology, queue, is_retry=not via, at=at):
+            if self.rows.record_retry_queue_arrival(self.topology, queue, is_retry=not via, at=at):
                 self._snapshot_version = None
             copy.state = WAITING
-            copy.due = at + self.topology.ttl_s(queue)
+            copy.due = at + self.topology.message_ttl_s(queue)
         else:
             copy.state = QUEUED
         copy.redelivered = redelivered and copy.state == QUEUED
-        self.emit_step(copy, why, at, reason, via)
+        self.emit_log_step(copy, why, at, reason, via)
 
-    def depart(self, copy: Copy, departure: Departure, at: float) -> None:
+    def dead_letter_or_drop(self, copy: MessageCopy, departure: QueueDeparture, at: float) -> None:
         """Move the copy to the queues that it is dead-lettered to, or stop tracking it."""
         if departure.targets is None:
-            self.finish(copy, GONE, departure.why, at, UNKNOWN)
+            self.finish_tracking(copy, GONE, departure.why, at, UNKNOWN)
         elif not departure.targets:
-            self._note_loss(copy, departure)
-            self.finish(copy, departure.state, departure.why, at, departure.reason)
+            self._record_message_loss(copy, departure)
+            self.finish_tracking(copy, departure.state, departure.why, at, departure.reason)
         else:
             first, *others = departure.targets
             copies = {first: copy}
             for queue in others:
-                if self.copies.has_capacity(queue):
+                if self.copies.has_capacity_for_queue(queue):
                     copies[queue] = self.copies.duplicate(copy)
             for queue, dead_letter in copies.items():
                 self._dead_letter(dead_letter, queue, departure, at)
 
-    def _dead_letter(self, copy: Copy, queue: str, departure: Departure, at: float) -> None:
+    def _dead_letter(
+        self, copy: MessageCopy, queue: str, departure: QueueDeparture, at: float
+    ) -> None:
         copy.via = links.dead_letter_path(self.topology, copy, queue)
         copy.has_failed = True
         copy.expires_s = 0.0  # Dead-lettering removes the expiration property.
         copy.routing_key, copy.headers = self.topology.dead_letter_key_and_headers(
             copy.queue, copy.routing_key, copy.headers, rejected=departure.reason == REJECTED
         )
-        self.enqueue(copy, queue, departure.why, at, reason=departure.reason)
+        self.move_to_queue(copy, queue, departure.why, at, reason=departure.reason)
 
-    def _note_loss(self, copy: Copy, departure: Departure) -> None:
+    def _record_message_loss(self, copy: MessageCopy, departure: QueueDeparture) -> None:
         if not departure.loss:
             return
         if departure.loss.is_loss and copy.holder:  # Its consumer has rejected it.
-            copy.holder.note_risks([departure.loss], copy.queue)
+            copy.holder.record_loss_risks([departure.loss], copy.queue)
         else:
-            self.processes.note_loss(departure.loss, copy.queue, copy.publisher)
+            self.processes.record_message_loss(departure.loss, copy.queue, copy.publisher)
 
-    def deliver(
-        self, copy: Copy, process: Process, delivery: DeliveryKey, why: str, at: float
+    def move_to_consumer(
+        self, copy: MessageCopy, process: ClientProcess, delivery: DeliveryKey, why: str, at: float
     ) -> None:
         """Give the copy to a consumer, which has yet to acknowledge it."""
         self._decrement_ready(copy)
-        self.copies.deliver(copy, delivery)
+        self.copies.mark_delivered(copy, delivery)
         copy.state = HELD
         copy.location = f"program:{process.program_id(copy.queue)}"
         copy.since = at
         copy.due = 0.0
         copy.holder = process
-        self.emit_step(copy, why, at)
+        self.emit_log_step(copy, why, at)
 
-    def finish(self, copy: Copy, final_state: str, why: str, at: float, reason: str = "") -> None:
+    def finish_tracking(
+        self, copy: MessageCopy, final_state: str, why: str, at: float, reason: str = ""
+    ) -> None:
         """Emit the copy's last step and stop tracking it. `final_state` is one of LEAVING."""
         self._decrement_ready(copy)
         self.copies.remove(copy)
         copy.state = final_state
         copy.due = 0.0
-        self.emit_step(copy, why, at, reason)
+        self.emit_log_step(copy, why, at, reason)
 
-    def _decrement_ready(self, copy: Copy) -> None:
+    def _decrement_ready(self, copy: MessageCopy) -> None:
         if copy.state in (QUEUED, WAITING, DEAD):
             self.ready[copy.queue] -= 1
 
@@ -235,19 +244,24 @@ class State:
 
         A snapshot that counts untracked messages is emitted twice, because the page displays such
         messages only when two consecutive snapshots agree on them."""
-        self._snapshot_version = self._version()
+        self._snapshot_version = self._current_snapshot_version()
         programs = tuple(
-            map(self._mark_if_viewer, self.processes.programs(at, self.ours, self.slow))
+            map(
+                self._mark_if_dead_letter_viewer,
+                self.processes.displayed_programs(at, self.ours, self.slow),
+            )
         )
         refusal = self._explain_refusal(at)
         hint = self.format_hint
-        if not hint or at >= hint.at + REFUSAL_S:
-            hint = FormatHint()
-        queues = self.rows.queues(
+        if not hint or at >= hint.at + REFUSAL_DISPLAY_S:
+            hint = EventFormatHint()
+        queues = self.rows.build(
             self.topology, programs, self.ready, self._unacked_counts(), self.restart_counts
         )
-        drawn_links = links.links_of(self.topology, queues, self._addressed_queues(queues, at))
-        rename = self._queue_names.replace_in
+        drawn_links = links.build_routing_links(
+            self.topology, queues, self._default_exchange_targets(queues, at)
+        )
+        rename = self._queue_names.replace_generated_names
         snapshot = Snapshot(
             n=0,
             at=0,
@@ -258,15 +272,15 @@ class State:
             busy=bool(self.rates),
             rates=self.rates,
             notice=self._most_important_notice(),
-            exchanges=links.exchanges_of(self.topology, drawn_links, programs, queues),
+            exchanges=links.displayed_exchanges(self.topology, drawn_links, programs, queues),
             links=drawn_links,
-            risks=risk_list.risks_of(self.processes.all(), self.topology, at, rename),
+            risks=risk_list.build_risk_entries(self.processes.all(), self.topology, at, rename),
             refusal=refusal.text,
             name_taken=refusal.name_taken,
             refusal_details=refusal.details,
             format_hint=hint.text,
             other_format=hint.other_format,
-            sent=self.publishes.sent_by({program.id for program in programs}),
+            sent=self.publishes.summarize_publishers({program.id for program in programs}),
         )
         if snapshot != self._last_snapshot or (
             snapshot != self._previous_snapshot and self._has_untracked_messages(snapshot)
@@ -275,25 +289,25 @@ class State:
             self._last_snapshot = snapshot
             self._on_entry(replace(snapshot, n=next(self._entry_numbers), at=at))
 
-    def _version(self) -> tuple[int, float]:
+    def _current_snapshot_version(self) -> tuple[int, float]:
         """Return a value that changes whenever the programs or the queues may have changed."""
         return self.processes.version, self.topology.asked_at
 
-    def _mark_if_viewer(self, program: Program) -> Program:
+    def _mark_if_dead_letter_viewer(self, program: ClientProgram) -> ClientProgram:
         """Return the program, as a viewer if it consumes from the kit's dead letter queue."""
         is_kit_queue = not program.foreign or self.topology.is_kit_queue(program.queue)
         if program.queue == DEAD_LETTER_QUEUE and is_kit_queue:
             return replace(program, role="viewer")
         return program
 
-    def _explain_refusal(self, at: float) -> Explanation:
-        if self.refusal and at < self.refusal.event.at + REFUSAL_S:
+    def _explain_refusal(self, at: float) -> RefusalExplanation:
+        if self.refusal and at < self.refusal.event.at + REFUSAL_DISPLAY_S:
             return self.refusal.explain(self.topology, self.login)
-        return Explanation()
+        return RefusalExplanation()
 
     def _has_untracked_messages(self, snapshot: Snapshot) -> bool:
         return any(
-            queue.ready > len(self.copies.ready_in(queue.name))
+            queue.ready > len(self.copies.ready_in_queue(queue.name))
             or queue.unacked > self.copies.unacked[queue.name]
             for main in snapshot.queues
             for queue in (main, *main.retries)
@@ -314,7 +328,7 @@ class State:
                 unacked[name] = max(unacked[name], queue.unacked)
         return unacked
 
-    def _addressed_queues(self, queues: tuple[Queue, ...], at: float) -> set[str]:
+    def _default_exchange_targets(self, queues: tuple[Queue, ...], at: float) -> set[str]:
         """Return the queues that other programs reach through the default exchange."""
         unbound = {
             queue.name
@@ -322,16 +336,18 @@ class State:
             if not (queue.missing or queue.retries or self.topology.has_bindings(queue.name))
             and not (queue.label or queue.kit or self.topology.is_dead_letter_queue(queue.name))
         }
-        return unbound | self.processes.addressed_queues(at)
+        return unbound | self.processes.default_exchange_routing_keys(at)
 
     def _most_important_notice(self) -> str:
         """Return the most important warning about the broker or about what the board cannot see."""
         if self.topology.problem:
-            return sentences.no_management(self.topology.problem)
+            return sentences.describe_management_unavailable(self.topology.problem)
         if self.topology.alarm and self.broker == "up":
-            return sentences.alarm()
+            return sentences.describe_resource_alarm()
         if self.processes.unreadable_connections:
-            return sentences.unreadable_connections(len(self.processes.unreadable_connections))
+            return sentences.describe_unreadable_connections(
+                len(self.processes.unreadable_connections)
+            )
         if self.topology.omitted:
-            return sentences.too_many_queues(len(self.topology.omitted))
+            return sentences.describe_too_many_queues(len(self.topology.omitted))
         return ""

@@ -11,11 +11,11 @@ from tools.trace import dead_lettering, roles
 from tools.trace.broker_queue import BrokerQueue as BrokerQueue
 from tools.trace.routing import UNKNOWN_EXCHANGE as UNKNOWN_EXCHANGE
 from tools.trace.routing import Binding as Binding
-from tools.trace.routing import Envelope, Paths, Router
+from tools.trace.routing import PathsByQueue, Router, RoutingEnvelope
 from tools.trace.routing import UnknownRoute as UnknownRoute
 
 # The pseudo-queue of direct reply-to. The broker delivers such a reply without using a queue.
-REPLY_TO = "amq.rabbitmq.reply-to"
+DIRECT_REPLY_TO = "amq.rabbitmq.reply-to"
 
 
 class Topology:
@@ -78,22 +78,26 @@ class Topology:
         self, exchange: str, routing_key: str, headers: Mapping | None = None
     ) -> tuple[str, ...]:
         """Return the queues that get a copy of a message. Raises UnknownRoute."""
-        return tuple(self.paths(exchange, routing_key, headers))
+        return tuple(self.find_paths_to_queues(exchange, routing_key, headers))
 
-    def paths(self, exchange: str, routing_key: str, headers: Mapping | None = None) -> Paths:
+    def find_paths_to_queues(
+        self, exchange: str, routing_key: str, headers: Mapping | None = None
+    ) -> PathsByQueue:
         """Return the bindings that bring a message to each of its queues.
 
         `headers` is None if they are not known; CC and BCC may then add queues. An empty result
         means that certainly no queue gets the message. Raises UnknownRoute."""
         return self._check_and_sort_paths(
-            self._router.paths(exchange, Envelope.from_message(routing_key, headers))
+            self._router.find_paths_to_queues(
+                exchange, RoutingEnvelope.from_message(routing_key, headers)
+            )
         )
 
-    def _check_and_sort_paths(self, paths: Paths) -> Paths:
+    def _check_and_sort_paths(self, paths: PathsByQueue) -> PathsByQueue:
         """Return the paths in the order of the page. An assumed topology cannot prove a loss."""
         if self.problem and not paths:
             raise UnknownRoute("unlisted")
-        return {queue: paths[queue] for queue in sorted(paths, key=self.sort_key)}
+        return {queue: paths[queue] for queue in sorted(paths, key=self.queue_sort_key)}
 
     def _has_queue(self, queue: str) -> bool:
         return queue in self.queues or queue in self.omitted
@@ -111,8 +115,8 @@ class Topology:
         headers: Mapping | None = None,
         *,
         rejected: bool = False,
-    ) -> Paths:
-        """Return the paths of a message that is rejected, expires or overflows, as paths() does.
+    ) -> PathsByQueue:
+        """Return the paths of a message that is rejected, expires or overflows, as find_paths_to_queues() does.
 
         `routing_key` and `headers` are those with which it was published or delivered. `rejected`
         says that a consumer has rejected it, in which case the broker looks for no cycle. An empty
@@ -120,7 +124,7 @@ class Topology:
         if queue not in self.queues:
             raise UnknownRoute("unlisted")
         return self._check_and_sort_paths(
-            dead_lettering.paths_from(
+            dead_lettering.route_dead_letter(
                 self.queues[queue], routing_key, headers, rejected, self._router
             )
         )
@@ -161,7 +165,9 @@ class Topology:
         targets = set[str]()
         for key in {binding.routing_key for binding in bindings}:
             with suppress(UnknownRoute):
-                targets.update(self._router.paths(exchange, Envelope((key,), {})))
+                targets.update(
+                    self._router.find_paths_to_queues(exchange, RoutingEnvelope((key,), {}))
+                )
         depends_on_message = self.exchange_type(exchange) == "headers" or any(
             self.exchange_type(binding.source) != "direct" for binding in bindings
         )
@@ -170,7 +176,7 @@ class Topology:
     # ------------------------------------------------------------ queues
 
     @cached_property
-    def _roles(self) -> roles.Roles:
+    def _queue_roles(self) -> roles.QueueRoles:
         targets = {
             name: self._likely_dead_letter_targets(queue) for name, queue in self.queues.items()
         }
@@ -185,9 +191,9 @@ class Topology:
             for queue, bindings in self._bindings_to.items()
             if any(binding.source not in for_dead_letters for binding in bindings)
         }
-        return roles.Roles(self.queues, targets, subscribed)
+        return roles.QueueRoles(self.queues, targets, subscribed)
 
-    def sort_key(self, queue: str) -> tuple[bool, int, str]:
+    def queue_sort_key(self, queue: str) -> tuple[bool, int, str]:
         """Sort the kit's consumer queues first, then others by name, and dead letters last."""
         order = list(CONSUMERS.values())
         position = order.index(queue) if queue in order and self.is_kit_queue(queue) else len(order)
@@ -195,25 +201,25 @@ class Topology:
 
     def is_kit_queue(self, queue: str) -> bool:
         """Return whether the queue has one of the kit's names and the kit's arguments for it."""
-        return queue in self._roles.kit_queues
+        return queue in self._queue_roles.kit_queues
 
     def is_dead_letter_queue(self, queue: str) -> bool:
         """Return whether this is the dead letter queue of the kit or of a service on common/."""
-        return queue in self._roles.dead_letter_queues
+        return queue in self._queue_roles.dead_letter_queues
 
     def receives_dead_letters(self, queue: str) -> bool:
         """Return whether this is a dead letter queue of any program."""
-        return queue in self._roles.dead_letter_receivers
+        return queue in self._queue_roles.dead_letter_receivers
 
     def is_retry_queue(self, queue: str) -> bool:
         """Return whether messages wait here for the TTL, and then go to a work queue."""
-        return queue in self._roles.work_queues
+        return queue in self._queue_roles.work_queues
 
-    def work_queue_of(self, retry_queue: str) -> str:
+    def retry_target_queue(self, retry_queue: str) -> str:
         """Return the queue to which a retry queue's messages return, or "" for any other queue."""
-        return self._roles.work_queues.get(retry_queue, "")
+        return self._queue_roles.work_queues.get(retry_queue, "")
 
-    def delays_requeues(self, queue: str) -> bool:
+    def uses_delayed_retry(self, queue: str) -> bool:
         """Return whether the queue uses the delayed retry of RabbitMQ 4.3.
 
         A requeued message is then not ready for a while, and no count includes it (docs/facts.md,
@@ -227,12 +233,12 @@ class Topology:
     def is_stream(self, queue: str) -> bool:
         return queue in self.queues and self.queues[queue].kind == "stream"
 
-    def ttl_s(self, queue: str) -> float:
+    def message_ttl_s(self, queue: str) -> float:
         """Return the queue's message TTL, or 0 if it has none or is unknown."""
         return self.queues[queue].ttl_s if queue in self.queues else 0.0
 
 
-def assumed_topology(
+def build_assumed_topology(
     settings: Settings, asked_at: float, problem: str, *consumer_queues: str
 ) -> Topology:
     """Return what the kit's scripts declare for these consumer queues, or by default for all."""

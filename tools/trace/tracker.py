@@ -7,17 +7,17 @@ from typing import Any
 
 from common.exchange import retry_delay_s
 from tools.trace import risks, sentences
-from tools.trace._control_traffic import is_control_event
-from tools.trace.copies import Copy
-from tools.trace.deliveries import Deliveries
-from tools.trace.entries import LOST, Entry
-from tools.trace.inference import Inference
-from tools.trace.polling import Counts
-from tools.trace.publishing import Publishing
-from tools.trace.refusals import Refusal
-from tools.trace.republishing import Republishing
-from tools.trace.state import State
-from tools.trace.topology import REPLY_TO, Topology, UnknownRoute
+from tools.trace._control_traffic import is_celery_control_event
+from tools.trace.copies import MessageCopy
+from tools.trace.deliveries import DeliveryTracker
+from tools.trace.entries import LOST, LogEntry
+from tools.trace.inference import BrokerReconciler
+from tools.trace.polling import QueueCounts
+from tools.trace.publishing import PublishTracker
+from tools.trace.refusals import BrokerRefusal
+from tools.trace.republishing import RepublishDetector
+from tools.trace.state import TrackerState
+from tools.trace.topology import DIRECT_REPLY_TO, Topology, UnknownRoute
 from tools.wire import events
 from tools.wire.events import Published, TrafficCounted, WireEvent
 
@@ -29,7 +29,7 @@ CATCH_UP_S = 1.0
 TOPOLOGY_TIMEOUT_S = 2.0  # How long an event waits for a listing with the changes before it.
 
 
-class Tracker:
+class MessageTracker:
     """Follows the messages of one vhost, and calls `on_entry` for each Step and Snapshot.
 
     A publish cannot always be routed at once. The client may have just declared its first queues,
@@ -37,27 +37,27 @@ class Tracker:
     at the exchange, and this event and the later ones are deferred so that they stay in order. A
     rejection is routed too, so it waits for the listing in the same way."""
 
-    def __init__(self, vhost: str, on_entry: Callable[[Entry], None]) -> None:
-        self.state = State(on_entry)
-        self.inference = Inference(self.state)
-        self._republishing = Republishing(self.state)
-        self._publishing = Publishing(self.state, self._republishing)
-        self._deliveries = Deliveries(self.state, self.inference)
+    def __init__(self, vhost: str, on_entry: Callable[[LogEntry], None]) -> None:
+        self.state = TrackerState(on_entry)
+        self.inference = BrokerReconciler(self.state)
+        self._republishing = RepublishDetector(self.state)
+        self._publishing = PublishTracker(self.state, self._republishing)
+        self._deliveries = DeliveryTracker(self.state, self.inference)
         self._vhost = vhost
         self._ignored_connections = set[int]()  # Connections to other vhosts.
         self._last_event_handled_at = 0.0
         self._last_event_lag_s = 0.0
         # Each deferred publish is stored with the copy that is displayed at the exchange.
-        self._deferred = deque[tuple[WireEvent, Copy | None]]()
+        self._deferred = deque[tuple[WireEvent, MessageCopy | None]]()
         self._new_bindings = set[tuple[str, str, str]]()  # Those made since the last full listing.
         self._recent_counts = deque[TrafficCounted]()  # Those of the last BUSY_WINDOW_S.
         processes = self.state.processes
         self._immediate_handlers: dict[type, Callable[[Any], object]] = {
             events.Opened: self._on_opened,
             events.RequestRefused: self._on_refused,
-            events.Delivered: self._republishing.note_delivery,
+            events.Delivered: self._republishing.record_delivery,
             events.ConnectionClosed: self._on_consumers_ended,
-            events.Unreadable: processes.on_unreadable,
+            events.Unreadable: processes.on_unreadable_connection,
             events.ChannelClosed: self._on_consumers_ended,
             events.ConsumerStarted: processes.on_consuming,
             events.ConsumerCancelled: self._on_consumers_ended,
@@ -87,28 +87,28 @@ class Tracker:
             if isinstance(event, events.ConnectionClosed):
                 self._ignored_connections.discard(event.connection)
             return
-        if is_control_event(event):
+        if is_celery_control_event(event):
             return
         event_type = type(event)
         if event_type in self._immediate_handlers:
             self._immediate_handlers[event_type](event)
         if event_type not in self._deferrable_handlers:
             return
-        if not self._deferred and not self._must_wait(event):
+        if not self._deferred and not self._should_defer_event(event):
             self._deferrable_handlers[event_type](event)
         elif isinstance(event, Published):
-            self._deferred.append((event, self._publishing.show_deferred(event)))
+            self._deferred.append((event, self._publishing.show_deferred_publish(event)))
         else:
             self._deferred.append((event, None))
 
     def handle_topology(self, topology: Topology, at: float) -> None:
         """Handle a new listing of the broker's queues and bindings."""
         self.inference.handle_topology(topology, at)
-        if self.state.is_topology_listed_at(at):
+        if self.state.is_topology_current_at(at):
             self._new_bindings.clear()
-        self._handle_deferred(at)
+        self._handle_deferred_events(at)
 
-    def handle_counts(self, counts: Counts, at: float) -> None:
+    def handle_counts(self, counts: QueueCounts, at: float) -> None:
         """Handle the broker's message counts.
 
         While the tracker is busy or behind, a message that seems to be missing was probably
@@ -116,22 +116,24 @@ class Tracker:
         is_behind = bool(self._deferred) or (
             self._last_event_lag_s > MAX_LAG_S and at < self._last_event_handled_at + CATCH_UP_S
         )
-        self.inference.handle_counts(counts, at, compare=not self.busy and not is_behind)
+        self.inference.handle_counts(
+            counts, at, compare=not self.is_traffic_heavy and not is_behind
+        )
 
-    def tick(self, at: float) -> None:
+    def apply_timeouts(self, at: float) -> None:
         """Apply the timeouts that have expired by this time."""
-        self._publishing.tick(at)
-        self._handle_deferred(at)
-        if self.busy:
+        self._publishing.expire_and_unblock_messages(at)
+        self._handle_deferred_events(at)
+        if self.is_traffic_heavy:
             while self._recent_counts and self._recent_counts[0].at < at - BUSY_WINDOW_S:
                 self._recent_counts.popleft()
-            self.state.rates = self.rates()
+            self.state.rates = self.message_rates()
             if not self._recent_counts:
-                self.inference.drop_uncertain_copies(at)
+                self.inference.untrack_uncertain_messages(at)
 
     # ------------------------------------------------------------ deferred events
 
-    def _must_wait(self, event: WireEvent) -> bool:
+    def _should_defer_event(self, event: WireEvent) -> bool:
         """Return whether the event is a publish or a rejection that cannot be routed yet.
 
         Most programs declare what exists already, so a publish waits only if the last listing is
@@ -140,23 +142,23 @@ class Tracker:
         if isinstance(event, Published):
             if state.broker == "frozen":
                 return True
-            if state.is_topology_listed_at(event.at):
+            if state.is_topology_current_at(event.at):
                 return False
             return (
-                state.has_unlisted_removal
-                or self._has_unlisted_binding(event.message.exchange)
+                state.has_removal_since_last_poll
+                or self._has_binding_since_last_poll(event.message.exchange)
                 or not self._has_route(event.message)
             )
         is_rejection = isinstance(event, events.Settled) and event.is_rejection
-        return is_rejection and not state.is_topology_listed_at(event.at)
+        return is_rejection and not state.is_topology_current_at(event.at)
 
-    def _has_unlisted_binding(self, exchange: str) -> bool:
+    def _has_binding_since_last_poll(self, exchange: str) -> bool:
         bindings = self.state.topology.bindings
         listed = {(binding.source, binding.routing_key, binding.target) for binding in bindings}
         return any(source == exchange for source, _, _ in self._new_bindings - listed)
 
     def _has_route(self, message: events.Message) -> bool:
-        if message.routing_key.startswith(REPLY_TO):
+        if message.routing_key.startswith(DIRECT_REPLY_TO):
             return True
         try:
             topology = self.state.topology
@@ -164,11 +166,11 @@ class Tracker:
         except UnknownRoute:
             return False
 
-    def _handle_deferred(self, at: float) -> None:
+    def _handle_deferred_events(self, at: float) -> None:
         """Handle the events that can be routed now, and those that have waited too long."""
         while self._deferred and self.state.broker == "up":
             event, copy = self._deferred[0]
-            if self._must_wait(event) and at <= event.at + TOPOLOGY_TIMEOUT_S:
+            if self._should_defer_event(event) and at <= event.at + TOPOLOGY_TIMEOUT_S:
                 return
             self._deferred.popleft()
             if isinstance(event, Published):
@@ -190,13 +192,15 @@ class Tracker:
         ]
         return tuple(dict.fromkeys(queues))
 
-    def _discard_deferred(self, at: float) -> None:
+    def _discard_deferred_events(self, at: float) -> None:
         """Discard what clients sent to a frozen broker that then died without reading it."""
         while self._deferred:
             event, copy = self._deferred.popleft()
             if copy:
-                publisher = self.state.processes.of(event.connection).name
-                self.state.finish(copy, LOST, sentences.never_read(publisher), at)
+                publisher = self.state.processes.get_by_connection(event.connection).name
+                self.state.finish_tracking(
+                    copy, LOST, sentences.describe_unread_publish(publisher), at
+                )
             elif isinstance(event, events.ConnectionClosed):
                 self._on_closed(event)
 
@@ -204,17 +208,17 @@ class Tracker:
 
     def _on_opened(self, event: events.Opened) -> None:
         if event.vhost == self._vhost:
-            self.state.processes.opened(event, is_ours=event.pid in self.state.ours)
-            if self.state.refusal and self.state.refusal.is_corrected_by(event):
+            self.state.processes.on_opened(event, is_ours=event.pid in self.state.ours)
+            if self.state.refusal and self.state.refusal.is_resolved_by_login(event):
                 self.state.refusal = None
         else:
             self._ignored_connections.add(event.connection)
 
     def _on_refused(self, event: events.RequestRefused) -> None:
         """Store a refusal for the page, except for the kit's programs, which explain their own."""
-        process = self.state.processes.refused_process(event)
+        process = self.state.processes.get_refused_process(event)
         if process.is_foreign:
-            self.state.refusal = Refusal(process.name, event)
+            self.state.refusal = BrokerRefusal(process.name, event)
 
     def _on_consumers_ended(
         self, event: events.ConnectionClosed | events.ChannelClosed | events.ConsumerCancelled
@@ -239,9 +243,9 @@ class Tracker:
             cause = "channel"
         else:
             channel = None
-            cause = self.state.processes.disconnect_cause_of(event)
-        unacked = self.state.copies.unacked_on(event.connection, channel)
-        self.inference.release(unacked, cause, event.at)
+            cause = self.state.processes.classify_disconnect(event)
+        unacked = self.state.copies.unacked_on_connection(event.connection, channel)
+        self.inference.release_unacked(unacked, cause, event.at)
         self._publishing.on_closed(event.at, event.connection, channel)
 
     def _on_topology_changed(self, event: events.TopologyChanged) -> None:
@@ -249,7 +253,9 @@ class Tracker:
         self.state.removals.on_topology_changed(event)
         if event.declared:
             broken = risks.rules_broken_by_queue(event.durable, event.exclusive, event.auto_delete)
-            self.state.processes.of(event.connection).note_risks(broken, event.declared)
+            self.state.processes.get_by_connection(event.connection).record_loss_risks(
+                broken, event.declared
+            )
         if event.bound:
             self._new_bindings.add(event.bound)
         if event.purged:
@@ -264,7 +270,7 @@ class Tracker:
             self.state.broker = "frozen"
             return
         if self.state.broker == "frozen":
-            self._discard_deferred(event.at)
+            self._discard_deferred_events(event.at)
         self.state.broker = "down"
         self.state.processes.on_broker_stopped(event.at)
         self.inference.on_broker_stopped(event.at)
@@ -279,13 +285,13 @@ class Tracker:
     # ------------------------------------------------------------ heavy traffic
 
     @property
-    def busy(self) -> bool:
+    def is_traffic_heavy(self) -> bool:
         """Whether the traffic is so heavy that messages are counted instead of decoded."""
         return bool(self._recent_counts)
 
-    def rates(self) -> dict[str, float]:
+    def message_rates(self) -> dict[str, float]:
         """Return the messages per second while the tracker is busy, or else an empty dict."""
-        if not self.busy:
+        if not self.is_traffic_heavy:
             return {}
         return {
             name: sum(getattr(counted, name) for counted in self._recent_counts) / BUSY_WINDOW_S
@@ -294,4 +300,4 @@ class Tracker:
 
     def _on_traffic_counted(self, event: TrafficCounted) -> None:
         self._recent_counts.append(event)
-        self.state.rates = self.rates()
+        self.state.rates = self.message_rates()
