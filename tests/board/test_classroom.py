@@ -45,7 +45,7 @@ class Front:
     def __init__(self):
         self.board = Board(yes=True)
         self.server = board.serve(0, self.board)
-        self.board.attach_if_running()
+        self.board.attach_if_broker_running()
         self.page = Page(self.server.url)
 
     def tiles(self) -> dict[str, dict]:
@@ -66,7 +66,7 @@ class Front:
         )
 
     def end(self) -> None:
-        self.board.leave(lambda: True)
+        self.board.detach_and_drain(lambda: True)
         self.board.close()
         self.server.shutdown()
 
@@ -106,7 +106,10 @@ class Student:
 @pytest.fixture
 def students(front):
     """Return the program of each student, by user."""
-    wait_until(lambda: front.board.interception.sees_class, "the board to stand before the class")
+    wait_until(
+        lambda: front.board.interception.relays_classroom_traffic,
+        "the board to stand before the class",
+    )
     connected = {user: Student(user) for user in ("ana", "eva", "ivan")}
     yield connected
     for each in connected.values():

@@ -7,7 +7,7 @@ import pytest
 from terminal.config import KitError
 from tests.support.desk import Desk
 from tools.board import examples as examples_module
-from tools.board.examples import Examples
+from tools.board.examples import ExampleRunner
 
 pytestmark = pytest.mark.any_broker
 
@@ -16,11 +16,11 @@ def test_a_service_that_dies_does_not_make_its_outbox_look_empty(kit):
     scripts = Desk(kit).scripts
     # There is no broker at that port, and the unknown format makes the service print a warning.
     scripts.environment.update(RABBITMQ_URL="amqp://guest:guest@127.0.0.1:1/%2F", EVENT_FORMAT="x")
-    examples = Examples(scripts, is_consuming=lambda pid: False)
+    examples = ExampleRunner(scripts, is_consuming=lambda pid: False)
     try:
         examples.handlers["register"]({"nombre": "Luis"})
         assert examples.read_outbox() == {"users": 1, "waiting": ["Luis"]}
-        [service] = scripts.running()
+        [service] = scripts.list_running()
         service.script.kill()
         service.wait()
         assert examples.read_outbox() == {"users": 1, "waiting": ["Luis"]}
@@ -35,8 +35,10 @@ def test_a_subscriber_that_is_alive_but_not_subscribed_is_not_called_running(kit
         url = f"amqp://guest:guest@127.0.0.1:{silent.getsockname()[1]}/%2F"
         scripts.environment.update(RABBITMQ_URL=url, EVENT_FORMAT="x")  # It prints a warning.
         with pytest.raises(KitError, match="cupones no llegó a suscribirse"):
-            Examples(scripts, lambda pid: False).handlers["subscribe"]({"subscriber": "cupones"})
-    assert scripts.running() == []
+            ExampleRunner(scripts, lambda pid: False).handlers["subscribe"](
+                {"subscriber": "cupones"}
+            )
+    assert scripts.list_running() == []
 
 
 def test_a_subscriber_with_a_key_but_no_exchange_type_does_not_subscribe_to_everything(kit):

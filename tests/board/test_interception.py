@@ -40,7 +40,7 @@ ATTACH = """if True:
 
     node.LOCAL_NODE = Path(sys.argv[1])
     relay = Relay(lambda event: None)
-    interception.find(yes=True).attach(relay, lambda event: None)
+    interception.create_interceptor(yes=True).attach(relay, lambda event: None)
     print("attached", flush=True)
     time.sleep(600)
 """
@@ -71,10 +71,10 @@ def kit(local, tmp_path):
 
 @contextmanager
 def board():
-    """Yield an attached Interception, and the list that collects its events."""
+    """Yield an attached BrokerInterceptor, and the list that collects its events."""
     events = []
     relay = Relay(events.append)
-    attached = interception.find(yes=True)
+    attached = interception.create_interceptor(yes=True)
     try:
         attached.attach(relay, events.append)
         yield attached, events
@@ -244,8 +244,8 @@ def test_a_broker_that_a_terminal_starts_meanwhile_outlives_the_board(local, mon
     """The button is pressed before the board has noticed that broker."""
     monkeypatch.setattr("tools.board.app.ATTACH_TIMEOUT_S", 0)
     own = Board(yes=True)
-    own.do({"do": "broker", "act": "start"})
-    own.leave(lambda: False)
+    own.execute_request({"do": "broker", "act": "start"})
+    own.detach_and_drain(lambda: False)
     own.close()
     assert local.running
 
@@ -261,7 +261,7 @@ def test_a_second_board_does_not_push_the_first_one_away(local):
     with board() as (_, events):
         relay = Relay(lambda _: None)
         with pytest.raises(KitError, match=f"el puerto {local.port}: quizá hay otro tablero"):
-            interception.find(yes=True).attach(relay, lambda _: None)
+            interception.create_interceptor(yes=True).attach(relay, lambda _: None)
         relay.close()
         assert not [event for event in events if isinstance(event, BrokerGone)]
 
@@ -320,13 +320,13 @@ def test_an_encrypted_broker_is_refused_in_one_sentence(foreign, monkeypatch):
     monkeypatch.setenv("RABBITMQ_URL", f"amqps://ana:s3cr3t0@127.0.0.1:{free_port()}/x")
     monkeypatch.setattr(discovery, "is_broker_answering", lambda url: True)
     with pytest.raises(KitError, match="con amqps:// va cifrado"):
-        interception.find(yes=True)
+        interception.create_interceptor(yes=True)
 
 
 def test_without_a_broker_there_is_nothing_to_intercept(foreign, monkeypatch):
     monkeypatch.setenv("RABBITMQ_URL", f"amqp://127.0.0.1:{free_port()}/%2F")
     with pytest.raises(NoBroker):
-        interception.find(yes=True)
+        interception.create_interceptor(yes=True)
 
 
 # ---------------------------------------------------------------- a broker of docker compose

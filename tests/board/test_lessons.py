@@ -12,7 +12,7 @@ import pytest
 from terminal.config import ROOT, KitError
 from tools.board.validation import MAX_EVENTS
 from tools.lessons import excerpts, page, parser, waiting
-from tools.lessons.conditions import KEYWORDS, Observer
+from tools.lessons.conditions import KEYWORDS, ConditionChecker
 from tools.lessons.player import StepPlayer
 from tools.lessons.progress import Progress
 from tools.trace.entries import DEAD, DONE, QUEUED, SURVIVED, ClientProgram, Queue, Snapshot, Step
@@ -36,7 +36,9 @@ def player_of(name, *consumers):
 def test_each_page_of_the_laboratory_has_the_words_of_its_lesson(file):
     """python -m tools.lessons.page writes them there."""
     text = file.read_text(encoding="utf-8")
-    assert page.update(text.replace("**Predice.** ", "**Predice.** Otra cosa. ")) == text
+    assert (
+        page.insert_lesson_texts(text.replace("**Predice.** ", "**Predice.** Otra cosa. ")) == text
+    )
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
@@ -206,7 +208,7 @@ def test_a_flowchart_keeps_its_outcome_to_itself_until_the_question_is_answered(
         return [(box["text"], box["outcome"]) for box in row["boxes"]]
 
     assert boxes() == [("Muere", ""), ("?", "unknown")]
-    player.confirm()
+    player.handle_continue_button()
     assert boxes() == [("Muere", ""), ("Vuelve", ""), ("Sale", "good")]
 
 
@@ -261,7 +263,7 @@ def test_the_work_for_a_long_lesson_grows_no_faster_than_the_lesson(tmp_path, ki
             lesson = parser.read(tmp_path / "mía.ini")  # as the board does for each step
             player = StepPlayer(lesson, number, Snapshot(0, 0, "up", "", (), ()))
             while player.status()["go_on"]:
-                player.confirm()
+                player.handle_continue_button()
 
     small, large = (lines_run_by(partial(read_and_play, size)) for size in (50, 200))
     assert large < 4.2 * small
@@ -340,8 +342,8 @@ def test_a_step_whose_lines_a_student_has_removed_is_still_played(tmp_path):
 def test_a_broker_that_is_down_is_started_first_unless_it_is_restarting(tmp_path, pressed, button):
     lesson = lesson_of(tmp_path, "[a]\nhaz = reiniciar -> broker reiniciado")
     player = StepPlayer(lesson, 0, Snapshot(0, 0, "up", "", (), ()))
-    player.on_button({"do": "broker", "act": pressed})
-    player.handle(Snapshot(1, 0, "down", "", (), ()))
+    player.handle_action_button({"do": "broker", "act": pressed})
+    player.handle_trace_entry(Snapshot(1, 0, "down", "", (), ()))
     assert player.status()["button"] == f"{button} el broker"
 
 
@@ -350,8 +352,10 @@ def test_the_paths_of_a_task_must_be_those_of_one_event(messages, is_done):
     player = player_of("01-dos-consumidores.ini", "email", "loyalty")
     for who, message in zip(("email", "loyalty", "analytics"), messages):
         for state in QUEUED, DONE:
-            player.handle(Step(0, 0, who, message, message, "", state, f"queue:{who}_queue", ""))
-    player.advance()
+            player.handle_trace_entry(
+                Step(0, 0, who, message, message, "", state, f"queue:{who}_queue", "")
+            )
+    player.complete_satisfied_tasks()
     assert player.is_done == is_done
 
 
@@ -361,8 +365,10 @@ def test_a_message_has_survived_a_restart_only_if_its_step_has_that_reason(
 ):
     lesson = lesson_of(tmp_path, "[a]\nhaz = reiniciar -> email: sigue")
     player = StepPlayer(lesson, 0, Snapshot(0, 0, "up", "", (), ()))
-    player.handle(Step(0, 0, "c", "m", "m", "", QUEUED, "queue:email_queue", "", reason=reason))
-    player.advance()
+    player.handle_trace_entry(
+        Step(0, 0, "c", "m", "m", "", QUEUED, "queue:email_queue", "", reason=reason)
+    )
+    player.complete_satisfied_tasks()
     assert player.is_done == is_done
 
 
@@ -408,22 +414,26 @@ def test_a_second_consumer_in_a_terminal_is_named_if_it_spoils_the_step(tmp_path
 def test_an_event_that_ends_the_wrong_way_is_named(tmp_path, task, state, replays, words, command):
     lesson = lesson_of(tmp_path, f"[a]\nhaz = $ arregla\n  {task}")
     player = StepPlayer(lesson, 0, Snapshot(0, 0, "up", "", (), ()))
-    player.confirm()
-    player.handle(Step(0, 0, "c", "m", "m", "", state, "queue:email_queue", "", replays=replays))
+    player.handle_continue_button()
+    player.handle_trace_entry(
+        Step(0, 0, "c", "m", "m", "", state, "queue:email_queue", "", replays=replays)
+    )
     assert re.search(words, player.status()["detour"])
     assert player.status()["command"] == command
-    player.confirm()
+    player.handle_continue_button()
     assert not player.is_done and not player.status()["command"]
 
 
 def test_a_task_is_not_overdue_when_the_user_has_just_repeated_the_command(tmp_path, monkeypatch):
     lesson = lesson_of(tmp_path, "[a]\nhaz = $ arregla\n  reenviar -> email: reenviado ack")
     player = StepPlayer(lesson, 0, Snapshot(0, 0, "up", "", (), ()))
-    player.confirm()
-    player.on_button({"do": "replay"})
-    player.handle(Step(0, 0, "c", "m", "m", "", DEAD, "queue:email_queue", "", replays=1))
+    player.handle_continue_button()
+    player.handle_action_button({"do": "replay"})
+    player.handle_trace_entry(
+        Step(0, 0, "c", "m", "m", "", DEAD, "queue:email_queue", "", replays=1)
+    )
     monkeypatch.setattr("tools.lessons.player.TASK_TIMEOUT_S", 0)  # The command takes a while.
-    player.confirm()
+    player.handle_continue_button()
     assert not player.status()["detour"]
 
 
@@ -433,9 +443,9 @@ def test_a_task_is_not_overdue_when_the_user_has_just_repeated_the_command(tmp_p
 )
 def test_a_changed_field_is_named_until_it_is_done_right(changed, words):
     player = player_of("05-reintento.ini", "email", "loyalty")
-    player.on_button(player.task.action | changed)
+    player.handle_action_button(player.current_task.action | changed)
     assert words in player.status()["detour"]
-    player.on_button(player.task.action)
+    player.handle_action_button(player.current_task.action)
     assert not player.status()["detour"]
 
 
@@ -465,19 +475,19 @@ def test_an_overdue_task_says_what_it_waits_for_and_what_is_in_its_way(
     with monkeypatch.context() as patch:
         patch.setattr("tools.lessons.player.TASK_TIMEOUT_S", 0)
         assert not player.status()["detour"]  # the user has done nothing yet
-    player.handle(replace(before, programs=(program,)))
+    player.handle_trace_entry(replace(before, programs=(program,)))
     assert not player.status()["detour"]  # it would give the answer away
     monkeypatch.setattr("tools.lessons.player.TASK_TIMEOUT_S", 0)
     assert re.search(words, player.status()["detour"])
 
 
 def test_each_task_of_each_lesson_can_say_what_it_waits_for():
-    observer = Observer(Snapshot(0, 0, "up", "", (), ()))
+    observer = ConditionChecker(Snapshot(0, 0, "up", "", (), ()))
     steps = [step for file in parser.files() for step in parser.read(file).steps]
     for conditions in (task.until for step in steps for task in step.tasks if task.until):
-        assert bool(waiting.describe_unmet_conditions(conditions, observer)) != observer.satisfies(
-            conditions
-        )
+        assert bool(
+            waiting.describe_unmet_conditions(conditions, observer)
+        ) != observer.are_all_met(conditions)
     assert set(waiting.VERBS) == set(KEYWORDS)
 
 
@@ -491,12 +501,12 @@ def test_progress_outlives_the_board_and_a_damaged_file(tmp_path):
 def test_a_task_that_needs_the_broker_down_waits_for_that_and_for_the_outbox(tmp_path):
     lesson = lesson_of(tmp_path, "[a]\nhaz = registrar -> broker parado, bandeja 1")
     player = StepPlayer(lesson, 0, Snapshot(0, 0, "up", "", (), ()))
-    player.note_outbox(1)
-    player.advance()
+    player.record_outbox_size(1)
+    player.complete_satisfied_tasks()
     assert player.status()["button"] == "Matar el broker"
-    player.note_outbox(0)
-    player.handle(Snapshot(1, 0, "down", "", (), ()))
+    player.record_outbox_size(0)
+    player.handle_trace_entry(Snapshot(1, 0, "down", "", (), ()))
     assert (player.status()["button"], player.status()["detour"]) == ("Registrar a Ana", "")
-    player.note_outbox(1)
-    player.advance()
+    player.record_outbox_size(1)
+    player.complete_satisfied_tasks()
     assert player.is_done

@@ -15,8 +15,8 @@ from tests.support.kit import Kit, own_vhost
 from tests.support.waiting import wait_until
 from tests.support.watched_broker import watched
 from tools.board import queues
-from tools.board.deletion import Deletion
-from tools.board.losses import Inventory
+from tools.board.deletion import QueueDeleter
+from tools.board.losses import MessageInventory
 from tools.board.scripts import Scripts
 from tools.board.validation import ConfirmationRequired
 from tools.brokers.node import new_node
@@ -91,9 +91,9 @@ def test_a_yes_does_not_cover_what_arrived_after_its_question(beside, request_, 
     assert kit.depth(queue) == 0
 
 
-@pytest.mark.parametrize("action", ["replace", "free"])
+@pytest.mark.parametrize("action", ["recreate_queues", "free_queue_names"])
 def test_a_queue_that_gets_a_message_after_the_board_has_read_it_is_kept(kit, monkeypatch, action):
-    read_ids = queues.read_ids
+    read_ids = queues.read_message_ids
 
     def read_and_publish(*arguments):
         ids = read_ids(*arguments)
@@ -104,11 +104,11 @@ def test_a_queue_that_gets_a_message_after_the_board_has_read_it_is_kept(kit, mo
     kit.publish(b"agreed", queue=QUEUE)
     kit.publish(b"agreed", queue="email_queue")
     with watched(kit) as board:
-        deletion = Deletion(Inventory(set(), board.snapshot), Scripts(lambda run: None))
+        deletion = QueueDeleter(MessageInventory(set(), board.snapshot), Scripts(lambda run: None))
         delete = partial(getattr(deletion, action), direct=kit.settings, relayed=kit.settings)
         with pytest.raises(ConfirmationRequired):
             delete({})
-        monkeypatch.setattr(queues, "read_ids", read_and_publish)
+        monkeypatch.setattr(queues, "read_message_ids", read_and_publish)
         with pytest.raises(KitError, match=f"más mensajes a {QUEUE}, y"):
             delete({"sure": True})
     kit.wait_for_depth(QUEUE, 2)

@@ -25,7 +25,7 @@ from tests.support.browser import (
 )
 from tests.support.waiting import wait_until
 from tests.support.written_board import WrittenBoard, WrittenLog
-from tools.board.export import saved_page
+from tools.board.export import render_standalone_page
 from tools.trace.entries import (
     DUPLICATE,
     REJECTED_WITH_REQUEUE,
@@ -894,7 +894,7 @@ def test_what_an_event_carries_stays_text_also_in_a_saved_file(page, shown, tmp_
         log.deliver(log.publish(name)["email"], email)
     board = shown(log)
     file = tmp_path / "tablero.html"
-    file.write_text(saved_page(log.entries), encoding="utf-8")
+    file.write_text(render_standalone_page(log.entries), encoding="utf-8")
     for address in (board.url, file.as_uri()):
         page.goto(address)
         for name in HOSTILE[:5]:
@@ -912,7 +912,7 @@ def test_a_saved_file_opens_anywhere_plays_again_and_has_no_buttons_that_act(pag
     log.snapshot()
     file = tmp_path / "tablero.html"
     file.write_text(
-        saved_page(
+        render_standalone_page(
             log.entries, title="Se perdió un evento.", message=log.copies[copies["email"]].message
         ),
         encoding="utf-8",
@@ -935,7 +935,7 @@ def test_the_end_of_a_saved_file_is_as_it_was_also_much_later(page, tmp_path):
     log.fail(copies["email"])
     log.snapshot()
     file = tmp_path / "tablero.html"
-    file.write_text(saved_page(log.entries), encoding="utf-8")
+    file.write_text(render_standalone_page(log.entries), encoding="utf-8")
     page.goto(file.as_uri())
     page.get_by_role("button", name="Al final").click()
     expect(dot(page, "espera").locator(".seconds")).to_have_text("5")

@@ -324,7 +324,7 @@ def test_every_question_of_the_page_is_in_the_table():
     predictions = re.findall(r"^ +before: (\{.*?\})", scripts["questions.js"], re.MULTILINE)
     assert sorted(titles + predictions) == sorted(QUESTIONS)
     # There is no other way of asking.
-    assert len(re.findall(r"consent\.open_question\(", python)) == len(titles)
+    assert len(re.findall(r"consent\.create_confirmation_prompt\(", python)) == len(titles)
     assert len(re.findall(r"(?<!class )ConfirmationRequired\(", python)) == 1
     assert scripts["questions.js"].count(" answers: ") == len(predictions)
     assert sorted(
@@ -348,8 +348,8 @@ def board(server, tmp_path_factory):
         page = shutil.copytree(BOARD / "page", folder / "page")
         (page / "exposed.js").write_text(EXPOSED, encoding="utf-8")
         # Nothing is moving when these tests ask, so the board need not wait for its trace.
-        more = "from tools.board import losses, server; losses.SETTLE_S = 0"
-        yield kit, Board(kit, more=f"{more}; server.PAGE = Path({str(page)!r})")
+        more = "from tools.board import losses, server; losses.TRACE_CATCH_UP_S = 0"
+        yield kit, Board(kit, more=f"{more}; server.PAGE_DIR = Path({str(page)!r})")
         kit.close()
 
 

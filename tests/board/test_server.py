@@ -91,7 +91,7 @@ def test_a_full_log_still_draws_the_present(monkeypatch):
 
 def test_of_too_many_copies_the_oldest_are_forgotten(monkeypatch):
     monkeypatch.setattr(log, "MAX_BYTES", 20_000)
-    monkeypatch.setattr(log, "MAX_COPIES", 10)
+    monkeypatch.setattr(log, "MAX_RETAINED_STEPS", 10)
     kept = Log()
     kept.add(snapshot(1))
     for n in range(2, 1000):

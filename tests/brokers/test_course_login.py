@@ -208,12 +208,12 @@ def test_a_node_that_listens_for_a_class_refuses_it_behind_the_board_and_after_a
     node = teacher.node
     monkeypatch.setenv("RABBITMQ_URL", node.url)
     relay = Relay(lambda event: None)
-    board = interception.find(yes=True)
+    board = interception.create_interceptor(yes=True)
     board.attach(relay, lambda event: None)
     try:
         assert at(node) == EVERYWHERE
         node.listen_for_class(ROOM)
-        wait_until(lambda: board.sees_class, "the relay at the address of the class")
+        wait_until(lambda: board.relays_classroom_traffic, "the relay at the address of the class")
         assert at(node) == at(node, ROOM) == set()
     finally:
         board.detach()

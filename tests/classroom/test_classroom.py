@@ -23,7 +23,7 @@ from tests.support.other_host import OtherHost
 from tests.support.teacher import ROOM, channel, classroom, teachers_computer, up
 from tests.support.users import NO_API
 from tests.support.waiting import wait_until
-from tools.board.classroom import _titles_by_user
+from tools.board.classroom import _display_names_by_user
 from tools.brokers import node
 from tools.brokers.accounts import update_course_accounts
 from tools.brokers.base import NoBroker
@@ -277,7 +277,7 @@ def test_the_firewall_of_a_mac_is_given_the_program_that_the_node_runs(students)
 
 
 def test_two_students_of_one_name_have_two_titles_on_the_board(students):
-    titles = _titles_by_user(store.load())
+    titles = _display_names_by_user(store.load())
     assert [titles[user] for user in ("ana-gil", "ana-gil-2")] == ["ana-gil", "ana-gil-2"]
     assert titles["inigo-obrien"].endswith("igo O'Brien")
 

@@ -13,7 +13,7 @@ from tests.support.pages import read
 from tests.support.paths import ROOT
 from tests.support.running import Running
 from tests.support.student_programs import stage_solution
-from tools.board.export import saved_page
+from tools.board.export import render_standalone_page
 from tools.brokers import discovery
 from tools.commands import build
 from tools.judge import batch, brokers, load, progress, report
@@ -141,7 +141,7 @@ def test_another_file_with_the_name_of_the_progress_is_set_aside(tmp_path):
 
 
 def test_the_judge_deletes_its_own_page_and_sets_any_other_aside(tmp_path, monkeypatch, capsys):
-    page, own = tmp_path / "etapa.html", saved_page([])
+    page, own = tmp_path / "etapa.html", render_standalone_page([])
     monkeypatch.setattr(report, "_render", lambda *_: own)
     page.write_text(own, encoding="utf-8")  # as a release left it, without a record
     for text in "<p>mine</p>", f"{own}<p>my notes</p>":

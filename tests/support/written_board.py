@@ -12,7 +12,7 @@ from typing import Any
 from common.exchange import DEAD_LETTER_QUEUE, EXCHANGE, retry_queue
 from ecomarket import CONSUMERS
 from terminal.config import KitError
-from tools.board.log import Log, Record
+from tools.board.log import Log, LogRecord
 from tools.board.server import Server
 from tools.trace.entries import LEAVING, ClientProgram, LogEntry, Queue, Snapshot, Step
 
@@ -243,7 +243,7 @@ class WrittenBoard(Server):
 class _Log(Log):
     is_off = False
 
-    def read(self, after: int = 0, timeout_s: float = 0) -> list[Record]:
+    def read(self, after: int = 0, timeout_s: float = 0) -> list[LogRecord]:
         for _ in range(round(timeout_s / 0.05)):
             if self.is_off:
                 raise ConnectionAbortedError

@@ -22,17 +22,17 @@ from simulate_fail_publisher import MODES
 from terminal.cli import EXIT_BAD_CONFIG, EXIT_BAD_DATA
 from terminal.config import EVENT_FORMATS, KitError
 from tools.board.log import Log
-from tools.board.neighbours import describe_consumers_elsewhere
+from tools.board.neighbours import describe_unreached_consumers
 from tools.board.scripts import STOP_TIMEOUT_S, ScriptRun, Scripts
 from tools.board.validation import (
     MAX_EVENTS,
     InvalidRequest,
     Request,
     RequestHandler,
-    event_count,
-    integer_flag,
-    user_names,
-    validated_choice,
+    build_integer_flag,
+    parse_choice,
+    parse_event_count,
+    parse_user_names,
 )
 from tools.lessons.actions import RATES
 from tools.system.launcher import EXIT_CRASHED, PAUSES_S
@@ -98,18 +98,18 @@ class Actions:
         self._provide_queues = provide_queues
         self._handlers: dict[str, RequestHandler] = {
             "publish": self._publish,
-            "body": _sample_body,
-            "fail": self._publish_failure,
-            "replay": self._replay,
-            "discard": self._discard,
-            "start": self._start,
-            "stop": self._stop,
-            "kill": self._kill,
-            "slow": self._slow_down,
-            "fast": self._speed_up,
-            "cut": self._disconnect,
-            "broker": self._operate_broker,
-            "rate": self._set_rate,
+            "body": _build_sample_event_body,
+            "fail": self._publish_failing_events,
+            "replay": self._replay_dead_letters,
+            "discard": self._discard_dead_letters,
+            "start": self._start_consumer,
+            "stop": self._stop_program,
+            "kill": self._kill_program,
+            "slow": self._slow_down_consumer,
+            "fast": self._speed_up_consumer,
+            "cut": self._disconnect_program,
+            "broker": self._run_broker_operation,
+            "rate": self._set_publish_rate,
             **extra_handlers,
         }
         self._broker_lock = threading.Lock()
@@ -137,7 +137,7 @@ class Actions:
         if is_first:
             try:
                 reply.set_result(
-                    self._handlers[validated_choice(request, "do", self._handlers)](request)
+                    self._handlers[parse_choice(request, "do", self._handlers)](request)
                 )
             except BaseException as error:
                 reply.set_exception(error)
@@ -146,46 +146,46 @@ class Actions:
     # ------------------------------------------------------------ events and dead letters
 
     def _publish(self, request: Request) -> str:
-        level = validated_choice(request, "level", (1, 2, 3))
-        count = event_count(request)
-        names = user_names(request)
-        flags = [f"--format={_event_format(request)}"] if "format" in request else []
+        level = parse_choice(request, "level", (1, 2, 3))
+        count = parse_event_count(request)
+        names = parse_user_names(request)
+        flags = [f"--format={_parse_event_format(request)}"] if "format" in request else []
         outcomes = Counter[str]()
         if level == 3:
             self._provide_queues(CONSUMERS.values())
-        elif not self._has_other_receiver():  # these levels declare no queue, and any will do
+        elif not self._has_other_bound_queue():  # these levels declare no queue, and any will do
             self._provide_queues(())
         for nombre in names:
             # The form --flag=value also accepts a name that begins with a dash.
-            outcomes += self._run_to_completion(
+            outcomes += self._run_script_to_completion(
                 "events_publisher_levels",
                 f"--level={level}",
                 f"--count={count // len(names)}",
                 f"--nombre={nombre}",
-                f"--email={email_for(nombre)}",
+                f"--email={make_email_address(nombre)}",
                 *flags,
             )
         reply = (
             f"{_format_event_count(count)} con el nivel {level}:"
             f" {_describe_outcomes(outcomes, count)}."
         )
-        return f"{reply} {describe_consumers_elsewhere(self._log.snapshot)}".strip()
+        return f"{reply} {describe_unreached_consumers(self._log.snapshot)}".strip()
 
-    def _has_other_receiver(self) -> bool:
+    def _has_other_bound_queue(self) -> bool:
         """Return whether the exchange routes to a queue besides those of the kit's consumers."""
         shown = self._log.snapshot.queues if self._log.snapshot else ()
         return any(queue.bound and queue.name not in CONSUMERS.values() for queue in shown)
 
-    def _publish_failure(self, request: Request) -> str:
-        mode = validated_choice(request, "mode", MODES)
-        count = event_count(request)
-        consumer = validated_choice(request, "consumer", (*CONSUMERS, "all"), default="all")
+    def _publish_failing_events(self, request: Request) -> str:
+        mode = parse_choice(request, "mode", MODES)
+        count = parse_event_count(request)
+        consumer = parse_choice(request, "consumer", (*CONSUMERS, "all"), default="all")
         if mode == "slow":
             mode_flags = [f"--seconds={SLOW_FAILURE_S}"]
         else:
-            mode_flags = integer_flag(request, "times")
+            mode_flags = build_integer_flag(request, "times")
         self._provide_queues(CONSUMERS.values())
-        outcomes = self._run_to_completion(
+        outcomes = self._run_script_to_completion(
             "simulate_fail_publisher",
             f"--mode={mode}",
             f"--count={count}",
@@ -197,7 +197,7 @@ class Actions:
             f" {_describe_outcomes(outcomes, count)}."
         )
 
-    def _set_rate(self, request: Request) -> str:
+    def _set_publish_rate(self, request: Request) -> str:
         """Publish continuously at the given rate, or stop publishing if it is 0.
 
         If the request has "times", each event fails that many times in "consumer"."""
@@ -206,8 +206,8 @@ class Actions:
             raise InvalidRequest(f"El ritmo va de 0 a {RATES[-1]:g} eventos por segundo.")
         failure_flags = []
         if "times" in request:
-            consumer = validated_choice(request, "consumer", CONSUMERS)
-            failure_flags = [*integer_flag(request, "times"), f"--consumer={consumer}"]
+            consumer = parse_choice(request, "consumer", CONSUMERS)
+            failure_flags = [*build_integer_flag(request, "times"), f"--consumer={consumer}"]
         with self._rate_lock:
             confirmed = 0
             if self._rate_publisher:
@@ -220,41 +220,45 @@ class Actions:
             if failure_flags:
                 command = ["simulate_fail_publisher", "--mode=flaky", *failure_flags]
             else:
-                command = ["events_publisher_levels", "--level=3", *_user_flags()]
+                command = ["events_publisher_levels", "--level=3", *_build_fake_user_flags()]
                 command.append(f"--timeout={RATE_TIMEOUT_S}")
             run = self._scripts.start(*command, "--json", f"--rate={rate}", f"--count={MAX_EVENTS}")
             self._rate_publisher = run
-        return self._describe_rate(run, rate)
+        return self._wait_for_first_publish(run, rate)
 
-    def _describe_rate(self, run: ScriptRun, rate: float) -> str:
+    def _wait_for_first_publish(self, run: ScriptRun, rate: float) -> str:
         """Wait for the publisher's first event. Raises KitError if it exits by itself instead."""
         wait_until(
-            lambda: run.outcomes or run.has_exited or not self._broker_answers(), START_TIMEOUT_S
+            lambda: run.outcomes or run.has_exited or not self._is_broker_up(), START_TIMEOUT_S
         )
         if run.has_exited and not run.is_exit_expected:
             raise KitError(f"El publicador terminó nada más arrancar: {run.last_line}")
         reply = f"Eventos por segundo: {rate:g}".replace(".", ",") + "."
         return reply if run.outcomes else f"{reply} El broker todavía no ha confirmado ninguno."
 
-    def _broker_answers(self) -> bool:
+    def _is_broker_up(self) -> bool:
         return not self._log.snapshot or self._log.snapshot.broker == "up"
 
-    def _replay(self, _: Request) -> str:
+    def _replay_dead_letters(self, _: Request) -> str:
         return self._process_dead_letters("--replay")
 
-    def _discard(self, request: Request) -> str:
+    def _discard_dead_letters(self, request: Request) -> str:
         """Delete the dead letters. "limit" is how many the page showed when the user confirmed."""
-        return self._process_dead_letters("--discard", "--yes", *integer_flag(request, "limit"))
+        return self._process_dead_letters(
+            "--discard", "--yes", *build_integer_flag(request, "limit")
+        )
 
     def _process_dead_letters(self, *flags: str) -> str:
-        outcomes = self._run_to_completion("dead_letter_consumer", *flags, allow_empty=True)
+        outcomes = self._run_script_to_completion("dead_letter_consumer", *flags, allow_empty=True)
         count = outcomes.total()
         if not count:
             return "No hay mensajes fallidos."
         subject = "Un mensaje fallido" if count == 1 else f"{count} mensajes fallidos"
         return f"{subject}: {_describe_outcomes(outcomes, count)}."
 
-    def _run_to_completion(self, name: str, *flags: str, allow_empty: bool = False) -> Counter[str]:
+    def _run_script_to_completion(
+        self, name: str, *flags: str, allow_empty: bool = False
+    ) -> Counter[str]:
         """Run a script with --json, and return how many messages had each outcome.
 
         Raises KitError with the script's last line if the outcomes do not explain what happened.
@@ -274,13 +278,13 @@ class Actions:
 
     # ------------------------------------------------------------ programs
 
-    def _start(self, request: Request) -> str:
-        name = validated_choice(request, "consumer", CONSUMER_SCRIPTS)
-        pace = validated_choice(request, "pace", PAUSES_S, default="fast")
-        command = consumer_command(request)
+    def _start_consumer(self, request: Request) -> str:
+        name = parse_choice(request, "consumer", CONSUMER_SCRIPTS)
+        pace = parse_choice(request, "pace", PAUSES_S, default="fast")
+        command = build_consumer_command(request)
         self._provide_queues([CONSUMERS[name]])
         run = self._scripts.start(*command)
-        self._scripts.set_pace(run, pace)
+        self._scripts.set_consumer_speed(run, pace)
         run.wait_for_output(START_TIMEOUT_S)
         run.wait(START_GRACE_S)  # its first event may crash it
         if not self._is_consuming(run.script.script_pid):
@@ -291,31 +295,31 @@ class Actions:
             return f"{name} está en marcha."
         return f"{name} está en marcha. {run.last_line}".strip()
 
-    def _stop(self, request: Request) -> str:
-        program, run = self._own_program(request)
+    def _stop_program(self, request: Request) -> str:
+        program, run = self._get_board_started_program(request)
         run.stop()
         if run.wait(STOP_TIMEOUT_S) is None:
             return f"{program.name} termina lo que tiene en curso."
         return f"{program.name} ha terminado bien. {run.last_line}"
 
-    def _kill(self, request: Request) -> str:
-        program, run = self._own_program(request)
+    def _kill_program(self, request: Request) -> str:
+        program, run = self._get_board_started_program(request)
         unacked = self._describe_unacked(program)
         run.kill()
         return f"{program.name} ha muerto de golpe: {unacked}."
 
-    def _slow_down(self, request: Request) -> str:
-        program, run = self._own_program(request)
-        self._scripts.set_pace(run, "slow")
+    def _slow_down_consumer(self, request: Request) -> str:
+        program, run = self._get_board_started_program(request)
+        self._scripts.set_consumer_speed(run, "slow")
         return f"{program.name} tarda ahora un segundo más con cada evento."
 
-    def _speed_up(self, request: Request) -> str:
-        program, run = self._own_program(request)
-        self._scripts.set_pace(run, "fast")
+    def _speed_up_consumer(self, request: Request) -> str:
+        program, run = self._get_board_started_program(request)
+        self._scripts.set_consumer_speed(run, "fast")
         return f"{program.name} trabaja otra vez tan deprisa como puede."
 
-    def _disconnect(self, request: Request) -> str:
-        program = self._requested_program(request)
+    def _disconnect_program(self, request: Request) -> str:
+        program = self._get_requested_program(request)
         if not program.connections:
             raise KitError(f"{program.name} no está conectado ahora.")
         unacked = self._describe_unacked(program)
@@ -338,16 +342,16 @@ class Actions:
             return "no tenía nada sin ack"
         return "lo que tenía sin ack vuelve a su cola"
 
-    def _requested_program(self, request: Request) -> ClientProcess:
+    def _get_requested_program(self, request: Request) -> ClientProcess:
         program = self._find_program(str(request.get("program")))
         if not program:
             raise KitError("Ese programa ya no está.")
         return program
 
-    def _own_program(self, request: Request) -> tuple[ClientProcess, ScriptRun]:
+    def _get_board_started_program(self, request: Request) -> tuple[ClientProcess, ScriptRun]:
         """Return the requested program. Raises KitError unless the board started it."""
-        program = self._requested_program(request)
-        run = self._scripts.get(program.pid)
+        program = self._get_requested_program(request)
+        run = self._scripts.find_by_pid(program.pid)
         if not run:
             raise KitError(
                 f"{program.name} no lo arrancó el tablero: desde aquí solo se puede cortar su"
@@ -357,43 +361,45 @@ class Actions:
 
     # ------------------------------------------------------------ the broker
 
-    def _operate_broker(self, request: Request) -> str:
-        operation = validated_choice(request, "act", BROKER_REPLIES)
+    def _run_broker_operation(self, request: Request) -> str:
+        operation = parse_choice(request, "act", BROKER_REPLIES)
         with self._broker_lock:
             self._control_broker(operation)
         return BROKER_REPLIES[operation]
 
 
-def consumer_command(request: Mapping[str, Any]) -> tuple[str, ...]:
+def build_consumer_command(request: Mapping[str, Any]) -> tuple[str, ...]:
     """Return the script and the arguments for a request, or a lesson's action, to start one."""
-    return CONSUMER_SCRIPTS[request["consumer"]], "--json", *integer_flag(request, "prefetch")
+    return CONSUMER_SCRIPTS[request["consumer"]], "--json", *build_integer_flag(request, "prefetch")
 
 
-def _user_flags() -> list[str]:
+def _build_fake_user_flags() -> list[str]:
     """Return the flags for the slider's users. A publisher before version 7.0 lacks --numbered."""
     usage = output_of([sys.executable, "events_publisher_levels.py", "--help"], START_TIMEOUT_S)
     return ["--numbered"] if "--numbered" in usage else ["--nombre=Eva", "--email=eva@eco.example"]
 
 
-def _event_format(request: Request) -> str:
+def _parse_event_format(request: Request) -> str:
     """Return the format in which to publish the request's events.
 
     The board's flat events are for the programs of the course, so they have the user's `id`."""
-    chosen = validated_choice(request, "format", EVENT_FORMATS)
+    chosen = parse_choice(request, "format", EVENT_FORMATS)
     return "course" if chosen == "flat" else chosen
 
 
-def _sample_body(request: Request) -> str:
+def _build_sample_event_body(request: Request) -> str:
     """Return the body of an event such as «Publicar» sends. Nothing is published."""
-    nombre, *_ = user_names(request)
-    event_format = _event_format(request)
+    nombre, *_ = parse_user_names(request)
+    event_format = _parse_event_format(request)
     try:
-        return events.encode(events.user_created(nombre, email_for(nombre), event_format)).decode()
+        return events.encode(
+            events.user_created(nombre, make_email_address(nombre), event_format)
+        ).decode()
     except events.InvalidUser as error:
         raise InvalidRequest(str(error)) from None
 
 
-def email_for(nombre: str) -> str:
+def make_email_address(nombre: str) -> str:
     """Derive a valid e-mail address from any name."""
     letters = unicodedata.normalize("NFKD", nombre).encode("ascii", "ignore").decode().lower()
     return f"{re.sub('[^a-z0-9]', '', letters)[:40] or 'usuario'}@eco.example"

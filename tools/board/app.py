@@ -19,17 +19,17 @@ from terminal.problems import QueuesDiffer, sentence
 from terminal.windows import as_typed_here
 from tools.board import queues
 from tools.board.actions import Actions
-from tools.board.classroom import Students
-from tools.board.consent import Consent
-from tools.board.discard import discard
-from tools.board.interception import Interception, find
-from tools.board.lessons import Lessons
+from tools.board.classroom import ClassroomController
+from tools.board.consent import ConsentTracker
+from tools.board.discard import discard_dead_letters
+from tools.board.interception import BrokerInterceptor, create_interceptor
+from tools.board.lessons import LessonController
 from tools.board.log import Log
-from tools.board.neighbours import Neighbours
+from tools.board.neighbours import ForeignQueueGuard
 from tools.board.scripts import ScriptRun, Scripts
 from tools.board.startup import start_broker
 from tools.board.validation import Request
-from tools.board.work import PUBLISHERS, Work
+from tools.board.work import PUBLISHER_SCRIPTS, ScriptActivityTracker
 from tools.brokers import lifecycle
 from tools.brokers.base import NoBroker
 from tools.brokers.health import is_broker_answering
@@ -49,7 +49,7 @@ EXIT_NOTICE_S = 15  # how long the page shows why a consumer exited
 CRASH_NOTICE_S = 60  # the same for a mistake in a script, whose line has to be looked up
 ATTACH_TIMEOUT_S = 10  # for the board to attach to a broker that it has started
 LISTING_TIMEOUT_S = 3  # for the tracker to learn of the queues that the board has declared
-NO_BROKER = as_typed_here(
+NO_BROKER_MESSAGE = as_typed_here(
     "No hay ningún broker. Arráncalo en la página o con python kit.py broker up."
 )
 # These scripts reconnect by themselves when they lose their connection.
@@ -70,7 +70,7 @@ class Board:
     def __init__(self, yes: bool) -> None:
         self._yes = yes
         self._configured_urls = config.load().urls  # where a broker may appear later
-        self.interception: Interception | None = None  # None until there is a broker
+        self.interception: BrokerInterceptor | None = None  # None until there is a broker
         self._broker_start_lock = threading.Lock()
         self._has_started_broker = False
 
@@ -84,14 +84,14 @@ class Board:
             EventReplayBuffer()
         )  # of all virtual hosts; replayed to a new tracker
         self._events_lock = threading.Lock()
-        self._relay = Relay(self._handle_event)
+        self._relay = Relay(self._handle_wire_event)
 
-        self._work = Work(config.load().state_dir)
-        self._scripts = Scripts(self._handle_unexpected_exit, self._work.handle_line)
-        self._discard_consent = Consent()
-        self._neighbours = Neighbours(self.log)
-        self.students = Students(self.log, lambda: self.interception, self._track)
-        self.lessons = Lessons(
+        self._work = ScriptActivityTracker(config.load().state_dir)
+        self._scripts = Scripts(self._handle_unexpected_exit, self._work.handle_output_line)
+        self._discard_consent = ConsentTracker()
+        self._neighbours = ForeignQueueGuard(self.log)
+        self.students = ClassroomController(self.log, lambda: self.interception, self._track_vhost)
+        self.lessons = LessonController(
             self.log, self._scripts, self._work, self._ensure_broker, self._is_consuming
         )
         self._actions = Actions(
@@ -105,50 +105,54 @@ class Board:
             extra_handlers={
                 **self.students.actions,
                 **self.lessons.handlers,
-                "free": self._free_names,
+                "free": self._free_queue_names,
             },
         )
 
     def open(self) -> None:
         """Attach to a running broker, or start one. Raises KitError."""
         try:
-            self._attach(find(self._yes))
+            self._attach_to_broker(create_interceptor(self._yes))
         except NoBroker:
             with suppress(config.KitError):  # the reason has been printed
                 self._start_broker()
-            self.attach_if_running()
+            self.attach_if_broker_running()
 
-    def do(self, request: Request) -> str:
+    def execute_request(self, request: Request) -> str:
         """Execute a button's request, and return the reply. Raises KitError."""
         if self.interception and not self.students.watched:  # a student's vhost is the class's
-            settings = _broker_settings(self.interception)
-            self._neighbours.check(request, settings, self.interception.is_managed)
+            settings = _direct_broker_settings(self.interception)
+            self._neighbours.require_consent_to_publish(
+                request, settings, self.interception.is_managed
+            )
         if request.get("do") in ("start", "lesson"):  # why the last consumer exited is old news
             self._exit_notice_until = 0.0
         if request.get("do") == "discard" and "limit" not in request:
-            return self._discard(request)
-        return self._actions.do(self.lessons.on_request(request))
+            return self._discard_dead_letters(request)
+        return self._actions.do(self.lessons.pass_request_to_step(request))
 
-    def _discard(self, request: Request) -> str:
+    def _discard_dead_letters(self, request: Request) -> str:
         """Ask about the dead letters, or delete them. A request with "limit" names them itself."""
-        interception = self._running_broker()
+        interception = self._require_running_broker()
         if request.get("sure") is True:  # for the lesson, a no is not a press of the button
-            self.lessons.on_request(request)
-        return discard(request, self._script_settings(interception), self._discard_consent)
+            self.lessons.pass_request_to_step(request)
+        return discard_dead_letters(
+            request, self._load_script_settings(interception), self._discard_consent
+        )
 
-    def _free_names(self, request: Request) -> str:
-        interception = self._running_broker()
+    def _free_queue_names(self, request: Request) -> str:
+        interception = self._require_running_broker()
         if self.students.watched:
             raise config.KitError(
                 "Desde aquí solo se liberan los nombres de tu vhost: el estudiante libera los"
                 " suyos con python setup_queues.py --free."
             )
-        return self.lessons.free_names(request, _broker_settings(interception))
+        return self.lessons.free_queue_names(request, _direct_broker_settings(interception))
 
-    def _running_broker(self) -> Interception:
+    def _require_running_broker(self) -> BrokerInterceptor:
         """Return the broker's interception. Raises KitError if there is none, or if it is down."""
         if not self.interception:
-            raise config.KitError(NO_BROKER)
+            raise config.KitError(NO_BROKER_MESSAGE)
         if self.log.snapshot and self.log.snapshot.broker == "down":
             raise config.KitError("El broker está parado. Arráncalo antes.")
         return self.interception
@@ -159,7 +163,7 @@ class Board:
         Raises QueuesDiffer if another program's queue is in the way."""
         if not self.interception or self.students.watched or not self._is_broker_up:
             return
-        settings = self._script_settings(self.interception)
+        settings = self._load_script_settings(self.interception)
         direct = replace(settings, urls=(self.interception.url,))
         if in_class(settings):
             return
@@ -175,9 +179,9 @@ class Board:
             console.print_error(sentence(error))
             return
         console.print_line("El broker no tenía las colas del kit: se han creado.")
-        wait_until(lambda: self._bound_queues() >= set(settings.queues), LISTING_TIMEOUT_S)
+        wait_until(lambda: self._bound_queue_names() >= set(settings.queues), LISTING_TIMEOUT_S)
 
-    def _script_settings(self, interception: Interception) -> config.Settings:
+    def _load_script_settings(self, interception: BrokerInterceptor) -> config.Settings:
         """Return settings that lead through the relay, so that the page shows what happens."""
         settings = config.load({**self._scripts.environment})
         return replace(settings, management_url=interception.management_url)
@@ -186,7 +190,7 @@ class Board:
     def _is_broker_up(self) -> bool:
         return not self.log.snapshot or self.log.snapshot.broker == "up"
 
-    def _bound_queues(self) -> set[str]:
+    def _bound_queue_names(self) -> set[str]:
         shown = self.log.snapshot.queues if self.log.snapshot else ()
         return {queue.name for queue in shown if queue.bound}
 
@@ -209,23 +213,23 @@ class Board:
                 map(is_broker_answering, (*self._configured_urls, *([node.url] if node else [])))
             ):
                 self._yes = True  # a user who has just started a broker wants the board to use it
-                self.attach_if_running()
+                self.attach_if_broker_running()
 
     # ------------------------------------------------------------ the broker
 
-    def attach_if_running(self) -> None:
+    def attach_if_broker_running(self) -> None:
         """Attach to a running broker, or show that there is none. Raises KitError."""
         try:
-            self._attach(find(self._yes))
+            self._attach_to_broker(create_interceptor(self._yes))
         except NoBroker:
             self.log.add(Snapshot(0, time.time(), "down", EXCHANGE, (), ()))
-            self._show_notice(NO_BROKER)
+            self._show_notice(NO_BROKER_MESSAGE)
 
-    def _attach(self, interception: Interception) -> None:
+    def _attach_to_broker(self, interception: BrokerInterceptor) -> None:
         """Put the relay between the programs and the broker, and start tracking."""
-        settings = _broker_settings(interception)
-        self._track(settings, interception.programs_url)
-        interception.attach(self._relay, self._handle_event)
+        settings = _direct_broker_settings(interception)
+        self._track_vhost(settings, interception.programs_url)
+        interception.attach(self._relay, self._handle_wire_event)
         console.print_line(f"Broker: {interception.description}.")
         self.interception = interception
         self.refresh()
@@ -238,7 +242,7 @@ class Board:
             self._start_broker()
             wait_until(lambda: self.interception, ATTACH_TIMEOUT_S)  # refresh() attaches to it
         else:
-            raise config.KitError(NO_BROKER)
+            raise config.KitError(NO_BROKER_MESSAGE)
 
     def _start_broker(self) -> None:
         with self._broker_start_lock:
@@ -254,12 +258,12 @@ class Board:
         if self.log.snapshot and self.log.snapshot.broker != "up":
             self._control_broker("thaw" if self.log.snapshot.broker == "frozen" else "start")
         if not self.interception:
-            raise config.KitError(NO_BROKER)
-        return _broker_settings(self.interception)
+            raise config.KitError(NO_BROKER_MESSAGE)
+        return _direct_broker_settings(self.interception)
 
     # ------------------------------------------------------------ tracking
 
-    def _track(self, settings: config.Settings, programs_url: str) -> None:
+    def _track_vhost(self, settings: config.Settings, programs_url: str) -> None:
         """Show the virtual host of `settings` from now on.
 
         Scripts that the buttons start connect to `programs_url`, which is the same virtual host
@@ -268,38 +272,38 @@ class Board:
             if self._tracker:
                 self._tracker.close()
                 self.log.reset()
-                self.lessons.inventory.forget_copies()
-            self._tracker = LiveTracker(settings, self._handle_entry)
+                self.lessons.inventory.forget_message_locations()
+            self._tracker = LiveTracker(settings, self._handle_trace_entry)
             self._tracker.state.ours = self._scripts.pids
             self._tracker.state.slow = self._scripts.slow_pids
             for event in self._retained_events.events():
                 self._tracker.handle(event)
         self._scripts.environment["RABBITMQ_URL"] = programs_url
 
-    def _handle_event(self, event: WireEvent) -> None:
+    def _handle_wire_event(self, event: WireEvent) -> None:
         with self._events_lock:
             self._retained_events.handle(event)
             if self._tracker:
                 if isinstance(event, Published):
-                    self._note_own_publish(
+                    self._record_if_published_by_board(
                         event, self._tracker.state.processes.get_by_connection(event.connection)
                     )
                 self._tracker.handle(event)
 
-    def _note_own_publish(self, event: Published, publisher: ClientProcess) -> None:
+    def _record_if_published_by_board(self, event: Published, publisher: ClientProcess) -> None:
         """Record the event's id if one of the board's publishers has sent it.
 
         A publisher prints an event's id only after the confirm, and never if it is killed."""
         if (
             publisher.pid in self._scripts.pids
-            and publisher.label.removesuffix(".py") in PUBLISHERS
+            and publisher.label.removesuffix(".py") in PUBLISHER_SCRIPTS
         ):
-            self._work.note_published(event.message.id)
+            self._work.record_published_event(event.message.id)
 
-    def _handle_entry(self, entry: LogEntry) -> None:
+    def _handle_trace_entry(self, entry: LogEntry) -> None:
         self.log.add(entry)
         if not self.students.watched:
-            self.lessons.handle(entry)
+            self.lessons.handle_trace_entry(entry)
 
     def _find_program(self, program_id: str) -> ClientProcess | None:
         return self._tracker.state.processes.get(program_id) if self._tracker else None
@@ -342,12 +346,12 @@ class Board:
 
     # ------------------------------------------------------------ shutdown
 
-    def leave(self, is_cancelled: Callable[[], bool]) -> bool:
+    def detach_and_drain(self, is_cancelled: Callable[[], bool]) -> bool:
         """Stop the board's scripts, return the port to the broker, and wait for other programs.
 
         Return False if `is_cancelled` ended the wait while programs were still connected."""
         self._scripts.stop_all()
-        self.lessons.restore_queues()
+        self.lessons.restore_queue_type()
         try:
             if self.interception:
                 self.interception.detach()
@@ -373,11 +377,11 @@ class Board:
         def is_drained() -> bool:
             return not self._call_relay(self._relay.count_open_connections)
 
-        def is_finished() -> bool:
+        def poll_connections() -> bool:
             nonlocal announced
             if is_drained() or is_cancelled():
                 return True
-            names = ", ".join(self._disconnect_reconnecting(time.monotonic() - started_at))
+            names = ", ".join(self._disconnect_reconnecting_programs(time.monotonic() - started_at))
             if names and names != announced:
                 announced = names
                 console.print_line(
@@ -386,10 +390,10 @@ class Board:
                 )
             return False
 
-        wait_until(is_finished, math.inf, POLL_S)
+        wait_until(poll_connections, math.inf, POLL_S)
         return is_drained()
 
-    def _disconnect_reconnecting(self, waited_s: float) -> list[str]:
+    def _disconnect_reconnecting_programs(self, waited_s: float) -> list[str]:
         """Disconnect the programs that will reconnect to the broker by themselves.
 
         Return the names of the others, except for commands that are about to finish."""
@@ -412,7 +416,7 @@ class Board:
         return processes.connected()
 
 
-def _broker_settings(interception: Interception) -> config.Settings:
+def _direct_broker_settings(interception: BrokerInterceptor) -> config.Settings:
     """Return settings that connect to the broker directly, not through the relay."""
     return replace(
         config.load(), urls=(interception.url,), management_url=interception.management_url

@@ -10,7 +10,7 @@ from typing import Any, TypedDict
 from terminal import config
 from terminal.config import KitError, Settings, endpoints
 from terminal.management import segment
-from tools.board.interception import Interception
+from tools.board.interception import BrokerInterceptor
 from tools.board.log import Log
 from tools.brokers import health
 from tools.brokers.management import AdminClient, NotFound
@@ -19,15 +19,15 @@ from tools.classroom.accounts import Student
 from tools.classroom.status import StudentStatus
 from tools.classroom.store import Classroom
 
-CACHE_S = 1.5  # several open pages share one query
-NOT_INTERCEPTED = (
+CACHE_TTL_S = 1.5  # several open pages share one query
+NOT_INTERCEPTED_MESSAGE = (
     " Los programas de la clase no pasan por el tablero: de sus mensajes se ve cuántos hay,"
     " no cada uno."
 )
-BROKER_DOWN = "El broker no contesta: lo que se ve de la clase es de antes."
+BROKER_DOWN_MESSAGE = "El broker no contesta: lo que se ve de la clase es de antes."
 
 
-class Tile(TypedDict):
+class StudentTile(TypedDict):
     """One student, as the page receives it."""
 
     name: str
@@ -39,7 +39,7 @@ class Tile(TypedDict):
     programs: list[str]
 
 
-class Students:
+class ClassroomController:
     """Answers the page's requests about the class.
 
     get_interception() returns None while there is no broker. show_vhost(settings, programs_url)
@@ -48,10 +48,13 @@ class Students:
     def __init__(
         self,
         log: Log,
-        get_interception: Callable[[], Interception | None],
+        get_interception: Callable[[], BrokerInterceptor | None],
         show_vhost: Callable[[Settings, str], None],
     ) -> None:
-        self.actions = {"watch": self._watch, "cut student": self._disconnect}
+        self.actions = {
+            "watch": self._watch_requested_vhost,
+            "cut student": self._disconnect_student,
+        }
         self.watched = ""  # the user whose virtual host is shown; "" for the teacher's
         self._log = log
         self._get_interception = get_interception
@@ -60,7 +63,7 @@ class Students:
         self._cached: list[StudentStatus] = []
         self._cached_at = 0.0
 
-    def _find_class(self) -> tuple[Classroom, Interception] | None:
+    def _find_classroom(self) -> tuple[Classroom, BrokerInterceptor] | None:
         """Return the class if it is on the intercepted broker. Raises KitError."""
         classroom = store.load()
         interception = self._get_interception()
@@ -71,51 +74,57 @@ class Students:
 
     # ------------------------------------------------------------ what the page shows
 
-    def view(self, with_tiles: bool) -> dict[str, Any] | None:
+    def status_json(self, with_tiles: bool) -> dict[str, Any] | None:
         """Return the JSON for the page. Without a class, return None and query nothing."""
         try:
-            running_class = self._find_class()
-            titles = _titles_by_user(running_class[0]) if running_class else {}
+            running_class = self._find_classroom()
+            titles = _display_names_by_user(running_class[0]) if running_class else {}
             if self.watched and self.watched not in titles:  # the class has been deleted
-                self._watch({})
+                self._watch_requested_vhost({})
             if not running_class:
                 return None
             view: dict[str, Any] = {"watched": titles.get(self.watched, "")}
-            return view | self._tiles_json(*running_class) if with_tiles else view
+            return view | self._student_tiles_json(*running_class) if with_tiles else view
         except KitError as error:
             return {"watched": "", "problem": str(error)}
 
-    def _tiles_json(self, classroom: Classroom, interception: Interception) -> dict[str, Any]:
+    def _student_tiles_json(
+        self, classroom: Classroom, interception: BrokerInterceptor
+    ) -> dict[str, Any]:
         snapshot = self._log.snapshot
         is_down = snapshot is not None and snapshot.broker != "up"
         with self._cache_lock:
-            if not is_down and time.monotonic() > self._cached_at + CACHE_S:
+            if not is_down and time.monotonic() > self._cached_at + CACHE_TTL_S:
                 self._cached = status.query(_admin_client(interception), classroom.students)
                 self._cached_at = time.monotonic()
-            titles = _titles_by_user(classroom)
+            titles = _display_names_by_user(classroom)
             tiles = [
-                _student_tile(student, titles.get(student.user, student.name))
+                _build_student_tile(student, titles.get(student.user, student.name))
                 for student in self._cached
             ]
-        return {"problem": BROKER_DOWN if is_down else "", "students": tiles}
+        return {"problem": BROKER_DOWN_MESSAGE if is_down else "", "students": tiles}
 
     # ------------------------------------------------------------ the buttons
 
-    def _watch(self, request: dict[str, Any]) -> str:
+    def _watch_requested_vhost(self, request: dict[str, Any]) -> str:
         """Show a student's virtual host, or the teacher's if the request names no user.
 
         The board logs in as the student, so its buttons cannot affect anybody else."""
         if request.get("user"):
-            student, interception = self._requested_student(request)
-            self._show(interception, student)
+            student, interception = self._get_requested_student(request)
+            self._switch_vhost(interception, student)
             answer = f"Se ve el vhost de {student.name}, y los botones actúan en él."
-            return answer if interception.sees_class else answer + NOT_INTERCEPTED
+            return (
+                answer
+                if interception.relays_classroom_traffic
+                else answer + NOT_INTERCEPTED_MESSAGE
+            )
         if not (current := self._get_interception()):
             raise KitError("No hay ningún broker.")
-        self._show(current, None)
+        self._switch_vhost(current, None)
         return "Se ve otra vez el vhost del profesor, y los botones actúan en él."
 
-    def _show(self, interception: Interception, student: Student | None) -> None:
+    def _switch_vhost(self, interception: BrokerInterceptor, student: Student | None) -> None:
         url = interception.url
         programs_url = interception.programs_url
         if student:
@@ -125,9 +134,9 @@ class Students:
         self._show_vhost(settings, programs_url)
         self.watched = student.user if student else ""
 
-    def _disconnect(self, request: dict[str, Any]) -> str:
+    def _disconnect_student(self, request: dict[str, Any]) -> str:
         """Close all of a student's connections, including those that bypass the relay."""
-        student, interception = self._requested_student(request)
+        student, interception = self._get_requested_student(request)
         # Close them by user name, because the broker's list of connections lags by seconds.
         path = f"connections/username/{segment(student.user)}"
         with suppress(NotFound):
@@ -137,8 +146,8 @@ class Students:
             " cola. Sus programas pueden conectarse otra vez."
         )
 
-    def _requested_student(self, request: dict[str, Any]) -> tuple[Student, Interception]:
-        if running_class := self._find_class():
+    def _get_requested_student(self, request: dict[str, Any]) -> tuple[Student, BrokerInterceptor]:
+        if running_class := self._find_classroom():
             classroom, interception = running_class
             for student in classroom.students:
                 if student.user == request.get("user"):
@@ -146,7 +155,7 @@ class Students:
         raise KitError("Ese estudiante no está en la clase.")
 
 
-def _titles_by_user(classroom: Classroom) -> dict[str, str]:
+def _display_names_by_user(classroom: Classroom) -> dict[str, str]:
     """Map each user to the student's name, or to itself if two students share that name."""
     names = [student.name for student in classroom.students]
     return {
@@ -155,8 +164,8 @@ def _titles_by_user(classroom: Classroom) -> dict[str, str]:
     }
 
 
-def _student_tile(student: StudentStatus, title: str) -> Tile:
-    return Tile(
+def _build_student_tile(student: StudentStatus, title: str) -> StudentTile:
+    return StudentTile(
         name=title,
         user=student.user,
         ready=student.waiting,
@@ -171,5 +180,5 @@ def _student_tile(student: StudentStatus, title: str) -> Tile:
     )
 
 
-def _admin_client(interception: Interception) -> AdminClient:
+def _admin_client(interception: BrokerInterceptor) -> AdminClient:
     return AdminClient(interception.url, interception.management_url, config.load())

@@ -10,35 +10,35 @@ from functools import reduce
 from queue_admin.agreement import Agreement
 from tools.board.validation import ConfirmationRequired, Request
 
-MAX_OPEN = 100  # A yes to an older question covers nothing, and the board asks again.
+MAX_OPEN_QUESTIONS = 100  # A yes to an older question covers nothing, and the board asks again.
 
 
-class Consent:
+class ConsentTracker:
     """The questions that have had no yes. The board never hears of a no."""
 
     def __init__(self) -> None:
         self._open: dict[str, tuple[str, Agreement]] = {}  # id -> the request, and what was named
         self._lock = threading.Lock()
 
-    def open_question(
+    def create_confirmation_prompt(
         self, request: Request, named: Agreement, text: str, *, title: str, yes: str
     ) -> ConfirmationRequired:
         """Return the exception that makes the page ask about these things."""
         question_id = secrets.token_hex(8)
         with self._lock:
-            self._open[question_id] = _without_answer(request), named
-            if len(self._open) > MAX_OPEN:
+            self._open[question_id] = _request_fingerprint(request), named
+            if len(self._open) > MAX_OPEN_QUESTIONS:
                 del self._open[next(iter(self._open))]
         return ConfirmationRequired(text, title, yes, question_id)
 
-    def take_agreement(self, request: Request) -> Agreement:
+    def pop_agreed_items(self, request: Request) -> Agreement:
         """Return what the request's yes covers, and close the question that it answers.
 
         A yes without "asked" may answer any open question about the same request, so it covers
         only what all of them have named."""
         if request.get("sure") is not True:
             return Counter()
-        subject = _without_answer(request)
+        subject = _request_fingerprint(request)
         with self._lock:
             answered = [
                 question_id
@@ -49,6 +49,6 @@ class Consent:
         return reduce(operator.and_, named) if named else Counter()
 
 
-def _without_answer(request: Request) -> str:
+def _request_fingerprint(request: Request) -> str:
     fields = {name: value for name, value in request.items() if name not in ("sure", "asked")}
     return json.dumps(fields, sort_keys=True)

@@ -12,15 +12,15 @@ from queue_admin.agreement import delete_agreed_queues, why_kept
 from terminal.class_vhost import refuse_in_class
 from terminal.config import KitError, Settings
 from tools.board import queues
-from tools.board.consent import Consent
-from tools.board.losses import Finder, Inventory, Losses
+from tools.board.consent import ConsentTracker
+from tools.board.losses import DeletionImpact, Finder, MessageInventory
 from tools.board.scripts import Scripts
 from tools.board.validation import ConfirmationRequired, Request
 
-Ask = Callable[[Losses], ConfirmationRequired]
+PromptFactory = Callable[[DeletionImpact], ConfirmationRequired]
 
 
-class Deletion:
+class QueueDeleter:
     """Deletes or replaces the kit's queues, as far as the user agrees.
 
     Its methods raise KitError. That is a ConfirmationRequired if they would affect anything of
@@ -29,12 +29,12 @@ class Deletion:
     In each, `direct` are settings that bypass the relay. Those of `relayed` let the tracker see
     the queues go."""
 
-    def __init__(self, inventory: Inventory, scripts: Scripts) -> None:
+    def __init__(self, inventory: MessageInventory, scripts: Scripts) -> None:
         self._inventory = inventory
         self._scripts = scripts
-        self._consent = Consent()
+        self._consent = ConsentTracker()
 
-    def replace(
+    def recreate_queues(
         self,
         request: Request,
         direct: Settings,
@@ -46,19 +46,22 @@ class Deletion:
 
         `notice` ends the question."""
 
-        def ask(losses: Losses) -> ConfirmationRequired:
-            text = _question_text(request, "las colas del kit se crean de nuevo", losses) + notice
-            return self._consent.open_question(
+        def create_prompt(losses: DeletionImpact) -> ConfirmationRequired:
+            text = (
+                _format_confirmation_prompt(request, "las colas del kit se crean de nuevo", losses)
+                + notice
+            )
+            return self._consent.create_confirmation_prompt(
                 request, losses.of_others, text, title="¿Vaciar las colas?", yes="Sí, vaciarlas"
             )
 
         refuse_in_class(relayed)
-        self._delete(
+        self._delete_with_consent(
             request,
             direct,
             relayed,
             freeing.with_kit_names,
-            ask,
+            create_prompt,
             relayed.queue_type,
             always_confirm,
         )
@@ -68,14 +71,14 @@ class Deletion:
         )
         queues.declare(relayed)
 
-    def free(self, request: Request, direct: Settings, relayed: Settings) -> bool:
+    def free_queue_names(self, request: Request, direct: Settings, relayed: Settings) -> bool:
         """Delete the queues that are provably the kit's. Return whether there were any."""
 
-        def ask(losses: Losses) -> ConfirmationRequired:
-            if consumed := losses.queues_with("consumer"):
+        def create_prompt(losses: DeletionImpact) -> ConfirmationRequired:
+            if consumed := losses.affected_queue_names("consumer"):
                 freeing.refuse_if_in_use(direct, consumed)  # no yes can cover that
-            text = _question_text(request, "las colas del kit se borran", losses)
-            return self._consent.open_question(
+            text = _format_confirmation_prompt(request, "las colas del kit se borran", losses)
+            return self._consent.create_confirmation_prompt(
                 request, losses.of_others, text, title="¿Liberar los nombres?", yes="Sí, borrarlas"
             )
 
@@ -83,27 +86,29 @@ class Deletion:
         if not freeing.has_kit_queues(direct):
             return False
         freeing.refuse_if_in_use(direct, (), self._scripts.pids)
-        self._delete(request, direct, relayed, freeing.kit_queues, ask)
+        self._delete_with_consent(request, direct, relayed, freeing.kit_queues, create_prompt)
         return True
 
-    def _delete(
+    def _delete_with_consent(
         self,
         request: Request,
         direct: Settings,
         relayed: Settings,
         find: Finder,
-        ask: Ask,
+        ask: PromptFactory,
         new_type: str = "",
         always_confirm: bool = False,
     ) -> None:
         """Stop the board's scripts, and delete the queues of find() as far as that is agreed."""
-        agreed = self._consent.take_agreement(request)
-        losses = self._inventory.estimate_losses(direct, find, agreed, new_type)
-        if not losses.is_covered_by(agreed) or (always_confirm and request.get("sure") is not True):
+        agreed = self._consent.pop_agreed_items(request)
+        losses = self._inventory.estimate_deletion_impact(direct, find, agreed, new_type)
+        if not losses.is_covered_by_consent(agreed) or (
+            always_confirm and request.get("sure") is not True
+        ):
             raise ask(losses)
         self._scripts.stop_all(timeout_s=1)
-        with self._inventory.hold_messages(direct, losses) as losses:
-            if not losses.is_covered_by(agreed):
+        with self._inventory.hold_messages_unacked(direct, losses) as losses:
+            if not losses.is_covered_by_consent(agreed):
                 raise ask(losses)
             with connect(relayed) as connection:
                 kept = delete_agreed_queues(connection, losses.max_ready_counts())
@@ -112,7 +117,7 @@ class Deletion:
         self._inventory.mark_queues_deleted(losses.counts.keys())
 
 
-def _question_text(request: Request, effect: str, losses: Losses) -> str:
+def _format_confirmation_prompt(request: Request, effect: str, losses: DeletionImpact) -> str:
     text = f"Se paran los programas del tablero, y {effect}. {losses.describe()}"
     if request.get("sure") is True:
         return f"No se ha borrado nada: hay algo que la pregunta no nombraba. {text}"

@@ -10,36 +10,36 @@ from ecomarket.dead_letters import DeadLetter
 from queue_admin.agreement import Agreement
 from terminal.class_vhost import refuse_in_class
 from terminal.config import KitError, Settings
-from tools.board.consent import Consent
+from tools.board.consent import ConsentTracker
 from tools.board.validation import Request
 
 NAME_OPTION = urlencode({"client_properties": {"connection_name": "El tablero"}})  # on the page
 
 
-def discard(request: Request, settings: Settings, consent: Consent) -> str:
+def discard_dead_letters(request: Request, settings: Settings, consent: ConsentTracker) -> str:
     """Delete what the request's yes covers, and return a sentence for the page.
 
     Raises ConfirmationRequired if it covers none of the dead letters, and KitError."""
     refuse_in_class(settings)
     safe_reading.refuse_under_delivery_limit(settings)
-    agreed = consent.take_agreement(request)
+    agreed = consent.pop_agreed_items(request)
     kept = Agreement()
     deleted = 0
 
-    def keep(dead_letter: DeadLetter) -> None:
+    def record_kept_message(dead_letter: DeadLetter) -> None:
         kept[dead_letter.digest] += 1
 
     [url] = settings.urls
     named_url = url + ("&" if "?" in url else "?") + NAME_OPTION
     with safe_reading.opened(replace(settings, urls=(named_url,))) as dead_letters:
-        for dead_letter in only_agreed(dead_letters, agreed, keep):
+        for dead_letter in only_agreed(dead_letters, agreed, record_kept_message):
             dead_letters.basic_ack(dead_letter)
             deleted += 1
     if deleted:
-        return _describe(deleted, kept.total() + dead_letters.later)
+        return _describe_result(deleted, kept.total() + dead_letters.later)
     if not kept:
         raise KitError("No hay mensajes fallidos que borrar.")
-    raise consent.open_question(
+    raise consent.create_confirmation_prompt(
         request,
         kept,
         f"Mensajes que se borran de {DEAD_LETTER_QUEUE}, sean del servicio que sean:"
@@ -49,7 +49,7 @@ def discard(request: Request, settings: Settings, consent: Consent) -> str:
     )
 
 
-def _describe(deleted: int, later: int) -> str:
+def _describe_result(deleted: int, later: int) -> str:
     text = f"{deleted} mensajes fallidos: el broker los borró."
     if deleted == 1:
         text = "Un mensaje fallido: el broker lo borró."

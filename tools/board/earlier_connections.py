@@ -19,7 +19,7 @@ VIEWS = {"setup_queues.py", "dead_letter_consumer.py"}  # the board misses nothi
 EPHEMERAL_PREFIX = "amq.gen-"  # of a queue that is deleted with its connection
 
 
-def redirect(broker: Broker) -> str:
+def redirect_to_relay(broker: Broker) -> str:
     """Make the kit's consumers reconnect. Return a notice that names the other programs, or "".
 
     Raises what ManagementClient.request() raises."""
@@ -38,7 +38,7 @@ def redirect(broker: Broker) -> str:
                 client.request("DELETE", path, headers={"X-Reason": CLOSE_REASON})
         elif _program_name(connection) not in VIEWS:
             others.add(_program_name(connection))
-    return _restart_notice(sorted(others))
+    return _format_restart_notice(sorted(others))
 
 
 def _is_safe_to_close(connection: dict[str, Any], queues: set[str]) -> bool:
@@ -61,7 +61,7 @@ def _program_name(connection: dict[str, Any]) -> str:
     )
 
 
-def _restart_notice(names: list[str]) -> str:
+def _format_restart_notice(names: list[str]) -> str:
     if not names:
         return ""
     if len(names) == 1:

@@ -13,39 +13,39 @@ from tempfile import TemporaryDirectory
 from typing import Any, TypedDict
 
 from terminal.config import KitError
-from tools.board.actions import START_TIMEOUT_S, email_for
+from tools.board.actions import START_TIMEOUT_S, make_email_address
 from tools.board.scripts import ScriptRun, Scripts
 from tools.board.validation import (
     InvalidRequest,
     Request,
     RequestHandler,
-    user_names,
-    validated_choice,
+    parse_choice,
+    parse_user_names,
 )
-from tools.lessons.actions import EXCHANGE_TYPES, KEY, SUBSCRIBER_NAME
+from tools.lessons.actions import EXCHANGE_TYPES, ROUTING_KEY, SUBSCRIBER_NAME
 from tools.system import ports
 from tools.system.wait import wait_until
 
 HTTP_TIMEOUT_S = 5
 
 
-class Outbox(TypedDict):
+class OutboxStatus(TypedDict):
     """The state of the service's database, as the page receives it."""
 
     users: int
     waiting: list[str]  # the name in each event that the broker has not confirmed yet
 
 
-class Examples:
+class ExampleRunner:
     """Runs the lessons' example programs: those for routing, and the users service.
 
     is_consuming(pid) returns whether the broker has accepted a consumer of that process."""
 
     def __init__(self, scripts: Scripts, is_consuming: Callable[[int], bool]) -> None:
         self.handlers: dict[str, RequestHandler] = {
-            "subscribe": self._subscribe,
-            "send": self._send,
-            "register": self._register,
+            "subscribe": self._start_subscriber,
+            "send": self._publish_with_routing_key,
+            "register": self._register_user,
         }
         self._scripts = scripts
         self._is_consuming = is_consuming
@@ -54,12 +54,12 @@ class Examples:
         self._folder: TemporaryDirectory[str] | None = None  # deleted when it is replaced
         self._port = 0
         self._registered: list[str] = []  # the names, oldest first
-        self._outbox: Outbox = {"users": 0, "waiting": []}
+        self._outbox: OutboxStatus = {"users": 0, "waiting": []}
 
     # ------------------------------------------------------------ subscribers and keys
 
-    def _subscribe(self, request: Request) -> str:
-        run = self._scripts.start(*subscriber_command(request))
+    def _start_subscriber(self, request: Request) -> str:
+        run = self._scripts.start(*build_subscriber_command(request))
         name = request["subscriber"]
         pid = run.script.script_pid
         has_settled = wait_until(lambda: run.has_exited or self._is_consuming(pid), START_TIMEOUT_S)
@@ -70,39 +70,41 @@ class Examples:
             raise KitError(f"{name} no llegó a suscribirse: pulsa «Repetir».")
         return f"{name} está en marcha."
 
-    def _send(self, request: Request) -> str:
-        run = self._scripts.start("lecciones/key_publisher", *_routing_flags(request))
+    def _publish_with_routing_key(self, request: Request) -> str:
+        run = self._scripts.start("lecciones/key_publisher", *_build_routing_flags(request))
         if run.wait():
             raise KitError(run.last_line)
         return run.last_line
 
     # ------------------------------------------------------------ users_service.py
 
-    def read_outbox(self) -> Outbox:
+    def read_outbox(self) -> OutboxStatus:
         """Ask the service what it has stored. If it does not answer, its last answer stands."""
         if not self._service or self._service.is_exit_expected:  # a new step has stopped it
             self._outbox = {"users": 0, "waiting": []}
-        elif self._is_serving:
+        elif self._is_users_service_running:
             with suppress(KitError):
-                counts = self._request("GET", "/health")
+                counts = self._call_users_service("GET", "/health")
                 waiting = self._registered[counts["users"] - counts["waiting"] : counts["users"]]
                 self._outbox = {"users": counts["users"], "waiting": waiting}
         return self._outbox
 
-    def _register(self, request: Request) -> str:
-        [nombre] = user_names(request)
+    def _register_user(self, request: Request) -> str:
+        [nombre] = parse_user_names(request)
         with self._service_lock:
-            if not self._is_serving:
-                self._start_service()
+            if not self._is_users_service_running:
+                self._start_users_service()
             self._registered.append(nombre)
-            self._request("POST", "/users", {"nombre": nombre, "email": email_for(nombre)})
+            self._call_users_service(
+                "POST", "/users", {"nombre": nombre, "email": make_email_address(nombre)}
+            )
         return f"El servicio ha guardado a {nombre}."
 
     @property
-    def _is_serving(self) -> bool:
+    def _is_users_service_running(self) -> bool:
         return bool(self._port and self._service and not self._service.has_exited)
 
-    def _start_service(self) -> None:
+    def _start_users_service(self) -> None:
         self._port = 0
         self._registered = []
         if self._folder:
@@ -117,7 +119,7 @@ class Examples:
             raise KitError(f"users_service.py no arrancó: {run.last_line}")
         self._port = port
 
-    def _request(self, method: str, path: str, body: object = None) -> dict[str, int]:
+    def _call_users_service(self, method: str, path: str, body: object = None) -> dict[str, int]:
         """Return the service's answer. Raises KitError."""
         try:
             with closing(HTTPConnection("127.0.0.1", self._port, timeout=HTTP_TIMEOUT_S)) as http:
@@ -132,17 +134,21 @@ class Examples:
         return dict(answer)
 
 
-def subscriber_command(request: Mapping[str, Any]) -> tuple[str, ...]:
+def build_subscriber_command(request: Mapping[str, Any]) -> tuple[str, ...]:
     """Return the script and its arguments. Raises InvalidRequest."""
     name = request.get("subscriber")
     if not isinstance(name, str) or not SUBSCRIBER_NAME.fullmatch(name):
         raise InvalidRequest("El nombre de un suscriptor tiene de 1 a 30 letras o cifras.")
-    return "lecciones/subscriber", name, *(_routing_flags(request) if "key" in request else ())
+    return (
+        "lecciones/subscriber",
+        name,
+        *(_build_routing_flags(request) if "key" in request else ()),
+    )
 
 
-def _routing_flags(request: Mapping[str, Any]) -> tuple[str, str]:
-    exchange_type = validated_choice(dict(request), "type", EXCHANGE_TYPES)
+def _build_routing_flags(request: Mapping[str, Any]) -> tuple[str, str]:
+    exchange_type = parse_choice(dict(request), "type", EXCHANGE_TYPES)
     key = request.get("key")
-    if not isinstance(key, str) or not KEY.fullmatch(key):
+    if not isinstance(key, str) or not ROUTING_KEY.fullmatch(key):
         raise InvalidRequest("Una clave tiene hasta 100 letras, cifras, puntos, * y #.")
     return f"--type={exchange_type}", f"--key={key}"

@@ -31,12 +31,12 @@ ACTION_TIMEOUT_S = 5.0  # for the health check to notice what a button did
 START_TIMEOUT_S = 90.0
 
 
-def find(yes: bool) -> "Interception":
+def create_interceptor(yes: bool) -> "BrokerInterceptor":
     """Return an interception of the running broker, not yet attached. Raises NoBroker."""
-    return Interception(find_for_board(yes))
+    return BrokerInterceptor(find_for_board(yes))
 
 
-class Interception:
+class BrokerInterceptor:
     """Keeps the relay in front of one broker, and reports when that broker stops or freezes."""
 
     def __init__(self, broker: Broker) -> None:
@@ -57,7 +57,7 @@ class Interception:
         self._detaching = threading.Event()
         self._threads = [
             threading.Thread(target=target, daemon=True)
-            for target in (self._monitor_health, self._refresh_regularly)
+            for target in (self._monitor_health, self._run_refresh_loop)
         ]
 
     @property
@@ -71,7 +71,7 @@ class Interception:
         return self._broker.login_to_show
 
     @property
-    def sees_class(self) -> bool:
+    def relays_classroom_traffic(self) -> bool:
         """Whether the programs on the students' computers pass through the relay."""
         return bool(self._class_host)
 
@@ -82,7 +82,7 @@ class Interception:
         self._relay = relay
         self._on_event = on_event
         self._take_over_port()
-        self._refresh()
+        self._refresh_relay_routing()
         for thread in self._threads:
             thread.start()
 
@@ -117,10 +117,10 @@ class Interception:
             with suppress(OSError):
                 self._port = self._relay.listen(self._port, self._broker.inner_address)
                 self._is_listening = True
-                self._update_class_listener()
+                self._update_classroom_listener()
         return self._is_listening
 
-    def _update_class_listener(self) -> None:
+    def _update_classroom_listener(self) -> None:
         """Listen at the address of the class too. A class can open, move or close at any time."""
         host = self._broker.node.class_host if isinstance(self._broker, LocalBroker) else ""
         if host == "127.0.0.1":  # the relay listens there already
@@ -151,7 +151,7 @@ class Interception:
                 )  # Docker accepts connections before the broker has started
             if health is HealthStatus.DOWN:
                 self._stop_listening()  # programs are refused, as they would be without the board
-                self._take_over_after_restart()
+                self._retake_port_after_restart()
             else:
                 self._try_to_listen()
             if health is not self._health:
@@ -162,7 +162,7 @@ class Interception:
                     else BrokerGone(time.time(), 0, frozen=health is HealthStatus.FROZEN)
                 )
 
-    def _take_over_after_restart(self) -> None:
+    def _retake_port_after_restart(self) -> None:
         """Take the public port again if the broker has started on it."""
         if self._broker.holds_public_port():
             try:
@@ -170,21 +170,21 @@ class Interception:
             except KitError as error:
                 self.notice = str(error)
 
-    def _refresh_regularly(self) -> None:
+    def _run_refresh_loop(self) -> None:
         while not self._detaching.wait(REFRESH_INTERVAL_S):
-            self._refresh()
+            self._refresh_relay_routing()
 
-    def _refresh(self) -> None:
+    def _refresh_relay_routing(self) -> None:
         if self._is_listening:
             with suppress(OSError):  # the broker has not released the class's port yet
-                self._update_class_listener()
+                self._update_classroom_listener()
             with suppress(OSError, ValueError, HTTPException):  # the broker has just stopped
-                self.notice = self._redirect_programs()
+                self.notice = self._redirect_programs_to_relay()
 
-    def _redirect_programs(self) -> str:
+    def _redirect_programs_to_relay(self) -> str:
         """Bring programs to the relay where possible, and return what the user must do."""
         if isinstance(self._broker, LocalBroker):
-            return earlier_connections.redirect(self._broker)
+            return earlier_connections.redirect_to_relay(self._broker)
         if self.is_managed:
             return ""  # Docker has recreated the container, so no earlier connection is left
         return (
@@ -198,35 +198,35 @@ class Interception:
         """Shut the broker down cleanly, and start it again."""
         if self._health is not HealthStatus.DOWN:
             self._broker.stop()
-            self._wait_for(HealthStatus.DOWN)  # by then the relay has closed the public port
+            self._wait_for_health(HealthStatus.DOWN)  # by then the relay has closed the public port
         self.start()
 
     def start(self) -> None:
         self._broker.start()
-        self._wait_for(HealthStatus.UP, START_TIMEOUT_S)
+        self._wait_for_health(HealthStatus.UP, START_TIMEOUT_S)
 
     def kill(self) -> None:
         """Kill the broker without a clean shutdown, as in a crash."""
-        self._check_running()
+        self._require_running_broker()
         self._broker.kill()
-        self._wait_for(HealthStatus.DOWN)
+        self._wait_for_health(HealthStatus.DOWN)
 
     def freeze(self) -> None:
         """Suspend the broker: it accepts connections and answers none."""
-        self._check_running()
+        self._require_running_broker()
         self._broker.freeze()
-        self._wait_for(HealthStatus.FROZEN)
+        self._wait_for_health(HealthStatus.FROZEN)
 
     def thaw(self) -> None:
-        self._check_running()
+        self._require_running_broker()
         self._broker.thaw()
-        self._wait_for(HealthStatus.UP)
+        self._wait_for_health(HealthStatus.UP)
 
-    def _check_running(self) -> None:
+    def _require_running_broker(self) -> None:
         if self.is_managed and self._health is HealthStatus.DOWN:
             raise KitError("El broker no está en marcha: arráncalo antes.")
 
-    def _wait_for(self, health: HealthStatus, timeout_s: float = ACTION_TIMEOUT_S) -> None:
+    def _wait_for_health(self, health: HealthStatus, timeout_s: float = ACTION_TIMEOUT_S) -> None:
         wait_until(lambda: self._health is health, timeout_s, POLL_S)
 
 

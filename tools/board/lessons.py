@@ -18,19 +18,19 @@ from queue_admin import freeing
 from queue_admin.freeing import LESSON_DELAYS_S
 from terminal.config import KitError, Settings
 from terminal.greeting import require_quorum_queues
-from tools.board.actions import consumer_command
-from tools.board.deletion import Deletion
-from tools.board.examples import Examples, Outbox, subscriber_command
+from tools.board.actions import build_consumer_command
+from tools.board.deletion import QueueDeleter
+from tools.board.examples import ExampleRunner, OutboxStatus, build_subscriber_command
 from tools.board.log import Log
-from tools.board.losses import Inventory
+from tools.board.losses import MessageInventory
 from tools.board.scripts import ScriptRun, Scripts
 from tools.board.validation import InvalidRequest, Request, RequestHandler
-from tools.board.work import Work, WorkStatus
+from tools.board.work import ScriptActivityStatus, ScriptActivityTracker
 from tools.lessons import parser
 from tools.lessons.actions import BUTTON_LABELS
 from tools.lessons.conditions import queue_alias
 from tools.lessons.parser import Lesson, LessonStep
-from tools.lessons.player import StepPlayer, StepStatus, with_venv_python
+from tools.lessons.player import StepPlayer, StepStatus, use_venv_python
 from tools.lessons.progress import Progress
 from tools.system.wait import wait_until
 from tools.trace.entries import LogEntry, Snapshot, Step
@@ -61,16 +61,16 @@ class LessonsStatus(TypedDict, total=False):
     chosen: bool  # the user has chosen between a lesson and the free board
     changing: bool  # a step is being set up
     preparing: str  # the title of its lesson, while its consumers start
-    outbox: Outbox  # only during a step that registers users
+    outbox: OutboxStatus  # only during a step that registers users
     management: str  # the URL of the management UI
     position: int  # the number of the log's latest entry
     since: int  # the number of its latest entry when the step began
-    work: WorkStatus
+    work: ScriptActivityStatus
     playing: StepStatus  # only during a lesson
     lessons: list[LessonSummary]  # only on request
 
 
-class Lessons:
+class LessonController:
     """The board's lesson mode.
 
     ensure_broker() starts the broker if necessary, and returns the settings of the teacher's
@@ -80,25 +80,25 @@ class Lessons:
         self,
         log: Log,
         scripts: Scripts,
-        work: Work,
+        work: ScriptActivityTracker,
         ensure_broker: Callable[[], Settings],
         is_consuming: Callable[[int], bool],
     ) -> None:
-        self._examples = Examples(scripts, is_consuming)
+        self._examples = ExampleRunner(scripts, is_consuming)
         self.handlers: dict[str, RequestHandler] = {
             **self._examples.handlers,
             "lesson": self._enter_step,
-            "go on": self._confirm,
-            "leave": self._leave,
-            "prepare": self._prepare_class,
+            "go on": self._continue_step,
+            "leave": self._leave_lesson_mode,
+            "prepare": self._reset_for_teaching,
         }
         self._log = log
         self._scripts = scripts
         self._ensure_broker = ensure_broker
         self._work = work
         self._since = 0
-        self.inventory = Inventory(work.published, lambda: self._snapshot)
-        self._deletion = Deletion(self.inventory, scripts)
+        self.inventory = MessageInventory(work.published, lambda: self._latest_snapshot)
+        self._deletion = QueueDeleter(self.inventory, scripts)
         self._settings: Settings | None = None  # with which the queues were last replaced
         settings = config.load()
         self._progress = Progress(settings.state_dir)
@@ -110,23 +110,23 @@ class Lessons:
         self._player_lock = threading.Lock()
         self._setup_lock = threading.Lock()
 
-    def handle(self, entry: LogEntry) -> None:
+    def handle_trace_entry(self, entry: LogEntry) -> None:
         """Pass an entry of the trace to the current step."""
-        self.inventory.handle(entry)
+        self.inventory.handle_trace_entry(entry)
         with self._player_lock:
             if self._player:
-                self._player.handle(entry)
-                if isinstance(entry, Step) and _is_example_event(entry, self._player.step):
-                    self._work.note_published(entry.message)
+                self._player.handle_trace_entry(entry)
+                if isinstance(entry, Step) and _is_from_example_program(entry, self._player.step):
+                    self._work.record_published_event(entry.message)
 
-    def on_request(self, request: Request) -> Request:
+    def pass_request_to_step(self, request: Request) -> Request:
         """Show a request to the current step, and return it with the options that the step adds."""
         with self._player_lock:
             if self._player and str(request.get("do")) in BUTTON_LABELS:
-                return self._player.on_button(request)
+                return self._player.handle_action_button(request)
         return request
 
-    def restore_queues(self) -> None:
+    def restore_queue_type(self) -> None:
         """Restore the configured queue type when the board exits.
 
         The user cannot be asked at that point, so queues that hold something of others stay."""
@@ -134,19 +134,19 @@ class Lessons:
             return
         settings = replace(self._settings, queue_type=self._configured_queue_type)
         with suppress(KitError):
-            if self._snapshot.broker == "up":
+            if self._latest_snapshot.broker == "up":
                 if freeing.has_kit_queues(settings):  # or else their names have been freed
-                    self._deletion.replace({}, settings, settings)
+                    self._deletion.recreate_queues({}, settings, settings)
                 return
         console.print_line(
             f"La lección deja colas que no son {self._configured_queue_type}. Para borrarlas,"
             " con sus mensajes, y crear las de siempre: python setup_queues.py --reset --force."
         )
 
-    def free_names(self, request: Request, settings: Settings) -> str:
+    def free_queue_names(self, request: Request, settings: Settings) -> str:
         """Delete the kit's queues, and end the lesson that has used them. Raises KitError."""
-        with self._exclusive_setup():
-            has_deleted = self._deletion.free(
+        with self._hold_setup_lock():
+            has_deleted = self._deletion.free_queue_names(
                 request, settings, self._settings_through_relay(settings)
             )
             if has_deleted:
@@ -168,20 +168,20 @@ class Lessons:
         if (player := self._player) and player.has_outbox:
             result["outbox"] = self._examples.read_outbox()  # an HTTP request, so it holds no lock
             with self._player_lock:
-                player.note_outbox(len(result["outbox"]["waiting"]))
+                player.record_outbox_size(len(result["outbox"]["waiting"]))
         with self._player_lock:
             if player := self._player:
-                player.advance()
+                player.complete_satisfied_tasks()
                 result["playing"] = player.status()
             result["since"] = self._since
-            result["position"] = self._log.position
+            result["position"] = self._log.last_sequence_number
         if player and player.is_done:
             self._progress.mark_completed(player.lesson, player.number)
         if with_list:
-            result["lessons"] = list(self._summaries())
+            result["lessons"] = list(self._iter_lesson_summaries())
         return result
 
-    def _summaries(self) -> Iterator[LessonSummary]:
+    def _iter_lesson_summaries(self) -> Iterator[LessonSummary]:
         for file in parser.files():
             try:
                 lesson = parser.read(file)
@@ -194,17 +194,17 @@ class Lessons:
                     "done": self._progress.completion_by_step(lesson),
                     "summary": lesson.texts.get("resumen", ""),
                     "outlook": lesson.texts.get("después", ""),
-                    "command": with_venv_python(lesson.texts.get("comando", "")),
+                    "command": use_venv_python(lesson.texts.get("comando", "")),
                     "warnings": lesson.warnings,
                 }
 
     # ------------------------------------------------------------ request handlers
 
     def _enter_step(self, request: Request) -> str:
-        lesson, number = _requested_step(request)
+        lesson, number = _load_requested_step(request)
         step = lesson.steps[number]
         config.require_course_exchange("Las lecciones")
-        with self._exclusive_setup():
+        with self._hold_setup_lock():
             keeps_messages = self._follows_completed_step(lesson, number) and not step.starts_empty
             if step.tasks:
                 settings = self._ensure_broker()
@@ -215,19 +215,19 @@ class Lessons:
                 keeps_counts = keeps_messages and step.keeps_counts
                 self._start_consumers(step, keeps_service=keeps_counts)
                 if not keeps_counts:
-                    self._restart_counts()
+                    self._reset_page_counters()
             with self._player_lock:
-                self._player = StepPlayer(lesson, number, self._snapshot)
+                self._player = StepPlayer(lesson, number, self._latest_snapshot)
         return lesson.title
 
-    def _confirm(self, _: Request) -> str:
+    def _continue_step(self, _: Request) -> str:
         with self._player_lock:
             if self._player:
-                self._player.confirm()
+                self._player.handle_continue_button()
         return ""
 
-    def _leave(self, request: Request) -> str:
-        with self._exclusive_setup():
+    def _leave_lesson_mode(self, request: Request) -> str:
+        with self._hold_setup_lock():
             if self._has_changed_queue_type:
                 settings = self._ensure_broker()
                 if freeing.has_kit_queues(settings):  # or else their names have been freed
@@ -238,8 +238,8 @@ class Lessons:
                 self._end_lesson()
         return "Tablero libre: «Lecciones» las abre cuando quieras."
 
-    def _prepare_class(self, request: Request) -> str:
-        with self._exclusive_setup():
+    def _reset_for_teaching(self, request: Request) -> str:
+        with self._hold_setup_lock():
             self._reset_queues(
                 self._ensure_broker(), self._configured_queue_type, request, always_confirm=True
             )
@@ -252,7 +252,7 @@ class Lessons:
     # ------------------------------------------------------------ setting up a step
 
     @contextmanager
-    def _exclusive_setup(self) -> Iterator[None]:
+    def _hold_setup_lock(self) -> Iterator[None]:
         """Hold the setup lock. Raises KitError if another setup is in progress."""
         if not self._setup_lock.acquire(blocking=False):
             raise KitError("Se está preparando un paso: espera un momento.")
@@ -264,7 +264,7 @@ class Lessons:
             self._setup_lock.release()
 
     @property
-    def _snapshot(self) -> Snapshot:
+    def _latest_snapshot(self) -> Snapshot:
         assert self._log.snapshot
         return self._log.snapshot
 
@@ -274,13 +274,13 @@ class Lessons:
         configured = self._configured_queue_type
         return self._scripts.environment.get("QUEUE_TYPE", configured) != configured
 
-    def _restart_counts(self) -> None:
+    def _reset_page_counters(self) -> None:
         """Make the page count the consumers' work from this moment on."""
-        self._work.restart()
-        self._since = self._log.position
+        self._work.reset()
+        self._since = self._log.last_sequence_number
 
     def _end_lesson(self) -> None:
-        self._restart_counts()
+        self._reset_page_counters()
         with self._player_lock:
             self._player = None
 
@@ -308,29 +308,31 @@ class Lessons:
             retry_delays=LESSON_DELAYS_S,
         )
         notice = self._external_consumers_notice()
-        self._deletion.replace(request, settings, new, notice, always_confirm)
+        self._deletion.recreate_queues(request, settings, new, notice, always_confirm)
         self._settings = settings
         # A timeout is not an error: the counts of the queues are then still right.
-        wait_until(self._is_picture_empty, EMPTY_TIMEOUT_S)
+        wait_until(self._are_queues_shown_empty, EMPTY_TIMEOUT_S)
         # A timeout is not an error: the lesson's hints then say what is missing.
-        wait_until(lambda: _has_lesson_queues(self._snapshot), SETUP_TIMEOUT_S)
+        wait_until(lambda: _has_lesson_queues(self._latest_snapshot), SETUP_TIMEOUT_S)
 
     def _settings_through_relay(self, settings: Settings) -> Settings:
         return replace(settings, urls=(self._scripts.environment["RABBITMQ_URL"],))
 
-    def _is_picture_empty(self) -> bool:
+    def _are_queues_shown_empty(self) -> bool:
         """Return whether the page shows no message in the kit's queues.
 
         Call it after the queues have been replaced, when all with these names are the kit's."""
         names = (*CONSUMERS.values(), DEAD_LETTER_QUEUE)
-        is_counted = any(queue.ready for queue in self._snapshot.queues if queue.name in names)
-        return not is_counted and not self.inventory.has_copies(names)
+        is_counted = any(
+            queue.ready for queue in self._latest_snapshot.queues if queue.name in names
+        )
+        return not is_counted and not self.inventory.has_tracked_messages(names)
 
     def _external_consumers_notice(self) -> str:
         """Ask the user to stop the consumers that the board did not start, if there are any."""
         names = [
             program.name
-            for program in self._snapshot.programs
+            for program in self._latest_snapshot.programs
             if program.role == "consumer" and not (program.ours or program.gone)
         ]
         return f" Detén tú, con Ctrl-C en su terminal: {', '.join(names)}." if names else ""
@@ -341,29 +343,33 @@ class Lessons:
         A consumer that runs in a terminal is used instead if the step sets no options for it."""
         in_terminals = [
             {"do": "start", "consumer": queue_alias(program.queue)}
-            for program in self._snapshot.programs
+            for program in self._latest_snapshot.programs
             if not (program.ours or program.gone)
         ]
-        unneeded = self._scripts.running()
+        unneeded = self._scripts.list_running()
         if keeps_service:  # Its database has the count of the users.
             unneeded = [run for run in unneeded if run.command[0] != "users_service"]
 
-        def keep(command: tuple[str, ...]) -> ScriptRun | None:
+        def claim_running_script(command: tuple[str, ...]) -> ScriptRun | None:
             run = next((candidate for candidate in unneeded if candidate.command == command), None)
             if run:
                 unneeded.remove(run)
             return run
 
-        consumers = [(action, keep(consumer_command(action))) for action in step.consumers]
+        consumers = [
+            (action, claim_running_script(build_consumer_command(action)))
+            for action in step.consumers
+        ]
         subscribers = [
-            (command, keep(command)) for command in map(subscriber_command, step.subscribers)
+            (command, claim_running_script(command))
+            for command in map(build_subscriber_command, step.subscribers)
         ]
         self._scripts.stop(unneeded)  # first, because a subscriber's queue is exclusive
         needed = [run or self._scripts.start(*command) for command, run in subscribers]
         for action, run in consumers:
             if run or dict(action) not in in_terminals:
-                needed.append(run or self._scripts.start(*consumer_command(action)))
-                self._scripts.set_pace(needed[-1], action.get("pace", "fast"))
+                needed.append(run or self._scripts.start(*build_consumer_command(action)))
+                self._scripts.set_consumer_speed(needed[-1], action.get("pace", "fast"))
         self._wait_for_consumers(needed)
 
     def _wait_for_consumers(self, runs: list[ScriptRun]) -> None:
@@ -371,18 +377,18 @@ class Lessons:
 
         Raises KitError if one of them exits. After a timeout, the hints say what is missing."""
 
-        def is_settled() -> bool:
-            is_consuming = _connected_own_consumers(self._snapshot) == len(runs)
+        def all_ready_or_any_exited() -> bool:
+            is_consuming = _count_board_consumers(self._latest_snapshot) == len(runs)
             has_spoken = all(run.last_line for run in runs)
             return (is_consuming and has_spoken) or any(run.has_exited for run in runs)
 
-        wait_until(is_settled, SETUP_TIMEOUT_S)
+        wait_until(all_ready_or_any_exited, SETUP_TIMEOUT_S)
         for run in runs:
             if run.has_exited:
                 raise KitError(run.last_line)
 
 
-def _is_example_event(entry: Step, step: LessonStep) -> bool:
+def _is_from_example_program(entry: Step, step: LessonStep) -> bool:
     """Return whether the message comes from the example program, which this step asks to run."""
     return entry.place == EXAMPLE_PLACE and any(
         EXAMPLE_PROGRAM in task.action.get("command", "") for task in step.tasks
@@ -399,14 +405,14 @@ def _has_lesson_queues(snapshot: Snapshot) -> bool:
     }
 
 
-def _connected_own_consumers(snapshot: Snapshot) -> int:
+def _count_board_consumers(snapshot: Snapshot) -> int:
     return sum(
         program.ours and program.role == "consumer" and not program.gone
         for program in snapshot.programs
     )
 
 
-def _requested_step(request: Request) -> tuple[Lesson, int]:
+def _load_requested_step(request: Request) -> tuple[Lesson, int]:
     """Return the lesson and the step number that a request names. Raises KitError."""
     number = request.get("step", 0)
     for file in parser.files():

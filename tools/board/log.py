@@ -14,7 +14,7 @@ from terminal.config import EXCHANGE
 from tools.trace.entries import LEAVING, LogEntry, Snapshot, Step
 
 MAX_BYTES = 16_000_000  # of JSON: half a minute at 100 events per second
-MAX_COPIES = 5_000  # live copies whose last step is retained after its eviction
+MAX_RETAINED_STEPS = 5_000  # live copies whose last step is retained after its eviction
 MAX_BATCH = 1_000  # entries that a page receives in one message
 
 # There can be thousands of entries per second, and vars() is several times as fast as as_json().
@@ -22,7 +22,7 @@ _to_json = json.JSONEncoder(ensure_ascii=False, separators=(",", ":"), default=v
 
 
 @dataclass(frozen=True, slots=True)
-class Record:
+class LogRecord:
     """A serialized entry."""
 
     n: int  # its sequence number in the log
@@ -39,15 +39,15 @@ class Log:
         self._board_notice = ""
         self._snapshot_notice = ""  # the latest snapshot's own, without the board's
         self._changed = threading.Condition()
-        self._records: list[Record] = []
+        self._records: list[LogRecord] = []
         self._sequence = 0  # the number of the latest record
         self._bytes = 0  # the size of _records
         self._last_steps: dict[str, int] = {}  # live copy -> the number of its last step
-        self._evicted_snapshot: Record | None = None  # the latest
-        self._evicted_steps: dict[str, Record] = {}  # live copy -> its last step, oldest first
+        self._evicted_snapshot: LogRecord | None = None  # the latest
+        self._evicted_steps: dict[str, LogRecord] = {}  # live copy -> its last step, oldest first
 
     @property
-    def position(self) -> int:
+    def last_sequence_number(self) -> int:
         """The number of the latest record."""
         return self._sequence
 
@@ -71,7 +71,7 @@ class Log:
             fields = {"step" if copy else "scene": vars(entry) | {"n": self._sequence}}
             # Text from an event may contain a lone surrogate, which UTF-8 cannot encode.
             text = _to_json(fields).encode("utf-8", "replace")
-            self._records.append(Record(self._sequence, entry.at, copy, text))
+            self._records.append(LogRecord(self._sequence, entry.at, copy, text))
             self._bytes += len(text)
             if isinstance(entry, Snapshot):
                 self.snapshot = entry
@@ -81,7 +81,7 @@ class Log:
                 if entry.state in LEAVING:
                     del self._last_steps[copy]
             if self._bytes > MAX_BYTES:
-                self._evict()
+                self._evict_oldest_records()
             self._changed.notify_all()
 
     def reset(self) -> None:
@@ -95,7 +95,7 @@ class Log:
             self.add(Snapshot(0, time.time(), "up", EXCHANGE, (), ()))
             self._evicted_snapshot = self._records[0]
 
-    def read(self, after: int = 0, timeout_s: float = 0) -> list[Record]:
+    def read(self, after: int = 0, timeout_s: float = 0) -> list[LogRecord]:
         """Return up to MAX_BATCH records that follow number `after`, or [] after the timeout.
 
         If `after` is 0, or the next record has been evicted, start over with a snapshot."""
@@ -109,11 +109,11 @@ class Log:
                 return self._records[first : first + MAX_BATCH]
             return self._retained_records(is_restart=after > 0) + self._records[:MAX_BATCH]
 
-    def read_all(self) -> list[Record]:
+    def read_all(self) -> list[LogRecord]:
         with self._changed:
             return self._retained_records() + self._records
 
-    def _evict(self) -> None:
+    def _evict_oldest_records(self) -> None:
         """Remove the oldest records until a tenth of the capacity is free."""
         count = 0
         while self._bytes > MAX_BYTES * 0.9:
@@ -125,11 +125,11 @@ class Log:
             elif self._last_steps.get(record.copy) == record.n:
                 self._evicted_steps[record.copy] = record
         del self._records[:count]
-        while len(self._evicted_steps) > MAX_COPIES:
+        while len(self._evicted_steps) > MAX_RETAINED_STEPS:
             copy = next(iter(self._evicted_steps))
             del self._evicted_steps[copy], self._last_steps[copy]
 
-    def _retained_records(self, is_restart: bool = False) -> list[Record]:
+    def _retained_records(self, is_restart: bool = False) -> list[LogRecord]:
         """Return the records that were retained after eviction, with the snapshot first as n = 0.
 
         With `is_restart` the snapshot gets the current time. A page starts over when it receives a
@@ -143,4 +143,4 @@ class Log:
             at = min(record.at for record in (self._evicted_snapshot, *steps[:1]))
         fields = json.loads(self._evicted_snapshot.text)
         fields["scene"] |= {"n": 0, "at": at}
-        return [Record(0, at, "", json.dumps(fields).encode()), *steps]
+        return [LogRecord(0, at, "", json.dumps(fields).encode()), *steps]

@@ -17,45 +17,49 @@ from queue_admin.status import Found
 from terminal.config import ConfigError, Settings
 from terminal.ownership import Probe, main_queue
 from tools.board import queues
-from tools.board.queues import UNKNOWN
+from tools.board.queues import UNKNOWN_ID
 from tools.system.wait import wait_until
 from tools.trace.copies import MAX_COPIES_PER_QUEUE
 from tools.trace.entries import HELD, LEAVING, ClientProgram, LogEntry, Snapshot, Step
 
-SETTLE_S = 3  # for the trace to catch up with messages that are moving
+TRACE_CATCH_UP_S = 3  # for the trace to catch up with messages that are moving
 STATISTICS_LAG_S = 10  # the management API may go on counting an unacked message for this long
 
 Finder = Callable[[Any, Settings], list[Found]]  # (connection, settings) -> the queues to delete
 
 
-class Item(NamedTuple):
+class AffectedItem(NamedTuple):
     """One of the things that a question names."""
 
     kind: str  # "message", "consumer" or "queue"
     queue: str  # A message of a retry queue counts for its main queue, because it moves there.
-    id: str = UNKNOWN  # of a message
+    id: str = UNKNOWN_ID  # of a message
     # Of a message without an id: how often its queue had been seen empty. Whatever is counted
     # after the next time is another message.
     generation: int = 0
 
 
 @dataclass
-class Losses:
+class DeletionImpact:
     """What is affected if the kit's queues are deleted."""
 
     counts: Counter[str] = field(default_factory=Counter)  # all messages, for each existing queue
-    of_others: Agreement = field(default_factory=Counter)  # each Item that the board did not make
+    of_others: Agreement = field(
+        default_factory=Counter
+    )  # each AffectedItem that the board did not make
     seen_arriving: set[str] = field(default_factory=set)  # ids whose publish is in the trace
     held_unseen: Counter[str] = field(default_factory=Counter)  # by programs outside the trace
     taken: Counter[str] = field(default_factory=Counter)  # by the board, to read their ids
     generations: Counter[str] = field(default_factory=Counter)  # Item.generation, by main queue
     was_moving: bool = False  # messages moved while they were counted, so some count twice
 
-    def message_item(self, queue: str, message_id: str = UNKNOWN) -> Item:
+    def make_message_item(self, queue: str, message_id: str = UNKNOWN_ID) -> AffectedItem:
         queue = main_queue(queue)
-        return Item("message", queue, message_id, 0 if message_id else self.generations[queue])
+        return AffectedItem(
+            "message", queue, message_id, 0 if message_id else self.generations[queue]
+        )
 
-    def is_covered_by(self, agreed: Agreement) -> bool:
+    def is_covered_by_consent(self, agreed: Agreement) -> bool:
         """Return whether a yes to these items covers all that the board did not make.
 
         A message that was only counted may be known by its id now, and the other way round."""
@@ -67,7 +71,7 @@ class Losses:
             if item.kind != "message" or item.id in self.seen_arriving:
                 return False
             if item.id:
-                spare[self.message_item(item.queue)] -= count
+                spare[self.make_message_item(item.queue)] -= count
             else:
                 spare_ids[item.queue] -= count
         return not (-spare or -spare_ids)
@@ -76,7 +80,7 @@ class Losses:
         """Return how many of each queue's messages can be ready while the board holds the rest."""
         return {queue: count - self.taken[queue] for queue, count in self.counts.items()}
 
-    def queues_with(self, kind: str) -> list[str]:
+    def affected_queue_names(self, kind: str) -> list[str]:
         return [item.queue for item in self.of_others if item.kind == kind]
 
     def describe(self) -> str:
@@ -84,14 +88,14 @@ class Losses:
         text = f"Mensajes que se borran: {counts or 'ninguno'}."
         if unproven := sum(n for item, n in self.of_others.items() if item.kind == "message"):
             text += f" Mensajes que no constan como publicados por este tablero: {unproven}."
-        if foreign := self.queues_with("queue"):
+        if foreign := self.affected_queue_names("queue"):
             text += f" Se borran también colas que el kit no creó: {', '.join(foreign)}."
-        if consumed := self.queues_with("consumer"):
+        if consumed := self.affected_queue_names("consumer"):
             text += f" Hay otros programas que leen de {', '.join(consumed)}."
         return text
 
 
-class Inventory:
+class MessageInventory:
     """Tells the board's own messages from those of others.
 
     Reading a queue marks its messages as redelivered, and a question that gets a no must change
@@ -113,7 +117,7 @@ class Inventory:
 
     # ------------------------------------------------------------ the trace
 
-    def handle(self, entry: LogEntry) -> None:
+    def handle_trace_entry(self, entry: LogEntry) -> None:
         with self._lock:
             if isinstance(entry, Snapshot):
                 self._handle_snapshot(entry)
@@ -136,7 +140,7 @@ class Inventory:
         self._generations.update(self._filled - filled)
         self._filled = filled
 
-    def forget_copies(self) -> None:
+    def forget_message_locations(self) -> None:
         """Forget where the messages were, because a new tracker starts."""
         with self._lock:
             self._copies.clear()
@@ -151,11 +155,13 @@ class Inventory:
             self._generations.update(names)
             self._filled.clear()
 
-    def has_copies(self, main_queues: Collection[str]) -> bool:
+    def has_tracked_messages(self, main_queues: Collection[str]) -> bool:
         """Return whether the trace shows any message in these queues or their retry queues."""
-        return any(main_queue(queue) in main_queues for queue, _ in self._copy_locations().values())
+        return any(
+            main_queue(queue) in main_queues for queue, _ in self._message_locations().values()
+        )
 
-    def _copy_locations(self) -> dict[str, tuple[str, Step]]:
+    def _message_locations(self) -> dict[str, tuple[str, Step]]:
         """Return the queue and the last step of each live copy."""
         held_from = {
             f"program:{program.id}": program.queue for program in self._snapshot().programs
@@ -172,35 +178,37 @@ class Inventory:
 
     # ------------------------------------------------------------ before the question
 
-    def estimate_losses(
+    def estimate_deletion_impact(
         self, settings: Settings, find: Finder, agreed: Agreement, new_type: str
-    ) -> Losses:
+    ) -> DeletionImpact:
         """Return what deleting the queues would affect now. Raises KitError.
 
         `new_type` is that of the queues that replace them, or "" if none do."""
         with connect(settings) as connection:
-            losses = Losses()
+            losses = DeletionImpact()
 
-            def is_covered() -> bool:
+            def recount_and_check_consent() -> bool:
                 nonlocal losses
-                losses = self._count(connection, settings, find, new_type)
-                return losses.is_covered_by(agreed)
+                losses = self._estimate_from_queue_counts(connection, settings, find, new_type)
+                return losses.is_covered_by_consent(agreed)
 
-            wait_until(is_covered, SETTLE_S if self._own_ids else 0)
-            if readable := self._queues_worth_reading(settings, losses):
+            wait_until(recount_and_check_consent, TRACE_CATCH_UP_S if self._own_ids else 0)
+            if readable := self._select_queues_to_read(settings, losses):
                 channel = connection.channel()
-                losses = self._read(channel, losses, readable)
+                losses = self._recount_by_reading_queues(channel, losses, readable)
                 channel.close()
         return losses
 
-    def _count(self, connection: Any, settings: Settings, find: Finder, new_type: str) -> Losses:
+    def _estimate_from_queue_counts(
+        self, connection: Any, settings: Settings, find: Finder, new_type: str
+    ) -> DeletionImpact:
         """Compare the broker's counts with the copies that were live before or after counting."""
-        before = self._copy_locations()
+        before = self._message_locations()
         states = find(connection, settings)
-        after = self._copy_locations()
+        after = self._message_locations()
         held = Counter(queue for queue, step in after.values() if step.state == HELD)
-        own_consumers = self._unaffected_consumers(new_type)
-        losses = Losses(seen_arriving=self._arrived_message_ids())
+        own_consumers = self._count_unaffected_consumers(new_type)
+        losses = DeletionImpact(seen_arriving=self._arrived_message_ids())
         totals = Counter[str]()
         losses.was_moving = before != after
         with self._lock:
@@ -208,26 +216,26 @@ class Inventory:
         for state in states:
             name = state.queue.name
             is_shared = (state.consumers or 0) > own_consumers[name]
-            if is_shared or not self._had_known_consumer(main_queue(name)):
+            if is_shared or not self._had_consumer_recently(main_queue(name)):
                 # The management API's count is some seconds old, but includes unseen programs.
                 losses.held_unseen[name] = max(0, (state.unacked or 0) - held[name])
             losses.counts[name] = (state.ready or 0) + held[name] + losses.held_unseen[name]
             totals[main_queue(name)] += losses.counts[name]
             if is_shared:
-                losses.of_others[Item("consumer", name)] = 1
+                losses.of_others[AffectedItem("consumer", name)] = 1
         with Probe(connection) as probe:
             for name in probe.of_others(settings, losses.counts):
-                losses.of_others[Item("queue", name)] = 1
+                losses.of_others[AffectedItem("queue", name)] = 1
         untracked = totals.copy()
         for queue, step in (before | after).values():
             if totals[main_queue(queue)]:
                 untracked[main_queue(queue)] -= 1
-                self._add_unless_own(losses, queue, {step.message: 1})
+                self._add_foreign_messages(losses, queue, {step.message: 1})
         for queue, count in (+untracked).items():
-            losses.of_others[losses.message_item(queue)] += count
+            losses.of_others[losses.make_message_item(queue)] += count
         return losses
 
-    def _unaffected_consumers(self, new_type: str) -> Counter[str]:
+    def _count_unaffected_consumers(self, new_type: str) -> Counter[str]:
         """Count, by queue, the board's own consumers and those of the kit's scripts in a terminal.
 
         Such a script goes on by itself with a new queue, as long as its type is the same."""
@@ -240,11 +248,11 @@ class Inventory:
             and (program.ours or (program.queue in same and _is_kit_consumer(program)))
         )
 
-    def _had_known_consumer(self, queue: str) -> bool:
+    def _had_consumer_recently(self, queue: str) -> bool:
         is_recent = time.monotonic() < self._consumed_at.get(queue, -math.inf) + STATISTICS_LAG_S
         return is_recent or any(program.queue == queue for program in self._snapshot().programs)
 
-    def _queues_worth_reading(self, settings: Settings, losses: Losses) -> set[str]:
+    def _select_queues_to_read(self, settings: Settings, losses: DeletionImpact) -> set[str]:
         """Return the main queues whose unknown messages are to be read before the question.
 
         Reading does dead letters no harm. Another queue is read only if its unknown messages may
@@ -265,29 +273,37 @@ class Inventory:
     # ------------------------------------------------------------ before the deletion
 
     @contextmanager
-    def hold_messages(self, settings: Settings, estimated: Losses) -> Iterator[Losses]:
+    def hold_messages_unacked(
+        self, settings: Settings, estimated: DeletionImpact
+    ) -> Iterator[DeletionImpact]:
         """Take all ready messages, and yield the exact losses. Raises KitError.
 
         The messages return at the end of the block, unless it has deleted their queues."""
         with connect(settings) as connection:
             channel = connection.channel()
             try:
-                yield self._read(channel, estimated, set(map(main_queue, estimated.counts)))
+                yield self._recount_by_reading_queues(
+                    channel, estimated, set(map(main_queue, estimated.counts))
+                )
             finally:
                 channel.close()
 
-    def _read(self, channel: Any, counted: Losses, main_queues: set[str]) -> Losses:
+    def _recount_by_reading_queues(
+        self, channel: Any, counted: DeletionImpact, main_queues: set[str]
+    ) -> DeletionImpact:
         """Return the losses with the messages that these queues and their retry queues do hold."""
         # A queue that the kit did not declare may be a stream, which cannot be read in this way.
-        main_queues = main_queues - set(map(main_queue, counted.queues_with("queue")))
+        main_queues = main_queues - set(map(main_queue, counted.affected_queue_names("queue")))
         names = [name for name in counted.counts if main_queue(name) in main_queues]
-        ids = queues.read_ids(channel, sorted(names, reverse=True))  # retry queues come first
+        ids = queues.read_message_ids(
+            channel, sorted(names, reverse=True)
+        )  # retry queues come first
         connected = {
             f"program:{program.id}" for program in self._snapshot().programs if not program.gone
         }
         held = [
             location
-            for location in self._copy_locations().values()
+            for location in self._message_locations().values()
             if location[1].place in connected
         ]
         with self._lock:
@@ -304,18 +320,20 @@ class Inventory:
         )
         losses.taken = Counter()
         for queue, messages in ids.items():
-            losses.taken[queue] = messages.total() - messages[UNKNOWN]
+            losses.taken[queue] = messages.total() - messages[UNKNOWN_ID]
             # A message that the trace shows in a consumer may have returned, and been read.
             messages |= Counter(step.message for source, step in held if source == queue)
-            messages += Counter({UNKNOWN: counted.held_unseen[queue]})
+            messages += Counter({UNKNOWN_ID: counted.held_unseen[queue]})
             losses.counts[queue] = messages.total()
-            self._add_unless_own(losses, queue, messages)
+            self._add_foreign_messages(losses, queue, messages)
         return losses
 
-    def _add_unless_own(self, losses: Losses, queue: str, ids: dict[str, int]) -> None:
+    def _add_foreign_messages(
+        self, losses: DeletionImpact, queue: str, ids: dict[str, int]
+    ) -> None:
         for message_id, count in ids.items():
             if message_id not in self._own_ids:
-                losses.of_others[losses.message_item(queue, message_id)] += count
+                losses.of_others[losses.make_message_item(queue, message_id)] += count
 
 
 def _is_kit_consumer(program: ClientProgram) -> bool:

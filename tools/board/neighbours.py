@@ -11,27 +11,29 @@ from terminal.config import EXCHANGE, KitError, Settings
 from terminal.management import ManagementClient, segment
 from terminal.ownership import Probe
 from terminal.urls import BrokerUrl
-from tools.board.consent import Consent
+from tools.board.consent import ConsentTracker
 from tools.board.log import Log
 from tools.board.validation import Request
 from tools.trace.entries import Snapshot
 from tools.trace.messages import MAX_NAME, clean_for_display
 from tools.trace.sentences import format_list
 
-MAX_NAMED = 8  # queues in the question
-MAX_ELSEWHERE = 2  # bindings in the reply to «Publicar»
-UNKNOWN = ""  # stands for the queues that cannot be listed
+MAX_LISTED_QUEUES = 8  # queues in the question
+MAX_LISTED_BINDINGS = 2  # bindings in the reply to «Publicar»
+UNKNOWN_QUEUES = ""  # stands for the queues that cannot be listed
 
 
-class Neighbours:
+class ForeignQueueGuard:
     """Remembers for which queues the user has agreed, so that each is asked about once."""
 
     def __init__(self, log: Log) -> None:
         self._log = log
-        self._consent = Consent()
+        self._consent = ConsentTracker()
         self._accepted = set[str]()
 
-    def check(self, request: Request, settings: Settings, is_own_broker: bool) -> None:
+    def require_consent_to_publish(
+        self, request: Request, settings: Settings, is_own_broker: bool
+    ) -> None:
         """Raise ConfirmationRequired if the request publishes to a queue that is new to the user.
 
         `is_own_broker` says that the kit started the broker."""
@@ -42,25 +44,25 @@ class Neighbours:
         # Without a broker nothing is published, but a registered user's event leaves later.
         if not snapshot or (snapshot.broker == "down" and do != "register"):
             return
-        self._accepted.update(self._consent.take_agreement(request))
-        bound = _foreign_destinations(snapshot, settings)
+        self._accepted.update(self._consent.pop_agreed_items(request))
+        bound = _find_foreign_destinations(snapshot, settings)
         if is_own_broker:
-            bound.discard(UNKNOWN)
+            bound.discard(UNKNOWN_QUEUES)
         if strangers := bound - self._accepted:
-            raise self._consent.open_question(
+            raise self._consent.create_confirmation_prompt(
                 request,
                 Counter(strangers),
-                _question_text(strangers),
+                _format_confirmation_prompt(strangers),
                 title="¿Publicar usuarios inventados?",
                 yes="Sí, publicar",
             )
 
 
-def describe_consumers_elsewhere(snapshot: Snapshot | None) -> str:
+def describe_unreached_consumers(snapshot: Snapshot | None) -> str:
     """Return a sentence about the consumers that are bound only to other exchanges, or ""."""
     if not snapshot:
         return ""
-    reached = _reachable_from(f"exchange:{EXCHANGE}", snapshot)
+    reached = _find_reachable_destinations(f"exchange:{EXCHANGE}", snapshot)
     consumed = {each.queue for each in snapshot.programs if each.foreign and not each.gone}
     labels = {
         f"queue:{queue.name}": queue.label or queue.name
@@ -74,11 +76,13 @@ def describe_consumers_elsewhere(snapshot: Snapshot | None) -> str:
     }
     if not bindings:
         return ""
-    clauses = [clean_for_display(clause, MAX_NAME) for clause in sorted(bindings)[:MAX_ELSEWHERE]]
+    clauses = [
+        clean_for_display(clause, MAX_NAME) for clause in sorted(bindings)[:MAX_LISTED_BINDINGS]
+    ]
     return f"«Publicar» solo envía a {EXCHANGE}, y {format_list(clauses)}."
 
 
-def _reachable_from(exchange: str, snapshot: Snapshot) -> set[str]:
+def _find_reachable_destinations(exchange: str, snapshot: Snapshot) -> set[str]:
     """Return the exchanges and the queues to which some path of links leads."""
     reached = {exchange}
     while more := {link.target for link in snapshot.links if link.source in reached} - reached:
@@ -86,22 +90,22 @@ def _reachable_from(exchange: str, snapshot: Snapshot) -> set[str]:
     return reached
 
 
-def _foreign_destinations(snapshot: Snapshot, settings: Settings) -> set[str]:
+def _find_foreign_destinations(snapshot: Snapshot, settings: Settings) -> set[str]:
     """Return what receives the exchange's events and is not the kit's."""
     bound = {queue.name for queue in snapshot.queues if queue.bound}
     if snapshot.broker == "up":  # the snapshot lags, and lacks the bindings to other exchanges
         destinations = _read_binding_destinations(settings)
-        bound = bound | destinations if UNKNOWN in destinations else destinations
+        bound = bound | destinations if UNKNOWN_QUEUES in destinations else destinations
     # These are the exclusive queues of `--ephemeral` and of a lesson's subscribers.
     temporary = {
         program.queue
         for program in snapshot.programs
         if not program.foreign and (program.ours or program.queue.startswith("amq.gen"))
     }
-    return bound - temporary - _kit_queues(snapshot, settings)
+    return bound - temporary - _find_kit_queues(snapshot, settings)
 
 
-def _kit_queues(snapshot: Snapshot, settings: Settings) -> set[str]:
+def _find_kit_queues(snapshot: Snapshot, settings: Settings) -> set[str]:
     """Return the consumers' queues that have the kit's arguments, and not just its names."""
     if snapshot.broker == "up":  # the snapshot lags, so the broker is asked
         with suppress(KitError), connect(settings) as connection, Probe(connection) as probe:
@@ -117,20 +121,22 @@ def _read_binding_destinations(settings: Settings) -> set[str]:
         )
         return {binding["destination"] for binding in bindings}
     except HTTPError as error:
-        return set() if error.code == 404 else {UNKNOWN}
+        return set() if error.code == 404 else {UNKNOWN_QUEUES}
     except (OSError, HTTPException, ValueError, LookupError, TypeError):
-        return {UNKNOWN}
+        return {UNKNOWN_QUEUES}
 
 
-def _question_text(strangers: set[str]) -> str:
-    names = [clean_for_display(name, MAX_NAME) for name in sorted(strangers - {UNKNOWN})]
+def _format_confirmation_prompt(strangers: set[str]) -> str:
+    names = [clean_for_display(name, MAX_NAME) for name in sorted(strangers - {UNKNOWN_QUEUES})]
     if not names:
         return (
             f"La página de gestión no contesta, y el tablero no sabe qué colas están enlazadas con"
             f" {EXCHANGE}. Si alguna es de otra persona, también recibirá estos eventos."
         )
-    and_others = f" y {len(names) - MAX_NAMED} más" if len(names) > MAX_NAMED else ""
+    and_others = (
+        f" y {len(names) - MAX_LISTED_QUEUES} más" if len(names) > MAX_LISTED_QUEUES else ""
+    )
     return (
         f"Estos eventos llegarán también a colas que no son del kit, porque están enlazadas con"
-        f" {EXCHANGE}: {', '.join(names[:MAX_NAMED])}{and_others}."
+        f" {EXCHANGE}: {', '.join(names[:MAX_LISTED_QUEUES])}{and_others}."
     )

@@ -51,7 +51,7 @@ class ScriptRun:
         self.script.kill()
         self.wait(STOP_TIMEOUT_S)
 
-    def handle_line(self, line: str) -> None:
+    def handle_output_line(self, line: str) -> None:
         if outcome := _parse_outcome(line):
             self.outcomes[outcome] += 1
         elif line.strip() and not DETAIL.match(line):
@@ -81,20 +81,20 @@ class Scripts:
         self._runs[script.script_pid] = run
         self.pids.add(script.script_pid)
 
-        def handle_line(line: str) -> None:
+        def handle_output_line(line: str) -> None:
             self._on_line(name, line)
-            run.handle_line(line)
+            run.handle_output_line(line)
 
-        script.read_lines(handle_line, lambda: self._handle_exit(run))
+        script.read_lines(handle_output_line, lambda: self._handle_exit(run))
         return run
 
-    def get(self, pid: int) -> ScriptRun | None:
+    def find_by_pid(self, pid: int) -> ScriptRun | None:
         return self._runs.get(pid)
 
-    def running(self) -> list[ScriptRun]:
+    def list_running(self) -> list[ScriptRun]:
         return list(self._runs.values())
 
-    def set_pace(self, run: ScriptRun, pace: str) -> None:
+    def set_consumer_speed(self, run: ScriptRun, pace: str) -> None:
         """Set how long a consumer pauses before each event. `pace` is in launcher.PAUSES_S."""
         run.script.write_line(pace)
         if pace == "fast":
@@ -112,7 +112,7 @@ class Scripts:
                 run.kill()
 
     def stop_all(self, timeout_s: float = STOP_TIMEOUT_S) -> None:
-        self.stop(self.running(), timeout_s)
+        self.stop(self.list_running(), timeout_s)
 
     def _handle_exit(self, run: ScriptRun) -> None:
         pid = run.script.script_pid

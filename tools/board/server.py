@@ -27,7 +27,7 @@ from terminal import cli, console
 from terminal.config import KitError
 from terminal.problems import sentence
 from terminal.windows import as_typed_here
-from tools.board.export import PAGE, index_page, saved_page
+from tools.board.export import PAGE_DIR, render_index_page, render_standalone_page
 from tools.board.log import Log
 from tools.board.validation import ConfirmationRequired, Request, RequestHandler
 
@@ -40,7 +40,7 @@ CONTENT_TYPES = {
     ".png": "image/png",
 }
 MAX_BODY_BYTES = 10_000
-BATCH_S = 0.02  # log entries are collected this long, and sent together
+BATCH_INTERVAL_S = 0.02  # log entries are collected this long, and sent together
 KEEPALIVE_S = 10  # an idle stream gets an empty comment, which detects a closed page
 SOCKET_TIMEOUT_S = 30  # for a client that stops reading, or does not finish its request
 SECURITY_HEADERS = {
@@ -57,7 +57,7 @@ NOT_FOUND_TEXT = (
 )
 
 
-class Refused(Exception):
+class RequestRefused(Exception):
     """An HTTP error response. `message` is set if a person is likely to read it."""
 
     def __init__(self, status: HTTPStatus, message: str = ""):
@@ -90,7 +90,7 @@ class Server(ThreadingHTTPServer):
         self.lessons = lessons
         self.event_format = ""  # the one that the page offers first
         self.token = secrets.token_urlsafe()
-        super().__init__((HOST, port), Handler)
+        super().__init__((HOST, port), BoardRequestHandler)
         self.hosts = {f"{name}:{self.server_port}" for name in (HOST, "localhost")}
         self.url = f"http://{HOST}:{self.server_port}/{self.token}/"
 
@@ -106,24 +106,24 @@ class Server(ThreadingHTTPServer):
             console.print_error(f"Falló el servidor del tablero ({type(error).__name__}: {error}).")
 
 
-class Handler(BaseHTTPRequestHandler):
+class BoardRequestHandler(BaseHTTPRequestHandler):
     protocol_version = "HTTP/1.1"
     timeout = SOCKET_TIMEOUT_S
     server: Server
 
     def do_GET(self) -> None:
         try:
-            self._get(self._authorize())
-        except Refused as refused:
-            self._refuse(refused)
+            self._route_get_request(self._authorize())
+        except RequestRefused as refused:
+            self._send_refusal(refused)
 
     def do_POST(self) -> None:
         try:
             if self._authorize() != "do":
-                raise Refused(HTTPStatus.NOT_FOUND, NOT_FOUND_TEXT)
+                raise RequestRefused(HTTPStatus.NOT_FOUND, NOT_FOUND_TEXT)
             request = self._read_request()
-        except Refused as refused:
-            return self._refuse(refused)
+        except RequestRefused as refused:
+            return self._send_refusal(refused)
         status = HTTPStatus.OK
         reply = {}
         try:
@@ -149,61 +149,67 @@ class Handler(BaseHTTPRequestHandler):
         The Host check prevents DNS rebinding, in which another site points its own host name at
         this machine."""
         if self.headers.get("Host") not in self.server.hosts:
-            raise Refused(HTTPStatus.FORBIDDEN)
+            raise RequestRefused(HTTPStatus.FORBIDDEN)
         _, token, name, *_ = [*self.path.partition("?")[0].split("/", 2), "", "/"]
         if not secrets.compare_digest(token.encode(), self.server.token.encode()):
-            raise Refused(HTTPStatus.NOT_FOUND, NOT_FOUND_TEXT)
+            raise RequestRefused(HTTPStatus.NOT_FOUND, NOT_FOUND_TEXT)
         return name
 
     def _read_request(self) -> Request:
         """Check the origin, type and size of a POST, and return its JSON object. Raises Refused."""
         if self.headers.get("Origin") != f"http://{self.headers['Host']}":
-            raise Refused(HTTPStatus.FORBIDDEN)
+            raise RequestRefused(HTTPStatus.FORBIDDEN)
         if self.headers.get_content_type() != "application/json":
-            raise Refused(HTTPStatus.UNSUPPORTED_MEDIA_TYPE, "El tablero solo entiende JSON.")
+            raise RequestRefused(
+                HTTPStatus.UNSUPPORTED_MEDIA_TYPE, "El tablero solo entiende JSON."
+            )
         length = _parse_number(self.headers.get("Content-Length", ""))
         if length is None:
-            raise Refused(HTTPStatus.LENGTH_REQUIRED, "Falta cuánto ocupa la petición.")
+            raise RequestRefused(HTTPStatus.LENGTH_REQUIRED, "Falta cuánto ocupa la petición.")
         if length > MAX_BODY_BYTES:
-            raise Refused(HTTPStatus.REQUEST_ENTITY_TOO_LARGE, "La petición es demasiado grande.")
+            raise RequestRefused(
+                HTTPStatus.REQUEST_ENTITY_TOO_LARGE, "La petición es demasiado grande."
+            )
         try:
             request = json.loads(self.rfile.read(length))
         except (ValueError, RecursionError):
             request = None
         if not isinstance(request, dict):
-            raise Refused(HTTPStatus.BAD_REQUEST, "La petición no es un objeto JSON.")
+            raise RequestRefused(HTTPStatus.BAD_REQUEST, "La petición no es un objeto JSON.")
         return request
 
     # ------------------------------------------------------------ GET routes
 
-    def _get(self, name: str) -> None:
+    def _route_get_request(self, name: str) -> None:
         if name == "/":  # the URL lacks the slash after the token
-            self._send(HTTPStatus.PERMANENT_REDIRECT, b"", Location=f"/{self.server.token}/")
+            self._send_full_response(
+                HTTPStatus.PERMANENT_REDIRECT, b"", Location=f"/{self.server.token}/"
+            )
         elif name in ("", "index.html"):
-            page = index_page(self.server.event_format)
-            self._send(HTTPStatus.OK, page.encode(), CONTENT_TYPES[".html"])
+            page = render_index_page(self.server.event_format)
+            self._send_full_response(HTTPStatus.OK, page.encode(), CONTENT_TYPES[".html"])
         elif name == "log":
-            self._send_log()
+            self._stream_log()
         elif name == "class":
             self._send_json(HTTPStatus.OK, self.server.students(self.path.endswith("?look")))
         elif name == "lesson":
             self._send_json(HTTPStatus.OK, self.server.lessons(self.path.endswith("?list")))
         elif name == "saved.html":
             entries = [json.loads(record.text) for record in self.server.log.read_all()]
-            self._send(
+            self._send_full_response(
                 HTTPStatus.OK,
-                saved_page(entries).encode("utf-8", "replace"),
+                render_standalone_page(entries).encode("utf-8", "replace"),
                 CONTENT_TYPES[".html"],
                 **{"Content-Disposition": "attachment"},
             )
         else:
-            files = {file.relative_to(PAGE).as_posix(): file for file in PAGE.rglob("*.*")}
+            files = {file.relative_to(PAGE_DIR).as_posix(): file for file in PAGE_DIR.rglob("*.*")}
             file = files.get(name)
             if not file or file.suffix not in CONTENT_TYPES:
-                raise Refused(HTTPStatus.NOT_FOUND, NOT_FOUND_TEXT)
-            self._send(HTTPStatus.OK, file.read_bytes(), CONTENT_TYPES[file.suffix])
+                raise RequestRefused(HTTPStatus.NOT_FOUND, NOT_FOUND_TEXT)
+            self._send_full_response(HTTPStatus.OK, file.read_bytes(), CONTENT_TYPES[file.suffix])
 
-    def _send_log(self) -> None:
+    def _stream_log(self) -> None:
         """Stream the log until the page disconnects.
 
         A slow page delays no other, because the entries that it has not read stay in the log."""
@@ -218,7 +224,7 @@ class Handler(BaseHTTPRequestHandler):
                 self.wfile.write(b"id: %d\ndata: [%b]\n\n" % (last, data))
             else:
                 self.wfile.write(b":\n\n")
-            sleep(BATCH_S)
+            sleep(BATCH_INTERVAL_S)
 
     # ------------------------------------------------------------ responses
 
@@ -229,18 +235,18 @@ class Handler(BaseHTTPRequestHandler):
                 self.send_header(name, value)
         self.end_headers()
 
-    def _send(
+    def _send_full_response(
         self, status: HTTPStatus, body: bytes, content_type: str = "", **headers: str
     ) -> None:
         self._send_headers(status, content_type, **{"Content-Length": str(len(body))}, **headers)
         self.wfile.write(body)
 
     def _send_json(self, status: HTTPStatus, value: object) -> None:
-        self._send(status, json.dumps(value).encode(), "application/json")
+        self._send_full_response(status, json.dumps(value).encode(), "application/json")
 
-    def _refuse(self, refused: Refused) -> None:
+    def _send_refusal(self, refused: RequestRefused) -> None:
         """Send an error and close the connection, because the rest of the request is unread."""
-        self._send(
+        self._send_full_response(
             refused.status,
             json.dumps({"error": refused.message}).encode() if refused.message else b"",
             "application/json",
@@ -250,7 +256,7 @@ class Handler(BaseHTTPRequestHandler):
     def send_error(self, code: int, message: str | None = None, explain: str | None = None) -> None:
         """Replace the error page of http.server, which would reveal the Python version."""
         status = HTTPStatus.METHOD_NOT_ALLOWED if code == HTTPStatus.NOT_IMPLEMENTED else code
-        self._refuse(Refused(HTTPStatus(status)))
+        self._send_refusal(RequestRefused(HTTPStatus(status)))
 
     def log_message(self, format: str, *args: Any) -> None:
         """Disable the access log, which would clutter the user's terminal."""

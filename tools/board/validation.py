@@ -35,9 +35,7 @@ class ConfirmationRequired(KitError):
         self.yes = yes  # the label of the button that confirms
 
 
-def validated_choice(
-    request: Request, name: str, choices: Collection[Any], default: Any = None
-) -> Any:
+def parse_choice(request: Request, name: str, choices: Collection[Any], default: Any = None) -> Any:
     """Return the value of a field, which must be one of `choices`."""
     value = request.get(name, default)
     if type(value) not in (str, int) or value not in choices:
@@ -48,7 +46,7 @@ def validated_choice(
     return value
 
 
-def event_count(request: Request) -> int:
+def parse_event_count(request: Request) -> int:
     """Return how many events to publish."""
     count = request.get("count", 1)
     if type(count) is not int or not 1 <= count <= MAX_EVENTS:
@@ -56,18 +54,18 @@ def event_count(request: Request) -> int:
     return count
 
 
-def user_names(request: Request) -> list[str]:
+def parse_user_names(request: Request) -> list[str]:
     """Return the name in "nombre", or those in "nombres" if each event is to have its own."""
     names = request.get("nombres", [request.get("nombre")])
     is_list = isinstance(names, list) and len(names) <= MAX_NAMES
-    if not is_list or len(names) not in (1, event_count(request)):
+    if not is_list or len(names) not in (1, parse_event_count(request)):
         raise InvalidRequest(f"Hace falta un nombre por evento, y {MAX_NAMES} como mucho.")
     if not all(isinstance(name, str) and NAME.fullmatch(name) for name in names):
         raise InvalidRequest(f"{BAD_NAME}.")
     return list(names)
 
 
-def integer_flag(request: Mapping[str, Any], name: str) -> list[str]:
+def build_integer_flag(request: Mapping[str, Any], name: str) -> list[str]:
     """Return the command-line flag for an optional integer field. The script checks its range."""
     if name not in request:
         return []

@@ -14,42 +14,44 @@ from ecomarket._scripts import CONSUMER_SCRIPTS
 from ecomarket._sqlite_uri import sqlite_uri
 from tools.board.validation import MAX_EVENTS
 
-QUEUES = {script: CONSUMERS[consumer] for consumer, script in CONSUMER_SCRIPTS.items()}
-PUBLISHERS = ("events_publisher_levels", "simulate_fail_publisher", "users_service")
+QUEUES_BY_SCRIPT = {script: CONSUMERS[consumer] for consumer, script in CONSUMER_SCRIPTS.items()}
+PUBLISHER_SCRIPTS = ("events_publisher_levels", "simulate_fail_publisher", "users_service")
 MAX_LINES = 30  # of each queue
 MAX_LINE_LENGTH = 300
 MAX_PUBLISHED = 2 * MAX_EVENTS  # The board asks before it deletes events beyond these.
 
 
-class WorkStatus(TypedDict):
+class ScriptActivityStatus(TypedDict):
     lines: dict[str, dict[str, str]]  # queue -> the short id of an event -> its line
-    points: int | None  # given since restart(); None unless the board's loyalty has had an event
+    points: int | None  # given since reset(); None unless the board's loyalty has had an event
 
 
-class Work:
+class ScriptActivityTracker:
     def __init__(self, state_dir: Path) -> None:
         self._accounts = (state_dir / "loyalty.db").absolute()
         self._lock = threading.Lock()
         self.published = set[str]()  # the ids of the events
-        self.restart()
+        self.reset()
 
-    def restart(self) -> None:
+    def reset(self) -> None:
         """Forget the lines, and count the points from now on."""
         with self._lock:
             self._lines: dict[str, dict[str, str]] = {}
-            self._points_before = self._total_points()
+            self._points_before = self._read_total_loyalty_points()
             self._points: int | None = None
             self._has_new_points = False
 
-    def handle_line(self, script: str, line: str) -> None:
+    def handle_output_line(self, script: str, line: str) -> None:
         with suppress(ValueError, LookupError, TypeError):  # it is not a line of --json
             record = json.loads(line)
-            if script in PUBLISHERS:
-                self.note_published(record["id"])
-            elif script in QUEUES:
-                self._note_delivery(QUEUES[script], record["event_id"], record["detail"])
+            if script in PUBLISHER_SCRIPTS:
+                self.record_published_event(record["id"])
+            elif script in QUEUES_BY_SCRIPT:
+                self._record_delivery(
+                    QUEUES_BY_SCRIPT[script], record["event_id"], record["detail"]
+                )
 
-    def _note_delivery(self, queue: str, event_id: str, detail: str) -> None:
+    def _record_delivery(self, queue: str, event_id: str, detail: str) -> None:
         with self._lock:
             lines = self._lines.setdefault(queue, {})
             lines[console.short(event_id)] = console.clean(detail)[:MAX_LINE_LENGTH]
@@ -57,20 +59,20 @@ class Work:
                 del lines[next(iter(lines))]
             self._has_new_points |= queue == CONSUMERS.get("loyalty")
 
-    def note_published(self, event_id: str) -> None:
+    def record_published_event(self, event_id: str) -> None:
         if len(self.published) < MAX_PUBLISHED:
             self.published.add(event_id)
 
-    def status(self) -> WorkStatus:
+    def status(self) -> ScriptActivityStatus:
         with self._lock:
             if self._has_new_points and self._points_before is not None:
-                total = self._total_points()
+                total = self._read_total_loyalty_points()
                 self._has_new_points = total is None
                 self._points = None if total is None else total - self._points_before
             lines = {queue: dict(lines) for queue, lines in self._lines.items()}
             return {"lines": lines, "points": self._points}
 
-    def _total_points(self) -> int | None:
+    def _read_total_loyalty_points(self) -> int | None:
         """Return the points in loyalty's database, or None if they cannot be read."""
         if not self._accounts.exists():
             return 0

@@ -41,7 +41,11 @@ def main(port: int | None, browser: bool, yes: bool) -> int:
             _open_browser(server.url)
         while not wait_until(lambda: interrupts.count, REFRESH_S, POLL_S):
             board.refresh()
-        return cli.EXIT_OK if board.leave(lambda: interrupts.count > 1) else cli.EXIT_INTERRUPTED
+        return (
+            cli.EXIT_OK
+            if board.detach_and_drain(lambda: interrupts.count > 1)
+            else cli.EXIT_INTERRUPTED
+        )
 
 
 class Interrupts:
@@ -65,7 +69,13 @@ def serve(port: int | None, board: Board) -> Server:
     """Start the web server in a thread. Without `port`, use DEFAULT_PORT or else any free one."""
 
     def bind(number: int) -> Server:
-        return Server(number, board.log, board.do, board.students.view, board.lessons.status)
+        return Server(
+            number,
+            board.log,
+            board.execute_request,
+            board.students.status_json,
+            board.lessons.status,
+        )
 
     try:
         server = bind(port or DEFAULT_PORT)

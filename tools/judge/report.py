@@ -5,7 +5,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from terminal import console
-from tools.board.export import saved_page
+from tools.board.export import render_standalone_page
 from tools.judge.harness import Harness
 from tools.judge.results import Violation
 from tools.judge.tracking import trace_of
@@ -62,7 +62,7 @@ def _render(harness: Harness, violation: Violation, title: str) -> str:
         last = _violating_step(steps, violation.rule)
         entries = _entries_between(entries, steps[0], last)
         chosen = last.message
-    return saved_page(entries, message=chosen, title=title)
+    return render_standalone_page(entries, message=chosen, title=title)
 
 
 def _last_handled_event(harness: Harness) -> str:

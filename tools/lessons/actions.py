@@ -12,7 +12,14 @@ from typing import Any, TypedDict, cast
 from ecomarket import CONSUMERS
 from ecomarket.formats.fields import NAME
 from simulate_fail_publisher import MODES
-from tools.lessons.spelling import Mistake, Warn, find, normalize, not_understood_error, quoted
+from tools.lessons.spelling import (
+    LessonSyntaxError,
+    WarningCallback,
+    find_known_word,
+    normalize,
+    quote,
+    unrecognized_text_error,
+)
 
 
 class Action(TypedDict, total=False):
@@ -69,7 +76,7 @@ MAXIMA = {"count": 100_000, "level": 3, "times": 1000, "prefetch": 10_000}
 RATE = re.compile(r"\d{1,9}([.,]\d*)?|[.,]\d+")
 RATES = [half / 2 for half in range(21)]  # the values of the slider, in events per second
 EXCHANGE_TYPES = ("direct", "topic")
-KEY = re.compile(r"[\w.*#-]{1,100}")
+ROUTING_KEY = re.compile(r"[\w.*#-]{1,100}")
 SUBSCRIBER_NAME = re.compile(r"[^\W_]{1,30}")
 BROKER_ACTS = {"matar broker": "kill", "arrancar broker": "start"}
 MAX_LENGTH = 1000  # of an action, in characters
@@ -87,7 +94,7 @@ BROKER_LABELS = {
     "start": "Arrancar el broker",
     "thaw": "Descongelar el broker",
 }
-FAILURES = {  # what an event of each mode does
+FAILURE_DESCRIPTIONS = {  # what an event of each mode does
     "transient": "que falla siempre",
     "flaky": "que falla {times}",
     "permanent": "con un error sin arreglo",
@@ -106,12 +113,12 @@ FIELD_LABELS = {
 }
 
 
-def parse(text: str, warn: Warn) -> Action:
-    """Parse an action of a lesson file. Raises Mistake."""
+def parse(text: str, warn: WarningCallback) -> Action:
+    """Parse an action of a lesson file. Raises LessonSyntaxError."""
     if text.startswith("$"):
         return {"do": "type", "command": text[1:].strip()}
     if len(text) > MAX_LENGTH:
-        raise not_understood_error(text)
+        raise unrecognized_text_error(text)
     if normalize(text) in ("ctrl-c", "ctrl+c"):
         return {"do": "interrupt"}
     if act := BROKER_ACTS.get(" ".join(normalize(text).split())):
@@ -119,23 +126,23 @@ def parse(text: str, warn: Warn) -> Action:
     try:
         verb, *words = shlex.split(text)
     except ValueError:  # the text is empty, or has an unclosed quote
-        raise not_understood_error(text) from None
+        raise unrecognized_text_error(text) from None
     do = VERBS.get(normalize(verb))
     if not do:
-        raise not_understood_error(verb)
+        raise unrecognized_text_error(verb)
     if do in ("subscribe", "send"):
-        return _parse_routing(do, words, text)
+        return _parse_routing_action(do, words, text)
     action: dict[str, object] = {"do": do, **DEFAULTS.get(do, {})}
     for word in words:
         key, value = _parse_option(do, word, warn)
         if do in RESTRICTED_KEYS.get(key, {do}):
             action[key] = value
         else:
-            warn(f"{quoted(word)} no se puede usar con «{verb}», y no se tiene en cuenta")
+            warn(f"{quote(word)} no se puede usar con «{verb}», y no se tiene en cuenta")
     if "consumer" not in action:
-        no_consumer = f"en {quoted(text)} falta el consumidor: {', '.join(CONSUMERS)}"
+        no_consumer = f"en {quote(text)} falta el consumidor: {', '.join(CONSUMERS)}"
         if do in CONSUMER_ACTIONS:
-            raise Mistake(no_consumer)
+            raise LessonSyntaxError(no_consumer)
         if do == "rate" and "times" in action:
             warn(no_consumer)
     if do == "fail" and "times" in action and action["mode"] != "flaky":
@@ -144,49 +151,55 @@ def parse(text: str, warn: Warn) -> Action:
     return cast(Action, action)
 
 
-def _parse_routing(do: str, words: list[str], text: str) -> Action:
-    """Parse `suscribir NAME`, `suscribir NAME TYPE=KEY` or `enviar TYPE=KEY`. Raises Mistake."""
+def _parse_routing_action(do: str, words: list[str], text: str) -> Action:
+    """Parse `suscribir NAME`, `suscribir NAME TYPE=KEY` or `enviar TYPE=KEY`. Raises LessonSyntaxError."""
     action: Action = {"do": do}
     if do == "subscribe":
-        if not words or not SUBSCRIBER_NAME.fullmatch(words[0]) or find(words[0], CONSUMERS):
-            raise Mistake(
-                f"en {quoted(text)} falta un nombre que no sea el de un consumidor del kit"
+        if (
+            not words
+            or not SUBSCRIBER_NAME.fullmatch(words[0])
+            or find_known_word(words[0], CONSUMERS)
+        ):
+            raise LessonSyntaxError(
+                f"en {quote(text)} falta un nombre que no sea el de un consumidor del kit"
             )
         action["subscriber"], *words = words
         if not words:
             return action
     name, _, key = " ".join(words).partition("=")
-    if normalize(name) not in EXCHANGE_TYPES or not KEY.fullmatch(key):
-        raise Mistake(f"en {quoted(text)} falta una clave, como direct=pago o topic=pago.*")
+    if normalize(name) not in EXCHANGE_TYPES or not ROUTING_KEY.fullmatch(key):
+        raise LessonSyntaxError(
+            f"en {quote(text)} falta una clave, como direct=pago o topic=pago.*"
+        )
     action["type"] = normalize(name)
     action["key"] = key
     return action
 
 
-def _parse_option(do: str, word: str, warn: Warn) -> tuple[str, object]:
-    """Return the key and the value that a word adds to an action. Raises Mistake."""
+def _parse_option(do: str, word: str, warn: WarningCallback) -> tuple[str, object]:
+    """Return the key and the value that a word adds to an action. Raises LessonSyntaxError."""
     name, _, value = word.partition("=")
-    if (option := find(name, INTEGER_OPTIONS)) and value.isdecimal():
+    if (option := find_known_word(name, INTEGER_OPTIONS)) and value.isdecimal():
         key = INTEGER_OPTIONS[option]
         if not 1 <= int(value) <= MAXIMA[key]:
-            warn(f"{quoted(word)} no es posible: «{option}» va de 1 a {MAXIMA[key]}")
+            warn(f"{quote(word)} no es posible: «{option}» va de 1 a {MAXIMA[key]}")
         return key, int(value)
     if normalize(name) == "nombre":
         if not NAME.fullmatch(value):
-            warn(f"{quoted(word)} no es posible: un nombre tiene de 1 a 200 caracteres de texto")
+            warn(f"{quote(word)} no es posible: un nombre tiene de 1 a 200 caracteres de texto")
         return "nombre", value
-    if consumer := find(normalize(word).removesuffix("_queue"), CONSUMERS):
+    if consumer := find_known_word(normalize(word).removesuffix("_queue"), CONSUMERS):
         return "consumer", consumer
-    if mode := find(word, MODES):
+    if mode := find_known_word(word, MODES):
         return "mode", mode
-    if pace := find(word, PACES):
+    if pace := find_known_word(word, PACES):
         return "pace", PACES[pace]
     if do == "rate" and RATE.fullmatch(word):
         rate = float(word.replace(",", "."))
         if rate not in RATES:
-            warn(f"el ritmo {quoted(word)} no es posible: va de 0 a {RATES[-1]:g}, en pasos de 0.5")
+            warn(f"el ritmo {quote(word)} no es posible: va de 0 a {RATES[-1]:g}, en pasos de 0.5")
         return "rate", rate
-    raise not_understood_error(word)
+    raise unrecognized_text_error(word)
 
 
 def button_label(action: Action) -> str:
@@ -197,7 +210,7 @@ def button_label(action: Action) -> str:
         return "Publicar un evento" if count == 1 else f"Publicar {count} eventos"
     if do == "fail":
         times = action.get("times", 1)
-        failure = FAILURES[action["mode"]].format(
+        failure = FAILURE_DESCRIPTIONS[action["mode"]].format(
             times="una vez" if times == 1 else f"{times} veces"
         )
         return f"Publicar {'un' if count == 1 else f'{count} veces un'} evento {failure}"
@@ -217,7 +230,7 @@ def button_label(action: Action) -> str:
     return f"{BUTTON_LABELS[do]} los mensajes fallidos" if do in BUTTON_LABELS else ""
 
 
-def instruction(action: Action) -> str:
+def format_instruction(action: Action) -> str:
     """Return the sentence that asks the user to perform the action."""
     do = action["do"]
     if do == "type":
@@ -228,10 +241,10 @@ def instruction(action: Action) -> str:
         return f"Lleva el ritmo a {action['rate']:g}".replace(".", ",") + "."
     if do in ("broker", "subscribe", "send", "register"):
         return f"Pulsa «{button_label(action)}»."
-    return f"Pulsa {_button_name(do, action.get('consumer'))}."
+    return f"Pulsa {_describe_button(do, action.get('consumer'))}."
 
 
-def mismatch_hint(request: Mapping[str, Any], expected: Action) -> str:
+def describe_request_mismatch(request: Mapping[str, Any], expected: Action) -> str:
     """Explain how a button's request differs from the expected action, and how to continue.
 
     Return "" if the request matches."""
@@ -244,26 +257,26 @@ def mismatch_hint(request: Mapping[str, Any], expected: Action) -> str:
         or request.get("act") != expected.get("act")
         or (do in CONSUMER_ACTIONS and consumer != expected["consumer"])
     ):
-        button = "otro botón del broker" if do == "broker" else _button_name(do, consumer)
+        button = "otro botón del broker" if do == "broker" else _describe_button(do, consumer)
         return (
             f"Has pulsado {button}, pero este paso pide otra cosa. Si ya no puedes terminarlo,"
             " pulsa «Repetir»."
         )
     if consumer != expected.get("consumer"):
-        return wrong_target_hint(str(consumer), expected.get("consumer", "all"))
+        return describe_wrong_consumer(str(consumer), expected.get("consumer", "all"))
     for name, field in FIELD_LABELS.items():
         if request.get(name) != expected.get(name):
             return f"Has cambiado «{field}». Hazlo otra vez con el botón de la lección."
     return ""
 
 
-def wrong_target_hint(actual: str, expected: str) -> str:
+def describe_wrong_consumer(actual: str, expected: str) -> str:
     """Explain that a simulated failure targeted the wrong consumer. Either may be "all"."""
     target = "para todos" if expected == "all" else f"solo para {expected}"
     return f"Lo has publicado para {'todos' if actual == 'all' else actual}; repítelo {target}."
 
 
-def _button_name(do: str, consumer: str | None) -> str:
+def _describe_button(do: str, consumer: str | None) -> str:
     label = f"«{BUTTON_LABELS[do]}»"
     if do in CONSUMER_ACTIONS:
         return f"{label} de {consumer}"

@@ -18,7 +18,13 @@ from dataclasses import dataclass, field
 from common.exchange import DEAD_LETTER_QUEUE
 from ecomarket import CONSUMERS
 from tools.lessons.excerpts import SCRIPTS
-from tools.lessons.spelling import Mistake, Warn, normalize, not_understood_error, quoted
+from tools.lessons.spelling import (
+    LessonSyntaxError,
+    WarningCallback,
+    normalize,
+    quote,
+    unrecognized_text_error,
+)
 from tools.trace import entries
 from tools.trace.copies import MAX_COPIES_PER_QUEUE
 from tools.trace.entries import LogEntry, Snapshot, Step
@@ -41,12 +47,14 @@ ACKED = STATE_KEYWORDS[entries.DONE]
 DEAD = STATE_KEYWORDS[entries.DEAD]
 FAILURE_KEYWORDS = {STATE_KEYWORDS[entries.WAITING], DEAD}
 
-PATH = re.compile(rf"([^\s:]\S*?) ?: ?((?:(?:{'|'.join(KEYWORDS)})(?: |$))+)", re.IGNORECASE)
-COUNT = re.compile(
+PATH_CONDITION = re.compile(
+    rf"([^\s:]\S*?) ?: ?((?:(?:{'|'.join(KEYWORDS)})(?: |$))+)", re.IGNORECASE
+)
+COUNT_CONDITION = re.compile(
     r"(?:(\S+) (listos|sin-ack|consumidores)|publicadores|bandeja) (\d{1,9}\+?|suben|bajan)",
     re.IGNORECASE,
 )
-EVENTS = re.compile(r"(\d{1,9}) eventos?", re.IGNORECASE)
+EVENTS_CONDITION = re.compile(r"(\d{1,9}) eventos?", re.IGNORECASE)
 DEAD_LETTERS = "fallidos"
 EPHEMERAL = "efímera"
 EXCHANGE = "exchange"  # stands for a queue in the path of a message that reaches none
@@ -58,7 +66,7 @@ MAX_PATH_LENGTH = 200
 
 
 @dataclass
-class Conditions:
+class CompletionConditions:
     """Everything that must be true for a task to be complete."""
 
     counts: dict[str, str] = field(default_factory=dict)  # such as {"email listos": "3+"}
@@ -68,13 +76,13 @@ class Conditions:
     stopped: bool = False
 
     @property
-    def queues(self) -> set[str]:
+    def queue_aliases(self) -> set[str]:
         """The aliases of the queues that the conditions name."""
         counted = {name.split()[0] for name in self.counts if " " in name}
         return counted | (self.paths.keys() - {EXCHANGE})
 
 
-class QueueNames:
+class QueueAliasRegistry:
     """The queues that the conditions of one lesson may name without a warning.
 
     Those are the kit's and the ones that the lesson lists. Once the lesson has run a program that
@@ -89,39 +97,39 @@ class QueueNames:
     def add(self, alias: str) -> None:
         self._known.setdefault(normalize(alias), alias)
 
-    def note_command(self, command: str) -> None:
+    def allow_any_if_custom_command(self, command: str) -> None:
         if command and not any(script in command for script in (*SCRIPTS, "kit.py")):
             self._accepts_any = True
 
-    def alias(self, name: str, warn: Warn) -> str:
+    def resolve(self, name: str, warn: WarningCallback) -> str:
         """Return the alias of a queue, however its name is written."""
         if known := self._known.get(normalize(queue_alias(name.lower()))):
             return known
         if not self._accepts_any:
             warn(
-                f"la cola {quoted(name)} no es del kit ({', '.join(KIT_ALIASES)}), así que otro"
+                f"la cola {quote(name)} no es del kit ({', '.join(KIT_ALIASES)}), así que otro"
                 " programa tiene que crearla; si el nombre está bien, anótalo en «otras colas» de"
                 " [lección]"
             )
         return queue_alias(name)
 
 
-def parse(text: str, queues: QueueNames, warn: Warn) -> Conditions:
-    """Parse comma-separated conditions. Raises Mistake."""
-    conditions = Conditions()
+def parse(text: str, queues: QueueAliasRegistry, warn: WarningCallback) -> CompletionConditions:
+    """Parse comma-separated conditions. Raises LessonSyntaxError."""
+    conditions = CompletionConditions()
     for condition in (" ".join(part.split()) for part in text.split(",")):
-        if match := PATH.fullmatch(condition):
-            conditions.paths[queues.alias(match[1], warn)] = match[2].lower().split()
-        elif match := COUNT.fullmatch(condition):
+        if match := PATH_CONDITION.fullmatch(condition):
+            conditions.paths[queues.resolve(match[1], warn)] = match[2].lower().split()
+        elif match := COUNT_CONDITION.fullmatch(condition):
             name = condition.split()[0].lower()
             if match[1]:
-                name = f"{queues.alias(match[1], warn)} {match[2].lower()}"
+                name = f"{queues.resolve(match[1], warn)} {match[2].lower()}"
             conditions.counts[name] = match[3].lower()
-        elif match := EVENTS.fullmatch(condition):
+        elif match := EVENTS_CONDITION.fullmatch(condition):
             conditions.events = int(match[1])
             if not 1 <= conditions.events <= MAX_COPIES_PER_QUEUE:
                 warn(
-                    f"{quoted(condition)} no es posible: el tablero sigue de 1 a"
+                    f"{quote(condition)} no es posible: el tablero sigue de 1 a"
                     f" {MAX_COPIES_PER_QUEUE} eventos"
                 )
         elif condition.lower() == "broker reiniciado":
@@ -129,15 +137,15 @@ def parse(text: str, queues: QueueNames, warn: Warn) -> Conditions:
         elif condition.lower() == "broker parado":
             conditions.stopped = True
         else:
-            raise not_understood_error(condition)
+            raise unrecognized_text_error(condition)
     return conditions
 
 
-def are_valid(text: str) -> bool:
+def can_parse(text: str) -> bool:
     """Return whether the text consists of conditions."""
     try:
-        parse(text, QueueNames(), lambda _: None)
-    except Mistake:
+        parse(text, QueueAliasRegistry(), lambda _: None)
+    except LessonSyntaxError:
         return False
     return True
 
@@ -149,7 +157,7 @@ def queue_alias(queue: str) -> str:
     return EPHEMERAL if queue.startswith("amq.gen") else re.sub(r"_queue(\..*)?$", "", queue)
 
 
-class Observer:
+class ConditionChecker:
     """Records what has happened on the broker since a lesson step began."""
 
     def __init__(self, snapshot: Snapshot) -> None:
@@ -157,54 +165,55 @@ class Observer:
         self._paths: dict[str, dict[str, list[str]]] = {}
         self._copies: dict[str, tuple[str, str]] = {}  # copy id -> queue alias and last state
         self._outbox = 0
-        self.begin_task()
-        self.handle(snapshot)
+        self.reset_for_new_task()
+        self.handle_trace_entry(snapshot)
 
-    def begin_task(self) -> None:
+    def reset_for_new_task(self) -> None:
         """Measure trends, and detect restarts and wrong endings, from this moment on."""
         self._ranges: dict[str, tuple[int, int]] = {}  # the minimum and maximum of each count
         self._latest_steps: dict[str, Step] = {}  # by queue alias
         self.was_down = False
 
-    def handle(self, entry: LogEntry) -> None:
+    def handle_trace_entry(self, entry: LogEntry) -> None:
         if isinstance(entry, Step):
-            self._handle_step(entry)
+            self._handle_message_step(entry)
         else:
             self._handle_snapshot(entry)
 
-    def note_outbox(self, waiting: int) -> None:
+    def record_outbox_size(self, waiting: int) -> None:
         """Record how many events wait in the outbox, which neither broker nor trace knows."""
         self._outbox = waiting
         self._counts[OUTBOX] = waiting
 
-    def satisfies(self, conditions: Conditions) -> bool:
+    def are_all_met(self, conditions: CompletionConditions) -> bool:
         """Return whether all the conditions are true now."""
         expected = "down" if conditions.stopped else "up"
         return (
-            self.snapshot.broker == expected and self.unmet_conditions(conditions) == Conditions()
+            self.snapshot.broker == expected
+            and self.unmet_conditions(conditions) == CompletionConditions()
         )
 
-    def unmet_conditions(self, conditions: Conditions) -> Conditions:
+    def unmet_conditions(self, conditions: CompletionConditions) -> CompletionConditions:
         """Return those of the conditions that are not true now."""
         paths = {}
-        if conditions.paths and self.matching_messages(conditions.paths) < conditions.events:
+        if conditions.paths and self.count_matching_messages(conditions.paths) < conditions.events:
             paths = {
                 alias: keywords
                 for alias, keywords in conditions.paths.items()
-                if self.matching_messages({alias: keywords}) < conditions.events
+                if self.count_matching_messages({alias: keywords}) < conditions.events
             } or conditions.paths  # each path has been taken, but not by the same messages
-        return Conditions(
+        return CompletionConditions(
             counts={
                 name: expected
                 for name, expected in conditions.counts.items()
-                if not self._count_matches(name, expected)
+                if not self._is_count_condition_met(name, expected)
             },
             paths=paths,
             restarted=conditions.restarted and not self.was_down,
             stopped=conditions.stopped and self.snapshot.broker != "down",
         )
 
-    def matching_messages(self, criteria: dict[str, list[str]]) -> int:
+    def count_matching_messages(self, criteria: dict[str, list[str]]) -> int:
         """Return how many messages have taken all of these paths."""
         return sum(
             all(
@@ -214,18 +223,18 @@ class Observer:
             for paths in self._paths.values()
         )
 
-    def count(self, name: str) -> int:
+    def get_counter_value(self, name: str) -> int:
         return self._counts[name]
 
     def has_consumer(self, alias: str) -> bool:
         return self._counts[f"{alias} consumidores"] > 0
 
-    def latest_failures(self) -> set[str]:
+    def queues_failing_latest_message(self) -> set[str]:
         """Return the aliases of the queues whose consumers failed to process the newest message."""
         paths = next(reversed(self._paths.values()), {})
         return {alias for alias, path in paths.items() if FAILURE_KEYWORDS.intersection(path)}
 
-    def wrong_ending(self, conditions: Conditions) -> tuple[str, Step] | None:
+    def find_wrong_outcome(self, conditions: CompletionConditions) -> tuple[str, Step] | None:
         """Return the alias and the last step of a message that has just ended the wrong way.
 
         It is a dead letter although its path asks for an ack, or the other way round."""
@@ -237,7 +246,7 @@ class Observer:
         return None
 
     def _handle_snapshot(self, snapshot: Snapshot) -> None:
-        counts = _snapshot_counts(snapshot)
+        counts = _extract_snapshot_counts(snapshot)
         self.snapshot = snapshot
         self._counts = counts
         self._counts[OUTBOX] = self._outbox
@@ -246,12 +255,12 @@ class Observer:
             minimum, maximum = self._ranges.get(name, (count, count))
             self._ranges[name] = min(minimum, count), max(maximum, count)
 
-    def _handle_step(self, step: Step) -> None:
+    def _handle_message_step(self, step: Step) -> None:
         alias, previous_state = self._copies.pop(step.copy, ("", ""))
-        alias = alias or self._alias_of(step)
+        alias = alias or self._find_queue_alias(step)
         if step.state not in entries.LEAVING:
             self._copies[step.copy] = alias, step.state
-        if keyword := _path_keyword(step, previous_state):
+        if keyword := _state_change_keyword(step, previous_state):
             path = self._paths.setdefault(step.message, {}).setdefault(alias or EXCHANGE, [])
             path[:] = [*path[-MAX_PATH_LENGTH:], keyword]
             if step.state != entries.GONE:  # a replay removes its dead letter at any moment
@@ -259,7 +268,7 @@ class Observer:
         if len(self._paths) > MAX_MESSAGES:
             del self._paths[next(iter(self._paths))]
 
-    def _alias_of(self, step: Step) -> str:
+    def _find_queue_alias(self, step: Step) -> str:
         """Return the queue alias of a new copy. A dead letter belongs to the queue it failed in."""
         if step.state == entries.DEAD and step.origin in self._copies:
             return self._copies[step.origin][0]
@@ -267,7 +276,7 @@ class Observer:
         queues = {program.id: program.queue for program in self.snapshot.programs}
         return queue_alias(queues.get(name, "") if kind == "program" else name)
 
-    def _count_matches(self, name: str, expected: str) -> bool:
+    def _is_count_condition_met(self, name: str, expected: str) -> bool:
         count = self._counts[name]
         minimum, maximum = self._ranges.get(name, (count, count))
         if expected == "suben":
@@ -277,7 +286,7 @@ class Observer:
         return count >= int(expected[:-1]) if expected.endswith("+") else count == int(expected)
 
 
-def _snapshot_counts(snapshot: Snapshot) -> Counter[str]:
+def _extract_snapshot_counts(snapshot: Snapshot) -> Counter[str]:
     """Return the counts of a snapshot, under the names that lesson files use."""
     counts = Counter[str]()
     for queue in snapshot.queues:
@@ -293,7 +302,7 @@ def _snapshot_counts(snapshot: Snapshot) -> Counter[str]:
     return counts
 
 
-def _path_keyword(step: Step, previous_state: str) -> str:
+def _state_change_keyword(step: Step, previous_state: str) -> str:
     """Return the keyword that a step adds to the path of its message, or "" for none."""
     if step.reason == entries.SURVIVED:
         return SURVIVED_RESTART

@@ -17,7 +17,7 @@ from typing import TypedDict
 
 from ecomarket import CONSUMERS
 from terminal.config import ROOT
-from tools.lessons.spelling import Mistake, not_understood_error, quoted
+from tools.lessons.spelling import LessonSyntaxError, quote, unrecognized_text_error
 
 SCRIPTS = (
     "analytics_consumer.py",
@@ -40,7 +40,7 @@ OTHER_SOURCES = (
 MAX_LINES = 12
 COMMENT = re.compile(r"(^\s*|\s\s)# .*")  # they are in English, and the page adds its own
 # What happens to a message when a statement with this text runs. page/code.js has their captions.
-MOMENTS = {
+MOMENTS_BY_CALL = {
     "basic_publish(": "publish",
     "queue_bind(": "bind",
     "basic_consume(": "deliver",
@@ -53,33 +53,35 @@ MOMENTS = {
 }
 
 
-class ShownLine(TypedDict):
+class RenderedLine(TypedDict):
     text: str
-    moment: str  # a value of MOMENTS, or ""
+    moment: str  # a value of MOMENTS_BY_CALL, or ""
 
 
-class ShownExcerpt(TypedDict):
+class RenderedExcerpt(TypedDict):
     """An excerpt, as the page receives it."""
 
     file: str
     queue: str  # the queue that the file consumes from, or ""
-    lines: list[ShownLine]  # empty if they are no longer in the file
+    lines: list[RenderedLine]  # empty if they are no longer in the file
 
 
 @dataclass(frozen=True)
-class Excerpt:
+class CodeExcerpt:
     file: str
     after: str
     first: str
     last: str
 
-    def read(self) -> ShownExcerpt:
-        lines: list[ShownLine] = []
+    def read(self) -> RenderedExcerpt:
+        lines: list[RenderedLine] = []
         moment = ""
         open_brackets = 0
-        for text in textwrap.dedent("\n".join(self.find_lines(showable_files()))).splitlines():
+        for text in textwrap.dedent(
+            "\n".join(self.find_lines(allowed_source_files()))
+        ).splitlines():
             if open_brackets <= 0:  # otherwise the statement of the previous line continues
-                moment = next((name for call, name in MOMENTS.items() if call in text), "")
+                moment = next((name for call, name in MOMENTS_BY_CALL.items() if call in text), "")
                 open_brackets = 0
             open_brackets += text.count("(") - text.count(")")
             lines.append({"text": text, "moment": moment})
@@ -99,19 +101,19 @@ class Excerpt:
         return lines[: end + 1][:MAX_LINES] if end < len(lines) else []
 
 
-def parse(text: str, files: Container[str]) -> Excerpt:
+def parse(text: str, files: Container[str]) -> CodeExcerpt:
     """Parse a line of the key `código`, which must name one of these files. Raises Mistake."""
     file, _, lines = (part.strip() for part in text.partition(":"))
     if file not in files:
-        raise Mistake(f"{quoted(file)} no es un archivo de código del kit")
+        raise LessonSyntaxError(f"{quote(file)} no es un archivo de código del kit")
     after, _, lines = lines.rpartition(" > ")
     first, _, last = lines.partition(" ... ")
     if not first:
-        raise not_understood_error(text)
-    return Excerpt(file, after.strip(), first.strip(), last.strip())
+        raise unrecognized_text_error(text)
+    return CodeExcerpt(file, after.strip(), first.strip(), last.strip())
 
 
-def showable_files() -> dict[str, Path]:
+def allowed_source_files() -> dict[str, Path]:
     """Return the files that a lesson may show. A link is left out, as it may lead anywhere."""
     root = ROOT.resolve()
     files = [file for pattern in (*SCRIPTS, *OTHER_SOURCES) for file in root.glob(pattern)]

@@ -10,7 +10,7 @@ A box that begins with * is a good outcome, and one that begins with ! is a bad 
 import re
 from typing import TypedDict
 
-from tools.lessons.spelling import Mistake
+from tools.lessons.spelling import LessonSyntaxError
 
 ARROW = re.compile("->|→")
 OUTCOMES = {"*": "good", "!": "bad"}
@@ -20,38 +20,40 @@ MAX_ROWS = 3
 MAX_TEXT_LENGTH = 60  # of a title or a box, in characters
 
 
-class Box(TypedDict):
+class FlowchartBox(TypedDict):
     text: str
     outcome: str  # a value of OUTCOMES, "unknown" for the question mark, or ""
 
 
-class Row(TypedDict):
+class FlowchartRow(TypedDict):
     title: str
-    boxes: list[Box]
+    boxes: list[FlowchartBox]
 
 
-def parse_row(text: str) -> Row:
-    """Parse a line of the key `esquema`. Raises Mistake."""
+def parse_row(text: str) -> FlowchartRow:
+    """Parse a line of the key `esquema`. Raises LessonSyntaxError."""
     first, *others = ARROW.split(text)
     title, _, first = first.partition(":")
     boxes = [_parse_box(part.strip()) for part in (first, *others)]
     texts = [title.strip(), *(box["text"] for box in boxes)]
     if not (all(texts) and MIN_BOXES <= len(boxes) <= MAX_BOXES):
-        raise Mistake(
+        raise LessonSyntaxError(
             f"una fila del esquema lleva un título, dos puntos, y de {MIN_BOXES} a {MAX_BOXES}"
             " cajas separadas por ->"
         )
     if max(map(len, texts)) > MAX_TEXT_LENGTH:
-        raise Mistake(f"un texto del esquema tiene {MAX_TEXT_LENGTH} caracteres como mucho")
+        raise LessonSyntaxError(
+            f"un texto del esquema tiene {MAX_TEXT_LENGTH} caracteres como mucho"
+        )
     return {"title": texts[0], "boxes": boxes}
 
 
-def without_answer(rows: list[Row]) -> list[Row]:
+def hide_answer(rows: list[FlowchartRow]) -> list[FlowchartRow]:
     """Return the rows with a question mark in place of all but their first box."""
-    unknown: Box = {"text": "?", "outcome": "unknown"}
+    unknown: FlowchartBox = {"text": "?", "outcome": "unknown"}
     return [{"title": row["title"], "boxes": [row["boxes"][0], unknown]} for row in rows]
 
 
-def _parse_box(text: str) -> Box:
+def _parse_box(text: str) -> FlowchartBox:
     outcome = OUTCOMES.get(text[:1], "")
     return {"text": text[1:].strip() if outcome else text, "outcome": outcome}

@@ -13,7 +13,7 @@ MARKERS = {
 }
 
 
-def update(page: str) -> str:
+def insert_lesson_texts(page: str) -> str:
     """Return the page with the text of the lesson that has the page's title."""
     lessons = {f"# {lesson.title}": lesson.texts for lesson in map(parser.read, parser.files())}
     texts = lessons[page.partition("\n")[0]]
@@ -26,4 +26,4 @@ def update(page: str) -> str:
 
 if __name__ == "__main__":
     for file in PAGES:
-        file.write_bytes(update(file.read_text(encoding="utf-8")).encode())
+        file.write_bytes(insert_lesson_texts(file.read_text(encoding="utf-8")).encode())

@@ -13,16 +13,21 @@ from ecomarket import CONSUMERS
 from terminal.config import ROOT, KitError
 from terminal.text_files import is_readable, read_text
 from tools.lessons import actions, conditions, excerpts, flowchart, sections
-from tools.lessons.flowchart import Row
+from tools.lessons.flowchart import FlowchartRow
 from tools.lessons.sections import (
     DEFAULT_SECTION,
-    Line,
-    MistakeInLine,
+    LocatedSyntaxError,
+    MultilineValue,
     Section,
-    Value,
-    locate_mistakes,
+    SourceLine,
+    add_line_number_to_errors,
 )
-from tools.lessons.spelling import Mistake, find, normalize, not_understood_error
+from tools.lessons.spelling import (
+    LessonSyntaxError,
+    find_known_word,
+    normalize,
+    unrecognized_text_error,
+)
 
 FOLDER = ROOT / "lecciones"
 HEADER_SECTION = "lección"
@@ -76,18 +81,18 @@ T = TypeVar("T")
 
 
 @dataclass
-class Task:
+class LessonTask:
     """An action, and the conditions that complete it.
 
     `until` is None if the result cannot be observed on the broker. The user then confirms it."""
 
     action: actions.Action
-    until: conditions.Conditions | None
+    until: conditions.CompletionConditions | None
     explanation: str = ""  # what has happened so far, and why this action follows
 
 
 @dataclass
-class Choices:
+class AnswerChoices:
     """The answers that the user may predict."""
 
     texts: list[str] = field(default_factory=list)
@@ -104,23 +109,23 @@ class LessonStep:
     notes: str = ""
     queue_type: str = "quorum"
     consumers: list[actions.Action] = field(default_factory=list)  # started before the first task
-    tasks: list[Task] = field(default_factory=list)
+    tasks: list[LessonTask] = field(default_factory=list)
     context: str = ""  # shown before the question
-    choices: Choices = field(default_factory=Choices)
-    code: list[excerpts.Excerpt] = field(default_factory=list)
+    choices: AnswerChoices = field(default_factory=AnswerChoices)
+    code: list[excerpts.CodeExcerpt] = field(default_factory=list)
     starts_empty: bool = False  # it does not keep the messages that the previous step left
-    flowchart: list[Row] = field(default_factory=list)  # only in a step without tasks
+    flowchart: list[FlowchartRow] = field(default_factory=list)  # only in a step without tasks
     subscribers: list[actions.Action] = field(default_factory=list)  # started with `consumers`
     keeps_counts: bool = False  # the page goes on counting from the previous step
 
     @cached_property
-    def queues(self) -> list[str]:
+    def queue_aliases(self) -> list[str]:
         """The aliases of the queues that the step is about."""
         named = {action.get("consumer", "all") for action in self.consumers}
         named.update(action["subscriber"] for action in self.subscribers)
         for task in self.tasks:
             named.add(task.action.get("consumer", "all"))
-            named.update(task.until.queues if task.until else ())
+            named.update(task.until.queue_aliases if task.until else ())
         return sorted(named - {"all"})
 
 
@@ -139,13 +144,13 @@ class Lesson:
         return any(step.queue_type == "classic" for step in self.steps)
 
     @cached_property
-    def pictures(self) -> list[tuple[LessonStep, list[excerpts.Excerpt]]]:
+    def diagram_and_code_by_step(self) -> list[tuple[LessonStep, list[excerpts.CodeExcerpt]]]:
         """For each step, the step whose queues it shows, and the code that it shows.
 
         A step with only text keeps the queues and the code that were shown before it."""
         pictures = []
         last_with_tasks = None
-        code: list[excerpts.Excerpt] = []
+        code: list[excerpts.CodeExcerpt] = []
         for step in self.steps:
             last_with_tasks = step if step.tasks else last_with_tasks
             code = step.code if step.tasks or step.code else code
@@ -168,7 +173,7 @@ def read(file: Path) -> Lesson:
         raise KitError(f"No se puede leer {file.name}: {console.reason(error)}.") from None
     except UnicodeError:
         raise KitError(f"El archivo {file.name} no está en UTF-8: guárdalo así.") from None
-    except MistakeInLine as mistake:
+    except LocatedSyntaxError as mistake:
         raise KitError(
             f"En {file.name}, {mistake}. La página docs/docentes/lecciones.md dice cómo se escribe."
         ) from None
@@ -176,7 +181,7 @@ def read(file: Path) -> Lesson:
 
 @lru_cache(MAX_CACHED_LESSONS)  # the file is read for each step, because its author may edit it
 def _parse_lesson(file: Path, text: str) -> Lesson:
-    """Parse the text. Raises MistakeInLine or UnicodeError.
+    """Parse the text. Raises LocatedSyntaxError or UnicodeError.
 
     An indented line is text, unless it begins with a known key. A file that is not valid under
     that rule may have whole steps indented, or a text with a line such as `con = connect()`."""
@@ -185,17 +190,17 @@ def _parse_lesson(file: Path, text: str) -> Lesson:
     text = unicodedata.normalize("NFC", text)
 
     def parse(*, indented_keys: bool, indented_titles: bool) -> Lesson:
-        by_title = sections.split(
+        by_title = sections.parse(
             text, KEYS_BY_SPELLING, indented_keys=indented_keys, indented_titles=indented_titles
         )
         return _parse_sections(file, by_title)
 
     try:
         return parse(indented_keys=True, indented_titles=False)
-    except MistakeInLine as mistake:
-        with suppress(MistakeInLine):
+    except LocatedSyntaxError as mistake:
+        with suppress(LocatedSyntaxError):
             return parse(indented_keys=True, indented_titles=True)
-        with suppress(MistakeInLine):
+        with suppress(LocatedSyntaxError):
             lesson = parse(indented_keys=False, indented_titles=False)
             lesson.warnings.insert(
                 0, f"{mistake}; por eso todas las líneas con sangría se leen como texto"
@@ -207,54 +212,54 @@ def _parse_lesson(file: Path, text: str) -> Lesson:
 def _parse_sections(file: Path, by_title: dict[str, Section]) -> Lesson:
     of_steps = dict(by_title)
     defaults = of_steps.pop(DEFAULT_SECTION, {})
-    header = of_steps.pop(_header_title(by_title), {})
-    _check_keys(header, HEADER_KEYS, f"va en un paso, no en [{HEADER_SECTION}]")
+    header = of_steps.pop(_find_header_title(by_title), {})
+    _reject_misplaced_keys(header, HEADER_KEYS, f"va en un paso, no en [{HEADER_SECTION}]")
     texts = {key: value.text for key, value in header.items()}
-    queues = conditions.QueueNames(texts.get("otras colas", "").replace(",", " ").split())
+    queues = conditions.QueueAliasRegistry(texts.get("otras colas", "").replace(",", " ").split())
     parse_tasks = cache(partial(_parse_tasks, queues=queues))  # all steps may inherit one value
     parse_subscribers = cache(partial(_parse_subscribers, queues=queues))
-    sources = excerpts.showable_files()
+    sources = excerpts.allowed_source_files()
     steps = [
         _parse_step(title, defaults | keys, parse_subscribers, parse_tasks, sources)
         for title, keys in of_steps.items()
     ]
     if not steps:
-        raise MistakeInLine("no hay ningún paso")
+        raise LocatedSyntaxError("no hay ningún paso")
     steps[0].question = steps[0].question or texts.get("predice", "")
-    steps += _closing_steps(header, sources)
+    steps += _build_closing_steps(header, sources)
     return Lesson(
-        file.name, texts.get("título", file.stem), texts, steps, sections.warnings(by_title)
+        file.name, texts.get("título", file.stem), texts, steps, sections.collect_warnings(by_title)
     )
 
 
-def _header_title(by_title: dict[str, Section]) -> str:
+def _find_header_title(by_title: dict[str, Section]) -> str:
     """Return the title of the header as the file spells it, or "" if there is no header.
 
     A section such as [Lección] is a step if it only makes sense as one."""
     if HEADER_SECTION in by_title:
         return HEADER_SECTION
-    title = find(HEADER_SECTION, by_title)
+    title = find_known_word(HEADER_SECTION, by_title)
     keys = by_title.get(title, {}).keys()
     is_alone = by_title.keys() <= {title, DEFAULT_SECTION}
     is_step = keys <= STEP_KEYS and (is_alone or not keys <= HEADER_KEYS)
     return "" if is_step else title
 
 
-def _check_keys(section: Section, known: set[str], where: str) -> None:
+def _reject_misplaced_keys(section: Section, known: set[str], where: str) -> None:
     for key, value in section.items():
         if key not in known:
-            with locate_mistakes(value.lines[0]):
-                raise Mistake(f"la clave «{key}» {where}")
+            with add_line_number_to_errors(value.lines[0]):
+                raise LessonSyntaxError(f"la clave «{key}» {where}")
 
 
-def _closing_steps(header: Section, sources: Mapping[str, Path]) -> list[LessonStep]:
+def _build_closing_steps(header: Section, sources: Mapping[str, Path]) -> list[LessonStep]:
     """Return the steps that close an experiment: its explanation, and its question."""
-    values = {key: header.get(key, Value()) for key in HEADER_KEYS}
+    values = {key: header.get(key, MultilineValue()) for key in HEADER_KEYS}
     steps = [
         LessonStep(
             "Por qué",
             conclusion=values["por qué"].text,
-            code=_parse_code(values["código"], sources),
+            code=_parse_code_excerpts(values["código"], sources),
             flowchart=_parse_flowchart(values["esquema"]),
         ),
         LessonStep(
@@ -262,14 +267,14 @@ def _closing_steps(header: Section, sources: Mapping[str, Path]) -> list[LessonS
             question=values["pregunta"].text,
             conclusion=values["respuesta"].text,
             choices=_parse_choices(values["opciones"]),
-            code=_parse_code(values["código final"], sources),
+            code=_parse_code_excerpts(values["código final"], sources),
             flowchart=_parse_flowchart(values["esquema final"]),
         ),
     ]
     for key, needed in ILLUSTRATED_KEYS.items():
         if key in header and not values[needed].text:
-            with locate_mistakes(header[key].lines[0]):
-                raise Mistake(
+            with add_line_number_to_errors(header[key].lines[0]):
+                raise LessonSyntaxError(
                     f"la clave «{key}» de [{HEADER_SECTION}] acompaña a «{needed}», que falta"
                 )
     return [step for step in steps if step.conclusion]
@@ -278,46 +283,48 @@ def _closing_steps(header: Section, sources: Mapping[str, Path]) -> list[LessonS
 def _parse_step(
     title: str,
     section: Section,
-    parse_subscribers: Callable[[Value], list[actions.Action]],
-    parse_tasks: Callable[[Value], list[Task]],
+    parse_subscribers: Callable[[MultilineValue], list[actions.Action]],
+    parse_tasks: Callable[[MultilineValue], list[LessonTask]],
     sources: Mapping[str, Path],
 ) -> LessonStep:
-    _check_keys(section, STEP_KEYS, f"va en [{HEADER_SECTION}], no en un paso")
-    values = {key: section.get(key, Value()) for key in STEP_KEYS}
+    _reject_misplaced_keys(section, STEP_KEYS, f"va en [{HEADER_SECTION}], no en un paso")
+    values = {key: section.get(key, MultilineValue()) for key in STEP_KEYS}
     if values["haz"].lines and values["esquema"].lines:
-        with locate_mistakes(values["esquema"].lines[0]):
-            raise Mistake("un paso con «haz» muestra el diagrama, así que no lleva «esquema»")
+        with add_line_number_to_errors(values["esquema"].lines[0]):
+            raise LessonSyntaxError(
+                "un paso con «haz» muestra el diagrama, así que no lleva «esquema»"
+            )
     return LessonStep(
         title,
         question=values["pregunta"].text,
         conclusion=values["idea"].text,
         notes=values["notas"].text,
-        queue_type=_parse_known_value(values["colas"], "quorum", "classic") or "quorum",
+        queue_type=_parse_allowed_value(values["colas"], "quorum", "classic") or "quorum",
         consumers=_parse_consumers(values["con"]),
         subscribers=parse_subscribers(values["suscriptores"]),
         tasks=parse_tasks(values["haz"]),
         context=values["contexto"].text,
         choices=_parse_choices(values["opciones"]),
-        code=_parse_code(values["código"], sources),
-        starts_empty=bool(_parse_known_value(values["empieza"], "de cero")),
-        keeps_counts=bool(_parse_known_value(values["contadores"], "siguen")),
+        code=_parse_code_excerpts(values["código"], sources),
+        starts_empty=bool(_parse_allowed_value(values["empieza"], "de cero")),
+        keeps_counts=bool(_parse_allowed_value(values["contadores"], "siguen")),
         flowchart=_parse_flowchart(values["esquema"]),
     )
 
 
-def _parse_known_value(value: Value, *known: str) -> str:
+def _parse_allowed_value(value: MultilineValue, *known: str) -> str:
     """Return the known text that the value spells, or "" if the key is absent."""
     if value.lines and normalize(value.text) not in known:
-        with locate_mistakes(value.lines[0]):
-            raise not_understood_error(value.text)
+        with add_line_number_to_errors(value.lines[0]):
+            raise unrecognized_text_error(value.text)
     return normalize(value.text)
 
 
-def _parse_consumers(value: Value) -> list[actions.Action]:
+def _parse_consumers(value: MultilineValue) -> list[actions.Action]:
     """Parse the key `con`. A consumer's options may continue on the next line."""
-    items: list[tuple[Line, list[str]]] = []  # the first line and the parts of each consumer
+    items: list[tuple[SourceLine, list[str]]] = []  # the first line and the parts of each consumer
     is_open = False  # no comma has ended the last item
-    for line in value.filled_lines:
+    for line in value.non_empty_lines:
         for index, part in enumerate(line.text.split(",")):
             if is_open and index == 0 and not any(name in normalize(part) for name in CONSUMERS):
                 items[-1][1].append(part)
@@ -326,93 +333,105 @@ def _parse_consumers(value: Value) -> list[actions.Action]:
         is_open = not line.text.endswith(",")
     consumers = []
     for line, parts in items:
-        with locate_mistakes(line):
-            consumers.append(actions.parse(" ".join(["arrancar", *parts]), line.warn))
+        with add_line_number_to_errors(line):
+            consumers.append(actions.parse(" ".join(["arrancar", *parts]), line.add_warning))
             if len(consumers) > MAX_CONSUMERS:
-                raise Mistake(f"un paso empieza con {MAX_CONSUMERS} consumidores como mucho")
+                raise LessonSyntaxError(
+                    f"un paso empieza con {MAX_CONSUMERS} consumidores como mucho"
+                )
     return consumers
 
 
-def _parse_subscribers(value: Value, queues: conditions.QueueNames) -> list[actions.Action]:
+def _parse_subscribers(
+    value: MultilineValue, queues: conditions.QueueAliasRegistry
+) -> list[actions.Action]:
     """Parse the key `suscriptores`, which has one subscriber on each line."""
 
-    def parse(text: str) -> actions.Action:
-        action = actions.parse(f"suscribir {text}", value.lines[0].warn)
+    def parse_subscriber(text: str) -> actions.Action:
+        action = actions.parse(f"suscribir {text}", value.lines[0].add_warning)
         queues.add(action["subscriber"])
         return action
 
     too_many = f"un paso empieza con {MAX_SUBSCRIBERS} suscriptores como mucho"
-    return _parse_lines(value, parse, MAX_SUBSCRIBERS, too_many)
+    return _parse_lines(value, parse_subscriber, MAX_SUBSCRIBERS, too_many)
 
 
-def _parse_tasks(value: Value, queues: conditions.QueueNames) -> list[Task]:
+def _parse_tasks(value: MultilineValue, queues: conditions.QueueAliasRegistry) -> list[LessonTask]:
     """Parse the key `haz`. Lines that begin with > explain the task that follows them."""
     tasks = []
     explanation: list[str] = []
-    for line in value.filled_lines:
-        with locate_mistakes(line) as text:
+    for line in value.non_empty_lines:
+        with add_line_number_to_errors(line) as text:
             if text.startswith(">"):
                 explanation.append(text[1:].strip())
-                if line is value.filled_lines[-1]:
-                    raise Mistake("falta la tarea que sigue a esta explicación")
+                if line is value.non_empty_lines[-1]:
+                    raise LessonSyntaxError("falta la tarea que sigue a esta explicación")
                 continue
-            action_text, until_text = _split_task(line)
-            action = actions.parse(action_text, line.warn)
-            queues.note_command(action.get("command", ""))
+            action_text, until_text = _split_action_and_conditions(line)
+            action = actions.parse(action_text, line.add_warning)
+            queues.allow_any_if_custom_command(action.get("command", ""))
             if "subscriber" in action:
                 queues.add(action["subscriber"])
-            until = conditions.parse(until_text, queues, line.warn) if until_text else None
-            tasks.append(Task(action, until, " ".join(filter(None, explanation))))
+            until = conditions.parse(until_text, queues, line.add_warning) if until_text else None
+            tasks.append(LessonTask(action, until, " ".join(filter(None, explanation))))
             explanation = []
     return tasks
 
 
-def _split_task(line: Line) -> tuple[str, str]:
+def _split_action_and_conditions(line: SourceLine) -> tuple[str, str]:
     """Return the text of a task's action, and that of its conditions.
 
     An editor may have turned -> into →, but that sign may also be part of a command or a name."""
     order, arrow, until = line.text.partition("->" if "->" in line.text else "→")
     is_in_free_text = order.startswith("$") or "nombre=" in order
-    if arrow == "→" and until and is_in_free_text and not conditions.are_valid(until):
-        line.warn("lo que sigue a → no es una condición, así que se lee como parte del comando")
+    if arrow == "→" and until and is_in_free_text and not conditions.can_parse(until):
+        line.add_warning(
+            "lo que sigue a → no es una condición, así que se lee como parte del comando"
+        )
         return line.text, ""
     return order.strip(), until
 
 
-def _parse_choices(value: Value) -> Choices:
-    texts = [line.text for line in value.filled_lines]
+def _parse_choices(value: MultilineValue) -> AnswerChoices:
+    texts = [line.text for line in value.non_empty_lines]
     if not texts:
-        return Choices()
+        return AnswerChoices()
     marked = [index for index, text in enumerate(texts) if text.startswith("*")]
     if len(marked) != 1 or not MIN_CHOICES <= len(texts) <= MAX_CHOICES:
-        with locate_mistakes(value.lines[0]):
-            raise Mistake(
+        with add_line_number_to_errors(value.lines[0]):
+            raise LessonSyntaxError(
                 f"hacen falta de {MIN_CHOICES} a {MAX_CHOICES} opciones, una por línea, y un *"
                 " delante de la correcta"
             )
-    return Choices([text.removeprefix("*").strip() for text in texts], marked[0])
+    return AnswerChoices([text.removeprefix("*").strip() for text in texts], marked[0])
 
 
-def _parse_code(value: Value, sources: Mapping[str, Path]) -> list[excerpts.Excerpt]:
+def _parse_code_excerpts(
+    value: MultilineValue, sources: Mapping[str, Path]
+) -> list[excerpts.CodeExcerpt]:
     too_many = f"un paso muestra {MAX_EXCERPTS} fragmentos de código como mucho"
     code = _parse_lines(value, partial(excerpts.parse, files=sources), MAX_EXCERPTS, too_many)
-    for line, excerpt in zip(value.filled_lines, code):
+    for line, excerpt in zip(value.non_empty_lines, code):
         if not excerpt.find_lines(sources):
-            line.warn(f"ese código no está en {excerpt.file}, y no se muestra: cita una línea suya")
+            line.add_warning(
+                f"ese código no está en {excerpt.file}, y no se muestra: cita una línea suya"
+            )
     return code
 
 
-def _parse_flowchart(value: Value) -> list[Row]:
+def _parse_flowchart(value: MultilineValue) -> list[FlowchartRow]:
     too_many = f"un esquema tiene {flowchart.MAX_ROWS} filas como mucho"
     return _parse_lines(value, flowchart.parse_row, flowchart.MAX_ROWS, too_many)
 
 
-def _parse_lines(value: Value, parse: Callable[[str], T], limit: int, too_many: str) -> list[T]:
+def _parse_lines(
+    value: MultilineValue, parse: Callable[[str], T], limit: int, too_many: str
+) -> list[T]:
     """Parse each line of a value. A line beyond the limit is the mistake `too_many`."""
     parsed = []
-    for line in value.filled_lines:
-        with locate_mistakes(line) as text:
+    for line in value.non_empty_lines:
+        with add_line_number_to_errors(line) as text:
             parsed.append(parse(text))
             if len(parsed) > limit:
-                raise Mistake(too_many)
+                raise LessonSyntaxError(too_many)
     return parsed

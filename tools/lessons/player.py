@@ -12,10 +12,10 @@ from ecomarket import CONSUMERS
 from terminal.windows import IS_WINDOWS
 from tools.lessons import actions, waiting
 from tools.lessons.actions import Action
-from tools.lessons.conditions import Observer, queue_alias
-from tools.lessons.excerpts import ShownExcerpt
-from tools.lessons.flowchart import Row, without_answer
-from tools.lessons.parser import Lesson, Task
+from tools.lessons.conditions import ConditionChecker, queue_alias
+from tools.lessons.excerpts import RenderedExcerpt
+from tools.lessons.flowchart import FlowchartRow, hide_answer
+from tools.lessons.parser import Lesson, LessonTask
 from tools.trace.entries import DONE, LogEntry, Snapshot
 
 BROKER_HINTS: dict[str, tuple[str, Action]] = {  # each with the action that resolves it
@@ -69,7 +69,7 @@ class StepStatus(TaskStatus):
     task: int
     tasks: int
     presses: int
-    go_on: str  # the label of the button that calls confirm(), or "" to hide it
+    go_on: str  # the label of the button that calls handle_continue_button(), or "" to hide it
     has_rate: bool
     rate: float
     context: str
@@ -77,8 +77,8 @@ class StepStatus(TaskStatus):
     choices: list[str]
     right: int  # the index of the right choice once the step is done; otherwise -1
     queues: list[str]  # the aliases of the queues to draw
-    code: list[ShownExcerpt]
-    flowchart: list[Row]
+    code: list[RenderedExcerpt]
+    flowchart: list[FlowchartRow]
     hides_diagram: bool  # the code and the flowchart take the place of the diagram
     shows_queue_types: bool
 
@@ -90,7 +90,7 @@ class StepPlayer:
         self.lesson = lesson
         self.number = number
         self.step = lesson.steps[number]
-        self._observer = Observer(snapshot)
+        self._observer = ConditionChecker(snapshot)
         self._completed_tasks = 0
         self._is_answer_hidden = bool(self.step.question and not self.step.tasks)
         self._button_hint = ""  # what was wrong with the last button that was pressed
@@ -106,37 +106,39 @@ class StepPlayer:
         self._untouched_consumers = list(CONSUMERS)
         # How many processes of each consumer the step has asked for so far
         self._starts = Counter(action["consumer"] for action in self.step.consumers)
-        self._with_options = set(map(_consumer_with_options, self.step.consumers))
-        drawn_step, code = lesson.pictures[number]
-        self._queues = drawn_step.queues
+        self._with_options = set(map(_customized_consumer_name, self.step.consumers))
+        drawn_step, code = lesson.diagram_and_code_by_step[number]
+        self._queues = drawn_step.queue_aliases
         self._code = [excerpt.read() for excerpt in code]
         self._begin_task()
-        self.advance()
+        self.complete_satisfied_tasks()
 
     @property
-    def task(self) -> Task | None:
+    def current_task(self) -> LessonTask | None:
         """The current task, or None once all are complete."""
         tasks = self.step.tasks
         return tasks[self._completed_tasks] if self._completed_tasks < len(tasks) else None
 
     @property
     def is_done(self) -> bool:
-        return not self.task and not self._is_answer_hidden
+        return not self.current_task and not self._is_answer_hidden
 
     @property
     def _needs_broker_down(self) -> bool:
-        return bool(self.task and self.task.until and self.task.until.stopped)
+        return bool(
+            self.current_task and self.current_task.until and self.current_task.until.stopped
+        )
 
-    def handle(self, entry: LogEntry) -> None:
+    def handle_trace_entry(self, entry: LogEntry) -> None:
         """Process an entry of the trace."""
-        if self.task:
+        if self.current_task:
             if isinstance(entry, Snapshot):
-                self._note_activity(self.task, entry)
-            self._observer.handle(entry)
+                self._update_last_activity_time(self.current_task, entry)
+            self._observer.handle_trace_entry(entry)
             if isinstance(entry, Snapshot):  # check now, because a count may match only briefly
-                self.advance()
+                self.complete_satisfied_tasks()
 
-    def _note_activity(self, task: Task, snapshot: Snapshot) -> None:
+    def _update_last_activity_time(self, task: LessonTask, snapshot: Snapshot) -> None:
         """Start the task's wait when a program comes or goes in the terminal that it asks for.
 
         The time for which the broker is away does not count."""
@@ -147,46 +149,54 @@ class StepPlayer:
         if is_typed or (self._acted_at is not None and snapshot.broker != before.broker):
             self._acted_at = time.monotonic()
 
-    def note_outbox(self, waiting: int) -> None:
-        self._observer.note_outbox(waiting)
+    def record_outbox_size(self, waiting: int) -> None:
+        self._observer.record_outbox_size(waiting)
 
-    def advance(self) -> None:
+    def complete_satisfied_tasks(self) -> None:
         """Complete tasks for as long as their conditions are true."""
-        while self.task and self.task.until and self._observer.satisfies(self.task.until):
+        while (
+            self.current_task
+            and self.current_task.until
+            and self._observer.are_all_met(self.current_task.until)
+        ):
             self._complete_task()
 
-    def confirm(self) -> None:
+    def handle_continue_button(self) -> None:
         """Reveal the step's answer, or complete a task that cannot be observed on the broker."""
         self._is_answer_hidden = False
-        if self.task and not self.task.until:
+        if self.current_task and not self.current_task.until:
             self._complete_task()
-        elif self._wrong_ending_hint()[1]:  # the user has repeated the command before this task
+        elif self._wrong_outcome_hint()[1]:  # the user has repeated the command before this task
             self._pressed_at = None
             self._acted_at = None
-            self._observer.begin_task()
+            self._observer.reset_for_new_task()
 
-    def on_button(self, request: dict[str, Any]) -> dict[str, Any]:
+    def handle_action_button(self, request: dict[str, Any]) -> dict[str, Any]:
         """Compare a button's request with the current task, and return the request to execute.
 
         A matching request gains the task's other options, such as a consumer's prefetch."""
-        if not self.task:
+        if not self.current_task:
             return request
         self._acted_at = time.monotonic()
         if request["do"] == "broker":
-            self._is_restarting = request.get("act") == self.task.action.get("act") == "restart"
+            self._is_restarting = (
+                request.get("act") == self.current_task.action.get("act") == "restart"
+            )
         remedies = ("kill",) if self._needs_broker_down else ("start", "thaw")
-        if request.get("act") in remedies and request["act"] != self.task.action.get("act"):
+        if request.get("act") in remedies and request["act"] != self.current_task.action.get("act"):
             self._button_hint = ""
             self._pressed_at = None
             return request
-        missing = self._missing_consumer()
+        missing = self._find_missing_consumer()
         if missing and request["do"] == "start" and request.get("consumer") == missing["consumer"]:
             self._button_hint = ""
             self._pressed_at = None
             return {**missing, **request}
-        expected = self.task.action
-        consumer = self._consumer_of(request.get("program"))
-        self._button_hint = actions.mismatch_hint({"consumer": consumer} | request, expected)
+        expected = self.current_task.action
+        consumer = self._find_consumer_name(request.get("program"))
+        self._button_hint = actions.describe_request_mismatch(
+            {"consumer": consumer} | request, expected
+        )
         self._presses += 1
         self._rate = request.get("rate", self._rate)
         if self._button_hint or request["do"] != expected["do"]:
@@ -197,7 +207,7 @@ class StepPlayer:
 
     def status(self) -> StepStatus:
         step = self.step
-        task = self.task
+        task = self.current_task
         status: StepStatus = {
             "lesson": self.lesson.name,
             "lesson_title": self.lesson.title,
@@ -219,28 +229,28 @@ class StepPlayer:
             "right": step.choices.right if self.is_done else -1,
             "queues": self._queues,
             "code": self._code,
-            "flowchart": step.flowchart if self.is_done else without_answer(step.flowchart),
+            "flowchart": step.flowchart if self.is_done else hide_answer(step.flowchart),
             "hides_diagram": bool((step.code or step.flowchart) and not step.tasks),
             "shows_queue_types": self.lesson.has_classic_queues,
         }
         if task:
-            hint, remedy = self._hint(task.action)
+            hint, remedy = self._choose_hint(task.action)
             status["detour"] = hint if remedy else self._extend_hint_if_overdue(task, hint)
-            status["has_ended_wrong"] = bool(self._wrong_ending_hint()[0])
+            status["has_ended_wrong"] = bool(self._wrong_outcome_hint()[0])
             action = remedy or task.action
             is_command_repeated = remedy and remedy["do"] == "type"
             status["order"] = task.action
             status["next_order"] = action
-            status["instruction"] = actions.instruction(action)
-            status["command"] = with_venv_python(action.get("command", ""))
+            status["instruction"] = actions.format_instruction(action)
+            status["command"] = use_venv_python(action.get("command", ""))
             status["button"] = actions.button_label(action)
             status["explanation"] = task.explanation
             status["was_pressed"] = self._pressed_at is not None
-            status["under_way"], status["awaited"] = self._waiting_status()
+            status["under_way"], status["awaited"] = self._pending_action_status()
             status["go_on"] = "Ya está" if is_command_repeated or not task.until else ""
         return status
 
-    def _waiting_status(self) -> tuple[bool, str]:
+    def _pending_action_status(self) -> tuple[bool, str]:
         """Return whether the result of the task's button is awaited, and a label for a restart."""
         if self._pressed_at is None:
             return False, ""
@@ -254,8 +264,8 @@ class StepPlayer:
         return waited_s < TASK_TIMEOUT_S, ""
 
     def _complete_task(self) -> None:
-        if self.task and self.task.action["do"] == "rate":
-            self._last_rate_action = self.task.action
+        if self.current_task and self.current_task.action["do"] == "rate":
+            self._last_rate_action = self.current_task.action
         self._completed_tasks += 1
         self._begin_task()
 
@@ -264,17 +274,19 @@ class StepPlayer:
         self._pressed_at = None
         self._acted_at = None
         self._is_restarting = False
-        self._observer.begin_task()
-        if task := self.task:
-            self._starts.update(name for name in CONSUMERS if _may_start(task.action, name))
-            self._with_options.add(_consumer_with_options(task.action))
+        self._observer.reset_for_new_task()
+        if task := self.current_task:
+            self._starts.update(
+                name for name in CONSUMERS if _may_start_consumer(task.action, name)
+            )
+            self._with_options.add(_customized_consumer_name(task.action))
             self._untouched_consumers = [
                 name
                 for name in self._untouched_consumers
-                if not _may_start_or_stop(task.action, name)
+                if not _may_start_or_stop_consumer(task.action, name)
             ]
 
-    def _consumer_of(self, program_id: object) -> str | None:
+    def _find_consumer_name(self, program_id: object) -> str | None:
         for program in self._observer.snapshot.programs:
             if program.id == program_id:
                 return queue_alias(program.queue)
@@ -282,7 +294,7 @@ class StepPlayer:
 
     # ------------------------------------------------------------ hints
 
-    def _hint(self, action: Action) -> tuple[str, Action | None]:
+    def _choose_hint(self, action: Action) -> tuple[str, Action | None]:
         """Return what keeps the current task from completing, and an action that resolves it.
 
         The hint is "" if nothing is known to be wrong."""
@@ -297,28 +309,28 @@ class StepPlayer:
             return hint
         if action["do"] == "broker":
             return self._button_hint, None
-        if missing := self._missing_consumer():
+        if missing := self._find_missing_consumer():
             name = missing["consumer"]
             return f"Este paso necesita a {name}, que ahora no está conectado.", missing
         text = (
             self._extra_consumer_hint()
             or self._competing_consumer_hint()
             or self._button_hint
-            or self._failure_hint(action)
-            or self._rate_hint(action)
+            or self._wrong_consumer_failed_hint(action)
+            or self._wrong_publish_rate_hint(action)
         )
-        return (text, None) if text else self._wrong_ending_hint()
+        return (text, None) if text else self._wrong_outcome_hint()
 
-    def _extend_hint_if_overdue(self, task: Task, hint: str) -> str:
+    def _extend_hint_if_overdue(self, task: LessonTask, hint: str) -> str:
         """Return the hint. If the task is overdue, say what it waits for and what is in its way."""
-        if not task.until or self._acted_at is None or self._waiting_status()[0]:
+        if not task.until or self._acted_at is None or self._pending_action_status()[0]:
             return hint
         if time.monotonic() < self._acted_at + TASK_TIMEOUT_S:
             return hint
         awaited = waiting.describe_unmet_conditions(task.until, self._observer)
         return f"{awaited} {hint or waiting.explain_why_unmet(task.until, self._observer)}".strip()
 
-    def _missing_consumer(self) -> Action | None:
+    def _find_missing_consumer(self) -> Action | None:
         """Return the action that starts a consumer that the step needs and that is not running."""
         for action in self.step.consumers:
             name = action["consumer"]
@@ -352,14 +364,14 @@ class StepPlayer:
                 )
         return ""
 
-    def _wrong_ending_hint(self) -> tuple[str, Action | None]:
+    def _wrong_outcome_hint(self) -> tuple[str, Action | None]:
         """Point out that a message has failed although the task needs an ack, or the reverse.
 
         If only the user's word has completed the command before the task, offer it again."""
-        task = self.task
+        task = self.current_task
         if not (task and task.until and task.action["do"] in ("publish", "replay")):
             return "", None
-        wrong_ending = self._observer.wrong_ending(task.until)
+        wrong_ending = self._observer.find_wrong_outcome(task.until)
         if not wrong_ending or (task.action["do"] == "replay" and not wrong_ending[1].replays):
             return "", None
         name, ending = wrong_ending
@@ -381,25 +393,25 @@ class StepPlayer:
             ), previous.action
         return f"{text} Inténtalo otra vez, o salta el paso con «Siguiente».", None
 
-    def _failure_hint(self, action: Action) -> str:
+    def _wrong_consumer_failed_hint(self, action: Action) -> str:
         """Point out that the newest message failed in a consumer other than the expected one."""
         if action["do"] != "fail" or action["consumer"] == "all":
             return ""
-        failed = self._observer.latest_failures() & CONSUMERS.keys()
+        failed = self._observer.queues_failing_latest_message() & CONSUMERS.keys()
         if failed <= {action["consumer"]}:
             return ""
         actual = "all" if len(failed) > 1 else min(failed)
-        return actions.wrong_target_hint(actual, action["consumer"])
+        return actions.describe_wrong_consumer(actual, action["consumer"])
 
-    def _rate_hint(self, action: Action) -> str:
+    def _wrong_publish_rate_hint(self, action: Action) -> str:
         """Point out that the publishing rate is no longer the one that an earlier task set."""
         earlier = self._last_rate_action
         if action["do"] == "rate" or not earlier or earlier["rate"] == self._rate:
             return ""
-        return f"Ese ritmo no es el de este paso. {actions.instruction(earlier)}"
+        return f"Ese ritmo no es el de este paso. {actions.format_instruction(earlier)}"
 
 
-def with_venv_python(command: str) -> str:
+def use_venv_python(command: str) -> str:
     """Make a `python` command work in a terminal in which .venv has not been activated."""
     folder = ".venv\\Scripts\\" if IS_WINDOWS else ".venv/bin/"
     return folder + command if command.startswith("python ") else command
@@ -410,20 +422,20 @@ def _external_program_ids(snapshot: Snapshot) -> set[str]:
     return {program.id for program in snapshot.programs if not (program.ours or program.gone)}
 
 
-def _consumer_with_options(action: Action) -> str:
+def _customized_consumer_name(action: Action) -> str:
     """Return the consumer that the action starts with a pace or a prefetch, or "" for none."""
     has_options = action["do"] == "start" and ("pace" in action or "prefetch" in action)
     return action["consumer"] if has_options else ""
 
 
-def _may_start(action: Action, consumer: str) -> bool:
+def _may_start_consumer(action: Action, consumer: str) -> bool:
     return f"{consumer}_consumer" in action.get("command", "") or (
         action["do"] == "start" and action["consumer"] == consumer
     )
 
 
-def _may_start_or_stop(action: Action, consumer: str) -> bool:
-    return _may_start(action, consumer) or (
+def _may_start_or_stop_consumer(action: Action, consumer: str) -> bool:
+    return _may_start_consumer(action, consumer) or (
         action.get("consumer") in (consumer, "all")
         and (action["do"] in actions.CONSUMER_ACTIONS or action.get("mode") == "crash")
     )

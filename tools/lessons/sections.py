@@ -10,7 +10,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from functools import cached_property
 
-from tools.lessons.spelling import Mistake, normalize, not_understood_error, quoted
+from tools.lessons.spelling import LessonSyntaxError, normalize, quote, unrecognized_text_error
 
 SECTION = re.compile(r"\[(.+)\]")
 # In files that are older than these keys, an indented line that begins with one of them is text.
@@ -18,60 +18,60 @@ NEVER_INDENTED = {"suscriptores"}
 DEFAULT_SECTION = "DEFAULT"  # as in configparser, it may be repeated, and steps inherit its keys
 
 
-class MistakeInLine(Exception):
+class LocatedSyntaxError(Exception):
     """The message is a Spanish clause that says what is wrong, and in which line."""
 
 
 @dataclass
-class Line:
+class SourceLine:
     number: int
     text: str
     warnings: list[str] = field(default_factory=list)  # Spanish clauses that name the line
 
-    def warn(self, clause: str) -> None:
+    def add_warning(self, clause: str) -> None:
         """Note that the line is understood, but may not work as its author meant."""
         self.warnings.append(f"línea {self.number}, {clause}")
 
 
 @dataclass(eq=False)
-class Value:
+class MultilineValue:
     """What follows a key: the rest of its line, and the indented lines below it."""
 
-    lines: list[Line] = field(default_factory=list)
+    lines: list[SourceLine] = field(default_factory=list)
 
     @cached_property
     def text(self) -> str:
         return "\n".join(line.text for line in self.lines).strip()
 
     @cached_property
-    def filled_lines(self) -> list[Line]:
+    def non_empty_lines(self) -> list[SourceLine]:
         return [line for line in self.lines if line.text]
 
 
-Section = dict[str, Value]
+Section = dict[str, MultilineValue]
 
 
 @contextmanager
-def locate_mistakes(line: Line) -> Iterator[str]:
+def add_line_number_to_errors(line: SourceLine) -> Iterator[str]:
     """Yield the text of the line, and add its number to a Mistake that the block raises."""
     try:
         yield line.text
-    except Mistake as mistake:
-        raise MistakeInLine(f"línea {line.number}, {mistake}") from None
+    except LessonSyntaxError as mistake:
+        raise LocatedSyntaxError(f"línea {line.number}, {mistake}") from None
 
 
-def split(
+def parse(
     text: str, keys: Mapping[str, str], *, indented_keys: bool, indented_titles: bool
 ) -> dict[str, Section]:
-    """Return the sections by title. Raises MistakeInLine.
+    """Return the sections by title. Raises LocatedSyntaxError.
 
     `keys` has the known keys by their folded spelling."""
     sections: dict[str, Section] = {}
     section: Section | None = None
-    value: Value | None = None
+    value: MultilineValue | None = None
     key_indent = 0
     for number, raw in enumerate(text.split("\n"), 1):
-        line = Line(number, raw.strip())
+        line = SourceLine(number, raw.strip())
         indent = len(raw) - len(raw.lstrip())
         if line.text.startswith(("#", ";")) or not (line.text or value):
             continue
@@ -80,41 +80,41 @@ def split(
         is_title = not equals and SECTION.fullmatch(line.text)
         is_key = indented_keys and key and key not in NEVER_INDENTED
         ends_value = is_key or (indented_titles and is_title)
-        with locate_mistakes(line):
+        with add_line_number_to_errors(line):
             if value and (not line.text or indent > key_indent) and not ends_value:
                 value.lines.append(line)
             elif match := SECTION.match(line.text):
                 if match[1] in sections and match[1] != DEFAULT_SECTION:
-                    raise Mistake(f"el título {quoted(match[1])} está repetido")
+                    raise LessonSyntaxError(f"el título {quote(match[1])} está repetido")
                 section = sections.setdefault(match[1], {})
                 value = None
             elif section is None:
-                raise Mistake("falta antes el título de un paso, entre corchetes")
+                raise LessonSyntaxError("falta antes el título de un paso, entre corchetes")
             elif not key:
-                raise not_understood_error(name.strip())
+                raise unrecognized_text_error(name.strip())
             elif key in section:
-                raise Mistake(f"la clave «{key}» está repetida")
+                raise LessonSyntaxError(f"la clave «{key}» está repetida")
             else:
                 if value:
                     _warn_of_indented_title(value)
                 key_indent = min(indent, key_indent) if value else indent
-                value = Value([Line(number, rest.strip())])
+                value = MultilineValue([SourceLine(number, rest.strip())])
                 section[key] = value
     return sections
 
 
-def warnings(sections: Mapping[str, Section]) -> list[str]:
+def collect_warnings(sections: Mapping[str, Section]) -> list[str]:
     """Return the warnings that the lines have got while they were read, each once."""
     values = [value for section in sections.values() for value in section.values()]
     lines = [line for value in values for line in value.lines]
     return list(dict.fromkeys(warning for line in lines for warning in line.warnings))
 
 
-def _warn_of_indented_title(value: Value) -> None:
+def _warn_of_indented_title(value: MultilineValue) -> None:
     """Warn if a value that another key follows ends with what may be meant as a step's title."""
-    for line in value.filled_lines[-1:]:
+    for line in value.non_empty_lines[-1:]:
         if line is not value.lines[0] and SECTION.fullmatch(line.text):
-            line.warn(
-                f"{quoted(line.text)} lleva sangría, así que es texto; si es el título de un paso,"
+            line.add_warning(
+                f"{quote(line.text)} lleva sangría, así que es texto; si es el título de un paso,"
                 " quítale la sangría"
             )

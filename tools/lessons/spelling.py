@@ -3,13 +3,13 @@
 import unicodedata
 from collections.abc import Callable, Iterable
 
-MAX_QUOTED = 60  # characters of the file that an error repeats
+MAX_QUOTED_LENGTH = 60  # characters of the file that an error repeats
 
 # Takes a Spanish clause about something that is understood, but may not work as its author meant.
-Warn = Callable[[str], None]
+WarningCallback = Callable[[str], None]
 
 
-class Mistake(ValueError):
+class LessonSyntaxError(ValueError):
     """A part of a lesson file is not valid. The message is a Spanish clause that says why."""
 
 
@@ -19,15 +19,15 @@ def normalize(text: str) -> str:
     return "".join(letter for letter in letters if not unicodedata.combining(letter))
 
 
-def find(word: str, known: Iterable[str]) -> str:
+def find_known_word(word: str, known: Iterable[str]) -> str:
     """Return the known word that this one spells, or "" if there is none."""
     folded = normalize(word)
     return next((candidate for candidate in known if normalize(candidate) == folded), "")
 
 
-def quoted(text: str) -> str:
-    return f"«{text if len(text) <= MAX_QUOTED else text[:MAX_QUOTED] + '…'}»"
+def quote(text: str) -> str:
+    return f"«{text if len(text) <= MAX_QUOTED_LENGTH else text[:MAX_QUOTED_LENGTH] + '…'}»"
 
 
-def not_understood_error(text: str) -> Mistake:
-    return Mistake(f"no se entiende {quoted(text)}")
+def unrecognized_text_error(text: str) -> LessonSyntaxError:
+    return LessonSyntaxError(f"no se entiende {quote(text)}")

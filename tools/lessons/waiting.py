@@ -11,14 +11,14 @@ from tools.lessons.conditions import (
     EPHEMERAL,
     EXCHANGE,
     OUTBOX,
-    Conditions,
-    Observer,
+    CompletionConditions,
+    ConditionChecker,
     queue_alias,
 )
 from tools.trace.entries import Snapshot
 from tools.trace.sentences import format_list
 
-COUNTED = {  # by the last word of a count's name
+COUNT_SUBJECTS = {  # by the last word of a count's name
     "listos": "los mensajes listos en {queue}",
     "sin-ack": "los mensajes sin ack en {queue}",
     "consumidores": "los consumidores de {queue}",
@@ -39,27 +39,31 @@ VERBS = {  # by the keyword of a path
     "sigue": "siga ahí tras el reinicio",
 }
 NEED_A_CONSUMER = {"recibe", "ack", "espera", "vuelve"}
-PLACES = {DEAD_LETTERS: DEAD_LETTER_QUEUE, EPHEMERAL: "la cola efímera", EXCHANGE: "el exchange"}
-NO_OBSTACLE = "Si no avanza, pulsa «Repetir»."
+DISPLAY_NAMES_BY_ALIAS = {
+    DEAD_LETTERS: DEAD_LETTER_QUEUE,
+    EPHEMERAL: "la cola efímera",
+    EXCHANGE: "el exchange",
+}
+FALLBACK_HINT = "Si no avanza, pulsa «Repetir»."
 
 
-def describe_unmet_conditions(conditions: Conditions, observer: Observer) -> str:
+def describe_unmet_conditions(conditions: CompletionConditions, observer: ConditionChecker) -> str:
     """Return a sentence about the conditions that are not true yet, or "" if all are."""
     unmet = observer.unmet_conditions(conditions)
     snapshot = observer.snapshot
     clauses = [
-        _count_clause(name, expected, observer.count(name), snapshot)
+        _describe_count_condition(name, expected, observer.get_counter_value(name), snapshot)
         for name, expected in unmet.counts.items()
     ]
     if unmet.paths:
         paths = [
             f"{format_list([VERBS[keyword] for keyword in keywords])}"
-            f" en {_queue_name(alias, snapshot)}"
+            f" en {_queue_display_name(alias, snapshot)}"
             for alias, keywords in unmet.paths.items()
         ]
         clause = f"un evento {format_list(paths)}"
         if conditions.events > 1:
-            done = observer.matching_messages(conditions.paths)
+            done = observer.count_matching_messages(conditions.paths)
             clause = f"cada evento {format_list(paths)} (van {done} de {conditions.events})"
         clauses.append(clause)
     if unmet.restarted:
@@ -69,18 +73,18 @@ def describe_unmet_conditions(conditions: Conditions, observer: Observer) -> str
     return f"Este paso espera a que {', y a que '.join(clauses)}." if clauses else ""
 
 
-def explain_why_unmet(conditions: Conditions, observer: Observer) -> str:
+def explain_why_unmet(conditions: CompletionConditions, observer: ConditionChecker) -> str:
     """Return a sentence about the likeliest reason why the conditions are not true yet."""
     return next(
-        _reasons_why_unmet(observer.unmet_conditions(conditions), observer.snapshot), NO_OBSTACLE
+        _reasons_why_unmet(observer.unmet_conditions(conditions), observer.snapshot), FALLBACK_HINT
     )
 
 
-def _reasons_why_unmet(unmet: Conditions, snapshot: Snapshot) -> Iterator[str]:
+def _reasons_why_unmet(unmet: CompletionConditions, snapshot: Snapshot) -> Iterator[str]:
     connected = [program for program in snapshot.programs if not program.gone]
     existing = {queue_alias(queue.name) for queue in snapshot.queues if not queue.missing}
-    for alias in sorted(unmet.queues):
-        queue = _queue_name(alias, snapshot)
+    for alias in sorted(unmet.queue_aliases):
+        queue = _queue_display_name(alias, snapshot)
         readers = [program for program in connected if queue_alias(program.queue) == alias]
         needs_more = unmet.counts.get(f"{alias} consumidores", "").endswith("+")
         needs_work = NEED_A_CONSUMER.intersection(unmet.paths.get(alias, ()))
@@ -94,7 +98,7 @@ def _reasons_why_unmet(unmet: Conditions, snapshot: Snapshot) -> Iterator[str]:
         if needs_work and not readers:
             yield f"Nadie lee de {queue}: arranca su consumidor."
         if needs_work and (slow := [program.name for program in readers if program.slow]):
-            yield f"El tablero frena a {format_list(slow)}. {NO_OBSTACLE}"
+            yield f"El tablero frena a {format_list(slow)}. {FALLBACK_HINT}"
     publishers = [
         program.name for program in connected if program.role == "publisher" and not program.ours
     ]
@@ -105,14 +109,14 @@ def _reasons_why_unmet(unmet: Conditions, snapshot: Snapshot) -> Iterator[str]:
         )
 
 
-def _count_clause(name: str, expected: str, count: int, snapshot: Snapshot) -> str:
+def _describe_count_condition(name: str, expected: str, count: int, snapshot: Snapshot) -> str:
     alias, _, kind = name.rpartition(" ")
-    subject = COUNTED[kind].format(queue=_queue_name(alias, snapshot))
+    subject = COUNT_SUBJECTS[kind].format(queue=_queue_display_name(alias, snapshot))
     goal = TRENDS.get(expected) or f"sean {expected.replace('+', ' o más')}"
     return f"{subject} {goal} (ahora hay {count})"
 
 
-def _queue_name(alias: str, snapshot: Snapshot) -> str:
+def _queue_display_name(alias: str, snapshot: Snapshot) -> str:
     """Return the name of the queue that a lesson file calls `alias`."""
     shown = (queue.name for queue in snapshot.queues if queue_alias(queue.name) == alias)
-    return PLACES.get(alias) or next(shown, f"{alias}_queue")
+    return DISPLAY_NAMES_BY_ALIAS.get(alias) or next(shown, f"{alias}_queue")
