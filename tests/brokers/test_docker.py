@@ -135,7 +135,7 @@ def test_a_container_that_does_not_start_is_reported_and_removed(tmp_path, monke
     calls = tmp_path / "calls"
     script = f'echo "$*" >> {calls}; [ $1 = logs ] && echo no memory; exit 0'
     fake_docker(script, tmp_path, monkeypatch)
-    monkeypatch.setattr(brokers, "_student_url", lambda: "")
+    monkeypatch.setattr(brokers, "_student_vhost_url", lambda: "")
     with pytest.raises(NoBroker), brokers.open_broker(False, [1]):
         pytest.fail("the judge was given a broker")
     assert "El RabbitMQ de Docker no arrancó: no memory" in capsys.readouterr().err

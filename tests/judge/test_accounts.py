@@ -6,7 +6,7 @@ import sys
 import pytest
 
 from tools.judge import effects
-from tools.judge.effects import Accounts, LimitExceeded
+from tools.judge.effects import PointsDatabaseReader, SizeLimitExceeded
 
 COMMITS = 1000
 WRITER = f"""
@@ -22,19 +22,19 @@ for user in range({COMMITS}):
 
 @pytest.mark.slow
 def test_no_commit_of_the_program_fails_because_the_judge_checks_the_size(tmp_path, monkeypatch):
-    accounts = Accounts(tmp_path)
+    accounts = PointsDatabaseReader(tmp_path)
     monkeypatch.setenv("STATE_DIR", accounts.environment["STATE_DIR"])
     with subprocess.Popen([sys.executable, "-c", WRITER]) as writer:
         while writer.poll() is None:
             accounts.check_size()
-    assert (writer.returncode, len(accounts.read_final())) == (0, COMMITS)
+    assert (writer.returncode, len(accounts.read_final_totals())) == (0, COMMITS)
 
 
 @pytest.mark.parametrize("suffix", ["", "-wal", "-journal"])
 def test_a_journal_counts_towards_the_size_of_the_database(tmp_path, monkeypatch, suffix):
     monkeypatch.setattr(effects, "MAX_DATABASE_MB", 1)
-    accounts = Accounts(tmp_path)
+    accounts = PointsDatabaseReader(tmp_path)
     accounts.check_size()
     (tmp_path / "state" / f"loyalty.db{suffix}").write_bytes(bytes(1_100_000))
-    with pytest.raises(LimitExceeded, match="pasa de 1 MB"):
+    with pytest.raises(SizeLimitExceeded, match="pasa de 1 MB"):
         accounts.check_size()

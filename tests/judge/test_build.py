@@ -20,7 +20,7 @@ from tools.judge import batch, brokers, load, progress, report
 from tools.judge.results import BuildResult, ChallengeResult, Violation
 from tools.judge.skeleton import SKELETONS
 from tools.judge.stage_grading import StageJudge
-from tools.judge.table import Table
+from tools.judge.table import ResultsCsvWriter
 
 pytestmark = pytest.mark.slow
 
@@ -125,30 +125,30 @@ def test_warnings_precede_the_result_and_are_in_the_json_and_the_table(
     result = BuildResult(8, 8, warnings=["uno", "dos"])
     monkeypatch.setenv("STATE_DIR", str(tmp_path))
     monkeypatch.setattr(brokers, "open_broker", lambda *_: nullcontext(""))
-    monkeypatch.setattr(StageJudge, "check_all", lambda *_: result)
+    monkeypatch.setattr(StageJudge, "check_all_stages", lambda *_: result)
     assert build.main(tmp_path / "mío.py", None, 0, False) == 0
     assert capsys.readouterr().out.endswith(f"Aviso: uno.\nAviso: dos.\n\n{build.ALL_PASSED}\n")
     assert result.as_json() == {"passed": 8, "of": 8, "warnings": ["uno", "dos"]}
-    with Table(tmp_path / "notas.csv", tmp_path) as table:
-        table.add("ana.py", ChallengeResult(0, 1, "valid", stages=result), "")
+    with ResultsCsvWriter(tmp_path / "notas.csv", tmp_path) as table:
+        table.write_result("ana.py", ChallengeResult(0, 1, "valid", stages=result), "")
     assert rows(tmp_path / "notas.csv")["ana.py"]["warnings"] == "uno | dos"
 
 
 def test_another_file_with_the_name_of_the_progress_is_set_aside(tmp_path):
     file = written(tmp_path / "etapas.json", '["mis", "etapas"]')
-    assert progress.update(file, "mío.py", BuildResult(3, 8), 0, "abc").best == 3
+    assert progress.save_result(file, "mío.py", BuildResult(3, 8), 0, "abc").best == 3
     assert (tmp_path / "etapas.json.orig").read_text() == '["mis", "etapas"]'
 
 
 def test_the_judge_deletes_its_own_page_and_sets_any_other_aside(tmp_path, monkeypatch, capsys):
     page, own = tmp_path / "etapa.html", render_standalone_page([])
-    monkeypatch.setattr(report, "_render", lambda *_: own)
+    monkeypatch.setattr(report, "_render_page", lambda *_: own)
     page.write_text(own, encoding="utf-8")  # as a release left it, without a record
     for text in "<p>mine</p>", f"{own}<p>my notes</p>":
-        assert report.write(None, Violation("lost", ""), "", page)
+        assert report.write_page(None, Violation("lost", ""), "", page)
         assert capsys.readouterr().out == ""
         page.write_text(text, encoding="utf-8")
-        report.write(None, None, "", page)
+        report.write_page(None, None, "", page)
         kept = tmp_path / capsys.readouterr().out.split()[-1].removesuffix(".")
         assert kept.read_text(encoding="utf-8") == text and not page.exists()
 
@@ -156,8 +156,8 @@ def test_the_judge_deletes_its_own_page_and_sets_any_other_aside(tmp_path, monke
 def test_the_progress_of_an_earlier_release_is_kept(tmp_path):
     stored = {"mío.py": {"best": 7, "failure": [8, "for ever"], "hints": 1}}
     file = written(tmp_path / "etapas.json", json.dumps(stored))
-    assert progress.last_failure(file, "mío.py", "abc") is None
-    assert progress.update(file, "mío.py", BuildResult(3, 8), 0, "abc").best == 7
+    assert progress.load_cached_failure(file, "mío.py", "abc") is None
+    assert progress.save_result(file, "mío.py", BuildResult(3, 8), 0, "abc").best == 7
 
 
 @pytest.mark.any_broker
@@ -168,7 +168,7 @@ def test_on_an_overloaded_machine_a_timeout_is_no_verdict(laptop, tmp_path, monk
     shown = capsys.readouterr().out
     assert "no se pudo juzgar la etapa 2" in shown and "✘" not in shown
     assert not (laptop.state / "etapas.json").exists()
-    assert batch.run_job(laptop.url, batch.Job(file, 0, ""), 1).verdict == "unknown"
+    assert batch.run_job(laptop.url, batch.GradingJob(file, 0, ""), 1).verdict == "unknown"
 
 
 @pytest.mark.any_broker

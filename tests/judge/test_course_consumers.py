@@ -29,7 +29,7 @@ def consumer(tmp_path):
 
 
 def make_the_edit_that_the_judge_names(consumer):
-    advice = submission.why_cannot_run(consumer)
+    advice = submission.explain_why_cannot_run(consumer)
     parameters, statement = re.search(r"son (\S+), después de (.+)\)", advice).groups()
     settings = consumer.with_name("settings.py")
     settings.write_text(f"{statement}\n{read(settings).replace(ADDRESS, parameters)}", "utf-8")
@@ -103,7 +103,7 @@ def test_a_program_for_the_judge_keeps_its_stages_wherever_it_writes_its_effects
 def test_a_default_address_in_a_module_does_not_stop_a_program_that_reads_the_variable(consumer):
     settings = 'import os\nURL = os.environ.get("rabbitmq_url".upper(), "amqp://localhost")\n'
     consumer.with_name("settings.py").write_text(settings)
-    assert submission.why_cannot_run(consumer) == ""
+    assert submission.explain_why_cannot_run(consumer) == ""
 
 
 def test_a_new_event_that_nobody_listens_to_is_no_retry(kit, consumer):
@@ -118,7 +118,7 @@ def test_a_consumer_finds_the_user_in_id(kit, consumer):
 
 
 def test_a_retry_whose_body_was_written_again_is_no_accepted_event(kit, consumer, monkeypatch):
-    monkeypatch.setattr("tools.judge._course_stages.MAX_OFFERS", 2)
+    monkeypatch.setattr("tools.judge._course_stages.MAX_EVENTS_OFFERED", 2)
     retry = f'channel.basic_publish("", "dead_letter_queue", json.dumps(event | {{"n": 1}})); {ACK}'
     failure = stage_of_variant(kit, consumer, 3, ACK, retry).failure
     assert failure.why == "not accepted"

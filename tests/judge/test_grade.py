@@ -20,10 +20,10 @@ from tests.support.paths import ROOT
 from tests.support.student_programs import NUMBERS, page_of_solutions, solution, starter
 from tests.support.waiting import wait_until
 from tools.commands.grade import print_result
-from tools.judge.batch import challenge_of
+from tools.judge.batch import parse_challenge_number
 from tools.judge.challenges import CHALLENGES
-from tools.judge.history import Event, History, JournalEntry
-from tools.judge.program import Program
+from tools.judge.history import JournalEntry, RunHistory, ScenarioEvent
+from tools.judge.program import ProgramUnderTest
 from tools.judge.rules import check_rules
 
 
@@ -45,7 +45,7 @@ def test_the_table_of_challenges_links_each_number_to_its_starter(number):
     text = (ROOT / "retos" / "README.md").read_text("utf-8")
     [link] = re.findall(rf"^\| {number} \| \[.+?\]\((.+?)\)", text, re.MULTILINE)
     assert ROOT / "retos" / link == starter(number)
-    assert challenge_of(link) == number
+    assert parse_challenge_number(link) == number
 
 
 @pytest.mark.parametrize("number", NUMBERS)
@@ -93,9 +93,9 @@ def test_the_verdict_shows_the_second_effect_and_why(shared_node, tmp_path, caps
 
 @pytest.mark.parametrize("acks, hint", [(1, ""), (2, "doubled: remembers")])
 def test_a_program_is_said_to_remember_only_once_it_has_acked_a_duplicate(acks, hint):
-    doubled, sent_twice = Event("a", "ana", b"a"), Event("b", "luis", b"b")
+    doubled, sent_twice = ScenarioEvent("a", "ana", b"a"), ScenarioEvent("b", "luis", b"b")
     journal = [("a", "published"), ("b", "published"), ("b", "published"), *[("b", "ack")] * acks]
-    history = History(
+    history = RunHistory(
         events=[doubled, sent_twice, sent_twice],
         journal=[JournalEntry(0, event, kind, "") for event, kind in journal],
         totals={"ana": 200, "luis": 100},
@@ -123,10 +123,10 @@ def test_a_program_in_any_language_is_graded_from_its_own_folder(server, tmp_pat
     assert [path.name for path in tmp_path.iterdir()] == ["mine.py"]
 
 
-def ended(folder: Path, text: str) -> Program:
+def ended(folder: Path, text: str) -> ProgramUnderTest:
     """Run a program in this folder until it exits, and return it."""
     (folder / "program.py").write_text(text, encoding="utf-8")
-    program = Program([sys.executable, "program.py"], folder, {}, lambda *_: None)
+    program = ProgramUnderTest([sys.executable, "program.py"], folder, {}, lambda *_: None)
     program.start()
     wait_until(lambda: program.exit_code is not None, "its end")
     program.drain_output()

@@ -82,7 +82,7 @@ def test_each_program_of_a_folder_has_its_row_whatever_the_others_do(
     falls, kills, _, nameless, same, in_it, no_python = (row["frase"] for row in found.values())
     assert "terminó con código 1" in falls and "JSONDecodeError" in falls
     assert "falló el broker del juez" in kills
-    assert nameless == batch.NO_NUMBER and same == batch.UNCHANGED
+    assert nameless == batch.NO_CHALLENGE_REASON and same == batch.UNCHANGED_REASON
     assert "lleva escrita la dirección de un broker" in in_it and "luna" not in in_it
     assert "SyntaxError" in no_python
     shown = capsys.readouterr().out
@@ -104,7 +104,7 @@ def test_each_program_of_a_folder_has_its_row_whatever_the_others_do(
     ],
 )
 def test_the_name_tells_the_challenge(path, number):
-    assert batch.challenge_of(path) == number
+    assert batch.parse_challenge_number(path) == number
 
 
 def test_of_a_whole_kit_only_the_programs_with_a_number_are_graded(tmp_path):
@@ -132,7 +132,7 @@ def test_only_an_unchanged_starter_is_taken_for_one(tmp_path):
     changed_there = tmp_path / "retos" / starter(1).name
     changed_there.write_text(solution(1), encoding="utf-8")
     found = batch.find_jobs(tmp_path, None)
-    assert [each.skip_reason for each in found] == ["", *[batch.UNCHANGED] * 6]
+    assert [each.skip_reason for each in found] == ["", *[batch.UNCHANGED_REASON] * 6]
 
 
 def test_listing_a_folder_reads_each_program_a_fixed_number_of_times(tmp_path, monkeypatch):
@@ -140,8 +140,10 @@ def test_listing_a_folder_reads_each_program_a_fixed_number_of_times(tmp_path, m
         (tmp_path / f"reto1_a{number}.py").write_text(f"open('datos_a{number}.txt')")
         for name in f"datos_a{number}.txt", f"informe_a{number}.pdf":
             (tmp_path / name).touch()
-    read, text_of = Counter(), submission.text_of
-    monkeypatch.setattr(submission, "text_of", lambda file: read.update([file]) or text_of(file))
+    read, text_of = Counter(), submission.read_source
+    monkeypatch.setattr(
+        submission, "read_source", lambda file: read.update([file]) or text_of(file)
+    )
     found = batch.find_jobs(tmp_path, None)
     assert Counter(job.file.suffix for job in found) == {".py": 40, ".pdf": 40}
     assert max(read.values()) < 6

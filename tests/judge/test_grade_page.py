@@ -14,8 +14,8 @@ from tools.judge.challenges import (
     CHALLENGES,
     Challenge,
     kill_before_ack,
-    start_program,
-    wait_until_settled,
+    start_and_warm_up_program,
+    wait_until_done_or_stalled,
 )
 from tools.judge.grading import grade
 
@@ -29,11 +29,11 @@ def graded(shared_node, tmp_path, monkeypatch):
     """Grade a program that is killed once, between its commit and its ack."""
 
     def kill_once(running):
-        start_program(running)
+        start_and_warm_up_program(running)
         kill_before_ack(running)
-        wait_until_settled(running)
+        wait_until_done_or_stalled(running)
 
-    monkeypatch.setattr(harness, "NAMES", HOSTILE)
+    monkeypatch.setattr(harness, "USER_NAMES", HOSTILE)
     monkeypatch.setitem(CHALLENGES, 2, Challenge("muere una vez", kill_once, ("queue", "doubled")))
 
     def judged(text):

@@ -23,8 +23,8 @@ from tests.support.grading import judged, judged_file
 from tests.support.paths import ROOT
 from tests.support.student_programs import NUMBERS, changed, solution, starter
 from tools.judge.harness import Harness
-from tools.judge.program import Program
-from tools.judge.recorder import Recorder
+from tools.judge.program import ProgramUnderTest
+from tools.judge.recorder import HistoryRecorder
 
 pytestmark = [
     pytest.mark.faults,
@@ -101,8 +101,12 @@ def test_a_slow_machine_changes_no_verdict_on_a_publisher(
 
         return late
 
-    monkeypatch.setattr(Recorder, "on_routed", slowed(Recorder.on_routed))
-    monkeypatch.setattr(Program, "_read_claim", slowed(Program._read_claim))
+    monkeypatch.setattr(HistoryRecorder, "on_routed", slowed(HistoryRecorder.on_routed))
+    monkeypatch.setattr(
+        ProgramUnderTest,
+        "_record_claimed_outcome",
+        slowed(ProgramUnderTest._record_claimed_outcome),
+    )
     mortal_node.start()
     result = judged(mortal_node, text, 6, tmp_path)
     assert result.verdict == ("invalid" if first else "valid"), result

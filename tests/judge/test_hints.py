@@ -27,7 +27,7 @@ def follow_the_hints(url, file):
     judge = judge_of(url, file, skeleton_with("", file.suffix))
     for stage in range(1, 9):
         if failure := (result := checked(judge, stage)).failure:
-            _, hint = REASONS[failure.why].hints(stage, file.suffix == ".js")
+            _, hint = REASONS[failure.why].format_hints(stage, file.suffix == ".js")
             judge = judge_of(url, file, skeleton_with(hint.partition("\n")[2], file.suffix))
             result = checked(judge, stage)
         assert (result.failure, result.warnings) == (None, [])
@@ -62,13 +62,13 @@ def test_without_a_broker_the_skeleton_says_so_and_keeps_trying(kit, file):
 @pytest.mark.parametrize("suffix", [".py", ".js"])
 def test_only_a_program_with_the_skeletons_functions_hears_of_them(tmp_path, suffix):
     (file := tmp_path / f"mío{suffix}").write_text(skeleton_with("", suffix), encoding="utf-8")
-    assert submission.has_skeleton(file)
+    assert submission.defines_skeleton_functions(file)
     file.write_text("thread.start()\nwork(event)")
-    assert not submission.has_skeleton(file)
+    assert not submission.defines_skeleton_functions(file)
     for why, reason in REASONS.items():
         for stage in range(1, 9):
             for of_course in False, True:
-                hints = " ".join(reason.hints(stage, suffix == ".js", False, of_course))
+                hints = " ".join(reason.format_hints(stage, suffix == ".js", False, of_course))
                 assert not re.search(r"\b(start|work|Connection|basic_nack)\(|EFFECTS\.", hints), (
                     why
                 )

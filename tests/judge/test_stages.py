@@ -19,12 +19,12 @@ from tests.support.paths import ROOT
 from tests.support.student_programs import changed, page_of_solutions, skeleton_with, stage_solution
 from tests.support.waiting import wait_until
 from tools.judge import reference, stages
-from tools.judge.declarations import Declarations
-from tools.judge.effects import EffectsFile
-from tools.judge.hints import REASONS, risk_warning, warning
-from tools.judge.history import Delivery, Event
+from tools.judge.declarations import DeclarationTracker
+from tools.judge.effects import EffectsFileReader
+from tools.judge.hints import REASONS, format_risk_warning, format_warning
+from tools.judge.history import Delivery, ScenarioEvent
 from tools.judge.load import MAX_PAUSE_S
-from tools.judge.recorder import Recorder
+from tools.judge.recorder import HistoryRecorder
 from tools.judge.stage_grading import StageJudge
 from tools.judge.stage_rules import first_violation
 from tools.system.ports import free_port
@@ -143,10 +143,10 @@ VARIANTS = {
         (8,),
         None,
         [
-            risk_warning(risks.TRANSIENT),
-            risk_warning(risks.UNCONFIRMED),
-            warning("expires", queue="dead"),
-            warning("no reconnect"),
+            format_risk_warning(risks.TRANSIENT),
+            format_risk_warning(risks.UNCONFIRMED),
+            format_warning("expires", queue="dead"),
+            format_warning("no reconnect"),
         ],
         ("delivery_mode=2, ", ""),
         (CONFIRM, ""),
@@ -158,19 +158,19 @@ VARIANTS = {
 
 def test_the_teachers_page_shows_the_solutions_that_the_hints_give():
     assert SOLUTIONS["python"] == dedent(reference.PYTHON.code_for_stage(8)) + "\n"
-    assert SOLUTIONS["javascript"] == dedent(reference.NODE.code_for_stage(8)) + "\n"
+    assert SOLUTIONS["javascript"] == dedent(reference.NODEJS.code_for_stage(8)) + "\n"
 
 
 def test_every_reason_has_a_test_and_hints_in_both_languages():
     assert {*FAULTS, "slow retries", "not accepted", "reads dead letters"} == REASONS.keys()
     for why, (stage, *_) in FAULTS.items():
         for for_node in False, True:
-            assert all(REASONS[why].hints(stage, for_node)), why
+            assert all(REASONS[why].format_hints(stage, for_node)), why
 
 
 def test_an_effect_that_is_read_at_an_earlier_ack_stays_after_its_own_delivery(tmp_path):
-    recorder = Recorder(Declarations(), EffectsFile(tmp_path), None)
-    recorder.on_publish(event := Event(str(uuid.uuid4()), "ana", b"{}"))
+    recorder = HistoryRecorder(DeclarationTracker(), EffectsFileReader(tmp_path), None)
+    recorder.on_publish(event := ScenarioEvent(str(uuid.uuid4()), "ana", b"{}"))
     failed = Delivery(recorder.now, "mi_cola", "", 1, 1, True, "ack", settled_at=recorder.now)
     another_ack_at = recorder.now
     recorder.history.deliveries[event.id] = [
@@ -178,7 +178,7 @@ def test_an_effect_that_is_read_at_an_earlier_ack_stays_after_its_own_delivery(t
         Delivery(recorder.now, "mi_cola", "", 1, 1, True),
     ]
     (tmp_path / "efectos.txt").write_text(f"{event.id}\n")
-    recorder.read_effects(another_ack_at)
+    recorder.record_new_effects(another_ack_at)
     assert recorder.history.entry_times(event.id, "effect") and not first_violation(
         recorder.history, 4
     )
@@ -230,7 +230,7 @@ def test_a_retry_queue_that_is_not_durable_is_a_warning_where_the_broker_allows_
     except AMQPError:  # docs/facts.md, broker 17
         assert found == ("7 refused", [])
     else:
-        assert found[0] is None and risk_warning(risks.NOT_DURABLE, "wait0") in found[1]
+        assert found[0] is None and format_risk_warning(risks.NOT_DURABLE, "wait0") in found[1]
 
 
 @pytest.mark.any_broker
@@ -275,7 +275,7 @@ def stage_in_progress(kit, tmp_path):
     started = tmp_path / "started"
     text = stage_solution(2).replace(BIND, f"{BIND}; open({str(started)!r}, 'w')")
     with ThreadPoolExecutor(1) as pool:
-        result = pool.submit(judge_of(kit.url, tmp_path / "mío.py", text).check, 3)
+        result = pool.submit(judge_of(kit.url, tmp_path / "mío.py", text).check_stage, 3)
         wait_until(started.exists, "the program's start")
         yield result
 

@@ -103,7 +103,7 @@ def test_what_keeps_a_program_from_working_is_one_sentence(shared_node, tmp_path
 @pytest.mark.parametrize("line", ["!pip install pika", "%pip install pika"])
 def test_the_command_of_a_notebook_is_named_by_its_line(tmp_path, line):
     (tmp_path / "reto1.py").write_text(f"import os\n{line}\n")
-    assert submission.why_cannot_run(tmp_path / "reto1.py").startswith(
+    assert submission.explain_why_cannot_run(tmp_path / "reto1.py").startswith(
         "la línea 2 lleva comandos de un"
     )
 

@@ -9,7 +9,7 @@ from terminal import console
 from tests.support.student_programs import starter
 from tools.commands import arguments, build, grade
 from tools.judge import batch, brokers
-from tools.judge.display import AS_COURSE
+from tools.judge.display import JUDGED_AS_COURSE_NOTICE
 from tools.judge.results import ChallengeResult, Violation
 
 pytestmark = [pytest.mark.slow, pytest.mark.any_broker]
@@ -38,7 +38,7 @@ def run(tmp_path, monkeypatch, capsys):
     monkeypatch.setenv("STATE_DIR", str(tmp_path / ".state"))
     monkeypatch.setattr(grade, "PAGES", tmp_path / ".state")
     monkeypatch.setattr("tools.judge.stages.WORK_TIMEOUT_S", 2)
-    monkeypatch.setattr("tools.judge._course_stages.MAX_OFFERS", 2)
+    monkeypatch.setattr("tools.judge._course_stages.MAX_EVENTS_OFFERED", 2)
 
     def run(command, text, *flags):
         (file := tmp_path / "altas.py").write_text(text, encoding="utf-8")
@@ -56,7 +56,7 @@ def test_a_consumer_without_effects_is_told_of_the_flag_and_passes_stage_3_with_
     assert verdict.startswith("No pasa la etapa 3: ") and advice == build.TRY_COURSE
 
     code, said = run("build", COUNTS, "--course", "--hint")
-    assert AS_COURSE in said and build.UNCHANGED not in said and "✔ 3." in said
+    assert JUDGED_AS_COURSE_NOTICE in said and build.UNCHANGED not in said and "✔ 3." in said
     assert code == 1 and "No pasa la etapa 8: " in said  # It acks what is not JSON.
 
     code, said = run("build", COUNTS, "--hint", "--json")
@@ -70,7 +70,7 @@ def test_no_course_makes_build_look_for_effects(laptop, run):
 
 def test_grade_ends_with_the_verdict_after_the_body_of_a_rejected_event(laptop, run):
     code, said = run("grade", REJECTS, "--course")
-    assert code == 1 and AS_COURSE in said and '"event_type"' in said
+    assert code == 1 and JUDGED_AS_COURSE_NOTICE in said and '"event_type"' in said
     assert said.splitlines()[-1].startswith("NO VÁLIDO: pasa 2 de 8 etapas")
 
 

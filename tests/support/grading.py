@@ -8,7 +8,7 @@ from tools.commands import grade
 from tools.judge import grading
 from tools.judge.results import ChallengeResult, StageResult
 from tools.judge.stage_grading import StageJudge
-from tools.judge.submission import command_for
+from tools.judge.submission import build_run_command
 
 
 def judged(node, text: str, number: int, folder: Path, seed: int = 1) -> ChallengeResult:
@@ -30,13 +30,13 @@ def judged_file(node, file: Path, number: int, seed: int = 1) -> ChallengeResult
 def judge_of(url: str, file: Path, text: str) -> StageJudge:
     """Write a program for `kit.py build`, and return its judge."""
     file.write_text(text, encoding="utf-8")
-    return StageJudge(url, command_for(file), file)
+    return StageJudge(url, build_run_command(file), file)
 
 
 def checked(judge: StageJudge, stage: int) -> StageResult:
     """Check a stage. If the machine is too busy, try again, as the judge advises."""
     for _ in range(3):
-        if not (result := judge.check(stage)).undecided:
+        if not (result := judge.check_stage(stage)).undecided:
             return result
     raise AssertionError(f"the machine is too busy to judge stage {stage}")
 

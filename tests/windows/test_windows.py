@@ -13,7 +13,7 @@ from tests.support.paths import ROOT
 from tests.support.refusals import DEAD, EMAIL, SETUP, assert_refused
 from tests.support.waiting import wait_until
 from tools.brokers import discovery, node, portable
-from tools.judge.program import Program
+from tools.judge.program import ProgramUnderTest
 from tools.judge.submission import split_command
 from tools.system import processes
 from tools.system.child import ScriptProcess
@@ -117,11 +117,13 @@ def test_a_state_dir_that_windows_refuses_is_refused_by_the_doctor_too(offline):
 
 def test_the_judge_kills_a_program_with_its_children_without_taskkill(tmp_path):
     sleeps = "import os, time; print(os.getpid(), flush=True); time.sleep(120)"
-    program = Program(["cmd", "/c", sys._base_executable, "-c", sleeps], tmp_path, {}, print)
+    program = ProgramUnderTest(
+        ["cmd", "/c", sys._base_executable, "-c", sleeps], tmp_path, {}, print
+    )
     program.start()
-    wait_until(program.last_lines, "its pid")
-    program.end()
-    wait_until(lambda: not processes.exists(int(program.last_lines()[0])), "the child's end")
+    wait_until(program.last_output_lines, "its pid")
+    program.kill_and_wait()
+    wait_until(lambda: not processes.exists(int(program.last_output_lines()[0])), "the child's end")
 
 
 def test_the_board_kills_a_consumer(kit):
@@ -178,7 +180,9 @@ def test_the_whole_call_for_a_class_reaches_rabbitmqctl(received, tmp_path):
 
 
 def test_the_judge_starts_a_batch_file_that_is_named_without_its_suffix(received, tmp_path):
-    program = Program(split_command('rabbitmqctl run "a b"', "--program"), tmp_path, {}, print)
+    program = ProgramUnderTest(
+        split_command('rabbitmqctl run "a b"', "--program"), tmp_path, {}, print
+    )
     program.start()
     wait_until(lambda: program.exit_code is not None, "its end")
     assert received() == ["run", "a b"]

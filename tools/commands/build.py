@@ -14,11 +14,11 @@ from terminal import cli, config, console
 from terminal.problems import describe
 from tools.brokers.base import NoBroker
 from tools.judge import brokers, progress, submission
-from tools.judge.display import AS_COURSE, print_evidence
+from tools.judge.display import JUDGED_AS_COURSE_NOTICE, print_evidence
 from tools.judge.hints import REASONS
 from tools.judge.results import BuildResult, StageFailure, StageResult
 from tools.judge.skeleton import write_skeleton
-from tools.judge.stage_grading import StageJudge, is_judged_as_course, stages_for
+from tools.judge.stage_grading import StageJudge, is_judged_as_course_consumer, select_stages
 from tools.system.wait import wait_until
 
 ALL_PASSED = (
@@ -58,7 +58,7 @@ class Build:
 
     @property
     def is_of_course(self) -> bool:
-        return is_judged_as_course(None if self.program else self.file, self.course)
+        return is_judged_as_course_consumer(None if self.program else self.file, self.course)
 
     @property
     def name(self) -> str:
@@ -72,15 +72,19 @@ class Build:
 
     @property
     def is_node(self) -> bool:
-        return self.file.suffix in submission.NODE if self.file else "node" in str(self.program)
+        return (
+            self.file.suffix in submission.NODEJS_SUFFIXES
+            if self.file
+            else "node" in str(self.program)
+        )
 
     def title_of(self, stage: int) -> str:
-        stages = stages_for(self.is_of_course)
+        stages = select_stages(self.is_of_course)
         return f"{stage}. {stages[stage - 1].title}"
 
     def hints_for(self, failure: StageFailure) -> list[str]:
-        in_skeleton = bool(self.file and submission.has_skeleton(self.file))
-        return REASONS[failure.why].hints(
+        in_skeleton = bool(self.file and submission.defines_skeleton_functions(self.file))
+        return REASONS[failure.why].format_hints(
             failure.stage, self.is_node, in_skeleton, self.is_of_course
         )
 
@@ -88,7 +92,7 @@ class Build:
         """Return whether a sound consumer of the course would fail in this way."""
         if self.is_of_course:
             return False
-        if self.file and submission.is_for_build(self.file):
+        if self.file and submission.is_for_build_command(self.file):
             return (failure.stage, failure.why) == (3, "no effect")
         return failure.stage == 3 or failure.why == "not its own"
 
@@ -123,7 +127,7 @@ def main(
     command = _parse_command(file, program)
     build = Build(file, program, config.load().state_dir, course)
     fingerprint = build.fingerprint()
-    stored = progress.last_failure(build.progress_file, build.name, fingerprint)
+    stored = progress.load_cached_failure(build.progress_file, build.name, fingerprint)
     if stored and new_hints and not watch:
         _print_judging_mode(build)
         console.print_line(UNCHANGED)
@@ -134,7 +138,7 @@ def main(
         if watch:
             _watch(build, judge, new_hints)
         _print_judging_mode(build)
-        result = judge.check_all(partial(_print_stage, build))
+        result = judge.check_all_stages(partial(_print_stage, build))
     return _report(build, result, new_hints, fingerprint)
 
 
@@ -154,7 +158,7 @@ def _parse_command(file: Path | None, program: str | None) -> list[str] | str:
         if program:
             return submission.split_command(program, "--program")
         if file:
-            return submission.command_for(file)
+            return submission.build_run_command(file)
     except ValueError as error:
         cli.wrong_usage(str(error))
     cli.wrong_usage("di qué archivo, como mi_consumidor.py")
@@ -190,7 +194,7 @@ def _watch(build: Build, judge: StageJudge, hints: int) -> None:
             if failing:
                 _recheck_failed_stage(watched, failing)
             _print_judging_mode(build)
-            result = watched.check_all(partial(_print_stage, build))
+            result = watched.check_all_stages(partial(_print_stage, build))
             failing = result.failure.stage if result.failure else 0
             _report(build, result, hints, fingerprint)
             console.print_line(f"\n{WATCHING}")
@@ -200,7 +204,7 @@ def _watch(build: Build, judge: StageJudge, hints: int) -> None:
 
 def _recheck_failed_stage(judge: StageJudge, stage: int) -> None:
     """Check the stage that was failing. Up to stage 6, nothing has to wait for a delay."""
-    result = judge.check(stage, QUICK_IDLE_S if stage <= 6 else math.inf)
+    result = judge.check_stage(stage, QUICK_IDLE_S if stage <= 6 else math.inf)
     if result.failure:
         console.print_line(
             f"De momento, la etapa {stage} no pasa: {result.failure.reason}.", "warn"
@@ -220,9 +224,11 @@ def _report(build: Build, result: BuildResult, new_hints: int, fingerprint: str)
     if result.undecided:
         code = cli.EXIT_PARTLY
         _print_warnings(result)
-        console.print_line(f"\nSin resultado: {result.why_undecided}.", "warn")
+        console.print_line(f"\nSin resultado: {result.undecided_reason}.", "warn")
     else:
-        stored = progress.update(build.progress_file, build.name, result, new_hints, fingerprint)
+        stored = progress.save_result(
+            build.progress_file, build.name, result, new_hints, fingerprint
+        )
         if failure := result.failure:
             code = cli.EXIT_CHECK_FAILED
             passed_before = stored.best >= failure.stage
@@ -249,7 +255,9 @@ def _report(build: Build, result: BuildResult, new_hints: int, fingerprint: str)
 
 def _print_judging_mode(build: Build) -> None:
     if build.is_of_course:
-        console.print_line(f"{AS_COURSE} Con --no-course, busca los efectos en EFFECTS_FILE.")
+        console.print_line(
+            f"{JUDGED_AS_COURSE_NOTICE} Con --no-course, busca los efectos en EFFECTS_FILE."
+        )
     else:
         console.print_line(f"{BY_EFFECTS} Con --course, lo trata como un consumidor del curso.")
 

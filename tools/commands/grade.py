@@ -13,12 +13,12 @@ from terminal.config import ROOT
 from terminal.greeting import require_quorum_queues
 from tools.judge import batch, brokers, submission
 from tools.judge.challenges import CHALLENGES
-from tools.judge.display import AS_COURSE, WIDTH, print_body, print_evidence
+from tools.judge.display import JUDGED_AS_COURSE_NOTICE, WIDTH, print_evidence, print_message_body
 from tools.judge.grading import grade
 from tools.judge.results import VERDICTS, ChallengeResult, Verdict, ungraded_result
 from tools.judge.rules import RULES
 from tools.judge.sandbox import QUEUE, DisposableBroker
-from tools.judge.table import Table
+from tools.judge.table import ResultsCsvWriter
 
 PAGES = ROOT / ".state"  # has each challenge's latest page, and the record of the tables
 DEFAULT_CHALLENGES = (1, 2, 4, 5)  # those for a consumer that does not call the service
@@ -81,13 +81,15 @@ def _grade_program(
     course: bool | None,
 ) -> int:
     """Grade one program in each of the challenges, all on one broker."""
-    named = batch.challenge_of(file.name) if file else None
+    named = batch.parse_challenge_number(file.name) if file else None
     is_guessed = bool(file) and course is None and not (challenges or named)
     if file and (course or (is_guessed and submission.is_course_consumer(file))):
         return _grade_by_stages(file, seed, yes)
     numbers = challenges or ([named] if named else DEFAULT_CHALLENGES)
-    problem = submission.why_cannot_run(Path(command[-1])) if isinstance(command, list) else ""
-    if file and submission.is_for_build(file):
+    problem = (
+        submission.explain_why_cannot_run(Path(command[-1])) if isinstance(command, list) else ""
+    )
+    if file and submission.is_for_build_command(file):
         problem = f"este consumidor va por etapas: python kit.py build {file}"
     if not problem:
         console.print_line(f"{BY_CHALLENGES} {TRY_COURSE}" if is_guessed else BY_CHALLENGES)
@@ -125,13 +127,13 @@ def _grade_program(
 
 def _grade_by_stages(file: Path, seed: int, yes: bool) -> int:
     """Grade a consumer of the course's project, which can play none of the challenges."""
-    job = batch.Job(file, 0, submission.why_cannot_run(file), course=True)
-    console.print_line(f"{AS_COURSE} Con --no-course, lo califica con los retos.")
+    job = batch.GradingJob(file, 0, submission.explain_why_cannot_run(file), course=True)
+    console.print_line(f"{JUDGED_AS_COURSE_NOTICE} Con --no-course, lo califica con los retos.")
     with brokers.open_broker(yes, () if job.skip_reason else [1]) as broker:
         result = batch.run_job(broker, job, seed)
     if console.json_mode:
         console.print_json(result.as_json())
-    print_body(result.evidence.body)
+    print_message_body(result.evidence.body)
     label, colour = VERDICTS[result.verdict]
     console.print_line(f"\nPara ver cada etapa: python kit.py build {file} --course")
     console.print_line(f"{label}: {result.reason}.", colour)
@@ -156,7 +158,7 @@ def _grade_folder(
     jobs = batch.find_jobs(folder, challenges, course)
     if not jobs:
         cli.wrong_usage(f"en la carpeta {folder} no hay ningún programa .py")
-    table = Table(csv_file, PAGES)
+    table = ResultsCsvWriter(csv_file, PAGES)
     counts: Counter[str] = Counter()
     # The stages need the same broker as challenge 1, which does not kill it.
     numbers = {job.number or 1 for job in jobs if not job.skip_reason}
@@ -170,9 +172,9 @@ def _grade_folder(
             _print_judging_mode(job)
             result = batch.run_job(broker, job, seed)
             label, colour = VERDICTS[result.verdict]
-            sentence = batch.summarize(result)
+            sentence = batch.summarize_result(result)
             counts[label] += 1
-            table.add(name, result, sentence)
+            table.write_result(name, result, sentence)
             if console.json_mode:
                 console.print_json({"file": name} | result.as_json())
             line = f"Reto {job.number}: {label}" if job.number else label
@@ -186,11 +188,11 @@ def _grade_folder(
     return cli.EXIT_OK
 
 
-def _print_judging_mode(job: batch.Job) -> None:
+def _print_judging_mode(job: batch.GradingJob) -> None:
     """Say how a program of a folder is judged. For a challenge, the verdict's line says it."""
     if job.course:
         console.print_line("  Por etapas, como un consumidor del curso; --no-course lo evita.")
-    elif job.skip_reason == batch.NO_NUMBER:
+    elif job.skip_reason == batch.NO_CHALLENGE_REASON:
         console.print_line(f"  {TRY_COURSE}")
     elif not (job.number or job.skip_reason):
         console.print_line("  Por etapas, según lo que escribe en EFFECTS_FILE.")
@@ -220,7 +222,7 @@ def _print_summary(results: list[ChallengeResult]) -> None:
     console.print_line("\nResumen:")
     for result in results:
         label, colour = VERDICTS[result.verdict]
-        sentence = batch.summarize(result)
+        sentence = batch.summarize_result(result)
         first_rule = next(iter(result.broken), "")
         if first_rule:
             sentence = f"no se cumple «{RULES[first_rule]}»: {sentence}"

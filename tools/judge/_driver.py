@@ -1,7 +1,7 @@
 """The course of one run, which is the same for a challenge of `grade` and a stage of `build`.
 
 open_harness() sets the run up. The caller plays its scenario and checks its rules. Then
-end_program() and collect_evidence() give what explains a failure.
+end_program_and_explain_error() and collect_evidence() give what explains a failure.
 """
 
 import tempfile
@@ -10,17 +10,17 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from tools.judge import report, submission
-from tools.judge.effects import Effects
+from tools.judge.effects import EffectsReader
 from tools.judge.harness import Harness
 from tools.judge.history import HistoryItem
-from tools.judge.results import Evidence, Violation
+from tools.judge.results import FailureEvidence, Violation
 from tools.judge.sandbox import Sandbox
 
 
 @contextmanager
 def open_harness(
     sandbox: Sandbox,
-    effects_in: Callable[[Path], Effects],
+    effects_in: Callable[[Path], EffectsReader],
     command: list[str] | str,
     file: Path | None,
     seed: int | None = None,
@@ -32,11 +32,11 @@ def open_harness(
             yield harness
 
 
-def end_program(harness: Harness) -> str:
+def end_program_and_explain_error(harness: Harness) -> str:
     """End the program and read its last lines. Explain a known error in them, or return ""."""
-    harness.program.end()
+    harness.program.kill_and_wait()
     harness.program.drain_output()
-    return submission.explain_error(harness.program.tail)
+    return submission.explain_error(harness.program.output_tail)
 
 
 def collect_evidence(
@@ -47,13 +47,13 @@ def collect_evidence(
     with_body: bool,
     page_file: Path | None,
     page_title: str,
-) -> Evidence:
+) -> FailureEvidence:
     """Return what shows the violation. With `page_file`, also replace the judge's HTML page."""
     event = violation.events[0] if violation and violation.events else ""
-    return Evidence(
+    return FailureEvidence(
         event=event,
         history=history,
-        output=harness.program.last_lines() if with_output else [],
-        page=report.write(harness, violation, page_title, page_file) if page_file else "",
-        body=harness.history.body_of(event) if with_body else "",
+        output=harness.program.last_output_lines() if with_output else [],
+        page=report.write_page(harness, violation, page_title, page_file) if page_file else "",
+        body=harness.history.published_body_text(event) if with_body else "",
     )

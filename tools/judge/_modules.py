@@ -15,48 +15,51 @@ MAX_MODULES = 50
 _parse_lock = threading.Lock()  # in Python 3.11, ast.parse() fails if two threads run it at once
 
 
-class Module(NamedTuple):
+class ParsedModule(NamedTuple):
     file: Path
     text: str
     tree: ast.Module
 
 
-def parse(file: Path) -> Module | None:
+def parse_module(file: Path) -> ParsedModule | None:
     """Parse the file. Return None if it cannot be read as Python."""
     try:
         text = read_text(file)
         # Newer Pythons warn about invalid escape sequences.
         with _parse_lock, warnings.catch_warnings():
             warnings.simplefilter("ignore")
-            return Module(file, text, ast.parse(text))
+            return ParsedModule(file, text, ast.parse(text))
     except (OSError, ValueError, SyntaxError, RecursionError, MemoryError):
         return None
 
 
-def standalone_modules(file: Path) -> list[Module]:
+def parse_with_local_imports(file: Path) -> list[ParsedModule]:
     """Return the program, followed by all that it imports from its folder.
 
     Return an empty list if it imports the kit, because these modules then do not tell what it does.
     """
     files = [file]
     modules = []
-    for module in filter(None, map(parse, files)):
+    for module in filter(None, map(parse_module, files)):
         modules.append(module)
-        for name in _imported_names(module.tree):
-            found = [*_files_of(name, file.parent), *_files_of(name, module.file.parent)]
-            if name in PACKAGES and not _is_own_package(name, file.parent):
+        for name in _imported_module_paths(module.tree):
+            found = [
+                *_find_module_files(name, file.parent),
+                *_find_module_files(name, module.file.parent),
+            ]
+            if name in PACKAGES and not _is_student_package(name, file.parent):
                 return []
             files += [other for other in dict.fromkeys(found) if other not in files]
         del files[MAX_MODULES:]
     return modules
 
 
-def _is_own_package(name: str, folder: Path) -> bool:
+def _is_student_package(name: str, folder: Path) -> bool:
     exists = (folder / name).is_dir() or (folder / f"{name}.py").is_file()
     return exists and not (folder / "kit.py").exists()
 
 
-def _imported_names(tree: ast.Module) -> Iterator[str]:
+def _imported_module_paths(tree: ast.Module) -> Iterator[str]:
     """For `from a.b import c`, yield "a", "a/b" and "a/b/c"."""
     for node in ast.walk(tree):
         if isinstance(node, (ast.Import, ast.ImportFrom)):
@@ -66,5 +69,5 @@ def _imported_names(tree: ast.Module) -> Iterator[str]:
                 yield from ("/".join(parts[: end + 1]) for end in range(len(parts)))
 
 
-def _files_of(name: str, folder: Path) -> Iterator[Path]:
+def _find_module_files(name: str, folder: Path) -> Iterator[Path]:
     return filter(os.path.isfile, (folder / f"{name}.py", folder / name / "__init__.py"))

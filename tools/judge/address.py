@@ -4,12 +4,12 @@ import ast
 import re
 from pathlib import Path
 
-from tools.judge._modules import parse, standalone_modules
+from tools.judge._modules import parse_module, parse_with_local_imports
 
-VARIABLE = "RABBITMQ_URL"
-ADVICE = (
-    f"su URL está en la variable de entorno {VARIABLE} (con pika, los parámetros de la conexión"
-    f' son pika.URLParameters(os.environ["{VARIABLE}"]), después de import os)'
+URL_VARIABLE = "RABBITMQ_URL"
+URL_ADVICE = (
+    f"su URL está en la variable de entorno {URL_VARIABLE} (con pika, los parámetros de la conexión"
+    f' son pika.URLParameters(os.environ["{URL_VARIABLE}"]), después de import os)'
 )
 
 
@@ -18,23 +18,23 @@ def explain_hard_coded_address(file: Path) -> str:
 
     Return an empty string if it may read RABBITMQ_URL, or if only running it can tell.
     """
-    modules = standalone_modules(file) or [*filter(None, [parse(file)])]
-    if any(VARIABLE in module.text for module in modules):
+    modules = parse_with_local_imports(file) or [*filter(None, [parse_module(file)])]
+    if any(URL_VARIABLE in module.text for module in modules):
         return ""
     for module in modules:
-        if module.file != file and VARIABLE.lower() in module.text:
+        if module.file != file and URL_VARIABLE.lower() in module.text:
             continue  # A library for settings may fill such a field from the variable.
         expressions = (node for node in ast.walk(module.tree) if isinstance(node, ast.expr))
-        if lines := [node.lineno for node in expressions if _is_address(node)]:
+        if lines := [node.lineno for node in expressions if _is_hard_coded_address(node)]:
             where = "" if module.file == file else f" de {module.file.relative_to(file.parent)}"
             return (
                 f"la línea {min(lines)}{where} lleva escrita la dirección de un broker, y el juez"
-                f" usa el suyo: {ADVICE}"
+                f" usa el suyo: {URL_ADVICE}"
             )
     return ""
 
 
-def _is_address(node: ast.expr) -> bool:
+def _is_hard_coded_address(node: ast.expr) -> bool:
     if isinstance(node, ast.Call):
         name = getattr(node.func, "attr", getattr(node.func, "id", ""))
         return name == "ConnectionParameters"  # pika's class; its default host is localhost

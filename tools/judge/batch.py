@@ -13,11 +13,11 @@ from typing import NamedTuple
 from terminal import console
 from tools.judge import submission
 from tools.judge.grading import grade
-from tools.judge.results import ChallengeResult, Evidence, Verdict, ungraded_result
+from tools.judge.results import ChallengeResult, FailureEvidence, Verdict, ungraded_result
 from tools.judge.sandbox import DisposableBroker
-from tools.judge.stage_grading import StageJudge, is_judged_as_course
+from tools.judge.stage_grading import StageJudge, is_judged_as_course_consumer
 
-NO_PYTHON = "no es un programa .py: si es de otro lenguaje, califícalo con --command"
+NOT_PYTHON_REASON = "no es un programa .py: si es de otro lenguaje, califícalo con --command"
 # Files that accompany a program, and the table of an earlier run. They get no row.
 SUPPORT_FILES = (
     ".csv",
@@ -32,10 +32,12 @@ SUPPORT_FILES = (
     "package.json",
     "package-lock.json",
 )
-ENDING_LETTERS = 4  # of a file's name, by which it is looked for in a program
-NO_NUMBER = "su nombre no dice qué reto es: llámalo reto1_… o elige el reto con --challenge"
-UNCHANGED = "es el programa de partida, sin cambios"
-# The _digest() of retos/reto1_muerte.py to reto7_todo.py. The digests are stored because a student
+NAME_ENDING_LENGTH = 4  # of a file's name, by which it is looked for in a program
+NO_CHALLENGE_REASON = (
+    "su nombre no dice qué reto es: llámalo reto1_… o elige el reto con --challenge"
+)
+UNCHANGED_REASON = "es el programa de partida, sin cambios"
+# The _hash_source() of retos/reto1_muerte.py to reto7_todo.py. The digests are stored because a student
 # may have edited those files, or added others to retos/.
 STARTER_DIGESTS = {
     "f419522ce16d8c59",
@@ -64,7 +66,7 @@ STARTER_DIGESTS = {
 }
 
 
-class Job(NamedTuple):
+class GradingJob(NamedTuple):
     """One program to grade in one challenge."""
 
     file: Path
@@ -73,12 +75,12 @@ class Job(NamedTuple):
     course: bool = False  # whether it is judged as a consumer of the course
 
 
-def run_job(broker: DisposableBroker | str, job: Job, seed: int) -> ChallengeResult:
+def run_job(broker: DisposableBroker | str, job: GradingJob, seed: int) -> ChallengeResult:
     """Grade one program. Any error becomes its result, so that the other programs are graded."""
-    return replace(_result_of(broker, job, seed), course=job.course)
+    return replace(_grade_or_skip(broker, job, seed), course=job.course)
 
 
-def _result_of(broker: DisposableBroker | str, job: Job, seed: int) -> ChallengeResult:
+def _grade_or_skip(broker: DisposableBroker | str, job: GradingJob, seed: int) -> ChallengeResult:
     if job.skip_reason:
         return ungraded_result(job.number, seed, job.skip_reason)
     try:
@@ -93,15 +95,17 @@ def _result_of(broker: DisposableBroker | str, job: Job, seed: int) -> Challenge
         return ChallengeResult(job.number, seed, "unknown", "judge failed", reason)
 
 
-def _grade_by_stages(broker: DisposableBroker | str, job: Job, seed: int) -> ChallengeResult:
+def _grade_by_stages(broker: DisposableBroker | str, job: GradingJob, seed: int) -> ChallengeResult:
     try:
-        command = submission.command_for(job.file)
+        command = submission.build_run_command(job.file)
     except ValueError as error:
         return ungraded_result(0, seed, str(error))
     url = broker if isinstance(broker, str) else broker.url
-    stages = StageJudge(url, command, job.file, course=job.course).check_all()
+    stages = StageJudge(url, command, job.file, course=job.course).check_all_stages()
     if stages.undecided:
-        return ChallengeResult(0, seed, "unknown", "timeout", stages.why_undecided, stages=stages)
+        return ChallengeResult(
+            0, seed, "unknown", "timeout", stages.undecided_reason, stages=stages
+        )
     reason = f"pasa {stages.passed} de {stages.total} etapas"
     if stages.failure:
         reason += f"; en la {stages.failure.stage}, {stages.failure.reason}"
@@ -112,11 +116,11 @@ def _grade_by_stages(broker: DisposableBroker | str, job: Job, seed: int) -> Cha
     elif not stages.passed and job.course:
         verdict = "ungraded"  # It may be a module that the project's consumers share.
     shown = stages.failure and stages.failure.evidence
-    evidence = Evidence(body=shown.body if shown else "")
+    evidence = FailureEvidence(body=shown.body if shown else "")
     return ChallengeResult(0, seed, verdict, reason=reason, evidence=evidence, stages=stages)
 
 
-def summarize(result: ChallengeResult) -> str:
+def summarize_result(result: ChallengeResult) -> str:
     """Explain the verdict in one sentence, with the program's last line of output if it helps."""
     first = next(iter(result.broken.values()), None)
     sentence = first.detail if first else result.reason
@@ -129,37 +133,45 @@ def summarize(result: ChallengeResult) -> str:
 # ---------------------------------------------------------------- finding the programs
 
 
-def find_jobs(folder: Path, challenges: list[int] | None, course: bool | None = None) -> list[Job]:
+def find_jobs(
+    folder: Path, challenges: list[int] | None, course: bool | None = None
+) -> list[GradingJob]:
     """Return the jobs for all files in the folder and below it, except a program's support files.
 
     Inside a copy of the whole kit, only consumers for `kit.py build` and files whose path names a
     challenge are graded. `course` is the user's choice for the Python files that are neither.
     """
     jobs = []
-    files = sorted(_files_in(folder))
-    others = [file for file in files if not file.name.lower().endswith(submission.PYTHON)]
-    mentioned = _mentioned_files(others, folder)
+    files = sorted(_walk_submitted_files(folder))
+    others = [file for file in files if not file.name.lower().endswith(submission.PYTHON_SUFFIXES)]
+    mentioned = _find_referenced_files(others, folder)
     for file in files:
         name = file.name.lower()
-        is_python = name.endswith(submission.PYTHON)
-        number = challenge_of(str(file.relative_to(folder))) or 0
+        is_python = name.endswith(submission.PYTHON_SUFFIXES)
+        number = parse_challenge_number(str(file.relative_to(folder))) or 0
         in_kit = _path_in_kit(file, folder)
         is_kit_source = in_kit and in_kit.parts[0] in ("tools", "tests")
-        if not is_kit_source and submission.is_for_build(file):
-            jobs.append(Job(file, 0, ""))
-        elif in_kit and not challenge_of(str(in_kit)):
+        if not is_kit_source and submission.is_for_build_command(file):
+            jobs.append(GradingJob(file, 0, ""))
+        elif in_kit and not parse_challenge_number(str(in_kit)):
             continue
-        elif is_python and not (challenges or number) and is_judged_as_course(file, course):
-            jobs.append(Job(file, 0, submission.why_cannot_run(file), course=True))
+        elif (
+            is_python and not (challenges or number) and is_judged_as_course_consumer(file, course)
+        ):
+            jobs.append(GradingJob(file, 0, submission.explain_why_cannot_run(file), course=True))
         elif is_python:
             reason = _skip_reason(file, has_challenge=bool(challenges or number))
-            jobs += [Job(file, challenge, reason) for challenge in challenges or [number]]
+            jobs += [GradingJob(file, challenge, reason) for challenge in challenges or [number]]
         elif not name.endswith(SUPPORT_FILES) and file not in mentioned:
-            jobs.append(Job(file, number, submission.why_cannot_run(file) or NO_PYTHON))
+            jobs.append(
+                GradingJob(
+                    file, number, submission.explain_why_cannot_run(file) or NOT_PYTHON_REASON
+                )
+            )
     return jobs
 
 
-def _files_in(folder: Path) -> Iterator[Path]:
+def _walk_submitted_files(folder: Path) -> Iterator[Path]:
     """Yield the files that no tool has created, unlike .venv, __pycache__ or ._reto1.py."""
     for parent, folders, names in os.walk(folder):
         folders[:] = [
@@ -181,12 +193,12 @@ def _path_in_kit(file: Path, folder: Path) -> Path | None:
 
 
 def _skip_reason(file: Path, has_challenge: bool) -> str:
-    if _is_starter(file):
-        return UNCHANGED
-    return submission.why_cannot_run(file) if has_challenge else NO_NUMBER
+    if _is_unchanged_starter(file):
+        return UNCHANGED_REASON
+    return submission.explain_why_cannot_run(file) if has_challenge else NO_CHALLENGE_REASON
 
 
-def _mentioned_files(files: list[Path], folder: Path) -> set[Path]:
+def _find_referenced_files(files: list[Path], folder: Path) -> set[Path]:
     """Return the files that a program mentions by name, in their folder or in one above it."""
     below: dict[Path, list[Path]] = defaultdict(list)
     for file in files:
@@ -194,22 +206,22 @@ def _mentioned_files(files: list[Path], folder: Path) -> set[Path]:
             below[folder / parent].append(file)
     mentioned = set()
     for parent, candidates in below.items():
-        programs = _programs_by_mention(parent, {file.name for file in candidates})
+        programs = _programs_by_referenced_file(parent, {file.name for file in candidates})
         mentioned |= {file for file in candidates if programs[file.name] not in ([], [file])}
     return mentioned
 
 
-def _programs_by_mention(folder: Path, names: Collection[str]) -> dict[str, list[Path]]:
+def _programs_by_referenced_file(folder: Path, names: Collection[str]) -> dict[str, list[Path]]:
     """Return for each name the programs of the folder that contain it.
 
     A class has hundreds of names but few endings, such as «.pdf», so each program is searched once
     for each ending."""
     lengths: dict[str, set[int]] = defaultdict(set)
     for name in names:
-        lengths[name[-ENDING_LETTERS:]].add(len(name))
+        lengths[name[-NAME_ENDING_LENGTH:]].add(len(name))
     programs: dict[str, list[Path]] = {name: [] for name in names}
     for program in folder.iterdir():
-        if program.name[0] == "." or not (text := submission.text_of(program)):
+        if program.name[0] == "." or not (text := submission.read_source(program)):
             continue
         pieces = {
             text[max(0, match.end(1) - length) : match.end(1)]
@@ -223,7 +235,7 @@ def _programs_by_mention(folder: Path, names: Collection[str]) -> dict[str, list
     return programs
 
 
-def challenge_of(path: str) -> int | None:
+def parse_challenge_number(path: str) -> int | None:
     """Return the last challenge that the path names.
 
     For example, reto1_ana.py, «Reto 1 - Ana.py» and reto-01/ana.py all name challenge 1.
@@ -232,10 +244,10 @@ def challenge_of(path: str) -> int | None:
     return int(numbers[-1]) if numbers else None
 
 
-def _is_starter(file: Path) -> bool:
+def _is_unchanged_starter(file: Path) -> bool:
     """Return whether the file is an unchanged starter, ignoring its name and whitespace."""
-    return _digest(submission.text_of(file)) in STARTER_DIGESTS
+    return _hash_source(submission.read_source(file)) in STARTER_DIGESTS
 
 
-def _digest(program: str) -> str:
+def _hash_source(program: str) -> str:
     return hashlib.sha256(" ".join(program.split()).encode(errors="replace")).hexdigest()[:16]

@@ -37,17 +37,17 @@ def open_broker(yes: bool, numbers: Collection[int]) -> Iterator[DisposableBroke
     """
     discovery.stop_it_on_signals()
     with ExitStack() as stack:
-        yield _provide_broker(stack, yes, numbers) if numbers else ""
+        yield _start_or_find_broker(stack, yes, numbers) if numbers else ""
 
 
-def _provide_broker(
+def _start_or_find_broker(
     stack: ExitStack, yes: bool, numbers: Collection[int]
 ) -> DisposableBroker | str:
     all_kill_broker = all(CHALLENGES[number].kills_broker for number in numbers)
     if not find_server():
         if container := _start_container(stack):
             return container
-        if not all_kill_broker and (url := _student_url()):
+        if not all_kill_broker and (url := _student_vhost_url()):
             console.print_line(
                 "En este equipo no hay RabbitMQ: el juez trabaja en tu vhost,"
                 f" {config.masked(url)}, con colas suyas, y no toca las tuyas."
@@ -80,7 +80,7 @@ def _start_container(stack: ExitStack) -> Container | None:
         return None
 
 
-def _student_url() -> str:
+def _student_vhost_url() -> str:
     """Return the URL of the student's own virtual host, or "" if no broker is there.
 
     It is never the virtual host that the class shares. Raises ConfigError or BrokerUnavailable."""

@@ -6,27 +6,27 @@ from contextlib import suppress
 from dataclasses import dataclass
 
 from common import exchange
-from tools.judge.effects import Accounts
-from tools.judge.harness import COUNT, START_TIMEOUT_S, Harness, ProgramEnded
-from tools.judge.history import Event
+from tools.judge.effects import PointsDatabaseReader
+from tools.judge.harness import EVENTS_TO_PUBLISH, START_TIMEOUT_S, Harness, ProgramEnded
+from tools.judge.history import ScenarioEvent
 from tools.judge.sandbox import QUEUE
 
 TIME_LIMIT_S = 55  # for one challenge, not counting the node's start and restarts
-FAILURE_S = 2.5  # how long the service fails for an event, from its first call
-KILLS = 8  # several are needed, because each may miss a window of a few milliseconds
-BURST = 8  # how many events are waiting when the program restarts
+SERVICE_FAILURE_S = 2.5  # how long the service fails for an event, from its first call
+KILL_COUNT = 8  # several are needed, because each may miss a window of a few milliseconds
+BURST_SIZE = 8  # how many events are waiting when the program restarts
 ACK_TIMEOUT_S = 5
 PUBLISHER_TIMEOUT_S = 20  # without a new claim
 CHECK_INTERVAL_S = 0.4
 
-# wait_until_settled() stops waiting at the first of these limits.
+# wait_until_done_or_stalled() stops waiting at the first of these limits.
 SETTLED_S = 1.2  # without work left; the broker's counts are up to one second old
 IDLE_TIMEOUT_S = 6  # without a new journal entry
 PROGRESS_TIMEOUT_S = 15  # without a new effect or dead letter, however busy the program is
 LOOP_ENTRIES = 4000  # a journal of this length means that the program is looping
 
 
-class NoActivity(Exception):
+class ProgramInactive(Exception):
     """The program consumed nothing, or published too little to be judged."""
 
 
@@ -45,34 +45,34 @@ class Challenge:
 # ---------------------------------------------------------------- building blocks
 
 
-def start_program(harness: Harness) -> None:
-    """Start the program, and wait for its first effects. Raises NoActivity."""
+def start_and_warm_up_program(harness: Harness) -> None:
+    """Start the program, and wait for its first effects. Raises ProgramInactive."""
 
     def has_consumed() -> bool:
         return bool(harness.effects.totals or harness.history.consumed_queues)
 
-    harness.start()
+    harness.start_program()
     started_at = harness.now
     harness.publish(*(harness.new_event() for _ in range(2)))
     try:
         while not harness.wait(has_consumed, 2, "espera a que el programa consuma"):
             if harness.now > started_at + START_TIMEOUT_S:
-                raise NoActivity
+                raise ProgramInactive
             harness.publish(harness.new_event())  # it may have declared its own queue by now
-        harness.wait(lambda: _has_all_effects(harness), 5, "espera los primeros efectos")
+        harness.wait(lambda: _are_all_events_processed(harness), 5, "espera los primeros efectos")
     except ProgramEnded:
         if not has_consumed():
-            raise NoActivity from None
+            raise ProgramInactive from None
         raise
 
 
-def wait_until_settled(harness: Harness) -> None:
+def wait_until_done_or_stalled(harness: Harness) -> None:
     """Wait until all work is done, or until the program has stopped making progress."""
     changed = dict.fromkeys(("work left", "activity", "progress", "checked"), harness.now)
     seen: dict[str, object] = {}
-    harness.load.forget_pauses()  # only a pause during this wait can make it end too early
+    harness.load.reset_longest_pause()  # only a pause during this wait can make it end too early
 
-    def observe(what: str, state: object) -> None:
+    def record_change_time(what: str, state: object) -> None:
         if seen.get(what) != state:
             seen[what] = state
             changed[what] = harness.now
@@ -84,16 +84,16 @@ def wait_until_settled(harness: Harness) -> None:
             entry.kind == "delivered" and entry.at > since for entry in harness.history.journal
         )
 
-    def is_over() -> bool:
-        observe("activity", len(harness.history.journal))
+    def should_stop_waiting() -> bool:
+        record_change_time("activity", len(harness.history.journal))
         if harness.now - changed["checked"] > CHECK_INTERVAL_S:
             changed["checked"] = harness.now
             dead = harness.queue_depth(exchange.DEAD_LETTER_QUEUE)
-            observe("progress", (sum(harness.effects.totals.values()), dead))
+            record_change_time("progress", (sum(harness.effects.totals.values()), dead))
             if (
-                not _has_all_effects(harness)
+                not _are_all_events_processed(harness)
                 or dead < len(harness.history.poison)
-                or harness.backlog()
+                or harness.count_pending_messages()
             ):
                 changed["work left"] = harness.now
         return (
@@ -104,7 +104,7 @@ def wait_until_settled(harness: Harness) -> None:
             or len(harness.history.journal) > LOOP_ENTRIES
         )
 
-    in_time = harness.wait(is_over, 60, "espera a que no quede nada por hacer")
+    in_time = harness.wait(should_stop_waiting, 60, "espera a que no quede nada por hacer")
     is_settled = harness.now - changed["work left"] > SETTLED_S
     is_looping = len(harness.history.journal) > LOOP_ENTRIES
     harness.history.timed_out = not in_time or (
@@ -112,43 +112,43 @@ def wait_until_settled(harness: Harness) -> None:
     )
 
 
-def inspect_consumer(harness: Harness) -> None:
+def record_consumer_final_state(harness: Harness) -> None:
     """End the program, so that its unacked messages are requeued, and record what it has left."""
     history = harness.history
-    harness.stop()
+    harness.stop_program()
     history.topology_is_intact = harness.topology_is_intact()
     history.left = {
-        queue: [event or "?" for event, _ in harness.drain(queue)]
-        for queue in harness.working_queues()
+        queue: [event or "?" for event, _ in harness.drain_queue(queue)]
+        for queue in harness.list_program_queues()
     }
-    history.dead_letters = harness.drain(exchange.DEAD_LETTER_QUEUE)
-    history.totals = harness.effects.read_final()
+    history.dead_letters = harness.drain_queue(exchange.DEAD_LETTER_QUEUE)
+    history.totals = harness.effects.read_final_totals()
 
 
-def inspect_publisher(harness: Harness) -> None:
+def record_publisher_final_state(harness: Harness) -> None:
     """End the program, and record which of its events are in the queue."""
-    harness.program.end()
+    harness.program.kill_and_wait()
     harness.program.drain_output()
     harness.proxy.cut_connections()
-    harness.history.left = {QUEUE: [event or "?" for event, _ in harness.drain(QUEUE)]}
+    harness.history.left = {QUEUE: [event or "?" for event, _ in harness.drain_queue(QUEUE)]}
 
 
-def kill_and_restart(harness: Harness, kind: str) -> None:
+def kill_at_delivery_or_ack(harness: Harness, kind: str) -> None:
     """Restart the program with events waiting, and kill it at a delivery or right after an ack."""
-    harness.poll()
-    harness.kill()
-    harness.publish(*(harness.new_event() for _ in range(BURST)))
-    skip = harness.rng.randrange(3, BURST) if kind == "deliver" else harness.rng.randrange(3)
-    breakpoint = harness.proxy.catch(kind, skip, harness.kill)
-    harness.program.end()
-    harness.start()
+    harness.poll_program()
+    harness.kill_program()
+    harness.publish(*(harness.new_event() for _ in range(BURST_SIZE)))
+    skip = harness.rng.randrange(3, BURST_SIZE) if kind == "deliver" else harness.rng.randrange(3)
+    breakpoint = harness.proxy.catch(kind, skip, harness.kill_program)
+    harness.program.kill_and_wait()
+    harness.start_program()
     harness.wait(
         breakpoint.caught.is_set, _ack_timeout_s(harness), "el proceso trabaja, hasta que lo matan"
     )
     harness.proxy.release()
     if not breakpoint.caught.is_set():
-        harness.kill()
-    harness.announce(
+        harness.kill_program()
+    harness.print_progress(
         f"proceso {harness.program.number} matado "
         + ("a media entrega" if kind == "deliver" else "justo tras un ack")
     )
@@ -156,18 +156,18 @@ def kill_and_restart(harness: Harness, kind: str) -> None:
 
 def kill_at_commit(harness: Harness) -> None:
     """Kill the program right after a commit, so that a second transaction would be lost."""
-    harness.poll()
-    harness.kill()
-    harness.publish(*(harness.new_event() for _ in range(BURST)))
-    harness.program.end()
-    harness.start()
-    assert isinstance(harness.effects, Accounts)
-    harness.effects.wait_for_commits(harness.rng.randrange(1, BURST), _ack_timeout_s(harness))
-    harness.kill()
-    harness.announce(f"proceso {harness.program.number} matado justo tras un commit")
+    harness.poll_program()
+    harness.kill_program()
+    harness.publish(*(harness.new_event() for _ in range(BURST_SIZE)))
+    harness.program.kill_and_wait()
+    harness.start_program()
+    assert isinstance(harness.effects, PointsDatabaseReader)
+    harness.effects.wait_for_commits(harness.rng.randrange(1, BURST_SIZE), _ack_timeout_s(harness))
+    harness.kill_program()
+    harness.print_progress(f"proceso {harness.program.number} matado justo tras un commit")
 
 
-def kill_before_ack(harness: Harness, *other_events: Event) -> None:
+def kill_before_ack(harness: Harness, *other_events: ScenarioEvent) -> None:
     """Let the program commit, and kill it before its ack reaches the broker."""
     breakpoint = harness.proxy.catch("ack", harness.rng.randrange(2))
     harness.publish(*(harness.new_event() for _ in range(4)), *other_events)
@@ -177,21 +177,21 @@ def kill_before_ack(harness: Harness, *other_events: Event) -> None:
     users = {event.user for event in harness.history.events if event.body in breakpoint.bodies}
     if caught:
         harness.wait(lambda: users <= set(harness.effects.totals), 2, "el ack está retenido")
-    harness.kill()
-    harness.program.end()
+    harness.kill_program()
+    harness.program.kill_and_wait()
     harness.proxy.cut_connections()
-    harness.announce(f"proceso {harness.program.number} matado entre su commit y su ack")
-    harness.restart()
+    harness.print_progress(f"proceso {harness.program.number} matado entre su commit y su ack")
+    harness.restart_program()
 
 
 def fail_service_for_some_events(
-    harness: Harness, seconds: float, poison: tuple[Event, ...] = ()
+    harness: Harness, seconds: float, poison: tuple[ScenarioEvent, ...] = ()
 ) -> None:
     """Make the service fail for four events while healthy ones are published."""
     failing = [harness.new_event() for _ in range(4)]
     for event in failing:
         harness.service.failing[event.id] = seconds
-    harness.announce(f"el servicio falla {seconds:g} s para 4 eventos; siguen llegando otros")
+    harness.print_progress(f"el servicio falla {seconds:g} s para 4 eventos; siguen llegando otros")
     harness.history.bystanders = [harness.new_event() for _ in range(30)]
     events = list(harness.history.bystanders)
     for event in (*failing, *poison):
@@ -210,28 +210,30 @@ def fail_service_for_one_event(harness: Harness, seconds: float) -> None:
 def kill_during_service_call(harness: Harness) -> None:
     """Kill the program while it waits for the service's answer."""
     event = harness.new_event()
-    harness.service.hold(event.id)
+    harness.service.hold_next_call(event.id)
     harness.publish(event)
     harness.wait(harness.service.is_holding.is_set, 5, "el servicio no contesta")
-    harness.kill()
-    harness.program.end()
-    harness.service.release()
-    harness.announce(f"proceso {harness.program.number} matado mientras esperaba al servicio")
-    harness.restart()
+    harness.kill_program()
+    harness.program.kill_and_wait()
+    harness.service.release_held_call()
+    harness.print_progress(f"proceso {harness.program.number} matado mientras esperaba al servicio")
+    harness.restart_program()
 
 
 def restart_broker(harness: Harness, kill: bool) -> None:
     """Restart the broker with events in flight, and publish more afterwards."""
     harness.publish(*(harness.new_event() for _ in range(10)))
-    harness.announce("el broker muere (SIGKILL) y vuelve" if kill else "el broker se para y vuelve")
+    harness.print_progress(
+        "el broker muere (SIGKILL) y vuelve" if kill else "el broker se para y vuelve"
+    )
 
-    def work() -> None:
+    def stop_and_start_broker() -> None:
         harness.stop_broker(kill)
         harness.start_broker()
 
     stopped_at = harness.now
     with ThreadPoolExecutor(1) as pool:
-        done = pool.submit(work)
+        done = pool.submit(stop_and_start_broker)
         harness.wait(done.done, 60, "el broker arranca")
     done.result()
     harness.time_limit_s += harness.now - stopped_at  # a slow broker is not the program's fault
@@ -239,13 +241,14 @@ def restart_broker(harness: Harness, kill: bool) -> None:
     harness.publish(*(harness.new_event() for _ in range(5)))
 
 
-def poison_messages(harness: Harness) -> tuple[Event, ...]:
+def build_poison_messages(harness: Harness) -> tuple[ScenarioEvent, ...]:
     """Return messages that no program can process."""
     spare = harness.new_event()
     no_data = spare.body.partition(b',"data"')[0] + b"}"
     bodies = (b"{esto no es JSON", b"\xff\xfe\x00 \x80", b"[]", b"", no_data)
     return tuple(
-        Event(f"veneno {number}", "", body, 0) for number, body in enumerate(bodies, start=1)
+        ScenarioEvent(f"veneno {number}", "", body, 0)
+        for number, body in enumerate(bodies, start=1)
     )
 
 
@@ -254,10 +257,10 @@ def _ack_timeout_s(harness: Harness) -> float:
     kills = [entry.at for entry in harness.history.journal if entry.kind == "killed"]
     since = kills[-2] if len(kills) > 1 else 0
     has_acked = any(entry.kind == "ack" and entry.at >= since for entry in harness.history.journal)
-    return _startup_s(harness) + (ACK_TIMEOUT_S if has_acked else 1)
+    return _longest_startup_s(harness) + (ACK_TIMEOUT_S if has_acked else 1)
 
 
-def _startup_s(harness: Harness) -> float:
+def _longest_startup_s(harness: Harness) -> float:
     """Return the longest time that a process took from its start to its first delivery."""
     longest = 0.0
     began = None
@@ -270,7 +273,7 @@ def _startup_s(harness: Harness) -> float:
     return longest
 
 
-def _has_all_effects(harness: Harness) -> bool:
+def _are_all_events_processed(harness: Harness) -> bool:
     return all(
         harness.effects.totals.get(user, 0) >= points
         for user, points in harness.history.expected_points().items()
@@ -281,83 +284,83 @@ def _has_all_effects(harness: Harness) -> bool:
 
 
 def run_early_ack_challenge(harness: Harness) -> None:
-    start_program(harness)
+    start_and_warm_up_program(harness)
     for kind in ("ack", "deliver", "ack", "ack", "deliver", "ack", "ack", "ack"):
-        kill_and_restart(harness, kind)
-    harness.restart()
-    wait_until_settled(harness)
+        kill_at_delivery_or_ack(harness, kind)
+    harness.restart_program()
+    wait_until_done_or_stalled(harness)
 
 
 def run_duplicates_challenge(harness: Harness) -> None:
-    start_program(harness)
+    start_and_warm_up_program(harness)
     for _ in range(3):
         first = harness.new_event()
         kill_before_ack(harness, first, harness.new_event(first.user))
-    for _ in range(KILLS):
-        harness.kill()
+    for _ in range(KILL_COUNT):
+        harness.kill_program()
         # Without this wait, the broker would deliver the next events to the dead process.
         harness.wait(lambda: not harness.consumer_count(), 1, "el broker nota que ha muerto")
         kill_at_commit(harness)
-    harness.restart()
+    harness.restart_program()
     copies = harness.rng.sample(harness.history.events, 6)
-    harness.announce("publica otra vez 6 eventos, con el mismo id")
+    harness.print_progress("publica otra vez 6 eventos, con el mismo id")
     harness.publish(*copies, *copies[:2])
-    wait_until_settled(harness)
+    wait_until_done_or_stalled(harness)
 
 
 def run_failing_service_challenge(harness: Harness) -> None:
-    start_program(harness)
-    fail_service_for_some_events(harness, FAILURE_S)
-    wait_until_settled(harness)
+    start_and_warm_up_program(harness)
+    fail_service_for_some_events(harness, SERVICE_FAILURE_S)
+    wait_until_done_or_stalled(harness)
 
 
 def run_poison_challenge(harness: Harness) -> None:
-    start_program(harness)
+    start_and_warm_up_program(harness)
     messages = [harness.new_event() for _ in range(20)]
-    for message in poison_messages(harness):
+    for message in build_poison_messages(harness):
         messages.insert(harness.rng.randrange(len(messages)), message)
-    harness.announce("publica 20 eventos y, entre ellos, 5 mensajes venenosos")
+    harness.print_progress("publica 20 eventos y, entre ellos, 5 mensajes venenosos")
     harness.publish(*messages, pace_s=0.05)
-    wait_until_settled(harness)
+    wait_until_done_or_stalled(harness)
 
 
 def run_broker_restart_challenge(harness: Harness) -> None:
-    start_program(harness)
+    start_and_warm_up_program(harness)
     for kill in (False, True):
         restart_broker(harness, kill)
-    wait_until_settled(harness)
+    wait_until_done_or_stalled(harness)
 
 
 def run_all_faults_challenge(harness: Harness) -> None:
-    start_program(harness)
+    start_and_warm_up_program(harness)
     failing_since = harness.now
-    fail_service_for_some_events(harness, 2 * FAILURE_S, poison_messages(harness))
+    fail_service_for_some_events(harness, 2 * SERVICE_FAILURE_S, build_poison_messages(harness))
     # On a slow machine, publishing takes so long that those failures are almost over.
-    if harness.now > failing_since + 1.5 * FAILURE_S:
-        fail_service_for_one_event(harness, 2 * FAILURE_S)
+    if harness.now > failing_since + 1.5 * SERVICE_FAILURE_S:
+        fail_service_for_one_event(harness, 2 * SERVICE_FAILURE_S)
     kill_during_service_call(harness)
     kill_before_ack(harness)
-    kill_and_restart(harness, "ack")
-    for _ in range(KILLS):
+    kill_at_delivery_or_ack(harness, "ack")
+    for _ in range(KILL_COUNT):
         kill_at_commit(harness)
-    harness.restart()
+    harness.restart_program()
     restart_broker(harness, kill=True)
-    harness.announce("publica otra vez 6 eventos, con el mismo id")
+    harness.print_progress("publica otra vez 6 eventos, con el mismo id")
     harness.publish(*harness.rng.sample(harness.history.events, 6))
-    wait_until_settled(harness)
+    wait_until_done_or_stalled(harness)
 
 
 def run_publisher_challenge(harness: Harness) -> None:
     """Make events unroutable, then drop published events, then drop confirms."""
 
-    def catch(kind: str, skip: int, text: str) -> bool:
+    def run_to_breakpoint(kind: str, skip: int, text: str) -> bool:
         """Hold the traffic at a breakpoint, and return whether it was reached.
 
         The program may have exited meanwhile; the proxy still holds what it sent.
         """
         breakpoint = harness.proxy.catch(kind, skip)
         if not harness.program.number:
-            harness.start()
+            harness.start_program()
         with suppress(ProgramEnded):
             harness.wait(
                 breakpoint.caught.is_set,
@@ -365,30 +368,33 @@ def run_publisher_challenge(harness: Harness) -> None:
                 "cuenta lo que el programa publica",
             )
         if breakpoint.caught.wait(CHECK_INTERVAL_S):
-            harness.wait_until_recorded()
-            harness.announce(text)
+            harness.wait_until_publishes_recorded()
+            harness.print_progress(text)
         return breakpoint.caught.is_set()
 
     between = harness.rng.randrange
-    if not catch("publish", between(10, 20), "el exchange se queda sin colas"):
-        raise NoActivity
-    harness.bind_queues(False)
-    catch("publish", between(8, 14), "el exchange tiene colas otra vez")
-    harness.bind_queues(True)
+    if not run_to_breakpoint("publish", between(10, 20), "el exchange se queda sin colas"):
+        raise ProgramInactive
+    harness.set_queues_bound(False)
+    run_to_breakpoint("publish", between(8, 14), "el exchange tiene colas otra vez")
+    harness.set_queues_bound(True)
     for kind, skip, text in (
         ("publish", between(3, 8), "lo enviado no llega"),
         ("confirm", between(3), "la confirmación no llega"),
     ):
-        if catch(kind, skip, f"la conexión se corta: {text}"):
+        if run_to_breakpoint(kind, skip, f"la conexión se corta: {text}"):
             harness.record("cut", f"la conexión se corta: {text}")
             harness.proxy.cut_connections()
     harness.proxy.release()
     claims_seen = -1
     with suppress(ProgramEnded):  # a publisher is expected to exit
-        while claims_seen < len(harness.program.claims) <= COUNT and harness.now < TIME_LIMIT_S:
+        while (
+            claims_seen < len(harness.program.claims) <= EVENTS_TO_PUBLISH
+            and harness.now < TIME_LIMIT_S
+        ):
             claims_seen = len(harness.program.claims)  # keep waiting while it makes progress
-            harness.pause(PUBLISHER_TIMEOUT_S, "espera a que el programa termine")
-        harness.history.timed_out = claims_seen < len(harness.program.claims) < COUNT
+            harness.sleep_while_polling(PUBLISHER_TIMEOUT_S, "espera a que el programa termine")
+        harness.history.timed_out = claims_seen < len(harness.program.claims) < EVENTS_TO_PUBLISH
 
 
 # In display order: a rule whose violation may cause that of another comes first.
@@ -405,7 +411,7 @@ CONSUMER_RULES = (
 )
 
 
-def _consumer_rules(*others: str) -> tuple[str, ...]:
+def _select_consumer_rules(*others: str) -> tuple[str, ...]:
     """Return the rules that apply to every consumer, and these others."""
     return tuple(
         rule for rule in CONSUMER_RULES if rule in ("queue", "ended", "lost", "stuck", *others)
@@ -413,22 +419,26 @@ def _consumer_rules(*others: str) -> tuple[str, ...]:
 
 
 CHALLENGES = {
-    1: Challenge("el proceso muere a medio trabajo", run_early_ack_challenge, _consumer_rules()),
-    2: Challenge("un evento llega dos veces", run_duplicates_challenge, _consumer_rules("doubled")),
+    1: Challenge(
+        "el proceso muere a medio trabajo", run_early_ack_challenge, _select_consumer_rules()
+    ),
+    2: Challenge(
+        "un evento llega dos veces", run_duplicates_challenge, _select_consumer_rules("doubled")
+    ),
     3: Challenge(
         "el servicio falla un rato",
         run_failing_service_challenge,
-        _consumer_rules("hot", "service", "neighbours", "doubled"),
+        _select_consumer_rules("hot", "service", "neighbours", "doubled"),
     ),
     4: Challenge(
         "llega un mensaje venenoso",
         run_poison_challenge,
-        _consumer_rules("hot", "doubled", "poison"),
+        _select_consumer_rules("hot", "doubled", "poison"),
     ),
     5: Challenge(
         "el broker se reinicia dos veces",
         run_broker_restart_challenge,
-        _consumer_rules("doubled"),
+        _select_consumer_rules("doubled"),
         kills_broker=True,
     ),
     6: Challenge(

@@ -12,19 +12,19 @@ from common.exchange import EXCHANGE
 from tools.trace.roles import DEAD_LETTER_NAME
 from tools.trace.topology import Binding, BrokerQueue, Topology, UnknownRoute
 
-SERVER_NAMED = "amq.gen-"  # how the name of a queue begins if its client did not choose one
+SERVER_NAMED_PREFIX = "amq.gen-"  # how the name of a queue begins if its client did not choose one
 
 
 @dataclass(frozen=True)
 class DeclaredQueue(BrokerQueue):
     @property
-    def dead_letters(self) -> bool:
+    def has_dead_letter_exchange(self) -> bool:
         """Whether the broker moves its expired and rejected messages to an exchange."""
         return "x-dead-letter-exchange" in self.arguments
 
 
-class Declarations:
-    """A topology that is built from the clients' requests. Proxy threads call track()."""
+class DeclarationTracker:
+    """A topology that is built from the clients' requests. Proxy threads call apply_request()."""
 
     def __init__(self) -> None:
         self.queues: dict[str, DeclaredQueue] = {}
@@ -32,7 +32,7 @@ class Declarations:
         self._bindings: list[Binding] = []
         self._last_queue = ""  # in AMQP, an empty name means the queue that was declared last
 
-    def track(self, request: Any) -> None:
+    def apply_request(self, request: Any) -> None:
         match request:
             case Queue.Declare(passive=False):
                 name = str(request.queue)
@@ -49,10 +49,10 @@ class Declarations:
             case Exchange.Declare(passive=False):
                 self._exchanges.setdefault(str(request.exchange), str(request.type))
             case Queue.Bind() | Exchange.Bind():
-                if (binding := self._binding_of(request)) not in self._bindings:
+                if (binding := self._binding_from_request(request)) not in self._bindings:
                     self._bindings.append(binding)
             case Queue.Unbind() | Exchange.Unbind():
-                removed = self._binding_of(request)
+                removed = self._binding_from_request(request)
                 self._bindings = [binding for binding in self._bindings if binding != removed]
             case Queue.Delete():
                 name = str(request.queue) or self._last_queue
@@ -64,14 +64,14 @@ class Declarations:
                     binding for binding in self._bindings if binding.source != request.exchange
                 ]
 
-    def topology(self) -> Topology:
+    def build_topology(self) -> Topology:
         queues = list(self.queues.values())
         return Topology(queues, self._exchanges, self._bindings.copy(), asked_at=math.inf)
 
     def route(self, exchange: str, routing_key: str, headers: dict) -> tuple[str, ...]:
         """Return the queues that get a message, or none if that cannot be predicted."""
         with suppress(UnknownRoute):
-            return self.topology().route(exchange, routing_key, headers)
+            return self.build_topology().route(exchange, routing_key, headers)
         return ()
 
     @property
@@ -79,14 +79,14 @@ class Declarations:
         """The queues that get the events."""
         return set(self.route(EXCHANGE, "", {})) & set(self.queues.copy())
 
-    def is_for_dead_letters(self, queue: str) -> bool:
+    def is_dead_letter_queue(self, queue: str) -> bool:
         """Return whether a queue seems to be a dead letter queue. Its reader need not declare the
         queues that fill it, so its name and those of its exchanges count too."""
         names = [queue, *(binding.source for binding in self._bindings if binding.target == queue)]
         is_named_so = any(map(DEAD_LETTER_NAME.search, names))
-        return is_named_so or self.topology().receives_dead_letters(queue)
+        return is_named_so or self.build_topology().receives_dead_letters(queue)
 
-    def other_exchanges(self, consumed: Collection[str]) -> list[str]:
+    def wrongly_bound_exchanges(self, consumed: Collection[str]) -> list[str]:
         """Return the exchanges, except that of the events, from which a program expects them.
 
         These are the ones bound to the queues that it consumes. If it does not consume yet, they
@@ -101,7 +101,7 @@ class Declarations:
             sources = {binding.source for binding in bindings if binding.source not in dead}
         return sorted(sources - {EXCHANGE})
 
-    def _binding_of(self, request: Any) -> Binding:
+    def _binding_from_request(self, request: Any) -> Binding:
         key = str(request.routing_key)
         arguments = request.arguments or {}
         if isinstance(request, (Exchange.Bind, Exchange.Unbind)):

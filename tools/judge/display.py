@@ -3,25 +3,25 @@
 import textwrap
 
 from terminal import console
-from tools.judge.results import Evidence, HistoryItem
+from tools.judge.results import FailureEvidence, HistoryItem
 
 # How many entries of a long history are shown
 SHOWN_FIRST = 7
 SHOWN_LAST = 4
-GAP = "     …"
+ELLIPSIS_LINE = "     …"
 WIDTH = 78
-AS_COURSE = (
+JUDGED_AS_COURSE_NOTICE = (
     "El juez lo trata como un consumidor del curso: le envía eventos planos, y solo mira qué hace"
     " con los mensajes."
 )
 
 
-def print_evidence(evidence: Evidence) -> None:
+def print_evidence(evidence: FailureEvidence) -> None:
     if evidence.history:
         event = evidence.event
         title = f"Qué pasó con el evento {console.short(event)}:" if event else "Qué pasó:"
-        _print_block(title, _history_lines(evidence.history))
-    print_body(evidence.body)
+        _print_block(title, _format_history(evidence.history))
+    print_message_body(evidence.body)
     if evidence.page:
         console.print_line(f"\nPara verlo paso a paso, abre en el navegador: {evidence.page}")
     if evidence.output:
@@ -35,7 +35,7 @@ def print_evidence(evidence: Evidence) -> None:
         )
 
 
-def print_body(body: str) -> None:
+def print_message_body(body: str) -> None:
     """Print what the judge sent, if anything. It is one line, so that it can be copied."""
     if body:
         console.print_line(f"\nEl cuerpo del mensaje que envió el juez:\n  {console.clean(body)}")
@@ -47,7 +47,7 @@ def _print_block(title: str, lines: list[str]) -> None:
         console.print_line(f"  {line[: WIDTH - 2]}")
 
 
-def _history_lines(history: list[HistoryItem]) -> list[str]:
+def _format_history(history: list[HistoryItem]) -> list[str]:
     """Format the first entries, the last entries, and those around an effect."""
     shown = {*range(SHOWN_FIRST), *range(len(history) - SHOWN_LAST, len(history))}
     for index, item in enumerate(history):
@@ -57,6 +57,6 @@ def _history_lines(history: list[HistoryItem]) -> list[str]:
     for index, item in enumerate(history):
         if index in shown:
             lines.append(f"{item['at']:6.2f} s  {console.clean(item['what'])}")
-        elif lines[-1] != GAP:
-            lines.append(GAP)
+        elif lines[-1] != ELLIPSIS_LINE:
+            lines.append(ELLIPSIS_LINE)
     return lines

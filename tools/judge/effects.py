@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Protocol
 
 from ecomarket._sqlite_uri import sqlite_uri
-from tools.judge.history import Event
+from tools.judge.history import ScenarioEvent
 from tools.system.wait import wait_until
 
 MAX_FILE_MB = 10
@@ -22,25 +22,25 @@ UUID = re.compile(rb"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 NO_EVENT = "?"  # stands for the id of an event in a line that has none
 
 
-class LimitExceeded(Exception):
+class SizeLimitExceeded(Exception):
     """The program wrote more than the judge reads. The argument is a sentence for the user."""
 
 
-class Effects(Protocol):
+class EffectsReader(Protocol):
     environment: dict[str, str]  # tells the program where to write
     totals: dict[str, int]  # as last read
 
-    def read_new(self, events: Collection[Event]) -> Iterator[tuple[str, str]]:
+    def read_new_effects(self, events: Collection[ScenarioEvent]) -> Iterator[tuple[str, str]]:
         """Yield the event's id and a description for each effect that has not been read yet."""
 
     def check_size(self) -> None:
-        """Raise LimitExceeded if the program has written too much."""
+        """Raise SizeLimitExceeded if the program has written too much."""
 
-    def read_final(self) -> dict[str, int]:
+    def read_final_totals(self) -> dict[str, int]:
         """Return the totals that the program has left."""
 
 
-class Accounts:
+class PointsDatabaseReader:
     """The effect of a challenge: points in the table `accounts`. The totals are by user."""
 
     def __init__(self, work: Path) -> None:
@@ -51,8 +51,8 @@ class Accounts:
         self._path = self._folder / "loyalty.db"
         self.environment = {"STATE_DIR": str(self._folder)}
 
-    def read_new(self, events: Collection[Event]) -> Iterator[tuple[str, str]]:
-        for user, points in (_read_accounts(self._path, "ro") or {}).items():
+    def read_new_effects(self, events: Collection[ScenarioEvent]) -> Iterator[tuple[str, str]]:
+        for user, points in (_read_points_by_user(self._path, "ro") or {}).items():
             if points == self.totals.get(user):
                 continue
             self.totals[user] = points
@@ -64,18 +64,18 @@ class Accounts:
 
     def check_size(self) -> None:
         if _file_megabytes(self._path) + self._journal_megabytes() > MAX_DATABASE_MB:
-            raise LimitExceeded(
+            raise SizeLimitExceeded(
                 f"loyalty.db pasa de {MAX_DATABASE_MB} MB, que es lo que lee el juez: busca un"
                 " bucle que escribe sin parar"
             )
 
-    def read_final(self) -> dict[str, int]:
+    def read_final_totals(self) -> dict[str, int]:
         """Read a copy, in which SQLite can roll back an interrupted transaction."""
         self._copy.mkdir(exist_ok=True)
-        for file in self._files():
+        for file in self._database_files():
             with suppress(OSError):
                 shutil.copy(file, self._copy)
-        accounts = _read_accounts(self._copy / self._path.name, "rw")
+        accounts = _read_points_by_user(self._copy / self._path.name, "rw")
         return self.totals if accounts is None else accounts
 
     def wait_for_commits(self, count: int, seconds: float) -> None:
@@ -106,12 +106,12 @@ class Accounts:
                         size += entry.stat().st_size
         return size / 1_000_000
 
-    def _files(self) -> list[Path]:
+    def _database_files(self) -> list[Path]:
         """Return the database and its journals."""
         return [Path(f"{self._path}{suffix}") for suffix in ("", "-wal", "-shm", "-journal")]
 
 
-class EffectsFile:
+class EffectsFileReader:
     """The effect of a stage: a line with the event's id. The totals are lines by event."""
 
     def __init__(self, work: Path) -> None:
@@ -121,11 +121,11 @@ class EffectsFile:
         self._path.touch()
         self.environment = {"EFFECTS_FILE": str(self._path), "STATE_DIR": str(work)}
 
-    def read_new(self, events: Collection[Event]) -> Iterator[tuple[str, str]]:
-        before, self._content = self._content, self._read()
+    def read_new_effects(self, events: Collection[ScenarioEvent]) -> Iterator[tuple[str, str]]:
+        before, self._content = self._content, self._read_bytes()
         if self._content == before:
             return
-        lines = _count_lines(self._content)
+        lines = _count_lines_by_event(self._content)
         for event in dict.fromkeys([*(published.id for published in events), NO_EVENT]):
             while self.totals.get(event, 0) < min(lines[event], MAX_LINES_COUNTED):
                 self.totals[event] = self.totals.get(event, 0) + 1
@@ -133,21 +133,21 @@ class EffectsFile:
 
     def check_size(self) -> None:
         if _file_megabytes(self._path) > MAX_FILE_MB:
-            raise LimitExceeded(
+            raise SizeLimitExceeded(
                 f"EFFECTS_FILE pasa de {MAX_FILE_MB} MB, que es lo que lee el juez: escribe una"
                 " sola línea por evento"
             )
 
-    def read_final(self) -> dict[str, int]:
-        return _count_lines(self._read())
+    def read_final_totals(self) -> dict[str, int]:
+        return _count_lines_by_event(self._read_bytes())
 
-    def _read(self) -> bytes:
+    def _read_bytes(self) -> bytes:
         with suppress(OSError), self._path.open("rb") as file:
             return file.read(MAX_FILE_MB * 1_000_000)
         return b""
 
 
-def _count_lines(content: bytes) -> Counter[str]:
+def _count_lines_by_event(content: bytes) -> Counter[str]:
     """Count the lines in which each id occurs. An unfinished line may not have its id yet."""
     lines: Counter[str] = Counter()
     for line in content.splitlines(keepends=True):
@@ -158,7 +158,7 @@ def _count_lines(content: bytes) -> Counter[str]:
     return lines
 
 
-def _read_accounts(path: Path, mode: str) -> dict[str, int] | None:
+def _read_points_by_user(path: Path, mode: str) -> dict[str, int] | None:
     """Return the points of each user, or None if the database cannot be read now."""
     if not path.is_file():
         return {}

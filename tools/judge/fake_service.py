@@ -31,7 +31,7 @@ class FakeService:
         class Handler(BaseHTTPRequestHandler):
             def do_GET(self) -> None:
                 with suppress(OSError):  # the program was killed while it waited
-                    self.send_response(service.answer(self.path.rpartition("=")[2].lower()))
+                    self.send_response(service.handle_call(self.path.rpartition("=")[2].lower()))
                     self.send_header("Content-Length", "0")
                     self.end_headers()
 
@@ -53,7 +53,7 @@ class FakeService:
         self.url = f"http://127.0.0.1:{self._server.server_address[1]}"
         threading.Thread(target=self._server.serve_forever, args=(0.05,), daemon=True).start()
 
-    def answer(self, event_id: str) -> int:
+    def handle_call(self, event_id: str) -> int:
         with self._lock:
             calls = self.calls.setdefault(event_id, [])
             moment = time.monotonic()
@@ -68,17 +68,17 @@ class FakeService:
             self._released.wait(HOLD_TIMEOUT_S)
         return status
 
-    def hold(self, event_id: str) -> None:
-        """Leave the event's next call unanswered until release(). That call sets `is_holding`."""
+    def hold_next_call(self, event_id: str) -> None:
+        """Leave the event's next call unanswered until release_held_call(). That call sets `is_holding`."""
         self.is_holding.clear()
         self._released.clear()
         self._held_event = event_id
 
-    def release(self) -> None:
+    def release_held_call(self) -> None:
         self._held_event = ""
         self._released.set()
 
     def close(self) -> None:
-        self.release()
+        self.release_held_call()
         self._server.shutdown()
         self._server.server_close()

@@ -10,21 +10,21 @@ from common.exchange import topology
 from terminal.problems import describe
 from tools.brokers.node import NodeError
 from tools.judge import address
-from tools.judge._driver import collect_evidence, end_program, open_harness
+from tools.judge._driver import collect_evidence, end_program_and_explain_error, open_harness
 from tools.judge.challenges import (
     CHALLENGES,
     TIME_LIMIT_S,
-    NoActivity,
-    inspect_consumer,
-    inspect_publisher,
+    ProgramInactive,
+    record_consumer_final_state,
+    record_publisher_final_state,
 )
-from tools.judge.effects import Accounts, LimitExceeded
-from tools.judge.harness import COUNT, Harness, ProgramEnded
-from tools.judge.results import Cause, ChallengeResult, Verdict, Violation, ungraded_result
-from tools.judge.rules import HINTS, RULES, check_rules, is_undecided
+from tools.judge.effects import PointsDatabaseReader, SizeLimitExceeded
+from tools.judge.harness import EVENTS_TO_PUBLISH, Harness, ProgramEnded
+from tools.judge.results import ChallengeResult, UndecidedCause, Verdict, Violation, ungraded_result
+from tools.judge.rules import HINTS, RULES, check_rules, is_run_inconclusive
 from tools.judge.sandbox import QUEUE, DisposableBroker, PrivateVhost, SharedVhost
 
-SLOW_MACHINE = 3  # above this slowdown, a publisher that has begun is not called inactive
+SLOW_MACHINE_FACTOR = 3  # above this slowdown, a publisher that has begun is not called inactive
 SLOW_EVENT_S = 0.25  # above this time for each event, a timeout is blamed on the program
 HINTS_WITH_OUTPUT = ("ended", "ended: broker", "ended: poison", "answers: died")
 TOO_BUSY = "no dio tiempo: este equipo está muy ocupado; califica otra vez"
@@ -54,12 +54,16 @@ def grade(
     sandbox = (
         SharedVhost(broker, (QUEUE,)) if isinstance(broker, str) else PrivateVhost(broker, seed)
     )
-    with open_harness(sandbox, Accounts, command, file, seed) as harness:
+    with open_harness(sandbox, PointsDatabaseReader, command, file, seed) as harness:
         harness.verbose = verbose
         harness.time_limit_s = TIME_LIMIT_S
-        rules, cause, reason = _run(harness, number, in_student_vhost=isinstance(broker, str))
-        known_error = end_program(harness)
-        if (harness.history.ended or cause) and (why := _why_refused(harness) or known_error):
+        rules, cause, reason = _run_challenge(
+            harness, number, in_student_vhost=isinstance(broker, str)
+        )
+        known_error = end_program_and_explain_error(harness)
+        if (harness.history.program_exited or cause) and (
+            why := _explain_refused_declaration(harness) or known_error
+        ):
             return ungraded_result(number, seed, why)
         broken = {rule: result for rule, result in rules.items() if isinstance(result, Violation)}
         first = next(iter(broken.values()), None)
@@ -67,7 +71,7 @@ def grade(
         evidence = collect_evidence(
             harness,
             first,
-            history=harness.history.excerpt(first) if first else [],
+            history=harness.history.entries_for_violation(first) if first else [],
             with_output=bool(cause) or hint in HINTS_WITH_OUTPUT,
             with_body=hint == "lost: dead",
             page_file=page_file,
@@ -76,7 +80,7 @@ def grade(
     return ChallengeResult(
         number,
         seed,
-        _verdict(cause, broken),
+        _decide_verdict(cause, broken),
         cause,
         reason,
         rules={rule: None if result is None else result is True for rule, result in rules.items()},
@@ -89,51 +93,57 @@ def grade(
     )
 
 
-def _run(
+def _run_challenge(
     harness: Harness, number: int, in_student_vhost: bool
-) -> tuple[dict[str, Violation | bool | None], Cause | None, str]:
+) -> tuple[dict[str, Violation | bool | None], UndecidedCause | None, str]:
     """Run the challenge. Return the checked rules, and the cause and reason if it is undecided."""
     challenge = CHALLENGES[number]
     unchecked: dict[str, Violation | bool | None] = dict.fromkeys(challenge.rules)
     try:
-        harness.prepare()
+        harness.prepare_sandbox()
         try:
             challenge.run(harness)
         except ProgramEnded:
             pass
         except AMQPChannelError:  # the program deleted something that the judge had declared
             harness.history.timed_out = True
-        (inspect_publisher if challenge.is_for_publisher else inspect_consumer)(harness)
-    except LimitExceeded as limit:
+        (
+            record_publisher_final_state
+            if challenge.is_for_publisher
+            else record_consumer_final_state
+        )(harness)
+    except SizeLimitExceeded as limit:
         return unchecked, "cannot run", str(limit)
-    except NoActivity:
-        return unchecked, *_why_no_activity(harness, number, in_student_vhost)
+    except ProgramInactive:
+        return unchecked, *_explain_inactivity(harness, number, in_student_vhost)
     except (NodeError, AMQPError, OSError) as error:
         detail = error if isinstance(error, NodeError) else describe(error)
         return unchecked, "judge failed", f"falló el broker del juez ({detail}): califica otra vez"
     rules = check_rules(harness.history, challenge)
-    if is_undecided(harness.history) and not any(
+    if is_run_inconclusive(harness.history) and not any(
         isinstance(result, Violation) for result in rules.values()
     ):
-        return rules, "timeout", _why_timed_out(harness)
+        return rules, "timeout", _explain_timeout(harness)
     return rules, None, ""
 
 
-def _verdict(cause: Cause | None, broken: dict[str, Violation]) -> Verdict:
+def _decide_verdict(cause: UndecidedCause | None, broken: dict[str, Violation]) -> Verdict:
     if cause:
         return "ungraded" if cause in ("no connection", "cannot run") else "unknown"
     return "invalid" if broken else "valid"
 
 
-def _why_no_activity(harness: Harness, number: int, in_student_vhost: bool) -> tuple[Cause, str]:
-    harness.load.measure()
+def _explain_inactivity(
+    harness: Harness, number: int, in_student_vhost: bool
+) -> tuple[UndecidedCause, str]:
+    harness.load.measure_slowdown()
     is_slow = harness.load.is_overloaded or (
-        harness.proxy.published and harness.load.slowdown > SLOW_MACHINE
+        harness.proxy.published and harness.load.slowdown > SLOW_MACHINE_FACTOR
     )
-    if is_slow and not harness.history.ended:
+    if is_slow and not harness.history.program_exited:
         return "timeout", TOO_BUSY
     if not harness.proxy.accepted and harness.program.exit_code is None:
-        reason = f"el programa no se conectó con el broker del juez: {address.ADVICE}"
+        reason = f"el programa no se conectó con el broker del juez: {address.URL_ADVICE}"
         return "no connection", reason
     if in_student_vhost and harness.proxy.saw_unreadable:
         reason = (
@@ -142,7 +152,7 @@ def _why_no_activity(harness: Harness, number: int, in_student_vhost: bool) -> t
         return "needs own broker", reason
     if number == 6 and harness.proxy.published:
         reason = (
-            f"el programa solo publicó {harness.proxy.published} de los {COUNT} eventos: debe"
+            f"el programa solo publicó {harness.proxy.published} de los {EVENTS_TO_PUBLISH} eventos: debe"
             " publicar tantos como indica la variable de entorno COUNT"
         )
         return "no activity", reason
@@ -151,7 +161,7 @@ def _why_no_activity(harness: Harness, number: int, in_student_vhost: bool) -> t
     return "no activity", "el programa no consumió ningún evento"
 
 
-def _why_timed_out(harness: Harness) -> str:
+def _explain_timeout(harness: Harness) -> str:
     """Explain a timeout by the program's pace, or else by a busy machine.
 
     An event's time runs from its delivery, or from the previous effect if that is later, to its
@@ -174,7 +184,7 @@ def _why_timed_out(harness: Harness) -> str:
     return TOO_BUSY
 
 
-def _why_refused(harness: Harness) -> str:
+def _explain_refused_declaration(harness: Harness) -> str:
     """Explain that the program declares one of the kit's queues differently, or return ""."""
     for queue in topology(harness.settings):
         if (

@@ -22,18 +22,18 @@ from common.connection import parameters
 from ecomarket import events
 from tools.brokers.sync_channel import Refused, SyncChannel
 from tools.judge import submission
-from tools.judge.effects import Effects
+from tools.judge.effects import EffectsReader
 from tools.judge.fake_service import FakeService
-from tools.judge.history import POINTS, BindingChanged, Event
+from tools.judge.history import POINTS_PER_EVENT, BindingChanged, ScenarioEvent
 from tools.judge.load import LoadMeter
-from tools.judge.program import Program
-from tools.judge.recorder import Recorder
+from tools.judge.program import ProgramUnderTest
+from tools.judge.recorder import HistoryRecorder
 from tools.judge.sandbox import QUEUE, PrivateVhost, Sandbox
 from tools.system.wait import wait_until
 from tools.wire.events import BrokerBack, BrokerGone
 
 SETTINGS = {"RETRY_DELAYS": "1,2,4", "QUEUE_TYPE": "quorum"}
-COUNT = 120  # how many events a publisher must publish
+EVENTS_TO_PUBLISH = 120  # how many events a publisher must publish
 MAX_CALLS = 20  # to the service for one event; further calls get a 200
 POLL_S = 0.05
 MAX_PUBLISH_ATTEMPTS = 100
@@ -41,7 +41,7 @@ PROGRESS_INTERVAL_S = 1
 START_TIMEOUT_S = 15  # from the program's start to its first activity
 CATCH_UP_TIMEOUT_S = 5  # for the broker to catch up with what the program did
 CLOSE_TIMEOUT_S = 2  # for the connections of a killed process to close
-NAMES = ("Ana", "Luis", "Eva", "Iván", "Sofía", "Juan", "Inés", "Noé", "Lía", "Óscar")
+USER_NAMES = ("Ana", "Luis", "Eva", "Iván", "Sofía", "Juan", "Inés", "Noé", "Lía", "Óscar")
 
 
 class ProgramEnded(Exception):
@@ -58,7 +58,7 @@ class Harness:
     def __init__(
         self,
         sandbox: Sandbox,
-        effects: Effects,
+        effects: EffectsReader,
         command: list[str] | str,
         file: Path | None,
         work: Path,
@@ -79,44 +79,48 @@ class Harness:
         self.load = LoadMeter()
         self._printed_at = time.monotonic()
         self._channel: SyncChannel | None = None
-        self.recorder = Recorder(sandbox.declared, effects, self)
+        self.recorder = HistoryRecorder(sandbox.declared, effects, self)
         self.history = self.recorder.history
         self.recording = self.recorder.recording
         self.record = self.recorder.record
-        self.service = FakeService(self.recorder.on_call, MAX_CALLS)
+        self.service = FakeService(self.recorder.on_service_call, MAX_CALLS)
         self.proxy = sandbox.open_proxy(self.recorder)
         environment = {
             "RABBITMQ_URL": sandbox.program_url(self.proxy.port),
             "SERVICE_URL": self.service.url,
-            "COUNT": str(COUNT),
+            "COUNT": str(EVENTS_TO_PUBLISH),
             **SETTINGS,
             **effects.environment,
         }
         folder = Path.cwd()
         if file:
-            command, folder = submission.prepare_copy(command, file, work, environment)
-        self.program = Program(
-            command, folder, environment, self.recorder.on_claim, file and file.resolve().parent
+            command, folder = submission.prepare_working_copy(command, file, work, environment)
+        self.program = ProgramUnderTest(
+            command,
+            folder,
+            environment,
+            self.recorder.on_claimed_outcome,
+            file and file.resolve().parent,
         )
         self.history.claims = self.program.claims
 
     def __enter__(self) -> "Harness":
         return self
 
-    def prepare(self) -> None:
+    def prepare_sandbox(self) -> None:
         """Create the sandbox, its exchange and its queues."""
-        self.sandbox.watch()
-        self._declare()
-        self.sandbox.wait_until_watched()
+        self.sandbox.start_monitoring()
+        self._declare_topology()
+        self.sandbox.wait_until_monitoring()
 
-    def _declare(self) -> None:
+    def _declare_topology(self) -> None:
         if self.sandbox.queues:
             exchange.declare(self.channel(), self.settings, *self.sandbox.queues)
         else:
             exchange.declare_exchange(self.channel())
 
     def __exit__(self, *_: object) -> None:
-        self.program.end()
+        self.program.kill_and_wait()
         self.proxy.close()
         self.service.close()
         self.load.close()
@@ -132,9 +136,9 @@ class Harness:
     @property
     def idle_s(self) -> float:
         """Seconds since anything happened, or 0 while the program waits for the broker."""
-        return 0 if self.sandbox.is_answering else self.now - self.recorder.active_at
+        return 0 if self.sandbox.is_awaiting_broker_reply else self.now - self.recorder.active_at
 
-    def announce(self, text: str) -> None:
+    def print_progress(self, text: str) -> None:
         """Print what the judge is doing to the program."""
         self._printed_at = time.monotonic()
         if self.verbose:
@@ -143,30 +147,32 @@ class Harness:
     def wait(self, condition: Callable[[], object], seconds: float, activity: str = "") -> bool:
         """Wait for the condition, and return whether it became true in time.
 
-        Meanwhile, call poll() and print a progress line each second.
+        Meanwhile, call poll_program() and print a progress line each second.
         """
 
-        def is_met() -> bool:
-            self.poll()
+        def poll_and_check_condition() -> bool:
+            self.poll_program()
             if condition():
                 return True
             if self.verbose and time.monotonic() - self._printed_at > PROGRESS_INTERVAL_S:
-                self.announce(f"{activity} · {self._describe_progress()}")
+                self.print_progress(f"{activity} · {self._describe_progress()}")
             return False
 
-        return wait_until(is_met, min(seconds, self.time_limit_s - self.now), POLL_S)
+        return wait_until(
+            poll_and_check_condition, min(seconds, self.time_limit_s - self.now), POLL_S
+        )
 
-    def pause(self, seconds: float, activity: str = "") -> None:
+    def sleep_while_polling(self, seconds: float, activity: str = "") -> None:
         self.wait(lambda: False, seconds, activity)
 
-    def wait_until_recorded(self) -> None:
+    def wait_until_publishes_recorded(self) -> None:
         """Wait until the broker and the journal have everything that the program has published.
 
         The judge's next action is then certain to come after those messages.
         """
         wait_until(
             lambda: (
-                self.sandbox.has_reported(self.proxy.published, self.queue_depth)
+                self.sandbox.has_seen_all_publishes(self.proxy.published, self.queue_depth)
                 and not self.program.has_unread_output
             ),
             CATCH_UP_TIMEOUT_S,
@@ -178,28 +184,30 @@ class Harness:
         expected = self.history.expected_points()
         totals = self.effects.totals
         done = sum(min(points, totals.get(user, 0)) for user, points in expected.items())
-        return f"efectos: {done // POINTS} de {sum(expected.values()) // POINTS}"
+        return (
+            f"efectos: {done // POINTS_PER_EVENT} de {sum(expected.values()) // POINTS_PER_EVENT}"
+        )
 
     # ------------------------------------------------------------ the program
 
-    def start(self) -> None:
+    def start_program(self) -> None:
         self.recorder.consuming.clear()
         self.history.processes += 1
         self.program.start()
         self.record("started", f"arranca el proceso {self.program.number}")
 
-    def kill(self) -> None:
+    def kill_program(self) -> None:
         """Send SIGKILL to the program. May be called from any thread."""
         if self.program.kill():
             self.record("killed", f"proceso {self.program.number} matado (SIGKILL)")
 
-    def restart(self) -> None:
-        """Start the program again after kill(), and wait until it consumes."""
-        self.program.end()
-        self.poll()
+    def restart_program(self) -> None:
+        """Start the program again after kill_program(), and wait until it consumes."""
+        self.program.kill_and_wait()
+        self.poll_program()
         accepted = self.proxy.accepted
         activity = "el programa arranca otra vez"
-        self.start()
+        self.start_program()
         self.wait(lambda: self.proxy.accepted > accepted, START_TIMEOUT_S, activity)
         # Under Wine, the socket of a killed process sometimes stays open. The broker would keep
         # its unacked events from the new process.
@@ -211,47 +219,47 @@ class Harness:
             activity,
         )
 
-    def stop(self) -> None:
+    def stop_program(self) -> None:
         """End the program, and wait until the broker has requeued its unacked messages.
 
         An ack that the proxy is holding is lost.
         """
-        self.program.end()
+        self.program.kill_and_wait()
         self.proxy.cut_connections()
-        self.recorder.read_effects()
+        self.recorder.record_new_effects()
         exclusive = [each.name for each in self.history.declared.queues.values() if each.exclusive]
         wait_until(
             lambda: (
-                not any(map(self.consumer_count, self.working_queues()))
-                and not any(map(self._is_locked, exclusive))
+                not any(map(self.consumer_count, self.list_program_queues()))
+                and not any(map(self._is_queue_locked, exclusive))
             ),
             CATCH_UP_TIMEOUT_S,
         )
 
-    def poll(self) -> None:
-        """Record new effects. Raises ProgramEnded, LimitExceeded, and what `on_poll` raises."""
+    def poll_program(self) -> None:
+        """Record new effects. Raises ProgramEnded, SizeLimitExceeded, and what `on_poll` raises."""
         code = self.program.exit_code
         self.effects.check_size()
-        self.recorder.read_effects()
+        self.recorder.record_new_effects()
         self.on_poll()
-        if code is not None and not self.program.killed and not self.history.ended:
+        if code is not None and not self.program.killed and not self.history.program_exited:
             self.history.exit_code = code
             self.record(
                 "ended",
                 f"el proceso {self.program.number} terminó sin que nadie lo parara (código {code})",
             )
-        if self.history.ended:
+        if self.history.program_exited:
             raise ProgramEnded
 
     # ------------------------------------------------------------ publishing
 
-    def new_event(self, user: str = "") -> Event:
+    def new_event(self, user: str = "") -> ScenarioEvent:
         """Return an event of this user, or of a new one. The seed determines ids and name."""
         event_id, fresh = (
             str(uuid.UUID(int=self.rng.getrandbits(128), version=4)) for _ in range(2)
         )
         user = user or fresh
-        name = self.rng.choice(NAMES)
+        name = self.rng.choice(USER_NAMES)
         body = events.encode(
             events.Event(
                 event_id,
@@ -262,20 +270,20 @@ class Harness:
                 f"u{event_id[:6]}@eco.example",
             )
         )
-        return Event(event_id, user, body)
+        return ScenarioEvent(event_id, user, body)
 
-    def publish(self, *new: Event, pace_s: float = 0) -> None:
+    def publish(self, *new: ScenarioEvent, pace_s: float = 0) -> None:
         """Publish with confirms, pausing `pace_s` after each event."""
         for event in new:
             at = self.now
             self.recorder.on_publish(event)
-            self._send(event)
-            self.load.note_pause(self.now - at)
+            self._publish_with_retries(event)
+            self.load.record_pause(self.now - at)
             if pace_s:
-                self.pause(pace_s, "publica eventos")
+                self.sleep_while_polling(pace_s, "publica eventos")
                 self.history.stall_s = max(self.history.stall_s, self.now - at - pace_s - POLL_S)
 
-    def _send(self, event: Event) -> None:
+    def _publish_with_retries(self, event: ScenarioEvent) -> None:
         """Publish one event, and retry as a publisher would.
 
         While one of the program's own queues is being deleted, the broker may nack or close the
@@ -304,17 +312,17 @@ class Harness:
         self.record("broker", "el broker muere (SIGKILL)" if kill else "el broker se para")
         self.recording.add(BrokerGone(0, 0))
         self._close_channel()
-        self.sandbox.stop_watching()
+        self.sandbox.mark_monitoring_stopped()
         (self.sandbox.node.kill if kill else self.sandbox.node.stop)()
 
     def start_broker(self) -> None:
         assert isinstance(self.sandbox, PrivateVhost)
         self.sandbox.node.start()
         self.recording.add(BrokerBack(0, 0))
-        self.sandbox.wait_until_watched()
+        self.sandbox.wait_until_monitoring()
         self.record("broker", "el broker está en marcha otra vez")
 
-    def bind_queues(self, bound: bool) -> None:
+    def set_queues_bound(self, bound: bool) -> None:
         """Bind the queues to the exchange, or unbind them so that every event is unroutable."""
         channel = self.channel()
         for queue in self.sandbox.queues:
@@ -327,11 +335,11 @@ class Harness:
             "el exchange tiene colas otra vez" if bound else "el exchange se queda sin colas",
         )
 
-    def ping(self) -> None:
+    def ping_broker(self) -> None:
         """Wait for an answer of the broker. A slow answer counts as a pause of this machine."""
         asked_at = self.now
         self.sandbox.ping()
-        self.load.note_pause(self.now - asked_at)
+        self.load.record_pause(self.now - asked_at)
 
     def channel(self) -> SyncChannel:
         """Return the judge's own channel, which bypasses the program's proxy."""
@@ -353,7 +361,7 @@ class Harness:
         except ChannelClosedByBroker:
             return 0, 0
 
-    def backlog(self) -> int:
+    def count_pending_messages(self) -> int:
         """Count the messages in the queues that the program uses."""
         return sum(self.sandbox.message_counts(self.queue_depth).values())
 
@@ -361,13 +369,13 @@ class Harness:
         """Return whether the kit's queues are unchanged and loyalty_queue is still bound."""
         try:
             self.channel().queue_declare(QUEUE, passive=True)
-            bound = self.sandbox.is_bound()
-            self._declare()
+            bound = self.sandbox.is_loyalty_queue_bound()
+            self._declare_topology()
         except AMQPError:  # a queue is missing, or has other arguments
             return False
         return bound
 
-    def drain(self, queue: str) -> list[tuple[str | None, bytes]]:
+    def drain_queue(self, queue: str) -> list[tuple[str | None, bytes]]:
         """Remove all messages of a queue, and return the event's id and the body of each."""
         channel = self.channel()
         messages = []
@@ -376,13 +384,13 @@ class Harness:
                 method, _, body = channel.basic_get(queue, auto_ack=True)
                 if method is None:
                     break
-                messages.append((self.recorder.id_of(body), body))
+                messages.append((self.recorder.find_event_id(body), body))
         return messages
 
-    def working_queues(self) -> list[str]:
+    def list_program_queues(self) -> list[str]:
         return list(self.sandbox.message_counts(self.queue_depth))
 
-    def _is_locked(self, queue: str) -> bool:
+    def _is_queue_locked(self, queue: str) -> bool:
         """Return whether another connection still has this exclusive queue."""
         try:
             self.channel().queue_declare(queue, passive=True)

@@ -7,12 +7,12 @@ from dataclasses import dataclass, field, replace
 from typing import NamedTuple
 
 from common.exchange import EXCHANGE
-from tools.judge.declarations import Declarations
-from tools.judge.program import Program
+from tools.judge.declarations import DeclarationTracker
+from tools.judge.program import ProgramUnderTest
 from tools.judge.results import HistoryItem, Violation
 from tools.wire.events import ConnectionClosed, Delivered, Message, Opened, Published, WireEvent
 
-POINTS = 100  # what one event adds to its user's account
+POINTS_PER_EVENT = 100  # what one event adds to its user's account
 MAX_SHOWN_ENTRIES = 300
 VHOST = "/"  # the recording uses this name for any virtual host
 JUDGE_CONNECTION = 0  # the proxy numbers the program's connections from 1
@@ -23,13 +23,13 @@ MAX_RECORDING_BYTES = 30_000_000
 EVENT_OVERHEAD_BYTES = 1000  # estimated size of a wire event without its message body
 
 
-class Event(NamedTuple):
+class ScenarioEvent(NamedTuple):
     """A message that the judge publishes."""
 
     id: str
     user: str
     body: bytes
-    points: int = POINTS  # 0 for a poison message, which can have no effect
+    points: int = POINTS_PER_EVENT  # 0 for a poison message, which can have no effect
     failures: int = 0  # how many of its first attempts fail, in a stage
     content_type: str | None = "application/cloudevents+json"
 
@@ -74,7 +74,7 @@ class Delivery:
 
 
 @dataclass
-class Copy:
+class RepublishedMessage:
     """A message that the program published, or that its reject made the broker move."""
 
     at: float
@@ -87,16 +87,18 @@ class Copy:
 
 
 @dataclass
-class History:
+class RunHistory:
     """All that the rules know about a run. Times are seconds since its start."""
 
-    declared: Declarations = field(default_factory=Declarations)
+    declared: DeclarationTracker = field(default_factory=DeclarationTracker)
     journal: list[JournalEntry] = field(default_factory=list)
-    events: list[Event] = field(default_factory=list)  # as often as each was published
-    poison: list[Event] = field(default_factory=list)
-    bystanders: list[Event] = field(default_factory=list)  # healthy, published while others fail
+    events: list[ScenarioEvent] = field(default_factory=list)  # as often as each was published
+    poison: list[ScenarioEvent] = field(default_factory=list)
+    bystanders: list[ScenarioEvent] = field(
+        default_factory=list
+    )  # healthy, published while others fail
     deliveries: dict[str, list[Delivery]] = field(default_factory=dict)  # by event id
-    copies: dict[str, list[Copy]] = field(default_factory=dict)  # by event id
+    copies: dict[str, list[RepublishedMessage]] = field(default_factory=dict)  # by event id
     consumed_queues: set[str] = field(default_factory=set)
     claims: dict[str, str] = field(default_factory=dict)  # of a publisher: event id -> outcome
     is_of_course: bool = False  # see _course_stages.py
@@ -112,14 +114,14 @@ class History:
     reconnects: bool | None = None  # None if that was not tried
 
     @property
-    def ended(self) -> bool:
+    def program_exited(self) -> bool:
         """Whether the program exited by itself."""
         return self.exit_code is not None
 
     def entry_times(self, event: str, kind: str) -> list[float]:
         return [entry.at for entry in self.journal if entry.event == event and entry.kind == kind]
 
-    def body_of(self, event: str) -> str:
+    def published_body_text(self, event: str) -> str:
         """Return as text what the judge published with this id, or an empty string."""
         bodies = (each.body for each in self.events + self.poison if each.id == event)
         return next(bodies, b"").decode(errors="backslashreplace")
@@ -131,7 +133,7 @@ class History:
             points[event.user] += event.points
         return points
 
-    def excerpt(self, violation: Violation) -> list[HistoryItem]:
+    def entries_for_violation(self, violation: Violation) -> list[HistoryItem]:
         """Return the journal entries of the violation's first event.
 
         Entries that concern all events are included from the event's first entry up to the first
@@ -160,7 +162,7 @@ class BindingChanged(WireEvent):
     is_bound: bool
 
 
-class Recording:
+class TrafficRecording:
     """The wire events of a run, in order, up to MAX_RECORDING_BYTES."""
 
     def __init__(self) -> None:
@@ -175,7 +177,7 @@ class Recording:
         if self._bytes < MAX_RECORDING_BYTES:
             self.events.append(replace(event, at=time.time()))
 
-    def add_from_proxy(self, event: WireEvent, program: Program) -> None:
+    def add_from_proxy(self, event: WireEvent, program: ProgramUnderTest) -> None:
         """Append an event of one of the program's connections."""
         if isinstance(event, Opened):
             number = program.number

@@ -17,18 +17,18 @@ class LoadMeter:
         self._longest_pause_s = 0.0
         self._ticked_at = time.monotonic()
         self._closed = threading.Event()
-        threading.Thread(target=self._tick, daemon=True).start()
+        threading.Thread(target=self._watch_for_pauses, daemon=True).start()
 
     @property
     def is_overloaded(self) -> bool:
         """Whether a timeout says nothing about the program."""
-        return self.has_paused or self.slowdown >= MAX_SLOWDOWN
+        return self.has_seen_long_pause or self.slowdown >= MAX_SLOWDOWN
 
     @property
-    def has_paused(self) -> bool:
+    def has_seen_long_pause(self) -> bool:
         return max(self._longest_pause_s, time.monotonic() - self._ticked_at) > MAX_PAUSE_S
 
-    def measure(self) -> None:
+    def measure_slowdown(self) -> None:
         """Update `slowdown` from the share of a core that this process gets."""
         started_at = time.perf_counter()
         used_before = time.process_time()
@@ -37,17 +37,17 @@ class LoadMeter:
         used = max(time.process_time() - used_before, elapsed / MAX_SLOWDOWN)
         self.slowdown = max(1.0, round(elapsed / used, 1))
 
-    def note_pause(self, seconds: float) -> None:
+    def record_pause(self, seconds: float) -> None:
         """Count a delay that was not the program's, such as a slow answer of the broker."""
         self._longest_pause_s = max(self._longest_pause_s, seconds)
 
-    def forget_pauses(self) -> None:
+    def reset_longest_pause(self) -> None:
         self._longest_pause_s = 0.0
 
     def close(self) -> None:
         self._closed.set()
 
-    def _tick(self) -> None:
+    def _watch_for_pauses(self) -> None:
         while not self._closed.wait(TICK_S):
-            self.note_pause(time.monotonic() - self._ticked_at)
+            self.record_pause(time.monotonic() - self._ticked_at)
             self._ticked_at = time.monotonic()

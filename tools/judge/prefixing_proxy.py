@@ -12,7 +12,7 @@ from pika.frame import decode_frame
 from pika.spec import Basic, Exchange, Queue
 
 from terminal._safe_deletion import dead_letters_at_least_once
-from tools.judge.declarations import SERVER_NAMED
+from tools.judge.declarations import SERVER_NAMED_PREFIX
 from tools.trace.topology import DIRECT_REPLY_TO
 from tools.wire.events import WireEvent
 from tools.wire.proxy import AmqpProxy
@@ -61,7 +61,7 @@ class PrefixingProxy(AmqpProxy):
         sent = _parse_frame(frame)
         if isinstance(request, Queue.Declare) and not request.queue and not request.passive:
             # The broker would choose a name without the prefix.
-            request.queue = sent.method.queue = SERVER_NAMED + secrets.token_hex(8)
+            request.queue = sent.method.queue = SERVER_NAMED_PREFIX + secrets.token_hex(8)
         if (
             request.synchronous
             and not getattr(request, "nowait", False)
@@ -74,7 +74,7 @@ class PrefixingProxy(AmqpProxy):
                 if self._needs_prefix(field, value):
                     prefix = self._prefix if isinstance(value, str) else self._prefix.encode()
                     fields[field] = prefix + value
-        self._note_creation(sent.method)
+        self._record_declaration(sent.method)
         return sent.marshal()
 
     def rewrite_for_client(self, frame: bytes) -> bytes:
@@ -84,7 +84,7 @@ class PrefixingProxy(AmqpProxy):
             return frame
         received = _parse_frame(frame)
         fields = vars(received.method if frame[0] == METHOD else received.properties)
-        fields.update(self._without_prefix(fields))
+        fields.update(self._strip_prefix(fields))
         return received.marshal()
 
     def _needs_prefix(self, field: str, value: object) -> bool:
@@ -95,7 +95,7 @@ class PrefixingProxy(AmqpProxy):
             return bool(value) and not str(value).startswith("amq.")
         return field in KEY_FIELDS or (field == "queue" and bool(value))
 
-    def _note_creation(self, method: Any) -> None:
+    def _record_declaration(self, method: Any) -> None:
         match method:
             case Queue.Declare(passive=False, exclusive=False):  # the broker deletes the others
                 if str(method.queue).startswith(self._prefix):
@@ -106,11 +106,11 @@ class PrefixingProxy(AmqpProxy):
                 if str(method.exchange).startswith(self._prefix):
                     self.created_exchanges.add(str(method.exchange))
 
-    def _without_prefix(self, value: Any) -> Any:
+    def _strip_prefix(self, value: Any) -> Any:
         if isinstance(value, dict):
-            return {name: self._without_prefix(item) for name, item in value.items()}
+            return {name: self._strip_prefix(item) for name, item in value.items()}
         if isinstance(value, list):
-            return [self._without_prefix(item) for item in value]
+            return [self._strip_prefix(item) for item in value]
         return value.replace(self._prefix, "") if isinstance(value, str) else value
 
 

@@ -33,10 +33,12 @@ MAX_CLAIMS = 10_000
 FLOOD_PAUSE_S = 0.02  # after a full chunk, so that a flood slows the program and not the judge
 EXIT_POLL_S = 0.001
 MAX_SWEEPS = 20  # searches for stray children; a program may keep forking
-MARKER = "KIT_GRADE"  # an environment variable that identifies all of the program's children
+MARKER_VARIABLE = (
+    "KIT_GRADE"  # an environment variable that identifies all of the program's children
+)
 
 
-class Program:
+class ProgramUnderTest:
     """A command that can be killed and started again. Its processes are numbered from 1.
 
     A publisher reports the outcome of each event in a line of JSON, called a claim. `on_claim`
@@ -64,7 +66,7 @@ class Program:
             os.environ
             | environment
             | {
-                MARKER: self._marker,
+                MARKER_VARIABLE: self._marker,
                 "PYTHONUNBUFFERED": "1",
                 "PYTHONUTF8": "1",
                 "PYTHONDONTWRITEBYTECODE": "1",
@@ -79,7 +81,7 @@ class Program:
         self.number += 1
         self.killed = False  # reset first: a breakpoint may kill the process as soon as it exists
         self._child = ChildProcess(self._command, self._folder, self._environment)
-        read_claims = make_line_splitter(self._read_claim, TAIL_BYTES)
+        read_claims = make_line_splitter(self._record_claimed_outcome, TAIL_BYTES)
 
         def on_output(chunk: bytes) -> None:
             self._tail = (self._tail + chunk)[-KEPT_BYTES:]
@@ -103,14 +105,14 @@ class Program:
         self._child.kill()
         return was_running
 
-    def end(self) -> None:
+    def kill_and_wait(self) -> None:
         """Kill the process, wait for its exit, and kill the children that left its group."""
         self.kill()
         if self._child:
             # Child.wait() would also wait for the pipe, which a stray child may be keeping open.
             wait_until(lambda: self.exit_code is not None, math.inf, EXIT_POLL_S)
         for _ in range(MAX_SWEEPS):
-            strays = self._stray_children()
+            strays = self._find_stray_child_pids()
             if not strays:
                 return
             for pid in strays:
@@ -127,10 +129,10 @@ class Program:
         return bool(self._child and self._child.has_unread_output)
 
     @property
-    def tail(self) -> str:
+    def output_tail(self) -> str:
         return self._tail[-TAIL_BYTES:].decode("utf-8", "replace")
 
-    def last_lines(self) -> list[str]:
+    def last_output_lines(self) -> list[str]:
         """Return the last lines, except pika's log of its progress.
 
         They may be incomplete. Clean them before printing them."""
@@ -138,9 +140,9 @@ class Program:
         own = "\n".join(line for line in lines if not PIKA_PROGRESS.search(line))
         return own[-TAIL_BYTES:].splitlines()[-TAIL_LINES:]
 
-    def _stray_children(self) -> list[int]:
+    def _find_stray_child_pids(self) -> list[int]:
         """Return the processes that have the marker. Only Linux exposes their environment."""
-        marker = f"{MARKER}={self._marker}".encode()
+        marker = f"{MARKER_VARIABLE}={self._marker}".encode()
         pids = []
         for file in Path("/proc").glob("[0-9]*/environ"):
             with suppress(OSError):
@@ -148,7 +150,7 @@ class Program:
                     pids.append(int(file.parent.name))
         return pids
 
-    def _read_claim(self, line: bytes) -> None:
+    def _record_claimed_outcome(self, line: bytes) -> None:
         """Read a line {"id": …, "outcome": …}, as `events_publisher_levels.py --json` prints it.
 
         Text before the brace is ignored, because a progress bar on stderr has no line end.

@@ -7,28 +7,33 @@ from pathlib import Path
 from typing import Any
 
 from terminal import config, console
-from tools.judge.results import BuildResult, Evidence, StageFailure
+from tools.judge.results import BuildResult, FailureEvidence, StageFailure
 from tools.system.files import write_private_file
 from tools.system.own_files import move_to_backup
 
-DAMAGED = OSError, ValueError, LookupError, TypeError  # the record is missing or damaged
+DAMAGED_RECORD_ERRORS = (
+    OSError,
+    ValueError,
+    LookupError,
+    TypeError,
+)  # the record is missing or damaged
 
 
 @dataclass(frozen=True)
-class Progress:
+class StageProgress:
     best: int  # the most stages that the program has ever passed
     hints: int  # how many hints have been requested for its current failure
 
 
-def update(
+def save_result(
     file: Path, program: str, result: BuildResult, new_hints: int, fingerprint: str
-) -> Progress:
+) -> StageProgress:
     """Store a result. Requests for hints add up for as long as the failure stays the same."""
     failure = [result.failure.stage, result.failure.why] if result.failure else [None, None]
     best = result.passed
     hints = new_hints
-    stored = _load(file)
-    with suppress(*DAMAGED):
+    stored = _load_records(file)
+    with suppress(*DAMAGED_RECORD_ERRORS):
         best = max(best, stored[program]["best"])
         if stored[program]["failure"] == failure:
             hints += stored[program]["hints"]
@@ -43,10 +48,10 @@ def update(
         write_private_file(file, json.dumps(stored))
     except config.KitError as error:  # the result is still valid
         console.print_error(str(error))
-    return Progress(best, hints)
+    return StageProgress(best, hints)
 
 
-def _load(file: Path) -> dict[str, Any]:
+def _load_records(file: Path) -> dict[str, Any]:
     """Return the stored records. A file that has none is set aside: it may be somebody else's."""
     with suppress(OSError):
         with suppress(ValueError):
@@ -56,16 +61,16 @@ def _load(file: Path) -> dict[str, Any]:
     return {}
 
 
-def last_failure(file: Path, program: str, fingerprint: str) -> BuildResult | None:
+def load_cached_failure(file: Path, program: str, fingerprint: str) -> BuildResult | None:
     """Return the stored result if it is a failure, and the program has not changed since.
 
     A failure without evidence is not returned: its cause may be a package that is installed now.
     """
-    with suppress(*DAMAGED):
+    with suppress(*DAMAGED_RECORD_ERRORS):
         record = json.loads(file.read_bytes())[program]
         result = record["result"]
         failure = record["result"]["failure"]
         if fingerprint and record["fingerprint"] == fingerprint and failure["evidence"]:
-            failure["evidence"] = Evidence(**failure["evidence"])
+            failure["evidence"] = FailureEvidence(**failure["evidence"])
             return BuildResult(**result | {"failure": StageFailure(**failure)})
     return None

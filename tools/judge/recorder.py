@@ -10,19 +10,19 @@ from typing import Any, Protocol
 
 from pika.spec import Basic, Queue, Tx
 
-from tools.judge.declarations import Declarations
-from tools.judge.effects import UUID, Effects
+from tools.judge.declarations import DeclarationTracker
+from tools.judge.effects import UUID, EffectsReader
 from tools.judge.history import (
     MAX_ENTRIES,
-    Copy,
     Delivery,
-    Event,
-    History,
     JournalEntry,
-    Recording,
+    RepublishedMessage,
+    RunHistory,
+    ScenarioEvent,
+    TrafficRecording,
 )
 from tools.judge.prefixing_proxy import is_polling_request
-from tools.judge.program import Program
+from tools.judge.program import ProgramUnderTest
 from tools.wire.events import (
     ChannelClosed,
     Confirmed,
@@ -36,20 +36,22 @@ from tools.wire.events import (
 )
 from tools.wire.proxy import ACK_LOST, FIRST_DELIVERY, REDELIVERY, AmqpProxy
 
-Tag = tuple[int, int, int]  # connection, channel and delivery tag
+DeliveryKey = tuple[int, int, int]  # connection, channel and delivery tag
 
 
-class Observed(Protocol):
-    program: Program
+class HasProgramAndProxy(Protocol):
+    program: ProgramUnderTest
     proxy: AmqpProxy
 
 
-class Recorder:
+class HistoryRecorder:
     """The listener of a sandbox, of the program's claims and of the fake service."""
 
-    def __init__(self, declared: Declarations, effects: Effects, observed: Observed) -> None:
-        self.history = History(declared)
-        self.recording = Recording()
+    def __init__(
+        self, declared: DeclarationTracker, effects: EffectsReader, observed: HasProgramAndProxy
+    ) -> None:
+        self.history = RunHistory(declared)
+        self.recording = TrafficRecording()
         self.connections = 0
         self.consuming: set[str] = set()  # the queues that the newest process takes messages from
         self.active_at = 0.0
@@ -59,8 +61,8 @@ class Recorder:
         self._ids: dict[bytes, str] = {}  # body -> event id
         self._effects_lock = threading.Lock()
         self._effect_seen_at = 0.0
-        self._unsettled: dict[Tag, tuple[str, Delivery]] = {}
-        self._unconfirmed: dict[Tag, Copy] = {}
+        self._unsettled: dict[DeliveryKey, tuple[str, Delivery]] = {}
+        self._unconfirmed: dict[DeliveryKey, RepublishedMessage] = {}
         self._uses_transactions = False
 
     @property
@@ -81,19 +83,21 @@ class Recorder:
             at = self.now if at is None else at
             self.history.journal.append(JournalEntry(at, event, kind, text, **details))
 
-    def read_effects(self, at: float = 0) -> None:
+    def record_new_effects(self, at: float = 0) -> None:
         """Record the new effects as having happened at `at`, by default now."""
         with self._effects_lock:
-            for event, text in self._effects.read_new(self.history.events + self.history.poison):
+            for event, text in self._effects.read_new_effects(
+                self.history.events + self.history.poison
+            ):
                 # The file is read after `at`, and the event may have been delivered meanwhile.
                 deliveries = self.history.deliveries.get(event, [])
                 is_in_order = at and all(delivery.at < at for delivery in deliveries)
                 self._effect_seen_at = at if is_in_order else self.now
                 self.record("effect", text, event, self._effect_seen_at)
 
-    def id_of(self, body: bytes) -> str | None:
+    def find_event_id(self, body: bytes) -> str | None:
         """Return the id of the event in a message, even if the program has changed the rest."""
-        if event := self._exact_id_of(body):
+        if event := self._find_exact_event_id(body):
             return event
         known = set(self._ids.copy().values())
         return next(
@@ -101,7 +105,7 @@ class Recorder:
             None,
         )
 
-    def _exact_id_of(self, body: bytes) -> str | None:
+    def _find_exact_event_id(self, body: bytes) -> str | None:
         if body in self._ids:
             return self._ids[body]
         with suppress(ValueError, RecursionError, KeyError, TypeError):
@@ -113,7 +117,7 @@ class Recorder:
 
     # ------------------------------------------------------------ the judge and its services
 
-    def on_publish(self, event: Event) -> None:
+    def on_publish(self, event: ScenarioEvent) -> None:
         (self.history.events if event.points else self.history.poison).append(event)
         repeated = event.body in self._ids
         self._ids[event.body] = event.id
@@ -121,15 +125,15 @@ class Recorder:
         text = "publicado y confirmado otra vez" if repeated else "publicado y confirmado"
         self.record("published", text, event.id, repeated=repeated)
 
-    def on_neighbour(self, body: bytes) -> None:
+    def on_other_subscriber_message(self, body: bytes) -> None:
         """Record an event that another subscriber got. A new event of the program has no entry."""
-        if (event := self._exact_id_of(body)) in self._ids.copy().values():
+        if (event := self._find_exact_event_id(body)) in self._ids.copy().values():
             self.record("neighbour", "llega a la cola de otro consumidor", event)
 
-    def on_claim(self, event_id: str, outcome: str) -> None:
+    def on_claimed_outcome(self, event_id: str, outcome: str) -> None:
         self.record("claim", f"el programa dice {outcome[:20]!r}", event_id)
 
-    def on_call(self, event_id: str, status: int) -> None:
+    def on_service_call(self, event_id: str, status: int) -> None:
         text = f"el servicio contesta {status}" if status else "el servicio no contesta"
         self.record("call", text, event_id, status=status)
 
@@ -141,11 +145,11 @@ class Recorder:
         Effects are read first, because whatever is written by now preceded the ack.
         """
         at = self.now - (time.monotonic() - moment)
-        event = self.id_of(body)
+        event = self.find_event_id(body)
         if kind in (FIRST_DELIVERY, REDELIVERY):
-            return self._record_delivery(kind == REDELIVERY, event, at)
+            return self._add_delivery_to_journal(kind == REDELIVERY, event, at)
         if kind != ACK_LOST:
-            self.read_effects(at)
+            self.record_new_effects(at)
             at = max(at, self._effect_seen_at)  # the main thread may have just seen the effect
         text = f"{kind} del proceso {self.history.processes}"
         self.record(kind, text if kind != ACK_LOST else "ese ack no llega al broker", event, at)
@@ -154,7 +158,7 @@ class Recorder:
         """Record that the program received a message from this queue."""
         self.history.consumed_queues.add(queue)
         if self._observed.proxy.saw_unreadable:  # otherwise on_message() has recorded it
-            self._record_delivery(redelivered, self.id_of(body), self.now)
+            self._add_delivery_to_journal(redelivered, self.find_event_id(body), self.now)
 
     def on_routed(self, queues: Collection[str], body: bytes) -> None:
         """Record that the broker routed a message of the program to these queues."""
@@ -163,7 +167,7 @@ class Recorder:
             "copied" if queues else "unroutable",
             "publicado por el programa; "
             + (f"llega a {where}" if queues else "no llega a ninguna cola"),
-            self.id_of(body),
+            self.find_event_id(body),
         )
 
     def on_request(self, request: Any) -> None:
@@ -190,27 +194,27 @@ class Recorder:
             case ConsumerStarted():
                 self.consuming.add(wire_event.queue)
             case Delivered():
-                self._add_delivery(wire_event)
+                self._track_delivery(wire_event)
             case Settled():
-                self._settle(wire_event)
+                self._mark_deliveries_settled(wire_event)
             case Published():
-                self._add_copy(wire_event)
+                self._track_republished_message(wire_event)
             case Confirmed():
-                for tag in _delivery_tags(wire_event):
+                for tag in _delivery_keys(wire_event):
                     if copy := self._unconfirmed.pop(tag, None):
                         copy.confirmed_at = self.now
             case ConnectionClosed() | ChannelClosed():
-                self._requeue_unsettled(wire_event)
+                self._mark_unsettled_as_closed(wire_event)
 
     # ------------------------------------------------------------ deliveries and copies
 
-    def _record_delivery(self, redelivered: bool, event: str | None, at: float) -> None:
+    def _add_delivery_to_journal(self, redelivered: bool, event: str | None, at: float) -> None:
         verb = "entregado otra vez" if redelivered else "entregado"
         text = f"{verb} al proceso {self.history.processes}"
         self.record("delivered", text, event, at, repeated=redelivered)
 
-    def _add_delivery(self, delivered: Delivered) -> None:
-        event = self.id_of(delivered.message.body) or ""
+    def _track_delivery(self, delivered: Delivered) -> None:
+        event = self.find_event_id(delivered.message.body) or ""
         delivery = Delivery(
             self.now,
             delivered.queue,
@@ -224,41 +228,43 @@ class Recorder:
             tag = delivered.connection, delivered.channel, delivered.delivery_tag
             self._unsettled[tag] = event, delivery
 
-    def _settle(self, settled: Settled) -> None:
+    def _mark_deliveries_settled(self, settled: Settled) -> None:
         outcome = "ack" if settled.verb == "ack" else "requeue" if settled.requeue else "reject"
-        for tag in _delivery_tags(settled):
+        for tag in _delivery_keys(settled):
             if not (unsettled := self._unsettled.pop(tag, None)):
                 continue
             event, delivery = unsettled
             if outcome == "reject":
-                topology = self.history.declared.topology()
+                topology = self.history.declared.build_topology()
                 queue = delivery.queue
                 key = delivery.routing_key
                 if target := topology.dead_letter_target(queue, key, rejected=True):
-                    moved = Copy(self.now, (target,), settled.connection, confirmed_at=self.now)
+                    moved = RepublishedMessage(
+                        self.now, (target,), settled.connection, confirmed_at=self.now
+                    )
                     self.history.copies.setdefault(event, []).append(moved)
-            delivery.transaction = self._transaction_of(settled)
+            delivery.transaction = self._transaction_id(settled)
             delivery.settled_at = self.now
             delivery.outcome = outcome
 
-    def _add_copy(self, published: Published) -> None:
+    def _track_republished_message(self, published: Published) -> None:
         message = published.message
-        self.read_effects()
-        copy = Copy(
+        self.record_new_effects()
+        copy = RepublishedMessage(
             self.now,
             self.history.declared.route(message.exchange, message.routing_key, message.headers),
             published.connection,
             published.persistent,
             message.expires_s,
             math.inf if published.delivery_tag else None,
-            self._transaction_of(published),
+            self._transaction_id(published),
         )
         if published.delivery_tag:
             tag = published.connection, published.channel, published.delivery_tag
             self._unconfirmed[tag] = copy
-        self.history.copies.setdefault(self.id_of(message.body) or "", []).append(copy)
+        self.history.copies.setdefault(self.find_event_id(message.body) or "", []).append(copy)
 
-    def _requeue_unsettled(self, closed: ConnectionClosed | ChannelClosed) -> None:
+    def _mark_unsettled_as_closed(self, closed: ConnectionClosed | ChannelClosed) -> None:
         for tag, (_, delivery) in self._unsettled.copy().items():
             connection, channel, _ = tag
             if connection == closed.connection and channel == getattr(closed, "channel", channel):
@@ -266,10 +272,10 @@ class Recorder:
                 delivery.settled_at = self.now
                 delivery.outcome = "closed"
 
-    def _transaction_of(self, wire_event: WireEvent) -> float:
+    def _transaction_id(self, wire_event: WireEvent) -> float:
         """Identify a commit by its time, which the decoder gives to all of its events."""
         return wire_event.at if self._uses_transactions else 0
 
 
-def _delivery_tags(wire_event: Settled | Confirmed) -> list[Tag]:
+def _delivery_keys(wire_event: Settled | Confirmed) -> list[DeliveryKey]:
     return [(wire_event.connection, wire_event.channel, tag) for tag in wire_event.delivery_tags]

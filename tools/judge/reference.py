@@ -7,7 +7,7 @@ from textwrap import indent
 from typing import NamedTuple
 
 
-class Reference(NamedTuple):
+class ReferenceSolution(NamedTuple):
     """Code by the stage that adds it. Each handler replaces the one before."""
 
     indentation: str
@@ -21,7 +21,7 @@ class Reference(NamedTuple):
         return indent("".join(setup + handlers[-1:]).lstrip("\n"), self.indentation)
 
 
-PYTHON = Reference(
+PYTHON = ReferenceSolution(
     "    ",
     setup={
         2: """
@@ -103,7 +103,7 @@ channel.basic_consume("mi_cola", on_event)""",
     },
 )
 
-NODE = Reference(
+NODEJS = ReferenceSolution(
     "  ",
     setup={
         2: """

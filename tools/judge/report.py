@@ -8,7 +8,7 @@ from terminal import console
 from tools.board.export import render_standalone_page
 from tools.judge.harness import Harness
 from tools.judge.results import Violation
-from tools.judge.tracking import trace_of
+from tools.judge.tracking import build_trace_entries
 from tools.system import own_files
 from tools.trace.entries import EFFECT, FAILED, HELD, LEAVING, LOST, LogEntry, Snapshot, Step
 from tools.trace.messages import summarize_event
@@ -22,7 +22,7 @@ KILL_WINDOW_S = 1.0  # a kill this soon after the event's last step may explain 
 RECORDING_LAG_S = 0.05  # a kill at an ack is recorded just before that ack
 
 
-def write(harness: Harness, violation: Violation | None, title: str, file: Path) -> str:
+def write_page(harness: Harness, violation: Violation | None, title: str, file: Path) -> str:
     """Replace the judge's previous page, and return the path to show to the user.
 
     Return an empty string if there is no violation, or if the page cannot be written.
@@ -33,7 +33,7 @@ def write(harness: Harness, violation: Violation | None, title: str, file: Path)
         if not violation:
             return ""
         file.parent.mkdir(parents=True, exist_ok=True)
-        file.write_text(_render(harness, violation, title), encoding="utf-8", errors="replace")
+        file.write_text(_render_page(harness, violation, title), encoding="utf-8", errors="replace")
         own_files.record_digest(file, file.parent)
     except Exception as error:
         why = console.reason(error) if isinstance(error, OSError) else type(error).__name__
@@ -42,24 +42,24 @@ def write(harness: Harness, violation: Violation | None, title: str, file: Path)
     return str(file.relative_to(Path.cwd()) if file.is_relative_to(Path.cwd()) else file)
 
 
-def _render(harness: Harness, violation: Violation, title: str) -> str:
+def _render_page(harness: Harness, violation: Violation, title: str) -> str:
     """Return the page's HTML. The harness must still be open."""
     event = violation.events[0] if violation.events else _last_handled_event(harness)
     ids = {
         summarize_event(message).id
         for message in harness.recording.messages()
-        if harness.recorder.id_of(message.body) == event
+        if harness.recorder.find_event_id(message.body) == event
     }
-    entries = trace_of(harness)
+    entries = build_trace_entries(harness)
     chosen = ""
     if not ids and event in harness.program.claims:
         ids = {event}
-        entries.append(_unsent_event_step(harness, event))
-    if steps := _steps_of(entries, ids):
-        entries += _journal_steps(harness, event, steps, violation)
+        entries.append(_build_unsent_event_step(harness, event))
+    if steps := _filter_steps_by_message(entries, ids):
+        entries += _build_steps_from_journal(harness, event, steps, violation)
         entries.sort(key=lambda entry: entry.at)
-        steps = _steps_of(entries, ids)[:MAX_STEPS]
-        last = _violating_step(steps, violation.rule)
+        steps = _filter_steps_by_message(entries, ids)[:MAX_STEPS]
+        last = _find_violating_step(steps, violation.rule)
         entries = _entries_between(entries, steps[0], last)
         chosen = last.message
     return render_standalone_page(entries, message=chosen, title=title)
@@ -77,16 +77,16 @@ def _last_handled_event(harness: Harness) -> str:
     )
 
 
-def _steps_of(entries: list[LogEntry], ids: set[str]) -> list[Step]:
+def _filter_steps_by_message(entries: list[LogEntry], ids: set[str]) -> list[Step]:
     return [entry for entry in entries if isinstance(entry, Step) and entry.message in ids]
 
 
-def _unsent_event_step(harness: Harness, event: str) -> Step:
+def _build_unsent_event_step(harness: Harness, event: str) -> Step:
     """Return the step of an event that the program claimed but the broker never received."""
     at = min(entry.at for entry in harness.history.journal if entry.event == event)
     return Step(
         0,
-        _wall_time(harness, at),
+        _to_wall_clock_time(harness, at),
         "?",
         event,
         console.short(event),
@@ -97,7 +97,7 @@ def _unsent_event_step(harness: Harness, event: str) -> Step:
     )
 
 
-def _violating_step(steps: list[Step], rule: str) -> Step:
+def _find_violating_step(steps: list[Step], rule: str) -> Step:
     """Return the step at which the violation becomes visible."""
     effects = [step for step in steps if step.reason == EFFECT]
     shown = {
@@ -109,7 +109,7 @@ def _violating_step(steps: list[Step], rule: str) -> Step:
     return (shown.get(rule) or steps)[-1]
 
 
-def _journal_steps(
+def _build_steps_from_journal(
     harness: Harness, event: str, steps: list[Step], violation: Violation
 ) -> Iterator[Step]:
     """Yield a step for everything that the AMQP traffic does not show.
@@ -118,7 +118,7 @@ def _journal_steps(
     """
     last = steps[-1]
     for entry in harness.history.journal:
-        at = _wall_time(harness, entry.at)
+        at = _to_wall_clock_time(harness, entry.at)
         if entry.event == event and entry.kind in LABELS and at >= steps[0].at:
             before = [step for step in steps if step.at <= at][-1]
             label = LABELS[entry.kind]
@@ -131,7 +131,7 @@ def _journal_steps(
         entry.text
         for entry in harness.history.journal
         if entry.kind == "killed"
-        and -RECORDING_LAG_S < _wall_time(harness, entry.at) - last.at < KILL_WINDOW_S
+        and -RECORDING_LAG_S < _to_wall_clock_time(harness, entry.at) - last.at < KILL_WINDOW_S
     ]
     if killed and last.state in LEAVING:
         yield replace(last, state=FAILED, word="muere", why=_as_sentence(killed[0]))
@@ -139,7 +139,7 @@ def _journal_steps(
         yield replace(last, state=LOST, why=_as_sentence(violation.final_state))
 
 
-def _wall_time(harness: Harness, at: float) -> float:
+def _to_wall_clock_time(harness: Harness, at: float) -> float:
     """Convert a journal time to the recording's clock. Both start with the harness."""
     return harness.recording.events[0].at + at
 

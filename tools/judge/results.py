@@ -5,7 +5,7 @@ from typing import Any, Literal, TypedDict
 
 Verdict = Literal["valid", "invalid", "unknown", "ungraded"]
 # Why a program is neither valid nor invalid.
-Cause = Literal[
+UndecidedCause = Literal[
     "cannot run", "needs own broker", "no connection", "no activity", "timeout", "judge failed"
 ]
 
@@ -26,7 +26,7 @@ class HistoryItem(TypedDict):
 
 
 @dataclass(frozen=True)
-class Evidence:
+class FailureEvidence:
     """What is shown to explain a failure."""
 
     event: str = ""  # id of the event that shows the failure
@@ -54,7 +54,7 @@ class StageFailure:
     stage: int
     why: str  # a key of hints.REASONS
     reason: str
-    evidence: Evidence | None = None
+    evidence: FailureEvidence | None = None
 
 
 @dataclass(frozen=True)
@@ -81,7 +81,7 @@ class BuildResult:
     unchecked: list[int] = field(default_factory=list)  # stages that count neither way
 
     @property
-    def why_undecided(self) -> str:
+    def undecided_reason(self) -> str:
         stage = self.passed + len(self.unchecked) + 1
         return (
             f"no se pudo juzgar la etapa {stage}, porque este equipo está muy ocupado;"
@@ -94,7 +94,7 @@ class BuildResult:
         if self.unchecked:
             fields["unchecked"] = self.unchecked
         if self.undecided:
-            fields |= {"undecided": True, "reason": self.why_undecided}
+            fields |= {"undecided": True, "reason": self.undecided_reason}
         if failure := self.failure:
             fields |= {"stage": failure.stage, "why": failure.why, "reason": failure.reason}
             if evidence := failure.evidence:
@@ -115,12 +115,12 @@ class ChallengeResult:
     challenge: int  # 0 if it is unknown, or if the program was checked by stages
     seed: int
     verdict: Verdict
-    cause: Cause | None = None
+    cause: UndecidedCause | None = None
     reason: str = ""  # for the screen; code reads `cause`
     rules: dict[str, bool | None] = field(default_factory=dict)  # None: not judged
     broken: dict[str, Violation] = field(default_factory=dict)  # by rule, in the order shown
     hint: str = ""
-    evidence: Evidence = field(default_factory=Evidence)
+    evidence: FailureEvidence = field(default_factory=FailureEvidence)
     stages: BuildResult | None = None  # for a consumer of `build` in a folder of submissions
     course: bool = False  # whether it was judged as a consumer of the course
     ignores_queue: bool = False  # whether it had its turn, and took nothing from loyalty_queue

@@ -6,8 +6,8 @@ from collections.abc import Collection, Iterator
 
 from common import exchange
 from tools.judge.challenges import Challenge
-from tools.judge.harness import COUNT
-from tools.judge.history import POINTS, History
+from tools.judge.harness import EVENTS_TO_PUBLISH
+from tools.judge.history import POINTS_PER_EVENT, RunHistory
 from tools.judge.results import Violation
 from tools.judge.sandbox import QUEUE
 
@@ -26,7 +26,7 @@ RULES = {
     "hot": "ningún evento da vueltas sin pausa",
     "neighbours": "un evento que falla no retrasa más de 1 s a los demás",
     "poison": "cada mensaje venenoso acaba en la DLQ, byte por byte",
-    "answers": f"publica {COUNT} eventos, dice qué fue de cada uno y termina",
+    "answers": f"publica {EVENTS_TO_PUBLISH} eventos, dice qué fue de cada uno y termina",
     "confirmed": "lo que llamó confirmado está en la cola",
     "unroutable": "nota lo que no llegó a ninguna cola",
     "ids": "un evento enviado otra vez conserva su id",
@@ -75,38 +75,38 @@ HINTS = {
 }
 
 
-def check_rules(history: History, challenge: Challenge) -> dict[str, Violation | bool | None]:
+def check_rules(history: RunHistory, challenge: Challenge) -> dict[str, Violation | bool | None]:
     """Map each rule to its violation, to True if it holds, or to None if it cannot be judged."""
     if challenge.is_for_publisher:
         violations = list(_check_publisher(history))
         is_incomplete = bool(history.exit_code)
     else:  # a program that did not consume from the queue has not been put to the test
         violations = list(_check_consumer(history))
-        is_incomplete = history.ended or QUEUE not in history.consumed_queues
+        is_incomplete = history.program_exited or QUEUE not in history.consumed_queues
     first_violations = {violation.rule: violation for violation in reversed(violations)}
-    default = None if is_undecided(history) or is_incomplete else True
+    default = None if is_run_inconclusive(history) or is_incomplete else True
     return {rule: first_violations.get(rule, default) for rule in challenge.rules}
 
 
-def is_undecided(history: History) -> bool:
+def is_run_inconclusive(history: RunHistory) -> bool:
     """Return whether time ran out, or whether a stall of the judge explains the late events."""
-    longest = max(_late_events(history).values(), default=0)
+    longest = max(_late_event_delays(history).values(), default=0)
     return history.timed_out or 0 < longest <= MAX_DELAY_S + SLACK_S + history.stall_s
 
 
-def _check_consumer(history: History) -> Iterator[Violation]:
-    if history.ended:
+def _check_consumer(history: RunHistory) -> Iterator[Violation]:
+    if history.program_exited:
         yield Violation(
             "ended",
             f"el proceso {history.processes} terminó con código {history.exit_code}",
-            hint=_why_ended(history),
+            hint=_choose_exit_hint(history),
         )
     if not history.topology_is_intact:
         yield Violation("queue", "una cambió o falta")
     elif QUEUE not in history.consumed_queues:
         yield Violation("queue", f"de {QUEUE} no tomó nada")
     yield from _check_duplicate_effects(history, history.totals)
-    if not (history.ended or history.timed_out):
+    if not (history.program_exited or history.timed_out):
         yield from _check_lost_events(
             history,
             history.totals,
@@ -120,7 +120,7 @@ def _check_consumer(history: History) -> Iterator[Violation]:
     yield from _check_delayed_events(history)
 
 
-def _why_ended(history: History) -> str:
+def _choose_exit_hint(history: RunHistory) -> str:
     """Return the key of the hint for a program that exited."""
     last = [entry for entry in history.journal if entry.kind in ("delivered", "broker")][-1:]
     if last and last[0].event in {event.id for event in history.poison}:
@@ -128,14 +128,14 @@ def _why_ended(history: History) -> str:
     return "ended: broker" if last and last[0].kind == "broker" else "ended"
 
 
-def _check_duplicate_effects(history: History, points: dict[str, int]) -> Iterator[Violation]:
+def _check_duplicate_effects(history: RunHistory, points: dict[str, int]) -> Iterator[Violation]:
     users = {
         user
         for user, expected in history.expected_points().items()
         if points.get(user, 0) > expected
     }
     if users:
-        event_ids = _sort_clearest_first(
+        event_ids = _sort_by_simplest_history(
             history, [event.id for event in history.events if event.user in users]
         )
         duplicates = _acked_duplicates(history)
@@ -148,7 +148,7 @@ def _check_duplicate_effects(history: History, points: dict[str, int]) -> Iterat
         )
 
 
-def _acked_duplicates(history: History) -> set[str | None]:
+def _acked_duplicates(history: RunHistory) -> set[str | None]:
     """Return the events that were published again, and of which the program acked every copy."""
     counts = Counter((entry.kind, entry.event) for entry in history.journal)
     return {
@@ -158,7 +158,7 @@ def _acked_duplicates(history: History) -> set[str | None]:
     }
 
 
-def _sort_clearest_first(history: History, ids: list[str]) -> list[str]:
+def _sort_by_simplest_history(history: RunHistory, ids: list[str]) -> list[str]:
     """Sort events so that those with the clearest history come first.
 
     A history is clearest if the user has no other event and the proxy saw the first delivery.
@@ -178,18 +178,18 @@ def _sort_clearest_first(history: History, ids: list[str]) -> list[str]:
 
 
 def _check_lost_events(
-    history: History, points: dict[str, int], left: set[str], dead: set[str | None]
+    history: RunHistory, points: dict[str, int], left: set[str], dead: set[str | None]
 ) -> Iterator[Violation]:
     lost: list[str] = []
     for user, expected in history.expected_points().items():
         ids = list(dict.fromkeys(event.id for event in history.events if event.user == user))
         not_queued = [event for event in ids if event not in left]
-        missing_effects = math.ceil((expected - points.get(user, 0)) / POINTS)
+        missing_effects = math.ceil((expected - points.get(user, 0)) / POINTS_PER_EVENT)
         missing = missing_effects - (len(ids) - len(not_queued))  # a queued event is not lost
         if missing > 0:
             lost += not_queued[-missing:]
     if lost:
-        lost = _sort_clearest_first(history, lost)
+        lost = _sort_by_simplest_history(history, lost)
         [user] = {event.user for event in history.events if event.id == lost[0]}
         expected = history.expected_points()[user]
         end = f"al final: la cuenta tiene {points.get(user, 0)} puntos de {expected}"
@@ -197,12 +197,14 @@ def _check_lost_events(
             "lost",
             _format_count(lost, "perdido", "perdidos"),
             lost,
-            _why_lost(history, lost[0], points, dead),
+            _choose_lost_event_hint(history, lost[0], points, dead),
             end,
         )
 
 
-def _why_lost(history: History, event: str, points: dict[str, int], dead: set[str | None]) -> str:
+def _choose_lost_event_hint(
+    history: RunHistory, event: str, points: dict[str, int], dead: set[str | None]
+) -> str:
     """Return the key of the hint for a lost event."""
     entries = [entry for entry in history.journal if entry.event == event]
     kinds = [entry.kind for entry in entries]
@@ -232,7 +234,7 @@ def _check_stuck_messages(left: dict[str, list[str]]) -> Iterator[Violation]:
         )
 
 
-def _check_poison_dead_lettered(history: History) -> Iterator[Violation]:
+def _check_poison_dead_lettered(history: RunHistory) -> Iterator[Violation]:
     bodies = {body for _, body in history.dead_letters}
     missing = [event.id for event in history.poison if event.body not in bodies]
     if missing:
@@ -243,7 +245,7 @@ def _check_poison_dead_lettered(history: History) -> Iterator[Violation]:
         yield Violation("poison", detail, missing)
 
 
-def _check_premature_effects(history: History) -> Iterator[Violation]:
+def _check_premature_effects(history: RunHistory) -> Iterator[Violation]:
     owner = {event.id: event.user for event in history.events}
     # Both are sets of users.
     accepted = set()
@@ -263,7 +265,7 @@ def _check_premature_effects(history: History) -> Iterator[Violation]:
         )
 
 
-def _check_hot_loops(history: History) -> Iterator[Violation]:
+def _check_hot_loops(history: RunHistory) -> Iterator[Violation]:
     for kind, limit, noun in (
         ("call", MAX_CALLS_PER_S, "llamadas"),
         ("delivered", MAX_DELIVERIES_PER_S, "entregas"),
@@ -292,21 +294,21 @@ def _peak_per_second(times: list[float]) -> int:
     return max(sum(start <= moment < start + 1 for moment in times) for start in times)
 
 
-def _late_events(history: History) -> dict[str, float]:
+def _late_event_delays(history: RunHistory) -> dict[str, float]:
     """Return the delay of each healthy event that waited too long for its call to the service."""
     delays: dict[str, float] = {}
     for event in history.bystanders:
-        times = _first_times(history, event.id)
+        times = _first_entry_time_by_kind(history, event.id)
         if "call" in times and "published" in times:
             delays[event.id] = times["call"] - times["published"]
     return {event: seconds for event, seconds in delays.items() if seconds > MAX_DELAY_S + SLACK_S}
 
 
-def _check_delayed_events(history: History) -> Iterator[Violation]:
-    delays = _late_events(history)
+def _check_delayed_events(history: RunHistory) -> Iterator[Violation]:
+    delays = _late_event_delays(history)
     late = sorted(delays, key=lambda event: -delays[event])
     if late and delays[late[0]] - history.stall_s > MAX_DELAY_S + SLACK_S:
-        at = _first_times(history, late[0])
+        at = _first_entry_time_by_kind(history, late[0])
         failed = sum(
             entry.kind == "call" and entry.status == 503 and at["published"] < entry.at < at["call"]
             for entry in history.journal
@@ -319,25 +321,25 @@ def _check_delayed_events(history: History) -> Iterator[Violation]:
         )
 
 
-def _first_times(history: History, event: str) -> dict[str, float]:
+def _first_entry_time_by_kind(history: RunHistory, event: str) -> dict[str, float]:
     """Return the time of the event's first journal entry of each kind."""
     return {entry.kind: entry.at for entry in reversed(history.journal) if entry.event == event}
 
 
-def _check_publisher(history: History) -> Iterator[Violation]:
+def _check_publisher(history: RunHistory) -> Iterator[Violation]:
     claims = history.claims
     in_queue = set(history.left[QUEUE])
     no_queue = {entry.event for entry in history.journal if entry.kind == "unroutable"} - in_queue
     answered = [
         event
         for event, outcome in claims.items()
-        if outcome == "unconfirmed" and _was_answered(history, event)
+        if outcome == "unconfirmed" and _reached_broker_without_fault(history, event)
     ]
-    if not history.timed_out and (not history.ended or len(claims) != COUNT):
+    if not history.timed_out and (not history.program_exited or len(claims) != EVENTS_TO_PUBLISH):
         detail = f"respuestas: {len(claims)}"
         yield Violation(
             "answers",
-            detail if history.ended else f"{detail}; no terminó",
+            detail if history.program_exited else f"{detail}; no terminó",
             hint="answers: died" if history.exit_code else "",
         )
     elif queued := [event for event in answered if event not in no_queue]:
@@ -360,12 +362,12 @@ def _check_publisher(history: History) -> Iterator[Violation]:
         yield Violation(
             "confirmed", _format_count(lost, "confirmado y perdido", "confirmados y perdidos"), lost
         )
-    extra = len(in_queue | set(claims)) - COUNT
+    extra = len(in_queue | set(claims)) - EVENTS_TO_PUBLISH
     if extra > 0:
         yield Violation("ids", f"{extra} ids de más", [*(in_queue - set(claims)), *claims])
 
 
-def _was_answered(history: History, event: str) -> bool:
+def _reached_broker_without_fault(history: RunHistory, event: str) -> bool:
     """Return whether the event reached the broker, with no fault before the program's claim."""
     entries = [entry for entry in history.journal if entry.event == event]
     if not any(entry.kind in ("copied", "unroutable") for entry in entries):

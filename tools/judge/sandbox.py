@@ -23,7 +23,7 @@ from terminal._safe_deletion import delete_queues
 from terminal.management import ALL_PERMISSIONS, ManagementClient
 from terminal.urls import BrokerUrl
 from tools.brokers.sync_channel import SyncChannel
-from tools.judge.declarations import Declarations
+from tools.judge.declarations import DeclarationTracker
 from tools.judge.prefixing_proxy import PrefixingProxy
 from tools.system.wait import wait_until
 from tools.wire.events import Delivered, Published, WireEvent
@@ -76,10 +76,10 @@ class Sandbox(Protocol):
 
     url: str  # for the judge's own connections
     queues: tuple[str, ...]  # the queues that are bound to the exchange at the start
-    declared: Declarations  # empty in a PrivateVhost, where the broker can be asked
+    declared: DeclarationTracker  # empty in a PrivateVhost, where the broker can be asked
 
     @property
-    def is_answering(self) -> bool:
+    def is_awaiting_broker_reply(self) -> bool:
         """Whether the program is known to be waiting for an answer of the broker."""
 
     def open_proxy(self, listener: SandboxListener) -> AmqpProxy:
@@ -88,22 +88,22 @@ class Sandbox(Protocol):
     def program_url(self, port: int) -> str:
         """Return the program's RABBITMQ_URL for a proxy on this port."""
 
-    def watch(self) -> None:
+    def start_monitoring(self) -> None:
         """Start reporting to the listener. Raises AMQPError and OSError."""
 
-    def wait_until_watched(self) -> None:
+    def wait_until_monitoring(self) -> None:
         """Wait until reporting has started."""
 
     def ping(self) -> None:
         """Wait for an answer of the broker. Raises AMQPError and OSError."""
 
-    def has_reported(self, published: int, depth: Callable[[str], int]) -> bool:
+    def has_seen_all_publishes(self, published: int, depth: Callable[[str], int]) -> bool:
         """Return whether the broker and the listener have all that the program has published."""
 
     def message_counts(self, depth: Callable[[str], int]) -> dict[str, int]:
         """Count the ready and unacked messages of each queue that the program uses or declared."""
 
-    def is_bound(self) -> bool:
+    def is_loyalty_queue_bound(self) -> bool:
         """Return whether events reach loyalty_queue. Call it after the program has ended."""
 
     def close(self) -> None:
@@ -120,11 +120,11 @@ def proxied_url(url: str, port: int) -> str:
 class PrivateVhost:
     """A new virtual host, observed with the firehose: https://www.rabbitmq.com/docs/firehose."""
 
-    is_answering = False
+    is_awaiting_broker_reply = False
 
     def __init__(self, node: DisposableBroker, seed: int) -> None:
         self.node = node
-        self.declared = Declarations()
+        self.declared = DeclarationTracker()
         self._is_created = False
         self._vhost = f"reto-{seed}-{uuid.uuid4().hex[:6]}"
         self.url = BrokerUrl(node.url).with_vhost(self._vhost)
@@ -141,24 +141,24 @@ class PrivateVhost:
     def program_url(self, port: int) -> str:
         return proxied_url(BrokerUrl(self.url).with_login(USER, PASSWORD), port)
 
-    def watch(self) -> None:
+    def start_monitoring(self) -> None:
         self.node.management.create_vhost(self._vhost)
         self._is_created = True
         self._call_management_api("PUT", f"users/{USER}", {"password": PASSWORD, "tags": ""})
         self._call_management_api("PUT", f"permissions/{self._vhost}/{USER}", ALL_PERMISSIONS)
         self._watcher.start()
 
-    def wait_until_watched(self) -> None:
+    def wait_until_monitoring(self) -> None:
         self._tracing.wait(TIMEOUT_S)
 
     def ping(self) -> None:
         self._call_management_api("GET", "whoami")
 
-    def stop_watching(self) -> None:
+    def mark_monitoring_stopped(self) -> None:
         """Note that the broker is about to stop. A restart turns the firehose off."""
         self._tracing.clear()
 
-    def has_reported(self, published: int, depth: Callable[[str], int]) -> bool:
+    def has_seen_all_publishes(self, published: int, depth: Callable[[str], int]) -> bool:
         return self._traced >= published
 
     def message_counts(self, depth: Callable[[str], int]) -> dict[str, int]:
@@ -175,7 +175,7 @@ class PrivateVhost:
             if queue["name"] not in others and not queue.get("exclusive")
         }
 
-    def is_bound(self) -> bool:
+    def is_loyalty_queue_bound(self) -> bool:
         return any(
             (binding["source"], binding["destination"]) == (exchange.EXCHANGE, QUEUE)
             for binding in self._call_management_api("GET", f"bindings/{self._vhost}")
@@ -200,14 +200,14 @@ class PrivateVhost:
                 queue = channel.queue_declare("", exclusive=True).method.queue
                 for key in ("publish.#", "deliver.#"):
                     channel.queue_bind(queue, FIREHOSE, key)
-                channel.basic_consume(queue, self._on_traced, auto_ack=True)
+                channel.basic_consume(queue, self._on_firehose_message, auto_ack=True)
                 self._tracing.set()
                 wait_until(
                     lambda: not channel.is_open or self._closed.is_set(), math.inf, FIREHOSE_POLL_S
                 )
             self._closed.wait(FIREHOSE_POLL_S)
 
-    def _on_traced(
+    def _on_firehose_message(
         self, _: object, method: Basic.Deliver, properties: pika.BasicProperties, body: bytes
     ) -> None:
         """Report a traced message of the program. Runs in pika's thread for this channel."""
@@ -232,11 +232,11 @@ class SharedVhost:
 
     def __init__(self, url: str, queues: tuple[str, ...] = ()) -> None:
         self.queues = queues
-        self.declared = Declarations()
+        self.declared = DeclarationTracker()
         self._broker_url = url
         self._address = BrokerUrl(url).address
         self._prefix = f"juez{secrets.token_hex(8)}."
-        self._proxies = [PrefixingProxy(self._address, self._prefix, self.declared.track)]
+        self._proxies = [PrefixingProxy(self._address, self._prefix, self.declared.apply_request)]
         self.url = self.program_url(self._proxies[0].port)
         self._neighbour: SyncChannel | None = None
         self._report_lock = threading.Lock()  # the proxy has two threads for each connection
@@ -244,12 +244,12 @@ class SharedVhost:
 
     def open_proxy(self, listener: SandboxListener) -> AmqpProxy:
         def on_request(request: Any) -> None:
-            self.declared.track(request)
+            self.declared.apply_request(request)
             listener.on_request(request)
 
         def on_event(wire_event: WireEvent) -> None:
             with self._report_lock:
-                self._report(listener, wire_event)
+                self._notify_listener(listener, wire_event)
             listener.on_wire_event(wire_event)
 
         self._proxy = PrefixingProxy(
@@ -261,17 +261,17 @@ class SharedVhost:
     def program_url(self, port: int) -> str:
         return proxied_url(self._broker_url, port)
 
-    def watch(self) -> None:
+    def start_monitoring(self) -> None:
         """Return at once: the proxy reports from its start."""
 
-    def wait_until_watched(self) -> None:
+    def wait_until_monitoring(self) -> None:
         """Return at once, for the same reason."""
 
     @property
-    def is_answering(self) -> bool:
+    def is_awaiting_broker_reply(self) -> bool:
         return bool(self._proxy.unanswered)
 
-    def add_neighbour(self, on_body: Callable[[bytes], None]) -> None:
+    def add_other_subscriber(self, on_body: Callable[[bytes], None]) -> None:
         """Subscribe to the exchange, with a queue that the program cannot reach."""
         channel = SyncChannel(parameters(self._broker_url, None))
         self._neighbour = channel
@@ -284,7 +284,7 @@ class SharedVhost:
         assert self._neighbour
         self._neighbour.basic_qos()
 
-    def has_reported(self, published: int, depth: Callable[[str], int]) -> bool:
+    def has_seen_all_publishes(self, published: int, depth: Callable[[str], int]) -> bool:
         """Check the queue's depth, because the proxy reports a message before it arrives."""
         return depth(QUEUE) >= self._copied
 
@@ -298,7 +298,7 @@ class SharedVhost:
             counts[QUEUE] += self._proxy.unacked_count
         return counts
 
-    def is_bound(self) -> bool:
+    def is_loyalty_queue_bound(self) -> bool:
         return QUEUE in self.declared.subscribed_queues
 
     def close(self) -> None:
@@ -317,7 +317,7 @@ class SharedVhost:
                 for name in proxy.created_exchanges.copy():
                     channel.exchange_delete(name)
 
-    def _report(self, listener: SandboxListener, event: WireEvent) -> None:
+    def _notify_listener(self, listener: SandboxListener, event: WireEvent) -> None:
         if isinstance(event, Delivered):
             listener.on_delivered(event.queue, event.message.body, event.redelivered)
         elif isinstance(event, Published):

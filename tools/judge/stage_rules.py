@@ -9,10 +9,10 @@ from collections.abc import Callable, Iterator
 from itertools import pairwise
 
 from ecomarket import CONSUMERS
-from tools.judge.declarations import SERVER_NAMED
+from tools.judge.declarations import SERVER_NAMED_PREFIX
 from tools.judge.effects import NO_EVENT
-from tools.judge.hints import risk_warning, violation, warning
-from tools.judge.history import Copy, Delivery, History
+from tools.judge.hints import build_violation, format_risk_warning, format_warning
+from tools.judge.history import Delivery, RepublishedMessage, RunHistory
 from tools.judge.results import Violation
 from tools.trace import risks
 
@@ -23,7 +23,7 @@ MAX_JOURNAL_ENTRIES = 5000
 REORDERING_S = 0.1  # by how much the proxy may misorder the frames of two connections
 
 
-def first_violation(history: History, stage: int) -> Violation | None:
+def first_violation(history: RunHistory, stage: int) -> Violation | None:
     for first_stage, rule in RULES:
         if stage >= first_stage and (violation := next(rule(history), None)):
             return violation
@@ -33,35 +33,36 @@ def first_violation(history: History, stage: int) -> Violation | None:
 # ---------------------------------------------------------------- the roles of the queues
 
 
-def work_queues(history: History) -> set[str]:
+def work_queues(history: RunHistory) -> set[str]:
     """Return the queues that get the events, and any other whose deliveries have had an effect."""
     queues = history.declared.subscribed_queues
     for entry in history.journal:
         if entry.kind == "effect":
             queues |= {
-                delivery.queue for delivery in _unsettled_at(history, entry.event or "", entry.at)
+                delivery.queue
+                for delivery in _deliveries_unsettled_at(history, entry.event or "", entry.at)
             }
     return queues
 
 
-def retry_queues(history: History) -> set[str]:
+def retry_queues(history: RunHistory) -> set[str]:
     """Return the queues whose messages expire and move on."""
     with_expiration = {
-        name for _, copy in _event_copies(history) if copy.expires_s for name in copy.queues
+        name for _, copy in _republished_events(history) if copy.expires_s for name in copy.queues
     }
     return {
         name
         for name, queue in history.declared.queues.copy().items()
-        if queue.dead_letters and (queue.ttl_s or name in with_expiration)
+        if queue.has_dead_letter_exchange and (queue.ttl_s or name in with_expiration)
     } - history.declared.subscribed_queues
 
 
-def dead_letter_queues(history: History) -> set[str]:
+def dead_letter_queues(history: RunHistory) -> set[str]:
     """Return the queues in which a message stays, whatever their names are."""
     return set(history.declared.queues.copy()) - work_queues(history) - retry_queues(history)
 
 
-def attempts_by_event(history: History) -> dict[str, list[Delivery]]:
+def attempts_by_event(history: RunHistory) -> dict[str, list[Delivery]]:
     """Return each event's deliveries, except those to a program that reads its dead letters."""
     queues = work_queues(history)
     return {
@@ -70,31 +71,33 @@ def attempts_by_event(history: History) -> dict[str, list[Delivery]]:
     }
 
 
-def lifetime_s(history: History, copy: Copy) -> float:
+def effective_ttl_s(history: RunHistory, copy: RepublishedMessage) -> float:
     """Return after how long a copy expires, or 0 if it does not."""
     queues = history.declared.queues.copy()
     limits = [copy.expires_s, *(queues[name].ttl_s for name in copy.queues if name in queues)]
     return min(filter(None, limits), default=0)
 
 
-def _event_copies(history: History) -> Iterator[tuple[str, Copy]]:
+def _republished_events(history: RunHistory) -> Iterator[tuple[str, RepublishedMessage]]:
     for event, copies in history.copies.copy().items():
         yield from ((event, copy) for copy in copies if event)
 
 
-def _copies_of_unprocessed_events(history: History) -> Iterator[tuple[str, Copy]]:
+def _republished_unprocessed_events(
+    history: RunHistory,
+) -> Iterator[tuple[str, RepublishedMessage]]:
     """Yield the copies of messages that had no effect: those that must not get lost."""
     with_visible_effects = [] if history.is_of_course else history.events
     known = {event.id for event in with_visible_effects + history.poison}
     done_at = {
         entry.event: entry.at for entry in reversed(history.journal) if entry.kind == "effect"
     }
-    for event, copy in _event_copies(history):
+    for event, copy in _republished_events(history):
         if event in known and copy.at < done_at.get(event, math.inf):
             yield event, copy
 
 
-def _unsettled_at(history: History, event: str, at: float) -> list[Delivery]:
+def _deliveries_unsettled_at(history: RunHistory, event: str, at: float) -> list[Delivery]:
     return [
         delivery
         for delivery in history.deliveries.get(event, [])
@@ -102,7 +105,7 @@ def _unsettled_at(history: History, event: str, at: float) -> list[Delivery]:
     ]
 
 
-def _last_delivery_before(history: History, event: str, at: float) -> Delivery | None:
+def _last_delivery_before(history: RunHistory, event: str, at: float) -> Delivery | None:
     return next(
         (delivery for delivery in history.deliveries.get(event, [])[::-1] if delivery.at < at), None
     )
@@ -111,29 +114,29 @@ def _last_delivery_before(history: History, event: str, at: float) -> Delivery |
 # ---------------------------------------------------------------- rules
 
 
-def _check_traffic_is_bounded(history: History) -> Iterator[Violation]:
+def _check_traffic_is_bounded(history: RunHistory) -> Iterator[Violation]:
     if len(history.journal) > MAX_JOURNAL_ENTRIES:
-        yield violation("loop", entries=MAX_JOURNAL_ENTRIES)
+        yield build_violation("loop", entries=MAX_JOURNAL_ENTRIES)
 
 
-def _check_queue_is_durable_and_own(history: History) -> Iterator[Violation]:
+def _check_queue_durable_and_unshared(history: RunHistory) -> Iterator[Violation]:
     queues = history.declared.queues.copy()
     for name in sorted(history.declared.subscribed_queues & set(queues)):
         queue = queues[name]
-        is_temporary = name.startswith(SERVER_NAMED) or queue.exclusive or queue.auto_delete
+        is_temporary = name.startswith(SERVER_NAMED_PREFIX) or queue.exclusive or queue.auto_delete
         if is_temporary or not queue.durable:
-            yield violation("not durable", queue=name)
+            yield build_violation("not durable", queue=name)
         elif name in CONSUMERS.values() and not history.is_of_course:
-            yield violation("not its own", queue=name)
+            yield build_violation("not its own", queue=name)
 
 
-def _check_acks_are_manual(history: History) -> Iterator[Violation]:
+def _check_acks_are_manual(history: RunHistory) -> Iterator[Violation]:
     for event, deliveries in attempts_by_event(history).items():
         if not all(delivery.manual_ack for delivery in deliveries):
-            yield violation("auto ack", event)
+            yield build_violation("auto ack", event)
 
 
-def _check_effect_precedes_ack(history: History) -> Iterator[Violation]:
+def _check_effect_precedes_ack(history: RunHistory) -> Iterator[Violation]:
     """Report each event that was acked before its effect.
 
     The ack of a duplicate may come early, as long as another delivery is still unsettled."""
@@ -145,36 +148,40 @@ def _check_effect_precedes_ack(history: History) -> Iterator[Violation]:
             if before and all(
                 delivery.outcome == "ack" and delivery.settled_at < at for delivery in before
             ):
-                yield violation("early ack", event.id)
+                yield build_violation("early ack", event.id)
 
 
-def _check_nothing_is_done_twice(history: History) -> Iterator[Violation]:
+def _check_nothing_is_done_twice(history: RunHistory) -> Iterator[Violation]:
     for event in history.events:
         if len(effects := history.entry_times(event.id, "effect")) > 1:
-            yield violation(_duplicate_cause(history, event.id, *effects[:2]), event.id)
+            yield build_violation(_duplicate_cause(history, event.id, *effects[:2]), event.id)
 
 
-def _duplicate_cause(history: History, event: str, first: float, second: float) -> str:
+def _duplicate_cause(history: RunHistory, event: str, first: float, second: float) -> str:
     between = {entry.kind for entry in history.journal if first < entry.at < second}
     if "started" in between:
         return "forgets"
-    if len(_unsettled_at(history, event, first)) > 1:
+    if len(_deliveries_unsettled_at(history, event, first)) > 1:
         return "at once"
     return "short memory" if "effect" in between else "twice"
 
 
-def _check_neighbours_get_each_event_once(history: History) -> Iterator[Violation]:
+def _check_retries_are_not_broadcast(history: RunHistory) -> Iterator[Violation]:
     for event in history.events + history.poison:
         if len(history.entry_times(event.id, "neighbour")) > len(
             history.entry_times(event.id, "published")
         ):
-            yield violation("to everybody", event.id)
+            yield build_violation("to everybody", event.id)
 
 
-def _check_copy_precedes_ack(history: History) -> Iterator[Violation]:
-    for event, copy in _copies_of_unprocessed_events(history):
+def _check_republish_precedes_ack(history: RunHistory) -> Iterator[Violation]:
+    for event, copy in _republished_unprocessed_events(history):
         delivery = _last_delivery_before(history, event, copy.at)
-        if not delivery or delivery.outcome != "ack" or _unsettled_at(history, event, copy.at):
+        if (
+            not delivery
+            or delivery.outcome != "ack"
+            or _deliveries_unsettled_at(history, event, copy.at)
+        ):
             continue
         is_atomic = copy.transaction and copy.transaction == delivery.transaction
         order_is_unknown = (
@@ -183,73 +190,75 @@ def _check_copy_precedes_ack(history: History) -> Iterator[Violation]:
             and copy.at - delivery.settled_at < REORDERING_S
         )
         if not is_atomic and not order_is_unknown:
-            yield violation("ack before copy", event)
+            yield build_violation("ack before copy", event)
 
 
-def _check_retries_are_delayed(history: History) -> Iterator[Violation]:
+def _check_retries_are_delayed(history: RunHistory) -> Iterator[Violation]:
     by_event = attempts_by_event(history)
     for event in history.events + history.poison:
         tries = by_event.get(event.id, []) if event.failures else []
         for attempt, following in pairwise(tries):
             if (
                 attempt.process == following.process
-                and _delay_s(history, event.id, attempt, following) < MIN_DELAY_S
+                and _delay_between_attempts_s(history, event.id, attempt, following) < MIN_DELAY_S
             ):
-                yield violation("no delay", event.id)
+                yield build_violation("no delay", event.id)
 
 
-def _delay_s(history: History, event: str, attempt: Delivery, following: Delivery) -> float:
+def _delay_between_attempts_s(
+    history: RunHistory, event: str, attempt: Delivery, following: Delivery
+) -> float:
     """Return the delay between two attempts, without the time that a busy broker has added."""
     queue = history.declared.queues.get(attempt.queue)
     if attempt.outcome == "requeue" and queue and "x-delayed-retry-type" not in queue.arguments:
         return attempt.settled_at - attempt.at
     way_back = retry_queues(history) | {attempt.queue}
     planned = [
-        copy.at - attempt.at + lifetime_s(history, copy)
+        copy.at - attempt.at + effective_ttl_s(history, copy)
         for copy in history.copies.get(event, [])
         if attempt.at < copy.at < following.at and way_back.intersection(copy.queues)
     ]
     return min([following.at - attempt.at, *planned])
 
 
-def _check_retries_outlive_process(history: History) -> Iterator[Violation]:
-    return _check_copies_outlive_process(history, retry_queues(history), "retry vanishes")
+def _check_retries_outlive_process(history: RunHistory) -> Iterator[Violation]:
+    return _check_messages_outlive_process(history, retry_queues(history), "retry vanishes")
 
 
-def _check_dead_letters_outlive_process(history: History) -> Iterator[Violation]:
-    return _check_copies_outlive_process(history, dead_letter_queues(history), "vanishes")
+def _check_dead_letters_outlive_process(history: RunHistory) -> Iterator[Violation]:
+    return _check_messages_outlive_process(history, dead_letter_queues(history), "vanishes")
 
 
-def _check_copies_outlive_process(
-    history: History, among: set[str], why: str
+def _check_messages_outlive_process(
+    history: RunHistory, among: set[str], why: str
 ) -> Iterator[Violation]:
     """Report copies in a queue that goes with its connection, or that the program later empties."""
     exclusive = {name for name, queue in history.declared.queues.copy().items() if queue.exclusive}
     emptied_at = {entry.queue: entry.at for entry in history.journal if entry.kind == "emptied"}
-    for event, copy in list(_copies_of_unprocessed_events(history))[::-1]:
+    for event, copy in list(_republished_unprocessed_events(history))[::-1]:
         for name in among.intersection(copy.queues):
             if name in exclusive or emptied_at.get(name, 0) > copy.at:
-                yield violation(why, event)
+                yield build_violation(why, event)
 
 
-def _check_attempts_are_limited(history: History) -> Iterator[Violation]:
+def _check_attempts_are_limited(history: RunHistory) -> Iterator[Violation]:
     by_event = attempts_by_event(history)
     for event in history.poison:
         if len(by_event.get(event.id, [])) > MAX_TRIES:
-            yield violation("for ever", event.id, tries=MAX_TRIES)
+            yield build_violation("for ever", event.id, tries=MAX_TRIES)
 
 
 # (the stage that teaches it, the rule). Of two violations, the first one here is reported.
-RULES: list[tuple[int, Callable[[History], Iterator[Violation]]]] = [
+RULES: list[tuple[int, Callable[[RunHistory], Iterator[Violation]]]] = [
     (1, _check_traffic_is_bounded),
-    (2, _check_queue_is_durable_and_own),
+    (2, _check_queue_durable_and_unshared),
     (4, _check_acks_are_manual),
     (4, _check_effect_precedes_ack),
-    (7, _check_neighbours_get_each_event_once),
+    (7, _check_retries_are_not_broadcast),
     (6, _check_nothing_is_done_twice),
     (7, _check_retries_are_delayed),
     (8, _check_attempts_are_limited),
-    (7, _check_copy_precedes_ack),
+    (7, _check_republish_precedes_ack),
     (7, _check_retries_outlive_process),
     (8, _check_dead_letters_outlive_process),
 ]
@@ -258,33 +267,33 @@ RULES: list[tuple[int, Callable[[History], Iterator[Violation]]]] = [
 # ---------------------------------------------------------------- questions of the scenarios
 
 
-def released_at(history: History, event: str) -> float:
+def time_returned_to_broker(history: RunHistory, event: str) -> float:
     """Return when the program handed an event's first delivery back to the broker."""
     copies = [copy.at for copy in history.copies.get(event, [])]
     return min([history.deliveries[event][0].settled_at, *copies])
 
 
-def waited_in_broker(history: History, event: str) -> bool:
+def was_retry_delayed_by_broker(history: RunHistory, event: str) -> bool:
     """Return whether the delay before an event's second delivery was the broker's."""
-    return history.deliveries[event][1].at - released_at(history, event) >= MIN_DELAY_S
+    return history.deliveries[event][1].at - time_returned_to_broker(history, event) >= MIN_DELAY_S
 
 
-def was_blocked_by_retry(history: History, failing: str, other: str, slack_s: float) -> bool:
+def was_blocked_by_retry(history: RunHistory, failing: str, other: str, slack_s: float) -> bool:
     """Return whether the event behind a failing one had to wait for its retry."""
-    released = released_at(history, failing)
+    released = time_returned_to_broker(history, failing)
     is_kept_long = released - history.deliveries[failing][0].at > MAX_HOLD_S + slack_s
     return history.entry_times(other, "effect")[0] > released and (
-        is_kept_long or not waited_in_broker(history, failing)
+        is_kept_long or not was_retry_delayed_by_broker(history, failing)
     )
 
 
-def was_set_aside(history: History, event: str, dead: set[str]) -> bool:
+def was_dead_lettered(history: RunHistory, event: str, dead: set[str]) -> bool:
     """Return whether a message was sent to one of the `dead` queues, or was delivered from one."""
     sent = any(dead.intersection(copy.queues) for copy in history.copies.get(event, []))
     return sent or any(delivery.queue in dead for delivery in history.deliveries.get(event, []))
 
 
-def accepted_poison(history: History) -> set[str]:
+def accepted_poison_ids(history: RunHistory) -> set[str]:
     """Return the poison messages that the program's work accepted.
 
     In a language that does not fail on a missing field, JSON without an id leaves an effect without
@@ -302,65 +311,65 @@ def accepted_poison(history: History) -> set[str]:
     }
 
 
-def missing_dead_letters(history: History) -> Iterator[Violation]:
+def find_missing_dead_letters(history: RunHistory) -> Iterator[Violation]:
     """Report the poison that the judge has not found, unless the program read it or it expired."""
     dead = dead_letter_queues(history)
-    excused = {event for event, _ in history.dead_letters} | accepted_poison(history)
+    excused = {event for event, _ in history.dead_letters} | accepted_poison_ids(history)
     excused |= {event for event, _ in _expiring_dead_letters(history)}
     for event in history.poison:
         was_read = any(delivery.queue in dead for delivery in history.deliveries.get(event.id, []))
         if event.id not in excused and not was_read:
-            why = "vanishes" if was_set_aside(history, event.id, dead) else "not aside"
-            yield violation(why, event.id)
+            why = "vanishes" if was_dead_lettered(history, event.id, dead) else "not aside"
+            yield build_violation(why, event.id)
 
 
-def _expiring_dead_letters(history: History) -> Iterator[tuple[str, str]]:
+def _expiring_dead_letters(history: RunHistory) -> Iterator[tuple[str, str]]:
     """Yield the event and the queue of each dead letter that the broker may delete."""
     dead = dead_letter_queues(history)
     queues = history.declared.queues.copy()
-    for event, copy in _copies_of_unprocessed_events(history):
+    for event, copy in _republished_unprocessed_events(history):
         for name in dead.intersection(copy.queues, queues):
-            if lifetime_s(history, copy) or "x-expires" in queues[name].arguments:
+            if effective_ttl_s(history, copy) or "x-expires" in queues[name].arguments:
                 yield event, name
 
 
 # ---------------------------------------------------------------- warnings
 
 
-def warnings(history: History) -> Iterator[str]:
+def collect_warnings(history: RunHistory) -> Iterator[str]:
     """Yield a sentence for each weakness that fails no stage. A sentence may be repeated."""
     queues = history.declared.queues.copy()
     keeps_everything = all(queue.kind == "quorum" for queue in queues.values())
-    for event, copy in _copies_of_unprocessed_events(history):
-        is_confirmed = not _is_unconfirmed(history, event, copy)
+    for event, copy in _republished_unprocessed_events(history):
+        is_confirmed = not _was_acked_before_confirm(history, event, copy)
         for rule in risks.rules_broken_by_publish(
             is_confirmed, copy.persistent or keeps_everything
         ):
-            yield risk_warning(rule)
+            yield format_risk_warning(rule)
         for name in copy.queues:
             if queue := queues.get(name):
                 for rule in risks.rules_broken_by_queue(
                     queue.durable, queue.exclusive, queue.auto_delete
                 ):
-                    yield risk_warning(rule, name)
+                    yield format_risk_warning(rule, name)
     for _, name in _expiring_dead_letters(history):
-        yield warning("expires", queue=name)
+        yield format_warning("expires", queue=name)
     for name in sorted(history.declared.subscribed_queues):
         queue = queues[name]
-        if "x-expires" in queue.arguments or (queue.ttl_s and not queue.dead_letters):
-            yield warning("expires", queue=name)
-    if accepted_poison(history):
-        yield warning("no id")
+        if "x-expires" in queue.arguments or (queue.ttl_s and not queue.has_dead_letter_exchange):
+            yield format_warning("expires", queue=name)
+    if accepted_poison_ids(history):
+        yield format_warning("no id")
     if history.reconnects is False:
-        yield warning("no reconnect")
+        yield format_warning("no reconnect")
 
 
-def _is_unconfirmed(history: History, event: str, copy: Copy) -> bool:
+def _was_acked_before_confirm(history: RunHistory, event: str, copy: RepublishedMessage) -> bool:
     """Return whether the original was acked before the broker had taken over the copy."""
     if copy.confirmed_at is None:
         return not copy.transaction
     confirmed_at = copy.confirmed_at
     return any(
         delivery.outcome == "ack" and delivery.settled_at < confirmed_at
-        for delivery in _unsettled_at(history, event, copy.at)
+        for delivery in _deliveries_unsettled_at(history, event, copy.at)
     )

@@ -16,8 +16,8 @@ from common.exchange import EXCHANGE
 from tools.brokers.sync_channel import Refused
 from tools.judge import stage_rules as rules
 from tools.judge.harness import Harness, ProgramEnded
-from tools.judge.hints import violation
-from tools.judge.history import POINTS, Event
+from tools.judge.hints import build_violation
+from tools.judge.history import POINTS_PER_EVENT, ScenarioEvent
 from tools.judge.results import Violation
 
 # How long a program may be idle before the stage fails. A busy machine adds to each.
@@ -35,7 +35,7 @@ MAX_FIRST_UNSEEN_DELAY_S = 9
 
 QUIET_S = 0.25  # after this long without a request, the program has declared all that it will
 SLOW_WORK_S = 0.6  # long enough for the judge to act while the work is in progress
-ALWAYS = 1000  # a value of `falla` for an event that never succeeds
+ALWAYS_FAILS = 1000  # a value of `falla` for an event that never succeeds
 EVENTS_BETWEEN_DUPLICATES = 25
 FAILURES_IN_A_ROW = rules.MAX_TRIES  # more than a counter that all events share would allow
 MAX_KILLS = 3  # to hit a moment that lasts a fraction of a second
@@ -54,7 +54,7 @@ class MachineBusy(Exception):
     """The machine is too busy for the stage to be judged."""
 
 
-class NotChecked(Exception):
+class StageNotCheckable(Exception):
     """The judge cannot see what the stage is about. The argument tells the user why."""
 
 
@@ -68,49 +68,56 @@ class Scenario:
         self.harness = harness
         self.history = harness.history
         self._max_idle_s = max_idle_s
-        harness.load.measure()
+        harness.load.measure_slowdown()
 
     @property
-    def slack_s(self) -> float:
+    def extra_timeout_s(self) -> float:
         return (self.harness.load.slowdown - 1) * SLACK_PER_SLOWDOWN_S
 
     @property
-    def slow_work_s(self) -> float:
+    def slow_event_duration_s(self) -> float:
         return round(SLOW_WORK_S * self.harness.load.slowdown**0.5, 2)
 
     # ------------------------------------------------------------ actions
 
-    def connect(self) -> None:
+    def start_and_expect_connection(self) -> None:
         before = self.harness.recorder.connections
-        self.harness.start()
+        self.harness.start_program()
         if not self.wait(lambda: self.harness.recorder.connections > before, START_TIMEOUT_S):
             raise _timeout_failure("no connection")
 
     def start_consumer(self) -> None:
-        self.connect()
+        self.start_and_expect_connection()
         if not self.wait(lambda: self.is_consuming() and self.harness.idle_s, STEP_TIMEOUT_S):
             raise _timeout_failure(
                 "no consumer" if self.history.declared.subscribed_queues else "unbound"
             )
 
-    def kill(self) -> None:
-        self.harness.kill()
-        self.harness.stop()
+    def kill_program(self) -> None:
+        self.harness.kill_program()
+        self.harness.stop_program()
 
-    def new_event(self, **fields: float) -> Event:
+    def new_event(self, **fields: float) -> ScenarioEvent:
         """Return a new event with these extra fields."""
         event = self.harness.new_event(USER)
         failures = int(fields.get("falla", 0))
         body = json.dumps(json.loads(event.body) | fields).encode()
-        return Event(event.id, USER, body, 0 if failures == ALWAYS else POINTS, failures, None)
+        return ScenarioEvent(
+            event.id,
+            USER,
+            body,
+            0 if failures == ALWAYS_FAILS else POINTS_PER_EVENT,
+            failures,
+            None,
+        )
 
-    def publish(self, *events: Event) -> None:
+    def publish(self, *events: ScenarioEvent) -> None:
         try:
             self.harness.publish(*events)
         except (AMQPChannelError, Refused):
-            raise StageFailed(violation("blocks publisher", events[0].id)) from None
+            raise StageFailed(build_violation("blocks publisher", events[0].id)) from None
 
-    def publish_together(self, *events: Event) -> None:
+    def publish_together(self, *events: ScenarioEvent) -> None:
         """Publish while the deliveries are held, so that the events arrive all at once."""
         self.harness.proxy.catch("deliver")
         try:
@@ -130,24 +137,24 @@ class Scenario:
         is_met = False
         pinged_at = started_at
 
-        def has_waited(limit_s: float) -> bool:
-            limit_s = min(limit_s + self.slack_s, self._max_idle_s)
+        def has_idled_too_long(limit_s: float) -> bool:
+            limit_s = min(limit_s + self.extra_timeout_s, self._max_idle_s)
             return min(harness.now - started_at, harness.idle_s) > limit_s
 
-        def is_over() -> bool:
+        def should_stop_waiting() -> bool:
             nonlocal is_met, pinged_at
             if harness.now - pinged_at > PING_INTERVAL_S:
-                harness.ping()
+                harness.ping_broker()
                 pinged_at = harness.now
             limit_s = idle_s() if callable(idle_s) else idle_s
-            if has_waited(limit_s):
-                harness.load.measure()  # the machine may have become busier
-            timed_out = has_waited(limit_s)
+            if has_idled_too_long(limit_s):
+                harness.load.measure_slowdown()  # the machine may have become busier
+            timed_out = has_idled_too_long(limit_s)
             is_met = bool(condition())
             return is_met or timed_out
 
         try:
-            harness.wait(is_over, TIME_LIMIT_S)
+            harness.wait(should_stop_waiting, TIME_LIMIT_S)
         except ProgramEnded:
             if not condition():
                 raise
@@ -155,16 +162,18 @@ class Scenario:
         return is_met
 
     def wait_until_quiet(self) -> None:
-        self.harness.wait(lambda: self.harness.idle_s > QUIET_S + self.slack_s / 4, STEP_TIMEOUT_S)
+        self.harness.wait(
+            lambda: self.harness.idle_s > QUIET_S + self.extra_timeout_s / 4, STEP_TIMEOUT_S
+        )
 
     def is_consuming(self) -> bool:
         consuming = self.harness.recorder.consuming
         return "" in consuming or bool(self.history.declared.subscribed_queues & consuming)
 
-    def is_done(self, event: Event) -> bool:
+    def is_event_processed(self, event: ScenarioEvent) -> bool:
         return bool(self.harness.effects.totals.get(event.id))
 
-    def delivery_count(self, event: Event) -> int:
+    def delivery_count(self, event: ScenarioEvent) -> int:
         return len(self.history.deliveries.get(event.id, []))
 
     def unsettled_events(self) -> list[str]:
@@ -178,13 +187,13 @@ class Scenario:
             )
         ]
 
-    def delay_s(self, event: Event) -> float:
+    def pending_retry_delay_s(self, event: ScenarioEvent) -> float:
         """Return the delay of the retry queue in which the event is waiting, or 0."""
         deliveries = self.history.deliveries.get(event.id)
         queues = rules.retry_queues(self.history)
         return max(
             (
-                rules.lifetime_s(self.history, copy)
+                rules.effective_ttl_s(self.history, copy)
                 for copy in self.history.copies.get(event.id, [])
                 if deliveries and copy.at > deliveries[-1].at and queues.intersection(copy.queues)
             ),
@@ -192,27 +201,27 @@ class Scenario:
         )
 
     def wait_for_retries(
-        self, condition: Callable[[], object], failing: list[Event], unseen_delay_s: float
+        self, condition: Callable[[], object], failing: list[ScenarioEvent], unseen_delay_s: float
     ) -> bool:
         """Wait for the condition as long as one of the failing events may still come back."""
 
-        def patience_s() -> float:
+        def idle_timeout_s() -> float:
             delays = [0.0]
             by_event = rules.attempts_by_event(self.history)
             for event in failing:
-                if (delay_s := self.delay_s(event)) > MAX_DELAY_S:
+                if (delay_s := self.pending_retry_delay_s(event)) > MAX_DELAY_S:
                     details = {"seconds": f"{delay_s:g}", "limit": MAX_DELAY_S}
-                    raise StageFailed(violation("long delay", event.id, **details))
+                    raise StageFailed(build_violation("long delay", event.id, **details))
                 tries = by_event.get(event.id)
                 is_unseen = tries and tries[-1].outcome in ("", "requeue", "closed")
                 delays.append(unseen_delay_s if is_unseen else delay_s)
             return max(delays) + STEP_TIMEOUT_S
 
-        return self.wait(condition, patience_s)
+        return self.wait(condition, idle_timeout_s)
 
     # ------------------------------------------------------------ expectations
 
-    def expect_delivery(self, event: Event, count: int = 1) -> None:
+    def expect_delivery(self, event: ScenarioEvent, count: int = 1) -> None:
         if not self.wait(lambda: self.delivery_count(event) >= count, WORK_TIMEOUT_S):
             if held := self.unsettled_events():
                 raise _timeout_failure("no ack", held[0])
@@ -220,27 +229,29 @@ class Scenario:
                 "no consumer" if self.history.declared.subscribed_queues else "unbound", event.id
             )
 
-    def expect_effect(self, event: Event) -> None:
+    def expect_processed(self, event: ScenarioEvent) -> None:
         self.expect_delivery(event)
-        if not self.wait(lambda: self.is_done(event), WORK_TIMEOUT_S):
+        if not self.wait(lambda: self.is_event_processed(event), WORK_TIMEOUT_S):
             raise _timeout_failure("no effect", event.id)
 
     def expect_all_settled(self, why: str = "no ack") -> None:
-        if not self.wait(lambda: not self.unsettled_events(), STEP_TIMEOUT_S + self.slow_work_s):
+        if not self.wait(
+            lambda: not self.unsettled_events(), STEP_TIMEOUT_S + self.slow_event_duration_s
+        ):
             raise _timeout_failure(why, *self.unsettled_events()[:1])
 
-    def expect_all_done(self) -> None:
+    def expect_all_processed(self) -> None:
         """Expect every healthy event to have its effect, and every delivery to be settled."""
         for event in self.history.events:
-            self.expect_effect(event)
+            self.expect_processed(event)
             self.expect_delivery(event, len(self.history.entry_times(event.id, "published")))
         self.expect_all_settled()
-        lines = self.harness.effects.read_final()
+        lines = self.harness.effects.read_final_totals()
         for event in self.history.events:
             if not lines.get(event.id):
-                raise StageFailed(violation("overwritten", event.id))
+                raise StageFailed(build_violation("overwritten", event.id))
 
-    def expect_neighbour_got_all(self) -> None:
+    def expect_other_subscriber_got_all(self) -> None:
         for event in self.history.events + self.history.poison:
             if not self.wait(
                 lambda: self.history.entry_times(event.id, "neighbour"), STEP_TIMEOUT_S
@@ -249,19 +260,19 @@ class Scenario:
 
 
 def _timeout_failure(why: str, event: str = "") -> StageFailed:
-    return StageFailed(violation(why, event), by_timeout=True)
+    return StageFailed(build_violation(why, event), by_timeout=True)
 
 
 # ---------------------------------------------------------------- the stages
 
 
 def check_connects(scenario: Scenario) -> None:
-    scenario.connect()
+    scenario.start_and_expect_connection()
 
 
 def check_has_a_queue(scenario: Scenario) -> None:
     declared = scenario.history.declared
-    scenario.connect()
+    scenario.start_and_expect_connection()
     scenario.wait(lambda: declared.subscribed_queues and scenario.harness.idle_s, STEP_TIMEOUT_S)
     with suppress(ProgramEnded):  # the next stage asks it to keep running
         scenario.wait_until_quiet()
@@ -273,34 +284,36 @@ def check_has_a_queue(scenario: Scenario) -> None:
 def check_processes_an_event(scenario: Scenario) -> None:
     scenario.start_consumer()
     scenario.publish(event := scenario.new_event())
-    scenario.expect_effect(event)
+    scenario.expect_processed(event)
 
 
 def check_acks_after_the_work(scenario: Scenario) -> None:
     scenario.start_consumer()
     for _ in range(2):  # the second effect may overwrite the first
         scenario.publish(scenario.new_event())
-        scenario.expect_all_done()
+        scenario.expect_all_processed()
     # An ack of the quick event with `multiple` would cover the slow one.
-    scenario.publish_together(scenario.new_event(tarda=scenario.slow_work_s), scenario.new_event())
-    scenario.expect_all_done()
+    scenario.publish_together(
+        scenario.new_event(tarda=scenario.slow_event_duration_s), scenario.new_event()
+    )
+    scenario.expect_all_processed()
 
 
 def check_survives_a_kill(scenario: Scenario) -> None:
     scenario.start_consumer()
     for _ in range(MAX_KILLS):
-        scenario.publish(at_work := scenario.new_event(tarda=scenario.slow_work_s))
+        scenario.publish(at_work := scenario.new_event(tarda=scenario.slow_event_duration_s))
         scenario.expect_delivery(at_work)
-        scenario.harness.pause(scenario.slow_work_s / 2)
-        scenario.kill()
-        was_too_late = scenario.is_done(at_work)
+        scenario.harness.sleep_while_polling(scenario.slow_event_duration_s / 2)
+        scenario.kill_program()
+        was_too_late = scenario.is_event_processed(at_work)
         scenario.publish(meanwhile := scenario.new_event())
         scenario.start_consumer()
         for event in at_work, meanwhile:
-            if not scenario.wait(lambda: scenario.is_done(event), WORK_TIMEOUT_S):
+            if not scenario.wait(lambda: scenario.is_event_processed(event), WORK_TIMEOUT_S):
                 was_acked = scenario.history.entry_times(event.id, "ack")
                 raise _timeout_failure("skipped" if was_acked else "lost", event.id)
-        scenario.expect_all_done()
+        scenario.expect_all_processed()
         if not was_too_late:
             return
     raise MachineBusy
@@ -309,21 +322,21 @@ def check_survives_a_kill(scenario: Scenario) -> None:
 def check_skips_duplicates(scenario: Scenario) -> None:
     scenario.start_consumer()
     first = scenario.new_event()
-    slow = scenario.new_event(tarda=scenario.slow_work_s / 2)
+    slow = scenario.new_event(tarda=scenario.slow_event_duration_s / 2)
     others = [scenario.new_event() for _ in range(EVENTS_BETWEEN_DUPLICATES)]
     for events in [first], [first], [slow, slow], others, [first]:
         scenario.publish_together(*events)
-        scenario.expect_all_done()
+        scenario.expect_all_processed()
     breakpoint = scenario.harness.proxy.catch("ack")
     scenario.publish(unacked := scenario.new_event())
-    scenario.expect_effect(unacked)
+    scenario.expect_processed(unacked)
     scenario.wait(breakpoint.caught.is_set, STEP_TIMEOUT_S)
-    scenario.kill()
+    scenario.kill_program()
     scenario.start_consumer()
     if not scenario.wait(lambda: scenario.delivery_count(unacked) > 1, WORK_TIMEOUT_S):
         raise _timeout_failure("lost", unacked.id)
     scenario.publish(first)
-    scenario.expect_all_done()
+    scenario.expect_all_processed()
 
 
 def check_retries(scenario: Scenario) -> None:
@@ -334,24 +347,24 @@ def check_retries(scenario: Scenario) -> None:
     scenario.publish_together(failing, other)
     scenario.expect_delivery(failing)
     scenario.wait_for_retries(
-        lambda: scenario.delivery_count(failing) > 1 or scenario.is_done(failing),
+        lambda: scenario.delivery_count(failing) > 1 or scenario.is_event_processed(failing),
         [failing],
         MAX_FIRST_UNSEEN_DELAY_S,
     )
     if scenario.delivery_count(failing) == 1:
-        if scenario.is_done(failing):
-            raise StageFailed(violation("never failed", failing.id))
+        if scenario.is_event_processed(failing):
+            raise StageFailed(build_violation("never failed", failing.id))
         raise _timeout_failure(
             "kept" if failing.id in scenario.unsettled_events() else "no retry", failing.id
         )
-    if not scenario.wait(lambda: scenario.is_done(failing), WORK_TIMEOUT_S):
+    if not scenario.wait(lambda: scenario.is_event_processed(failing), WORK_TIMEOUT_S):
         raise _timeout_failure("retry skipped", failing.id)
-    scenario.expect_all_done()
-    if rules.was_blocked_by_retry(history, failing.id, other.id, scenario.slack_s):
+    scenario.expect_all_processed()
+    if rules.was_blocked_by_retry(history, failing.id, other.id, scenario.extra_timeout_s):
         raise _timeout_failure("holds up", failing.id)
-    if rules.waited_in_broker(history, failing.id):
+    if rules.was_retry_delayed_by_broker(history, failing.id):
         _kill_while_a_retry_waits(scenario)
-    scenario.expect_neighbour_got_all()
+    scenario.expect_other_subscriber_got_all()
 
 
 def _kill_while_a_retry_waits(scenario: Scenario) -> None:
@@ -360,13 +373,13 @@ def _kill_while_a_retry_waits(scenario: Scenario) -> None:
         scenario.publish(waiting := scenario.new_event(falla=1))
         scenario.expect_delivery(waiting)
         scenario.expect_all_settled("kept")
-        scenario.harness.ping()  # by now the ack has passed the proxy
-        scenario.kill()
+        scenario.harness.ping_broker()  # by now the ack has passed the proxy
+        scenario.kill_program()
         was_too_late = scenario.delivery_count(waiting) > 1
         scenario.start_consumer()
         if was_too_late:
             continue
-        patience_s = scenario.delay_s(waiting) or MAX_FIRST_UNSEEN_DELAY_S
+        patience_s = scenario.pending_retry_delay_s(waiting) or MAX_FIRST_UNSEEN_DELAY_S
         if not scenario.wait(
             lambda: scenario.delivery_count(waiting) > 1, patience_s + STEP_TIMEOUT_S
         ):
@@ -376,65 +389,71 @@ def _kill_while_a_retry_waits(scenario: Scenario) -> None:
     raise MachineBusy
 
 
-def check_sets_poison_aside(scenario: Scenario) -> None:
+def check_poison_is_dead_lettered(scenario: Scenario) -> None:
     history = scenario.history
     scenario.start_consumer()
     hopeless = [
-        *_malformed_messages(),
-        scenario.new_event(falla=ALWAYS),
-        scenario.new_event(falla=ALWAYS),
+        *_build_malformed_messages(),
+        scenario.new_event(falla=ALWAYS_FAILS),
+        scenario.new_event(falla=ALWAYS_FAILS),
     ]
     flaky = [scenario.new_event(falla=1) for _ in range(FAILURES_IN_A_ROW)]
     scenario.publish_together(*hopeless, scenario.new_event(), *flaky, scenario.new_event())
 
-    def is_all_over() -> bool:
+    def are_all_messages_handled() -> bool:
         dead = rules.dead_letter_queues(history)
-        accepted = rules.accepted_poison(history)
-        return all(map(scenario.is_done, history.events)) and all(
-            event.id in accepted or rules.was_set_aside(history, event.id, dead)
+        accepted = rules.accepted_poison_ids(history)
+        return all(map(scenario.is_event_processed, history.events)) and all(
+            event.id in accepted or rules.was_dead_lettered(history, event.id, dead)
             for event in hopeless
         )
 
     started_at = scenario.harness.now
-    if not scenario.wait_for_retries(is_all_over, hopeless + flaky, MAX_UNSEEN_DELAY_S):
+    if not scenario.wait_for_retries(
+        are_all_messages_handled, hopeless + flaky, MAX_UNSEEN_DELAY_S
+    ):
         if scenario.harness.now - started_at >= TIME_LIMIT_S:
-            raise StageFailed(violation("slow retries", seconds=TIME_LIMIT_S), by_timeout=True)
+            raise StageFailed(
+                build_violation("slow retries", seconds=TIME_LIMIT_S), by_timeout=True
+            )
         if held := scenario.unsettled_events():
             raise _timeout_failure("kept", held[0])
-        if given_up := [event for event in flaky if not scenario.is_done(event)]:
+        if given_up := [event for event in flaky if not scenario.is_event_processed(event)]:
             raise _timeout_failure("gave up", given_up[0].id)
     scenario.expect_all_settled("kept")
     scenario.publish(scenario.new_event())
-    scenario.expect_all_done()
-    scenario.kill()
+    scenario.expect_all_processed()
+    scenario.kill_program()
     scenario.start_consumer()
     scenario.publish(scenario.new_event())
-    scenario.expect_all_done()
+    scenario.expect_all_processed()
     expect_dead_letters(scenario)
-    scenario.expect_neighbour_got_all()
+    scenario.expect_other_subscriber_got_all()
 
 
-def _malformed_messages() -> list[Event]:
+def _build_malformed_messages() -> list[ScenarioEvent]:
     """Return messages that are not JSON, not UTF-8, not an object, and without an id."""
     forms = b"{esto no es JSON: %s", b"\x80\xff %s", b'["%s"]', b'{"sin_id": "%s"}'
     ids = [str(uuid.uuid4()) for _ in forms]
-    return [Event(id_, "", form % id_.encode(), 0, 0, None) for id_, form in zip(ids, forms)]
+    return [
+        ScenarioEvent(id_, "", form % id_.encode(), 0, 0, None) for id_, form in zip(ids, forms)
+    ]
 
 
 def expect_dead_letters(scenario: Scenario) -> None:
     history = scenario.history
 
-    def are_all_found() -> bool:
+    def drain_and_check_all_found() -> bool:
         for queue in rules.dead_letter_queues(history):
-            history.dead_letters += scenario.harness.drain(queue)
-        return not any(rules.missing_dead_letters(history))
+            history.dead_letters += scenario.harness.drain_queue(queue)
+        return not any(rules.find_missing_dead_letters(history))
 
-    scenario.wait(are_all_found, STEP_TIMEOUT_S)
-    for missing in rules.missing_dead_letters(history):
+    scenario.wait(drain_and_check_all_found, STEP_TIMEOUT_S)
+    for missing in rules.find_missing_dead_letters(history):
         raise StageFailed(missing, by_timeout=True)
 
 
-def cut_the_connection(scenario: Scenario) -> None:
+def probe_reconnection(scenario: Scenario) -> None:
     """Record whether the program consumes again after a lost connection. This fails no stage."""
     scenario.harness.record("cut", "la conexión se corta")
     scenario.harness.recorder.consuming.clear()
@@ -458,5 +477,7 @@ STAGES = [
     Stage("muere mientras trabaja: nada se pierde", check_survives_a_kill),
     Stage("llega dos veces: un solo efecto", check_skips_duplicates),
     Stage("falla: vuelve más tarde, sin detener a los demás", check_retries),
-    Stage("veneno: acaba entre los mensajes fallidos, y lo demás sigue", check_sets_poison_aside),
+    Stage(
+        "veneno: acaba entre los mensajes fallidos, y lo demás sigue", check_poison_is_dead_lettered
+    ),
 ]

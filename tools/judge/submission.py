@@ -14,18 +14,20 @@ from pathlib import Path
 
 from terminal.text_files import read_text
 from tools.judge import address
-from tools.judge._modules import standalone_modules
+from tools.judge._modules import parse_with_local_imports
 from tools.system.shell import BATCH_SUFFIXES
 
-PYTHON = ".py", ".pyw", ".py.txt"  # Windows hides the .txt that an editor appends
-NODE = ".js", ".mjs", ".cjs"
-SOURCES = (*PYTHON, *NODE, ".java")
+PYTHON_SUFFIXES = ".py", ".pyw", ".py.txt"  # Windows hides the .txt that an editor appends
+NODEJS_SUFFIXES = ".js", ".mjs", ".cjs"
+SOURCE_SUFFIXES = (*PYTHON_SUFFIXES, *NODEJS_SUFFIXES, ".java")
 DEPENDENCY_FOLDERS = {"venv", "env", "node_modules", "site-packages"}  # also .venv, __pycache__
 # Limits of the copy: the program may be in a large folder, such as Downloads.
 MAX_FILES = 500
 MAX_BYTES = 50_000_000
 MAX_SOURCE_MB = 1
-NOTEBOOK = "lleva comandos de un cuaderno (los que empiezan por ! o %), que no son Python: quítalos"
+NOTEBOOK_MESSAGE = (
+    "lleva comandos de un cuaderno (los que empiezan por ! o %), que no son Python: quítalos"
+)
 NOT_PROGRAMS = {
     (".ipynb",): "es un cuaderno: descárgalo como archivo .py",
     (".zip", ".rar", ".7z", ".gz"): "es un archivo comprimido: extrae el programa",
@@ -34,11 +36,11 @@ NOT_PROGRAMS = {
 }
 FLAT_FIELD = re.compile(r"""["'](event_type|event_id|user_id|nombre|email)["']""")
 # What a program that was written for the judge has: its files, or the `data` of a CloudEvent.
-FOR_THE_JUDGE = re.compile(r"""EFFECTS_FILE|STATE_DIR|SERVICE_URL|\[["']data["']\]""")
+WRITTEN_FOR_JUDGE = re.compile(r"""EFFECTS_FILE|STATE_DIR|SERVICE_URL|\[["']data["']\]""")
 KNOWN_ERRORS = {
     "EOFError: EOF when reading a line": "el programa pregunta algo con input(), y aquí nadie"
     " contesta: quita la pregunta",
-    "name 'get_ipython' is not defined": f"el programa {NOTEBOOK}",
+    "name 'get_ipython' is not defined": f"el programa {NOTEBOOK_MESSAGE}",
     "has no attribute 'start_consuming'": "start_consuming() es de BlockingConnection, la de los"
     " tutoriales de RabbitMQ; con pika.Connection los mensajes llegan sin llamarla: quita esa"
     " línea, y deja el programa en marcha como hace el esqueleto",
@@ -49,10 +51,10 @@ KNOWN_ERRORS = {
 }
 
 
-def text_of(file: Path) -> str:
+def read_source(file: Path) -> str:
     """Return the source code, or an empty string if the file is not a readable program."""
     with suppress(OSError, ValueError):
-        if file.name.lower().endswith(SOURCES) and not _is_too_large(file):
+        if file.name.lower().endswith(SOURCE_SUFFIXES) and not _is_too_large(file):
             return read_text(file)
     return ""
 
@@ -66,43 +68,51 @@ def _is_too_large(file: Path) -> bool:
 def fingerprint(file: Path) -> str:
     """Return a digest of the file, and of the sources beside it that it mentions."""
     digest = hashlib.sha256()
-    text = text_of(file)
+    text = read_source(file)
     with suppress(OSError):  # some editors remove the file for a moment when they save it
         for other in sorted(file.parent.iterdir()):
-            if other.name == file.name or (other.name.endswith(SOURCES) and other.stem in text):
+            if other.name == file.name or (
+                other.name.endswith(SOURCE_SUFFIXES) and other.stem in text
+            ):
                 digest.update(f"{other.name} {other.stat().st_size}".encode(errors="replace"))
-                digest.update(text_of(other).encode(errors="replace"))
+                digest.update(read_source(other).encode(errors="replace"))
     return digest.hexdigest()
 
 
-def is_for_build(file: Path) -> bool:
+def is_for_build_command(file: Path) -> bool:
     """Return whether the file is a consumer for `kit.py build`."""
-    return "EFFECTS_FILE" in text_of(file)
+    return "EFFECTS_FILE" in read_source(file)
 
 
-def has_skeleton(file: Path) -> bool:
+def defines_skeleton_functions(file: Path) -> bool:
     """Return whether the file defines the skeleton's functions, which the solution needs."""
-    text = text_of(file)
+    text = read_source(file)
     return all(re.search(rf"(def|function) {name}\(", text) for name in ("start", "work"))
 
 
 def is_course_consumer(file: Path) -> bool:
     """Return whether the file is a consumer of flat events that knows nothing of the kit."""
-    modules = standalone_modules(file) if text_of(file) else []
+    modules = parse_with_local_imports(file) if read_source(file) else []
     source = "\n".join(module.text for module in modules)
     consumes = "consume(" in source
-    return consumes and bool(FLAT_FIELD.search(source)) and not FOR_THE_JUDGE.search(source)
+    return consumes and bool(FLAT_FIELD.search(source)) and not WRITTEN_FOR_JUDGE.search(source)
 
 
-def command_for(file: Path) -> list[str]:
+def build_run_command(file: Path) -> list[str]:
     """Return the command that runs the file. Raises ValueError with a sentence for the user."""
     name = file.name.lower()
     file = file.resolve()
-    if name.endswith(PYTHON):
+    if name.endswith(PYTHON_SUFFIXES):
         return [sys.executable, str(file)]
-    if not name.endswith(SOURCES):
-        raise ValueError(why_cannot_run(file) or f"di con --program cómo se ejecuta {file.name}")
-    words = ["node"] if name.endswith(NODE) else ["java", "-cp", str(file.parent / "lib" / "*")]
+    if not name.endswith(SOURCE_SUFFIXES):
+        raise ValueError(
+            explain_why_cannot_run(file) or f"di con --program cómo se ejecuta {file.name}"
+        )
+    words = (
+        ["node"]
+        if name.endswith(NODEJS_SUFFIXES)
+        else ["java", "-cp", str(file.parent / "lib" / "*")]
+    )
     if not shutil.which(words[0]):
         raise ValueError(f"para {file.name} hace falta {words[0]}, que no está en este equipo")
     return [*words, str(file)]
@@ -127,20 +137,20 @@ def split_command(command: str, flag: str) -> list[str] | str:
     return command
 
 
-def why_cannot_run(file: Path) -> str:
+def explain_why_cannot_run(file: Path) -> str:
     """Return a problem that is visible without running the file, or an empty string."""
     for suffixes, sentence in NOT_PROGRAMS.items():
         if file.suffix.lower() in suffixes:
             return sentence
-    if file.name.lower().endswith(PYTHON) and _is_too_large(file):
+    if file.name.lower().endswith(PYTHON_SUFFIXES) and _is_too_large(file):
         return f"pasa de {MAX_SOURCE_MB} MB, que es lo que el juez lee de un programa"
     try:
         with warnings.catch_warnings(), suppress(ValueError, RecursionError, MemoryError):
             warnings.simplefilter("ignore")
-            compile(text_of(file), "", "exec")
+            compile(read_source(file), "", "exec")
     except SyntaxError as error:
-        if file.name.lower().endswith(PYTHON) and re.match(r"\s*[!%]", error.text or ""):
-            return f"la línea {error.lineno} {NOTEBOOK}"
+        if file.name.lower().endswith(PYTHON_SUFFIXES) and re.match(r"\s*[!%]", error.text or ""):
+            return f"la línea {error.lineno} {NOTEBOOK_MESSAGE}"
     return address.explain_hard_coded_address(file)
 
 
@@ -151,7 +161,7 @@ def explain_error(output: str) -> str:
     )
 
 
-def prepare_copy(
+def prepare_working_copy(
     command: list[str] | str, file: Path, work: Path, variables: Mapping[str, str]
 ) -> tuple[list[str] | str, Path]:
     """Copy the program's folder into `work`. Return the command for the copy, and its folder.
@@ -180,7 +190,9 @@ def _escape_string(value: str) -> str:
 
 def _link_node_modules(file: Path, copy: Path) -> bool:
     """Let Node find the program's packages from the copy. Return False if that is impossible."""
-    candidates = [parent / "node_modules" for parent in file.parents if file.name.endswith(NODE)]
+    candidates = [
+        parent / "node_modules" for parent in file.parents if file.name.endswith(NODEJS_SUFFIXES)
+    ]
     for modules in filter(Path.is_dir, candidates):
         try:
             (copy / "node_modules").symlink_to(modules, target_is_directory=True)
@@ -193,7 +205,7 @@ def _link_node_modules(file: Path, copy: Path) -> bool:
 def _copy_folder(file: Path, copy: Path) -> None:
     """Copy the file, then what its source mentions, and then the rest, up to the limits."""
     source = file.parent
-    text = text_of(file)
+    text = read_source(file)
     pending = deque([source])
     bytes_left = MAX_BYTES
     for _ in range(MAX_FILES):

@@ -18,7 +18,7 @@ COLUMNS = "archivo", "reto", "veredicto", "regla", "frase", "etapa", "warnings"
 RELEASED_COLUMNS = COLUMNS[:5], COLUMNS[:6], COLUMNS
 
 
-class Table:
+class ResultsCsvWriter:
     """A context manager that writes a CSV file for a spreadsheet with a Spanish locale.
 
     Each row is flushed at once. Without a path, nothing is written. Raises ConfigError if the
@@ -34,10 +34,10 @@ class Table:
         self._path = path
         self._state = state
         if path:
-            with self._explain_errors():
-                self._check(path)
+            with self._translate_os_errors():
+                self._check_writable(path)
 
-    def _check(self, path: Path) -> None:
+    def _check_writable(self, path: Path) -> None:
         if path.is_file() and not own_files.is_safe_to_overwrite(
             path, self._state, _has_table_format
         ):
@@ -49,22 +49,22 @@ class Table:
         if path.stat().st_size:
             console.print_line(f"{path} es la tabla de una calificación anterior: se sustituye.")
 
-    def __enter__(self) -> "Table":
-        with self._explain_errors():
+    def __enter__(self) -> "ResultsCsvWriter":
+        with self._translate_os_errors():
             self._stream = open(
                 self._path or os.devnull, "w", encoding="utf-8-sig", errors="replace", newline=""
             )
         self._writer = csv.writer(self._stream, delimiter=";")
-        self._write(COLUMNS)
+        self._write_row(COLUMNS)
         return self
 
     def __exit__(self, *_: object) -> None:
         self._stream.close()
 
-    def add(self, file: str, result: ChallengeResult, sentence: str) -> None:
+    def write_result(self, file: str, result: ChallengeResult, sentence: str) -> None:
         first_rule = next(iter(result.broken), "")
         stages = result.stages
-        self._write(
+        self._write_row(
             (
                 file,
                 result.challenge or "",
@@ -76,15 +76,15 @@ class Table:
             )
         )
 
-    def _write(self, cells: tuple) -> None:
-        with self._explain_errors():
+    def _write_row(self, cells: tuple) -> None:
+        with self._translate_os_errors():
             self._writer.writerow(map(_escape_formula, cells))
             self._stream.flush()
         if self._path and self._path.is_file():
             own_files.record_digest(self._path, self._state)
 
     @contextmanager
-    def _explain_errors(self) -> Iterator[None]:
+    def _translate_os_errors(self) -> Iterator[None]:
         try:
             yield
         except PermissionError:  # Windows raises this while a spreadsheet has the file open
@@ -106,11 +106,11 @@ def _has_table_format(content: bytes) -> bool:
     except (ValueError, csv.Error):
         return False
     return tuple(header) in RELEASED_COLUMNS and all(
-        len(row) == len(header) and _is_graded_row(*row[1:]) for row in rows
+        len(row) == len(header) and _is_consistent_result_row(*row[1:]) for row in rows
     )
 
 
-def _is_graded_row(
+def _is_consistent_result_row(
     challenge: str, verdict: str, rule: str, sentence: str, stage: str = "", warnings: str = ""
 ) -> bool:
     """Return whether the cells agree with each other. A mark or a corrected verdict does not."""

@@ -23,15 +23,19 @@ from tools.wire.events import ConnectionClosed, Delivered, Published, WireEvent
 SNAPSHOT_INTERVAL_S = 0.1
 
 
-def trace_of(harness: Harness) -> list[LogEntry]:
+def build_trace_entries(harness: Harness) -> list[LogEntry]:
     """Return the entries up to the moment when the judge ended the program."""
     wire_events = harness.recording.events.copy()
-    while isinstance(wire_events[-1], ConnectionClosed) and not harness.history.ended:
+    while isinstance(wire_events[-1], ConnectionClosed) and not harness.history.program_exited:
         wire_events.pop()
-    return _replay(wire_events, *_bound_and_unbound_topology(harness, wire_events))
+    return _replay_wire_events(
+        wire_events, *_topology_with_and_without_bindings(harness, wire_events)
+    )
 
 
-def _replay(wire_events: list[WireEvent], bound: Topology, unbound: Topology) -> list[LogEntry]:
+def _replay_wire_events(
+    wire_events: list[WireEvent], bound: Topology, unbound: Topology
+) -> list[LogEntry]:
     """Return the tracker's entries. `bound` and `unbound` are the two states of the topology."""
     entries: list[LogEntry] = []
     tracker = MessageTracker(VHOST, entries.append)
@@ -41,7 +45,7 @@ def _replay(wire_events: list[WireEvent], bound: Topology, unbound: Topology) ->
     for wire_event in wire_events:
         tracker.apply_timeouts(wire_event.at)
         if tracker.inference.expects_count_change(wire_event.at):
-            tracker.handle_counts(_simulated_counts(tracker, wire_event.at), wire_event.at)
+            tracker.handle_counts(_simulate_queue_counts(tracker, wire_event.at), wire_event.at)
         if isinstance(wire_event, BindingChanged):
             tracker.handle_topology(bound if wire_event.is_bound else unbound, wire_event.at)
         tracker.handle(wire_event)
@@ -51,7 +55,7 @@ def _replay(wire_events: list[WireEvent], bound: Topology, unbound: Topology) ->
     return entries
 
 
-def _simulated_counts(tracker: MessageTracker, at: float) -> QueueCounts:
+def _simulate_queue_counts(tracker: MessageTracker, at: float) -> QueueCounts:
     """Return what the broker would have counted at that time.
 
     By then it had requeued the deliveries of a dead process, and dead-lettered expired messages.
@@ -65,13 +69,13 @@ def _simulated_counts(tracker: MessageTracker, at: float) -> QueueCounts:
     return QueueCounts(at, {queue: ready[queue] for queue in state.topology.queues}, {})
 
 
-def _bound_and_unbound_topology(
+def _topology_with_and_without_bindings(
     harness: Harness, wire_events: list[WireEvent]
 ) -> tuple[Topology, Topology]:
     """Return the topology that this program uses, with and without its bindings."""
     exchange_types = {exchange.EXCHANGE: "fanout"}
     if not isinstance(harness.sandbox, PrivateVhost):
-        topology = harness.history.declared.topology()
+        topology = harness.history.declared.build_topology()
         return topology, Topology(topology.queues.values(), exchange_types, asked_at=inf)
     taken_from = {
         wire_event.queue for wire_event in wire_events if isinstance(wire_event, Delivered)
