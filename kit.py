@@ -21,7 +21,7 @@ if sys.version_info < (3, 10):
 from terminal import cli
 from terminal.config import ROOT, KitError
 from tools import environment
-from tools.commands.arguments import parser
+from tools.commands.arguments import build_parser
 from tools.system.files import translate_os_errors
 
 NEEDS = {"test": "tests", "bench": "benchmarks"}  # command -> a folder that is not installed
@@ -56,9 +56,9 @@ def parse(argv):
     """Parse the kit's own arguments; everything after `--` is for pytest."""
     end = argv.index("--") if "--" in argv else len(argv)
     own, rest = argv[:end], argv[end + 1 :]
-    arguments = parser().parse_args(own)
+    arguments = build_parser().parse_args(own)
     if rest and arguments.command != "test":
-        parser().error("solo test admite opciones detrás de --")
+        build_parser().error("solo test admite opciones detrás de --")
     arguments.pytest = rest
     return arguments
 

@@ -51,12 +51,12 @@ class Listeners:
             list(laptops.map(self._start, self._classroom.students))
 
     def _start(self, student: Student) -> None:
-        student_settings = config.load({"RABBITMQ_URL": self._classroom.url(student)})
+        student_settings = config.load({"RABBITMQ_URL": self._classroom.student_url(student)})
         for queue in CONSUMERS.values():
             channel = self._channel(student_settings)
             exchange.declare(channel, student_settings, queue)
             channel.basic_consume(queue, lambda *_: None)
-        in_class = config.load({"RABBITMQ_URL": self._classroom.url(student, CLASS_VHOST)})
+        in_class = config.load({"RABBITMQ_URL": self._classroom.student_url(student, CLASS_VHOST)})
         channel = self._channel(in_class)
         name = ephemeral_queue(in_class, "email_queue")
         channel.queue_declare(name, exclusive=True)
@@ -88,14 +88,14 @@ def main() -> int:
 def measure(broker: Node, students: int) -> None:
     empty_mb = memory_mb(broker)
     started_at = time.monotonic()
-    classroom_command.up(None, students, "127.0.0.1", yes=True)
+    classroom_command.run_up(None, students, "127.0.0.1", yes=True)
     made_s = time.monotonic() - started_at
     classroom = store.load()
-    assert classroom is not None  # up() has just stored it
+    assert classroom is not None  # run_up() has just stored it
     listeners = Listeners(classroom)
     listeners.start()
     ready_s = time.monotonic() - started_at
-    teacher = SyncChannel(parameters(classroom.url(classroom.teacher, CLASS_VHOST), None))
+    teacher = SyncChannel(parameters(classroom.student_url(classroom.teacher, CLASS_VHOST), None))
     slowest_s = max(seconds_to_all(teacher, listeners, students) for _ in range(EVENTS))
     console.print_line(f"""
 {students} estudiantes, {len(listeners.connections)} consumidores:

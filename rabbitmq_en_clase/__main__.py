@@ -47,7 +47,7 @@ def run(argv: list[str]) -> int:
     if command == "take":  # it needs no folder of the kit
         return take.main(parsed(kit.parse, argv).folder)
     if command in ("--help", "-h"):
-        parser = kit.parser()
+        parser = kit.build_parser()
         parser.prog = NAME
         parser.epilog = MORE_HELP
         console.print_line(parser.format_help().rstrip())

@@ -13,7 +13,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from terminal import cli, config, console
-from tools.commands.arguments import Parser
+from tools.commands.arguments import KitArgumentParser
 from tools.system.own_files import move_to_backup
 
 KIT = Path(__file__).parent / "kit"
@@ -24,7 +24,7 @@ UNFINISHED = ".rabbitmq-en-clase.part"  # added to the name of a file while it i
 
 
 def parser() -> ArgumentParser:
-    init_parser = Parser(
+    init_parser = KitArgumentParser(
         prog="kit.py init",
         allow_abbrev=False,
         description=(

@@ -34,9 +34,12 @@ pytestmark = pytest.mark.any_broker
 QUESTIONS = {
     "use_a_broker": ["discovery.may_use", "discovery.ask_to_use"],
     "use_a_broker_for_the_board": ["discovery.may_use", "discovery.ask_to_use"],
-    "create_accounts": ["classroom._may_create", "discovery.ask_to_use"],
-    "create_accounts_on_a_named_broker": ["classroom._may_create", "discovery.ask_to_use"],
-    "delete_the_class": ["classroom.down"],
+    "create_accounts": ["classroom._confirm_account_creation", "discovery.ask_to_use"],
+    "create_accounts_on_a_named_broker": [
+        "classroom._confirm_account_creation",
+        "discovery.ask_to_use",
+    ],
+    "delete_the_class": ["classroom.run_down"],
     "install_rabbitmq": ["discovery.require_server"],
     "set_old_data_aside": ["local._move_data_to_backup"],
     "install_test_tools": ["test.install_tools"],
@@ -205,7 +208,7 @@ def test_a_yes_to_deleting_the_class_does_not_cover_what_arrives_after_the_quest
     delete_the_class, arrives
 ):
     kit, classroom = delete_the_class.kit, store.load()
-    student = kit.using(url=classroom.url(classroom.students[0]))
+    student = kit.using(url=classroom.student_url(classroom.students[0]))
     answers = [b"n\n", b"s\n"]
 
     def hesitate(keyboard):
@@ -271,7 +274,7 @@ def use_a_broker_for_the_board(computer, kit, monkeypatch):
     class AlreadyInterrupted:
         count = 1
 
-    monkeypatch.setattr(board, "Interrupts", AlreadyInterrupted)
+    monkeypatch.setattr(board, "InterruptCounter", AlreadyInterrupted)
     monkeypatch.setattr(discovery, "stop_it_on_signals", lambda: None)
     asked, command = (
         came_across(kit, monkeypatch),

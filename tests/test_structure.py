@@ -15,7 +15,7 @@ from kit_compat.finder import EARLIER_MODULES
 from tests.support.environments import run
 from tests.support.kit import succeeded
 from tests.support.paths import PACKAGES, ROOT
-from tools.commands.take import helper_files
+from tools.commands.take import find_common_package_files
 
 SCRIPTS = [
     "email_consumer_simple.py",
@@ -45,7 +45,7 @@ SHARED = python_files(*PACKAGES)
 
 
 def test_common_has_the_helpers_that_people_take_and_nothing_else():
-    taken = [f"common/{file.name}" for file in helper_files()]
+    taken = [f"common/{file.name}" for file in find_common_package_files()]
     assert sorted(python_files("common")) == sorted(taken)
 
 

@@ -20,18 +20,18 @@ from tools.system.wait import wait_until
 COLUMNS = 84
 ROWS = 24
 # Sizes, in units of the picture
-CHARACTER = 9
-LINE = 20
+CHARACTER_WIDTH = 9
+LINE_HEIGHT = 20
 MARGIN = 14
-TITLE = 30
+TITLE_HEIGHT = 30
 WAIT_S = 60
-COLOUR = re.compile(r"\x1b\[([\d;]*)m")
+ANSI_COLOUR = re.compile(r"\x1b\[([\d;]*)m")
 # The console's colours (terminal/console.py), lighter on the dark background of the picture.
-FILLS = {"1;38;5;28": "#5fd787", "1;38;5;130": "#ffaf5f", "1;38;5;196": "#ff8787"}
+SVG_FILL_BY_ANSI_CODE = {"1;38;5;28": "#5fd787", "1;38;5;130": "#ffaf5f", "1;38;5;196": "#ff8787"}
 
 
-class Screen(ScriptProcess):
-    """A script on a terminal of its own. `lines` is what that terminal shows now."""
+class ScriptTerminal(ScriptProcess):
+    """A script on a terminal of its own. `visible_lines` is what that terminal shows now."""
 
     def __init__(self, broker: dict[str, str], state: Path, command: str):
         script, *arguments = command.split()
@@ -50,36 +50,38 @@ class Screen(ScriptProcess):
         self.read_output(self._printed.extend)
 
     @property
-    def lines(self) -> list[str]:
+    def visible_lines(self) -> list[str]:
         text = self._printed.decode("utf-8", "replace")
         text = re.sub(r"127\.0\.0\.1:\d+", "127.0.0.1:5672", text)
         if "\x1b[J" in text:  # the last frame that is complete
             text = text.rpartition("\x1b[J")[0].rpartition("\x1b[H")[2]
         return text.replace("\x1b[K", "").replace("\r", "").splitlines()
 
-    def wait_for(self, words: str) -> None:
-        if not wait_until(lambda: re.search(words, COLOUR.sub("", "\n".join(self.lines))), WAIT_S):
-            raise TimeoutError(f"{self.command}: {words!r}\n" + "\n".join(self.lines))
+    def wait_for_output(self, words: str) -> None:
+        if not wait_until(
+            lambda: re.search(words, ANSI_COLOUR.sub("", "\n".join(self.visible_lines))), WAIT_S
+        ):
+            raise TimeoutError(f"{self.command}: {words!r}\n" + "\n".join(self.visible_lines))
 
 
-class Screens:
+class TerminalGroup:
     """Screens on one broker; on exit all are closed."""
 
     def __init__(self, broker: dict[str, str]):
         self._broker = broker
         self._folder = tempfile.TemporaryDirectory(prefix="kit-pictures-")
-        self._screens: list[Screen] = []
+        self._screens: list[ScriptTerminal] = []
 
-    def start(self, command: str, words: str) -> Screen:
+    def start_script(self, command: str, words: str) -> ScriptTerminal:
         """Start a script and wait until it shows the words."""
-        self._screens.append(Screen(self._broker, Path(self._folder.name), command))
-        self._screens[-1].wait_for(words)
+        self._screens.append(ScriptTerminal(self._broker, Path(self._folder.name), command))
+        self._screens[-1].wait_for_output(words)
         return self._screens[-1]
 
-    def run(self, command: str) -> None:
-        assert self.start(command, "").wait(WAIT_S) == 0, command
+    def run_script(self, command: str) -> None:
+        assert self.start_script(command, "").wait(WAIT_S) == 0, command
 
-    def __enter__(self) -> "Screens":
+    def __enter__(self) -> "TerminalGroup":
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -89,54 +91,56 @@ class Screens:
         self._folder.cleanup()
 
 
-def capture_two_consumers(broker: dict[str, str]) -> list[tuple[str, list[str]]]:
-    with Screens(broker) as terminals:
+def capture_consumer_terminals(broker: dict[str, str]) -> list[tuple[str, list[str]]]:
+    with TerminalGroup(broker) as terminals:
         screens = [
-            terminals.start(f"{name}_consumer_simple.py", "escucha")
+            terminals.start_script(f"{name}_consumer_simple.py", "escucha")
             for name in ("email", "loyalty")
         ]
         for name in ("Juan", "Ana", "Zoe"):
-            terminals.run(
+            terminals.run_script(
                 f"events_publisher_levels.py --level 3 --nombre {name}"
                 f" --email {name.lower()}@eco.example"
             )
             for screen in screens:
-                screen.wait_for(f"(?i)(a|para) {name}")
+                screen.wait_for_output(f"(?i)(a|para) {name}")
         return [
-            (f"Terminal {number}", [f"$ python {screen.command}", *screen.lines])
+            (f"Terminal {number}", [f"$ python {screen.command}", *screen.visible_lines])
             for number, screen in enumerate(screens, start=1)
         ]
 
 
-def capture_flow_view(broker: dict[str, str]) -> list[tuple[str, list[str]]]:
+def capture_queue_watch_terminal(broker: dict[str, str]) -> list[tuple[str, list[str]]]:
     """Return a screen with events that wait for a consumer, retries and dead letters."""
-    with Screens(broker) as terminals:
-        terminals.run("setup_queues.py")
+    with TerminalGroup(broker) as terminals:
+        terminals.run_script("setup_queues.py")
         for name in ("email", "loyalty"):
-            terminals.start(f"{name}_consumer_simple.py", "escucha")
-        screen = terminals.start("setup_queues.py --watch", "user_events")
-        terminals.run("simulate_fail_publisher.py --mode permanent --consumer loyalty --count 2")
-        terminals.run("simulate_fail_publisher.py --consumer email --count 5")
-        screen.wait_for(r"retry\.30s +5 .*vuelve")
-        terminals.run("simulate_fail_publisher.py --consumer email --count 3")
-        screen.wait_for(r"retry\.5s +3 +0 .*vuelve")
-        return [("python setup_queues.py --watch", screen.lines)]
+            terminals.start_script(f"{name}_consumer_simple.py", "escucha")
+        screen = terminals.start_script("setup_queues.py --watch", "user_events")
+        terminals.run_script(
+            "simulate_fail_publisher.py --mode permanent --consumer loyalty --count 2"
+        )
+        terminals.run_script("simulate_fail_publisher.py --consumer email --count 5")
+        screen.wait_for_output(r"retry\.30s +5 .*vuelve")
+        terminals.run_script("simulate_fail_publisher.py --consumer email --count 3")
+        screen.wait_for_output(r"retry\.5s +3 +0 .*vuelve")
+        return [("python setup_queues.py --watch", screen.visible_lines)]
 
 
 def render_svg(terminals: list[tuple[str, list[str]]]) -> str:
     """Draw the terminals one below the other. They are dark, to suit light and dark pages."""
-    width = COLUMNS * CHARACTER + 2 * MARGIN
+    width = COLUMNS * CHARACTER_WIDTH + 2 * MARGIN
     parts = []
     top = 0
     for title, lines in terminals:
-        height = TITLE + len(lines) * LINE + MARGIN
+        height = TITLE_HEIGHT + len(lines) * LINE_HEIGHT + MARGIN
         parts += [
             f'<rect x="1" y="{top + 1}" width="{width - 2}" height="{height}" rx="8"'
             ' fill="#1c1f26" stroke="#8a8f98"/>',
             f'<text x="{MARGIN}" y="{top + 21}" fill="#9aa0aa">{escape(title)}</text>',
         ]
         for number, line in enumerate(lines, start=1):
-            parts.append(_render_line(line, top + TITLE + number * LINE - 4))
+            parts.append(_render_line(line, top + TITLE_HEIGHT + number * LINE_HEIGHT - 4))
         top += height + MARGIN
     return "\n".join(
         [
@@ -150,15 +154,15 @@ def render_svg(terminals: list[tuple[str, list[str]]]) -> str:
 
 
 def _render_line(line: str, y: int) -> str:
-    text = COLOUR.split(line)
+    text = ANSI_COLOUR.split(line)
     fill = "#e6e8ec"
     shown = ""
     x = MARGIN
     for number, part in enumerate(text):
         if number % 2:
-            fill = FILLS.get(part, "#e6e8ec")
+            fill = SVG_FILL_BY_ANSI_CODE.get(part, "#e6e8ec")
         elif part:  # the width is fixed, so that columns are aligned in any font
-            length = len(part) * CHARACTER
+            length = len(part) * CHARACTER_WIDTH
             shown += (
                 f'<text x="{x}" y="{y}" fill="{fill}" textLength="{length}"'
                 f' lengthAdjust="spacingAndGlyphs">{escape(part)}</text>'
@@ -170,7 +174,10 @@ def _render_line(line: str, y: int) -> str:
 def write_pictures(url: str, management_url: str, folder: Path) -> None:
     """Write the pictures; the queues at `url` must not exist yet."""
     broker = {"RABBITMQ_URL": url, "RABBITMQ_MANAGEMENT_URL": management_url}
-    for name, draw in (("terminales.svg", capture_two_consumers), ("watch.svg", capture_flow_view)):
+    for name, draw in (
+        ("terminales.svg", capture_consumer_terminals),
+        ("watch.svg", capture_queue_watch_terminal),
+    ):
         (folder / name).write_text(render_svg(draw(broker)), encoding="utf-8")
 
 

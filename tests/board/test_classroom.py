@@ -44,7 +44,7 @@ class Front:
 
     def __init__(self):
         self.board = Board(yes=True)
-        self.server = board.serve(0, self.board)
+        self.server = board.start_web_server(0, self.board)
         self.board.attach_if_broker_running()
         self.page = Page(self.server.url)
 
@@ -94,7 +94,7 @@ class Student:
         made = store.load()
         assert made
         [account] = [each for each in made.students if each.user == user]
-        wanted = pika.URLParameters(made.url(account))
+        wanted = pika.URLParameters(made.student_url(account))
         wanted.client_properties = {"connection_name": f"de_{user}"}
         self.channel = SyncChannel(wanted)
 
@@ -167,7 +167,7 @@ def test_without_a_class_the_board_is_as_it_was(front, students, tmp_path, monke
     students["eva"].publish("Luis")
     front.wait_for("Luis")
     monkeypatch.setattr(store, "FOLDER", tmp_path)
-    monkeypatch.setattr("tools.classroom.status.query", None)
+    monkeypatch.setattr("tools.classroom.status.fetch_student_statuses", None)
     assert front.page.ask(name="class?look")[1] == b"null"
     assert front.entries("step") == []
 

@@ -29,7 +29,7 @@ def without_rabbitmq(tmp_path, monkeypatch):
     for name in ("has_apt", "has_brew"):
         monkeypatch.setattr(discovery, name, lambda: False)
     monkeypatch.setattr(discovery, "stop_it_on_signals", lambda: None)  # keep pytest's handlers
-    monkeypatch.setattr(grade, "PAGES", tmp_path / "pages")
+    monkeypatch.setattr(grade, "RESULTS_FOLDER", tmp_path / "pages")
     monkeypatch.setenv("RABBITMQ_URL", f"amqp://guest:guest@127.0.0.1:{free_port()}/%2F")
     monkeypatch.setenv("STATE_DIR", str(tmp_path / "state"))
 

@@ -48,7 +48,7 @@ def test_the_server_of_the_board_listens_without_a_lookup(no_lookups):
 
 
 def test_the_addresses_of_windows_are_read_from_its_active_routes():
-    assert network._interfaces_of_routes(ROUTES) == ["192.168.1.34", "127.0.0.1", "172.20.0.1"]
+    assert network._parse_route_addresses(ROUTES) == ["192.168.1.34", "127.0.0.1", "172.20.0.1"]
 
 
 @pytest.mark.not_on_windows("there, a node asks the system")

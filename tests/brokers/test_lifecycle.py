@@ -41,7 +41,7 @@ def test_broker_up_without_compose_starts_a_node_that_the_scripts_find(
     kit = Kit(f"amqp://{login}@127.0.0.1:{port}/%2F", tmp_path / "state")
     monkeypatch.setenv("RABBITMQ_URL", kit.url)
     try:
-        assert broker.up(yes=False) == 0
+        assert broker.run_up(yes=False) == 0
         shown = capsys.readouterr()
         assert DockerProblem.NO_COMPOSE.value in shown.err
         assert "pon en .env" not in shown.out and "contrase%" not in shown.out
@@ -55,12 +55,12 @@ def test_broker_up_without_compose_starts_a_node_that_the_scripts_find(
             "ana@eco.com",
         )
         monkeypatch.setenv("RABBITMQ_URL", kit.url.replace(login, f"other:{SECRET}"))
-        assert broker.status() == 0
+        assert broker.run_status() == 0
         shown = capsys.readouterr().out
         assert "pon en .env (créalo si no existe):\n  RABBITMQ_URL=amqp://espa" in shown
         assert "quita la variable RABBITMQ_URL" in shown
     finally:
-        assert broker.down() == 0
+        assert broker.run_down() == 0
 
 
 @pytest.mark.parametrize(
@@ -79,7 +79,7 @@ def test_broker_up_asks_before_it_uses_a_broker_that_others_started(
     monkeypatch.setattr(config, "dotenv", lambda: {"RABBITMQ_URL": shared_node.url})
     monkeypatch.setattr(sys, "stdin", io.StringIO(typed))
     monkeypatch.setattr(sys.stdin, "isatty", lambda: typed is not None)
-    assert broker.up(yes) == code
+    assert broker.run_up(yes) == code
     shown = capsys.readouterr().out
     assert f":{shared_node.port} hay un broker que este kit no arrancó, kit-" in shown
     assert "un contenedor de Docker o el de otro proyecto" in shown and words in shown
@@ -90,7 +90,7 @@ def test_a_broker_that_rabbitmq_url_names_is_used_without_a_question(
 ):
     monkeypatch.setenv("RABBITMQ_URL", shared_node.url)
     monkeypatch.setattr(sys, "stdin", None)
-    assert broker.up(yes=False) == 0
+    assert broker.run_up(yes=False) == 0
     assert "(el de RABBITMQ_URL)" in capsys.readouterr().out
 
 
@@ -100,20 +100,20 @@ def test_broker_up_sets_the_data_of_an_older_rabbitmq_aside_only_with_a_yes(
     server, own_state, docker_without_compose, tmp_path, monkeypatch, capsys
 ):
     monkeypatch.setenv("RABBITMQ_URL", f"amqp://guest:guest@127.0.0.1:{port_for_broker_up()}/%2F")
-    assert broker.up(yes=False) == broker.down() == 0
+    assert broker.run_up(yes=False) == broker.run_down() == 0
     [flags] = (tmp_path / "broker" / "data").glob("*-feature_flags")
     flags.write_text("[].\n")  # as RabbitMQ 3.10 leaves them
     monkeypatch.setattr(sys, "stdin", io.StringIO("no"))
     try:
         with pytest.raises(NoBroker, match="No se ha cambiado nada.*broker up --yes"):
-            broker.up(yes=False) == 0 and pytest.skip("it reads the data of any older RabbitMQ")
+            broker.run_up(yes=False) == 0 and pytest.skip("it reads the data of any older RabbitMQ")
         assert flags.exists() and "son de un RabbitMQ más antiguo" in capsys.readouterr().out
-        assert broker.up(yes=True) == 0
+        assert broker.run_up(yes=True) == 0
         [kept] = tmp_path.glob("broker-*")
         assert (kept / "data" / flags.name).read_text() == "[].\n"
         assert f"Quedan en {kept}" in capsys.readouterr().out
     finally:
-        assert broker.down() == 0
+        assert broker.run_down() == 0
 
 
 @pytest.mark.any_broker
@@ -125,10 +125,10 @@ def test_broker_up_on_a_port_above_55535_says_where_the_management_api_is(
     monkeypatch.setenv("RABBITMQ_URL", f"amqp://guest:guest@127.0.0.1:{port}/%2F")
     monkeypatch.delenv("RABBITMQ_MANAGEMENT_URL", raising=False)
     try:
-        assert broker.up(yes=False) == 0
+        assert broker.run_up(yes=False) == 0
         started = node.local_node()
         assert started.port == port and answers_amqp("127.0.0.1", port)
         assert f"RABBITMQ_MANAGEMENT_URL={started.management_url}" in capsys.readouterr().out
         assert started.management.request("GET", "whoami")["name"] == "guest"
     finally:
-        assert broker.down() == 0
+        assert broker.run_down() == 0

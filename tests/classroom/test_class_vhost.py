@@ -11,7 +11,7 @@ from terminal.management import ALL_PERMISSIONS, ManagementClient
 from tests.support.kit import Kit
 from tests.support.releases import FIRST, SECOND, Classroom
 from tools.brokers.sync_channel import SyncChannel
-from tools.classroom.definitions import rights_in_class
+from tools.classroom.definitions import shared_vhost_permissions
 
 
 class Class:
@@ -30,7 +30,7 @@ class Class:
     def join(self, user: str) -> str:
         """Add a student; return the URL of `clase` for them."""
         self._manage("PUT", f"users/{user}", {"password": "luna-7", "tags": "management"})
-        self._manage("PUT", f"permissions/clase/{user}", rights_in_class(user))
+        self._manage("PUT", f"permissions/clase/{user}", shared_vhost_permissions(user))
         self.node.management.create_vhost(user)
         self._vhosts.append(user)
         self._manage("PUT", f"permissions/{user}/{user}", ALL_PERMISSIONS)

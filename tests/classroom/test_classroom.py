@@ -145,8 +145,8 @@ def test_a_list_far_past_the_limit_is_refused_without_parsing_its_rest(form, tmp
     names = islice(map("".join, product(ascii_lowercase, repeat=4)), 20_000)
     lines[at:at] = [lines[at].replace("Íñigo", f"Z{name}") for name in names]
     (tmp_path / "alumnos.csv").write_text("\n".join(lines), encoding=encoding)
-    parsed, line = [], roster.Line
-    monkeypatch.setattr(roster, "Line", lambda *row: parsed.append(row) or line(*row))
+    parsed, line = [], roster.CsvRow
+    monkeypatch.setattr(roster, "CsvRow", lambda *row: parsed.append(row) or line(*row))
     with pytest.raises(roster.InvalidRoster, match="hay 201 nombres o más"):
         roster.read_names(tmp_path / "alumnos.csv")
     assert len(parsed) < 2 * roster.SAMPLE_LINES
@@ -172,7 +172,7 @@ def test_two_rows_of_one_name_are_one_person_only_with_one_address(tmp_path):
 
 
 def test_no_student_gets_the_user_name_of_the_courses_login():
-    [student], _ = accounts.enrol([roster.Person("User", "User")], [], set())
+    [student], _ = accounts.assign_accounts([roster.Person("User", "User")], [], set())
     assert student.user == "user-2"
 
 
@@ -187,7 +187,7 @@ def test_two_of_one_name_are_two_users_and_no_user_is_somebody_elses():
         roster.Person(name, name)
         for name in ("Ana Gil", "Ana Gil", "Íñigo O'Brien", "王伟", "Profe", "Clase", "Eva")
     ]
-    students, left = accounts.enrol(people, [], {"eva"})
+    students, left = accounts.assign_accounts(people, [], {"eva"})
     assert [student.user for student in students] == [
         "ana-gil",
         "ana-gil-2",
@@ -197,15 +197,15 @@ def test_two_of_one_name_are_two_users_and_no_user_is_somebody_elses():
         "clase-2",
         "eva-2",
     ]
-    again, left = accounts.enrol(people[1:], students, set())
+    again, left = accounts.assign_accounts(people[1:], students, set())
     assert again == [students[0], *students[2:]] and left == [students[1]]
 
 
 @pytest.mark.parametrize("known, new", [("José Gil", "Jose Gil"), ("王伟", "李娜")])
 def test_who_is_new_gets_nobodys_account_also_above_them_in_the_list(known, new):
     first, second = (roster.Person(name, name) for name in (new, known))
-    [before], _ = accounts.enrol([second], [], set())
-    students, _ = accounts.enrol([first, second], [before], set())
+    [before], _ = accounts.assign_accounts([second], [], set())
+    students, _ = accounts.assign_accounts([first, second], [before], set())
     assert [student.name for student in students] == [new, known] and students[1] == before
 
 
@@ -214,7 +214,7 @@ def test_no_two_words_of_a_password_sound_or_look_alike():
     assert [word for word in words if re.search("[bvzjyhxkwñ]|ll|[cg][ei]", word)] == []
     with_a_gap = [{word[:at] + "." + word[at + 1 :] for at in range(len(word))} for word in words]
     assert len(set().union(*with_a_gap)) == sum(map(len, with_a_gap))
-    assert re.fullmatch(r"[a-z]+-[a-z]+-[2-9]{3}", passwords.new_password())
+    assert re.fullmatch(r"[a-z]+-[a-z]+-[2-9]{3}", passwords.generate_password())
 
 
 # ---------------------------------------------------------------- the teacher's computer
@@ -230,7 +230,7 @@ def teacher(server, tmp_path_factory):
 def students(teacher, tmp_path):
     """Return user -> URL of a class. Tests may add to it, or take it away."""
     if classroom := store.load():
-        return {student.user: classroom.url(student) for student in classroom.students}
+        return {student.user: classroom.student_url(student) for student in classroom.students}
     return up(teacher, "--names", str(names_file(tmp_path, "Ana Gil", "Ana Gil", "Iñigo O'Brien")))
 
 
@@ -273,7 +273,7 @@ def test_the_teacher_is_told_of_a_broker_with_known_faults(teacher, students):
 @pytest.mark.skipif(not Path("/proc/self/exe").exists(), reason="only Linux shows it there")
 def test_the_firewall_of_a_mac_is_given_the_program_that_the_node_runs(students):
     process = f"/proc/{node.local_node().pid}"  # the node may have a root folder of its own
-    assert Path(f"{process}/root{network.broker_program()}").samefile(f"{process}/exe")
+    assert Path(f"{process}/root{network.find_broker_executable()}").samefile(f"{process}/exe")
 
 
 def test_two_students_of_one_name_have_two_titles_on_the_board(students):
@@ -362,8 +362,8 @@ def test_a_sheet_that_the_teacher_has_changed_is_neither_replaced_nor_deleted(
     monkeypatch.setattr(store, "FOLDER", tmp_path / "classroom")
     file, own = store.FOLDER / store.SHEET, store.SHEET_MARK.decode()
     for text in f"{own} wifi: 1", f"{own} wifi: 2":
-        store.save_sheet(own)
-        store.save_sheet(own)
+        store.save_credentials_sheet(own)
+        store.save_credentials_sheet(own)
         file.write_text(text)
     store.delete()
     assert {kept.name: kept.read_text() for kept in store.FOLDER.iterdir()} == {
@@ -398,7 +398,7 @@ def test_no_program_of_a_student_keeps_the_teacher_from_seeing_the_class():
         ],
     }
     administrator = SimpleNamespace(request=lambda _, path: told[path.partition("?")[0]])
-    [state] = status.query(administrator, [ana])
+    [state] = status.fetch_student_statuses(administrator, [ana])
     assert state.programs == ["mine", "sin nombre (2)"]
 
 
@@ -449,7 +449,7 @@ def test_the_demo_leaves_a_students_own_queue_bound_and_sends_it_nothing(
 
 def test_the_broker_proves_the_vhosts_of_the_students_and_of_the_teacher(teacher, students):
     made = store.load()
-    for url in students["ana-gil-2"], made.url(made.teacher):
+    for url in students["ana-gil-2"], made.student_url(made.teacher):
         assert is_given_by_a_class(teacher.using(url=url).settings)
         assert not is_given_by_a_class(teacher.using(url=in_class(url)).settings)
 
@@ -607,7 +607,7 @@ def test_a_broker_that_the_kit_did_not_start_may_get_another_address(
     port, own = teacher.node.port, teacher.using(management=teacher.node.management_url)
     with OtherHost(port, port=port):
         assert ROOM in up(own, "--students", "1")["alumno-01"]
-    monkeypatch.setattr(network, "own_addresses", lambda: ["127.0.0.3"])
+    monkeypatch.setattr(network, "list_local_ip_addresses", lambda: ["127.0.0.3"])
     with OtherHost(port, "127.0.0.3", port):
         moved = succeeded(classroom(own, "up"))
     assert f"El broker estaba antes en {ROOM}" in moved.stdout

@@ -59,7 +59,7 @@ def docker(tmp_path, monkeypatch):
     monkeypatch.setattr(compose, "AMQP_PORT", port)
     monkeypatch.setattr(compose, "MANAGEMENT_PORT", management_port)
     monkeypatch.setattr(store, "FOLDER", tmp_path / "classroom")
-    monkeypatch.setattr(network, "own_addresses", lambda: [ROOM])
+    monkeypatch.setattr(network, "list_local_ip_addresses", lambda: [ROOM])
     monkeypatch.setattr(environment, "enter", lambda yes: None)
     monkeypatch.delenv("RABBITMQ_URL", raising=False)
     monkeypatch.setenv("COMPOSE_PROJECT_NAME", new_project_name())

@@ -57,7 +57,7 @@ def test_a_typing_error_is_told_with_its_part_before_anything_else(typed, words,
     with pytest.raises(config.ConfigError) as told:
         join.main(typed, None, yes=False)
     assert words in str(told.value)
-    assert "luna" not in str(told.value).replace(join.EXAMPLE, "")
+    assert "luna" not in str(told.value).replace(join.EXAMPLE_URL, "")
 
 
 def test_a_url_typed_in_two_words_has_a_space_too_many():
@@ -83,8 +83,8 @@ def test_a_right_url_has_no_typing_error(typed):
 
 
 def unreachable(host: str, port: int) -> str:
-    with pytest.raises(reachability.Unreachable) as told:
-        reachability.check_network(f"amqp://ana:luna-7@{host}:{port}/ana")
+    with pytest.raises(reachability.BrokerUnreachable) as told:
+        reachability.check_broker_reachable(f"amqp://ana:luna-7@{host}:{port}/ana")
     return str(told.value)
 
 
@@ -207,7 +207,7 @@ def test_a_login_that_the_broker_refuses_is_told_with_its_part(login, vhost, wor
 
 
 def test_a_broker_without_tls_is_told(laptop, broker):
-    with pytest.raises(reachability.Unreachable) as told:
+    with pytest.raises(reachability.BrokerUnreachable) as told:
         join.main(f"amqps://ana:luna-7@{broker}/ana", None, yes=False)
     assert "ahí no se habla TLS" in str(told.value) and "broker up" not in str(told.value)
 
@@ -237,7 +237,7 @@ def test_no_management_api_is_sought_at_a_port_that_does_not_exist(monkeypatch):
 
     monkeypatch.setattr(socket, "create_connection", refuse)
     url = "amqp://ana:luna-7@127.0.0.2:56720/ana"
-    assert join.management_setting(url, "") == "" and join.clock_problem(url, None) == ""
+    assert join.management_url_to_save(url, "") == "" and join.describe_clock_skew(url, None) == ""
     assert set(asked) == {config.MANAGEMENT_PORT}
 
 
@@ -250,7 +250,7 @@ def test_a_page_that_does_not_speak_http_tells_no_time():
 
     with socket.create_server(("127.0.0.2", 0)) as other, ThreadPoolExecutor(1) as thread:
         answered = thread.submit(answer)
-        assert join.management_date(f"http://127.0.0.2:{other.getsockname()[1]}") == ""
+        assert join.fetch_management_date_header(f"http://127.0.0.2:{other.getsockname()[1]}") == ""
         answered.result()
 
 

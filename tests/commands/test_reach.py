@@ -6,7 +6,7 @@ import subprocess
 import pytest
 
 from terminal.config import KitError
-from tools.commands.reach import Reach, changed_files
+from tools.commands.reach import DependencyGraph, changed_files
 
 FILES = {
     "common/retry.py": "",
@@ -48,7 +48,7 @@ def root(tmp_path):
     ],
 )
 def test_a_change_reaches_the_tests_that_use_the_file(root, changed, expected):
-    reached = Reach(root).tests_reached_by(changed)
+    reached = DependencyGraph(root).find_affected_tests(changed)
     assert reached == {f"tests/{name}.py" for name in [*expected, "test_structure"]}
 
 
@@ -63,7 +63,9 @@ def test_a_change_reaches_the_tests_that_use_the_file(root, changed, expected):
     ],
 )
 def test_a_change_that_all_share_or_that_cannot_be_traced_reaches_all_tests(root, changed):
-    assert Reach(root).tests_reached_by(changed) == {name for name in FILES if "/test_" in name}
+    assert DependencyGraph(root).find_affected_tests(changed) == {
+        name for name in FILES if "/test_" in name
+    }
 
 
 @pytest.mark.skipif(not shutil.which("git"), reason="no git on this machine")

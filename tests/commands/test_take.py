@@ -71,7 +71,7 @@ def test_nothing_in_it_names_the_packages_of_the_kit():
     ],
 )
 def test_the_package_has_a_name_that_can_be_imported_and_hides_nothing(name, package):
-    assert take.package_name(name) == package
+    assert take.derive_package_name(name) == package
 
 
 @pytest.mark.parametrize("mine, code", [("publisher.py", 1), ("tienda", 78)])
@@ -182,7 +182,7 @@ def urls_with(monkeypatch):
     def urls(variables: dict[str, str]) -> tuple[str, ...]:
         for name, value in variables.items():
             monkeypatch.setenv(f"RABBITMQ_{name}", value)
-        return runpy.run_path(str(take.SERVICE / "config.py"))["SETTINGS"].urls
+        return runpy.run_path(str(take.SERVICE_TEMPLATE_FOLDER / "config.py"))["SETTINGS"].urls
 
     return urls
 

@@ -43,7 +43,7 @@ TEACHERS_TABLES = {
 
 @pytest.fixture(autouse=True)
 def own_state(tmp_path, monkeypatch):
-    monkeypatch.setattr(grade, "PAGES", tmp_path / ".state")
+    monkeypatch.setattr(grade, "RESULTS_FOLDER", tmp_path / ".state")
 
 
 def test_each_program_of_a_folder_has_its_row_whatever_the_others_do(

@@ -36,14 +36,14 @@ NAMES_A_FIELD = f'{COUNTS}FIELD = "email"\n'
 def run(tmp_path, monkeypatch, capsys):
     """Return a function that runs a command on a program, and returns its code and its output."""
     monkeypatch.setenv("STATE_DIR", str(tmp_path / ".state"))
-    monkeypatch.setattr(grade, "PAGES", tmp_path / ".state")
+    monkeypatch.setattr(grade, "RESULTS_FOLDER", tmp_path / ".state")
     monkeypatch.setattr("tools.judge.stages.WORK_TIMEOUT_S", 2)
     monkeypatch.setattr("tools.judge._course_stages.MAX_EVENTS_OFFERED", 2)
 
     def run(command, text, *flags):
         (file := tmp_path / "altas.py").write_text(text, encoding="utf-8")
         monkeypatch.setattr(console, "json_mode", "--json" in flags)
-        parsed = arguments.parser().parse_args([command, str(file), *flags])
+        parsed = arguments.build_parser().parse_args([command, str(file), *flags])
         return {"build": build, "grade": grade}[command].run(parsed), capsys.readouterr().out
 
     return run

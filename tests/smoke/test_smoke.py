@@ -83,7 +83,7 @@ def test_several_may_run_at_once(team):
 @pytest.mark.slow
 def test_after_a_kill_the_broker_deletes_all_that_it_made(team, tmp_path):
     before = definitions(team)
-    program = command(*PATIENT, before=f"round_trip.EXPIRES_S = 10; {PAUSE_AT_RETRY}")
+    program = command(*PATIENT, before=f"round_trip.QUEUE_EXPIRES_S = 10; {PAUSE_AT_RETRY}")
     running = Running(program, team.environment(), ROOT)
     running.wait_for("confirmar con ack")
     assert len({each for each in definitions(team) - before if each[0] != "bindings"}) == 5
@@ -123,7 +123,7 @@ def test_a_broker_that_stops_answering_midway_is_given_up(team):
         proxy.hold_at = b"x-attempt"  # the copy for the retry queue
         url = BrokerUrl(team.url).with_address("127.0.0.1", proxy.port)
         done = Running(
-            command("--url", url, "--timeout", "20", before="round_trip.EXPIRES_S = 10"),
+            command("--url", url, "--timeout", "20", before="round_trip.QUEUE_EXPIRES_S = 10"),
             team.environment(),
             ROOT,
         )
@@ -163,7 +163,7 @@ def test_a_missing_permission_is_named_with_its_resource(user, permissions, step
 def test_a_missing_permission_is_also_named_in_the_words_of_lavinmq(kind, permission):
     said = f"ACCESS_REFUSED - User 'ana' doesn't have permissions to {kind} 'a'"
     finding = diagnosis.explain_step_error(
-        ChannelClosedByBroker(403, said), diagnosis.LoggedProblems(), ""
+        ChannelClosedByBroker(403, said), diagnosis.ProblemLogHandler(), ""
     )
     assert finding.code == "permission"
     assert re.search(f"permiso {permission} sobre (la cola|el exchange) a$", finding.detail)
@@ -197,7 +197,7 @@ def test_a_limit_of_the_vhost_is_named(team, limit, value, step, words):
 def test_a_policy_that_shortens_the_delay_is_named(team, policy):
     policy("^kit-smoke.*retry", {"message-ttl": 1})
     # On a busy machine, even a retry that comes at once is received after the usual half second.
-    words = smoke(team, before="round_trip.DELAY_S = 20").failure("retry", "policy")
+    words = smoke(team, before="round_trip.RETRY_DELAY_S = 20").failure("retry", "policy")
     assert "message-ttl = 1 (política «house»)" in words
 
 

@@ -27,7 +27,7 @@ def teachers_computer(folder: Path) -> Iterator[Kit]:
         patch.setattr(node, "LOCAL_NODE", own.folder)
         patch.setattr(compose, "STATE", folder)
         patch.setattr(store, "FOLDER", folder / "classroom")
-        patch.setattr(network, "own_addresses", lambda: [ROOM])
+        patch.setattr(network, "list_local_ip_addresses", lambda: [ROOM])
         patch.setattr(environment, "enter", lambda yes: None)
         yield Kit(own.url, folder / "state", node=own, management="")
 

@@ -95,7 +95,9 @@ class ClassroomController:
         is_down = snapshot is not None and snapshot.broker != "up"
         with self._cache_lock:
             if not is_down and time.monotonic() > self._cached_at + CACHE_TTL_S:
-                self._cached = status.query(_admin_client(interception), classroom.students)
+                self._cached = status.fetch_student_statuses(
+                    _admin_client(interception), classroom.students
+                )
                 self._cached_at = time.monotonic()
             titles = _display_names_by_user(classroom)
             tiles = [
@@ -128,8 +130,8 @@ class ClassroomController:
         url = interception.url
         programs_url = interception.programs_url
         if student:
-            url = student.url_at(url)
-            programs_url = student.url_at(programs_url)
+            url = student.build_login_url(url)
+            programs_url = student.build_login_url(programs_url)
         settings = replace(config.load(), urls=(url,), management_url=interception.management_url)
         self._show_vhost(settings, programs_url)
         self.watched = student.user if student else ""
@@ -171,9 +173,9 @@ def _build_student_tile(student: StudentStatus, title: str) -> StudentTile:
         ready=student.waiting,
         unacked=student.unacked,
         dead=student.dead,
-        problems=student.problems,
+        problems=student.problem_summary,
         programs=[
-            status.short_name(name)
+            status.shorten_program_name(name)
             for name in student.programs
             if name != health.BOARD_CONNECTION_NAME
         ],

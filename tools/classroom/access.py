@@ -18,22 +18,22 @@ from tools.brokers.health import is_broker_answering
 from tools.brokers.local import LocalBroker, start_local_broker
 from tools.brokers.management import AdminClient
 from tools.brokers.node import local_node
-from tools.classroom.network import choose_host
-from tools.classroom.passwords import new_password
+from tools.classroom.network import choose_host_for_students
+from tools.classroom.passwords import generate_password
 from tools.classroom.store import Classroom
 from tools.system import dotenv_file
 from tools.system.ports import can_connect
 
 
 @dataclass(frozen=True)
-class ClassBroker:
+class ClassroomBroker:
     """A broker, and the host name or address at which the students reach it."""
 
     broker: Broker
     host: str
 
     @property
-    def address(self) -> str:
+    def amqp_url(self) -> str:
         """The students' AMQP URL, without a login or a virtual host."""
         url = BrokerUrl(self.broker.url)
         return f"{url.scheme}://{url_host(self.host)}:{url.port}"
@@ -47,7 +47,7 @@ class ClassBroker:
         port = f":{parts.port}" if parts.port else ""
         return f"{parts.scheme}://{url_host(self.host)}{port}"
 
-    def open(self, administrator: AdminClient) -> None:
+    def open_to_students(self, administrator: AdminClient) -> None:
         """Accept connections from the students' computers. Raises KitError."""
         login = BrokerUrl(self.broker.url)
         # Behind Docker's port mapping the broker cannot tell local clients from remote ones, so
@@ -56,14 +56,14 @@ class ClassBroker:
             change_guest_password(administrator)
         self.broker.listen_for_classroom(self.host)
 
-    def close(self) -> None:
+    def close_to_students(self) -> None:
         """Accept connections from this computer only. Raises KitError."""
         self.broker.listen_for_classroom("")
 
 
 def prepare_broker(
     existing: Classroom | None, settings: Settings, has_url_flag: bool, host: str | None, yes: bool
-) -> tuple[ClassBroker, bool]:
+) -> tuple[ClassroomBroker, bool]:
     """Return the broker for `classroom up`, and whether it runs only for the class.
 
     An existing class keeps its broker. A new one uses the broker of --url, or of a RABBITMQ_URL
@@ -71,15 +71,15 @@ def prepare_broker(
     """
     wants_external = has_url_flag or not BrokerUrl(settings.urls[0]).is_local
     if not existing and wants_external:
-        return _check_reachable(_external_broker(settings, host)), False
+        return _check_reachable(_require_external_broker(settings, host)), False
     if existing and existing.where == ExternalBroker.kind:
         if wants_external or find_broker([Source.SETTINGS], settings):
-            return _check_reachable(_external_at_current_address(existing, settings, host)), False
+            return _check_reachable(_refresh_external_broker_host(existing, settings, host)), False
         # It was a broker on this computer that has been stopped. Continue with the kit's own.
         is_for_class = find_broker() is None
     elif existing and has_url_flag:
         raise KitError(
-            f"Ya hay una clase en {existing.server}: quítala antes con python kit.py classroom"
+            f"Ya hay una clase en {existing.host_and_port}: quítala antes con python kit.py classroom"
             " down."
         )
     else:
@@ -87,10 +87,10 @@ def prepare_broker(
     return _ensure_local_broker(existing, settings, host, yes), is_for_class
 
 
-def running_broker(classroom: Classroom, settings: Settings) -> ClassBroker:
+def require_running_broker(classroom: Classroom, settings: Settings) -> ClassroomBroker:
     """Return the running broker of an existing class. Raises NoBroker or KitError."""
     if classroom.where == ExternalBroker.kind:
-        return _same_external_broker(classroom, settings, classroom.host)
+        return _require_same_external_broker(classroom, settings, classroom.host)
     is_compose = classroom.where == ComposeBroker.kind  # it may have been started by hand
     broker = ComposeBroker() if is_compose else find_broker([Source.LOCAL])
     if not broker or not is_broker_answering(broker.url):
@@ -98,12 +98,12 @@ def running_broker(classroom: Classroom, settings: Settings) -> ClassBroker:
             "El broker de la clase está parado: arráncalo con python kit.py classroom up"
             " y repite el comando."
         )
-    return ClassBroker(broker, classroom.host)
+    return ClassroomBroker(broker, classroom.host)
 
 
 def change_guest_password(administrator: AdminClient) -> None:
     """Give guest a random password, and write it to `.env` for the scripts."""
-    password = new_password()
+    password = generate_password()
     url = BrokerUrl(config.load().urls[0]).with_login("guest", password)
     file = config.ROOT / ".env"
     # Write the file first: a password that only the broker has could not be recovered.
@@ -121,33 +121,33 @@ def change_guest_password(administrator: AdminClient) -> None:
 
 def _ensure_local_broker(
     existing: Classroom | None, settings: Settings, host: str | None, yes: bool
-) -> ClassBroker:
+) -> ClassroomBroker:
     """Return the broker of `kit.py broker up`, and start it if necessary."""
-    chosen = choose_host(host, existing.host if existing else "")
+    chosen = choose_host_for_students(host, existing.host if existing else "")
     node = local_node()
     # A class on the private node stays there, even if Docker is available by now.
     if node and (node.running or (existing and existing.where == LocalBroker.kind)):
-        return ClassBroker(start_local_broker(node.url, yes), chosen)
+        return ClassroomBroker(start_local_broker(node.url, yes), chosen)
     broker = find_broker()
-    if broker and not broker.is_managed and _is_container_of_kit(broker):
-        return ClassBroker(ComposeBroker(), chosen)
+    if broker and not broker.is_managed and _is_kit_compose_broker(broker):
+        return ClassroomBroker(ComposeBroker(), chosen)
     # The caller asks about a broker that the kit did not start, once it knows what it would create.
     if not broker or broker.is_managed:
         broker = lifecycle.up(yes, reopens_class=False)
     if not broker:
         sys.exit(cli.EXIT_CHECK_FAILED)
     if broker.is_managed:
-        return ClassBroker(broker, chosen)
-    return _check_reachable(_external_broker(settings, host))
+        return ClassroomBroker(broker, chosen)
+    return _check_reachable(_require_external_broker(settings, host))
 
 
-def _is_container_of_kit(broker: Broker) -> bool:
+def _is_kit_compose_broker(broker: Broker) -> bool:
     """Return whether a person has started this broker from the kit's docker-compose.yml."""
     url = BrokerUrl(broker.url)
     return url.is_local and url.port == compose.AMQP_PORT and compose.has_running_container()
 
 
-def _external_broker(settings: Settings, host: str | None) -> ClassBroker:
+def _require_external_broker(settings: Settings, host: str | None) -> ClassroomBroker:
     """Return the broker that the settings name. Raises NoBroker."""
     broker = find_broker([Source.SETTINGS], settings)
     if not broker:
@@ -156,15 +156,17 @@ def _external_broker(settings: Settings, host: str | None) -> ClassBroker:
             " RABBITMQ_URL, o quítala para que el kit arranque uno en este equipo."
         )
     url = BrokerUrl(broker.url)
-    host = host or (choose_host(None) if url.is_local else url.host)
+    host = host or (choose_host_for_students(None) if url.is_local else url.host)
     if not re.fullmatch(r"[\w.-]+|[\da-fA-F:]+", host):
         cli.wrong_usage(f"--host {host} no vale: escribe el nombre o la dirección del broker")
-    return ClassBroker(broker, host)
+    return ClassroomBroker(broker, host)
 
 
-def _same_external_broker(classroom: Classroom, settings: Settings, host: str) -> ClassBroker:
-    """Like _external_broker(), but raise KitError if the settings now name another broker."""
-    target = _external_broker(settings, host)
+def _require_same_external_broker(
+    classroom: Classroom, settings: Settings, host: str
+) -> ClassroomBroker:
+    """Like _require_external_broker(), but raise KitError if the settings now name another broker."""
+    target = _require_external_broker(settings, host)
     endpoint = endpoints([target.broker.url])
     if endpoint != classroom.reached:
         raise KitError(
@@ -174,21 +176,21 @@ def _same_external_broker(classroom: Classroom, settings: Settings, host: str) -
     return target
 
 
-def _external_at_current_address(
+def _refresh_external_broker_host(
     classroom: Classroom, settings: Settings, host: str | None
-) -> ClassBroker:
+) -> ClassroomBroker:
     """Choose a new host if the broker is on this computer and its address has changed."""
-    target = _same_external_broker(classroom, settings, host or classroom.host)
+    target = _require_same_external_broker(classroom, settings, host or classroom.host)
     if host or not BrokerUrl(target.broker.url).is_local:
         return target
-    if can_connect(*BrokerUrl(target.address).address):
+    if can_connect(*BrokerUrl(target.amqp_url).address):
         return target
-    return ClassBroker(target.broker, choose_host(None))
+    return ClassroomBroker(target.broker, choose_host_for_students(None))
 
 
-def _check_reachable(target: ClassBroker) -> ClassBroker:
+def _check_reachable(target: ClassroomBroker) -> ClassroomBroker:
     """Raise KitError if the broker does not listen at the students' address."""
-    host, port = BrokerUrl(target.address).address
+    host, port = BrokerUrl(target.amqp_url).address
     if not can_connect(host, port):
         raise KitError(
             f"El broker no escucha en {host}:{port}, adonde irán los estudiantes: ábrelo a"

@@ -8,10 +8,10 @@ from dataclasses import dataclass
 from terminal.class_vhost import TEACHER as TEACHER
 from terminal.config import CLASS_VHOST
 from terminal.urls import BrokerUrl
-from tools.classroom.passwords import new_password
+from tools.classroom.passwords import generate_password
 from tools.classroom.roster import Person
 
-RESERVED = {TEACHER, CLASS_VHOST, "guest", "user"}  # user is the course's login
+RESERVED_USER_NAMES = {TEACHER, CLASS_VHOST, "guest", "user"}  # user is the course's login
 
 
 @dataclass(frozen=True)
@@ -24,13 +24,13 @@ class Student:
     user: str
     password: str
 
-    def url_at(self, broker_url: str, vhost: str = "") -> str:
+    def build_login_url(self, broker_url: str, vhost: str = "") -> str:
         """Return this student's URL on a broker, by default for their own virtual host."""
         with_login = BrokerUrl(broker_url).with_login(self.user, self.password)
         return BrokerUrl(with_login).with_vhost(vhost or self.user)
 
 
-def enrol(
+def assign_accounts(
     people: Iterable[Person], known: Iterable[Student], taken: Collection[str]
 ) -> tuple[list[Student], list[Student]]:
     """Return the accounts of `people`, and the known accounts that are no longer listed.
@@ -40,9 +40,9 @@ def enrol(
     people = list(people)
     unlisted = list(known)
     enrolled: dict[int, Student] = {}  # by position in the list
-    used = {*RESERVED, *taken, *(student.user for student in unlisted)}
+    used = {*RESERVED_USER_NAMES, *taken, *(student.user for student in unlisted)}
     # Match exact names first, so that Ana Pena and Ana Peña do not swap accounts.
-    for form in str, _without_accents:
+    for form in str, _normalize_name:
         for index, person in enumerate(people):
             same = [student for student in unlisted if form(student.name) == form(person.name)]
             if same and index not in enrolled:
@@ -50,18 +50,18 @@ def enrol(
                 unlisted.remove(same[0])
     for index, person in enumerate(people):
         if index not in enrolled:
-            enrolled[index] = new_student(person, used)
+            enrolled[index] = create_student_account(person, used)
             used.add(enrolled[index].user)
     return [enrolled[index] for index in range(len(people))], unlisted
 
 
-def _without_accents(name: str) -> str:
+def _normalize_name(name: str) -> str:
     """Normalise accents, case and punctuation. Letters of other alphabets are kept."""
     plain = unicodedata.normalize("NFKD", name.lower()).replace("-", " ")
     return " ".join(re.sub("[\u0300-\u036f'\u2019.·]", "", plain).split())
 
 
-def new_student(person: Person, used: Collection[str]) -> Student:
+def create_student_account(person: Person, used: Collection[str]) -> Student:
     """Create an account: «Ana López» becomes ana-lopez or, if that is used, ana-lopez-2."""
     first = _to_ascii_words(person.short).replace(" ", "-") or "alumno"
     user = first
@@ -69,7 +69,7 @@ def new_student(person: Person, used: Collection[str]) -> Student:
     while user in used:
         number += 1
         user = f"{first}-{number}"
-    return Student(person.name, user, new_password())
+    return Student(person.name, user, generate_password())
 
 
 def _to_ascii_words(text: str) -> str:

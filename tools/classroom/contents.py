@@ -11,7 +11,7 @@ from terminal.urls import BrokerUrl
 from tools.brokers.management import AdminClient
 from tools.classroom.store import Classroom
 
-QUEUES = "queues?columns=vhost,name,messages_ready,messages_unacknowledged"
+QUEUES_API_PATH = "queues?columns=vhost,name,messages_ready,messages_unacknowledged"
 
 
 def count_messages(
@@ -23,7 +23,7 @@ def count_messages(
     with the account of its owner. `url` is that of the broker, with any login."""
     ready: dict[str, dict[str, int]] = defaultdict(dict)
     messages: Counter[tuple[str, str]] = Counter()
-    for queue in administrator.request("GET", QUEUES):
+    for queue in administrator.request("GET", QUEUES_API_PATH):
         if (vhost := queue["vhost"]) in vhosts:
             ready[vhost][queue["name"]] = queue.get("messages_ready") or 0
             messages[vhost, queue["name"]] = queue.get("messages_unacknowledged") or 0

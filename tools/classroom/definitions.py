@@ -28,10 +28,10 @@ MAX_QUEUE_BYTES = 100_000_000  # per queue: about 150,000 events
 SIZE_POLICY = "classroom"
 # In `clase`, a student owns the names with their user after the first dot, such as
 # `loyalty_queue.ana-lopez.3f2a`.
-OWN_NAMES = r"[^.]+\.{user}(\..+)?"
+STUDENT_RESOURCE_PATTERN = r"[^.]+\.{user}(\..+)?"
 
 
-def class_definitions(classroom: Classroom, full: Collection[str] = ()) -> dict[str, Any]:
+def build_classroom_definitions(classroom: Classroom, full: Collection[str] = ()) -> dict[str, Any]:
     """Return the definitions to import. No queue is added to the virtual hosts in `full`."""
     teacher = classroom.teacher
     students = classroom.students
@@ -43,7 +43,7 @@ def class_definitions(classroom: Classroom, full: Collection[str] = ()) -> dict[
         ],
         "permissions": [_permission_definition(teacher, CLASS_VHOST, ALL_PERMISSIONS)],
         "parameters": [
-            _vhost_limits(CLASS_VHOST, {"max-queues": MAX_QUEUES * (len(students) + 1)})
+            _vhost_limits_definition(CLASS_VHOST, {"max-queues": MAX_QUEUES * (len(students) + 1)})
         ],
         "exchanges": [_exchange_definition(CLASS_VHOST)],
         "queues": [],
@@ -58,13 +58,13 @@ def class_definitions(classroom: Classroom, full: Collection[str] = ()) -> dict[
             _add_topology(definitions, student.user, queues)
     for student in students:
         definitions["permissions"].append(
-            _permission_definition(student, CLASS_VHOST, rights_in_class(student.user))
+            _permission_definition(student, CLASS_VHOST, shared_vhost_permissions(student.user))
         )
         definitions["parameters"] += [
-            _vhost_limits(
+            _vhost_limits_definition(
                 student.user, {"max-connections": MAX_CONNECTIONS, "max-queues": MAX_QUEUES}
             ),
-            _size_policy(student.user),
+            _queue_size_policy(student.user),
         ]
     return definitions
 
@@ -89,9 +89,9 @@ def _permission_definition(student: Student, vhost: str, rights: dict[str, str])
     return {"user": student.user, "vhost": vhost, **rights}
 
 
-def rights_in_class(user: str) -> dict[str, str]:
+def shared_vhost_permissions(user: str) -> dict[str, str]:
     """Return permissions to use one's own queues and to bind them to the teacher's exchange."""
-    own_names = OWN_NAMES.replace("{user}", user)
+    own_names = STUDENT_RESOURCE_PATTERN.replace("{user}", user)
     return {
         "configure": f"^{own_names}$",
         "write": f"^{own_names}$",
@@ -99,11 +99,11 @@ def rights_in_class(user: str) -> dict[str, str]:
     }
 
 
-def _vhost_limits(vhost: str, value: dict[str, int]) -> dict:
+def _vhost_limits_definition(vhost: str, value: dict[str, int]) -> dict:
     return {"component": "vhost-limits", "name": "limits", "vhost": vhost, "value": value}
 
 
-def _size_policy(vhost: str) -> dict:
+def _queue_size_policy(vhost: str) -> dict:
     """Return a policy that limits queue size, so that one student cannot fill the shared disk.
 
     The dead letter queue is exempt: it has no x-overflow, so it would drop its oldest messages."""

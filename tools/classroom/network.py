@@ -19,29 +19,29 @@ from tools.brokers.node import local_node
 from tools.system.shell import output_of
 
 # Interfaces of containers, virtual machines, VPNs and tethered phones, and the loopback.
-VIRTUAL = re.compile(
+VIRTUAL_INTERFACE = re.compile(
     r"lo|docker|br-|bridge|veth|virbr|vmnet|vboxnet|utun|tun|tap|wg|tailscale|zt"
     r"|awdl|llw|anpi|ap\d"
 )
 # The ioctl that reads an interface's address (<net/if.h>), and where its result has the address.
 SIOCGIFADDR = 0xC0206921 if sys.platform == "darwin" else 0x8915
-ADDRESS = slice(20, 24)
+IOCTL_ADDRESS_BYTES = slice(20, 24)
 ROUTE_TIMEOUT_S = 20
 # An active route: destination, mask, gateway (words, in the system's language), interface, metric
 WINDOWS_ROUTE = re.compile(r"^ *([\d.]+) +[\d.]+ +\S.* (\d+(?:\.\d+){3}) +\d+ *$", re.MULTILINE)
-RULE = "RabbitMQ en clase"  # the name of the rule in Windows' firewall
+FIREWALL_RULE_NAME = "RabbitMQ en clase"  # the name of the rule in Windows' firewall
 
 
-def choose_host(requested: str | None, previous: str = "") -> str:
+def choose_host_for_students(requested: str | None, previous: str = "") -> str:
     """Return the address for the students: `requested`, else `previous`, else the likeliest.
 
     `previous` is the address on their cards, used if this computer still has it.
     Raises KitError."""
-    addresses = own_addresses()
-    if requested and not _is_one_of(addresses, requested):
+    addresses = list_local_ip_addresses()
+    if requested and not _is_local_address(addresses, requested):
         known = f"las suyas son {', '.join(addresses)}" if addresses else "no está en ninguna red"
         cli.wrong_usage(f"--host {requested} no es una dirección de este equipo: {known}")
-    if requested or _is_one_of(addresses, previous):
+    if requested or _is_local_address(addresses, previous):
         return requested or previous
     if not addresses:
         raise KitError(
@@ -51,13 +51,13 @@ def choose_host(requested: str | None, previous: str = "") -> str:
     return addresses[0]
 
 
-def _is_one_of(addresses: list[str], address: str) -> bool:
+def _is_local_address(addresses: list[str], address: str) -> bool:
     with suppress(AddressValueError):
         return address in addresses or IPv4Address(address).is_loopback
     return False
 
 
-def own_addresses() -> list[str]:
+def list_local_ip_addresses() -> list[str]:
     """Return this computer's IPv4 addresses, with that of the default route first."""
     return [
         address
@@ -66,7 +66,7 @@ def own_addresses() -> list[str]:
     ]
 
 
-def _interfaces_of_routes(printed: str) -> list[str]:
+def _parse_route_addresses(printed: str) -> list[str]:
     """Return the addresses in the output of Windows' `route print`, the default routes' first."""
     routes = WINDOWS_ROUTE.findall(printed)
     return [address for _, address in sorted(routes, key=lambda route: route[0] != "0.0.0.0")]
@@ -75,18 +75,20 @@ def _interfaces_of_routes(printed: str) -> list[str]:
 if sys.platform == "win32":
 
     def _interface_addresses() -> Iterator[str]:
-        yield from _interfaces_of_routes(output_of(["route", "print", "-4"], ROUTE_TIMEOUT_S))
+        yield from _parse_route_addresses(output_of(["route", "print", "-4"], ROUTE_TIMEOUT_S))
 
 else:
     import fcntl
 
     def _interface_addresses() -> Iterator[str]:
-        names = [name for _, name in socket.if_nameindex() if not VIRTUAL.match(name)]
+        names = [name for _, name in socket.if_nameindex() if not VIRTUAL_INTERFACE.match(name)]
         with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as any_socket:
             for name in sorted(names, key=lambda name: name != _default_interface()):
                 request = struct.pack("256s", name.encode())
                 with suppress(OSError):  # the interface has no IPv4 address
-                    yield socket.inet_ntoa(fcntl.ioctl(any_socket, SIOCGIFADDR, request)[ADDRESS])
+                    yield socket.inet_ntoa(
+                        fcntl.ioctl(any_socket, SIOCGIFADDR, request)[IOCTL_ADDRESS_BYTES]
+                    )
 
     def _default_interface() -> str:
         """Return the interface of the default route on Linux, and "" on other systems."""
@@ -98,23 +100,23 @@ else:
         return ""
 
 
-def open_firewall_commands(ports: list[int]) -> list[str]:
+def commands_to_open_firewall(ports: list[int]) -> list[str]:
     """Return the commands with which an administrator opens these ports."""
     numbers = ",".join(map(str, ports))
     if sys.platform == "win32":
         return [
-            f'netsh advfirewall firewall add rule name="{RULE}" dir=in action=allow'
+            f'netsh advfirewall firewall add rule name="{FIREWALL_RULE_NAME}" dir=in action=allow'
             f" protocol=TCP localport={numbers} remoteip=localsubnet"
         ]
     if sys.platform == "darwin":  # its firewall allows programs, not ports
         return [
             "sudo /usr/libexec/ApplicationFirewall/socketfilterfw --add "
-            + shlex.quote(broker_program())
+            + shlex.quote(find_broker_executable())
         ]
     return [f"sudo ufw allow {numbers}/tcp"]
 
 
-def broker_program() -> str:
+def find_broker_executable() -> str:
     """Return the executable that the node runs. Homebrew may have several, so ask the node."""
     node = local_node()
     assert node is not None  # firewall advice is given only for a class on this node
@@ -123,11 +125,11 @@ def broker_program() -> str:
     return f"{folder}/beam.smp"
 
 
-def close_firewall_commands(ports: list[int]) -> list[str]:
-    """Return the commands that undo open_firewall_commands()."""
+def commands_to_close_firewall(ports: list[int]) -> list[str]:
+    """Return the commands that undo commands_to_open_firewall()."""
     numbers = ",".join(map(str, ports))
     if sys.platform == "win32":
-        return [f'netsh advfirewall firewall delete rule name="{RULE}"']
+        return [f'netsh advfirewall firewall delete rule name="{FIREWALL_RULE_NAME}"']
     if sys.platform == "darwin":
         return []  # the rule has no effect while the broker is stopped
     return [f"sudo ufw delete allow {numbers}/tcp"]

@@ -28,7 +28,7 @@ trote trueno trufa tuerca turno
 """
 
 
-def new_password() -> str:
+def generate_password() -> str:
     """Return one of 32 million possible passwords."""
     words = [secrets.choice(WORDS.split()) for _ in range(2)]
     return "-".join([*words, "".join(secrets.choice(DIGITS) for _ in range(3))])

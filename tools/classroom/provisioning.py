@@ -9,17 +9,22 @@ from terminal.config import CLASS_VHOST, KitError, endpoints
 from terminal.management import segment
 from tools.brokers.management import AdminClient
 from tools.classroom import store
-from tools.classroom.access import ClassBroker
-from tools.classroom.accounts import TEACHER, Student, enrol
-from tools.classroom.definitions import MAX_QUEUES, SIZE_POLICY, class_definitions, rights_in_class
-from tools.classroom.passwords import new_password
+from tools.classroom.access import ClassroomBroker
+from tools.classroom.accounts import TEACHER, Student, assign_accounts
+from tools.classroom.definitions import (
+    MAX_QUEUES,
+    SIZE_POLICY,
+    build_classroom_definitions,
+    shared_vhost_permissions,
+)
+from tools.classroom.passwords import generate_password
 from tools.classroom.roster import Person
-from tools.classroom.sheet import render_sheet
+from tools.classroom.sheet import render_credentials_sheet
 from tools.classroom.store import Classroom
 
 
 @dataclass(frozen=True)
-class Inventory:
+class ClassroomResources:
     """What the broker holds of a class. `namesakes` have one of its names, but are not its own."""
 
     vhosts: list[str]
@@ -27,8 +32,8 @@ class Inventory:
     namesakes: list[str]
 
 
-def plan(
-    target: ClassBroker,
+def plan_classroom(
+    target: ClassroomBroker,
     administrator: AdminClient,
     people: list[Person],
     existing: Classroom | None,
@@ -37,22 +42,22 @@ def plan(
     """Return the class as it will be, and the accounts of `people`. Change nothing.
 
     Students who are no longer listed keep their accounts. Raises KitError."""
-    taken = _names_of_others(administrator, existing)
-    listed, unlisted = enrol(people, existing.students if existing else [], taken)
+    taken = _find_names_taken_by_others(administrator, existing)
+    listed, unlisted = assign_accounts(people, existing.students if existing else [], taken)
     classroom = Classroom(
         where=target.broker.kind,
         reached=endpoints([target.broker.url]),
-        address=target.address,
+        address=target.amqp_url,
         pages=target.management_url,
         started=is_for_class,
-        teacher=existing.teacher if existing else Student("Profesor", TEACHER, new_password()),
+        teacher=existing.teacher if existing else Student("Profesor", TEACHER, generate_password()),
         students=[*listed, *unlisted],
     )
     return classroom, listed
 
 
-def create(
-    target: ClassBroker,
+def create_classroom(
+    target: ClassroomBroker,
     administrator: AdminClient,
     classroom: Classroom,
     listed: list[Student],
@@ -64,18 +69,22 @@ def create(
     # Save first, so that `classroom down` can clean up after a failure. Keep the old address until
     # the new sheet is written, so that the next attempt still announces the change.
     store.save(replace(classroom, address=existing.address) if existing else classroom)
-    definitions = class_definitions(classroom, _full_vhosts(administrator))
+    definitions = build_classroom_definitions(
+        classroom, _find_vhosts_near_queue_limit(administrator)
+    )
     administrator.request("POST", "definitions", definitions)
-    target.open(administrator)
-    store.save_sheet(render_sheet(classroom, listed))
+    target.open_to_students(administrator)
+    store.save_credentials_sheet(render_credentials_sheet(classroom, listed))
     store.save(classroom)
 
 
-def take_inventory(administrator: AdminClient, classroom: Classroom) -> Inventory:
-    """Return what delete() would remove. Raises KitError."""
+def find_classroom_resources(
+    administrator: AdminClient, classroom: Classroom
+) -> ClassroomResources:
+    """Return what delete_classroom() would remove. Raises KitError."""
     all_vhosts = administrator.list_resource_names("vhosts")
     all_users = administrator.list_resource_names("users")
-    users = _own_users(administrator, classroom, all_users)
+    users = _find_classroom_users(administrator, classroom, all_users)
     own_vhosts = {*users, *([CLASS_VHOST, classroom.teacher.user] if users else [])}
     own_vhosts.update(  # of a student whose user was deleted by hand
         policy["vhost"]
@@ -86,32 +95,40 @@ def take_inventory(administrator: AdminClient, classroom: Classroom) -> Inventor
     namesakes = (all_vhosts & {*classroom.vhosts} - {*vhosts}) | (
         all_users & {*classroom.users} - {*users}
     )
-    return Inventory(vhosts, users, sorted(namesakes))
+    return ClassroomResources(vhosts, users, sorted(namesakes))
 
 
-def _own_users(administrator: AdminClient, classroom: Classroom, names: set[str]) -> list[str]:
+def _find_classroom_users(
+    administrator: AdminClient, classroom: Classroom, names: set[str]
+) -> list[str]:
     """Return the users that have a student's permissions in `clase`, or the stored password.
 
     A name proves nothing: the broker may have been emptied, and others may use it by now."""
     permissions = administrator.request("GET", "permissions")
 
-    def is_own(account: Student) -> bool:
-        given = {"user": account.user, "vhost": CLASS_VHOST, **rights_in_class(account.user)}
+    def belongs_to_classroom(account: Student) -> bool:
+        given = {
+            "user": account.user,
+            "vhost": CLASS_VHOST,
+            **shared_vhost_permissions(account.user),
+        }
         return account.user in names and (
             given in permissions or administrator.accepts_login(account.user, account.password)
         )
 
-    users = [student.user for student in classroom.students if is_own(student)]
+    users = [student.user for student in classroom.students if belongs_to_classroom(student)]
     teacher = classroom.teacher
     # No class is created beside another `profe`, so its students prove the teacher's account.
-    if teacher.user in names and (users or is_own(teacher)):
+    if teacher.user in names and (users or belongs_to_classroom(teacher)):
         users.append(teacher.user)
     return users
 
 
-def delete(target: ClassBroker, administrator: AdminClient, contents: Inventory) -> None:
+def delete_classroom(
+    target: ClassroomBroker, administrator: AdminClient, contents: ClassroomResources
+) -> None:
     """Close the class, and delete it from the broker and from this computer. Raises KitError."""
-    target.close()
+    target.close_to_students()
     for vhost in contents.vhosts:
         administrator.delete_vhost(vhost)
     for user in contents.users:
@@ -120,11 +137,11 @@ def delete(target: ClassBroker, administrator: AdminClient, contents: Inventory)
     target.broker.update_course_accounts()
 
 
-def _names_of_others(administrator: AdminClient, existing: Classroom | None) -> set[str]:
+def _find_names_taken_by_others(administrator: AdminClient, existing: Classroom | None) -> set[str]:
     """Return the virtual hosts and users that are not the class's. Raises KitError."""
     names = administrator.list_resource_names("vhosts") | administrator.list_resource_names("users")
     if existing:
-        if namesakes := take_inventory(administrator, existing).namesakes:
+        if namesakes := find_classroom_resources(administrator, existing).namesakes:
             raise KitError(
                 "En el broker hay vhosts o usuarios que esta clase no creó, con sus mismos"
                 f" nombres: {', '.join(namesakes)}. No se cambia nada: python kit.py classroom down"
@@ -141,7 +158,7 @@ def _names_of_others(administrator: AdminClient, existing: Classroom | None) -> 
     return names
 
 
-def _full_vhosts(administrator: AdminClient) -> set[str]:
+def _find_vhosts_near_queue_limit(administrator: AdminClient) -> set[str]:
     """Return the virtual hosts in which the kit's queues might exceed the limit.
 
     The broker rejects the whole import if one queue does."""

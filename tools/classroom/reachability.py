@@ -16,7 +16,7 @@ from tools.brokers.probes import answers_amqp
 CONNECT_TIMEOUT_S = 5
 
 
-class Unreachable(config.KitError):
+class BrokerUnreachable(config.KitError):
     """No broker answers at the address."""
 
     exit_code = cli.EXIT_NO_BROKER
@@ -41,10 +41,12 @@ def describe_url_typo(url: str) -> str:
     if not (user and password):
         return "necesita usuario:contraseña, con los dos puntos, entre amqp:// y la @"
     server, _, vhost = location.partition("/")
-    return _server_error(server) or ("tiene una barra de más al final" if "/" in vhost else "")
+    return _describe_host_or_port_typo(server) or (
+        "tiene una barra de más al final" if "/" in vhost else ""
+    )
 
 
-def _server_error(server: str) -> str:
+def _describe_host_or_port_typo(server: str) -> str:
     match = re.fullmatch(r"(\[.*\]|[^:]*)(?::(.*))?", server)
     if not match or not match[1]:
         return "no dice bien el servidor, que va detrás de la @"
@@ -64,21 +66,21 @@ def _server_error(server: str) -> str:
     return ""
 
 
-def check_network(url: str) -> None:
-    """Raise Unreachable unless a broker answers at the URL's address."""
+def check_broker_reachable(url: str) -> None:
+    """Raise BrokerUnreachable unless a broker answers at the URL's address."""
     host, port = BrokerUrl(url).address
     try:
         socket.create_connection((host, port), CONNECT_TIMEOUT_S).close()
     except (OSError, UnicodeError) as error:
-        raise Unreachable(_explain(host, port, error)) from None
+        raise BrokerUnreachable(_explain_connection_error(host, port, error)) from None
     if BrokerUrl(url).scheme == "amqp" and not answers_amqp(host, port, CONNECT_TIMEOUT_S):
-        raise Unreachable(
+        raise BrokerUnreachable(
             f"En {host}:{port} contesta algo que no es un broker: revisa el puerto, y"
             " si en tu hoja pone amqps://, con una s."
         )
 
 
-def _explain(host: str, port: int, error: OSError | UnicodeError) -> str:
+def _explain_connection_error(host: str, port: int, error: OSError | UnicodeError) -> str:
     if isinstance(error, (socket.gaierror, UnicodeError)):
         return (
             f"No se encuentra ningún equipo «{host}»: revisa cómo está escrito, o pide su"
@@ -90,9 +92,9 @@ def _explain(host: str, port: int, error: OSError | UnicodeError) -> str:
             " puerto, o pregunta si el broker de la clase ya está en marcha."
         )
     if isinstance(error, TimeoutError):
-        return explain_timeout(host, port, *_own_and_host_ips(host))
+        return explain_timeout(host, port, *_find_local_and_remote_ips(host))
     if error.errno in (errno.ENETUNREACH, errno.EHOSTUNREACH, errno.EHOSTDOWN):
-        advice = explain_no_route(host, *_own_and_host_ips(host))
+        advice = explain_no_route(host, *_find_local_and_remote_ips(host))
         if sys.platform == "darwin":
             advice += " En un Mac, mira también Ajustes, Privacidad y seguridad, Red local."
         return advice
@@ -133,7 +135,7 @@ def _are_in_same_subnet(own_ip: str, server_ip: str) -> bool:
     return own_ip.split(".")[:3] == server_ip.split(".")[:3]
 
 
-def _own_and_host_ips(host: str) -> tuple[str, str]:
+def _find_local_and_remote_ips(host: str) -> tuple[str, str]:
     """Return the IP addresses of this computer and of the host. No packet is sent."""
     with suppress(OSError), socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
         probe.connect((host, 9))

@@ -19,8 +19,8 @@ from terminal.text_files import is_readable, read_text
 
 MAX_STUDENTS = 200
 SAMPLE_LINES = 1000  # the header and the delimiter are looked for in the first lines only
-MAX_LETTERS = 100  # of a name
-END = "\uffff"  # appended as a last row, to detect a quote that is never closed
+MAX_NAME_LETTERS = 100  # of a name
+END_SENTINEL = "\uffff"  # appended as a last row, to detect a quote that is never closed
 MAX_SHOWN_LETTERS = 40  # of a value quoted in a message
 OTHER_FORMATS = {  # the first two bytes of other kinds of files, in lower case
     b"pk": "un libro de Excel o de LibreOffice",
@@ -33,7 +33,7 @@ OTHER_FORMATS = {  # the first two bytes of other kinds of files, in lower case
 # Column headers as _normalize_header() returns them, in the languages of Spanish schools.
 GIVEN = "given"
 SURNAMES = "surnames"
-WHOLE = "whole"
+FULL_NAME = "whole"
 HEADERS = {
     GIVEN: {
         "nombre",
@@ -59,7 +59,7 @@ HEADERS = {
         "lastname",
         "family name",
     },
-    WHOLE: {
+    FULL_NAME: {
         "alumno",
         "alumna",
         "alumnos",
@@ -89,13 +89,15 @@ HEADERS = {
         "student name",
     },
 }
-KNOWN = {header: kind for kind, headers in HEADERS.items() for header in headers}
+COLUMN_KIND_BY_HEADER = {header: kind for kind, headers in HEADERS.items() for header in headers}
 # «Apellido 1», «1er apellido», «2.º apellido», «Segon cognom»
 ONE_SURNAME = re.compile(
     r"(\d ?(er|o|r|n) |primer |primeiro |segundo |segon )?"
     r"(apellido|cognom|apelido|abizena)( ?\d| paterno| materno)?"
 )
-OF_THE_STUDENT = re.compile(r" (de |del |de la )?(alumn[oa]|estudiante)( [oa])?$")  # «Nombre del …»
+STUDENT_HEADER_SUFFIX = re.compile(
+    r" (de |del |de la )?(alumn[oa]|estudiante)( [oa])?$"
+)  # «Nombre del …»
 # Recognises the title of a list that has no header. «Lista» counts only at the start of a line,
 # because it is also a surname.
 TITLE = re.compile(
@@ -115,18 +117,18 @@ STATISTIC = re.compile(
     r"|mitjana|desviacion|recuento|count|(des)?aprobad[oa]s|reprobad[oa]s|suspensos"
     r"|maxima|minim[oa]|max|min|maximum|minimum|porcentaje|maximo"
 )
-BESIDE_A_STATISTIC = re.compile(
+STATISTIC_QUALIFIER = re.compile(
     r"de|del|la|el|los|las|por|y|of|the|general(es)?|global|final|grand|overall|clase|class|grupo"
     r"|grupal|group|curso|course|notas?|calificacion(es)?|puntos|alumn[oa]s|estudiantes|students"
     r"|aritmetica|ponderad[oa]|estandar|tipica|\d+"
 )
-GIVEN_NAMES = {"max", "maximo", "maxima", "min"}  # alone, they may be a student
+STATISTIC_LIKE_NAMES = {"max", "maximo", "maxima", "min"}  # alone, they may be a student
 # Headers of a meeting's attendance report, which has a row for each time that somebody joined
 ATTENDANCE = re.compile(r"\b(join|leave|duration|user action|union|salida|duracion|accion del?)\b")
 REMARK = re.compile(r"\s*[(\[][^)\]]*[)\]]")  # «Leo Ruiz (Invitado)»
 LIST_MARK = re.compile(r"^(\d+\s*[.):ºª-]*|[-*•])\s+")  # «1. Ana», «- Ana»
-CODE = re.compile(r"\S*[\d@]\S*$")  # one word, such as an e-mail address or an ID number
-SIGNS = " -'\u2019\u00b4.·"  # allowed in a name besides letters
+EMAIL_OR_ID = re.compile(r"\S*[\d@]\S*$")  # one word, such as an e-mail address or an ID number
+NAME_PUNCTUATION = " -'\u2019\u00b4.·"  # allowed in a name besides letters
 PARTICLES = {"de", "del", "la", "las", "los", "el", "y", "i", "e", "da", "do", "dos", "van", "von"}
 
 
@@ -145,7 +147,7 @@ class Person:
 
 
 @dataclass(frozen=True)
-class Line:
+class CsvRow:
     number: int
     cells: list[str]
 
@@ -154,15 +156,15 @@ def read_names(file: Path) -> list[Person]:
     """Return the students of a list, in its order. Raises InvalidRoster."""
     text = _read_roster_text(file)
     delimiter = _guess_delimiter(text)
-    sample = islice(_parse_lines(text, delimiter), SAMPLE_LINES)
-    header = max(sample, key=_likeness_to_a_header, default=None)
-    if header and _known_headers(header):
+    sample = islice(_parse_csv_rows(text, delimiter), SAMPLE_LINES)
+    header = max(sample, key=_score_header_candidate, default=None)
+    if header and _count_name_headers(header):
         if len(header.cells) == 1 and delimiter == ",":
             # Spanish Excel saves one column without quotes, so the commas belong to the names.
             delimiter = "\t"
-        names = _people_below_header(header, _parse_lines(text, delimiter))
+        names = _parse_people_below_header(header, _parse_csv_rows(text, delimiter))
     else:
-        names = _people_without_header(_parse_lines(text, delimiter), delimiter)
+        names = _parse_people_without_header(_parse_csv_rows(text, delimiter), delimiter)
     people = list(islice(names, MAX_STUDENTS + 1))  # the rest of a longer list is not parsed
     if not people:
         raise InvalidRoster(f"En {file} no hay ningún nombre: escribe uno en cada línea.")
@@ -174,7 +176,7 @@ def read_names(file: Path) -> list[Person]:
     return people
 
 
-def numbered_students(count: int) -> list[Person]:
+def generate_numbered_students(count: int) -> list[Person]:
     """Return numbered students, for a class without a list."""
     return [Person(f"Alumno {number:02}", f"alumno {number:02}") for number in range(1, count + 1)]
 
@@ -196,14 +198,14 @@ def _read_roster_text(file: Path) -> str:
         raise InvalidRoster(f"{file} está cortado: expórtalo otra vez.") from None
     signs = "".join(set(text))
     if not is_readable(signs):
-        return _decode_ansi(text)
+        return _decode_as_latin1(text)
     for sign in signs:
         if unicodedata.category(sign) == "Cf":  # invisible
             text = text.replace(sign, "")
     return text
 
 
-def _decode_ansi(text: str) -> str:
+def _decode_as_latin1(text: str) -> str:
     """Decode the text as Western European Windows.
 
     Letters from an old Mac or a DOS code page would be symbols. They become U+FFFD, so that the
@@ -223,19 +225,21 @@ def _guess_delimiter(text: str) -> str:
     )
 
 
-def _parse_lines(text: str, delimiter: str) -> Iterator[Line]:
+def _parse_csv_rows(text: str, delimiter: str) -> Iterator[CsvRow]:
     """Yield the rows that are not empty."""
-    rows = csv.reader(io.StringIO(f"{text}\n{END}"), delimiter=delimiter, skipinitialspace=True)
+    rows = csv.reader(
+        io.StringIO(f"{text}\n{END_SENTINEL}"), delimiter=delimiter, skipinitialspace=True
+    )
     number = 1  # the line on which the row begins
     try:
         for row in rows:
-            if row == [END]:
+            if row == [END_SENTINEL]:
                 return
-            if row and row[-1].endswith(END):
+            if row and row[-1].endswith(END_SENTINEL):
                 raise csv.Error
             cells = [" ".join(cell.split()) for cell in row]
             if any(cells) and not cells[0].startswith("sep="):  # Excel's delimiter hint
-                yield Line(number, cells)
+                yield CsvRow(number, cells)
             number = rows.line_num + 1
     except csv.Error:
         raise InvalidRoster(
@@ -249,47 +253,47 @@ def _parse_lines(text: str, delimiter: str) -> Iterator[Line]:
 
 @lru_cache(maxsize=1000)  # each row asks about the header's cells
 def _name_column_kind(cell: str) -> str | None:
-    """Return GIVEN, SURNAMES or WHOLE for the header of a name column, or else None."""
-    header = OF_THE_STUDENT.sub("", _normalize_header(cell))
-    return SURNAMES if ONE_SURNAME.fullmatch(header) else KNOWN.get(header)
+    """Return GIVEN, SURNAMES or FULL_NAME for the header of a name column, or else None."""
+    header = STUDENT_HEADER_SUFFIX.sub("", _normalize_header(cell))
+    return SURNAMES if ONE_SURNAME.fullmatch(header) else COLUMN_KIND_BY_HEADER.get(header)
 
 
-def _known_headers(line: Line) -> int:
+def _count_name_headers(line: CsvRow) -> int:
     return sum(_name_column_kind(cell) is not None for cell in line.cells)
 
 
-def _likeness_to_a_header(line: Line) -> tuple[int, int]:
+def _score_header_candidate(line: CsvRow) -> tuple[int, int]:
     """Score a line. Its width breaks ties, because a title such as «Alumnos» also matches."""
-    return _known_headers(line), sum(map(bool, line.cells))
+    return _count_name_headers(line), sum(map(bool, line.cells))
 
 
-def _is_similar_header(header: Line, line: Line) -> bool:
+def _is_similar_header(header: CsvRow, line: CsvRow) -> bool:
     return line.cells == header.cells or (
         line.cells[0] == header.cells[0]
-        and _known_headers(line) == _known_headers(header)
-        and _is_attendance(header)
+        and _count_name_headers(line) == _count_name_headers(header)
+        and _is_attendance_header(header)
         and sum(map(bool, line.cells)) > 2
     )
 
 
-def _is_attendance(header: Line) -> bool:
+def _is_attendance_header(header: CsvRow) -> bool:
     return bool(ATTENDANCE.search(_normalize_header(" ".join(header.cells))))
 
 
-def _people_below_header(best: Line, all_lines: Iterable[Line]) -> Iterator[Person]:
+def _parse_people_below_header(best: CsvRow, all_lines: Iterable[CsvRow]) -> Iterator[Person]:
     """Yield each person below the header once, and print the lines that are skipped.
 
     Begin at the first header that is like `best`, because a Teams report has several tables."""
     lines = dropwhile(lambda line: not _is_similar_header(best, line), all_lines)
     first = next(lines, best)
     header = first
-    attendance = _is_attendance(first)
+    attendance = _is_attendance_header(first)
     seen: dict[str, set[str]] = {}  # the e-mail addresses seen with each name
     for line in lines:
         if _is_similar_header(first, line):  # the header of the next page or table
             header = line
             continue
-        name = _name_in(line, header)
+        name = _extract_full_name(line, header)
         name = REMARK.sub("", name) if attendance else name
         address = next((cell.lower() for cell in line.cells if "@" in cell), "")
         filled = [cell for cell in line.cells if cell]
@@ -297,33 +301,39 @@ def _people_below_header(best: Line, all_lines: Iterable[Line]) -> Iterator[Pers
             attendance or not (name or address) or TITLE.search(_normalize_header(name))
         )
         about_columns = not (name or seen or address or line.cells[0].isdecimal())
-        if is_heading or about_columns or _is_no_student(name or filled[0]):
+        if is_heading or about_columns or _is_non_student_label(name or filled[0]):
             _print_skipped_line(line, name or " ".join(filled), "no es un estudiante")
         elif not name:
-            raise _line_error(line, " ".join(filled), "no tiene nombre: escríbelo o borra la línea")
-        elif attendance and not _is_name(name.replace(",", "", 1)):  # guests name themselves
+            raise _build_line_error(
+                line, " ".join(filled), "no tiene nombre: escríbelo o borra la línea"
+            )
+        elif attendance and not _is_valid_person_name(
+            name.replace(",", "", 1)
+        ):  # guests name themselves
             _print_skipped_line(line, name, "no parece un nombre")
-        elif _is_repeated(seen.setdefault(name.casefold(), set()), address, attendance):
+        elif _is_duplicate_person(seen.setdefault(name.casefold(), set()), address, attendance):
             _print_skipped_line(line, name, "está repetida")
         else:
             yield _parse_person(line, name)
             seen[name.casefold()].add(address)
 
 
-def _is_no_student(name: str) -> bool:
-    return bool(NOT_A_STUDENT.fullmatch(_normalize_header(name))) or _is_statistic(name)
+def _is_non_student_label(name: str) -> bool:
+    return bool(NOT_A_STUDENT.fullmatch(_normalize_header(name))) or _is_statistic_label(name)
 
 
-def _is_statistic(name: str) -> bool:
+def _is_statistic_label(name: str) -> bool:
     """Return whether this is the label of a row of totals or averages, such as «Nota media»."""
     plain = _normalize_header(name)
-    words = [word for word in plain.split() if not BESIDE_A_STATISTIC.fullmatch(word)]
-    return bool(words) and plain not in GIVEN_NAMES and all(map(STATISTIC.fullmatch, words))
+    words = [word for word in plain.split() if not STATISTIC_QUALIFIER.fullmatch(word)]
+    return (
+        bool(words) and plain not in STATISTIC_LIKE_NAMES and all(map(STATISTIC.fullmatch, words))
+    )
 
 
-def _name_in(line: Line, header: Line) -> str:
+def _extract_full_name(line: CsvRow, header: CsvRow) -> str:
     if any(outside := line.cells[len(header.cells) :]):
-        raise _line_error(
+        raise _build_line_error(
             line,
             " ".join(outside),
             "sobra: la cabecera tiene menos columnas; si es"
@@ -333,16 +343,16 @@ def _name_in(line: Line, header: Line) -> str:
     for kind, cell in zip(map(_name_column_kind, header.cells), line.cells):
         if kind:
             parts[kind] = f"{parts[kind]} {cell}".strip()
-    if "name" in map(_normalize_header, header.cells) and parts[SURNAMES] not in parts[WHOLE]:
+    if "name" in map(_normalize_header, header.cells) and parts[SURNAMES] not in parts[FULL_NAME]:
         # In «Name;Surname», the column Name holds only the given name.
-        parts[GIVEN] = parts[GIVEN] or parts[WHOLE]
-        parts[WHOLE] = ""
-    if parts[WHOLE] or not (parts[GIVEN] and parts[SURNAMES]):
-        return parts[WHOLE] or parts[GIVEN] or parts[SURNAMES]
+        parts[GIVEN] = parts[GIVEN] or parts[FULL_NAME]
+        parts[FULL_NAME] = ""
+    if parts[FULL_NAME] or not (parts[GIVEN] and parts[SURNAMES]):
+        return parts[FULL_NAME] or parts[GIVEN] or parts[SURNAMES]
     return f"{parts[SURNAMES]}, {parts[GIVEN]}"
 
 
-def _is_repeated(earlier: set[str], address: str, attendance: bool) -> bool:
+def _is_duplicate_person(earlier: set[str], address: str, attendance: bool) -> bool:
     """Return whether a row repeats an earlier one with the same name.
 
     In a class list it does if the e-mail address is the same. In an attendance report it does
@@ -352,25 +362,27 @@ def _is_repeated(earlier: set[str], address: str, attendance: bool) -> bool:
     return bool(address) and address in earlier
 
 
-def _print_skipped_line(line: Line, value: str, why: str) -> None:
-    console.print_line(console.clean(_line_error(line, value, f"{why}: no cuenta")))
+def _print_skipped_line(line: CsvRow, value: str, why: str) -> None:
+    console.print_line(console.clean(_build_line_error(line, value, f"{why}: no cuenta")))
 
 
-def _people_without_header(lines: Iterable[Line], delimiter: str) -> Iterator[Person]:
+def _parse_people_without_header(lines: Iterable[CsvRow], delimiter: str) -> Iterator[Person]:
     """Yield one person per line, ignoring numbers, e-mail addresses and codes."""
     started = False
     for line in lines:
         words = [
-            cell for cell in line.cells if any(map(str.isalpha, cell)) and not CODE.match(cell)
+            cell
+            for cell in line.cells
+            if any(map(str.isalpha, cell)) and not EMAIL_OR_ID.match(cell)
         ]
         if not started and (not words or TITLE.search(_normalize_header(" ".join(words)))):
             continue
         started = True
-        if _is_statistic(" ".join(words) or line.cells[0]):
+        if _is_statistic_label(" ".join(words) or line.cells[0]):
             _print_skipped_line(line, " ".join(words) or line.cells[0], "no es un estudiante")
             continue
         if len(words) > (2 if delimiter == "," else 1):
-            raise _line_error(
+            raise _build_line_error(
                 line,
                 delimiter.join(words),
                 "no dice qué es el nombre y qué los"
@@ -383,32 +395,32 @@ def _people_without_header(lines: Iterable[Line], delimiter: str) -> Iterator[Pe
 # ---------------------------------------------------------------- a name
 
 
-def _parse_person(line: Line, written: str) -> Person:
+def _parse_person(line: CsvRow, written: str) -> Person:
     """Parse «López García, Ana María» or «Ana María López García»."""
     surnames, _, given = (part.strip() for part in LIST_MARK.sub("", written).partition(","))
     name = f"{given} {surnames}".strip()
-    if not _is_name(name):
-        raise _line_error(
+    if not _is_valid_person_name(name):
+        raise _build_line_error(
             line,
             written,
             "no parece un nombre: corrígelo o borra la línea; si le"
             " faltan las tildes, guarda el archivo en UTF-8",
         )
-    return Person(name, _short_name(given, surnames))
+    return Person(name, _first_name_and_surname(given, surnames))
 
 
-def _is_name(name: str) -> bool:
+def _is_valid_person_name(name: str) -> bool:
     return (
         any(map(str.isalpha, name))
-        and len(name) <= MAX_LETTERS
+        and len(name) <= MAX_NAME_LETTERS
         and all(
-            letter.isalpha() or unicodedata.category(letter)[0] == "M" or letter in SIGNS
+            letter.isalpha() or unicodedata.category(letter)[0] == "M" or letter in NAME_PUNCTUATION
             for letter in name
         )
     )
 
 
-def _short_name(given: str, surnames: str) -> str:
+def _first_name_and_surname(given: str, surnames: str) -> str:
     """Return the first given name and the first surname.
 
     Without a comma in the name, the first surname is taken to be the last word but one."""
@@ -424,6 +436,6 @@ def _normalize_header(text: str) -> str:
     return " ".join(re.sub(r"[^a-z0-9]+", " ", re.sub(r"[\u0300-\u036f]", "", letters)).split())
 
 
-def _line_error(line: Line, value: str, why: str) -> InvalidRoster:
+def _build_line_error(line: CsvRow, value: str, why: str) -> InvalidRoster:
     shown = value if len(value) <= MAX_SHOWN_LETTERS else value[: MAX_SHOWN_LETTERS - 1] + "…"
     return InvalidRoster(f"La línea {line.number} de la lista, «{shown}», {why}.")

@@ -8,7 +8,7 @@ from terminal.windows import as_typed_here
 from tools.classroom.accounts import Student
 from tools.classroom.store import Classroom
 
-PAGE = """<!doctype html>
+PAGE_TEMPLATE = """<!doctype html>
 <html lang="es">
 <meta charset="utf-8">
 <meta name="viewport" content="width=device-width">
@@ -31,7 +31,7 @@ PAGE = """<!doctype html>
 {cards}
 </html>
 """
-STUDENT = """<section>
+STUDENT_CARD_TEMPLATE = """<section>
   <h2>{name}</h2>
   <p>En la carpeta del kit, en una línea (en macOS y Linux, <code>python3</code> en vez de
     <code>py</code>):
@@ -41,8 +41,10 @@ STUDENT = """<section>
   <p>Página de gestión: <code>{pages}</code>, usuario <code>{user}</code>, contraseña
     <code>{password}</code>{setting}</p>
 </section>"""
-SETTING = """; y en <code>.env</code>, <code>RABBITMQ_MANAGEMENT_URL={pages}</code>"""
-TEACHER = """<section class="teacher">
+MANAGEMENT_SETTING_TEMPLATE = (
+    """; y en <code>.env</code>, <code>RABBITMQ_MANAGEMENT_URL={pages}</code>"""
+)
+TEACHER_CARD_TEMPLATE = """<section class="teacher">
   <h2>Para ti: no repartas esta ficha</h2>
   <p>Para publicar un evento para toda la clase, en una línea:
     <code class="line">python events_publisher_levels.py --level 3 --nombre Juan
@@ -51,25 +53,30 @@ TEACHER = """<section class="teacher">
 </section>"""
 
 
-def render_sheet(classroom: Classroom, students: list[Student]) -> str:
+def render_credentials_sheet(classroom: Classroom, students: list[Student]) -> str:
     """Return the HTML page. It contains the passwords of these students."""
     cards = [
-        _render_card(TEACHER, classroom, classroom.teacher),
-        *(_render_card(STUDENT, classroom, student) for student in students),
+        _render_credentials_card(TEACHER_CARD_TEMPLATE, classroom, classroom.teacher),
+        *(
+            _render_credentials_card(STUDENT_CARD_TEMPLATE, classroom, student)
+            for student in students
+        ),
     ]
-    return PAGE.format(cards="\n".join(cards))
+    return PAGE_TEMPLATE.format(cards="\n".join(cards))
 
 
-def _render_card(template: str, classroom: Classroom, student: Student) -> str:
+def _render_credentials_card(template: str, classroom: Classroom, student: Student) -> str:
     words = {
         "name": student.name,
         "user": student.user,
         "password": student.password,
-        "url": classroom.url(student),
-        "class_url": classroom.url(student, CLASS_VHOST),
+        "url": classroom.student_url(student),
+        "class_url": classroom.student_url(student, CLASS_VHOST),
         "pages": classroom.pages,
         "show": as_typed_here("python kit.py classroom show"),
     }
     escaped = {name: escape(word) for name, word in words.items()}
     is_default = classroom.pages == default_address(classroom.address)  # the scripts look there
-    return template.format(**escaped, setting="" if is_default else SETTING.format(**escaped))
+    return template.format(
+        **escaped, setting="" if is_default else MANAGEMENT_SETTING_TEMPLATE.format(**escaped)
+    )

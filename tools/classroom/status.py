@@ -10,8 +10,8 @@ from tools.brokers.management import AdminClient
 from tools.classroom.accounts import Student
 
 MANY_UNACKED = 200  # the default prefetch of the kit's consumers
-QUEUES = "queues?columns=vhost,name,messages_ready,messages_unacknowledged,consumers"
-CONNECTIONS = "connections?columns=user,client_properties"
+QUEUES_API_PATH = "queues?columns=vhost,name,messages_ready,messages_unacknowledged,consumers"
+CONNECTIONS_API_PATH = "connections?columns=user,client_properties"
 
 
 @dataclass(frozen=True)
@@ -28,7 +28,7 @@ class StudentStatus:
     many_unacked: list[str]  # queues with at least MANY_UNACKED unacknowledged messages
 
     @property
-    def problems(self) -> str:
+    def problem_summary(self) -> str:
         """A short summary for the teacher, or "" if there is nothing to look at."""
         by_label = {"sin consumidor": self.without_consumer, "muchos sin ack": self.many_unacked}
         parts = [
@@ -39,12 +39,14 @@ class StudentStatus:
         return "; ".join(parts).replace("_queue", "")
 
 
-def query(administrator: AdminClient, students: Iterable[Student]) -> list[StudentStatus]:
+def fetch_student_statuses(
+    administrator: AdminClient, students: Iterable[Student]
+) -> list[StudentStatus]:
     """Return each student's status. The figures are a few seconds old. Raises KitError."""
-    queues = administrator.request("GET", QUEUES)
-    connections = administrator.request("GET", CONNECTIONS)
+    queues = administrator.request("GET", QUEUES_API_PATH)
+    connections = administrator.request("GET", CONNECTIONS_API_PATH)
     return [
-        _student_status(
+        _build_student_status(
             student,
             [queue for queue in queues if queue["vhost"] == student.user],
             [connection for connection in connections if connection.get("user") == student.user],
@@ -53,14 +55,14 @@ def query(administrator: AdminClient, students: Iterable[Student]) -> list[Stude
     ]
 
 
-def short_name(program: str) -> str:
+def shorten_program_name(program: str) -> str:
     """Shorten a program's name: `email_consumer_simple.py` -> `email`."""
     for ending in (".py", "_simple", "_consumer"):
         program = program.replace(ending, "")
     return program
 
 
-def _student_status(
+def _build_student_status(
     student: Student, queues: list[dict[str, Any]], connections: list[dict]
 ) -> StudentStatus:
     waiting = 0
@@ -86,7 +88,7 @@ def _student_status(
     return StudentStatus(
         student.name,
         student.user,
-        _program_names(connections),
+        _list_connected_programs(connections),
         waiting,
         unacked,
         dead,
@@ -95,7 +97,7 @@ def _student_status(
     )
 
 
-def _program_names(connections: list[dict]) -> list[str]:
+def _list_connected_programs(connections: list[dict]) -> list[str]:
     """List each program once. Two processes of one program appear as `email (2)`."""
     processes = {
         (str(properties.get("connection_name") or "sin nombre"), str(properties.get("pid")))

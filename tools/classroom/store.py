@@ -32,16 +32,16 @@ class Classroom:
     teacher: Student
     students: list[Student]
 
-    def url(self, student: Student, vhost: str = "") -> str:
+    def student_url(self, student: Student, vhost: str = "") -> str:
         """Return a student's URL, by default for their own virtual host."""
-        return student.url_at(self.address, vhost)
+        return student.build_login_url(self.address, vhost)
 
     @property
     def host(self) -> str:
         return BrokerUrl(self.address).host
 
     @property
-    def server(self) -> str:
+    def host_and_port(self) -> str:
         return urlsplit(self.address).netloc
 
     @property
@@ -82,18 +82,18 @@ def save(classroom: Classroom) -> None:
     write_private_file(FOLDER / FILE, json.dumps(asdict(classroom), ensure_ascii=False, indent=1))
 
 
-def save_sheet(html: str) -> None:
+def save_credentials_sheet(html: str) -> None:
     """Write the sheet. One that a person has changed is set aside. Raises KitError."""
     file = FOLDER / SHEET
     try:
-        own_files.move_to_backup_if_changed(file, FOLDER.parent, _has_sheet_format)
+        own_files.move_to_backup_if_changed(file, FOLDER.parent, _is_credentials_sheet)
     except OSError as error:
         raise KitError(f"No se puede escribir {file}: {console.reason(error)}.") from None
     write_private_file(file, html)
     own_files.record_digest(file, FOLDER.parent)
 
 
-def _has_sheet_format(content: bytes) -> bool:
+def _is_credentials_sheet(content: bytes) -> bool:
     return SHEET_MARK in content
 
 
@@ -101,7 +101,7 @@ def delete() -> None:
     """Delete the stored class, and its sheet unless a person has changed it."""
     (FOLDER / FILE).unlink(missing_ok=True)
     with suppress(OSError):
-        if own_files.is_safe_to_overwrite(FOLDER / SHEET, FOLDER.parent, _has_sheet_format):
+        if own_files.is_safe_to_overwrite(FOLDER / SHEET, FOLDER.parent, _is_credentials_sheet):
             (FOLDER / SHEET).unlink()
     with suppress(OSError):
         FOLDER.rmdir()
@@ -111,7 +111,7 @@ def delete() -> None:
         )
 
 
-def privacy_warning() -> str:
+def describe_password_exposure() -> str:
     """Return a warning if other users of this computer can read the passwords, or else ""."""
     if os.name != "nt" or Path.home() in FOLDER.parents:
         return ""

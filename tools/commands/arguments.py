@@ -21,7 +21,7 @@ BENCH_PARTS = (
 HELP_COLUMNS = 78
 
 
-class Parser(argparse.ArgumentParser):
+class KitArgumentParser(argparse.ArgumentParser):
     """A parser that answers a wrong argument with one sentence and exit code 2."""
 
     def __init__(self, **options: Any) -> None:
@@ -37,14 +37,16 @@ class Command(NamedTuple):
 
     name: str
     summary: str
-    add_flags: Callable[[Parser], object] = lambda parser: None
+    add_flags: Callable[[KitArgumentParser], object] = lambda parser: None
 
 
-def add_yes_flag(parser: Parser, meaning: str = "instala lo que falte sin preguntar") -> None:
+def add_yes_flag(
+    parser: KitArgumentParser, meaning: str = "instala lo que falte sin preguntar"
+) -> None:
     parser.add_argument("--yes", action="store_true", help=meaning)
 
 
-def add_demo_flags(parser: Parser) -> None:
+def add_demo_flags(parser: KitArgumentParser) -> None:
     add_yes_flag(parser, "instala lo que falte sin preguntar; no espera a Enter entre los actos")
     parser.add_argument(
         "--full",
@@ -53,7 +55,7 @@ def add_demo_flags(parser: Parser) -> None:
     )
 
 
-def add_board_flags(parser: Parser) -> None:
+def add_board_flags(parser: KitArgumentParser) -> None:
     add_yes_flag(parser)
     parser.add_argument(
         "--port",
@@ -69,7 +71,7 @@ def add_board_flags(parser: Parser) -> None:
     )
 
 
-def add_course_flag(parser: Parser, otherwise: str) -> None:
+def add_course_flag(parser: KitArgumentParser, otherwise: str) -> None:
     either = parser.add_mutually_exclusive_group()
     either.add_argument(
         "--course",
@@ -87,7 +89,7 @@ def add_course_flag(parser: Parser, otherwise: str) -> None:
     )
 
 
-def add_build_flags(parser: Parser) -> None:
+def add_build_flags(parser: KitArgumentParser) -> None:
     add_yes_flag(parser)
     parser.add_argument(
         "file",
@@ -114,7 +116,7 @@ def add_build_flags(parser: Parser) -> None:
     parser.add_argument("--json", action="store_true", help="el resultado, como un JSON")
 
 
-def add_grade_flags(parser: Parser) -> None:
+def add_grade_flags(parser: KitArgumentParser) -> None:
     add_yes_flag(parser)
     parser.add_argument(
         "file",
@@ -154,7 +156,7 @@ def add_grade_flags(parser: Parser) -> None:
     parser.add_argument("--json", action="store_true", help="el veredicto, como un JSON por línea")
 
 
-def add_join_flags(parser: Parser) -> None:
+def add_join_flags(parser: KitArgumentParser) -> None:
     add_yes_flag(parser)
     parser.usage = "%(prog)s [--yes] [--management-url URL] URL"
     # A URL that was typed with a space arrives as several words, and gets a sentence of its own.
@@ -164,15 +166,15 @@ def add_join_flags(parser: Parser) -> None:
     )
 
 
-def add_classroom_flags(parser: Parser) -> None:
+def add_classroom_flags(parser: KitArgumentParser) -> None:
     actions = parser.add_subparsers(dest="action", required=True, metavar="up|show|down")
 
-    def add_action(name: str, summary: str) -> Parser:
+    def add_subcommand(name: str, summary: str) -> KitArgumentParser:
         return actions.add_parser(
-            name, help=summary, description=as_sentence(summary), allow_abbrev=False
+            name, help=summary, description=format_as_sentence(summary), allow_abbrev=False
         )
 
-    up = add_action("up", "crea la clase, o añade a quien falte")
+    up = add_subcommand("up", "crea la clase, o añade a quien falte")
     add_yes_flag(up, "sin preguntar, instala lo que falte y crea las cuentas en un broker ajeno")
     up.add_argument(
         "--names",
@@ -191,8 +193,8 @@ def add_classroom_flags(parser: Parser) -> None:
         metavar="DIRECCIÓN",
         help="la de este equipo en la red del aula, si la que encuentra no es esa",
     )
-    show = add_action("show", "quién está conectado, qué tiene en marcha y quién está atascado")
-    down = add_action("down", "borra la clase: vhosts, usuarios y colas")
+    show = add_subcommand("show", "quién está conectado, qué tiene en marcha y quién está atascado")
+    down = add_subcommand("down", "borra la clase: vhosts, usuarios y colas")
     add_yes_flag(down, "lo borra sin preguntar")
     for action in up, show, down:
         action.add_argument(
@@ -207,7 +209,7 @@ def add_classroom_flags(parser: Parser) -> None:
         action.add_argument("--json", action="store_true", help="un JSON por estudiante")
 
 
-def add_smoke_flags(parser: Parser) -> None:
+def add_smoke_flags(parser: KitArgumentParser) -> None:
     add_yes_flag(parser)
     for flag, setting, shown, words in cli.SETTINGS:
         if setting.startswith("RABBITMQ_") or setting == "QUEUE_TYPE":
@@ -237,7 +239,7 @@ def parse_name_prefix(text: str) -> str:
     return text
 
 
-def add_broker_flags(parser: Parser) -> None:
+def add_broker_flags(parser: KitArgumentParser) -> None:
     add_yes_flag(parser)
     parser.add_argument(
         "action",
@@ -247,11 +249,11 @@ def add_broker_flags(parser: Parser) -> None:
     )
 
 
-def add_take_flags(parser: Parser) -> None:
+def add_take_flags(parser: KitArgumentParser) -> None:
     parser.add_argument("folder", type=Path, metavar="CARPETA", help="dónde; da nombre al paquete")
 
 
-def add_test_flags(parser: Parser) -> None:
+def add_test_flags(parser: KitArgumentParser) -> None:
     add_yes_flag(parser)
     parser.epilog = "Lo que escribas detrás de -- son opciones para pytest."
     parser.add_argument(
@@ -283,7 +285,7 @@ def add_test_flags(parser: Parser) -> None:
     )
 
 
-def add_bench_flags(parser: Parser) -> None:
+def add_bench_flags(parser: KitArgumentParser) -> None:
     add_yes_flag(parser)
     parser.add_argument(
         "parts",
@@ -347,10 +349,10 @@ COMMANDS = {
 }
 
 
-def parser() -> Parser:
-    kit = Parser(
+def build_parser() -> KitArgumentParser:
+    kit = KitArgumentParser(
         prog="kit.py",
-        description=commands_overview(),
+        description=format_commands_overview(),
         formatter_class=argparse.RawDescriptionHelpFormatter,
         allow_abbrev=False,
     )
@@ -365,13 +367,15 @@ def parser() -> Parser:
         for command in group:
             command.add_flags(
                 commands.add_parser(
-                    command.name, description=as_sentence(command.summary), allow_abbrev=False
+                    command.name,
+                    description=format_as_sentence(command.summary),
+                    allow_abbrev=False,
                 )
             )
     return kit
 
 
-def commands_overview() -> str:
+def format_commands_overview() -> str:
     lines = ["Cada comando prepara lo que necesita (.venv, un broker) y se pone en marcha."]
     for heading, group in COMMANDS.items():
         lines += ["", f"{heading}:"]
@@ -386,5 +390,5 @@ def commands_overview() -> str:
     return "\n".join(lines)
 
 
-def as_sentence(summary: str) -> str:
+def format_as_sentence(summary: str) -> str:
     return f"{summary[0].upper()}{summary[1:]}."

@@ -31,10 +31,10 @@ def main(port: int | None, browser: bool, yes: bool) -> int:
     with ExitStack() as stack:
         board = Board(yes)
         stack.callback(board.close)
-        server = serve(port, board)
+        server = start_web_server(port, board)
         stack.callback(server.shutdown)
         board.open()
-        interrupts = Interrupts()
+        interrupts = InterruptCounter()
         console.print_line("El tablero, para este equipo y ningún otro. Ctrl-C para terminar.")
         console.print_line(server.url)
         if browser:
@@ -48,7 +48,7 @@ def main(port: int | None, browser: bool, yes: bool) -> int:
         )
 
 
-class Interrupts:
+class InterruptCounter:
     """Counts the requests to exit: Ctrl-C, SIGTERM, or closing the terminal.
 
     The third one exits at once. The processes that the board started then end by themselves."""
@@ -65,10 +65,10 @@ class Interrupts:
             os._exit(cli.EXIT_INTERRUPTED)
 
 
-def serve(port: int | None, board: Board) -> Server:
+def start_web_server(port: int | None, board: Board) -> Server:
     """Start the web server in a thread. Without `port`, use DEFAULT_PORT or else any free one."""
 
-    def bind(number: int) -> Server:
+    def create_server(number: int) -> Server:
         return Server(
             number,
             board.log,
@@ -78,14 +78,14 @@ def serve(port: int | None, board: Board) -> Server:
         )
 
     try:
-        server = bind(port or DEFAULT_PORT)
+        server = create_server(port or DEFAULT_PORT)
     except OSError:
         if port:
             raise config.ConfigError(
                 f"Otro programa usa el puerto {port}: elige otro con --port, o"
                 " quita la opción y el tablero busca uno libre."
             ) from None
-        server = bind(0)
+        server = create_server(0)
     server.event_format = config.load().event_format
     threading.Thread(target=server.serve_forever, args=[POLL_S], daemon=True).start()
     return server

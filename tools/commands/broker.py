@@ -9,19 +9,19 @@ from tools.brokers.discovery import find_broker
 
 def run(arguments: Namespace) -> int:
     if arguments.action == "up":
-        return up(arguments.yes)
-    return down() if arguments.action == "down" else status()
+        return run_up(arguments.yes)
+    return run_down() if arguments.action == "down" else run_status()
 
 
-def up(yes: bool) -> int:
+def run_up(yes: bool) -> int:
     return cli.EXIT_OK if lifecycle.up(yes) else cli.EXIT_CHECK_FAILED
 
 
-def down() -> int:
+def run_down() -> int:
     return cli.EXIT_OK if lifecycle.down() else cli.EXIT_CHECK_FAILED
 
 
-def status() -> int:
+def run_status() -> int:
     settings = config.load()
     if broker := find_broker(settings=settings):
         lifecycle.describe(broker)

@@ -48,7 +48,7 @@ class ProgramChanged(Exception):
 
 
 @dataclass(frozen=True)
-class Build:
+class StudentProgram:
     """What the command was asked to check."""
 
     file: Path | None
@@ -57,11 +57,11 @@ class Build:
     course: bool | None  # None if the user has not chosen
 
     @property
-    def is_of_course(self) -> bool:
+    def is_course_consumer(self) -> bool:
         return is_judged_as_course_consumer(None if self.program else self.file, self.course)
 
     @property
-    def name(self) -> str:
+    def progress_key(self) -> str:
         """The program's key in the stored progress. Each way of judging has its own."""
         name = str(self.file.resolve()) if self.file else f"{Path.cwd()}: {self.program}"
         return name if self.course is None else f"{name} course={self.course}"
@@ -71,26 +71,26 @@ class Build:
         return self.state_dir / "etapas.json"
 
     @property
-    def is_node(self) -> bool:
+    def is_nodejs(self) -> bool:
         return (
             self.file.suffix in submission.NODEJS_SUFFIXES
             if self.file
             else "node" in str(self.program)
         )
 
-    def title_of(self, stage: int) -> str:
-        stages = select_stages(self.is_of_course)
+    def format_stage_title(self, stage: int) -> str:
+        stages = select_stages(self.is_course_consumer)
         return f"{stage}. {stages[stage - 1].title}"
 
-    def hints_for(self, failure: StageFailure) -> list[str]:
+    def hints_for_failure(self, failure: StageFailure) -> list[str]:
         in_skeleton = bool(self.file and submission.defines_skeleton_functions(self.file))
         return REASONS[failure.why].format_hints(
-            failure.stage, self.is_node, in_skeleton, self.is_of_course
+            failure.stage, self.is_nodejs, in_skeleton, self.is_course_consumer
         )
 
-    def may_need_course(self, failure: StageFailure) -> bool:
+    def may_need_course_flag(self, failure: StageFailure) -> bool:
         """Return whether a sound consumer of the course would fail in this way."""
-        if self.is_of_course:
+        if self.is_course_consumer:
             return False
         if self.file and submission.is_for_build_command(self.file):
             return (failure.stage, failure.why) == (3, "no effect")
@@ -123,26 +123,26 @@ def main(
     if watch and not file:
         cli.wrong_usage("di qué archivo vigila --watch, como mi_consumidor.py")
     if file:
-        _create_if_empty(file)
-    command = _parse_command(file, program)
-    build = Build(file, program, config.load().state_dir, course)
+        _write_skeleton_if_empty(file)
+    command = _resolve_program_command(file, program)
+    build = StudentProgram(file, program, config.load().state_dir, course)
     fingerprint = build.fingerprint()
-    stored = progress.load_cached_failure(build.progress_file, build.name, fingerprint)
+    stored = progress.load_cached_failure(build.progress_file, build.progress_key, fingerprint)
     if stored and new_hints and not watch:
         _print_judging_mode(build)
         console.print_line(UNCHANGED)
-        return _report(build, stored, new_hints, fingerprint)
-    with _broker_url(yes) as url:
+        return _store_and_print_result(build, stored, new_hints, fingerprint)
+    with _open_judge_broker(yes) as url:
         page_file = build.state_dir / "etapa.html"
         judge = StageJudge(url, command, None if program else file, page_file, course=course)
         if watch:
-            _watch(build, judge, new_hints)
+            _check_on_each_save(build, judge, new_hints)
         _print_judging_mode(build)
-        result = judge.check_all_stages(partial(_print_stage, build))
-    return _report(build, result, new_hints, fingerprint)
+        result = judge.check_all_stages(partial(_print_stage_result, build))
+    return _store_and_print_result(build, result, new_hints, fingerprint)
 
 
-def _create_if_empty(file: Path) -> None:
+def _write_skeleton_if_empty(file: Path) -> None:
     if file.is_dir():
         cli.wrong_usage(f"{file} es una carpeta: di un archivo, o usa grade para todos los suyos")
     if not file.exists() or not file.stat().st_size:
@@ -153,7 +153,7 @@ def _create_if_empty(file: Path) -> None:
         )
 
 
-def _parse_command(file: Path | None, program: str | None) -> list[str] | str:
+def _resolve_program_command(file: Path | None, program: str | None) -> list[str] | str:
     try:
         if program:
             return submission.split_command(program, "--program")
@@ -165,7 +165,7 @@ def _parse_command(file: Path | None, program: str | None) -> list[str] | str:
 
 
 @contextmanager
-def _broker_url(yes: bool) -> Iterator[str]:
+def _open_judge_broker(yes: bool) -> Iterator[str]:
     """Yield the URL of the judge's broker. Raises NoBroker if it fails meanwhile."""
     # The stages need the same broker as challenge 1, which does not kill it.
     with brokers.open_broker(yes, [1]) as broker:
@@ -179,24 +179,24 @@ def _broker_url(yes: bool) -> Iterator[str]:
             ) from None
 
 
-def _watch(build: Build, judge: StageJudge, hints: int) -> None:
+def _check_on_each_save(build: StudentProgram, judge: StageJudge, hints: int) -> None:
     """Check the program after each save, until Ctrl-C."""
     failing = 0
     while True:
         fingerprint = build.fingerprint()
 
-        def stop_if_saved() -> None:
+        def raise_if_program_changed() -> None:
             if build.fingerprint() != fingerprint:
                 raise ProgramChanged
 
         with suppress(ProgramChanged):
-            watched = replace(judge, on_poll=stop_if_saved)
+            watched = replace(judge, on_poll=raise_if_program_changed)
             if failing:
                 _recheck_failed_stage(watched, failing)
             _print_judging_mode(build)
-            result = watched.check_all_stages(partial(_print_stage, build))
+            result = watched.check_all_stages(partial(_print_stage_result, build))
             failing = result.failure.stage if result.failure else 0
-            _report(build, result, hints, fingerprint)
+            _store_and_print_result(build, result, hints, fingerprint)
             console.print_line(f"\n{WATCHING}")
             wait_until(lambda: build.fingerprint() != fingerprint, math.inf, SAVE_POLL_S)
         console.print_line(f"\n{console.clock()} {build.file} ha cambiado.")
@@ -214,12 +214,14 @@ def _recheck_failed_stage(judge: StageJudge, stage: int) -> None:
     console.print_line("Ahora, todas por orden:")
 
 
-def _report(build: Build, result: BuildResult, new_hints: int, fingerprint: str) -> int:
+def _store_and_print_result(
+    build: StudentProgram, result: BuildResult, new_hints: int, fingerprint: str
+) -> int:
     """Store and print a result, and return the exit code.
 
     The verdict comes last, because the evidence and a hint may be longer than the screen.
     """
-    fields = result.as_json() | {"course": build.is_of_course}
+    fields = result.as_json() | {"course": build.is_course_consumer}
     code = cli.EXIT_OK
     if result.undecided:
         code = cli.EXIT_PARTLY
@@ -227,15 +229,15 @@ def _report(build: Build, result: BuildResult, new_hints: int, fingerprint: str)
         console.print_line(f"\nSin resultado: {result.undecided_reason}.", "warn")
     else:
         stored = progress.save_result(
-            build.progress_file, build.name, result, new_hints, fingerprint
+            build.progress_file, build.progress_key, result, new_hints, fingerprint
         )
         if failure := result.failure:
             code = cli.EXIT_CHECK_FAILED
             passed_before = stored.best >= failure.stage
-            hints = build.hints_for(failure)[: stored.hints] if new_hints else []
+            hints = build.hints_for_failure(failure)[: stored.hints] if new_hints else []
             fields |= {"passed_before": passed_before, "hints": hints}
             if not console.json_mode:
-                _print_details(build, failure, hints)
+                _print_evidence_and_hints(build, failure, hints)
                 _print_warnings(result)
                 _print_failure(build, failure, passed_before)
                 console.print_line(
@@ -253,8 +255,8 @@ def _report(build: Build, result: BuildResult, new_hints: int, fingerprint: str)
     return code
 
 
-def _print_judging_mode(build: Build) -> None:
-    if build.is_of_course:
+def _print_judging_mode(build: StudentProgram) -> None:
+    if build.is_course_consumer:
         console.print_line(
             f"{JUDGED_AS_COURSE_NOTICE} Con --no-course, busca los efectos en EFFECTS_FILE."
         )
@@ -262,15 +264,19 @@ def _print_judging_mode(build: Build) -> None:
         console.print_line(f"{BY_EFFECTS} Con --course, lo trata como un consumidor del curso.")
 
 
-def _print_stage(build: Build, number: int, result: StageResult) -> None:
+def _print_stage_result(build: StudentProgram, number: int, result: StageResult) -> None:
     if result.unchecked:
-        console.print_line(f"· {build.title_of(number)}\n     Sin comprobar: {result.unchecked}.")
+        console.print_line(
+            f"· {build.format_stage_title(number)}\n     Sin comprobar: {result.unchecked}."
+        )
     else:
-        console.print_line(f"✔ {build.title_of(number)}", "ok")
+        console.print_line(f"✔ {build.format_stage_title(number)}", "ok")
 
 
-def _print_details(build: Build, failure: StageFailure, hints: list[str]) -> None:
-    console.print_line(f"✘ {build.title_of(failure.stage)}", "error")
+def _print_evidence_and_hints(
+    build: StudentProgram, failure: StageFailure, hints: list[str]
+) -> None:
+    console.print_line(f"✘ {build.format_stage_title(failure.stage)}", "error")
     if failure.evidence:
         print_evidence(failure.evidence)
     if hints:
@@ -287,9 +293,9 @@ def _print_warnings(result: BuildResult) -> None:
             console.print_line(f"Aviso: {console.clean(warning)}.", "warn")
 
 
-def _print_failure(build: Build, failure: StageFailure, passed_before: bool) -> None:
+def _print_failure(build: StudentProgram, failure: StageFailure, passed_before: bool) -> None:
     console.print_line(f"\nNo pasa la etapa {failure.stage}: {failure.reason}.", "error")
-    if build.may_need_course(failure):
+    if build.may_need_course_flag(failure):
         console.print_line(TRY_COURSE, "warn")
     if passed_before:
         console.print_line(f"La etapa {failure.stage} ya la pasabas: la ha roto un cambio.", "warn")

@@ -15,10 +15,10 @@ from tools.brokers.local import LocalBroker
 from tools.brokers.management import AdminClient
 from tools.brokers.probes import known_faults
 from tools.classroom import access, network, provisioning, roster, status, store
-from tools.classroom.access import ClassBroker
+from tools.classroom.access import ClassroomBroker
 from tools.classroom.accounts import Student
 from tools.classroom.contents import count_messages
-from tools.classroom.provisioning import Inventory
+from tools.classroom.provisioning import ClassroomResources
 from tools.classroom.roster import Person
 from tools.classroom.status import StudentStatus
 from tools.classroom.store import Classroom
@@ -29,24 +29,24 @@ MAX_NAME_COLUMNS = 28
 def run(arguments: Namespace) -> int:
     urls = arguments.url, arguments.management_url
     if arguments.action == "up":
-        return up(arguments.names, arguments.students, arguments.host, arguments.yes, *urls)
+        return run_up(arguments.names, arguments.students, arguments.host, arguments.yes, *urls)
     if arguments.action == "down":
-        return down(arguments.yes, *urls)
-    return show(*urls)
+        return run_down(arguments.yes, *urls)
+    return run_show(*urls)
 
 
 def _load_settings(url: str | None, management_url: str | None) -> Settings:
     return config.load({"RABBITMQ_URL": url, "RABBITMQ_MANAGEMENT_URL": management_url})
 
 
-def _admin_client(target: ClassBroker, settings: Settings) -> AdminClient:
+def _create_admin_client(target: ClassroomBroker, settings: Settings) -> AdminClient:
     return AdminClient(target.broker.url, target.broker.management_url, settings)
 
 
 # ---------------------------------------------------------------- up
 
 
-def up(
+def run_up(
     names: Path | None,
     students: int | None,
     host: str | None,
@@ -60,33 +60,37 @@ def up(
     people = _people_to_enrol(names, students, existing)
     settings = _load_settings(url, management_url)
     target, is_for_class = access.prepare_broker(existing, settings, url is not None, host, yes)
-    administrator = _admin_client(target, settings)
+    administrator = _create_admin_client(target, settings)
     if target.broker.is_managed:
         administrator.wait_until_ready()
     administrator.require_administrator()
     require_quorum_queues(target.broker.url, "una clase", settings.ca_file)
     faults = known_faults(read_greeting(target.broker.url, settings.ca_file).rabbitmq_version)
-    classroom, listed = provisioning.plan(target, administrator, people, existing, is_for_class)
+    classroom, listed = provisioning.plan_classroom(
+        target, administrator, people, existing, is_for_class
+    )
     if not target.broker.is_managed:
         new_users = set(classroom.users) - administrator.list_resource_names("users")
-        if new_users and not _may_create(target.broker, len(new_users), url is not None, yes):
+        if new_users and not _confirm_account_creation(
+            target.broker, len(new_users), url is not None, yes
+        ):
             return cli.EXIT_CHECK_FAILED
-    provisioning.create(target, administrator, classroom, listed, existing)
+    provisioning.create_classroom(target, administrator, classroom, listed, existing)
     if console.json_mode:
         console.print_json(
             *(
-                {"name": student.name, "user": student.user, "url": classroom.url(student)}
+                {"name": student.name, "user": student.user, "url": classroom.student_url(student)}
                 for student in listed
             )
         )
-    _print_students(classroom, existing, listed)
+    _print_enrolment_summary(classroom, existing, listed)
     _print_next_steps(classroom, existing)
     if faults:
         console.print_line(faults, "warn")
     return cli.EXIT_OK
 
 
-def _may_create(broker: Broker, accounts: int, has_url_flag: bool, yes: bool) -> bool:
+def _confirm_account_creation(broker: Broker, accounts: int, has_url_flag: bool, yes: bool) -> bool:
     """Ask before creating accounts on a broker that the kit did not start. Raises KitError.
 
     If nobody is there to answer, go on only with a broker that the user has named."""
@@ -108,13 +112,13 @@ def _people_to_enrol(
     if names:
         return roster.read_names(names)
     if students:
-        return roster.numbered_students(students)
+        return roster.generate_numbered_students(students)
     if not existing:
         cli.wrong_usage("falta quién está en la clase: --names alumnos.csv, o --students 30")
     return [Person(student.name, student.user) for student in existing.students]
 
 
-def _print_students(
+def _print_enrolment_summary(
     classroom: Classroom, existing: Classroom | None, listed: list[Student]
 ) -> None:
     known = existing.students if existing else []
@@ -125,7 +129,7 @@ def _print_students(
     summary = "1 estudiante" if total == 1 else f"{total} estudiantes"
     if existing:
         summary += f", {len(new) or 'ninguno'} de ellos {'nuevos' if len(new) > 1 else 'nuevo'}"
-    console.print_line(f"Clase lista en {classroom.server}: {summary}.", "ok")
+    console.print_line(f"Clase lista en {classroom.host_and_port}: {summary}.", "ok")
     if unlisted := [student.name for student in classroom.students if student not in listed]:
         console.print_line(f"Ya no están en la lista y siguen en la clase: {', '.join(unlisted)}.")
 
@@ -133,13 +137,13 @@ def _print_students(
 def _print_next_steps(classroom: Classroom, existing: Classroom | None) -> None:
     if existing and existing.address != classroom.address:
         console.print_line(
-            f"El broker estaba antes en {existing.server}: reparte la hoja nueva.", "warn"
+            f"El broker estaba antes en {existing.host_and_port}: reparte la hoja nueva.", "warn"
         )
     console.print_line(
         "Hoja para imprimir y recortar, con las contraseñas; la primera ficha es la"
         f" tuya, con el comando que publica para toda la clase: {store.FOLDER / store.SHEET}"
     )
-    if warning := store.privacy_warning():
+    if warning := store.describe_password_exposure():
         console.print_line(warning)
     if classroom.where == LocalBroker.kind:
         port, management_port = classroom.ports
@@ -147,7 +151,7 @@ def _print_next_steps(classroom: Classroom, existing: Classroom | None) -> None:
             f"Los equipos del aula entran por los puertos {port} y {management_port} de este. Si"
             " su cortafuegos está activo, ábrelos:"
         )
-        for command in network.open_firewall_commands(classroom.ports):
+        for command in network.commands_to_open_firewall(classroom.ports):
             console.print_line(f"  {command}")
     if BrokerUrl(classroom.address).scheme == "amqp":
         console.print_line(
@@ -163,7 +167,7 @@ def _print_next_steps(classroom: Classroom, existing: Classroom | None) -> None:
 # ---------------------------------------------------------------- show
 
 
-def show(url: str | None = None, management_url: str | None = None) -> int:
+def run_show(url: str | None = None, management_url: str | None = None) -> int:
     """Print who is connected, what they run, and who needs help."""
     classroom = store.load()
     if not classroom:
@@ -172,45 +176,47 @@ def show(url: str | None = None, management_url: str | None = None) -> int:
         )
         return cli.EXIT_OK
     settings = _load_settings(url, management_url)
-    target = access.running_broker(classroom, settings)
-    students = status.query(_admin_client(target, settings), classroom.students)
+    target = access.require_running_broker(classroom, settings)
+    students = status.fetch_student_statuses(
+        _create_admin_client(target, settings), classroom.students
+    )
     if console.json_mode:
         console.print_json(*map(asdict, students))
     else:
-        _print_table(students)
+        _print_status_table(students)
     if target.broker.is_managed:
         warn_if_classroom_closed(*BrokerUrl(classroom.address).address)
     return cli.EXIT_OK
 
 
-def _print_table(students: list[StudentStatus]) -> None:
+def _print_status_table(students: list[StudentStatus]) -> None:
     rows = [
         ("Estudiante", "En marcha", "Listos", "Sin ack", "Fallidos", ""),
-        *map(_student_row, students),
+        *map(_build_status_row, students),
     ]
-    colours = ["bold", *("warn" if student.problems else None for student in students)]
+    colours = ["bold", *("warn" if student.problem_summary else None for student in students)]
     for line, colour in zip(console.table(rows, right={2, 3, 4}), colours):
         console.print_line(line, colour)
     connected = sum(bool(student.programs) for student in students)
-    stuck = sum(bool(student.problems) for student in students)
+    stuck = sum(bool(student.problem_summary) for student in students)
     console.print_line(
         f"Conectados: {connected} de {len(students)}. Con algo que mirar: {stuck}."
         " Las cifras llegan con unos segundos de retraso."
     )
 
 
-def _student_row(student: StudentStatus) -> tuple:
+def _build_status_row(student: StudentStatus) -> tuple:
     name = student.name
     if len(name) > MAX_NAME_COLUMNS:
         name = name[: MAX_NAME_COLUMNS - 1] + "…"
-    programs = ", ".join(map(status.short_name, student.programs)) or "-"
-    return name, programs, student.waiting, student.unacked, student.dead, student.problems
+    programs = ", ".join(map(status.shorten_program_name, student.programs)) or "-"
+    return name, programs, student.waiting, student.unacked, student.dead, student.problem_summary
 
 
 # ---------------------------------------------------------------- down
 
 
-def down(yes: bool, url: str | None = None, management_url: str | None = None) -> int:
+def run_down(yes: bool, url: str | None = None, management_url: str | None = None) -> int:
     """Delete the class after confirmation, and nothing else that the broker holds."""
     classroom = store.load()
     if not classroom:
@@ -218,13 +224,13 @@ def down(yes: bool, url: str | None = None, management_url: str | None = None) -
         return cli.EXIT_OK
     settings = _load_settings(url, management_url)
     try:
-        target = access.running_broker(classroom, settings)
+        target = access.require_running_broker(classroom, settings)
     except NoBroker as error:
         raise NoBroker(f"{error} Si ese broker ya no existe, borra {store.FOLDER}.") from None
-    administrator = _admin_client(target, settings)
+    administrator = _create_admin_client(target, settings)
     administrator.require_administrator()
-    inventory, messages = _inventory_and_counts(target, administrator, classroom)
-    _print_what_is_deleted(classroom, inventory, messages)
+    inventory, messages = _fetch_deletion_preview(target, administrator, classroom)
+    _print_deletion_preview(classroom, inventory, messages)
     while not yes:
         if not cli.confirm("¿Borrarlo todo?"):
             raise KitError("No se borra nada. Para no preguntar: --yes.")
@@ -232,31 +238,33 @@ def down(yes: bool, url: str | None = None, management_url: str | None = None) -
         named = inventory
         named_messages = messages
         classroom = store.load() or classroom
-        inventory, messages = _inventory_and_counts(target, administrator, classroom)
+        inventory, messages = _fetch_deletion_preview(target, administrator, classroom)
         if inventory == named and messages <= named_messages:
             break
         console.print_line("La clase ha cambiado desde la pregunta; aún no se borra nada.", "warn")
-        _print_what_is_deleted(classroom, inventory, messages)
-    provisioning.delete(target, administrator, inventory)
+        _print_deletion_preview(classroom, inventory, messages)
+    provisioning.delete_classroom(target, administrator, inventory)
     console.print_line("La clase está quitada.", "ok")
     if classroom.where == LocalBroker.kind:
-        for command in network.close_firewall_commands(classroom.ports):
+        for command in network.commands_to_close_firewall(classroom.ports):
             console.print_line(f"Si abriste el cortafuegos, ciérralo: {command}")
     if classroom.started and not lifecycle.down():
         return cli.EXIT_CHECK_FAILED
     return cli.EXIT_OK
 
 
-def _inventory_and_counts(
-    target: ClassBroker, administrator: AdminClient, classroom: Classroom
-) -> tuple[Inventory, Counter]:
-    inventory = provisioning.take_inventory(administrator, classroom)
+def _fetch_deletion_preview(
+    target: ClassroomBroker, administrator: AdminClient, classroom: Classroom
+) -> tuple[ClassroomResources, Counter]:
+    inventory = provisioning.find_classroom_resources(administrator, classroom)
     return inventory, count_messages(administrator, target.broker.url, classroom, inventory.vhosts)
 
 
-def _print_what_is_deleted(classroom: Classroom, inventory: Inventory, messages: Counter) -> None:
+def _print_deletion_preview(
+    classroom: Classroom, inventory: ClassroomResources, messages: Counter
+) -> None:
     notice = (
-        f"En {classroom.server} se borran {len(inventory.vhosts)} vhosts, con sus colas y"
+        f"En {classroom.host_and_port} se borran {len(inventory.vhosts)} vhosts, con sus colas y"
         f" {messages.total()} eventos, y {len(inventory.users)} usuarios: los de la clase, y"
         " nada más. También la hoja y las contraseñas de este equipo."
     )

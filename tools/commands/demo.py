@@ -13,7 +13,7 @@ from terminal.config import Settings
 from terminal.greeting import read_greeting
 from tools.brokers import discovery
 from tools.brokers.demo_queues import EMAIL
-from tools.commands.demo_runner import DemoRunner, ShownScript
+from tools.commands.demo_runner import DemoRunner, DemoScript
 
 DELAYS = "1,2,4"
 TRIES = 4  # the first attempt and one after each delay
@@ -67,10 +67,10 @@ def run_all(runner: DemoRunner, settings: Settings) -> None:
     repair(runner, settings)
     consumers += [permanent(runner, settings)]
     for consumer in consumers:
-        runner.stop(consumer)
+        runner.stop_script(consumer)
 
 
-def one_event(runner: DemoRunner, settings: Settings) -> list[ShownScript]:
+def one_event(runner: DemoRunner, settings: Settings) -> list[DemoScript]:
     runner.begin_act(
         "Un evento, dos consumidores",
         "el id. Los dos reciben el mismo evento, cada uno en su cola.",
@@ -78,7 +78,7 @@ def one_event(runner: DemoRunner, settings: Settings) -> list[ShownScript]:
     email = start_consumer(runner, settings, 0, OUTCOME)
     # Only what it does for this event: those of the next acts are about the consumer email.
     loyalty = start_consumer(runner, settings, 1, "para Ana ·")
-    runner.run(
+    runner.run_script(
         "events_publisher_levels",
         "--level",
         "1",
@@ -88,19 +88,19 @@ def one_event(runner: DemoRunner, settings: Settings) -> list[ShownScript]:
         EMAIL,
         words=" · id ",
     )
-    runner.check_soon(
+    runner.check_eventually_equal(
         "email lo recibió",
         True,
-        lambda: f"correo enviado a {EMAIL}" in email.text(),
+        lambda: f"correo enviado a {EMAIL}" in email.output_text(),
         shown=False,
     )
-    runner.check_soon(
+    runner.check_eventually_equal(
         "loyalty lo recibió",
         True,
-        lambda: "lealtad activada para Ana" in loyalty.text(),
+        lambda: "lealtad activada para Ana" in loyalty.output_text(),
         shown=False,
     )
-    runner.check(
+    runner.check_equal(
         "un evento publicado, dos trabajos hechos: 1 correo y 1 cuenta con puntos",
         (1, 1),
         effects(runner)[:2],
@@ -113,7 +113,7 @@ def retries(runner: DemoRunner, settings: Settings) -> None:
         "Un consumidor falla y lo vuelve a intentar",
         "el retardo crece, 1, 2 y 4 s. Por defecto son 5, 30 y 120 s.",
     )
-    runner.run(
+    runner.run_script(
         "simulate_fail_publisher",
         "--consumer",
         "email",
@@ -123,12 +123,12 @@ def retries(runner: DemoRunner, settings: Settings) -> None:
         str(TRIES),
         words=" · id ",
     )
-    runner.check_soon(
+    runner.check_eventually_equal(
         "email falló cuatro veces; el evento espera en dead_letter_queue",
         1,
         lambda: depth(settings, "dead_letter_queue"),
     )
-    runner.check(
+    runner.check_equal(
         "loyalty ya lo procesó: el fallo de email no le afecta", (1, 2), effects(runner)[:2]
     )
 
@@ -138,15 +138,15 @@ def dead_letter(runner: DemoRunner, settings: Settings) -> None:
         "El mensaje fallido, con su historial",
         "quién falló, por qué, y cuánto esperó entre un intento y otro.",
     )
-    view = runner.start("dead_letter_consumer", "--full", words="^(?!Mirando)")
-    runner.check_soon(
+    view = runner.start_script("dead_letter_consumer", "--full", words="^(?!Mirando)")
+    runner.check_eventually_equal(
         "la vista lo enseña, con sus cuatro intentos",
         TRIES,
         lambda: sum("✘ intento" in line for line in view.lines),
         shown=False,
     )
-    runner.stop(view)
-    runner.check_soon(
+    runner.stop_script(view)
+    runner.check_eventually_equal(
         "mirarlo no lo quita de la cola", 1, lambda: depth(settings, "dead_letter_queue")
     )
 
@@ -156,44 +156,48 @@ def repair(runner: DemoRunner, settings: Settings) -> None:
         "Arreglado el fallo, se reenvía el mensaje",
         "el mismo id. Vuelve solo a email, y esta vez sale bien.",
     )
-    runner.run("dead_letter_consumer", "--replay", words=" · id ")
-    runner.check_soon(
+    runner.run_script("dead_letter_consumer", "--replay", words=" · id ")
+    runner.check_eventually_equal(
         "el correo está enviado, y loyalty no repitió su trabajo",
         (2, 2),
         lambda: effects(runner)[:2],
     )
-    runner.check_soon(
+    runner.check_eventually_equal(
         "dead_letter_queue queda vacía", 0, lambda: depth(settings, "dead_letter_queue")
     )
 
 
-def permanent(runner: DemoRunner, settings: Settings) -> ShownScript:
+def permanent(runner: DemoRunner, settings: Settings) -> DemoScript:
     runner.begin_act(
         "Lo que no tiene arreglo no se reintenta",
         "intento 1, y ya es un mensaje fallido. 3 eventos × 3 consumidores = 9.",
     )
     analytics = start_consumer(runner, settings, 2, NOTHING)
-    runner.run("simulate_fail_publisher", "--mode", "permanent", "--count", "3", words=NOTHING)
-    runner.check_soon("hay nueve", 9, lambda: depth(settings, "dead_letter_queue"), shown=False)
-    runner.run("dead_letter_consumer", "--summary")
-    runner.check_soon(
+    runner.run_script(
+        "simulate_fail_publisher", "--mode", "permanent", "--count", "3", words=NOTHING
+    )
+    runner.check_eventually_equal(
+        "hay nueve", 9, lambda: depth(settings, "dead_letter_queue"), shown=False
+    )
+    runner.run_script("dead_letter_consumer", "--summary")
+    runner.check_eventually_equal(
         "siguen en la cola: contarlos no los quita", 9, lambda: depth(settings, "dead_letter_queue")
     )
-    runner.run("dead_letter_consumer", "--discard", "--yes", words=NOTHING)
-    runner.check_soon(
+    runner.run_script("dead_letter_consumer", "--discard", "--yes", words=NOTHING)
+    runner.check_eventually_equal(
         "descartados: dead_letter_queue queda vacía",
         0,
         lambda: depth(settings, "dead_letter_queue"),
     )
     # analytics counted the event of act 2, which waited in its queue, and none of these.
-    runner.check("ninguno hizo su trabajo con ellos", (2, 2, 1), effects(runner), shown=False)
+    runner.check_equal("ninguno hizo su trabajo con ellos", (2, 2, 1), effects(runner), shown=False)
     return analytics
 
 
-def start_consumer(runner: DemoRunner, settings: Settings, number: int, words: str) -> ShownScript:
-    script = runner.start(CONSUMERS[number], words=words)
+def start_consumer(runner: DemoRunner, settings: Settings, number: int, words: str) -> DemoScript:
+    script = runner.start_script(CONSUMERS[number], words=words)
     queue = f"{script.name.split('_')[0]}_queue"
-    runner.check_soon(
+    runner.check_eventually_equal(
         f"{queue} tiene un consumidor", 1, lambda: consumers_of(settings, queue), shown=False
     )
     return script
@@ -202,7 +206,7 @@ def start_consumer(runner: DemoRunner, settings: Settings, number: int, words: s
 def effects(runner: DemoRunner) -> tuple[int, int, int]:
     """(e-mails, accounts, analysed events) on disk, from each consumer's own --report."""
     email, loyalty, analytics = (
-        json.loads(runner.output(name, "--report", "--json")) for name in CONSUMERS
+        json.loads(runner.capture_script_output(name, "--report", "--json")) for name in CONSUMERS
     )
     return email["emails"], loyalty["accounts"], analytics["events"]
 

@@ -20,7 +20,7 @@ CHECK_TIMEOUT_S = 20
 POLL_S = 0.1
 COLOURS = ("38;5;31", "38;5;133", "38;5;130", "38;5;63", "38;5;28", "38;5;37", "38;5;168")
 NAME_WIDTH = 9
-CLOCK = re.compile(r"^\d\d:\d\d:\d\d ")
+TIMESTAMP_PREFIX = re.compile(r"^\d\d:\d\d:\d\d ")
 MAX_REASON_LINES = 8
 
 
@@ -28,7 +28,7 @@ class StepFailed(Exception):
     """A step did not go as expected, so the steps that build on it cannot either."""
 
 
-class ShownScript(ScriptProcess):
+class DemoScript(ScriptProcess):
     """A script whose lines appear in the demo, behind its name. `lines` has all of them.
 
     `words` is a regular expression. The lines that match it are shown, without their time of day so
@@ -49,23 +49,23 @@ class ShownScript(ScriptProcess):
         self._words = words
         self._label = _colourize(name.split("_")[0].ljust(NAME_WIDTH), colour)
 
-    def show(self, line: str) -> None:
+    def print_and_record_line(self, line: str) -> None:
         # print_notice() ignores a closed stdout, which the main thread has to handle.
         if self._words is None:
             console.print_notice(f"{self._label}│ {line}")
         elif re.search(self._words, line):
-            console.print_notice(f"{self._label}│ {CLOCK.sub('', line)}")
+            console.print_notice(f"{self._label}│ {TIMESTAMP_PREFIX.sub('', line)}")
         self.lines.append(line)  # last, so that a check that waits for the line prints below it
 
-    def show_last_lines(self) -> None:
+    def print_last_lines(self) -> None:
         """Show how the script ended, whatever `words` hides."""
         for line in self.lines[-MAX_REASON_LINES:]:
             console.print_line(f"{self._label}│ {line}")
 
-    def text(self) -> str:
+    def output_text(self) -> str:
         return "\n".join(self.lines)
 
-    def ctrl_c(self) -> int | None:
+    def interrupt_and_wait(self) -> int | None:
         """Interrupt the script, and return its exit code or None if it does not exit in time."""
         self.is_service = False
         self.interrupt()
@@ -86,7 +86,7 @@ class DemoRunner:
         self._full = full
         self._pauses = pauses
         self._acts = 0
-        self._scripts: list[ShownScript] = []
+        self._scripts: list[DemoScript] = []
         self._environment = os.environ | {
             "RABBITMQ_URL": url,
             "RETRY_DELAYS": delays,
@@ -109,24 +109,24 @@ class DemoRunner:
     def begin_act(self, title: str, look_at: str) -> None:
         """Begin an act, after a pause."""
         if self._acts and self._pauses:
-            _forget_what_was_typed()
+            _discard_pending_input()
             try:
                 console.print_line("\nEnter: el acto siguiente. Ctrl-C: terminar. ", end="")
                 sys.stdin.readline()
             except KeyboardInterrupt:
                 console.print_line("")  # after the terminal's ^C
                 raise
-        self._check_services()
+        self._fail_if_service_exited()
         self._acts += 1
         console.print_line(f"\n{console.paint(f'{self._acts}. {title}', 'bold')}")
         console.print_line(f"   Mira: {look_at}")
 
-    def start(self, name: str, *arguments: str, words: str = "") -> ShownScript:
+    def start_script(self, name: str, *arguments: str, words: str = "") -> DemoScript:
         """Start a script and leave it running."""
         command = f"$ python {name}.py {' '.join(map(_quote_argument, arguments))}".rstrip()
         console.print_line(console.paint(command, "bold"))
         colour = COLOURS[len(self._scripts) % len(COLOURS)]
-        script = ShownScript(
+        script = DemoScript(
             name,
             (*arguments, "--smtp-url", ""),  # no mail leaves the machine
             self._environment,
@@ -134,33 +134,33 @@ class DemoRunner:
             None if self._full else words,
         )
         self._scripts.append(script)
-        script.read_lines(script.show)
+        script.read_lines(script.print_and_record_line)
         return script
 
-    def run(self, name: str, *arguments: str, words: str = "") -> ShownScript:
+    def run_script(self, name: str, *arguments: str, words: str = "") -> DemoScript:
         """Run a script until it exits; an exit code other than 0 is a failed check."""
-        script = self.start(name, *arguments, words=words)
+        script = self.start_script(name, *arguments, words=words)
         script.is_service = False
 
         def has_exited() -> bool:
-            self._check_services()
+            self._fail_if_service_exited()
             return script.exit_code is not None
 
         if not wait_until(has_exited, RUN_TIMEOUT_S):
-            self._fail(f"{name}.py no ha terminado en {RUN_TIMEOUT_S} s", script)
+            self._fail_step(f"{name}.py no ha terminado en {RUN_TIMEOUT_S} s", script)
         if code := script.wait():
-            self._fail(f"{name}.py ha salido con código {code}", script)
+            self._fail_step(f"{name}.py ha salido con código {code}", script)
         return script
 
-    def stop(self, script: ShownScript) -> None:
+    def stop_script(self, script: DemoScript) -> None:
         """Interrupt a script, as Ctrl-C does; an exit code other than 0 is a failed check."""
-        self._check_services()
+        self._fail_if_service_exited()
         what = f"{script.name}.py sale con código 0 tras Ctrl-C"
-        if (code := script.ctrl_c()) != 0:
-            self._fail(f"{what}: hubo {code!r}", script)
-        self.check(what, 0, code, shown=False)
+        if (code := script.interrupt_and_wait()) != 0:
+            self._fail_step(f"{what}: hubo {code!r}", script)
+        self.check_equal(what, 0, code, shown=False)
 
-    def output(self, name: str, *arguments: str) -> str:
+    def capture_script_output(self, name: str, *arguments: str) -> str:
         """Run a script without showing it and return its stdout."""
         done = subprocess.run(
             [sys.executable, str(ROOT / f"{name}.py"), *arguments],
@@ -174,19 +174,19 @@ class DemoRunner:
         )
         if done.returncode:
             reason = done.stderr.strip().rpartition("\n")[2]
-            self._fail(f"{name}.py ha salido con código {done.returncode}: {reason}")
+            self._fail_step(f"{name}.py ha salido con código {done.returncode}: {reason}")
         return done.stdout
 
-    def check(self, what: str, expected: object, actual: object, shown: bool = True) -> None:
+    def check_equal(self, what: str, expected: object, actual: object, shown: bool = True) -> None:
         """Print one line: ✔ (if it is to be shown), or ✘ with the difference."""
         if expected == actual:
             if shown or self._full:
                 console.print_line(f"  ✔ {what}", "ok")
             return
         running = [script for script in self._scripts if script.is_service]
-        self._fail(f"{what}: se esperaba {expected!r} y hubo {actual!r}", *running)
+        self._fail_step(f"{what}: se esperaba {expected!r} y hubo {actual!r}", *running)
 
-    def check_soon(
+    def check_eventually_equal(
         self, what: str, expected: object, look: Callable[[], object], shown: bool = True
     ) -> None:
         """Like check, but call `look` until it returns what is expected or the time is over."""
@@ -194,28 +194,28 @@ class DemoRunner:
 
         def is_as_expected() -> bool:
             nonlocal actual
-            self._check_services()
+            self._fail_if_service_exited()
             actual = look()
             return actual == expected
 
         wait_until(is_as_expected, CHECK_TIMEOUT_S, POLL_S)
-        self.check(what, expected, actual, shown)
+        self.check_equal(what, expected, actual, shown)
 
-    def _check_services(self) -> None:
+    def _fail_if_service_exited(self) -> None:
         for script in self._scripts:
             if script.is_service and script.exit_code is not None:
-                self._fail(f"{script.name}.py ha salido con código {script.wait()}", script)
+                self._fail_step(f"{script.name}.py ha salido con código {script.wait()}", script)
 
-    def _fail(self, what: str, *scripts: ShownScript) -> NoReturn:
+    def _fail_step(self, what: str, *scripts: DemoScript) -> NoReturn:
         """Print the difference, and the last lines of the scripts that may tell its reason."""
         self.has_failed = True
         console.print_line(f"  ✘ {what}", "error")
         for script in scripts:
-            script.show_last_lines()
+            script.print_last_lines()
         raise StepFailed
 
 
-def _forget_what_was_typed() -> None:
+def _discard_pending_input() -> None:
     """Discard typed input, so that an Enter pressed during an act does not skip the next pause."""
     if sys.platform == "win32":
         import msvcrt

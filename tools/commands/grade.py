@@ -20,7 +20,7 @@ from tools.judge.rules import RULES
 from tools.judge.sandbox import QUEUE, DisposableBroker
 from tools.judge.table import ResultsCsvWriter
 
-PAGES = ROOT / ".state"  # has each challenge's latest page, and the record of the tables
+RESULTS_FOLDER = ROOT / ".state"  # has each challenge's latest page, and the record of the tables
 DEFAULT_CHALLENGES = (1, 2, 4, 5)  # those for a consumer that does not call the service
 BY_CHALLENGES = f"El juez lo califica con los retos, en los que un consumidor lee de {QUEUE}."
 TRY_COURSE = "Si es un consumidor del proyecto del curso, repite el comando con --course."
@@ -56,10 +56,12 @@ def main(
         return _grade_folder(file, challenges, seed, yes, csv_file, course)
     if csv_file:
         cli.wrong_usage("--csv va con una carpeta de programas")
-    return _grade_program(file, _parse_command(file, command), challenges, seed, yes, course)
+    return _grade_program(
+        file, _resolve_program_command(file, command), challenges, seed, yes, course
+    )
 
 
-def _parse_command(file: Path | None, command: str | None) -> list[str] | str:
+def _resolve_program_command(file: Path | None, command: str | None) -> list[str] | str:
     if (file is None) == (command is None):
         cli.wrong_usage('di qué programa: un archivo .py o --command "node consumer.js"')
     if file:
@@ -95,13 +97,13 @@ def _grade_program(
         console.print_line(f"{BY_CHALLENGES} {TRY_COURSE}" if is_guessed else BY_CHALLENGES)
     results = []
     with brokers.open_broker(yes, () if problem else numbers) as broker:
-        _check_version(broker)
+        _check_broker_version(broker)
         for number in numbers:
             _print_title(f"Reto {number}: {CHALLENGES[number].title} · semilla {seed}")
             if problem:
                 result = ungraded_result(number, seed, problem)
             else:
-                page_file = PAGES / f"reto{number}.html"
+                page_file = RESULTS_FOLDER / f"reto{number}.html"
                 result = grade(broker, command, number, seed, file, page_file=page_file)
             if console.json_mode:
                 console.print_json(result.as_json())
@@ -122,7 +124,7 @@ def _grade_program(
                 break
     if len(numbers) > 1:  # The last challenge may be the only one that went well.
         _print_summary(results)
-    return _exit_code({result.verdict for result in results})
+    return _exit_code_for_verdicts({result.verdict for result in results})
 
 
 def _grade_by_stages(file: Path, seed: int, yes: bool) -> int:
@@ -137,10 +139,10 @@ def _grade_by_stages(file: Path, seed: int, yes: bool) -> int:
     label, colour = VERDICTS[result.verdict]
     console.print_line(f"\nPara ver cada etapa: python kit.py build {file} --course")
     console.print_line(f"{label}: {result.reason}.", colour)
-    return _exit_code({result.verdict})
+    return _exit_code_for_verdicts({result.verdict})
 
 
-def _exit_code(verdicts: set[Verdict]) -> int:
+def _exit_code_for_verdicts(verdicts: set[Verdict]) -> int:
     if "invalid" in verdicts:
         return cli.EXIT_CHECK_FAILED
     return cli.EXIT_OK if verdicts == {"valid"} else cli.EXIT_PARTLY
@@ -158,13 +160,13 @@ def _grade_folder(
     jobs = batch.find_jobs(folder, challenges, course)
     if not jobs:
         cli.wrong_usage(f"en la carpeta {folder} no hay ningún programa .py")
-    table = ResultsCsvWriter(csv_file, PAGES)
+    table = ResultsCsvWriter(csv_file, RESULTS_FOLDER)
     counts: Counter[str] = Counter()
     # The stages need the same broker as challenge 1, which does not kill it.
     numbers = {job.number or 1 for job in jobs if not job.skip_reason}
     with brokers.open_broker(yes, numbers) as broker, ExitStack() as stack:
         if any(job.number for job in jobs):  # the stages need no quorum queue
-            _check_version(broker)
+            _check_broker_version(broker)
         stack.enter_context(table)
         for position, job in enumerate(jobs, start=1):
             name = str(job.file.relative_to(folder))
@@ -198,7 +200,7 @@ def _print_judging_mode(job: batch.GradingJob) -> None:
         console.print_line("  Por etapas, según lo que escribe en EFFECTS_FILE.")
 
 
-def _check_version(broker: DisposableBroker | str) -> None:
+def _check_broker_version(broker: DisposableBroker | str) -> None:
     """Raise ConfigError if the broker is too old for the queues of the challenges."""
     if broker:
         url = broker if isinstance(broker, str) else broker.url
@@ -209,7 +211,7 @@ def print_result(result: ChallengeResult) -> None:
     """Print the rules, the evidence of the first violation, a hint and the verdict."""
     console.print_line("")
     if not result.cause:
-        _print_rules(result)
+        _print_rule_results(result)
     print_evidence(result.evidence)
     if result.hint:
         console.print_line("\n" + textwrap.fill(f"Pista: {result.hint}", WIDTH))
@@ -230,7 +232,7 @@ def _print_summary(results: list[ChallengeResult]) -> None:
         console.print_line(f"{line}: {sentence}" if sentence else line, colour)
 
 
-def _print_rules(result: ChallengeResult) -> None:
+def _print_rule_results(result: ChallengeResult) -> None:
     for rule, holds in result.rules.items():
         if holds:
             console.print_line(f"  ✔ {RULES[rule]}", "ok")

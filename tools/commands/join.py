@@ -17,14 +17,18 @@ from terminal.config import CLASS_VHOST
 from terminal.management import default_address, direct_opener
 from terminal.urls import BrokerUrl
 from tools import environment
-from tools.classroom.reachability import Unreachable, check_network, describe_url_typo
+from tools.classroom.reachability import (
+    BrokerUnreachable,
+    check_broker_reachable,
+    describe_url_typo,
+)
 from tools.system import dotenv_file
 
-EXAMPLE = "amqp://ana-lopez:luna-mesa-472@192.168.1.20:5672/ana-lopez"
+EXAMPLE_URL = "amqp://ana-lopez:luna-mesa-472@192.168.1.20:5672/ana-lopez"
 HTTP_TIMEOUT_S = 2
 MAX_CLOCK_GAP_S = 120
-URL = "RABBITMQ_URL"
-MANAGEMENT_URL = "RABBITMQ_MANAGEMENT_URL"
+URL_SETTING = "RABBITMQ_URL"
+MANAGEMENT_URL_SETTING = "RABBITMQ_MANAGEMENT_URL"
 
 
 def run(arguments: Namespace) -> int:
@@ -38,28 +42,33 @@ def main(url: str, management_url: str | None, yes: bool) -> int:
     """
     url = url.strip().strip("\"'").replace("${", "%24{")  # .env would expand it
     if typo := describe_url_typo(url):
-        raise config.ConfigError(f"La URL {typo}. Cópiala de tu hoja; es como {EXAMPLE}")
-    check_network(url)
+        raise config.ConfigError(f"La URL {typo}. Cópiala de tu hoja; es como {EXAMPLE_URL}")
+    check_broker_reachable(url)
     try:
         environment.enter(yes)
     except environment.VenvError as problem:
-        clock = clock_problem(url, management_url)  # a wrong date makes pip reject certificates
+        clock = describe_clock_skew(
+            url, management_url
+        )  # a wrong date makes pip reject certificates
         raise environment.VenvError(f"{problem}\n{clock}".strip()) from None
-    settings = config.load({URL: url, MANAGEMENT_URL: management_url or ""})
+    settings = config.load({URL_SETTING: url, MANAGEMENT_URL_SETTING: management_url or ""})
     log_in(settings, url)
-    if clock := clock_problem(url, management_url):
+    if clock := describe_clock_skew(url, management_url):
         console.print_line(clock, "warn")
-    values = {URL: url, MANAGEMENT_URL: management_setting(url, management_url or "")}
-    save(values)
-    warn_of_variables(values)
+    values = {
+        URL_SETTING: url,
+        MANAGEMENT_URL_SETTING: management_url_to_save(url, management_url or ""),
+    }
+    save_to_dotenv(values)
+    warn_of_env_overrides(values)
     print_next_steps(url)
     return cli.EXIT_OK
 
 
-def save(values: dict[str, str]) -> None:
+def save_to_dotenv(values: dict[str, str]) -> None:
     file = config.ROOT / ".env"
-    shown = config.masked(values[URL])
-    had_another = file.exists() and URL in config.dotenv()
+    shown = config.masked(values[URL_SETTING])
+    had_another = file.exists() and URL_SETTING in config.dotenv()
     if not dotenv_file.write(file, values):
         console.print_line(f"{file} ya usaba {shown}: no cambia nada.")
     elif had_another:
@@ -71,7 +80,7 @@ def save(values: dict[str, str]) -> None:
 
 
 def log_in(settings: config.Settings, url: str) -> None:
-    """Open and close a connection. Raises ConfigError, BrokerUnavailable or Unreachable."""
+    """Open and close a connection. Raises ConfigError, BrokerUnavailable or BrokerUnreachable."""
     from terminal import problems
     from common.connection import LOST, open_connection, refusal
     from common.errors import BrokerUnavailable
@@ -81,15 +90,15 @@ def log_in(settings: config.Settings, url: str) -> None:
     except LOST as error:
         if problems.reached_limit(error):
             raise BrokerUnavailable("no broker answers", "unreachable", (url,)) from error
-        if problem := login_error(url, repr(error)):
+        if problem := explain_login_error(url, repr(error)):
             raise config.ConfigError(problem) from None
-        raise refusal(error, url) or Unreachable(
+        raise refusal(error, url) or BrokerUnreachable(
             f"No se puede entrar en el broker de {config.endpoints([url])}:"
             f" {problems.describe(error)}."
         ) from None
 
 
-def login_error(url: str, answer: str) -> str:
+def explain_login_error(url: str, answer: str) -> str:
     """Explain a rejected user, password or virtual host. Return "" for any other error."""
     broker = BrokerUrl(url)
     user = broker.user
@@ -123,17 +132,17 @@ def login_error(url: str, answer: str) -> str:
 # ---------------------------------------------------------------- the management API
 
 
-def management_setting(url: str, given: str) -> str:
+def management_url_to_save(url: str, given: str) -> str:
     """Return the value for `.env`, or "" if the scripts find the management API without it."""
     default = default_address(url)
     usual = f"{default.rpartition(':')[0]}:{config.MANAGEMENT_PORT}"
-    address = given or next(filter(management_date, (default, usual)), default)
+    address = given or next(filter(fetch_management_date_header, (default, usual)), default)
     return "" if address == default else address
 
 
-def clock_problem(url: str, management_url: str | None) -> str:
+def describe_clock_skew(url: str, management_url: str | None) -> str:
     """Return a warning if this computer's clock differs from the broker's, or else ""."""
-    date = management_date(management_url or default_address(url))
+    date = fetch_management_date_header(management_url or default_address(url))
     gap_s = time.time() - parsedate_to_datetime(date).timestamp() if date else 0
     if abs(gap_s) < MAX_CLOCK_GAP_S:
         return ""
@@ -149,7 +158,7 @@ def clock_problem(url: str, management_url: str | None) -> str:
     )
 
 
-def management_date(address: str) -> str:
+def fetch_management_date_header(address: str) -> str:
     """Return the Date header of RabbitMQ's management API, or "" if it is not at this address."""
     try:
         # No login is sent, because another program may be listening at a guessed address.
@@ -167,7 +176,7 @@ def management_date(address: str) -> str:
 # ---------------------------------------------------------------- the next steps
 
 
-def warn_of_variables(values: dict[str, str]) -> None:
+def warn_of_env_overrides(values: dict[str, str]) -> None:
     for name, value in values.items():
         if os.environ.get(name, "").strip().strip("\"'") not in ("", value):
             unset = f"Remove-Item Env:{name}" if os.name == "nt" else f"unset {name}"

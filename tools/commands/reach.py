@@ -15,19 +15,19 @@ from typing import NamedTuple
 from terminal.config import KitError
 
 # Nearly all tests run the other code, often in processes that no import shows.
-TRACED = ("tests/", "tools/", "benchmarks/")
+ANALYSED_FOLDERS = ("tests/", "tools/", "benchmarks/")
 BOARD = "tools/board/"
 COMMANDS = "tools/commands"
 # These read the kit's files as text, or run all of its commands.
-READ_ALL_FILES = ("tests/test_structure.py", "tests/docs/test_readme.py")
-READ_ALL_CODE = (
+TESTS_READING_ALL_FILES = ("tests/test_structure.py", "tests/docs/test_readme.py")
+TESTS_READING_ALL_CODE = (
     "tests/commands/test_package.py",
     "tests/common/test_patches.py",
     "tests/docs/",
     "tests/released/",
     "tests/test_questions.py",
 )
-PAGE = re.compile(r"\S*\.md|docs(/\S*)?")  # a path, not a sentence that names a page
+DOCS_PATH = re.compile(r"\S*\.md|docs(/\S*)?")  # a path, not a sentence that names a page
 WORD = re.compile(r"[\w.]+")
 COMMAND_LINE = re.compile(r"kit\.py (\w+)")
 
@@ -52,63 +52,73 @@ def _run_git(root: Path, *arguments: str) -> list[str]:
     return [name for name in done.stdout.decode(errors="replace").split("\0") if name]
 
 
-class Source(NamedTuple):
+class ParsedSource(NamedTuple):
     imports: set[str]
     strings: set[str]
 
 
-class Reach:
+class DependencyGraph:
     """The Python files of a kit, and what each of them uses. All names are relative paths."""
 
     def __init__(self, root: Path):
         self.root = root
-        paths = [*root.glob("*.py"), *(p for top in TRACED for p in (root / top).rglob("*.py"))]
+        paths = [
+            *root.glob("*.py"),
+            *(p for top in ANALYSED_FOLDERS for p in (root / top).rglob("*.py")),
+        ]
         self.files = {path.relative_to(root).as_posix() for path in paths}
         self.tests = {
             name for name in self.files if re.fullmatch(r"tests/(.*/)?test_\w+\.py", name)
         }
 
-    def tests_reached_by(self, changed: str) -> set[str]:
-        if changed.endswith(".md") and not changed.startswith(TRACED):
-            reached = self._tests_that_use(self._readers_of_pages())
-        elif changed.startswith(TRACED) and changed in self.files:
-            reached = self._tests_that_use([changed])
+    def find_affected_tests(self, changed: str) -> set[str]:
+        if changed.endswith(".md") and not changed.startswith(ANALYSED_FOLDERS):
+            reached = self._find_dependent_tests(self._find_files_that_read_docs())
+        elif changed.startswith(ANALYSED_FOLDERS) and changed in self.files:
+            reached = self._find_dependent_tests([changed])
         elif changed.startswith(BOARD) and not changed.endswith(".py"):  # its page
-            reached = self._tests_that_use(name for name in self.files if name.startswith(BOARD))
+            reached = self._find_dependent_tests(
+                name for name in self.files if name.startswith(BOARD)
+            )
         else:  # the scripts and their packages, other data, settings, and what was deleted
             return self.tests
         if not reached:  # it may be loaded by a name that is put together
             return self.tests
-        readers = READ_ALL_FILES if changed.startswith("tests/") else READ_ALL_FILES + READ_ALL_CODE
+        readers = (
+            TESTS_READING_ALL_FILES
+            if changed.startswith("tests/")
+            else TESTS_READING_ALL_FILES + TESTS_READING_ALL_CODE
+        )
         return reached | {test for test in self.tests if test.startswith(readers)}
 
-    def _tests_that_use(self, names: Iterable[str]) -> set[str]:
+    def _find_dependent_tests(self, names: Iterable[str]) -> set[str]:
         users = set(names)
         while (
-            new_users := {name for name, used in self._dependencies.items() if used & users} - users
+            new_users := {name for name, used in self._dependencies_by_file.items() if used & users}
+            - users
         ):
             users |= new_users
         return users & self.tests
 
-    def _readers_of_pages(self) -> set[str]:
+    def _find_files_that_read_docs(self) -> set[str]:
         return {
             name
             for name in self.files
-            if any(map(PAGE.fullmatch, self._parsed_sources[name].strings))
+            if any(map(DOCS_PATH.fullmatch, self._parsed_sources[name].strings))
         }
 
     @cached_property
-    def _parsed_sources(self) -> dict[str, Source]:
-        return {name: _parse(self.root / name) for name in self.files}
+    def _parsed_sources(self) -> dict[str, ParsedSource]:
+        return {name: _parse_source_file(self.root / name) for name in self.files}
 
     @cached_property
-    def _dependencies(self) -> dict[str, set[str]]:
-        return {name: self._dependencies_of(name) for name in self.files}
+    def _dependencies_by_file(self) -> dict[str, set[str]]:
+        return {name: self._find_direct_dependencies(name) for name in self.files}
 
-    def _dependencies_of(self, name: str) -> set[str]:
+    def _find_direct_dependencies(self, name: str) -> set[str]:
         imports, strings = self._parsed_sources[name]
         words = {word for text in strings for word in WORD.findall(text)}
-        used = {file for module in imports | words for file in _files_of(module)}
+        used = {file for module in imports | words for file in _candidate_module_files(module)}
         # A name such as kit.py means the script at the top, not a file of that name in a folder.
         programs = words - self.files
         used |= {file for file in self.files - self.tests if file.rpartition("/")[2] in programs}
@@ -121,8 +131,8 @@ class Reach:
         return used & self.files
 
 
-def _parse(path: Path) -> Source:
-    source = Source(set(), set())
+def _parse_source_file(path: Path) -> ParsedSource:
+    source = ParsedSource(set(), set())
     try:
         nodes = list(ast.walk(ast.parse(path.read_bytes())))
     except (SyntaxError, ValueError):  # the tests that use the file will say what is wrong
@@ -138,7 +148,7 @@ def _parse(path: Path) -> Source:
     return source
 
 
-def _files_of(module: str) -> list[str]:
+def _candidate_module_files(module: str) -> list[str]:
     """Return the files that an import of a dotted name may load."""
     parts = module.split(".")
     folders = ["/".join(parts[:count]) for count in range(1, len(parts) + 1)]

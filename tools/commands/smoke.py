@@ -5,21 +5,21 @@ from dataclasses import asdict
 
 from terminal import cli, config, console
 from queue_admin.findings import FAILED, NOT_CHECKED, OK, WARNING, print_finding
-from tools.smoke.checks import SmokeTest, Step
+from tools.smoke.checks import SmokeTest, StepResult
 
 
 def run(arguments: Namespace) -> int:
     settings = config.load(vars(arguments))
     steps = []
     for step in SmokeTest(settings, arguments.prefix, arguments.timeout):
-        show(step)
+        print_step(step)
         steps.append(step)
-    code, sentence = verdict(steps)
+    code, sentence = exit_code_and_summary(steps)
     console.print_line(sentence, "ok" if code == cli.EXIT_OK else "error")
     return code
 
 
-def show(step: Step) -> None:
+def print_step(step: StepResult) -> None:
     if console.json_mode:
         fields = {"step": step.name, "ms": step.ms, **asdict(step.finding)}
         if step.greeting:
@@ -31,7 +31,7 @@ def show(step: Step) -> None:
         print_finding(step.finding, f"{step.title} ({step.ms} ms)")
 
 
-def verdict(steps: list[Step]) -> tuple[int, str]:
+def exit_code_and_summary(steps: list[StepResult]) -> tuple[int, str]:
     """Return the exit code and the last line."""
     findings = [step.finding for step in steps]
     statuses = [finding.status for finding in findings]

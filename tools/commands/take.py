@@ -19,11 +19,11 @@ from terminal.config import ROOT, ConfigError, KitError
 
 # That of pyproject.toml, which an installed kit does not have. A test compares the two.
 VERSION = "9.0"
-SERVICE = ROOT / "tools" / "templates" / "service"
+SERVICE_TEMPLATE_FOLDER = ROOT / "tools" / "templates" / "service"
 # The kit's pages are not copied, so the comments lose what cites them.
-CITATION = re.compile(r"(\s+#)?\s+\(docs/[^)]*\)|\n+The kit's page docs/.*")
+DOCS_CITATION = re.compile(r"(\s+#)?\s+\(docs/[^)]*\)|\n+The kit's page docs/.*")
 # What a package beside the service must not hide, apart from the standard library
-IMPORTED = {
+RESERVED_PACKAGE_NAMES = {
     "pika",
     "pytest",
     "py",
@@ -43,7 +43,7 @@ def run(arguments: Namespace) -> int:
 
 def main(folder: Path) -> int:
     folder = Path(os.path.expanduser(folder))  # no shell of Windows does it
-    package = package_name(Path(os.path.abspath(folder)).name)
+    package = derive_package_name(Path(os.path.abspath(folder)).name)
     write(folder, files(package))
     console.print_line(
         f"Tu servicio está en {os.path.abspath(folder)}, con common/ como el paquete"
@@ -54,7 +54,7 @@ def main(folder: Path) -> int:
     return cli.EXIT_OK
 
 
-def package_name(folder_name: str) -> str:
+def derive_package_name(folder_name: str) -> str:
     """Return an importable package name for the folder.
 
     `Mi facturación` -> `mi_facturacion`; `email` -> `rabbit_email`."""
@@ -63,44 +63,47 @@ def package_name(folder_name: str) -> str:
     taken = {
         *sys.stdlib_module_names,
         *keyword.kwlist,
-        *IMPORTED,
-        *(file.stem for file in SERVICE.glob("*.py")),
+        *RESERVED_PACKAGE_NAMES,
+        *(file.stem for file in SERVICE_TEMPLATE_FOLDER.glob("*.py")),
     }
     return name if name.isidentifier() and name not in taken else f"rabbit_{name}".rstrip("_")
 
 
 def files(package: str) -> dict[str, str]:
     """Return the text of each file, by its path in the folder."""
-    texts = {f"{package}/{file.name}": CITATION.sub("", _read(file)) for file in helper_files()}
+    texts = {
+        f"{package}/{file.name}": DOCS_CITATION.sub("", _read_text(file))
+        for file in find_common_package_files()
+    }
     texts[f"{package}/__init__.py"] += f'\n\n__version__ = "{VERSION}"  # of rabbitmq-en-clase\n'
-    texts[f"{package}/LICENSE"] = _read(ROOT / "LICENSE")
+    texts[f"{package}/LICENSE"] = _read_text(ROOT / "LICENSE")
     return texts | {
-        file.name: _read(file).replace("common", package)
-        for file in sorted(SERVICE.iterdir())
+        file.name: _read_text(file).replace("common", package)
+        for file in sorted(SERVICE_TEMPLATE_FOLDER.iterdir())
         if file.suffix in (".py", ".md", ".txt")
     }
 
 
-def helper_files() -> list[Path]:
+def find_common_package_files() -> list[Path]:
     """Return common/__init__.py and every module that its import statements lead to.
 
     The folder is not listed, because a kit that was unpacked over an older one has more files."""
     helpers = [ROOT / "common" / "__init__.py"]
     for file in helpers:  # the list grows meanwhile
-        helpers += sorted(_imported_files(file) - set(helpers))
+        helpers += sorted(_find_imported_files(file) - set(helpers))
     return helpers
 
 
-def _imported_files(file: Path) -> set[Path]:
+def _find_imported_files(file: Path) -> set[Path]:
     """Return the files beside this one that it imports."""
     modules: set[str] = set()
-    for node in ast.walk(ast.parse(_read(file))):
+    for node in ast.walk(ast.parse(_read_text(file))):
         if isinstance(node, ast.ImportFrom) and node.level:
             modules.update([node.module] if node.module else [alias.name for alias in node.names])
     return {file.with_name(f"{module}.py") for module in modules}
 
 
-def _read(file: Path) -> str:
+def _read_text(file: Path) -> str:
     return file.read_text(encoding="utf-8")
 
 

@@ -21,7 +21,7 @@ from tools.brokers.base import NoBroker
 from tools.brokers.container import Container
 from tools.brokers.for_tests import new_shared_broker
 from tools.brokers.node import Node
-from tools.commands.reach import Reach, changed_files
+from tools.commands.reach import DependencyGraph, changed_files
 from tools.system import dev_tools
 
 # Tests wait much of the time, so each core gets two workers. With more, a node on a slow machine
@@ -61,10 +61,10 @@ def run_changed(arguments: Namespace) -> int:
     if not changes:
         console.print_line(NO_CHANGE.format(commit=arguments.changed))
         return cli.EXIT_CHECK_FAILED
-    reach = Reach(ROOT)
+    reach = DependencyGraph(ROOT)
     reached: set[str] = set()
     for change in changes:
-        reached |= reach.tests_reached_by(change)
+        reached |= reach.find_affected_tests(change)
         if reached == reach.tests:
             console.print_line(f"Con el cambio en {change}, puede fallar cualquier prueba.")
             break

@@ -21,31 +21,37 @@ from terminal.management import ManagementClient, segment
 from terminal.urls import BrokerUrl, url_host
 from tools.brokers.probes import RENEW_CERTIFICATE, certificate_expiry_warning
 from tools.smoke import cluster, diagnosis
-from tools.smoke.round_trip import DELAY_S, EXPIRES_S, RoundTrip
+from tools.smoke.round_trip import QUEUE_EXPIRES_S, RETRY_DELAY_S, RoundTrip
 
 # The part of the time limit after which each phase is given up
-CONNECT_BY = 0.3
-ROUND_TRIP_BY = 0.65
-CLEAN_UP_BY = 0.8
-INSPECT_BY = 1.0
-API_WITHIN = 0.15  # the part that one request to the management API may take
-CLOSE_S = 0.3
+CONNECT_BY_FRACTION = 0.3
+ROUND_TRIP_BY_FRACTION = 0.65
+CLEAN_UP_BY_FRACTION = 0.8
+INSPECT_BY_FRACTION = 1.0
+API_TIMEOUT_FRACTION = 0.15  # the part that one request to the management API may take
+CLOSE_TIMEOUT_S = 0.3
 SHOW_POLICIES = "Las políticas se ven con rabbitmqctl list_policies y list_operator_policies."
-ROUND_TRIP = {  # the methods of RoundTrip
+ROUND_TRIP_STEP_TITLES = {  # the methods of RoundTrip
     "declare": "declarar el exchange y las colas",
     "publish": "publicar, con confirmación del broker",
     "fanout": "recibir una copia en cada una de dos colas",
     "ack": "confirmar con ack",
-    "retry": f"reintentar tras {DELAY_S} s",
+    "retry": f"reintentar tras {RETRY_DELAY_S} s",
     "dead_letter": "llegar a la cola de mensajes fallidos",
     "replay": "reenviar el mensaje fallido",
 }
-STEP_ERRORS = (*LOST, FatalError, NotConfirmed, diagnosis.UnexpectedAnswer, diagnosis.Refused)
+STEP_ERRORS = (
+    *LOST,
+    FatalError,
+    NotConfirmed,
+    diagnosis.UnexpectedBrokerBehaviour,
+    diagnosis.PermissionRefused,
+)
 Result = TypeVar("Result")
 
 
 @dataclass(frozen=True)
-class Step:
+class StepResult:
     """One line of the report. `name` is for programs; `ms` is None if nothing was timed.
 
     A step that has connected to a broker has its `greeting`."""
@@ -68,25 +74,25 @@ class SmokeTest:
         self._connections: dict[str, Connection] = {}
         self._greetings: dict[str, Greeting] = {}
 
-    def __iter__(self) -> Iterator[Step]:
+    def __iter__(self) -> Iterator[StepResult]:
         try:
-            yield from self._connect()
+            yield from self._connect_to_all_urls()
             if not self._connections:
                 return
             self._url = next(iter(self._connections))
             self._settings = replace(self._settings, urls=(self._url,))
             self._client = replace(
                 ManagementClient.for_settings(self._settings),
-                timeout_s=API_WITHIN * self._timeout_s,
+                timeout_s=API_TIMEOUT_FRACTION * self._timeout_s,
             )
             self._vhost = BrokerUrl(self._url).vhost
             self._connection = self._connections.pop(self._url)
-            self._close()  # the connections to the other nodes would count against a limit
+            self._close_connections()  # the connections to the other nodes would count against a limit
             self._connections[self._url] = self._connection
             yield from self._run_round_trip()
-            yield from self._inspect()
+            yield from self._inspect_broker()
         finally:
-            self._close()
+            self._close_connections()
 
     def _call_with_deadline(
         self, part: float, call: Callable[[], Result], give_up: Callable[[], bool] = never
@@ -95,18 +101,18 @@ class SmokeTest:
         deadline = self._started_at + part * self._timeout_s
         return breakable(call, lambda: give_up() or time.monotonic() > deadline)
 
-    def _close(self) -> None:
+    def _close_connections(self) -> None:
         closing = [
-            in_background(partial(connection.close, CLOSE_S))
+            in_background(partial(connection.close, CLOSE_TIMEOUT_S))
             for connection in self._connections.values()
         ]
         self._connections = {}
-        wait(closing, CLOSE_S)
+        wait(closing, CLOSE_TIMEOUT_S)
 
-    def _connect(self) -> Iterator[Step]:
+    def _connect_to_all_urls(self) -> Iterator[StepResult]:
         """Try all URLs at once, so that a frozen node does not delay the others."""
         attempts: dict[str, Future[tuple[Connection, int]]] = {
-            url: in_background(partial(self._open, url))
+            url: in_background(partial(self._open_timed_connection, url))
             for url in dict.fromkeys(self._settings.urls)
         }
         greetings = {
@@ -119,9 +125,11 @@ class SmokeTest:
             if broker.scheme == "amqps":
                 title += ", por TLS"
             try:
-                self._connections[url], ms = self._call_with_deadline(CONNECT_BY, attempt.result)
+                self._connections[url], ms = self._call_with_deadline(
+                    CONNECT_BY_FRACTION, attempt.result
+                )
             except LOST as error:
-                yield Step(
+                yield StepResult(
                     "connect",
                     title,
                     diagnosis.explain_connection_error(error, url),
@@ -130,50 +138,56 @@ class SmokeTest:
             else:
                 greeting = Greeting()
                 with suppress(TimeoutError):
-                    greeting = self._call_with_deadline(CONNECT_BY, greetings[url].result)
+                    greeting = self._call_with_deadline(CONNECT_BY_FRACTION, greetings[url].result)
                 self._greetings[url] = greeting
-                yield Step("connect", title, Finding(OK, detail=greeting.name), ms, greeting)
-                yield from certificate_steps(greeting, broker, ms)
+                yield StepResult("connect", title, Finding(OK, detail=greeting.name), ms, greeting)
+                yield from check_certificate_expiry(greeting, broker, ms)
 
-    def _open(self, url: str) -> tuple[Connection, int]:
+    def _open_timed_connection(self, url: str) -> tuple[Connection, int]:
         return open_connection(url, self._settings.ca_file), ms_since(self._started_at)
 
-    def _run_round_trip(self) -> Iterator[Step]:
+    def _run_round_trip(self) -> Iterator[StepResult]:
         round_trip = RoundTrip(self._connection, self._settings, self._prefix)
-        troubles = diagnosis.LoggedProblems()
+        troubles = diagnosis.ProblemLogHandler()
         has_failed = False
-        with troubles.capture():
+        with troubles.capture_logs():
             try:
-                for name, title in ROUND_TRIP.items():
+                for name, title in ROUND_TRIP_STEP_TITLES.items():
                     if has_failed:
-                        yield Step(name, title, Finding(NOT_CHECKED, "skipped", "no se ha probado"))
+                        yield StepResult(
+                            name, title, Finding(NOT_CHECKED, "skipped", "no se ha probado")
+                        )
                         continue
                     started_at = time.monotonic()
                     finding = Finding(OK)
                     try:
                         self._call_with_deadline(
-                            ROUND_TRIP_BY, getattr(round_trip, name), lambda: troubles.is_hopeless
+                            ROUND_TRIP_BY_FRACTION,
+                            getattr(round_trip, name),
+                            lambda: troubles.is_blocked_or_disconnected,
                         )
                     except STEP_ERRORS as error:
-                        finding = diagnosis.explain_step_error(error, troubles, round_trip.alarm)
+                        finding = diagnosis.explain_step_error(
+                            error, troubles, round_trip.alarm_reason
+                        )
                         has_failed = True
                     ms = ms_since(started_at)
                     if name == "declare":
-                        if finding.status == FAILED and self._is_too_old:
+                        if finding.status == FAILED and self._is_broker_too_old:
                             finding = diagnosis.explain_old_broker(self._greetings[self._url])
                         self._nodes = in_background(
                             partial(self._check_nodes, round_trip.declared_queues)
                         )
-                    yield Step(name, title, self._add_policy_advice(finding, round_trip), ms)
-                with suppress(*API_ERRORS):  # _inspect() reports it
-                    self._call_with_deadline(ROUND_TRIP_BY, self._nodes.result)
+                    yield StepResult(name, title, self._add_policy_advice(finding, round_trip), ms)
+                with suppress(*API_ERRORS):  # _inspect_broker() reports it
+                    self._call_with_deadline(ROUND_TRIP_BY_FRACTION, self._nodes.result)
             finally:  # also at Ctrl-C
-                cleaned = self._clean_up(round_trip)
+                cleaned = self._clean_up_round_trip(round_trip)
         if round_trip.declared_queues:
             yield cleaned
 
     @property
-    def _is_too_old(self) -> bool:
+    def _is_broker_too_old(self) -> bool:
         is_quorum = self._settings.queue_type == "quorum"
         return is_quorum and self._greetings[self._url].is_too_old_for_quorum
 
@@ -185,27 +199,29 @@ class SmokeTest:
             policies.policy_settings, self._client, segment(self._vhost), round_trip.queues
         )
         with suppress(*API_ERRORS):
-            settings = self._call_with_deadline((ROUND_TRIP_BY + CLEAN_UP_BY) / 2, read)
+            settings = self._call_with_deadline(
+                (ROUND_TRIP_BY_FRACTION + CLEAN_UP_BY_FRACTION) / 2, read
+            )
             if suspects := policies.suspects(settings):
                 detail = f"{finding.detail}; estas colas tienen {', '.join(suspects)}"
                 return Finding(FAILED, "policy", detail, policies.advice_on_suspects(settings))
             return finding
         return replace(finding, advice=f"Puede ser una política. {SHOW_POLICIES} {finding.advice}")
 
-    def _clean_up(self, round_trip: RoundTrip) -> Step:
+    def _clean_up_round_trip(self, round_trip: RoundTrip) -> StepResult:
         started_at = time.monotonic()
         finding = Finding(OK)
         try:
-            self._call_with_deadline(CLEAN_UP_BY, round_trip.clean_up)
+            self._call_with_deadline(CLEAN_UP_BY_FRACTION, round_trip.clean_up)
         except LOST:
             detail = (
                 f"no se pudo borrar {round_trip.name}.*; si el broker funciona, lo borrará tras"
-                f" {EXPIRES_S} s sin uso"
+                f" {QUEUE_EXPIRES_S} s sin uso"
             )
             finding = Finding(WARNING, "left_over", detail)
-        return Step("clean_up", "borrar lo creado", finding, ms_since(started_at))
+        return StepResult("clean_up", "borrar lo creado", finding, ms_since(started_at))
 
-    def _inspect(self) -> Iterator[Step]:
+    def _inspect_broker(self) -> Iterator[StepResult]:
         """Read the broker's real state."""
         checks = {
             "nodes": ("revisar los nodos", self._nodes.result),
@@ -215,10 +231,12 @@ class SmokeTest:
         for name, (title, check) in checks.items():
             started_at = time.monotonic()
             try:
-                findings = self._call_with_deadline(INSPECT_BY, check)
+                findings = self._call_with_deadline(INSPECT_BY_FRACTION, check)
             except (*LOST, *API_ERRORS) as error:
                 if name == "queues":  # it handles the errors of the management API itself
-                    findings = [diagnosis.explain_step_error(error, diagnosis.LoggedProblems(), "")]
+                    findings = [
+                        diagnosis.explain_step_error(error, diagnosis.ProblemLogHandler(), "")
+                    ]
                 else:
                     findings = [
                         Finding(
@@ -226,7 +244,7 @@ class SmokeTest:
                         )
                     ]
             for finding in findings or [Finding(OK)]:
-                yield Step(name, title, finding, ms_since(started_at))
+                yield StepResult(name, title, finding, ms_since(started_at))
 
     def _check_nodes(self, own_queues: list[str]) -> list[Finding]:
         """Return a finding for each node that is down. Raises one of API_ERRORS.
@@ -244,7 +262,7 @@ class SmokeTest:
     def _check_kit_queues(self) -> list[Finding]:
         if in_class(self._settings):
             return [Finding(NOT_CHECKED, "class", "en el vhost de la clase no hay colas comunes")]
-        if self._is_too_old:
+        if self._is_broker_too_old:
             return [Finding(NOT_CHECKED, "version", "este broker no admite sus colas quorum")]
         kit_inspection = Inspection(self._connection, self._settings)
         api_error = self._nodes.exception() if self._nodes.done() else TimeoutError()
@@ -263,16 +281,18 @@ class SmokeTest:
         return findings
 
 
-def certificate_steps(greeting: Greeting, broker: BrokerUrl, ms: int) -> Iterator[Step]:
+def check_certificate_expiry(
+    greeting: Greeting, broker: BrokerUrl, ms: int
+) -> Iterator[StepResult]:
     """Yield a step only if the certificate expires soon, or if its date could not be read."""
     title = "revisar el certificado"
     if warning := certificate_expiry_warning(greeting):
-        yield Step(
+        yield StepResult(
             "certificate", title, Finding(WARNING, "expires", warning, RENEW_CERTIFICATE), ms
         )
     elif broker.scheme == "amqps" and not greeting.certificate_expires_at:
         detail = "no se pudo leer a tiempo cuándo caduca"
-        yield Step("certificate", title, Finding(NOT_CHECKED, "timeout", detail), ms)
+        yield StepResult("certificate", title, Finding(NOT_CHECKED, "timeout", detail), ms)
 
 
 def ms_since(moment: float) -> int:

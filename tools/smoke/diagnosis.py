@@ -18,11 +18,11 @@ READ_THE_LOG = "Mira el log del broker, y rabbitmq-diagnostics cluster_status."
 RESOURCE = re.compile(r"\b(queue|exchange) '(.*?)'")  # as RabbitMQ and LavinMQ name it in a refusal
 
 
-class UnexpectedAnswer(Exception):
+class UnexpectedBrokerBehaviour(Exception):
     """The broker answered, but not as it should. The text is a Spanish clause."""
 
 
-class Refused(Exception):
+class PermissionRefused(Exception):
     """The user lacks a permission: configure, write or read."""
 
     def __init__(self, permission: str, reply_text: str) -> None:
@@ -30,7 +30,7 @@ class Refused(Exception):
         self.permission = permission
 
 
-class LoggedProblems(logging.Handler):
+class ProblemLogHandler(logging.Handler):
     """Collects what common/ logs instead of raising it, because a service would wait and go on."""
 
     def __init__(self) -> None:
@@ -48,12 +48,12 @@ class LoggedProblems(logging.Handler):
             self.connection_error = arguments[0]
 
     @property
-    def is_hopeless(self) -> bool:
+    def is_blocked_or_disconnected(self) -> bool:
         """Whether waiting any longer would only hide the cause."""
         return self.is_blocked or self.connection_error is not None
 
     @contextmanager
-    def capture(self) -> Iterator[None]:
+    def capture_logs(self) -> Iterator[None]:
         logger = logging.getLogger("common")
         before = logger.handlers, logger.propagate
         logger.handlers = [self]
@@ -66,7 +66,7 @@ class LoggedProblems(logging.Handler):
 
 def explain_connection_error(error: BaseException, url: str) -> Finding:
     """Explain why no connection could be opened. The code "login" stands for any refusal."""
-    if limit := _limit_finding(error):
+    if limit := _explain_reached_limit(error):
         return limit
     if isinstance(refused := refusal(error, url), BrokerRefuses):
         return Finding(FAILED, "login", problems.sentence(refused))
@@ -76,23 +76,25 @@ def explain_connection_error(error: BaseException, url: str) -> Finding:
     return Finding(FAILED, "unreachable", problems.describe(error), advice)
 
 
-def explain_step_error(error: BaseException, troubles: LoggedProblems, alarm: str) -> Finding:
+def explain_step_error(error: BaseException, troubles: ProblemLogHandler, alarm: str) -> Finding:
     """Explain why a step of the round trip failed."""
     if troubles.is_blocked:
         return diagnose_alarm(alarm)
     error = troubles.connection_error or error
-    if isinstance(error, Refused):
-        return _permission_finding(error.permission, str(error))
-    if isinstance(error, UnexpectedAnswer):
+    if isinstance(error, PermissionRefused):
+        return _explain_missing_permission(error.permission, str(error))
+    if isinstance(error, UnexpectedBrokerBehaviour):
         return Finding(FAILED, "unexpected", str(error), READ_THE_LOG)
     cause = root_cause(error.__cause__ or error)
     reply_text = str(getattr(cause, "reply_text", "") or getattr(cause, "about", ""))
-    if limit := _limit_finding(cause):
+    if limit := _explain_reached_limit(cause):
         return limit
     refused = refusal(error, "") or error
     if isinstance(refused, BrokerRefuses) and refused.code == "permission":
         # After the declarations, it only publishes and consumes.
-        return _permission_finding("read" if is_about_a_queue(reply_text) else "write", reply_text)
+        return _explain_missing_permission(
+            "read" if is_refusal_about_queue(reply_text) else "write", reply_text
+        )
     if isinstance(error, MessageRefused):
         advice = "Sube max_message_size en el broker." if "size" in reply_text else READ_THE_LOG
         return Finding(FAILED, "message", f"el broker rechaza el mensaje ({reply_text})", advice)
@@ -112,19 +114,19 @@ def explain_old_broker(greeting: Greeting) -> Finding:
     return Finding(FAILED, "version", greeting.explain_too_old(), advice)
 
 
-def is_about_a_queue(reply_text: str) -> bool:
+def is_refusal_about_queue(reply_text: str) -> bool:
     """Return whether a refusal names a queue. Its reply code is the same for an exchange."""
     match = RESOURCE.search(reply_text)
     return match is not None and match[1] == "queue"
 
 
-def _limit_finding(error: BaseException) -> Finding | None:
+def _explain_reached_limit(error: BaseException) -> Finding | None:
     if limit := problems.reached_limit(error):
         return Finding(FAILED, "limit", limit, problems.LIMIT_ADVICE)
     return None
 
 
-def _permission_finding(permission: str, reply_text: str) -> Finding:
+def _explain_missing_permission(permission: str, reply_text: str) -> Finding:
     match = RESOURCE.search(reply_text)
     resource = reply_text
     if match:

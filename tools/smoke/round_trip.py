@@ -21,16 +21,20 @@ from common.retry import replays_of
 from common.settings import Settings
 from common.subscribing import Delivery, Subscriber
 from terminal._safe_deletion import delete_queues
-from tools.smoke.diagnosis import Refused, UnexpectedAnswer, is_about_a_queue
+from tools.smoke.diagnosis import (
+    PermissionRefused,
+    UnexpectedBrokerBehaviour,
+    is_refusal_about_queue,
+)
 
-DELAY_S = 0.5
-EARLY_S = 0.02  # the broker's clock and this one may differ by this much within one delay
-EXPIRES_S = 30  # the broker deletes a queue that nobody has used for so long
+RETRY_DELAY_S = 0.5
+CLOCK_TOLERANCE_S = 0.02  # the broker's clock and this one may differ by this much within one delay
+QUEUE_EXPIRES_S = 30  # the broker deletes a queue that nobody has used for so long
 BODY_BYTES = 1024
 POLL_S = 0.005
 
 
-class SmokeFailure(Exception):
+class DeliberateFailure(Exception):
     """The error with which the message fails on purpose."""
 
 
@@ -48,7 +52,7 @@ class Consumer(Subscriber):
             raise TimeoutError
         return delivery
 
-    def wait_for_ack(self, delivery: Delivery) -> None:
+    def wait_until_ack_sent(self, delivery: Delivery) -> None:
         """Send the ack. For a delivery that failed, that comes after the confirm of its copy."""
         self.finish()
         while delivery not in self._acked:
@@ -80,7 +84,7 @@ class RoundTrip:
             settings,
             exchange=name,
             queues=(),
-            retry_delays=(DELAY_S,),
+            retry_delays=(RETRY_DELAY_S,),
             dead_letter_queue=f"{name}.dead",
         )
         self._body = secrets.token_bytes(BODY_BYTES)
@@ -91,9 +95,9 @@ class RoundTrip:
         self._failing = Consumer(self._settings, self._failing_queue)
         self._other = Consumer(self._settings, self._other_queue)
         self.queues = [  # the dead letter queue is the first
-            replace(queue, arguments=queue.arguments | {"x-expires": EXPIRES_S * 1000})
+            replace(queue, arguments=queue.arguments | {"x-expires": QUEUE_EXPIRES_S * 1000})
             for queue in exchange.topology(self._settings, self._failing_queue, self._other_queue)
-            if queue.name != exchange.retry_queue(self._other_queue, DELAY_S)
+            if queue.name != exchange.retry_queue(self._other_queue, RETRY_DELAY_S)
         ]
         self.declared_queues: list[str] = []
         self._has_exchange = False
@@ -102,17 +106,17 @@ class RoundTrip:
         dead_letter_queue, *others = self.queues
         channel = self._connection.channel()
         self._channel = channel
-        with needs_permission(queue="configure", exchange="configure"):
+        with translate_access_refused(queue="configure", exchange="configure"):
             self._declare_queue(channel, dead_letter_queue)
-        with needs_permission(
+        with translate_access_refused(
             queue="read", exchange="write"
         ):  # they dead-letter through amq.default
             for queue in others:
                 self._declare_queue(channel, queue)
-        with needs_permission(queue="configure", exchange="configure"):
+        with translate_access_refused(queue="configure", exchange="configure"):
             channel.exchange_declare(self.name, "fanout", auto_delete=True)
             self._has_exchange = True
-        with needs_permission(queue="write", exchange="read"):
+        with translate_access_refused(queue="write", exchange="read"):
             for name in self._failing_queue, self._other_queue:
                 channel.queue_bind(name, self.name, "")
 
@@ -125,52 +129,56 @@ class RoundTrip:
             self._publisher.publish(self._body, self.name)
 
     def fanout(self) -> None:
-        self._delivery = self._receive(self._failing, attempt=1)
-        self._other_delivery = self._receive(self._other, attempt=1)
+        self._delivery = self._receive_expected_message(self._failing, attempt=1)
+        self._other_delivery = self._receive_expected_message(self._other, attempt=1)
 
     def ack(self) -> None:
         with self._other:
             self._other.basic_ack(self._other_delivery)
-        self._check_empty(self._other_queue, "el mensaje sigue en su cola después del ack")
+        self._check_queue_empty(self._other_queue, "el mensaje sigue en su cola después del ack")
 
     def retry(self) -> None:
         failed_at = time.monotonic()
-        self._failing.retry(self._delivery, SmokeFailure())
-        self._failing.wait_for_ack(self._delivery)
-        self._delivery = self._receive(self._failing, attempt=2)
+        self._failing.retry(self._delivery, DeliberateFailure())
+        self._failing.wait_until_ack_sent(self._delivery)
+        self._delivery = self._receive_expected_message(self._failing, attempt=2)
         waited_s = time.monotonic() - failed_at
-        if waited_s < DELAY_S - EARLY_S:
-            raise UnexpectedAnswer(
-                f"el reintento volvió a los {waited_s:.2f} s, y no a los {DELAY_S} s"
+        if waited_s < RETRY_DELAY_S - CLOCK_TOLERANCE_S:
+            raise UnexpectedBrokerBehaviour(
+                f"el reintento volvió a los {waited_s:.2f} s, y no a los {RETRY_DELAY_S} s"
             )
 
     def dead_letter(self) -> None:
-        self._failing.retry(self._delivery, SmokeFailure())  # there is no second delay
-        self._failing.wait_for_ack(self._delivery)
-        with self._dead_letters() as dead_letters:
+        self._failing.retry(self._delivery, DeliberateFailure())  # there is no second delay
+        self._failing.wait_until_ack_sent(self._delivery)
+        with self._open_dead_letter_queue() as dead_letters:
             dead_letter = next(iter(dead_letters), None)
         if not dead_letter or (dead_letter.body, dead_letter.source_queue) != (
             self._body,
             self._failing_queue,
         ):
-            raise UnexpectedAnswer("el mensaje no está en la cola de mensajes fallidos")
+            raise UnexpectedBrokerBehaviour("el mensaje no está en la cola de mensajes fallidos")
 
     def replay(self) -> None:
-        with self._dead_letters() as dead_letters:
+        with self._open_dead_letter_queue() as dead_letters:
             dead_letter = next(iter(dead_letters), None)
             if not dead_letter:
-                raise UnexpectedAnswer(
+                raise UnexpectedBrokerBehaviour(
                     "el mensaje fallido desapareció de su cola después de mirarlo"
                 )
             if not dead_letters.replay(dead_letter):
-                raise UnexpectedAnswer("el broker no confirmó el reenvío del mensaje fallido")
+                raise UnexpectedBrokerBehaviour(
+                    "el broker no confirmó el reenvío del mensaje fallido"
+                )
         with self._failing:
-            delivery = self._receive(self._failing, attempt=1)
+            delivery = self._receive_expected_message(self._failing, attempt=1)
             self._failing.basic_ack(delivery)
         if replays_of(delivery.properties.headers) != 1:
-            raise UnexpectedAnswer("el mensaje llegó sin la cabecera que cuenta sus reenvíos")
+            raise UnexpectedBrokerBehaviour(
+                "el mensaje llegó sin la cabecera que cuenta sus reenvíos"
+            )
         for queue in self.declared_queues:
-            self._check_empty(queue, f"al terminar queda una copia del mensaje en {queue}")
+            self._check_queue_empty(queue, f"al terminar queda una copia del mensaje en {queue}")
 
     def clean_up(self) -> None:
         """Delete what declare() has made, whichever step has failed."""
@@ -184,31 +192,31 @@ class RoundTrip:
             self._connection.channel().exchange_delete(self.name)
 
     @property
-    def alarm(self) -> str:
+    def alarm_reason(self) -> str:
         """The reason that the broker gave for blocking the publisher, such as "low on disk"."""
         return self._publisher.alarm
 
-    def _dead_letters(self) -> DeadLetters:
+    def _open_dead_letter_queue(self) -> DeadLetters:
         return DeadLetters(self._connection, self._settings, arguments=self.queues[0].arguments)
 
-    def _receive(self, consumer: Consumer, attempt: int) -> Delivery:
+    def _receive_expected_message(self, consumer: Consumer, attempt: int) -> Delivery:
         delivery = consumer.receive()
         if (delivery.body, delivery.attempt) != (self._body, attempt):
-            raise UnexpectedAnswer("llegó un mensaje distinto del que se esperaba")
+            raise UnexpectedBrokerBehaviour("llegó un mensaje distinto del que se esperaba")
         return delivery
 
-    def _check_empty(self, queue: str, otherwise: str) -> None:
+    def _check_queue_empty(self, queue: str, otherwise: str) -> None:
         if self._channel.basic_get(queue)[0]:
-            raise UnexpectedAnswer(otherwise)
+            raise UnexpectedBrokerBehaviour(otherwise)
 
 
 @contextmanager
-def needs_permission(queue: str, exchange: str) -> Iterator[None]:
+def translate_access_refused(queue: str, exchange: str) -> Iterator[None]:
     """Name the permission that a refusal is about. RabbitMQ 3.10 names only the resource."""
     try:
         yield
     except ChannelClosedByBroker as refusal:
         if refusal.reply_code != 403:
             raise
-        permission = queue if is_about_a_queue(refusal.reply_text) else exchange
-        raise Refused(permission, refusal.reply_text) from refusal
+        permission = queue if is_refusal_about_queue(refusal.reply_text) else exchange
+        raise PermissionRefused(permission, refusal.reply_text) from refusal
