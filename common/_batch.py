@@ -20,15 +20,17 @@ def log_delivery_step(step: str, delivery: Delivery) -> None:
 
 
 class AckBatch:
-    """The deliveries that are settled but have no ack yet. A Subscriber sends every ack from here.
+    """Commits and acks the settled deliveries. A Subscriber sends every ack from here.
 
-    A delivery that is done is acked after the commit of the ledger. A delivery that has failed is
-    acked after the broker has confirmed its copy, which may be several batches later.
+    A delivery that is done is acked after the commit of the ledger. One that has failed
+    is republished, to a retry queue or to the dead letter queue. It is acked after the
+    broker has confirmed that copy, which may be several batches later.
 
     Args:
         broker: The consumer's connection, on which the acks are sent.
-        copies: Publishes the copies of the failed events.
-        on_acked: Is called with the deliveries whose acks were sent, or lost with their channel.
+        copies: Republishes the failed events.
+        on_acked: Is called with the deliveries whose acks were sent, or lost with their
+            channel.
     """
 
     def __init__(
@@ -83,7 +85,10 @@ class AckBatch:
             self._copies.publish(delivery)
 
     def ack_republished(self, timeout_s: float = 0) -> None:
-        """Wait up to timeout_s for the copies' confirms, and ack the originals that have one."""
+        """Ack the failed deliveries whose republished copies the broker has confirmed.
+
+        It waits up to timeout_s for the confirms.
+        """
         try:
             confirmed = self._copies.take_confirmed(timeout_s)
         except (FatalError, MessageRefused) as error:

@@ -171,7 +171,7 @@ class ConfirmLoop:
                 self._state = ChannelState.MUST_DECLARE
 
     def _mark_disconnected(self) -> None:
-        """Publish no more on this channel. Its confirms count until the next one is open."""
+        """Stop publishing on this channel. Its confirms count until the next one is open."""
         with self._lock:
             self._state = ChannelState.DISCONNECTED
 
@@ -197,7 +197,7 @@ class ConfirmLoop:
     # ------------------------------------------------------------ on the thread that polls
 
     def _connect_and_send(self, give_up: Callable[[], bool]) -> None:
-        """Connect and declare if that is needed, and have pika's thread write what waits."""
+        """Connect and declare if needed, and have pika's thread publish unsent messages."""
         try:
             if self._needs_connection():
                 self._connect(give_up)
@@ -241,8 +241,11 @@ class ConfirmLoop:
             return sum(not (message.answer or message.abandoned) for message in messages)
 
     def _check_confirm_timeout(self) -> None:
-        """Raise ChannelLost if a message has had no answer, or only nacks, for CONFIRM_TIMEOUT_S.
-        Neither the time of an alarm counts, nor that of a transfer."""
+        """Raise ChannelLost if a message has waited CONFIRM_TIMEOUT_S for its ack.
+
+        A nack does not end that wait. The time of a broker's alarm or of a slow transfer does
+        not count.
+        """
         too_old = time.monotonic() - CONFIRM_TIMEOUT_S
         if self._sent and self.connection:
             excused_until = max(self.connection.unblocked_at, self._last_transfer_time())
@@ -356,10 +359,12 @@ class ConfirmLoop:
     # ------------------------------------------------------------ on either thread
 
     def _fail_affected_messages(self, error: Exception) -> None:
-        """End the messages that an error concerns, when a new connection would not cure it.
+        """Fail the messages that an error affects, when reconnecting would not help.
 
-        The broker does not say which message it refuses. So a message that owns its error gets it
-        only if no other message was in flight. Otherwise the suspects are sent again one by one."""
+        The broker does not say which message it refuses. So a message with owns_error gets
+        the error only if no other message was in flight. Otherwise the messages in flight are
+        sent again one by one.
+        """
         with self._lock:
             suspects = set(self._sent)
             denied = self._find_denied_message(error)

@@ -68,7 +68,11 @@ class Copies:
         self.channel.give_all_up()
 
     def _record_returned_message(self, copy: Message) -> None:
-        """Log a queue that is still missing after declare(), with the error that it hides."""
+        """Record that the broker has returned a republished message.
+
+        A second return means that its queue is still missing after declare(). That is logged
+        with the handler's error, which would otherwise stay hidden.
+        """
         queue = copy.routing_key
         if copy in self._returned and queue not in self._refusing_queues:
             self._refusing_queues.add(queue)

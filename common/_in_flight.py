@@ -22,7 +22,10 @@ from ._message import Message, decode_name
 
 
 class InFlightMessages:
-    """Finds the message of each confirm and of each return. It iterates from the oldest."""
+    """The unconfirmed messages of one channel, which it matches to confirms and returns.
+
+    Iteration begins with the oldest message.
+    """
 
     def __init__(self) -> None:
         self.has_had_confirm = False
@@ -44,8 +47,11 @@ class InFlightMessages:
         return next(iter(self._messages.values()), None)
 
     def add(self, message: Message) -> bool:
-        """Note a message that is about to be published. Return False if it has to wait, because
-        its return could be taken for that of another message."""
+        """Add a message that is about to be published, and return True.
+
+        Return False instead if it has to wait, because its basic.return could be mistaken for
+        that of another message.
+        """
         key: Hashable = None
         if message.mandatory:  # The broker returns no other message.
             if self._ids_are_unique and message.id in self._tags_by_key:

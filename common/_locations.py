@@ -33,8 +33,11 @@ def deepest_user_frame(
 
 
 def is_application_error(error: BaseException) -> bool:
-    """Return whether the program's code or one of its libraries raised it, and not pika or these
-    helpers. An error of the standard library belongs to its caller."""
+    """Return whether the application or one of its libraries raised the error.
+
+    Errors of pika and of this package do not count. An error of the standard library is
+    attributed to its caller.
+    """
     for frame, _ in reversed(list(traceback.walk_tb(error.__traceback__))):
         package = str(frame.f_globals.get("__name__")).partition(".")[0]
         if package == "pika" or Path(frame.f_code.co_filename).is_relative_to(_PACKAGE_FOLDER):

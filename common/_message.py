@@ -29,7 +29,7 @@ TIMEOUT = "timeout"
 
 
 class PublishState(str, Enum):
-    """Where a message is."""
+    """The state of a message that is published with confirms."""
 
     NEW = "new"  # It is not yet in the outbox, nor in the ConfirmLoop.
     UNSENT = "unsent"  # It waits for its turn to be published.

@@ -64,7 +64,10 @@ log = logging.getLogger(__name__)
 
 
 class _SendingAborted(Exception):
-    """The broker does not answer, or the sender stops. The rows that are left stay as they are."""
+    """Ends a round of sending, because the broker does not answer or the sender stops.
+
+    The remaining rows stay as they are.
+    """
 
 
 class OutboxSender:
@@ -122,7 +125,7 @@ class OutboxSender:
         call_after_fork(self._reset)
 
     def _reset(self) -> None:
-        """Begin without a connection and without a thread. After a fork, both are the parent's."""
+        """Forget the connection and the thread. After a fork, both belong to the parent."""
         declare = partial(exchange.declare, settings=self._settings)
         self._loop = ConfirmLoop(self._settings, declare, quiet=False)
         self._thread: threading.Thread | None = None
@@ -242,7 +245,7 @@ class OutboxSender:
         return rows
 
     def _retry_held_rows(self, rows: dict[Any, Row]) -> None:
-        """Try each hold whose pause is over, as long as the failures take little time."""
+        """Publish the held rows that are due, until failures have used HOLD_RETRY_BUDGET_S."""
         if time.monotonic() < self._try_holds_at:
             return
         due = self._holds.groups_due_for_retry()
@@ -258,8 +261,11 @@ class OutboxSender:
                 return
 
     def _publish_held_rows(self, hold: HeldRowGroup, rows: list[Row]) -> bool:
-        """Publish one row of the hold, then two, then four, until its cause shows again. So a
-        queue with a little room refuses only a few. Return whether any row has left the hold."""
+        """Publish a group's rows in growing batches, until one fails for the same cause.
+
+        The batches have one row, then two, then four, so that a queue with little room
+        refuses only a few. Return whether any row has left the group.
+        """
         start = 0
         while start < len(rows):
             batch = rows[start : start + min(start + 1, BATCH)]
@@ -272,8 +278,10 @@ class OutboxSender:
         return True
 
     def _publish_rows(self, rows: list[Row], were_held: bool = False) -> set[Cause]:
-        """Publish the rows together, delete the confirmed ones, and hold back those that fail.
-        Return the causes of the failures. Raises _SendingAborted, and errors that no row has caused.
+        """Publish the rows together, delete the confirmed ones, and hold back the failed.
+
+        Return the causes of the failures. Raises _SendingAborted, and any error that no row
+        has caused.
         """
         if self._is_stopping():
             raise _SendingAborted
@@ -328,7 +336,10 @@ class OutboxSender:
             self._confirmed = []
 
     def _hold_failed_row(self, row: Row, message: Message) -> Cause:
-        """Let the row wait, and return for what. Raises the error if it is not about the row."""
+        """Hold the row back for a later attempt, and return the cause of its failure.
+
+        Raises the message's error if the row has not caused it.
+        """
         cause, why = _classify_publish_failure(message)
         self._holds.add(row, cause)
         self._warn_of_held_row(row.id, why, cause=(why.code, row.routing_key))
@@ -354,7 +365,10 @@ class OutboxSender:
 
 
 def _classify_publish_failure(message: Message) -> tuple[Cause, NotConfirmed | BrokerRefuses]:
-    """Return why a message has failed. Raises its error if any other would fail in the same way."""
+    """Return the cause of a failed publish, and the error to log.
+
+    Raises the message's error if every other message would fail in the same way.
+    """
     error = message.error
     if isinstance(error, BrokerRefuses) and error.code == "permission":
         return Cause.ROUTING_KEY, error  # a topic permission denies single routing keys

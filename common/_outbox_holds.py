@@ -31,7 +31,7 @@ MAX_PAUSE_AFTER_CONFIRM_S = 10  # the longest pause, once a queue that was full 
 
 @dataclass(eq=False)
 class HeldRowGroup:
-    """The rows with one routing key that wait for one cause."""
+    """A hold: the rows with one routing key that are held back for the same cause."""
 
     cause: Cause
     routing_key: str
@@ -44,21 +44,21 @@ class HeldRowGroup:
         return self.tried_at + self.pause_s
 
     def postpone_retry(self, has_made_progress: bool) -> None:
-        """Begin the next pause, after an attempt that has failed."""
+        """Schedule the next attempt after a failure. Without progress, the pause doubles."""
         first_s, longest_s = PAUSES_S[self.cause]
         self.pause_s = first_s if has_made_progress else min(2 * self.pause_s, longest_s)
         self.tried_at = time.monotonic()
 
 
 class HeldRowTracker:
-    """Knows for each row whether it waits. A hold ends with its last row."""
+    """Tracks the rows that are held back, in groups. An empty group is removed."""
 
     def __init__(self) -> None:
         self._holds: dict[tuple[Cause, str], HeldRowGroup] = {}  # by cause and routing key
         self._hold_of_row: dict[Any, HeldRowGroup] = {}
 
     def add(self, row: Row, cause: Cause) -> None:
-        """Let the row wait for this cause."""
+        """Add the row to the group for this cause and its routing key."""
         name = cause, row.routing_key
         first_pause_s, _ = PAUSES_S[cause]
         hold = self._holds.get(name) or HeldRowGroup(cause, row.routing_key, first_pause_s)
@@ -90,7 +90,7 @@ class HeldRowTracker:
                 self._remove(row_id)
 
     def groups_due_for_retry(self) -> list[HeldRowGroup]:
-        """Return the holds whose pause is over, beginning with the one that is most overdue."""
+        """Return the groups whose pause is over, the most overdue one first."""
         now = time.monotonic()
         due = [hold for hold in self._holds.values() if hold.next_retry_at <= now]
         return sorted(due, key=lambda hold: hold.next_retry_at)

@@ -60,7 +60,7 @@ class MessageIds:
         return f"{cut(str(row.id), MAX_NAME_BYTES - SUFFIX_DIGITS - 1)}-{suffix}"
 
     def remember(self, row: Row, message_id: str) -> None:
-        """Note that the broker has confirmed the row under this message id."""
+        """Record that the broker has confirmed the row under this message id."""
         if row.id not in self._confirmed and len(self._confirmed) >= FIRST_IDS:
             self._forgettable.append(row.id)
         self._confirmed[row.id] = _ConfirmedRow(_hash_row_content(row), message_id)

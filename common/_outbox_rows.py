@@ -51,7 +51,7 @@ def parse_rows(items: list[Any], on_wrong_row: Callable[[InvalidRow], None]) -> 
 
 
 def _parse_row(row: object) -> Row:
-    """Check one item of what read() returned. Raises InvalidRow."""
+    """Validate one item that read() returned, and return its Row. Raises InvalidRow."""
     columns = row if type(row) is tuple else _row_to_tuple(row)
     if len(columns) < 2:
         raise InvalidRow(f"{ROW_SHAPE_ADVICE}, but a row has fewer than two columns")

@@ -135,7 +135,7 @@ class Receiver:
         self.declare_failure_queues(channel, settings)
 
     def declare_failure_queues(self, channel: Channel, settings: Settings) -> None:
-        """Declare the queues to which copies of failed events go. Any connection may do this."""
+        """Declare the retry queues and the dead letter queue. Any connection may do this."""
         if self._own_declare:
             require_result(self._own_declare(channel, settings))
         elif settings.declare:
@@ -228,7 +228,10 @@ class Receiver:
     # ------------------------------------------------------------ messages that wait too long
 
     def has_stale_prefetched_message(self, for_s: float) -> bool:
-        """Return whether a prefetched message has waited so long, and a lower prefetch can help."""
+        """Return whether a prefetched message has waited at least `for_s` seconds.
+
+        With a prefetch count of 1 it returns False, because the count cannot be lowered.
+        """
         oldest = self._inbox.peek()
         if self.prefetch_count == 1 or oldest is None or isinstance(oldest, ChannelLost):
             return False

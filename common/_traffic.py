@@ -38,10 +38,12 @@ def keep_backlog_visible(connection: pika.Connection) -> None:
 
 
 class TrafficMonitor:
-    """Follows the bytes of one connection. Whoever waits calls sample_byte_counts() several times a second.
+    """Records when bytes last moved on one connection.
+
+    A caller that waits calls sample_byte_counts() several times a second.
 
     Attributes, both of time.monotonic():
-        transferred_at: When a transfer that takes time last advanced, in either direction.
+        transferred_at: When a slow transfer last advanced, in either direction.
         received_at: When more than heartbeats last arrived.
     """
 
@@ -65,7 +67,11 @@ class TrafficMonitor:
 
 
 def make_inactivity_check(connection: pika.Connection) -> Callable[[], bool]:
-    """Return a give_up() for a request that is made now. Its answer may wait behind deliveries."""
+    """Return a function that says whether a request that is made now has timed out.
+
+    That is so after INACTIVITY_TIMEOUT_S without traffic. There is no fixed deadline,
+    because the answer may wait behind deliveries.
+    """
     asked_at = time.monotonic()
     traffic = TrafficMonitor(connection)
 

@@ -122,7 +122,7 @@ def _newest_x_death_entry(headers: dict[Any, Any]) -> dict[Any, Any]:
 
 
 class _DeadLetterState(Enum):
-    """Where a dead letter is, once it has been received."""
+    """The state of a dead letter that has been received."""
 
     HELD = auto()  # It has no ack, so it returns to the queue at the end.
     REPLAYING = auto()  # Its copy has no answer yet. An ack makes it REMOVED, any other HELD again.
@@ -388,8 +388,11 @@ class DeadLetters:
 
 
 class _QueueReader:
-    """Takes all messages of a queue without an ack, and gives them back. The calls come in this
-    order: lock(), start(), receive() and ack(), requeue_unacked(), count_lost_messages(), unlock()."""
+    """Consumes all messages of a queue, and requeues those that were not acked.
+
+    The calls come in this order: lock(), start(), receive() and ack(), requeue_unacked(),
+    count_lost_messages(), unlock().
+    """
 
     channel: Channel  # lock() opens it.
 
@@ -431,7 +434,7 @@ class _QueueReader:
             self.sleep_and_check_connection(_LOCK_PAUSE_S)
 
     def start(self) -> None:
-        """Note what the queue holds before an iteration."""
+        """Prepare an iteration: record the queue's counts, and set the prefetch count."""
         self._at_start = self._fetch_queue_counts()
         self._most_ready = max(self._most_ready, self._at_start.message_count or 0)
         self._is_shared = (self._at_start.consumer_count or 0) > len(self._consumer_tags)
@@ -457,7 +460,7 @@ class _QueueReader:
         self.unacked.remove(tag)
 
     def idle_timeout_s(self) -> float:
-        """Return how long a silence has to last before it may mean the end."""
+        """Return how long to wait for a message before checking if the queue is drained."""
         has_all = self._received >= (self._at_start.message_count or 0)
         return ALONE_PATIENCE_S if has_all and not self._at_start.consumer_count else PATIENCE_S
 

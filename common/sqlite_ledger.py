@@ -223,7 +223,10 @@ class SQLiteLedger(SharedFile, ABC):
         return is_file_error(error) and self._in_batch and not self.db.in_transaction
 
     def _authorize_sql_action(self, action: int, *_: str | None) -> int:
-        """Tell SQLite, which asks when it compiles a statement, whether an action is allowed."""
+        """Deny a handler's transaction and savepoint statements, and allow all others.
+
+        SQLite calls this when it compiles a statement.
+        """
         if self._in_handler and action in _DENIED_HANDLER_ACTIONS:
             self._has_denied = True
             return sqlite3.SQLITE_DENY

@@ -84,7 +84,8 @@ def _is_unrelated_variable(text: str) -> bool:
 def _line_number(line) -> int:
     """Return the line's number in the file.
 
-    python-dotenv gives that of the empty lines above it."""
+    If empty lines precede it, python-dotenv gives the number of the first of those.
+    """
     text = line.original.string
     return line.original.line + text[: len(text) - len(text.lstrip())].count("\n")
 

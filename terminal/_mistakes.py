@@ -53,13 +53,13 @@ def describe_error_location(error: BaseException) -> str:
 
 
 def format_error_summary(error: BaseException) -> str:
-    """Return one line with the error and its place."""
+    """Return one line with the error's type, message and location."""
     message = console.clean(masked(f"{type(error).__name__}: {error}"))[:_MAX_LINE_LENGTH]
     return " · ".join(filter(None, (message, describe_error_location(error))))
 
 
 def print_pika_usage_hint(error: BaseException) -> None:
-    """Say what to write instead, if the error comes from using the kit as if it were pika."""
+    """Print what to write instead, if the error comes from using the kit like pika."""
     for pattern, advice in _PIKA_USAGE_HINTS.items():
         if isinstance(error, AttributeError | TypeError) and re.search(pattern, str(error)):
             console.print_error(advice)
@@ -87,7 +87,10 @@ class TracebackPrinter:
 
 
 def _remove_kit_frames(traceback: TracebackException) -> None:
-    """Keep a frame of the shop only if it raised the error, because a class edits the shop too."""
+    """Remove the kit's frames from a traceback and from those chained to it.
+
+    A frame of ecomarket/ stays if it raised the error, because students edit that too.
+    """
     traceback.stack[:] = [
         frame
         for frame in traceback.stack

@@ -7,7 +7,7 @@ from pathlib import Path
 
 
 def find_original_path(venv: Path) -> str:
-    """Return the other folder that the environment's activate script selects, or ""."""
+    """Return the path in the activate script if the environment has moved, or else ""."""
     script = venv / ("Scripts/activate.bat" if os.name == "nt" else "bin/activate")
     try:
         text = script.read_text(encoding="utf-8")

@@ -66,5 +66,8 @@ def delete_vhost(request: Callable[..., Any], user: str, name: str) -> None:
 
 
 def dead_letters_at_least_once(arguments: dict[str, Any] | None) -> bool:
-    """Return whether a queue with these arguments has the kind of dead-lettering that can fail."""
+    """Return whether the arguments select at-least-once dead-lettering.
+
+    This is the kind that the deletion of a queue can break.
+    """
     return (arguments or {}).get("x-dead-letter-strategy") == "at-least-once"

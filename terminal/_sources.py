@@ -25,7 +25,11 @@ _warned: set[str] = set()
 def record_sources(
     flags: Mapping[str, str], exported: Mapping[str, str], in_file: Mapping[str, str]
 ) -> None:
-    """Begin again with these values. One of `flags` that nobody has typed is a tool's own."""
+    """Record where each setting came from, and forget the earlier records.
+
+    A value of `flags` that is not on the command line was set by a tool, and gets no
+    source.
+    """
     _source_by_setting.clear()
     _url_part_settings.clear()
     _overridden.clear()
@@ -35,7 +39,7 @@ def record_sources(
 
 
 def record_url_part_sources(exported: Mapping[str, str], in_file: Mapping[str, str]) -> None:
-    """Note the settings of which RABBITMQ_URL is made, because nobody has set it."""
+    """Record the sources of the settings from which an unset RABBITMQ_URL is built."""
     _record_env_and_file_sources(exported, in_file)
     _url_part_settings.extend({**in_file, **exported})
 
@@ -81,7 +85,7 @@ def source_of(name: str) -> str:
 
 
 def append_setting_sources(sentence: str) -> str:
-    """Add to a sentence where the settings that it names came from."""
+    """Return the sentence, followed by the source of each setting that it names."""
     names = dict.fromkeys(re.findall(r"\b[A-Z]+(?:_[A-Z]+)+\b", sentence))
     sources = "; ".join(dict.fromkeys(filter(None, map(source_of, names))))
     if not sources:

@@ -73,7 +73,10 @@ def is_given_by_a_class(settings: Settings) -> bool:
 
 
 def _basic_get_reply_code(connection: Connection, missing_queue: str) -> int:
-    """Return the reply code. The broker checks the permission before it looks for the queue."""
+    """Return the code with which the broker refuses a basic.get on a missing queue.
+
+    The broker checks the permission before it looks for the queue.
+    """
     try:
         connection.channel().basic_get(missing_queue)
     except ChannelClosedByBroker as refusal:

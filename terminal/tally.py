@@ -207,7 +207,7 @@ class Tally:
         return list(getattr(self.channel, "undelivered", {}).values())
 
     def _print_undelivered_reasons(self) -> None:
-        """Say where the returned and the refused messages were going, and what to do."""
+        """Print why messages were returned or refused, and what to do."""
         causes = dict.fromkeys(
             filter(None, map(_describe_undelivered_message, self._undelivered_messages()))
         )
