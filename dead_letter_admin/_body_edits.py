@@ -32,7 +32,10 @@ def build_control_values(body: Any) -> list[list[Any]]:
 
 
 class JsonEditMerger:
-    """The edits in one exported line, given the contents of its `body` and its `body_controls`."""
+    """Merges the edits in an exported line's `body_json` into the original body.
+
+    It takes the parsed contents of the line's `body` and `body_controls`.
+    """
 
     def __init__(self, body: Any, controls: list[list[Any]] | None) -> None:
         self._body = body
@@ -89,9 +92,11 @@ class JsonEditMerger:
         return edited
 
     def _merge_object(self, original: MultiValueDict, edited: MultiValueDict) -> MultiValueDict:
-        """Keep a repeated key repeated, unless it is edited.
+        """Return the original object with the edits applied.
 
-        Then write it once, so all readers agree."""
+        A repeated key stays repeated unless it was edited. An edited key is written once,
+        so that all JSON parsers read the same value.
+        """
         if not all(is_readable(key) for key in edited.keys() - original.keys()):
             raise MalformedEvent(WRONG_ENCODING_MESSAGE)
         merged = {key: self._merge_value(original.get(key, _ABSENT), edited[key]) for key in edited}
@@ -105,7 +110,10 @@ class JsonEditMerger:
         return MultiValueDict(pairs + [pair for pair in merged.items() if pair[0] not in original])
 
     def _merge_array(self, original: list[Any], edited: list[Any]) -> list[Any]:
-        """Recognise an item that has only moved by its form. Compare any other by its position."""
+        """Return the original array with the edits applied.
+
+        An item that has only moved is matched by its value, and any other by its position.
+        """
         by_form: dict[Hashable, dict[str, Any]] = defaultdict(dict)
         for item in original:
             by_form[self._normalize_for_comparison(item, self._control_of)][dumps(item)] = item
@@ -128,7 +136,7 @@ class JsonEditMerger:
         ) == self._normalize_for_comparison(edited, {})
 
     def _normalize_for_comparison(self, value: Any, replaced: dict[Any, Any]) -> Hashable:
-        """Return a value as it is compared, with these scalars replaced."""
+        """Return a hashable form of a JSON value, with its scalars mapped by `replaced`."""
         if isinstance(value, dict):
             return frozenset(
                 (key, self._normalize_for_comparison(item, replaced)) for key, item in value.items()

@@ -20,7 +20,10 @@ class NumberLiteral:
 
 
 class MultiValueDict(dict[str, Any]):
-    """A dict of the last value of each key. `pairs` also has the earlier values."""
+    """A JSON object that keeps its repeated keys.
+
+    The dict has the last value of each key, and `pairs` has all values.
+    """
 
     def __init__(self, pairs: Iterable[tuple[str, Any]]) -> None:
         self.pairs = list(pairs)
@@ -40,7 +43,7 @@ def loads(text: str) -> Any:
 
 
 def dumps(value: Any, repeated_keys: bool = True) -> str:
-    """Write in the layout of json.dumps(). A lone surrogate is written as an escape."""
+    """Return a value as JSON, laid out as by json.dumps(). A lone surrogate is escaped."""
     if isinstance(value, NumberLiteral):
         return value.text
     if isinstance(value, list):
@@ -53,7 +56,10 @@ def dumps(value: Any, repeated_keys: bool = True) -> str:
 
 
 def _collect_nested_scalars(value: Any) -> list[Any]:
-    """Return the nested values that are not arrays or objects, whatever the order of the keys."""
+    """Return the nested values that are not arrays or objects.
+
+    Keys are visited in sorted order, so their order in the JSON does not matter.
+    """
     result = []
     pending = [value]
     while pending:

@@ -43,7 +43,10 @@ class Watcher:
         return self._must_stop() or idle_s > (self._options.idle_timeout or math.inf)
 
     def _must_stop(self) -> bool:
-        """Return whether to stop at once. The idle timeout, in contrast, lets a look finish."""
+        """Return whether to stop at once, even in the middle of reading the queue.
+
+        The idle timeout, in contrast, lets the reading finish.
+        """
         return self.stop_wanted or self.shown == self._options.limit
 
     def look(self, connection) -> float:

@@ -59,10 +59,11 @@ def lines(found: DeadLetter, number: int) -> list[str]:
 
 
 def _format_headers_and_body(dead_letter: DeadLetter) -> list[str]:
-    """Return another library's error headers.
+    """Return the lines that show a dead letter's headers and body.
 
-    For an event without a user, add its data. If the message is not an event, add its other headers
-    and its body."""
+    Another library's error headers are always shown. An event without a user also shows
+    its data. A message that is not an event also shows its other headers and its body.
+    """
     error_headers = dead_letter.error_headers
     headers = [_truncate(f"{name}: {value}") for name, value in error_headers.items()]
     event = dead_letter.event
@@ -99,7 +100,8 @@ def _format_labelled_lines(title: str, text: str) -> list[str]:
 def _format_retry_timeline(journey: list[dict]) -> list[str]:
     """Return a line for each failed attempt.
 
-    Between two, say where the event waited and how long."""
+    A line between two attempts says where the event waited, and for how long.
+    """
     timeline = []
     for failure, following in itertools.zip_longest(journey, journey[1:]):
         failed_at = _to_local_time(failure["failed_at"])

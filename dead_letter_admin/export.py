@@ -107,9 +107,10 @@ class Bodies:
         return (key for key in self._by_key if key not in self._taken)
 
     def _find_matching_key(self, key: Key) -> Key:
-        """Return the key as the file has it.
+        """Return the key under which the file holds this dead letter, or else `key` itself.
 
-        Earlier versions wrote no checksum, and named no other service."""
+        Earlier versions wrote no checksum, and no consumer name for another service.
+        """
         if key.checksum is None:  # its body is no JSON object, so only the edit may have an id
             return next(filter(self._by_key.get, self._meant.get(key, ())), key)
         forms = [key] if key.consumer in CONSUMERS else [key, key._replace(consumer=UNKNOWN)]
@@ -198,9 +199,10 @@ _decode_with_safe_integers = json.JSONDecoder(
 
 
 def _parse_body_if_lossless(dead_letter: DeadLetter) -> dict | None:
-    """Return the body if it is a JSON object that certainly needs no `body_controls`.
+    """Return the parsed body if it is a JSON object that needs no `body_controls`.
 
-    Most bodies are, and this finds it out while it parses them."""
+    Return None if it may need them. Most bodies do not, and are thus parsed only once.
+    """
     try:
         text = dead_letter.body.decode()
         body = _decode_with_safe_integers(text)
@@ -229,9 +231,12 @@ def _scalars_survive_round_trip(exact: object) -> bool:
 
 
 def _body_checksum(dead_letter: DeadLetter, body: dict | None) -> int | None:
-    """Return the body's checksum, or None if it is the kit's and is not a JSON object.
+    """Return the checksum of a dead letter's body.
 
-    body: as a JSON object, if it is one. Another service may send any bytes, and no id."""
+    `body` is the parsed body, or None if it is not a JSON object. In that case, a dead
+    letter of the kit has no checksum. One of another service has that of its raw bytes,
+    because such a service may send any bytes, and no id.
+    """
     if body is not None:
         return _json_checksum(body)
     return None if dead_letter.is_of_kit else zlib.crc32(dead_letter.body)
@@ -305,9 +310,11 @@ def _describe_syntax_error(text: str, start: int, position: int) -> tuple[int, s
 
 
 def _parse_line(fields: dict, exact: dict) -> tuple[Key, bytes, Key]:
-    """Return the key by the id of its event, the body, and the key as the line has it.
+    """Return the dead letter's key, its body, and the key as the line has it.
 
-    exact: the same fields, with their numbers as they are written."""
+    The first key has the event's id if the line has only a placeholder. `exact` holds the
+    same fields as `fields`, with their numbers as they are written.
+    """
     failed_at = _normalize_time(fields["failed_at"])
     key = Key(fields["id"], fields["consumer"], failed_at, fields.get("body_checksum"))
     body = _extract_body(fields, exact)
@@ -343,7 +350,9 @@ def _is_from_kit_consumer(fields: dict) -> bool:
 def _is_placeholder_id(line_id: str) -> bool:
     """Return whether the line's id is empty or a random UUID.
 
-    The first two versions wrote the message_id: none, or the random one that a copy gets."""
+    The first two versions exported the message_id. That was either missing, or the random
+    one that a failed message gets when it is republished.
+    """
     uuid = as_uuid(line_id)
     return not line_id or (uuid is not None and uuid.version == 4)
 

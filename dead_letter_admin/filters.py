@@ -36,6 +36,9 @@ def wanted(found: DeadLetter, options: Namespace) -> bool:
 
 
 def _matches_id(found: DeadLetter, wanted_id: str) -> bool:
-    """Return whether the id matches. Its end is enough, because the screen shows no more."""
+    """Return whether `wanted_id` is the dead letter's event id or its message_id.
+
+    The end of the event id also matches, because the screen shows only that part.
+    """
     is_its_end = len(wanted_id) >= console.SHORT_ID and found.id.endswith(wanted_id)
     return is_its_end or wanted_id in (found.id, found.message_id)

@@ -29,7 +29,10 @@ class _ConsumerScript(NamedTuple):
     queue: str
 
     def read_normalized_code(self) -> list[str]:
-        """Return its code, without comments, its docstring, its declare() and its queue's name."""
+        """Return the script's statements in a form that can be compared with another's.
+
+        Comments, the docstring, declare() and the name of the queue are left out.
+        """
         try:
             statements = ast.parse((ROOT / self.file).read_bytes()).body
         except (OSError, SyntaxError, ValueError):
@@ -42,7 +45,11 @@ class _ConsumerScript(NamedTuple):
 
 
 def assign_ledger_scope(ledger: Ledger, consumer: str, queue: str) -> str:
-    """Return the scope under which the running script records its events. The original has ""."""
+    """Return the scope under which the running script records its events.
+
+    The original script has the scope "". A new or renamed script is recorded in the
+    ledger, and a copy that has kept the original's consumer name gets a warning.
+    """
     file = Path(sys.argv[0]).resolve()
     file = file.relative_to(ROOT) if file.is_relative_to(ROOT) else file
     this = _ConsumerScript(console.clean(file.as_posix()), queue)
@@ -75,7 +82,7 @@ def assign_ledger_scope(ledger: Ledger, consumer: str, queue: str) -> str:
 
 
 def read_script_queues(ledger: Ledger) -> list[str]:
-    """Return the queues of the original and of its copies."""
+    """Return the queues of the original script and of its copies."""
     return [script.queue for script in _read_recorded_scripts(ledger)]
 
 
@@ -85,7 +92,10 @@ def _read_recorded_scripts(ledger: Ledger) -> list[_ConsumerScript]:
 
 
 def warn_if_queue_is_taken(consumer: str, queue: str) -> None:
-    """Warn a copy that has its own name, but has kept the queue of the original."""
+    """Warn if CONSUMERS gives this queue to another consumer.
+
+    That happens when a copied script has a new name but keeps the original's queue.
+    """
     for other, its_queue in CONSUMERS.items():
         if its_queue == queue and other != consumer:
             console.print_error(
@@ -95,7 +105,7 @@ def warn_if_queue_is_taken(consumer: str, queue: str) -> None:
 
 
 def warn_of_queue_mismatch(consumer: str, queue: str) -> None:
-    """Warn a script whose queue is not the one that CONSUMERS has under its name."""
+    """Warn if CONSUMERS gives this consumer a different queue."""
     listed = CONSUMERS.get(consumer, queue)
     if listed != queue:
         console.print_error(

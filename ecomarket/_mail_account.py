@@ -22,9 +22,11 @@ class SmtpCredentials:
         self._secrets = {self.password.replace(" ", "")}  # and each form in which it was sent
 
     def log_in(self, server: smtplib.SMTP) -> bool:
-        """Try each method that the server offers. Return False if none of them takes a password.
+        """Log in, trying each authentication method that the server offers.
 
-        Raises the server's last refusal. SMTP.login() loses that if the server then hangs up."""
+        Return False if none of them takes a password. Raises the server's last refusal,
+        which SMTP.login() would lose if the server then hangs up.
+        """
         server.user, server.password = self.user, self.password
         methods: dict[str, Callable[..., str | None]] = {
             "CRAM-MD5": server.auth_cram_md5,
@@ -51,7 +53,7 @@ class SmtpCredentials:
     def _answer_auth_challenge(
         self, method: Callable[..., Any], challenge: bytes | None = None
     ) -> Any:
-        """Return a method's response to the server's challenge, and note it as a secret."""
+        """Return the response to the server's challenge, and record it for mask_password()."""
         response = method(challenge)
         if response and response != self.user:
             self._secrets.add(base64.b64encode(response.encode()).decode().rstrip("="))

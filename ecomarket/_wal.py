@@ -105,7 +105,7 @@ class WalDatabaseFile:
         return True
 
     def _commit_mark(self, db: sqlite3.Connection, new_mark: str) -> None:
-        """Accept the new mark beside the old ones, and only then commit it to the log."""
+        """Add the new mark to the mark file, and only then commit it to the log."""
         with db:
             db.execute("BEGIN IMMEDIATE")
             db.execute("CREATE TABLE IF NOT EXISTS kit_mark (mark TEXT)")
@@ -126,7 +126,10 @@ class WalDatabaseFile:
     # ------------------------------------------------------------ closing
 
     def close(self, db: sqlite3.Connection) -> None:
-        """Close the connection. The last one to close removes the log, and so the mark file."""
+        """Close the connection, and delete the mark file if the log is gone.
+
+        SQLite removes the log when the last connection closes.
+        """
         if not self.is_same_file_on_disk():
             self._close_without_checkpoint(db)
             return
@@ -135,10 +138,11 @@ class WalDatabaseFile:
             self._delete_mark_file()
 
     def _close_without_checkpoint(self, db: sqlite3.Connection) -> None:
-        """Keep SQLite from writing the log into the file that has replaced the opened one.
+        """Close `db` without writing the log into a file that has replaced the opened one.
 
-        The last connection to close makes a checkpoint, unless it is read-only. So a read-only
-        connection is opened here, and closed after `db`."""
+        The last connection to close makes a checkpoint, unless it is read-only. So a
+        read-only connection is opened here, and closed after `db`.
+        """
         try:
             with suppress(sqlite3.Error), closing(self._connect("mode=ro")) as read_only:
                 with suppress(sqlite3.Error):

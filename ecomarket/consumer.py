@@ -268,7 +268,7 @@ class Consumer(Subscriber):
                 self._print_skipped_event_hint(delivery.event.type)
 
     def _print_skipped_event_hint(self, event_type: str) -> None:
-        """Say once for each type how the handler would get its events."""
+        """Print how to handle events of a skipped type, once for each type."""
         if event_type not in self._skipped_types and len(self._skipped_types) < _MAX_SKIPPED_TYPES:
             self._skipped_types.add(event_type)
             console.print_notice(
@@ -280,7 +280,9 @@ class Consumer(Subscriber):
     def _declare_topology(self, channel: Any, settings: Settings) -> None:
         """Declare what this consumer needs on the broker.
 
-        This runs on each new connection, also on that of the copies, and every few seconds."""
+        This runs every few seconds and on each new connection, including the one that
+        republishes failed messages.
+        """
         if not self._ephemeral and (declare := self._declare_queues):
             if self._has_connected:
                 declare(channel, settings)
@@ -353,7 +355,7 @@ class Consumer(Subscriber):
             self.ledger.forget_old()
 
     def _warn_of_lock_contention(self) -> None:
-        """Say once why several processes with a slow handler are no faster than one."""
+        """Warn once that processes with a slow handler wait for each other's ledger lock."""
         seconds = self.ledger.slowest_handler_s
         if self._consumer_count > 1 and seconds > SLOW_HANDLER_S and not self._has_explained_turns:
             self._has_explained_turns = True

@@ -196,7 +196,10 @@ class Database:
 
 
 def _require_matching_tables(path: Path, tables: str) -> None:
-    """Raise StateError if another program has made the file: the kit must not delete its rows."""
+    """Raise StateError if the file's tables do not match those that `tables` creates.
+
+    Another program has made such a file, and the kit must not delete its rows.
+    """
     expected, actual = _tables.expected_and_actual_columns(path, tables)
     clauses = _tables.describe_column_differences(expected, actual)
     if clauses or (actual and not expected.keys() & actual.keys()):

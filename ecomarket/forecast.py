@@ -113,7 +113,10 @@ class Forecast:
         yield f"{when} habrá {at_most}{dead_letters} más en {self._settings.dead_letter_queue}."
 
     def _describe_failure_conditions(self, names: list[str]) -> str:
-        """Return a clause with what else it takes for these consumers to fail, or "" if nothing."""
+        """Return an "if" clause with the conditions under which these consumers fail.
+
+        Return "" if they fail in any case.
+        """
         conditions = []
         is_known = self._skips_exchange or self._settings.exchange_type in (
             "fanout",

@@ -100,7 +100,7 @@ def send(smtp_url: str, event: Event, smtp_from: str = "", compose: Compose | No
 
 
 class _SmtpStep(Enum):
-    """How far a conversation has come. The value says so in a sentence."""
+    """A step of an SMTP session. Its value names the step in an error message."""
 
     CONNECTION = "al conectar"
     TLS = "al cifrar la conexión"
@@ -224,7 +224,7 @@ class _SmtpSession:
     # The class of each error says whether to retry the event, give it up, or stop.
 
     def _build_connection_error(self, error: Exception) -> Exception:
-        """Return the error to raise for a conversation that has ended without a reply."""
+        """Return the error to raise for a session that has ended without a reply."""
         if isinstance(error, ssl.SSLCertVerificationError):
             return ConfigError(
                 f"{self._name} tiene un certificado que no vale ({error.verify_message}): usa en"
@@ -249,7 +249,7 @@ class _SmtpSession:
         return MailNotSent(problem)
 
     def _build_error_from_reply(self, reply: smtplib.SMTPResponseException) -> Exception:
-        """Return the error to raise for a reply that has ended the conversation."""
+        """Return the error to raise for a reply that has ended the session."""
         code, text = reply.smtp_code, reply.smtp_error
         if isinstance(reply, smtplib.SMTPDataError | smtplib.SMTPSenderRefused):
             # 552 is about the size of the message.
@@ -267,7 +267,7 @@ class _SmtpSession:
         return error_class(f"{step.value}, {_REPLY_PREFIX} {self._format_reply(code, text)}")
 
     def _build_send_error(self, code: int, text: bytes | str, of_sender: bool = False) -> Exception:
-        """Return the error to raise for a reply to the sender, the recipient or the message."""
+        """Return the error to raise for a refused sender, recipient or message."""
         quoted = self._format_reply(code, text)
         if code in (530, 534, 535, 538):  # RFC 4954
             return self._build_authentication_error(code, text)

@@ -99,7 +99,7 @@ def _print_busy_queues(states: list[Found]) -> bool:
 
 
 def _require_confirmation(states: list[Found]) -> None:
-    """Return if the answer is yes. Otherwise, raise KitError."""
+    """Ask whether to delete these queues, and raise KitError unless the answer is yes."""
     _print_busy_queues(states)
     if any(state.consumers for state in states):  # AMQP does not count them, and the API is late
         console.print_line("Se borra también todo lo que sus consumidores tengan sin ack.", "warn")
@@ -109,7 +109,7 @@ def _require_confirmation(states: list[Found]) -> None:
 
 
 def _count_items_to_delete(states: list[Found]) -> Agreement:
-    """Return what a question about these queues names: each queue, its messages and consumers."""
+    """Count what the user is asked to give up: each queue, its messages and consumers."""
     losses = Agreement()
     for state in states:
         losses["queue", state.queue.name] = 1

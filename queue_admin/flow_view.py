@@ -152,7 +152,10 @@ def _queue_label(state: Found) -> str:
 
 
 def _status_text_and_colour(state: Found, return_s: float | None) -> tuple[str, str]:
-    """Return the end of the line, and its colour if the queue has messages."""
+    """Return the text that ends a queue's line, and the colour of that line.
+
+    The colour applies only if the queue has messages.
+    """
     if state.is_retry:
         other = "otro RETRY_DELAYS" if state.other else ""
         return other if return_s is None else f"vuelve en {math.ceil(return_s)} s", "warn"

@@ -75,7 +75,11 @@ class Inspection:
         self._listed: dict[str, dict] = {}
 
     def _try_on_shared_channel(self, question: Callable[[Channel], Any]) -> Any:
-        """Like ask(), but on one channel for as long as it lasts: closing one takes 50 ms."""
+        """Return the result of question(channel), or the ChannelClosedByBroker it raises.
+
+        Unlike ask(), this reuses one channel until the broker closes it, because closing
+        a channel takes 50 ms.
+        """
         try:
             return question(self._channel)
         except ChannelClosedByBroker as refusal:

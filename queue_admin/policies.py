@@ -93,9 +93,11 @@ def _predict_queue_policy(queue: Queue, policies: Iterable[dict]) -> dict | None
 def _poll_queue_operator_policies(
     client: ManagementClient, vhost: str, names: Iterable[str], operator_policies: dict[str, dict]
 ) -> list[dict]:
-    """Return the queues with their operator policies, which older brokers name only seconds late.
+    """Return these queues from the management API, each with its operator policy.
 
-    Wait while a policy that could do harm may still be on its way to one of them."""
+    Older brokers report that policy seconds late. So poll for up to STATISTICS_LAG_S
+    while a policy that could do harm matches a queue but is not reported for it.
+    """
 
     def may_have_unreported_policy(queue: dict) -> bool:
         reported = operator_policies.get(queue.get("operator_policy", ""))

@@ -117,7 +117,10 @@ def sure_depth(connection, queue: str) -> tuple[int, int] | None:
 
 
 def _has_ready_message(connection, queue: str) -> bool:
-    """Try to get a message. It returns to the queue when ask() closes the channel."""
+    """Return whether basic_get receives a message.
+
+    The message returns to the queue when ask() closes the channel.
+    """
     answer = ask(connection, lambda channel: channel.basic_get(queue))
     return not isinstance(answer, ChannelClosedByBroker) and answer[0] is not None
 

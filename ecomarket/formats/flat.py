@@ -82,7 +82,7 @@ def value_of(content: dict, name: str) -> Any:
 
 
 def _normalize_to_text(value: object) -> str:
-    """Return a value as text. A UUID is the same id however it is written."""
+    """Return a value as text, and a UUID in its standard spelling."""
     return str(fields.as_uuid(str(value)) or value)
 
 

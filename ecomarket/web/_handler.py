@@ -66,7 +66,10 @@ class Handler(BaseHTTPRequestHandler):
         raise Refusal(405 if routes else 404, f"{cause}: usa {' o '.join(self.server.routes)}.")
 
     def _find_routes_for_path(self) -> dict[str, _RouteMatch]:
-        """Return the routes of the request's path, by their method. One without variables wins."""
+        """Return the routes that match the request's path, by HTTP method.
+
+        A route without variables takes precedence.
+        """
         path = _reading.parse_request_path(self.path)
         matches: dict[str, _RouteMatch] = {}
         for name, route in self.server.routes.items():

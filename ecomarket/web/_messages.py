@@ -15,7 +15,7 @@ class Request(dict[str, Any]):
 
 
 class Refusal(Exception):
-    """The request is answered with this status and {"error": sentence}."""
+    """An error that rejects a request with this HTTP status and {"error": sentence}."""
 
     def __init__(self, status: int, sentence: str) -> None:
         self.status = status

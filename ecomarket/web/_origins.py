@@ -23,8 +23,11 @@ def is_allowed(origin: str) -> bool:
 
 
 def refusal_reason(origin: str) -> str:
-    """Say why pages of this origin may not call. Return "" if they may, or if the client is no
-    page, such as curl or a browser's extension."""
+    """Return a sentence that says why pages of this origin may not call the service.
+
+    Return "" if they may, or if the client is not a web page, such as curl or a
+    browser extension.
+    """
     if not origin or is_allowed(origin) or _NON_WEB_ORIGIN.fullmatch(origin):
         return ""
     if origin == "null":  # a frame of any site can send it too
@@ -35,7 +38,10 @@ def refusal_reason(origin: str) -> str:
 
 
 def preflight_headers(asked: Message) -> dict[str, str]:
-    """Allow all that the page asks for. If its request is then refused, it can read why."""
+    """Return CORS headers that allow every method and header that the page asks for.
+
+    If its request is then rejected, the page can read why.
+    """
     return {
         "Access-Control-Allow-Methods": _sanitize_header_list(
             asked.get("Access-Control-Request-Method", "")

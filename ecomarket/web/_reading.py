@@ -46,7 +46,10 @@ def match_route_pattern(path: str, pattern: str) -> dict[str, str] | None:
 
 
 def format_path_for_display(request_line: str) -> str:
-    """Return the path for a sentence. The query is left out, as it may hold a password."""
+    """Return the request's path for an error message.
+
+    The query is left out, because it may hold a password.
+    """
     target = request_line.split()[1].encode("latin-1").decode(errors="replace")
     return _SCHEME_AND_HOST.sub("", target).partition("?")[0] or "/"
 
