@@ -63,9 +63,11 @@ class _BrokerDefinitions:
 
 
 def update_course_accounts(ctl: RabbitmqctlRunner, serves_class: bool) -> None:
-    """Create the course's accounts, or delete them if the broker has a class or a chosen password.
+    """Create the course's accounts, or delete them where they would be unsafe.
 
-    An account whose password somebody has changed is theirs from then on, so it stays."""
+    They are deleted if the broker serves a classroom or has a custom password. An account
+    whose password somebody has changed is theirs from then on, so it stays.
+    """
     broker = _BrokerDefinitions(ctl)
     if serves_class or broker.has_class or broker.has_custom_password:
         for user, password in COURSE_LOGINS.items():

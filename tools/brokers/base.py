@@ -90,9 +90,11 @@ class Broker(ABC):
 
     @abstractmethod
     def listen_for_classroom(self, host: str) -> None:
-        """Also listen at this address, and remember it. With "", stop doing so.
+        """Listen at the classroom's address too, and save that address.
 
-        If known_logins.py refuses the broker, it listens on this computer only."""
+        With "", stop listening there. If the broker fails the check of known_logins.py, it
+        listens on this computer only.
+        """
 
     def restore_classroom_access(self) -> None:
         """If the broker serves a class, make sure that it is open to it, or print a warning."""

@@ -112,7 +112,7 @@ class ComposeBroker(Broker):
         self.restore_classroom_access()
 
     def _start_container(self) -> None:
-        """Start it on the port that it should have now. A class that is open stays open."""
+        """Start the container on its published port, and keep an open classroom open."""
         host = self.classroom_host
         # Docker refuses to start a container that publishes at an address this computer has lost.
         is_open = host and is_local_address(host) and host in _published_addresses()

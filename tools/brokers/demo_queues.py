@@ -119,7 +119,10 @@ def _has_non_demo_message(connection: Connection, queue: str) -> bool:
 
 
 def delete_unless_used_by_others(connection: Connection, settings: Settings) -> bool:
-    """Delete what a demo made, unless others have used it since. Return whether it is deleted."""
+    """Delete a demo's queues and exchange, unless others have used them since.
+
+    Return whether the queues were deleted. The marker exchange is deleted in any case.
+    """
     is_the_demos = not is_used_by_others(connection, settings)
     if is_the_demos:
         delete_queues_and_exchange(

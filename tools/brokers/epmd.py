@@ -24,7 +24,7 @@ def stop(port: int) -> None:
 
 
 def _send_request(port: int, request: bytes) -> bytes | None:
-    """Return the first bytes of the response, or None if nothing answers."""
+    """Send a request. Return the first bytes of the response, or None if nothing answers."""
     try:
         with socket.create_connection(("127.0.0.1", port), 1) as connection:
             connection.sendall(request)

@@ -60,8 +60,11 @@ def _start_container(stack: ExitStack) -> Container:
 
 
 def create_shared_node_folder() -> Path:
-    """Create a folder, in memory if there is room: the tests create and delete thousands of quorum
-    queues, and each of them waits for the disk several times."""
+    """Create a temporary folder for the tests' node, in memory if there is room.
+
+    The tests create and delete thousands of quorum queues, and each of them waits for the
+    disk several times.
+    """
     has_room = (
         os.access(RAM_DISK_FOLDER, os.W_OK)
         and shutil.disk_usage(RAM_DISK_FOLDER).free > MIN_FREE_BYTES

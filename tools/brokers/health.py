@@ -54,10 +54,11 @@ def refuses_login(url: str) -> bool:
 
 
 class HealthCheck:
-    """Tells a running broker from a frozen or a stopped one.
+    """Checks whether a broker is running, frozen or stopped.
 
-    The board checks several times a second. It reuses one connection, because a new one for each
-    check would fill the broker's log."""
+    The board checks several times a second. It reuses one connection, because a new one
+    for each check would fill the broker's log.
+    """
 
     def __init__(self, url: str) -> None:
         broker = BrokerUrl(url)

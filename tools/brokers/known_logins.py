@@ -37,7 +37,10 @@ def ensure_no_default_logins(
 
 
 def _accepts_login(port: int, user: str, password: str) -> bool:
-    """Try the login, and return False only if the broker says that it is wrong. Raises KitError."""
+    """Return whether the broker accepts this login. Raises KitError.
+
+    A refusal for any reason other than a wrong login counts as accepted.
+    """
     # These need pika, and `kit.py doctor` imports the brokers before pika is installed.
     from common.connection import connect
     from common.settings import Settings

@@ -33,7 +33,10 @@ class NotFound(KitError):
 
 
 class AdminClient:
-    """A ManagementClient with the login of `url` that raises KitError and yields to Ctrl-C."""
+    """A client of the management API that logs in as the user of `url`.
+
+    Its requests raise KitError, and Ctrl-C can interrupt them.
+    """
 
     def __init__(self, url: str, management_url: str, settings: Settings) -> None:
         self._client = ManagementClient.for_url(url, management_url, settings.ca_file, TIMEOUT_S)
@@ -41,7 +44,7 @@ class AdminClient:
         self.address = management_url
 
     def request(self, method: str, path: str, body: dict | None = None) -> Any:
-        """Return the JSON of the response. Raises KitError."""
+        """Send a request, and return the JSON of the response. Raises KitError."""
         return self._call_translating_errors(lambda: self._client.request(method, path, body))
 
     def delete_vhost(self, name: str) -> None:

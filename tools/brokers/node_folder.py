@@ -41,15 +41,20 @@ def erlang_cookie_folder(folder: Path) -> Path:
 
 
 def _supports_file_permissions(folder: Path) -> bool:
-    """Return False on a disk that ignores chmod, such as a USB stick or a shared folder."""
+    """Return whether the folder's disk can keep a file private to its owner.
+
+    A USB stick or a shared folder may ignore chmod.
+    """
     with tempfile.NamedTemporaryFile(dir=folder) as trial:
         return not os.stat(trial.name).st_mode & GROUP_AND_OTHER_BITS
 
 
 def find_previous_location(folder: Path) -> Path | None:
-    """Return the other folder in which this node's queues would look for their messages, if any.
+    """Return the folder in which the node's queues were created, if it is not this one.
 
-    On an old RabbitMQ, each quorum queue stores its absolute path (docs/facts.md, broker 50)."""
+    They would look for their messages there: on an old RabbitMQ, each quorum queue stores
+    its absolute path (docs/facts.md, broker 50).
+    """
     for file in folder.glob("data/*/quorum/*/*/config"):
         if match := DATA_DIR_PATTERN.search(file.read_text(encoding="latin-1")):
             former = Path(_decode_erlang_path(*match.groups())).parents[3]

@@ -85,7 +85,10 @@ def check_queues(settings: Settings) -> list[Finding]:
 
 
 def check_queue_creation(settings: Settings) -> Finding:
-    """Do what a consumer does at its start, with a retry queue that has a name of its own."""
+    """Check that a consumer could create its queues and use the exchange.
+
+    The check declares a retry queue with a unique name, and deletes it afterwards.
+    """
     if in_class(settings):
         settings = at_home(settings)
     target = f"{settings.queues[0]}.doctor-{uuid.uuid4().hex[:8]}"
@@ -108,7 +111,10 @@ def check_queue_creation(settings: Settings) -> Finding:
 
 
 def _check_exchange_permissions(connection: Connection, name: str, unused_key: str) -> None:
-    """Remove a binding that does not exist, which needs the permissions to write and to read."""
+    """Raise ChannelClosedByBroker unless the user may write to and read from the exchange.
+
+    The check removes a binding that does not exist, which needs both permissions.
+    """
     answer = ask(connection, lambda channel: channel.exchange_unbind(name, name, unused_key))
     if isinstance(answer, ChannelClosedByBroker) and answer.reply_code != NOT_FOUND:
         raise answer

@@ -59,8 +59,11 @@ class ChildProcess:
     def read_output(
         self, on_output: Callable[[bytes], None], on_exit: Callable[[], None] = lambda: None
     ) -> None:
-        """In a new thread, pass each chunk of output to `on_output`, and b"" at its end. Then wait
-        for the process to exit, and call `on_exit`."""
+        """Start a thread that passes each chunk of output to `on_output`.
+
+        At the end of the output, the thread passes b"", waits for the process to exit, and
+        calls `on_exit`.
+        """
         threading.Thread(
             target=self._read_until_exit, args=(on_output, on_exit), daemon=True
         ).start()
@@ -75,7 +78,7 @@ class ChildProcess:
 
     @property
     def exit_code(self) -> int | None:
-        """None while the process runs."""
+        """The exit code of the process, or None while it runs."""
         return self._process.poll()
 
     @property
@@ -87,7 +90,10 @@ class ChildProcess:
         return self._is_reading  # checked last, because it is set before the pipe is emptied
 
     def wait(self, timeout_s: float = math.inf) -> int | None:
-        """Return the exit code once the output has been read, or None if the time is up first."""
+        """Wait until the process has exited and its output has been read.
+
+        Return the exit code, or None if the process still runs after `timeout_s`.
+        """
         if not wait_until(lambda: self.exit_code is not None, timeout_s, interval_s=0.01):
             return None
         wait_until(self._end_of_output.is_set, DRAIN_TIMEOUT_S, interval_s=0.01)
@@ -160,7 +166,10 @@ class ScriptProcess(ChildProcess):
         self.script_pid = int(first_line) if first_line.isdigit() else self.pid
 
     def interrupt(self) -> None:
-        """Act like Ctrl-C, on every system: the launcher raises SIGINT when its stdin is closed."""
+        """Interrupt the script as Ctrl-C would, on every system.
+
+        This closes the launcher's stdin, which makes it raise SIGINT.
+        """
         if self._process.stdin:
             with suppress(OSError):
                 self._process.stdin.close()
@@ -196,5 +205,8 @@ def _open_pseudo_terminal() -> tuple[int, int]:
 
 
 def _is_readable(descriptor: int, timeout_s: float | None) -> bool:
-    """Wait until there is something to read. On Windows, return False at once."""
+    """Return whether there is something to read, waiting up to `timeout_s` for it.
+
+    On Windows, return False at once.
+    """
     return os.name != "nt" and bool(select.select([descriptor], [], [], timeout_s)[0])

@@ -18,7 +18,7 @@ DIGESTS_FOLDER = (
 
 
 def record_digest(file: Path, state: Path) -> None:
-    """Note in the folder `state` that the kit wrote what the file now contains."""
+    """Save the file's digest in the folder `state`, as proof that the kit wrote it."""
     with suppress(OSError):  # the file is still useful; at worst, it is not replaced later
         entry = _digest_path(file, state)
         entry.parent.mkdir(parents=True, exist_ok=True)
@@ -40,13 +40,19 @@ def is_safe_to_overwrite(file: Path, state: Path, has_kit_format: Callable[[byte
 def move_to_backup_if_changed(
     file: Path, state: Path, has_kit_format: Callable[[bytes], bool]
 ) -> None:
-    """Set the file aside and say so, unless the kit may replace it. Raises OSError."""
+    """Move the file to a backup and print its new name, unless it is safe to overwrite.
+
+    Raises OSError.
+    """
     if not is_safe_to_overwrite(file, state, has_kit_format):
         console.print_line(f"Tu {file} se llama ahora {move_to_backup(file).name}.")
 
 
 def move_to_backup(file: Path) -> Path:
-    """Rename it to NAME.orig; if that exists, to NAME.orig2, and so on. Return the new path."""
+    """Rename the file to NAME.orig, and return its new path.
+
+    If that name is taken, use NAME.orig2, and so on.
+    """
     names = (f"{file.name}.orig{number if number > 1 else ''}" for number in count(1))
     return file.rename(
         next(path for path in map(file.with_name, names) if not os.path.lexists(path))

@@ -35,7 +35,10 @@ def free_port(preferred: int | None = None) -> int:
 
 
 def _iter_reserved_ports() -> Iterator[int]:
-    """Yield each port once. A process reserves a block of ports by binding the first of them."""
+    """Reserve blocks of ports as they are needed, and yield each of their ports once.
+
+    A process reserves a block by binding its first port, which is not yielded.
+    """
     blocks = PORTS[::PORT_BLOCK_SIZE]
     bound = []
     for first in random.sample(blocks, len(blocks)):

@@ -340,7 +340,10 @@ class ChannelDecoder:
             self.drop_partial_messages()
 
     def drop_partial_messages(self) -> None:
-        """Count the partly received messages, whose remaining frames will not be captured."""
+        """Count and discard the partly received messages.
+
+        Their remaining frames will not be captured.
+        """
         for pending in self._partial.values():
             if isinstance(pending.method, Basic.Publish):
                 self._emitter.counts["published"] += 1

@@ -116,7 +116,7 @@ class ConnectionDecoder:
             self.mark_unreadable()
 
     def drop_partial_messages(self) -> None:
-        """Count the partly received messages, whose remaining frames will not be captured."""
+        """Count and discard the partly received messages of every channel."""
         for channel in self._channels.values():
             channel.drop_partial_messages()
 

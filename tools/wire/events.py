@@ -114,7 +114,7 @@ class Published(WireEvent):
 
     @property
     def expects_confirmation(self) -> bool:
-        """Whether the client learns that the broker has it, from a confirm or from a commit."""
+        """Whether a publisher confirm or a commit will acknowledge this message."""
         return bool(self.delivery_tag) or self.in_transaction
 
 

@@ -116,7 +116,10 @@ class ProxiedConnection:
             return events, [action for event in events for action in self._track_deliveries(event)]
 
     def finish_decoding(self) -> list[WireEvent]:
-        """Return the last events. Call this just before the sockets are closed."""
+        """Close the decoder, and return its last events.
+
+        Call this just before the sockets are closed.
+        """
         with self._lock:
             self._emitter.at = time.time()
             self._decoder.close("cut" if self.is_cut else "killed")
@@ -228,7 +231,7 @@ class AmqpProxy:
 
     @property
     def rewrites_names(self) -> bool:
-        """Whether the broker gets other names than the client uses."""
+        """Whether the proxy changes the names in the frames that it forwards."""
         return False
 
     def rewrite_for_broker(self, frame: bytes) -> bytes:

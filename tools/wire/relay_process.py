@@ -344,7 +344,10 @@ class Connection:
             direction.event_mask = 0
 
     def _record_disconnect(self, kind: int) -> None:
-        """Record the end once. For the broker, a connection is over when either side has ended."""
+        """Add a capture record for the end of the connection, unless there is one already.
+
+        For the broker, a connection is over when either side has ended.
+        """
         if not self._is_end_recorded:
             self._is_end_recorded = True
             self.is_captured = False
