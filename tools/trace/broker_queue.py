@@ -40,7 +40,7 @@ class BrokerQueue:
 
     @property
     def dead_letter_exchange(self) -> str | None:
-        """None if the queue has none; "" is the default exchange."""
+        """The queue's dead-letter exchange, or None. "" is the default exchange."""
         exchange = self.arguments.get("x-dead-letter-exchange")
         return exchange if isinstance(exchange, str) else None
 

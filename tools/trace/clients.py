@@ -54,7 +54,7 @@ class Processes:
         return self._by_connection.get(connection) or ClientProcess(f"p{connection}")
 
     def get(self, process_id: str) -> ClientProcess | None:
-        """Return the process with this ClientProgram.id. It is safe to call this from any thread."""
+        """Return the process with this ClientProgram.id. Any thread may call this."""
         for process in list(self._processes):
             if process.id == process_id.partition("/")[0]:
                 return process
@@ -238,7 +238,10 @@ class Processes:
         return event.cause
 
     def merge(self, process: ClientProcess, into: ClientProcess) -> None:
-        """Give the connections of a process to the one that it has turned out to be."""
+        """Move the connections and risks of `process` to `into`, and forget `process`.
+
+        Call this when the two turn out to be the same process.
+        """
         if process is into:
             return
         for connection, owner in self._by_connection.items():
@@ -282,7 +285,10 @@ class Processes:
         self.version += is_new
 
     def _identify_publisher(self, new: ClientProcess, event: Published) -> ClientProcess:
-        """Return the publisher that has connected anew for this message, or else `new`."""
+        """Return the known publisher that has reconnected for this message, or else `new`.
+
+        If there is such a publisher, `new` is merged into it.
+        """
         new.precautions = _publish_safety_flags(event)
         for known in self._processes:
             if known is not new and _is_same_publisher(known, new, event):
@@ -303,7 +309,10 @@ class Processes:
         return known
 
     def record_consumed_queue(self, process: ClientProcess, queue: str) -> None:
-        """Record the queue of a delivery. With basic.get, no ConsumerStarted event has done that."""
+        """Record that the process consumes from the queue of a delivery.
+
+        This is needed for basic.get, which has no Consuming event.
+        """
         if process.role == "other":
             self._name_by_role(process, consumer_label(queue))
         if process.is_foreign or not process.last_consumed_queue:
@@ -331,9 +340,11 @@ class Processes:
             process.number = self._lowest_free_name_suffix(process)
 
     def record_message_loss(self, rule: risks.ReliabilityRule, queue: str, publisher: str) -> None:
-        """Record that a rule has lost a message of this publisher and queue.
+        """Record a lost message on the processes that caused the loss by breaking `rule`.
 
-        A rule about a queue counts for the processes that have broken it with that queue."""
+        A rule about publishing counts for `publisher`. A rule about a queue counts for the
+        processes that have broken it with `queue`.
+        """
         for process in self._processes:
             is_cause = process.id == publisher and process.risks.get(rule) == ""
             if is_cause or process.risks.get(rule) == queue:

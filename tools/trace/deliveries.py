@@ -180,10 +180,11 @@ class DeliveryTracker:
             self._finish_as_processed(copy, describe(process.name, copy.queue), at)
 
     def _record_and_check_duplicate(self, copy: MessageCopy) -> bool:
-        """Note that the copy is processed, and return whether its event was processed before.
+        """Record the copy as processed, and return whether its event was processed before.
 
-        A body that is not an event may have no id. A dead letter queue gets an event once for each
-        consumer that has failed with it."""
+        Two cases never count as duplicates. A body that is not an event may have no id. A
+        dead letter queue gets an event once for each consumer that has failed with it.
+        """
         if copy.subject.problem or self._state.topology.receives_dead_letters(copy.queue):
             return False
         return self._state.copies.processed.check_and_add((copy.queue, copy.subject.id))
@@ -191,7 +192,10 @@ class DeliveryTracker:
     def _finish_as_processed(
         self, copy: MessageCopy, why: str, at: float, reason: str = ""
     ) -> None:
-        """Remember the copy for a moment, because its consumer may still publish a retry."""
+        """Emit the copy's DONE step and stop tracking it.
+
+        The copy stays in `last_acked`, because its consumer may still publish a retry.
+        """
         self._state.finish_tracking(copy, DONE, why, at, reason)
         copy.since = at
         self._state.copies.last_acked.append(copy)

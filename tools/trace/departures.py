@@ -11,7 +11,7 @@ from tools.trace.topology import Topology, UnknownRoute
 
 @dataclass(frozen=True)
 class QueueDeparture:
-    """The last step of a copy in its queue."""
+    """Why a message leaves its queue without an ack, and where it goes."""
 
     why: str
     targets: DeadLetterTargets = ()  # The queues that it is dead-lettered to.

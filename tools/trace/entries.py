@@ -57,9 +57,10 @@ DEAD_LETTERS = "dead-letters"  # From a queue to its dead-letter exchange.
 
 
 class RoutingLink(NamedTuple):
-    """An arrow inside the broker. Its ends are "exchange:NAME" or "queue:NAME".
+    """A route inside the broker, such as a binding, which the page draws as an arrow.
 
-    In JSON it is a list of its four fields."""
+    Its ends are "exchange:NAME" or "queue:NAME". In JSON it is a list of its four fields.
+    """
 
     source: str
     target: str
@@ -109,9 +110,11 @@ def _queue_reentry_reason(step: Step) -> str:
 
 @dataclass(frozen=True)
 class ClientProgram:
-    """A client process. It stays visible for a while after it has disconnected.
+    """A client process as the page shows it.
 
-    A process that consumes from several queues is one ClientProgram for each of them."""
+    It stays visible for a while after it has disconnected. A process that consumes from
+    several queues is one ClientProgram for each of them.
+    """
 
     id: str
     name: str
@@ -127,7 +130,7 @@ class ClientProgram:
 
 @dataclass(frozen=True)
 class PublishedMessage:
-    """A message that a publisher has sent. The fields that Step has too mean the same."""
+    """A message that a publisher has sent. Fields shared with Step have the same meaning."""
 
     number: int  # It counts the publishes of all publishers, from 1.
     message: str

@@ -232,7 +232,7 @@ class BrokerReconciler:
     # ------------------------------------------------------------ copies that leave a queue
 
     def move_dead_lettered(self, copy: MessageCopy, queue: str, at: float) -> None:
-        """Put the copy in the queue that it has just been delivered from."""
+        """Move a copy to `queue`, after a delivery has shown that it was dead-lettered there."""
         departure = self._explain_queue_departure(copy, at)
         if queue not in (departure.targets or ()):
             departure = QueueDeparture(sentences.describe_dead_lettering(queue), (queue,))

@@ -82,9 +82,10 @@ def displayed_exchanges(
     programs: Collection[ClientProgram],
     queues: Collection[Queue] = (),
 ) -> tuple[Exchange, ...]:
-    """Return the exchanges that somebody has declared, and the broker's own that are in use.
+    """Return the exchanges that clients have declared, and the built-in ones in use.
 
-    An exchange that only brings retries to the retry queues in `queues` is left out."""
+    An exchange that only brings retries to the retry queues in `queues` is left out.
+    """
     ends = {end for link in links for end in (link.source, link.target)}
     linked = {end.removeprefix("exchange:") for end in ends if end.startswith("exchange:")}
     published = {name for program in programs for name in program.exchanges}

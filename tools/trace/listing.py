@@ -72,10 +72,12 @@ def fetch_topology(settings: Settings, asked_at: float, hidden: Collection[str] 
 def probe_topology(
     settings: Settings, asked_at: float, problem: str, exists: Callable[[str], bool]
 ) -> Topology:
-    """Return those queues with the kit's names that exist, for when the API does not respond.
+    """Build a topology by checking which of the kit's queue names exist.
 
-    Their arguments cannot be read. A consumer queue is assumed to be the kit's if the kit's retry
-    queues for it exist too. Of any other queue, nothing is known but its name."""
+    This is the fallback when the management API does not respond, so the queues'
+    arguments cannot be read. A consumer queue is assumed to be the kit's if the kit's
+    retry queues for it exist too. For any other queue, only the name is known.
+    """
     existing = list(filter(exists, [*CONSUMERS.values(), DEAD_LETTER_QUEUE]))
     of_the_kit = [
         queue

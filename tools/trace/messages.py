@@ -36,7 +36,7 @@ SELF_EXPLANATORY_ERRORS = {
 
 @dataclass(frozen=True, slots=True)
 class EventSummary:
-    """What a message is about."""
+    """The id, the user's name and the format of the event in a message."""
 
     id: str  # The event's id, or the message's own id if it holds no event.
     short: str  # The short id that the scripts print.
@@ -56,7 +56,7 @@ class FailureHeaders:
 
 
 class EventSummaryCache:
-    """Caches subjects, because the tracker sees each message several times."""
+    """Caches event summaries, because the tracker sees each message several times."""
 
     def __init__(self) -> None:
         self._subjects: dict[tuple[str, bytes], EventSummary] = {}
@@ -100,7 +100,7 @@ def summarize_event(message: Message) -> EventSummary:
 
 
 def format_body_preview(message: Message) -> str:
-    """Return the beginning of the body, or a general word if that is not text."""
+    """Return the beginning of the body, or a placeholder if it is empty or not text."""
     beginning = message.body[: 16 * MAX_PREVIEW].decode(errors="replace")
     if beginning.startswith(("{", "[", '"')):
         beginning = JSON_ESCAPES.sub(lambda escapes: json.loads(f'"{escapes[0]}"'), beginning)

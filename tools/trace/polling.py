@@ -125,7 +125,10 @@ class BrokerPoller(threading.Thread):
         return self._channel
 
     def _declare_passively(self, queue: str) -> Queue.DeclareOk | None:
-        """Return the counts, or None if the queue is missing or not ours to see. Raises LOST."""
+        """Return the queue's counts, or None if it is missing or access is refused.
+
+        Raises one of LOST.
+        """
         try:
             reply = self._open_channel().queue_declare(
                 queue, passive=True, timeout=DECLARE_TIMEOUT_S

@@ -102,7 +102,7 @@ class ClientProcess:
 
     @property
     def is_role_determined(self) -> bool:
-        """False for a process that has only just connected."""
+        """Whether the process has published, consumed or disconnected."""
         return self.role != "other" or not self.connections
 
     def has_been_disconnected_for(self, duration_s: float, at: float) -> bool:
@@ -119,7 +119,7 @@ class ClientProcess:
         return self.is_named or (bool(self.queues) and self.queues == earlier.queues)
 
     def program_id(self, queue: str) -> str:
-        """Return the id of the ClientProgram that stands for this process beside one of its queues."""
+        """Return the id of the ClientProgram that shows this process beside the queue."""
         return f"{self.id}/{queue}" if queue in self.queues[1:] else self.id
 
     def record_loss_risks(
@@ -127,7 +127,9 @@ class ClientProcess:
     ) -> None:
         """Record the rules that this process has broken, unless it is one of the kit's.
 
-        Without `is_certain`, the program may have saved the message that a rule has lost."""
+        Pass is_certain=False if the program may have saved the message. No loss is recorded
+        then.
+        """
         if self.is_foreign:
             for rule in rules:
                 self.risks[rule] = queue
@@ -143,7 +145,7 @@ def consumer_label(queue: str) -> str:
 
 
 def add_if_new(names: list[str], name: str) -> bool:
-    """Add a name to one of the lists of a ClientProcess, and return whether it is new there."""
+    """Add a name to one of a ClientProcess's lists, and return whether it is new there."""
     if name in names:
         return False
     names.append(name)

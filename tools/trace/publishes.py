@@ -65,7 +65,7 @@ class _PublishRecord:
 
 
 class PublishHistory:
-    """Handles the Published, Returned and Confirmed events of everything but retries."""
+    """Records each publish, except retries, with the broker's return or confirm."""
 
     def __init__(self) -> None:
         self._numbers = count(1)
@@ -124,7 +124,7 @@ class PublishHistory:
             _put_and_evict_oldest(self._undelivered, record.subject.id, record, MAX_UNDELIVERED)
 
     def summarize_publishers(self, program_ids: Collection[str]) -> tuple[PublisherSummary, ...]:
-        """Return the value for Snapshot.sent: that of these programs, and that of the kit's."""
+        """Return what these programs and the kit's have published, for Snapshot.sent."""
         return tuple(
             PublisherSummary(
                 name,

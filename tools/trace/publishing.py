@@ -79,7 +79,8 @@ class PublishTracker:
         """Give a copy to each queue that the message is routed to.
 
         For an event that was deferred, `first` is the result of show_deferred_publish(), and
-        `delivered_from` lists the queues that have delivered the message since."""
+        `delivered_from` lists the queues that have delivered the message since.
+        """
         doubt = None
         try:
             paths = self._paths_to_queues(event, delivered_from)
@@ -175,7 +176,10 @@ class PublishTracker:
     def _route_republished_failure(
         self, event: Published, queues: Iterable[str], failed: MessageCopy
     ) -> None:
-        """Show another program's retry or dead letter as the kit's: from consumer to queue."""
+        """Route a retry or a dead letter that a program outside the kit has published.
+
+        Like the kit's, it is shown going straight from the consumer to the queue.
+        """
         state = self._state
         copies = []
         for queue in queues:
@@ -195,7 +199,7 @@ class PublishTracker:
     def _keep_for_broker_replies(
         self, event: Published, copies: list[MessageCopy], shows_confirm: bool
     ) -> None:
-        """Keep the copies at hand for the message's confirm, return or alarm."""
+        """Store the copies, so that a later confirm, return or alarm can be applied to them."""
         if shows_confirm or any(copy.state == PUBLISHED for copy in copies):
             self._unconfirmed.add(event, copies)
         self._recent.append((event, copies))

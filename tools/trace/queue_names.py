@@ -9,20 +9,20 @@ MAX_NAMES = 1000  # Above it, the oldest name is forgotten.
 
 
 class GeneratedQueueLabeler:
-    """Calls such queues "cola temporal 1", "cola temporal 2" and so on."""
+    """Labels server-named queues "cola temporal 1", "cola temporal 2" and so on."""
 
     def __init__(self) -> None:
         self._numbers: dict[str, int] = {}
         self._in_use = set[str]()  # A new queue does not get the number of one of these.
 
     def replace_generated_names(self, text: str) -> str:
-        """Return the text with the readable name of each such queue."""
+        """Return the text with each amq.gen-… queue name replaced by its label."""
         return GENERATED_NAME_PATTERN.sub(
             lambda match: f"cola temporal {self._assign_number(match[0])}", text
         )
 
     def release_unused_numbers(self, queues: Container[str]) -> None:
-        """Let new queues have the numbers of those that are no longer displayed."""
+        """Free the numbers of all queues except `queues`, which are still displayed."""
         self._in_use = {queue for queue in self._in_use if queue in queues}
 
     def _assign_number(self, queue: str) -> int:

@@ -129,9 +129,10 @@ def _explain_reply_text(reply_text: str) -> str:
 def _describe_queue_differences(
     queue: BrokerQueue, declaration: QueueDeclaration, reported: str
 ) -> str:
-    """Return all that the queue has otherwise than the declaration asks, or "".
+    """Describe every difference between the queue and the declaration, or return "".
 
-    The broker reports only the first difference that it finds, whose name is `reported`."""
+    The broker reports only the first difference that it finds, whose name is `reported`.
+    """
     existing = _queue_properties(queue, queue.declared_arguments) | {"x-queue-type": queue.kind}
     requested = {"x-queue-type": "classic"} | _queue_properties(declaration, declaration.arguments)
     different = [

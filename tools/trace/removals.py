@@ -29,21 +29,22 @@ class TopologyRemovalTracker:
             _evict_oldest_queue(self._temporary)
 
     def on_connection_closed(self, connection: int, at: float) -> None:
-        """Note that the broker deletes the connection's exclusive queues."""
+        """Record the deletion of the connection's exclusive queues."""
         for queue, declaration in list(self._temporary.items()):
             if declaration.exclusive and declaration.connection == connection:
                 self._record_queue_deletion(queue, at)
 
     def on_last_consumer_left(self, queues: Iterable[str], at: float) -> None:
-        """Note that the broker deletes those of the queues that are auto-delete."""
+        """Record the deletion of the auto-delete queues among `queues`."""
         for queue in queues:
             if queue in self._temporary and self._temporary[queue].auto_delete:
                 self._record_queue_deletion(queue, at)
 
     def on_queues_no_longer_listed(self, queues: Iterable[str], at: float) -> None:
-        """Note that the broker no longer lists these queues.
+        """Record that the broker no longer lists these queues.
 
-        Unless the wire has shown their deletion, these queues may have existed until now."""
+        Unless the wire has shown their deletion, these queues may have existed until now.
+        """
         if any(queue not in self.deleted_at for queue in queues):
             self.unexplained_at = at
 

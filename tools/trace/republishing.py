@@ -35,7 +35,11 @@ class RepublishDetector:
     # ------------------------------------------------------------ the kit's programs
 
     def mark_republished_by_kit(self, event: Published) -> MessageCopy | None:
-        """Return the original of a retry, a dead letter or a replay that common/ has published."""
+        """Mark and return the original of a message that common/ has republished, if any.
+
+        The message may be a retry, a dead letter or a replay. The original gets an
+        `ack_outcome`, so that its ack does not count as work done.
+        """
         state = self._state
         message = event.message
         target = event.message.routing_key
@@ -77,7 +81,10 @@ class RepublishDetector:
             self._delivered.check_and_add(hash(event.message.body))
 
     def may_be_retry(self, event: Published) -> bool:
-        """Return False if mark_republished_by_non_kit() will find nothing. This needs no topology."""
+        """Return whether a program outside the kit may be republishing a failed message.
+
+        If not, mark_republished_by_non_kit() will find nothing. This check needs no topology.
+        """
         process = self._state.processes.get_by_connection(event.connection)
         message = event.message
         if not process.is_foreign or process.role == "publisher" or parse_failure_headers(message):
@@ -88,10 +95,11 @@ class RepublishDetector:
     def mark_republished_by_non_kit(
         self, event: Published, targets: Collection[str]
     ) -> MessageCopy | None:
-        """Return the copy that has failed, if the message is its retry or its dead letter.
+        """Mark the original as failed and return it, if this is its retry or dead letter.
 
-        `targets` are the queues that get the message. A connection that was opened for it becomes
-        one of the consumer's."""
+        `targets` are the queues that get the message. A connection that was opened to publish
+        it is assigned to the consumer's process.
+        """
         if not targets or not self.may_be_retry(event):
             return None
         state = self._state

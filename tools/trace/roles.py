@@ -50,7 +50,10 @@ class QueueRoles:
         }
 
     def _find_work_queue(self, name: str) -> str:
-        """Return the work queue of a retry queue, or "". Of several, prefer its namesake."""
+        """Return the work queue of a retry queue, or "".
+
+        If there are several, prefer one whose name is a prefix of the retry queue's name.
+        """
         if not self._queues[name].ttl_s:
             return ""
         targets = sorted(

@@ -54,7 +54,7 @@ class UnknownRoute(Exception):
 
 @dataclass(frozen=True)
 class RoutingEnvelope:
-    """What exchanges look at in a message."""
+    """The routing keys and headers by which exchanges route a message."""
 
     keys: tuple[str, ...]  # The routing key, and then those of the headers CC and BCC.
     headers: Mapping | None  # None if they are not known.

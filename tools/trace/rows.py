@@ -14,7 +14,10 @@ REDECLARE_INTERVAL_S = 12  # A consumer declares the retry queues that it uses a
 
 
 class QueueRowBuilder:
-    """Remembers how each retry queue has been used, which decides how it is drawn."""
+    """Builds the page's queue rows.
+
+    It remembers how each retry queue has been used, which determines how it is drawn.
+    """
 
     def __init__(self, queue_names: GeneratedQueueLabeler) -> None:
         self._queue_names = queue_names
@@ -42,7 +45,7 @@ class QueueRowBuilder:
         unacked: Mapping[str, int],
         restart_counts: Mapping[str, tuple[int, int]],
     ) -> tuple[Queue, ...]:
-        """Return the value for Snapshot.queues."""
+        """Return the queues with their counts and retry queues, in the order of the page."""
         bound = topology.queues_bound_to(EXCHANGE)
         with_own_row = self._queues_with_separate_row(topology)
         rows = []
@@ -120,9 +123,10 @@ class QueueRowBuilder:
 
 
 def _deleted_queues(topology: Topology, programs: tuple[ClientProgram, ...]) -> set[str]:
-    """Return the queues that have gone with a program that is still displayed.
+    """Return the deleted queues of disconnected programs that are still displayed.
 
-    Such a program may have run for less time than the dots of its messages need."""
+    Such a program may have ended before the page has finished animating its messages.
+    """
     queues = {program.queue for program in programs if program.foreign and program.gone}
     return queues - {"", DIRECT_REPLY_TO, *topology.queues, *topology.omitted}
 

@@ -53,7 +53,10 @@ def describe_publish_with_key(program: str, exchange: str, routing_key: str) -> 
 
 
 def describe_binding_match(exchange_type: str, routing_key: str, link: RoutingLink) -> str:
-    """Return the clause that precedes describe_enqueue(), or "" if the link takes every message."""
+    """Return a clause that says why the binding matches, or "" if it takes every message.
+
+    The clause precedes the sentence of describe_enqueue().
+    """
     key = clean_for_display(routing_key, MAX_NAME)
     if link.source == "exchange:":
         return "La clave es el nombre de la cola: "
@@ -332,7 +335,11 @@ def describe_retry_delay_elapsed(delay_s: float, queues: Iterable[str], attempt:
 
 
 def describe_republish(program: str, attempt: int) -> str:
-    """Return the sentence that precedes one of the next three. `attempt` is the failed one."""
+    """Say that a consumer has failed and publishes the message again.
+
+    `attempt` is the attempt that failed. The sentence of one of the next three functions
+    follows this one.
+    """
     return f"{program} falló en el intento {attempt}, y lo publica otra vez."
 
 
@@ -495,7 +502,10 @@ def describe_other_affected_programs(programs: Sequence[tuple[str, str]]) -> str
 
 
 def describe_management_api_error(status: int | None) -> str:
-    """Return the reason for describe_management_unavailable(), given the HTTP status if there was a response."""
+    """Say how the management API failed, given the HTTP status if there was a response.
+
+    The result is the `reason` for describe_management_unavailable().
+    """
     return "no responde" if status is None else f"da {status}"
 
 

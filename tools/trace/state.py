@@ -102,7 +102,10 @@ class TrackerState:
         return self.processes.has_consumer(queue, at) or self.unseen_consumers[queue] > 0
 
     def record_possible_format_error(self, copy: MessageCopy, at: float) -> None:
-        """Note that another program has not accepted a copy, if the kit's publisher sent it."""
+        """Set the format hint after a program outside the kit has failed with an event.
+
+        This applies only to events that the kit's publisher has sent.
+        """
         publisher = self.processes.get(copy.publisher)
         if publisher and publisher.label == "events_publisher_levels.py":
             was_flat = copy.subject.is_flat
@@ -136,7 +139,6 @@ class TrackerState:
         self._on_entry(copy.to_log_step(next(self._entry_numbers), why, at, reason, via))
 
     def move_to_exchange(self, copy: MessageCopy, why: str, at: float) -> None:
-        """Put the copy at the exchange."""
         self._decrement_ready(copy)
         self.copies.clear_location(copy)
         copy.state = PUBLISHED

@@ -94,7 +94,11 @@ class Topology:
         )
 
     def _check_and_sort_paths(self, paths: PathsByQueue) -> PathsByQueue:
-        """Return the paths in the order of the page. An assumed topology cannot prove a loss."""
+        """Return the paths in the order of the page.
+
+        Raises UnknownRoute if there are none and the topology is only assumed, because such a
+        topology cannot prove a loss.
+        """
         if self.problem and not paths:
             raise UnknownRoute("unlisted")
         return {queue: paths[queue] for queue in sorted(paths, key=self.queue_sort_key)}
@@ -116,11 +120,13 @@ class Topology:
         *,
         rejected: bool = False,
     ) -> PathsByQueue:
-        """Return the paths of a message that is rejected, expires or overflows, as find_paths_to_queues() does.
+        """Return the paths of a message that is rejected, expires or overflows.
 
-        `routing_key` and `headers` are those with which it was published or delivered. `rejected`
-        says that a consumer has rejected it, in which case the broker looks for no cycle. An empty
-        result means that the broker certainly drops it. Raises UnknownRoute."""
+        `routing_key` and `headers` are those with which it was published or delivered.
+        `rejected` says that a consumer has rejected it, in which case the broker looks for no
+        cycle. The result has the same form as that of find_paths_to_queues(). An empty result
+        means that the broker certainly drops the message. Raises UnknownRoute.
+        """
         if queue not in self.queues:
             raise UnknownRoute("unlisted")
         return self._check_and_sort_paths(
@@ -152,10 +158,12 @@ class Topology:
         return ""
 
     def _likely_dead_letter_targets(self, queue: BrokerQueue) -> set[str]:
-        """Return the queues that its dead letters probably reach, without a message to go by.
+        """Return the queues that this queue's dead letters probably reach.
 
-        A message keeps the key with which it came, which is usually that of a binding or else the
-        queue's name. If any key or header may come, so may any queue of the exchange."""
+        A dead letter keeps its routing key, which is usually that of a binding or else the
+        queue's name. If those keys lead nowhere, but messages may have any key or header,
+        return all queues of the dead-letter exchange.
+        """
         exchange = queue.dead_letter_exchange
         if exchange is None:
             return set()
