@@ -227,7 +227,10 @@ class Actions:
         return self._wait_for_first_publish(run, rate)
 
     def _wait_for_first_publish(self, run: ScriptRun, rate: float) -> str:
-        """Wait for the publisher's first event. Raises KitError if it exits by itself instead."""
+        """Wait for the publisher's first event, and return the reply for the page.
+
+        Raises KitError if the publisher exits by itself instead.
+        """
         wait_until(
             lambda: run.outcomes or run.has_exited or not self._is_broker_up(), START_TIMEOUT_S
         )
@@ -349,7 +352,10 @@ class Actions:
         return program
 
     def _get_board_started_program(self, request: Request) -> tuple[ClientProcess, ScriptRun]:
-        """Return the requested program. Raises KitError unless the board started it."""
+        """Return the requested program and its run.
+
+        Raises KitError unless the board started it.
+        """
         program = self._get_requested_program(request)
         run = self._scripts.find_by_pid(program.pid)
         if not run:
@@ -369,12 +375,18 @@ class Actions:
 
 
 def build_consumer_command(request: Mapping[str, Any]) -> tuple[str, ...]:
-    """Return the script and the arguments for a request, or a lesson's action, to start one."""
+    """Return the script and the arguments that start the requested consumer.
+
+    `request` may also be a lesson's action.
+    """
     return CONSUMER_SCRIPTS[request["consumer"]], "--json", *build_integer_flag(request, "prefetch")
 
 
 def _build_fake_user_flags() -> list[str]:
-    """Return the flags for the slider's users. A publisher before version 7.0 lacks --numbered."""
+    """Return the flags that name the invented users of the rate slider's events.
+
+    A publisher before version 7.0 lacks --numbered, so it gets one fixed user.
+    """
     usage = output_of([sys.executable, "events_publisher_levels.py", "--help"], START_TIMEOUT_S)
     return ["--numbered"] if "--numbered" in usage else ["--nombre=Eva", "--email=eva@eco.example"]
 

@@ -132,7 +132,10 @@ class Board:
         return self._actions.do(self.lessons.pass_request_to_step(request))
 
     def _discard_dead_letters(self, request: Request) -> str:
-        """Ask about the dead letters, or delete them. A request with "limit" names them itself."""
+        """Delete the dead letters that the user has agreed to delete, or ask first.
+
+        A request with "limit" already says how many to delete, and goes to Actions instead.
+        """
         interception = self._require_running_broker()
         if request.get("sure") is True:  # for the lesson, a no is not a press of the button
             self.lessons.pass_request_to_step(request)
@@ -150,7 +153,7 @@ class Board:
         return self.lessons.free_queue_names(request, _direct_broker_settings(interception))
 
     def _require_running_broker(self) -> BrokerInterceptor:
-        """Return the broker's interception. Raises KitError if there is none, or if it is down."""
+        """Return the interceptor. Raises KitError if the broker is missing or down."""
         if not self.interception:
             raise config.KitError(NO_BROKER_MESSAGE)
         if self.log.snapshot and self.log.snapshot.broker == "down":
@@ -235,7 +238,10 @@ class Board:
         self.refresh()
 
     def _control_broker(self, operation: str) -> None:
-        """Call the method of Interception with this name. Without a broker, only "start" works."""
+        """Call the method of BrokerInterceptor that is named `operation`.
+
+        Without a broker, only "start" works.
+        """
         if self.interception:
             getattr(self.interception, operation)()
         elif operation == "start":

@@ -64,7 +64,10 @@ class ClassroomController:
         self._cached_at = 0.0
 
     def _find_classroom(self) -> tuple[Classroom, BrokerInterceptor] | None:
-        """Return the class if it is on the intercepted broker. Raises KitError."""
+        """Return the classroom and the interceptor, or None if this broker has no classroom.
+
+        Raises KitError.
+        """
         classroom = store.load()
         interception = self._get_interception()
         if not classroom or not interception:
@@ -75,7 +78,10 @@ class ClassroomController:
     # ------------------------------------------------------------ what the page shows
 
     def status_json(self, with_tiles: bool) -> dict[str, Any] | None:
-        """Return the JSON for the page. Without a class, return None and query nothing."""
+        """Return the classroom's state for the page.
+
+        Without a classroom, return None and query nothing.
+        """
         try:
             running_class = self._find_classroom()
             titles = _display_names_by_user(running_class[0]) if running_class else {}

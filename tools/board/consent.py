@@ -14,7 +14,10 @@ MAX_OPEN_QUESTIONS = 100  # A yes to an older question covers nothing, and the b
 
 
 class ConsentTracker:
-    """The questions that have had no yes. The board never hears of a no."""
+    """Tracks the open confirmation prompts, and the items that each one lists.
+
+    A declined prompt stays open, because the page reports only a yes.
+    """
 
     def __init__(self) -> None:
         self._open: dict[str, tuple[str, Agreement]] = {}  # id -> the request, and what was named
@@ -23,7 +26,7 @@ class ConsentTracker:
     def create_confirmation_prompt(
         self, request: Request, named: Agreement, text: str, *, title: str, yes: str
     ) -> ConfirmationRequired:
-        """Return the exception that makes the page ask about these things."""
+        """Record a prompt about `named`, and return the exception that makes the page show it."""
         question_id = secrets.token_hex(8)
         with self._lock:
             self._open[question_id] = _request_fingerprint(request), named
@@ -32,10 +35,11 @@ class ConsentTracker:
         return ConfirmationRequired(text, title, yes, question_id)
 
     def pop_agreed_items(self, request: Request) -> Agreement:
-        """Return what the request's yes covers, and close the question that it answers.
+        """Return the items that the request agrees to, and close the prompt that it answers.
 
-        A yes without "asked" may answer any open question about the same request, so it covers
-        only what all of them have named."""
+        A yes without "asked" may answer any open prompt about the same request, so it covers
+        only the items that all of them list.
+        """
         if request.get("sure") is not True:
             return Counter()
         subject = _request_fingerprint(request)

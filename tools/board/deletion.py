@@ -21,13 +21,14 @@ PromptFactory = Callable[[DeletionImpact], ConfirmationRequired]
 
 
 class QueueDeleter:
-    """Deletes or replaces the kit's queues, as far as the user agrees.
+    """Deletes or recreates the kit's queues, with the user's consent.
 
-    Its methods raise KitError. That is a ConfirmationRequired if they would affect anything of
-    others that the request's yes does not cover.
+    Its methods raise KitError. They raise ConfirmationRequired if they would affect
+    something that the board did not make and that the request has not agreed to.
 
-    In each, `direct` are settings that bypass the relay. Those of `relayed` let the tracker see
-    the queues go."""
+    The settings `direct` bypass the relay. The settings `relayed` pass through it, so
+    that the tracker sees the deletions.
+    """
 
     def __init__(self, inventory: MessageInventory, scripts: Scripts) -> None:
         self._inventory = inventory
@@ -44,7 +45,8 @@ class QueueDeleter:
     ) -> None:
         """Delete the queues that have the kit's names, and declare those of `relayed`.
 
-        `notice` ends the question."""
+        `notice` is appended to the confirmation prompt.
+        """
 
         def create_prompt(losses: DeletionImpact) -> ConfirmationRequired:
             text = (

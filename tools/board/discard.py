@@ -17,9 +17,10 @@ NAME_OPTION = urlencode({"client_properties": {"connection_name": "El tablero"}}
 
 
 def discard_dead_letters(request: Request, settings: Settings, consent: ConsentTracker) -> str:
-    """Delete what the request's yes covers, and return a sentence for the page.
+    """Delete the dead letters that the user has agreed to, and return the page's reply.
 
-    Raises ConfirmationRequired if it covers none of the dead letters, and KitError."""
+    Raises ConfirmationRequired if the request agrees to none of them, and KitError.
+    """
     refuse_in_class(settings)
     safe_reading.refuse_under_delivery_limit(settings)
     agreed = consent.pop_agreed_items(request)

@@ -79,7 +79,7 @@ class ExampleRunner:
     # ------------------------------------------------------------ users_service.py
 
     def read_outbox(self) -> OutboxStatus:
-        """Ask the service what it has stored. If it does not answer, its last answer stands."""
+        """Return the state of the service's outbox, or the last known one if it does not answer."""
         if not self._service or self._service.is_exit_expected:  # a new step has stopped it
             self._outbox = {"users": 0, "waiting": []}
         elif self._is_users_service_running:
@@ -120,7 +120,7 @@ class ExampleRunner:
         self._port = port
 
     def _call_users_service(self, method: str, path: str, body: object = None) -> dict[str, int]:
-        """Return the service's answer. Raises KitError."""
+        """Send an HTTP request, and return the JSON response. Raises KitError."""
         try:
             with closing(HTTPConnection("127.0.0.1", self._port, timeout=HTTP_TIMEOUT_S)) as http:
                 content = None if body is None else json.dumps(body)

@@ -32,7 +32,7 @@ START_TIMEOUT_S = 90.0
 
 
 def create_interceptor(yes: bool) -> "BrokerInterceptor":
-    """Return an interception of the running broker, not yet attached. Raises NoBroker."""
+    """Return an interceptor for the running broker, not yet attached. Raises NoBroker."""
     return BrokerInterceptor(find_for_board(yes))
 
 
@@ -67,7 +67,7 @@ class BrokerInterceptor:
 
     @property
     def login_to_show(self) -> tuple[str, str] | None:
-        """The user and password that the page may show. A class that opens takes them away."""
+        """The user and password that the page may show. It becomes None when a classroom opens."""
         return self._broker.login_to_show
 
     @property
@@ -121,7 +121,10 @@ class BrokerInterceptor:
         return self._is_listening
 
     def _update_classroom_listener(self) -> None:
-        """Listen at the address of the class too. A class can open, move or close at any time."""
+        """Make the relay listen at the classroom's current address too.
+
+        A classroom can open, move or close at any time.
+        """
         host = self._broker.node.class_host if isinstance(self._broker, LocalBroker) else ""
         if host == "127.0.0.1":  # the relay listens there already
             host = ""

@@ -71,10 +71,12 @@ class LessonsStatus(TypedDict, total=False):
 
 
 class LessonController:
-    """The board's lesson mode.
+    """Runs the board's lesson mode: handles its buttons, and sets up each step.
 
-    ensure_broker() starts the broker if necessary, and returns the settings of the teacher's
-    virtual host. is_consuming(pid) returns whether that process consumes from a queue."""
+    ensure_broker() starts the broker if necessary, and returns the settings of the
+    teacher's virtual host. is_consuming(pid) returns whether that process consumes from a
+    queue.
+    """
 
     def __init__(
         self,
@@ -120,7 +122,7 @@ class LessonController:
                     self._work.record_published_event(entry.message)
 
     def pass_request_to_step(self, request: Request) -> Request:
-        """Show a request to the current step, and return it with the options that the step adds."""
+        """Pass a request to the current step, and return it with the options that the step adds."""
         with self._player_lock:
             if self._player and str(request.get("do")) in BUTTON_LABELS:
                 return self._player.handle_action_button(request)
@@ -329,7 +331,7 @@ class LessonController:
         return not is_counted and not self.inventory.has_tracked_messages(names)
 
     def _external_consumers_notice(self) -> str:
-        """Ask the user to stop the consumers that the board did not start, if there are any."""
+        """Return a sentence that asks the user to stop any consumer that runs in a terminal."""
         names = [
             program.name
             for program in self._latest_snapshot.programs

@@ -48,7 +48,6 @@ class Log:
 
     @property
     def last_sequence_number(self) -> int:
-        """The number of the latest record."""
         return self._sequence
 
     def set_notice(self, notice: str) -> None:

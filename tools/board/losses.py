@@ -29,7 +29,7 @@ Finder = Callable[[Any, Settings], list[Found]]  # (connection, settings) -> the
 
 
 class AffectedItem(NamedTuple):
-    """One of the things that a question names."""
+    """A message, a consumer or a queue that a deletion would affect."""
 
     kind: str  # "message", "consumer" or "queue"
     queue: str  # A message of a retry queue counts for its main queue, because it moves there.
@@ -60,9 +60,10 @@ class DeletionImpact:
         )
 
     def is_covered_by_consent(self, agreed: Agreement) -> bool:
-        """Return whether a yes to these items covers all that the board did not make.
+        """Return whether `agreed` includes each affected item that the board did not make.
 
-        A message that was only counted may be known by its id now, and the other way round."""
+        A message that was only counted may be known by its id now, and the other way round.
+        """
         spare = agreed - self.of_others
         spare_ids = Counter(
             item.queue for item in spare.elements() if item.kind == "message" and item.id
@@ -96,13 +97,15 @@ class DeletionImpact:
 
 
 class MessageInventory:
-    """Tells the board's own messages from those of others.
+    """Tracks which messages the queues hold, and which of them the board has published.
 
-    Reading a queue marks its messages as redelivered, and a question that gets a no must change
-    nothing. So estimate_losses() relies on the broker's counts and on the trace wherever it can.
-    hold_messages() reads all the queues, when they are about to be deleted.
+    Reading a queue marks its messages as redelivered, and a declined prompt must change
+    nothing. So estimate_deletion_impact() relies on the broker's counts and on the trace
+    wherever it can. hold_messages_unacked() reads all the queues, when they are about to
+    be deleted.
 
-    `own_ids` holds the ids of the events that the board has published."""
+    `own_ids` holds the ids of the events that the board has published.
+    """
 
     def __init__(self, own_ids: set[str], snapshot: Callable[[], Snapshot]) -> None:
         self._own_ids = own_ids
@@ -148,7 +151,6 @@ class MessageInventory:
             self._has_gaps = True
 
     def mark_queues_deleted(self, names: Iterable[str]) -> None:
-        """Note that these queues have just been deleted."""
         with self._lock:
             self._own_ids.clear()
             self._has_gaps = False
@@ -162,7 +164,7 @@ class MessageInventory:
         )
 
     def _message_locations(self) -> dict[str, tuple[str, Step]]:
-        """Return the queue and the last step of each live copy."""
+        """Return the queue and the last step of each tracked message, by its copy id."""
         held_from = {
             f"program:{program.id}": program.queue for program in self._snapshot().programs
         }
@@ -202,7 +204,11 @@ class MessageInventory:
     def _estimate_from_queue_counts(
         self, connection: Any, settings: Settings, find: Finder, new_type: str
     ) -> DeletionImpact:
-        """Compare the broker's counts with the copies that were live before or after counting."""
+        """Estimate the impact without reading any message.
+
+        The broker's counts are compared with the messages that the trace shows just before or
+        just after counting.
+        """
         before = self._message_locations()
         states = find(connection, settings)
         after = self._message_locations()
@@ -291,7 +297,7 @@ class MessageInventory:
     def _recount_by_reading_queues(
         self, channel: Any, counted: DeletionImpact, main_queues: set[str]
     ) -> DeletionImpact:
-        """Return the losses with the messages that these queues and their retry queues do hold."""
+        """Read these queues and their retry queues, and return `counted` with what they hold."""
         # A queue that the kit did not declare may be a stream, which cannot be read in this way.
         main_queues = main_queues - set(map(main_queue, counted.affected_queue_names("queue")))
         names = [name for name in counted.counts if main_queue(name) in main_queues]

@@ -24,7 +24,10 @@ UNKNOWN_QUEUES = ""  # stands for the queues that cannot be listed
 
 
 class ForeignQueueGuard:
-    """Remembers for which queues the user has agreed, so that each is asked about once."""
+    """Asks the user before the board publishes events that reach other programs' queues.
+
+    It remembers the queues that the user has accepted, so it asks once about each.
+    """
 
     def __init__(self, log: Log) -> None:
         self._log = log

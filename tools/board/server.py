@@ -144,10 +144,11 @@ class BoardRequestHandler(BaseHTTPRequestHandler):
     # ------------------------------------------------------------ access checks
 
     def _authorize(self) -> str:
-        """Check the Host header and the token, and return the rest of the path. Raises Refused.
+        """Check the Host header and the token, and return the rest of the path.
 
-        The Host check prevents DNS rebinding, in which another site points its own host name at
-        this machine."""
+        The Host check prevents DNS rebinding, in which another site points its own host name
+        at this machine. Raises RequestRefused.
+        """
         if self.headers.get("Host") not in self.server.hosts:
             raise RequestRefused(HTTPStatus.FORBIDDEN)
         _, token, name, *_ = [*self.path.partition("?")[0].split("/", 2), "", "/"]
@@ -156,7 +157,10 @@ class BoardRequestHandler(BaseHTTPRequestHandler):
         return name
 
     def _read_request(self) -> Request:
-        """Check the origin, type and size of a POST, and return its JSON object. Raises Refused."""
+        """Check the origin, type and size of a POST, and return its JSON object.
+
+        Raises RequestRefused.
+        """
         if self.headers.get("Origin") != f"http://{self.headers['Host']}":
             raise RequestRefused(HTTPStatus.FORBIDDEN)
         if self.headers.get_content_type() != "application/json":

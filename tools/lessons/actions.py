@@ -152,7 +152,10 @@ def parse(text: str, warn: WarningCallback) -> Action:
 
 
 def _parse_routing_action(do: str, words: list[str], text: str) -> Action:
-    """Parse `suscribir NAME`, `suscribir NAME TYPE=KEY` or `enviar TYPE=KEY`. Raises LessonSyntaxError."""
+    """Parse `suscribir NAME`, `suscribir NAME TYPE=KEY` or `enviar TYPE=KEY`.
+
+    Raises LessonSyntaxError.
+    """
     action: Action = {"do": do}
     if do == "subscribe":
         if (

@@ -158,7 +158,7 @@ def queue_alias(queue: str) -> str:
 
 
 class ConditionChecker:
-    """Records what has happened on the broker since a lesson step began."""
+    """Checks conditions against what has happened on the broker since a lesson step began."""
 
     def __init__(self, snapshot: Snapshot) -> None:
         # Message id -> queue alias -> keywords. The newest message is the last.
@@ -169,7 +169,7 @@ class ConditionChecker:
         self.handle_trace_entry(snapshot)
 
     def reset_for_new_task(self) -> None:
-        """Measure trends, and detect restarts and wrong endings, from this moment on."""
+        """Measure trends, and detect restarts and wrong outcomes, from this moment on."""
         self._ranges: dict[str, tuple[int, int]] = {}  # the minimum and maximum of each count
         self._latest_steps: dict[str, Step] = {}  # by queue alias
         self.was_down = False
@@ -235,9 +235,11 @@ class ConditionChecker:
         return {alias for alias, path in paths.items() if FAILURE_KEYWORDS.intersection(path)}
 
     def find_wrong_outcome(self, conditions: CompletionConditions) -> tuple[str, Step] | None:
-        """Return the alias and the last step of a message that has just ended the wrong way.
+        """Return the queue alias and the last step of a message with the wrong outcome, or None.
 
-        It is a dead letter although its path asks for an ack, or the other way round."""
+        Such a message has just become a dead letter although the conditions ask for an ack,
+        or the other way round.
+        """
         for alias, step in self._latest_steps.items():
             ending = STATE_KEYWORDS.get(step.state)
             keywords = conditions.paths.get(alias, [])
@@ -269,7 +271,10 @@ class ConditionChecker:
             del self._paths[next(iter(self._paths))]
 
     def _find_queue_alias(self, step: Step) -> str:
-        """Return the queue alias of a new copy. A dead letter belongs to the queue it failed in."""
+        """Return the queue alias of a message that has just appeared.
+
+        A dead letter belongs to the queue in which it failed.
+        """
         if step.state == entries.DEAD and step.origin in self._copies:
             return self._copies[step.origin][0]
         kind, _, name = step.place.partition(":")

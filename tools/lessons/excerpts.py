@@ -102,7 +102,10 @@ class CodeExcerpt:
 
 
 def parse(text: str, files: Container[str]) -> CodeExcerpt:
-    """Parse a line of the key `código`, which must name one of these files. Raises Mistake."""
+    """Parse a line of the key `código`, which must name one of these files.
+
+    Raises LessonSyntaxError.
+    """
     file, _, lines = (part.strip() for part in text.partition(":"))
     if file not in files:
         raise LessonSyntaxError(f"{quote(file)} no es un archivo de código del kit")

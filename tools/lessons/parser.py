@@ -427,7 +427,10 @@ def _parse_flowchart(value: MultilineValue) -> list[FlowchartRow]:
 def _parse_lines(
     value: MultilineValue, parse: Callable[[str], T], limit: int, too_many: str
 ) -> list[T]:
-    """Parse each line of a value. A line beyond the limit is the mistake `too_many`."""
+    """Parse each non-empty line of a value.
+
+    More than `limit` lines are an error, with the message `too_many`.
+    """
     parsed = []
     for line in value.non_empty_lines:
         with add_line_number_to_errors(line) as text:

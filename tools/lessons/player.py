@@ -130,7 +130,6 @@ class StepPlayer:
         )
 
     def handle_trace_entry(self, entry: LogEntry) -> None:
-        """Process an entry of the trace."""
         if self.current_task:
             if isinstance(entry, Snapshot):
                 self._update_last_activity_time(self.current_task, entry)
@@ -139,9 +138,11 @@ class StepPlayer:
                 self.complete_satisfied_tasks()
 
     def _update_last_activity_time(self, task: LessonTask, snapshot: Snapshot) -> None:
-        """Start the task's wait when a program comes or goes in the terminal that it asks for.
+        """Restart the task's timeout if it needs a terminal and a program there starts or ends.
 
-        The time for which the broker is away does not count."""
+        A running timeout also restarts when the broker's state changes, so that the broker's
+        downtime does not count.
+        """
         before = self._observer.snapshot
         is_typed = not actions.button_label(task.action) and _external_program_ids(
             snapshot
@@ -322,7 +323,7 @@ class StepPlayer:
         return (text, None) if text else self._wrong_outcome_hint()
 
     def _extend_hint_if_overdue(self, task: LessonTask, hint: str) -> str:
-        """Return the hint. If the task is overdue, say what it waits for and what is in its way."""
+        """Return the hint, with the unmet conditions and a likely cause if the task is overdue."""
         if not task.until or self._acted_at is None or self._pending_action_status()[0]:
             return hint
         if time.monotonic() < self._acted_at + TASK_TIMEOUT_S:
@@ -349,7 +350,7 @@ class StepPlayer:
         return ""
 
     def _competing_consumer_hint(self) -> str:
-        """Point out a consumer in a terminal that takes the events of one with special options."""
+        """Return a hint if a consumer in a terminal takes the events of a customized one."""
         connected = [
             program
             for program in self._observer.snapshot.programs
@@ -365,9 +366,11 @@ class StepPlayer:
         return ""
 
     def _wrong_outcome_hint(self) -> tuple[str, Action | None]:
-        """Point out that a message has failed although the task needs an ack, or the reverse.
+        """Return a hint if a message has failed although the task needs an ack, or the reverse.
 
-        If only the user's word has completed the command before the task, offer it again."""
+        If the message failed after a typed command whose result the board could not check,
+        also return that command's action, so that the user can repeat it.
+        """
         task = self.current_task
         if not (task and task.until and task.action["do"] in ("publish", "replay")):
             return "", None
@@ -394,7 +397,7 @@ class StepPlayer:
         return f"{text} Inténtalo otra vez, o salta el paso con «Siguiente».", None
 
     def _wrong_consumer_failed_hint(self, action: Action) -> str:
-        """Point out that the newest message failed in a consumer other than the expected one."""
+        """Return a hint if the newest message failed in a consumer other than the expected one."""
         if action["do"] != "fail" or action["consumer"] == "all":
             return ""
         failed = self._observer.queues_failing_latest_message() & CONSUMERS.keys()
@@ -404,7 +407,7 @@ class StepPlayer:
         return actions.describe_wrong_consumer(actual, action["consumer"])
 
     def _wrong_publish_rate_hint(self, action: Action) -> str:
-        """Point out that the publishing rate is no longer the one that an earlier task set."""
+        """Return a hint if the publishing rate is no longer the one that an earlier task set."""
         earlier = self._last_rate_action
         if action["do"] == "rate" or not earlier or earlier["rate"] == self._rate:
             return ""

@@ -19,7 +19,7 @@ DEFAULT_SECTION = "DEFAULT"  # as in configparser, it may be repeated, and steps
 
 
 class LocatedSyntaxError(Exception):
-    """The message is a Spanish clause that says what is wrong, and in which line."""
+    """An error in a lesson file. Its message gives the line and the cause, in Spanish."""
 
 
 @dataclass
@@ -29,7 +29,7 @@ class SourceLine:
     warnings: list[str] = field(default_factory=list)  # Spanish clauses that name the line
 
     def add_warning(self, clause: str) -> None:
-        """Note that the line is understood, but may not work as its author meant."""
+        """Record that the line is valid, but may not work as its author meant."""
         self.warnings.append(f"línea {self.number}, {clause}")
 
 
@@ -53,7 +53,7 @@ Section = dict[str, MultilineValue]
 
 @contextmanager
 def add_line_number_to_errors(line: SourceLine) -> Iterator[str]:
-    """Yield the text of the line, and add its number to a Mistake that the block raises."""
+    """Yield the line's text, and add its number to a LessonSyntaxError raised in the block."""
     try:
         yield line.text
     except LessonSyntaxError as mistake:
