@@ -35,7 +35,7 @@ def _publish_event(scenario: Scenario) -> ScenarioEvent:
 
 
 def _expect_settled(scenario: Scenario, event: ScenarioEvent, otherwise: str = "no ack") -> str:
-    """Return how the program settles the first delivery of the event."""
+    """Wait until the program settles the event's first delivery, and return the outcome."""
     scenario.expect_delivery(event)
     delivery = scenario.history.deliveries[event.id][0]
     if not delivery.manual_ack:
@@ -115,7 +115,9 @@ def check_poison_is_dead_lettered(scenario: Scenario) -> None:
 
 
 def _was_sent_to_undeclared_queue(scenario: Scenario, poison: ScenarioEvent) -> bool:
-    """Return whether the message's way ends at something that another script may declare."""
+    """Return whether the message was sent towards a queue that the program does not
+    declare. Another script may declare it.
+    """
     history = scenario.history
     last = history.deliveries[poison.id][-1]
     queue = history.declared.queues.get(last.queue)

@@ -34,9 +34,10 @@ def parse_module(file: Path) -> ParsedModule | None:
 
 
 def parse_with_local_imports(file: Path) -> list[ParsedModule]:
-    """Return the program, followed by all that it imports from its folder.
+    """Return the parsed program, followed by all that it imports from its folder.
 
-    Return an empty list if it imports the kit, because these modules then do not tell what it does.
+    Return an empty list if it imports the kit, because these modules then do not show
+    what it does.
     """
     files = [file]
     modules = []
@@ -60,7 +61,10 @@ def _is_student_package(name: str, folder: Path) -> bool:
 
 
 def _imported_module_paths(tree: ast.Module) -> Iterator[str]:
-    """For `from a.b import c`, yield "a", "a/b" and "a/b/c"."""
+    """Yield the relative path of each module that the tree may import.
+
+    For `from a.b import c`, these are "a", "a/b" and "a/b/c".
+    """
     for node in ast.walk(tree):
         if isinstance(node, (ast.Import, ast.ImportFrom)):
             package = getattr(node, "module", None) or ""

@@ -172,7 +172,10 @@ def find_jobs(
 
 
 def _walk_submitted_files(folder: Path) -> Iterator[Path]:
-    """Yield the files that no tool has created, unlike .venv, __pycache__ or ._reto1.py."""
+    """Yield the files in and below the folder, except those that a tool has created.
+
+    Examples of what is skipped are .venv, __pycache__ and ._reto1.py.
+    """
     for parent, folders, names in os.walk(folder):
         folders[:] = [
             name
@@ -212,10 +215,11 @@ def _find_referenced_files(files: list[Path], folder: Path) -> set[Path]:
 
 
 def _programs_by_referenced_file(folder: Path, names: Collection[str]) -> dict[str, list[Path]]:
-    """Return for each name the programs of the folder that contain it.
+    """Map each file name to the programs of the folder whose source contains it.
 
-    A class has hundreds of names but few endings, such as «.pdf», so each program is searched once
-    for each ending."""
+    Submissions have hundreds of file names but few endings, such as «.pdf», so each
+    program is searched once for each ending.
+    """
     lengths: dict[str, set[int]] = defaultdict(set)
     for name in names:
         lengths[name[-NAME_ENDING_LENGTH:]].add(len(name))

@@ -24,7 +24,10 @@ class DeclaredQueue(BrokerQueue):
 
 
 class DeclarationTracker:
-    """A topology that is built from the clients' requests. Proxy threads call apply_request()."""
+    """Tracks the topology that the clients' requests declare.
+
+    The proxies call apply_request() from their threads.
+    """
 
     def __init__(self) -> None:
         self.queues: dict[str, DeclaredQueue] = {}
@@ -76,21 +79,24 @@ class DeclarationTracker:
 
     @property
     def subscribed_queues(self) -> set[str]:
-        """The queues that get the events."""
+        """The declared queues to which the events' exchange routes."""
         return set(self.route(EXCHANGE, "", {})) & set(self.queues.copy())
 
     def is_dead_letter_queue(self, queue: str) -> bool:
-        """Return whether a queue seems to be a dead letter queue. Its reader need not declare the
-        queues that fill it, so its name and those of its exchanges count too."""
+        """Return whether a queue seems to be a dead letter queue.
+
+        Its consumer need not declare the queues that fill it, so the names of the queue and
+        of its exchanges count too.
+        """
         names = [queue, *(binding.source for binding in self._bindings if binding.target == queue)]
         is_named_so = any(map(DEAD_LETTER_NAME.search, names))
         return is_named_so or self.build_topology().receives_dead_letters(queue)
 
     def wrongly_bound_exchanges(self, consumed: Collection[str]) -> list[str]:
-        """Return the exchanges, except that of the events, from which a program expects them.
+        """Return the exchanges other than EXCHANGE from which the program expects events.
 
-        These are the ones bound to the queues that it consumes. If it does not consume yet, they
-        are those of any queue, unless they receive dead letters.
+        These are the exchanges bound to the queues that it consumes. If it does not consume
+        yet, they are those bound to any queue, except dead letter exchanges.
         """
         queues = self.queues.copy()
         bindings = [binding for binding in self._bindings if binding.target in queues]

@@ -41,7 +41,10 @@ class EffectsReader(Protocol):
 
 
 class PointsDatabaseReader:
-    """The effect of a challenge: points in the table `accounts`. The totals are by user."""
+    """Reads the effects of a challenge, which are points in the table `accounts`.
+
+    The totals are points by user.
+    """
 
     def __init__(self, work: Path) -> None:
         self.totals: dict[str, int] = {}
@@ -70,7 +73,11 @@ class PointsDatabaseReader:
             )
 
     def read_final_totals(self) -> dict[str, int]:
-        """Read a copy, in which SQLite can roll back an interrupted transaction."""
+        """Return the final points of each user.
+
+        They are read from a copy of the database, in which SQLite can roll back an
+        interrupted transaction.
+        """
         self._copy.mkdir(exist_ok=True)
         for file in self._database_files():
             with suppress(OSError):
@@ -112,7 +119,10 @@ class PointsDatabaseReader:
 
 
 class EffectsFileReader:
-    """The effect of a stage: a line with the event's id. The totals are lines by event."""
+    """Reads the effects of a stage, which are lines with an event's id in EFFECTS_FILE.
+
+    The totals are lines by event.
+    """
 
     def __init__(self, work: Path) -> None:
         self.totals: dict[str, int] = {}

@@ -69,7 +69,10 @@ class FakeService:
         return status
 
     def hold_next_call(self, event_id: str) -> None:
-        """Leave the event's next call unanswered until release_held_call(). That call sets `is_holding`."""
+        """Leave the event's next call unanswered until release_held_call().
+
+        `is_holding` is set when that call arrives.
+        """
         self.is_holding.clear()
         self._released.clear()
         self._held_event = event_id

@@ -237,7 +237,10 @@ class Harness:
         )
 
     def poll_program(self) -> None:
-        """Record new effects. Raises ProgramEnded, SizeLimitExceeded, and what `on_poll` raises."""
+        """Record the program's new effects, and whether it has exited by itself.
+
+        Raises ProgramEnded, SizeLimitExceeded, and what `on_poll` raises.
+        """
         code = self.program.exit_code
         self.effects.check_size()
         self.recorder.record_new_effects()

@@ -75,7 +75,7 @@ class Delivery:
 
 @dataclass
 class RepublishedMessage:
-    """A message that the program published, or that its reject made the broker move."""
+    """A message that the program published, or that was dead-lettered on its reject."""
 
     at: float
     queues: tuple[str, ...]  # where it is routed
@@ -88,7 +88,10 @@ class RepublishedMessage:
 
 @dataclass
 class RunHistory:
-    """All that the rules know about a run. Times are seconds since its start."""
+    """The record of one run, and the only input of the rules.
+
+    Times are seconds since the start of the run.
+    """
 
     declared: DeclarationTracker = field(default_factory=DeclarationTracker)
     journal: list[JournalEntry] = field(default_factory=list)

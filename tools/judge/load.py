@@ -21,7 +21,7 @@ class LoadMeter:
 
     @property
     def is_overloaded(self) -> bool:
-        """Whether a timeout says nothing about the program."""
+        """Whether the machine is so busy that a timeout cannot be blamed on the program."""
         return self.has_seen_long_pause or self.slowdown >= MAX_SLOWDOWN
 
     @property
@@ -38,7 +38,7 @@ class LoadMeter:
         self.slowdown = max(1.0, round(elapsed / used, 1))
 
     def record_pause(self, seconds: float) -> None:
-        """Count a delay that was not the program's, such as a slow answer of the broker."""
+        """Record a delay that was not the program's, such as a slow reply of the broker."""
         self._longest_pause_s = max(self._longest_pause_s, seconds)
 
     def reset_longest_pause(self) -> None:

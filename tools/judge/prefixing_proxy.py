@@ -29,7 +29,10 @@ KEY_FIELDS = {"routing_key", "x-dead-letter-routing-key"}
 
 
 class PrefixingProxy(AmqpProxy):
-    """Adds and removes the prefix. `on_request` gets each method of the client, without it."""
+    """A proxy that prefixes the names that a client sends, and strips those it receives.
+
+    `on_request` gets each AMQP method of the client, without the prefix.
+    """
 
     rewrites_names = True
 
@@ -88,7 +91,10 @@ class PrefixingProxy(AmqpProxy):
         return received.marshal()
 
     def _needs_prefix(self, field: str, value: object) -> bool:
-        """Return False for the broker's own exchanges, and for the empty name of a queue."""
+        """Return whether the field holds a name or a routing key that must get the prefix.
+
+        The broker's built-in exchanges and the empty queue name do not get it.
+        """
         if not isinstance(value, (str, bytes)) or str(value).startswith(DIRECT_REPLY_TO):
             return False
         if field in EXCHANGE_FIELDS:

@@ -41,8 +41,9 @@ MARKER_VARIABLE = (
 class ProgramUnderTest:
     """A command that can be killed and started again. Its processes are numbered from 1.
 
-    A publisher reports the outcome of each event in a line of JSON, called a claim. `on_claim`
-    receives the event's id and the outcome. Python finds in `modules` what `folder` lacks.
+    A publisher reports the outcome of each event in a line of JSON, called a claim.
+    `on_claim` receives the event's id and the outcome. `modules` is added to PYTHONPATH,
+    so that Python finds there what `folder` lacks.
     """
 
     def __init__(
@@ -93,7 +94,7 @@ class ProgramUnderTest:
 
     @property
     def exit_code(self) -> int | None:
-        """None until the process has exited."""
+        """The exit code of the current process, or None until it has exited."""
         return self._child.exit_code if self._child else None
 
     def kill(self) -> bool:
@@ -151,9 +152,10 @@ class ProgramUnderTest:
         return pids
 
     def _record_claimed_outcome(self, line: bytes) -> None:
-        """Read a line {"id": …, "outcome": …}, as `events_publisher_levels.py --json` prints it.
+        """Record the outcome that a line {"id": …, "outcome": …} claims for an event.
 
-        Text before the brace is ignored, because a progress bar on stderr has no line end.
+        `events_publisher_levels.py --json` prints such lines. Text before the brace is
+        ignored, because a progress bar on stderr has no line end.
         """
         _, brace, rest = line.partition(b"{")
         if not brace or len(line) > TAIL_BYTES or len(self.claims) > MAX_CLAIMS:

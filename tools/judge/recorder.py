@@ -45,7 +45,7 @@ class HasProgramAndProxy(Protocol):
 
 
 class HistoryRecorder:
-    """The listener of a sandbox, of the program's claims and of the fake service."""
+    """Records a run's history from what the sandbox, program and fake service report."""
 
     def __init__(
         self, declared: DeclarationTracker, effects: EffectsReader, observed: HasProgramAndProxy
@@ -126,7 +126,10 @@ class HistoryRecorder:
         self.record("published", text, event.id, repeated=repeated)
 
     def on_other_subscriber_message(self, body: bytes) -> None:
-        """Record an event that another subscriber got. A new event of the program has no entry."""
+        """Record that another subscriber got one of the judge's events.
+
+        A new event that the program has published is ignored.
+        """
         if (event := self._find_exact_event_id(body)) in self._ids.copy().values():
             self.record("neighbour", "llega a la cola de otro consumidor", event)
 
@@ -273,7 +276,10 @@ class HistoryRecorder:
                 delivery.outcome = "closed"
 
     def _transaction_id(self, wire_event: WireEvent) -> float:
-        """Identify a commit by its time, which the decoder gives to all of its events."""
+        """Return the id of the wire event's commit, or 0 without transactions.
+
+        The id is the time of the commit, which the decoder gives to all of its events.
+        """
         return wire_event.at if self._uses_transactions else 0
 
 

@@ -8,7 +8,10 @@ from typing import NamedTuple
 
 
 class ReferenceSolution(NamedTuple):
-    """Code by the stage that adds it. Each handler replaces the one before."""
+    """The solution in one language, as pieces of code keyed by the stage that adds them.
+
+    Each handler replaces the one before.
+    """
 
     indentation: str
     setup: dict[int, str]

@@ -155,7 +155,10 @@ class PrivateVhost:
         self._call_management_api("GET", "whoami")
 
     def mark_monitoring_stopped(self) -> None:
-        """Note that the broker is about to stop. A restart turns the firehose off."""
+        """Record that monitoring has stopped. A broker's restart turns the firehose off.
+
+        Call it just before the broker stops.
+        """
         self._tracing.clear()
 
     def has_seen_all_publishes(self, published: int, depth: Callable[[str], int]) -> bool:
@@ -262,10 +265,10 @@ class SharedVhost:
         return proxied_url(self._broker_url, port)
 
     def start_monitoring(self) -> None:
-        """Return at once: the proxy reports from its start."""
+        """Do nothing, because the proxy reports from its start."""
 
     def wait_until_monitoring(self) -> None:
-        """Return at once, for the same reason."""
+        """Return at once, because the proxy reports from its start."""
 
     @property
     def is_awaiting_broker_reply(self) -> bool:
@@ -280,12 +283,18 @@ class SharedVhost:
         channel.basic_consume(queue, lambda *message: on_body(message[-1]), auto_ack=True)
 
     def ping(self) -> None:
-        """Ping over the neighbour's connection, which does not survive a restart of the broker."""
+        """Ping the broker over the other subscriber's connection.
+
+        That connection does not survive a restart of the broker.
+        """
         assert self._neighbour
         self._neighbour.basic_qos()
 
     def has_seen_all_publishes(self, published: int, depth: Callable[[str], int]) -> bool:
-        """Check the queue's depth, because the proxy reports a message before it arrives."""
+        """Return whether loyalty_queue has every message that the program routed to it.
+
+        The queue's depth is checked because the proxy reports a message before it arrives.
+        """
         return depth(QUEUE) >= self._copied
 
     def message_counts(self, depth: Callable[[str], int]) -> dict[str, int]:

@@ -28,7 +28,10 @@ MAX_RUNS = 2  # of a stage that a busy machine has left undecided
 
 
 def is_judged_as_course_consumer(file: Path | None, course: bool | None) -> bool:
-    """Return the user's choice, which is `course`, or else what the file suggests."""
+    """Return whether to judge the program as a consumer of the course's project.
+
+    `course` is the user's choice. If it is None, the answer is inferred from the file.
+    """
     return bool(file and submission.is_course_consumer(file)) if course is None else course
 
 
@@ -167,9 +170,11 @@ class StageJudge:
 
 
 def _explain_wrong_exchange(harness: Harness, broken: Violation) -> Violation:
-    """Return the violation, which names both exchanges if the program has bound another.
+    """Return the violation, reworded if the program has bound the wrong exchange.
 
-    A reader of dead letters gets another violation, because it must not bind its queue."""
+    The new text names both exchanges. A consumer of dead letters gets a different
+    violation, because it must not bind its queue to the events' exchange.
+    """
     declared = harness.history.declared
     consumed = harness.recorder.consuming.copy()
     if broken.rule == "unbound" and consumed and all(map(declared.is_dead_letter_queue, consumed)):

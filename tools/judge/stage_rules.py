@@ -72,7 +72,7 @@ def attempts_by_event(history: RunHistory) -> dict[str, list[Delivery]]:
 
 
 def effective_ttl_s(history: RunHistory, copy: RepublishedMessage) -> float:
-    """Return after how long a copy expires, or 0 if it does not."""
+    """Return after how long a republished message expires, or 0 if it does not."""
     queues = history.declared.queues.copy()
     limits = [copy.expires_s, *(queues[name].ttl_s for name in copy.queues if name in queues)]
     return min(filter(None, limits), default=0)
@@ -86,7 +86,10 @@ def _republished_events(history: RunHistory) -> Iterator[tuple[str, RepublishedM
 def _republished_unprocessed_events(
     history: RunHistory,
 ) -> Iterator[tuple[str, RepublishedMessage]]:
-    """Yield the copies of messages that had no effect: those that must not get lost."""
+    """Yield each message that was republished before its event had an effect.
+
+    The items are pairs (event id, message). These messages must not get lost.
+    """
     with_visible_effects = [] if history.is_of_course else history.events
     known = {event.id for event in with_visible_effects + history.poison}
     done_at = {
@@ -232,7 +235,7 @@ def _check_dead_letters_outlive_process(history: RunHistory) -> Iterator[Violati
 def _check_messages_outlive_process(
     history: RunHistory, among: set[str], why: str
 ) -> Iterator[Violation]:
-    """Report copies in a queue that goes with its connection, or that the program later empties."""
+    """Report messages republished to a queue that is exclusive, or is emptied later."""
     exclusive = {name for name, queue in history.declared.queues.copy().items() if queue.exclusive}
     emptied_at = {entry.queue: entry.at for entry in history.journal if entry.kind == "emptied"}
     for event, copy in list(_republished_unprocessed_events(history))[::-1]:
@@ -312,7 +315,11 @@ def accepted_poison_ids(history: RunHistory) -> set[str]:
 
 
 def find_missing_dead_letters(history: RunHistory) -> Iterator[Violation]:
-    """Report the poison that the judge has not found, unless the program read it or it expired."""
+    """Yield a violation for each poison message that is in no dead letter queue.
+
+    A message is exempt if the program accepted it or consumed it from such a queue, or
+    if it may have expired there.
+    """
     dead = dead_letter_queues(history)
     excused = {event for event, _ in history.dead_letters} | accepted_poison_ids(history)
     excused |= {event for event, _ in _expiring_dead_letters(history)}

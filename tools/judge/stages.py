@@ -368,7 +368,10 @@ def check_retries(scenario: Scenario) -> None:
 
 
 def _kill_while_a_retry_waits(scenario: Scenario) -> None:
-    """Expect the retry to reach the next process. What follows is left to stage 8."""
+    """Kill the program while a retry waits, and expect the next process to receive it.
+
+    What follows is left to stage 8.
+    """
     for _ in range(MAX_KILLS):
         scenario.publish(waiting := scenario.new_event(falla=1))
         scenario.expect_delivery(waiting)
@@ -454,7 +457,10 @@ def expect_dead_letters(scenario: Scenario) -> None:
 
 
 def probe_reconnection(scenario: Scenario) -> None:
-    """Record whether the program consumes again after a lost connection. This fails no stage."""
+    """Cut the connection, and record whether the program consumes again.
+
+    This fails no stage.
+    """
     scenario.harness.record("cut", "la conexión se corta")
     scenario.harness.recorder.consuming.clear()
     scenario.harness.proxy.cut_connections()

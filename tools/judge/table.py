@@ -113,7 +113,10 @@ def _has_table_format(content: bytes) -> bool:
 def _is_consistent_result_row(
     challenge: str, verdict: str, rule: str, sentence: str, stage: str = "", warnings: str = ""
 ) -> bool:
-    """Return whether the cells agree with each other. A mark or a corrected verdict does not."""
+    """Return whether the cells agree with each other, as in a row that `grade` writes.
+
+    They do not if a teacher has added a mark or corrected the verdict.
+    """
     stages = re.match(r"pasa (\d) de (\d) etapas", sentence)
     if stages and not challenge:
         expected = VERDICTS["valid" if stages[1] == stages[2] else "invalid"][0]

@@ -24,7 +24,7 @@ SNAPSHOT_INTERVAL_S = 0.1
 
 
 def build_trace_entries(harness: Harness) -> list[LogEntry]:
-    """Return the entries up to the moment when the judge ended the program."""
+    """Return the board's entries for the run, up to when the judge ended the program."""
     wire_events = harness.recording.events.copy()
     while isinstance(wire_events[-1], ConnectionClosed) and not harness.history.program_exited:
         wire_events.pop()
@@ -36,7 +36,10 @@ def build_trace_entries(harness: Harness) -> list[LogEntry]:
 def _replay_wire_events(
     wire_events: list[WireEvent], bound: Topology, unbound: Topology
 ) -> list[LogEntry]:
-    """Return the tracker's entries. `bound` and `unbound` are the two states of the topology."""
+    """Feed the wire events to a new tracker, and return its entries.
+
+    `bound` and `unbound` are the topology with and without its bindings.
+    """
     entries: list[LogEntry] = []
     tracker = MessageTracker(VHOST, entries.append)
     shown_at = 0.0
