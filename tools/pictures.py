@@ -65,7 +65,7 @@ class ScriptTerminal(ScriptProcess):
 
 
 class TerminalGroup:
-    """Screens on one broker; on exit all are closed."""
+    """Runs scripts against one broker, each in a terminal, and stops them all on exit."""
 
     def __init__(self, broker: dict[str, str]):
         self._broker = broker

@@ -165,7 +165,10 @@ def _require_external_broker(settings: Settings, host: str | None) -> ClassroomB
 def _require_same_external_broker(
     classroom: Classroom, settings: Settings, host: str
 ) -> ClassroomBroker:
-    """Like _require_external_broker(), but raise KitError if the settings now name another broker."""
+    """Return the broker that the settings name, which must be the classroom's broker.
+
+    Raises NoBroker if it does not answer, and KitError if it is another broker.
+    """
     target = _require_external_broker(settings, host)
     endpoint = endpoints([target.broker.url])
     if endpoint != classroom.reached:
@@ -179,7 +182,10 @@ def _require_same_external_broker(
 def _refresh_external_broker_host(
     classroom: Classroom, settings: Settings, host: str | None
 ) -> ClassroomBroker:
-    """Choose a new host if the broker is on this computer and its address has changed."""
+    """Return the classroom's external broker, with an up-to-date host for the students.
+
+    A new host is chosen if the broker is on this computer and its address has changed.
+    """
     target = _require_same_external_broker(classroom, settings, host or classroom.host)
     if host or not BrokerUrl(target.broker.url).is_local:
         return target

@@ -16,9 +16,11 @@ RESERVED_USER_NAMES = {TEACHER, CLASS_VHOST, "guest", "user"}  # user is the cou
 
 @dataclass(frozen=True)
 class Student:
-    """An account. `user` also names the student's virtual host.
+    """The broker account of a student or the teacher.
 
-    It has only a-z, 0-9 and hyphens, because it is used in permission patterns."""
+    `user` also names the account's virtual host. It has only a-z, 0-9 and hyphens,
+    because it is used in permission patterns.
+    """
 
     name: str
     user: str

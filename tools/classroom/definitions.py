@@ -90,7 +90,10 @@ def _permission_definition(student: Student, vhost: str, rights: dict[str, str])
 
 
 def shared_vhost_permissions(user: str) -> dict[str, str]:
-    """Return permissions to use one's own queues and to bind them to the teacher's exchange."""
+    """Return a student's permissions in the shared virtual host `clase`.
+
+    Students may use their own queues, and bind them to the teacher's exchange.
+    """
     own_names = STUDENT_RESOURCE_PATTERN.replace("{user}", user)
     return {
         "configure": f"^{own_names}$",

@@ -25,7 +25,10 @@ from tools.classroom.store import Classroom
 
 @dataclass(frozen=True)
 class ClassroomResources:
-    """What the broker holds of a class. `namesakes` have one of its names, but are not its own."""
+    """The virtual hosts and users of a classroom that exist on the broker.
+
+    `namesakes` are those that have one of the classroom's names but do not belong to it.
+    """
 
     vhosts: list[str]
     users: list[str]

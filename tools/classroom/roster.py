@@ -263,7 +263,11 @@ def _count_name_headers(line: CsvRow) -> int:
 
 
 def _score_header_candidate(line: CsvRow) -> tuple[int, int]:
-    """Score a line. Its width breaks ties, because a title such as «Alumnos» also matches."""
+    """Return a score for how likely the row is to be the header.
+
+    The number of filled cells breaks ties, because a title such as «Alumnos» also
+    matches.
+    """
     return _count_name_headers(line), sum(map(bool, line.cells))
 
 

@@ -49,7 +49,7 @@ class ProgramChanged(Exception):
 
 @dataclass(frozen=True)
 class StudentProgram:
-    """What the command was asked to check."""
+    """The student's program to check, with the options that say how it is judged."""
 
     file: Path | None
     program: str | None
@@ -62,7 +62,7 @@ class StudentProgram:
 
     @property
     def progress_key(self) -> str:
-        """The program's key in the stored progress. Each way of judging has its own."""
+        """The program's key in the stored progress. Each judging mode has a separate key."""
         name = str(self.file.resolve()) if self.file else f"{Path.cwd()}: {self.program}"
         return name if self.course is None else f"{name} course={self.course}"
 
@@ -89,7 +89,7 @@ class StudentProgram:
         )
 
     def may_need_course_flag(self, failure: StageFailure) -> bool:
-        """Return whether a sound consumer of the course would fail in this way."""
+        """Return whether a correct course consumer would fail like this without --course."""
         if self.is_course_consumer:
             return False
         if self.file and submission.is_for_build_command(self.file):

@@ -25,7 +25,7 @@ MAX_REASON_LINES = 8
 
 
 class StepFailed(Exception):
-    """A step did not go as expected, so the steps that build on it cannot either."""
+    """A step of the demo failed, so the steps that depend on it cannot run."""
 
 
 class DemoScript(ScriptProcess):
@@ -58,7 +58,7 @@ class DemoScript(ScriptProcess):
         self.lines.append(line)  # last, so that a check that waits for the line prints below it
 
     def print_last_lines(self) -> None:
-        """Show how the script ended, whatever `words` hides."""
+        """Print the script's last lines, including those that do not match `words`."""
         for line in self.lines[-MAX_REASON_LINES:]:
             console.print_line(f"{self._label}│ {line}")
 
@@ -107,7 +107,7 @@ class DemoRunner:
         return kind is StepFailed
 
     def begin_act(self, title: str, look_at: str) -> None:
-        """Begin an act, after a pause."""
+        """Print the heading of the next act. If pauses are on, wait for Enter between acts."""
         if self._acts and self._pauses:
             _discard_pending_input()
             try:
@@ -178,7 +178,10 @@ class DemoRunner:
         return done.stdout
 
     def check_equal(self, what: str, expected: object, actual: object, shown: bool = True) -> None:
-        """Print one line: ✔ (if it is to be shown), or ✘ with the difference."""
+        """Fail the step, and print both values, unless `actual` equals `expected`.
+
+        A check that passes is printed only with `shown`, or in the full output.
+        """
         if expected == actual:
             if shown or self._full:
                 console.print_line(f"  ✔ {what}", "ok")
@@ -189,7 +192,7 @@ class DemoRunner:
     def check_eventually_equal(
         self, what: str, expected: object, look: Callable[[], object], shown: bool = True
     ) -> None:
-        """Like check, but call `look` until it returns what is expected or the time is over."""
+        """Call `look` until it returns `expected`, and fail the step if the time runs out."""
         actual = None
 
         def is_as_expected() -> bool:
@@ -207,7 +210,10 @@ class DemoRunner:
                 self._fail_step(f"{script.name}.py ha salido con código {script.wait()}", script)
 
     def _fail_step(self, what: str, *scripts: DemoScript) -> NoReturn:
-        """Print the difference, and the last lines of the scripts that may tell its reason."""
+        """Print the failure and raise StepFailed.
+
+        The last lines of `scripts` are printed too, because they may show the cause.
+        """
         self.has_failed = True
         console.print_line(f"  ✘ {what}", "error")
         for script in scripts:

@@ -128,7 +128,7 @@ def _grade_program(
 
 
 def _grade_by_stages(file: Path, seed: int, yes: bool) -> int:
-    """Grade a consumer of the course's project, which can play none of the challenges."""
+    """Grade a course consumer by the stages of `build`, since no challenge suits it."""
     job = batch.GradingJob(file, 0, submission.explain_why_cannot_run(file), course=True)
     console.print_line(f"{JUDGED_AS_COURSE_NOTICE} Con --no-course, lo califica con los retos.")
     with brokers.open_broker(yes, () if job.skip_reason else [1]) as broker:
@@ -156,7 +156,10 @@ def _grade_folder(
     csv_file: Path | None,
     course: bool | None,
 ) -> int:
-    """Print a line, and write a row of the CSV file, for each program and challenge."""
+    """Grade every program in a folder.
+
+    Print a line, and write a row of the CSV file, for each program and challenge.
+    """
     jobs = batch.find_jobs(folder, challenges, course)
     if not jobs:
         cli.wrong_usage(f"en la carpeta {folder} no hay ningún programa .py")
@@ -191,7 +194,10 @@ def _grade_folder(
 
 
 def _print_judging_mode(job: batch.GradingJob) -> None:
-    """Say how a program of a folder is judged. For a challenge, the verdict's line says it."""
+    """Print how a program of a folder is judged.
+
+    Print nothing for a challenge, because the line of its verdict names it.
+    """
     if job.course:
         console.print_line("  Por etapas, como un consumidor del curso; --no-course lo evita.")
     elif job.skip_reason == batch.NO_CHALLENGE_REASON:

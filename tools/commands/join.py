@@ -80,7 +80,10 @@ def save_to_dotenv(values: dict[str, str]) -> None:
 
 
 def log_in(settings: config.Settings, url: str) -> None:
-    """Open and close a connection. Raises ConfigError, BrokerUnavailable or BrokerUnreachable."""
+    """Check the login by opening and closing a connection.
+
+    Raises ConfigError, BrokerUnavailable or BrokerUnreachable.
+    """
     from terminal import problems
     from common.connection import LOST, open_connection, refusal
     from common.errors import BrokerUnavailable

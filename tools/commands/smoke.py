@@ -32,7 +32,6 @@ def print_step(step: StepResult) -> None:
 
 
 def exit_code_and_summary(steps: list[StepResult]) -> tuple[int, str]:
-    """Return the exit code and the last line."""
     findings = [step.finding for step in steps]
     statuses = [finding.status for finding in findings]
     codes = {finding.code for finding in findings}

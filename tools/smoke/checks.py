@@ -52,9 +52,11 @@ Result = TypeVar("Result")
 
 @dataclass(frozen=True)
 class StepResult:
-    """One line of the report. `name` is for programs; `ms` is None if nothing was timed.
+    """The result of one step of the smoke test, which is one line of the report.
 
-    A step that has connected to a broker has its `greeting`."""
+    `name` identifies the step for programs. `ms` is None if nothing was timed. `greeting`
+    is set if the step has connected to a broker.
+    """
 
     name: str
     title: str
@@ -64,7 +66,10 @@ class StepResult:
 
 
 class SmokeTest:
-    """Iterating over it runs the test, and yields each step as soon as it has ended."""
+    """A smoke test of a broker.
+
+    Iterating over it runs the test, and yields each step's result as soon as it is known.
+    """
 
     def __init__(self, settings: Settings, prefix: str, timeout_s: float) -> None:
         self._settings = settings
@@ -97,7 +102,10 @@ class SmokeTest:
     def _call_with_deadline(
         self, part: float, call: Callable[[], Result], give_up: Callable[[], bool] = never
     ) -> Result:
-        """Return the result of the call. Raises TimeoutError when that part of the time is up."""
+        """Return the result of the call.
+
+        Raises TimeoutError once the fraction `part` of the test's time limit has passed.
+        """
         deadline = self._started_at + part * self._timeout_s
         return breakable(call, lambda: give_up() or time.monotonic() > deadline)
 
@@ -222,7 +230,7 @@ class SmokeTest:
         return StepResult("clean_up", "borrar lo creado", finding, ms_since(started_at))
 
     def _inspect_broker(self) -> Iterator[StepResult]:
-        """Read the broker's real state."""
+        """Check the broker's nodes, the user's permissions and the kit's real queues."""
         checks = {
             "nodes": ("revisar los nodos", self._nodes.result),
             "permissions": ("revisar los permisos para el kit", self._check_permissions),

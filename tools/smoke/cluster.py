@@ -12,7 +12,7 @@ UNAUTHORIZED = 401
 
 
 def check_nodes(client: ManagementClient, vhost: str) -> list[Finding]:
-    """Name the nodes that are down. Raises one of API_ERRORS."""
+    """Return a finding for each node that is down. Raises one of API_ERRORS."""
     try:
         down = {node["name"] for node in client.request("GET", "nodes") if not node["running"]}
     except HTTPError as error:

@@ -31,7 +31,10 @@ class PermissionRefused(Exception):
 
 
 class ProblemLogHandler(logging.Handler):
-    """Collects what common/ logs instead of raising it, because a service would wait and go on."""
+    """A log handler that records the broker problems that common/ logs.
+
+    common/ does not raise them, because a service would wait and then continue.
+    """
 
     def __init__(self) -> None:
         super().__init__(logging.WARNING)
@@ -49,7 +52,7 @@ class ProblemLogHandler(logging.Handler):
 
     @property
     def is_blocked_or_disconnected(self) -> bool:
-        """Whether waiting any longer would only hide the cause."""
+        """Whether a connection was blocked or failed, so waiting would only hide the cause."""
         return self.is_blocked or self.connection_error is not None
 
     @contextmanager

@@ -53,7 +53,10 @@ class Consumer(Subscriber):
         return delivery
 
     def wait_until_ack_sent(self, delivery: Delivery) -> None:
-        """Send the ack. For a delivery that failed, that comes after the confirm of its copy."""
+        """Wait until the delivery's ack has been sent.
+
+        A failed delivery is acked only after the broker confirms the republished message.
+        """
         self.finish()
         while delivery not in self._acked:
             if self.stop_wanted:
@@ -212,7 +215,11 @@ class RoundTrip:
 
 @contextmanager
 def translate_access_refused(queue: str, exchange: str) -> Iterator[None]:
-    """Name the permission that a refusal is about. RabbitMQ 3.10 names only the resource."""
+    """Turn ACCESS_REFUSED into a PermissionRefused that names the missing permission.
+
+    RabbitMQ 3.10 names only the resource, so `queue` and `exchange` give the permission
+    that the block needs on each kind of resource.
+    """
     try:
         yield
     except ChannelClosedByBroker as refusal:
