@@ -136,7 +136,8 @@ class ConfirmLoop:
             for message in messages:
                 message.abandoned = True
             if not all(message.answer for message in messages):
-                self._drop_abandoned_messages()  # Otherwise they would pile up while the broker is away.
+                # They would pile up while the broker is away.
+                self._drop_abandoned_messages()
 
     def time_out(self, messages: list[Message]) -> None:
         """Answer TIMEOUT for those that have no answer. The next message gets a new connection."""
@@ -221,9 +222,8 @@ class ConfirmLoop:
         return is_stale or not (self._is_connected() and self.broker.connection)
 
     def _connect(self, give_up: Callable[[], bool]) -> None:
-        sent = (
-            InFlightMessages()
-        )  # Each channel has its own, so that a late answer finds no message.
+        # Each channel starts with none, so that a late answer finds no message.
+        sent = InFlightMessages()
 
         def prepare_channel(connection: Connection, channel: Channel) -> None:
             require_result(self._declare(channel))

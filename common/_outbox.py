@@ -7,7 +7,7 @@ A row is deleted only after its confirm. One that cannot be sent stays, and the 
 Each row is in one of these states, and one method takes it there:
 
     new          read() has returned it                                     _send_due_rows()
-    held back    it waits in a HeldRowGroup, which says why and for how long        _hold_failed_row()
+    held back    its HeldRowGroup says why it waits, and for how long       _hold_failed_row()
     confirmed    the broker has it, and delete() has not yet succeeded      _mark_confirmed()
     deleted      the next read() must not return it                         _delete_confirmed()
 

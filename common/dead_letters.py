@@ -468,9 +468,8 @@ class _QueueReader:
         """Return whether no message is left to receive."""
         # Ask twice, because a message may still arrive after the first answer.
         is_empty = self._is_empty() and self._is_empty()
-        self.sleep_and_check_connection(
-            POLL_S
-        )  # By then, pika has handed over what arrived before the answer.
+        # After this pause, pika has handed over what arrived before the answer.
+        self.sleep_and_check_connection(POLL_S)
         return not self._inbox.peek() and (is_empty or not need_empty_queue)
 
     def requeue_unacked(self) -> None:

@@ -275,9 +275,8 @@ def read(file: Path) -> Bodies:
     bodies = Bodies()
     line = 1
     end = 0
-    start = (
-        _ARRAY_ITEM_START if re.match(r"\s*\[\s*\{", text) else _NOT_BLANK
-    )  # jq -s writes an array
+    # jq -s writes an array.
+    start = _ARRAY_ITEM_START if re.match(r"\s*\[\s*\{", text) else _NOT_BLANK
     while begin := start.search(text, end):  # jq writes an object in many lines
         line += text.count("\n", end, begin.start())
         try:

@@ -27,7 +27,7 @@ def disable_if_file_has_triggers(db: sqlite3.Connection) -> bool:
 
 
 def count_rows(db: sqlite3.Connection, table: str) -> int:
-    """Return the number of rows. Call it in a transaction, on a connection that has run SETUP_SQL."""
+    """Count the rows. Call it in a transaction, on a connection that has run SETUP_SQL."""
     count_all = f'SELECT count(*) FROM main."{table}"'
     if disable_if_file_has_triggers(db):
         return db.execute(count_all).fetchone()[0]

@@ -9,6 +9,5 @@ def _find_consumer_script(consumer: str) -> str:
     return simple if (ROOT / f"{simple}.py").exists() else f"{consumer}_consumer"
 
 
-CONSUMER_SCRIPTS = {
-    consumer: _find_consumer_script(consumer) for consumer in CONSUMERS
-}  # without ".py"
+# The name of each consumer's script, without ".py".
+CONSUMER_SCRIPTS = {consumer: _find_consumer_script(consumer) for consumer in CONSUMERS}

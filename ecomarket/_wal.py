@@ -32,8 +32,9 @@ _NO_MARK = "none"  # stands for the mark of a file that has none
 class WalDatabaseFile:
     """A database file with its log and its mark file.
 
-    Call has_mismatched_wal() before SQLite opens the database, and record_file_identity() afterwards. Only one
-    thread may use this object at a time, but other processes may use the same files."""
+    Call has_mismatched_wal() before SQLite opens the database, and record_file_identity()
+    afterwards. Only one thread may use this object at a time, but other processes may use the same
+    files."""
 
     def __init__(self, path: Path) -> None:
         self._path = Path(os.path.realpath(path))  # SQLite puts the log beside a link's target
@@ -118,9 +119,8 @@ class WalDatabaseFile:
     def _reject_old_marks(self, db: sqlite3.Connection, new_mark: str) -> None:
         with db:
             db.execute("BEGIN IMMEDIATE")
-            if (
-                _read_mark_from_table(db) == new_mark
-            ):  # otherwise, another process has set a newer one
+            if _read_mark_from_table(db) == new_mark:
+                # No other process has set a newer mark.
                 self._write_accepted_marks(new_mark)
 
     # ------------------------------------------------------------ closing

@@ -75,9 +75,8 @@ class Consumer(Subscriber):
         settings = options.settings
         self.options = options
         self._counted = ""  # the id of the event whose start crash_loop has counted, while it runs
-        self._signals = stop_on_signals(
-            self, before_exit=self._clear_crash_count
-        )  # sets stop_wanted
+        # A signal sets stop_wanted.
+        self._signals = stop_on_signals(self, before_exit=self._clear_crash_count)
         listen(options.steps)
         if not (options.limit or options.idle_timeout):
             console.ends_at_closed_pipe = True

@@ -71,8 +71,8 @@ class Forecast:
         if others := [name for name in self._failing if name not in reached]:
             key = console.clean(next(iter(self._keys), ""))
             console.print_notice(
-                f'Con las claves de CONSUMERS, "{key}" no llega a {_join_with_conjunction(others, "ni a")}: ahí no'
-                " pasará nada."
+                f'Con las claves de CONSUMERS, "{key}" no llega a'
+                f" {_join_with_conjunction(others, 'ni a')}: ahí no pasará nada."
             )
         for name in reached:
             by_delays.setdefault(self._settings.delays_of(CONSUMERS[name]), []).append(name)
@@ -102,7 +102,8 @@ class Forecast:
         yield f"Cada evento fallará {times} en {_join_with_conjunction(names)}{condition}."
         when = "Enseguida"
         if delays:
-            yield f"Entre sus intentos esperará {_join_with_conjunction([f'{delay:g}' for delay in delays])} s."
+            listed_delays = _join_with_conjunction([f"{delay:g}" for delay in delays])
+            yield f"Entre sus intentos esperará {listed_delays} s."
             when = f"Tras esa espera de {sum(delays):g} s"
         if recovers:
             yield f"{when} saldrá bien."

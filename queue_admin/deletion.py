@@ -25,9 +25,8 @@ def delete_topology(options: Namespace) -> int:
     if settings.queue_type == "quorum":  # An old broker could not create the queues again.
         require_quorum_queues(settings.urls[0], ca_file=settings.ca_file)
     management = Management(settings)
-    warned_of: set[tuple[str, tuple[str, ...]]] = (
-        set()
-    )  # find_queues_to_delete() runs again after the question.
+    # find_queues_to_delete() runs again after the question.
+    warned_of: set[tuple[str, tuple[str, ...]]] = set()
 
     def find_queues_to_delete(connection: Connection) -> list[Found]:
         foreign_bindings.must_replace_exchange(connection, settings)  # It may refuse.

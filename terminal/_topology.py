@@ -15,14 +15,12 @@ _APPLICATION = "ecomarket"
 TOPOLOGY_FILE = f"{_APPLICATION}/__init__.py"
 _TOPOLOGY = vars(import_module(_APPLICATION)) if find_spec(_APPLICATION) else {}
 CONSUMERS: dict[str, str] = _TOPOLOGY.get("CONSUMERS", {})
-_COURSE_SETTINGS = (
-    settings.Settings()
-)  # It has the exchange that the lessons and the challenges name.
+# The default settings have the exchange that the lessons and the challenges name.
+_COURSE_SETTINGS = settings.Settings()
 EXCHANGE: str = _TOPOLOGY.get("EXCHANGE", _COURSE_SETTINGS.exchange)
 _RAW_EXCHANGE_TYPE = _TOPOLOGY.get("EXCHANGE_TYPE", _COURSE_SETTINGS.exchange_type)
-EXCHANGE_TYPE: str = getattr(
-    _RAW_EXCHANGE_TYPE, "value", _RAW_EXCHANGE_TYPE
-)  # It may be one of pika's ExchangeType.
+# The type may be a member of pika's ExchangeType.
+EXCHANGE_TYPE: str = getattr(_RAW_EXCHANGE_TYPE, "value", _RAW_EXCHANGE_TYPE)
 _EXCHANGE_TYPES = re.compile("fanout|direct|topic|headers|x-.+")  # A plugin's type begins with x-.
 
 
@@ -49,9 +47,9 @@ def require_course_exchange(who: str) -> None:
     """Raise ConfigError if the kit's exchange has been changed. `who` is a plural subject."""
     if (_COURSE_SETTINGS.exchange, _COURSE_SETTINGS.exchange_type) != (EXCHANGE, EXCHANGE_TYPE):
         raise ConfigError(
-            f"{who} usan el exchange {_COURSE_SETTINGS.exchange}, de tipo {_COURSE_SETTINGS.exchange_type}, y este"
-            f" kit usa {EXCHANGE}, de tipo {EXCHANGE_TYPE}: deshaz ese cambio en {TOPOLOGY_FILE}, o"
-            " usa otra copia del kit."
+            f"{who} usan el exchange {_COURSE_SETTINGS.exchange}, de tipo"
+            f" {_COURSE_SETTINGS.exchange_type}, y este kit usa {EXCHANGE}, de tipo"
+            f" {EXCHANGE_TYPE}: deshaz ese cambio en {TOPOLOGY_FILE}, o usa otra copia del kit."
         )
 
 

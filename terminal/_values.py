@@ -35,9 +35,9 @@ _PERCENT_ENCODING_ADVICE = (
     "con los caracteres especiales codificados (/ es %2F, @ es %40, la coma %2C)"
 )
 ADVICE = {  # what to write instead of a value that is not valid
-    "RABBITMQ_URL": f"escribe amqp:// o amqps://usuario:contraseña@servidor:5672/vhost, {_PERCENT_ENCODING_ADVICE}"
-    " y sin opciones detrás de ? (el puerto 15672 es el de la página de gestión);"
-    f" ejemplo: {DEFAULTS['RABBITMQ_URL']}",
+    "RABBITMQ_URL": "escribe amqp:// o amqps://usuario:contraseña@servidor:5672/vhost,"
+    f" {_PERCENT_ENCODING_ADVICE} y sin opciones detrás de ? (el puerto 15672 es el de la página"
+    f" de gestión); ejemplo: {DEFAULTS['RABBITMQ_URL']}",
     "RETRY_DELAYS": f"escribe de 1 a {MAX_DELAYS} retardos, en segundos, de 0.001 a {MAX_DELAY_S};"
     " ejemplo: 5,30,120",
     "STATE_DIR": "escribe el nombre de una carpeta; ejemplo: .state",

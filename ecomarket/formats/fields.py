@@ -19,9 +19,8 @@ EMAIL = re.compile(
     rf"(?=.{{3,254}}\Z)[A-Za-z0-9.!#$%&'*+/=?^_`{{|}}~-]{{1,64}}@{_DOMAIN_LABEL}"
     rf"(?:\.{_DOMAIN_LABEL})+"
 )
-_UUID_GROUPS = [
-    f"[0-9a-fA-F]{{{digits}}}" for digits in (8, 4, 4, 4, 12)
-]  # re.IGNORECASE is slower
+# Both cases are listed because re.IGNORECASE is slower.
+_UUID_GROUPS = [f"[0-9a-fA-F]{{{digits}}}" for digits in (8, 4, 4, 4, 12)]
 UUID = re.compile("-".join(_UUID_GROUPS))
 # This also matches a UUID without hyphens, in braces, or as a URN.
 ANY_UUID = re.compile(r"(?i:urn:uuid:)?\{?" + "-?".join(_UUID_GROUPS) + r"\}?", re.ASCII)

@@ -20,9 +20,8 @@ from ecomarket.formats.fields import PAGE, TEXT, USER_CREATED, MalformedEvent
 SOURCE = ""  # A flat event has no source, and every CloudEvent has one.
 ENVELOPE = "event_type", "event_id", "timestamp", "specversion"  # No data can have these names.
 MADE_UP = "sin-id-"  # the prefix of a message_id that the kit made up for a copy
-_UUID_NAMESPACE = uuid.UUID(
-    "5f1d0c52-7b0e-4c58-9a43-6e2b8d1f3a77"
-)  # Ledgers hold ids derived from it.
+# Ledgers hold ids derived from this namespace.
+_UUID_NAMESPACE = uuid.UUID("5f1d0c52-7b0e-4c58-9a43-6e2b8d1f3a77")
 # These fields suggest an envelope, or a type under another name. A body that has one may not be a
 # UsuarioCreado.
 _NON_FLAT_FIELD = re.compile("(?i)data|data_base64|(event.?)?type|evento?|tipo")

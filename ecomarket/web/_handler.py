@@ -24,9 +24,8 @@ _TOO_LONG = {
     414: "La ruta de la petición es demasiado larga: envía los datos en el cuerpo.",
     431: "Las cabeceras son demasiadas, o demasiado largas: envía solo las necesarias.",
 }
-_RouteMatch = tuple[
-    Callable[[Request], Response], dict[str, str]
-]  # a route, and its path's variables
+# A route, and its path's variables.
+_RouteMatch = tuple[Callable[[Request], Response], dict[str, str]]
 _tracebacks = _mistakes.TracebackPrinter()
 
 

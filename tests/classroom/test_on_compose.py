@@ -140,9 +140,8 @@ def test_an_administrator_with_the_courses_login_keeps_the_class_closed_until_it
     channel(up(docker, timeout=TIMEOUT_S, **port)["alumno-01"]).close()
     assert course_login_at(ROOM) == set()
 
-    compose.run_rabbitmqctl(
-        "add_user", "ecomarket_user", "ecomarket_password"
-    )  # It may use no vhost yet.
+    # The new user may use no vhost yet.
+    compose.run_rabbitmqctl("add_user", "ecomarket_user", "ecomarket_password")
     said = docker.call_ok("kit.py", "broker", "up", timeout=TIMEOUT_S, **port).stdout
     assert "change_password ecomarket_user" in said and CLOSED in said and not is_open()
 

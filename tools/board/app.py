@@ -80,9 +80,8 @@ class Board:
         self._exit_notice_until = 0.0
 
         self._tracker: LiveTracker | None = None  # of the virtual host that is shown
-        self._retained_events = (
-            EventReplayBuffer()
-        )  # of all virtual hosts; replayed to a new tracker
+        # The events of all virtual hosts, which are replayed to a new tracker.
+        self._retained_events = EventReplayBuffer()
         self._events_lock = threading.Lock()
         self._relay = Relay(self._handle_wire_event)
 

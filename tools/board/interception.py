@@ -149,9 +149,8 @@ class BrokerInterceptor:
         while not self._detaching.wait(HEALTH_INTERVAL_S):
             health = self._health_check.check()
             if health is HealthStatus.FROZEN and self._health is HealthStatus.DOWN:
-                health = (
-                    HealthStatus.DOWN
-                )  # Docker accepts connections before the broker has started
+                # Docker accepts connections before the broker has started.
+                health = HealthStatus.DOWN
             if health is HealthStatus.DOWN:
                 self._stop_listening()  # programs are refused, as they would be without the board
                 self._retake_port_after_restart()

@@ -44,13 +44,13 @@ class DeletionImpact:
     """What is affected if the kit's queues are deleted."""
 
     counts: Counter[str] = field(default_factory=Counter)  # all messages, for each existing queue
-    of_others: Agreement = field(
-        default_factory=Counter
-    )  # each AffectedItem that the board did not make
+    # Each AffectedItem that the board did not make.
+    of_others: Agreement = field(default_factory=Counter)
     seen_arriving: set[str] = field(default_factory=set)  # ids whose publish is in the trace
     held_unseen: Counter[str] = field(default_factory=Counter)  # by programs outside the trace
     taken: Counter[str] = field(default_factory=Counter)  # by the board, to read their ids
-    generations: Counter[str] = field(default_factory=Counter)  # Item.generation, by main queue
+    # AffectedItem.generation, by main queue
+    generations: Counter[str] = field(default_factory=Counter)
     was_moving: bool = False  # messages moved while they were counted, so some count twice
 
     def make_message_item(self, queue: str, message_id: str = UNKNOWN_ID) -> AffectedItem:
@@ -114,7 +114,7 @@ class MessageInventory:
         self._copies: dict[str, Step] = {}  # the last step of each live copy
         self._seen_arriving = set[str]()  # the live copies whose publish is in the trace
         self._has_gaps = False  # the trace may have lost sight of some copies
-        self._generations = Counter[str]()  # Item.generation, by main queue
+        self._generations = Counter[str]()  # AffectedItem.generation, by main queue
         self._filled = set[str]()  # the main queues that had messages in the last snapshot
         self._consumed_at: dict[str, float] = {}  # by queue: when it last had a known consumer
 
@@ -301,9 +301,8 @@ class MessageInventory:
         # A queue that the kit did not declare may be a stream, which cannot be read in this way.
         main_queues = main_queues - set(map(main_queue, counted.affected_queue_names("queue")))
         names = [name for name in counted.counts if main_queue(name) in main_queues]
-        ids = queues.read_message_ids(
-            channel, sorted(names, reverse=True)
-        )  # retry queues come first
+        # Retry queues come first.
+        ids = queues.read_message_ids(channel, sorted(names, reverse=True))
         connected = {
             f"program:{program.id}" for program in self._snapshot().programs if not program.gone
         }

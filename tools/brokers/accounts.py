@@ -1,7 +1,7 @@
 """The accounts that the kit adds to its own brokers: the two of the course, and that of `.env`.
 
-They are ordinary accounts with the tag KIT_ACCOUNT_TAG. An account without that tag is never changed. The
-functions use rabbitmqctl, which needs no password, and raise KitError if it fails.
+They are ordinary accounts with the tag KIT_ACCOUNT_TAG. An account without that tag is never
+changed. The functions use rabbitmqctl, which needs no password, and raise KitError if it fails.
 
 docker-compose.yml repeats update_course_accounts() in shell, because it has to work on its own.
 

@@ -3,8 +3,8 @@
 Docker cannot change the ports of a running container. To release its port or to open it to a class,
 compose recreates the container; the data stays in its volume.
 
-Only listen_for_classroom() opens the ports of a class, after it has checked the broker's logins. The
-board keeps them open when it restarts the container, as Docker itself does after a reboot.
+Only listen_for_classroom() opens the ports of a class, after it has checked the broker's logins.
+The board keeps them open when it restarts the container, as Docker itself does after a reboot.
 """
 
 import json

@@ -1,8 +1,9 @@
 """Delete the queues of a vhost only with proof that a demo made them, and that it has ended.
 
-A running demo holds the exclusive queue LOCK_QUEUE, which the broker deletes with its connection. That
-tells a running demo from a killed one on any computer. In a vhost that it did not create, the demo
-also declares the exchange MARKER_EXCHANGE, once it has seen that none of the kit's queues exist.
+A running demo holds the exclusive queue LOCK_QUEUE, which the broker deletes with its connection.
+That tells a running demo from a killed one on any computer. In a vhost that it did not create, the
+demo also declares the exchange MARKER_EXCHANGE, once it has seen that none of the kit's queues
+exist.
 """
 
 from collections.abc import Iterator
@@ -58,9 +59,8 @@ def lock_vhost(settings: Settings) -> Iterator[None]:
         yield
     finally:
         with suppress(KitError), held:  # if the connection is lost, the lock is gone already
-            channel.queue_delete(
-                LOCK_QUEUE
-            )  # the broker would delete it only a moment after the close
+            # The broker would delete the queue only a moment after the close.
+            channel.queue_delete(LOCK_QUEUE)
 
 
 def declare_marker_exchange(connection: Connection) -> None:

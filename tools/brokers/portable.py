@@ -21,8 +21,8 @@ FOLDER = OFFLINE_FOLDER
 ERLANG_PATTERN = "otp_win64_*"
 RABBITMQ_PATTERN = "rabbitmq-server-windows-*"
 INSTALL_HINT = (
-    f"sin permisos de administrador, pon {ERLANG_PATTERN}.zip y {RABBITMQ_PATTERN}.zip en la carpeta"
-    f" {FOLDER.name} del kit (docs/estudiantes/instalar.md)"
+    f"sin permisos de administrador, pon {ERLANG_PATTERN}.zip y {RABBITMQ_PATTERN}.zip en la"
+    f" carpeta {FOLDER.name} del kit (docs/estudiantes/instalar.md)"
 )
 
 
@@ -47,8 +47,8 @@ def unpack_archives() -> None:
             _unpack_atomically(archive)
     if downloaded and not find_server_script():
         raise UnpackError(
-            f"En {FOLDER} falta {RABBITMQ_PATTERN if _find_erl() else ERLANG_PATTERN}.zip: descárgalo como"
-            " dice docs/estudiantes/instalar.md y repite el comando."
+            f"En {FOLDER} falta {RABBITMQ_PATTERN if _find_erl() else ERLANG_PATTERN}.zip:"
+            " descárgalo como dice docs/estudiantes/instalar.md y repite el comando."
         )
 
 

@@ -79,8 +79,8 @@ def prepare_broker(
         is_for_class = find_broker() is None
     elif existing and has_url_flag:
         raise KitError(
-            f"Ya hay una clase en {existing.host_and_port}: quítala antes con python kit.py classroom"
-            " down."
+            f"Ya hay una clase en {existing.host_and_port}: quítala antes con"
+            " python kit.py classroom down."
         )
     else:
         is_for_class = existing.started if existing else find_broker() is None

@@ -95,9 +95,8 @@ ONE_SURNAME = re.compile(
     r"(\d ?(er|o|r|n) |primer |primeiro |segundo |segon )?"
     r"(apellido|cognom|apelido|abizena)( ?\d| paterno| materno)?"
 )
-STUDENT_HEADER_SUFFIX = re.compile(
-    r" (de |del |de la )?(alumn[oa]|estudiante)( [oa])?$"
-)  # «Nombre del …»
+# The end of a header such as «Nombre del alumno».
+STUDENT_HEADER_SUFFIX = re.compile(r" (de |del |de la )?(alumn[oa]|estudiante)( [oa])?$")
 # Recognises the title of a list that has no header. «Lista» counts only at the start of a line,
 # because it is also a surname.
 TITLE = re.compile(
@@ -311,9 +310,8 @@ def _parse_people_below_header(best: CsvRow, all_lines: Iterable[CsvRow]) -> Ite
             raise _build_line_error(
                 line, " ".join(filled), "no tiene nombre: escríbelo o borra la línea"
             )
-        elif attendance and not _is_valid_person_name(
-            name.replace(",", "", 1)
-        ):  # guests name themselves
+        elif attendance and not _is_valid_person_name(name.replace(",", "", 1)):
+            # Guests name themselves.
             _print_skipped_line(line, name, "no parece un nombre")
         elif _is_duplicate_person(seen.setdefault(name.casefold(), set()), address, attendance):
             _print_skipped_line(line, name, "está repetida")

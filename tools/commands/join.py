@@ -47,9 +47,8 @@ def main(url: str, management_url: str | None, yes: bool) -> int:
     try:
         environment.enter(yes)
     except environment.VenvError as problem:
-        clock = describe_clock_skew(
-            url, management_url
-        )  # a wrong date makes pip reject certificates
+        # A wrong date makes pip reject certificates.
+        clock = describe_clock_skew(url, management_url)
         raise environment.VenvError(f"{problem}\n{clock}".strip()) from None
     settings = config.load({URL_SETTING: url, MANAGEMENT_URL_SETTING: management_url or ""})
     log_in(settings, url)

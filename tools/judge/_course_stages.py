@@ -1,4 +1,4 @@
-"""The stages for a consumer of the course's own project (stage_grading.is_judged_as_course_consumer).
+"""The stages for a consumer of the course's own project (see is_judged_as_course_consumer).
 
 It reads flat events, writes no EFFECTS_FILE, and obeys neither `tarda` nor `falla`. So it is judged
 on what it does with messages, and what only its work could show is reported as not checked.

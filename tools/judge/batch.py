@@ -37,8 +37,8 @@ NO_CHALLENGE_REASON = (
     "su nombre no dice qué reto es: llámalo reto1_… o elige el reto con --challenge"
 )
 UNCHANGED_REASON = "es el programa de partida, sin cambios"
-# The _hash_source() of retos/reto1_muerte.py to reto7_todo.py. The digests are stored because a student
-# may have edited those files, or added others to retos/.
+# The _hash_source() of retos/reto1_muerte.py to reto7_todo.py. The digests are stored because a
+# student may have edited those files, or added others to retos/.
 STARTER_DIGESTS = {
     "f419522ce16d8c59",
     "c263c07df4a9904d",

@@ -152,8 +152,8 @@ def _explain_inactivity(
         return "needs own broker", reason
     if number == 6 and harness.proxy.published:
         reason = (
-            f"el programa solo publicó {harness.proxy.published} de los {EVENTS_TO_PUBLISH} eventos: debe"
-            " publicar tantos como indica la variable de entorno COUNT"
+            f"el programa solo publicó {harness.proxy.published} de los {EVENTS_TO_PUBLISH}"
+            " eventos: debe publicar tantos como indica la variable de entorno COUNT"
         )
         return "no activity", reason
     if number == 6:

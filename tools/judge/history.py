@@ -97,9 +97,8 @@ class RunHistory:
     journal: list[JournalEntry] = field(default_factory=list)
     events: list[ScenarioEvent] = field(default_factory=list)  # as often as each was published
     poison: list[ScenarioEvent] = field(default_factory=list)
-    bystanders: list[ScenarioEvent] = field(
-        default_factory=list
-    )  # healthy, published while others fail
+    # The healthy events that are published while others fail.
+    bystanders: list[ScenarioEvent] = field(default_factory=list)
     deliveries: dict[str, list[Delivery]] = field(default_factory=dict)  # by event id
     copies: dict[str, list[RepublishedMessage]] = field(default_factory=dict)  # by event id
     consumed_queues: set[str] = field(default_factory=set)

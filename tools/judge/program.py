@@ -110,7 +110,7 @@ class ProgramUnderTest:
         """Kill the process, wait for its exit, and kill the children that left its group."""
         self.kill()
         if self._child:
-            # Child.wait() would also wait for the pipe, which a stray child may be keeping open.
+            # ChildProcess.wait() would also wait for the pipe, which a stray child may keep open.
             wait_until(lambda: self.exit_code is not None, math.inf, EXIT_POLL_S)
         for _ in range(MAX_SWEEPS):
             strays = self._find_stray_child_pids()

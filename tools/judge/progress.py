@@ -11,12 +11,8 @@ from tools.judge.results import BuildResult, FailureEvidence, StageFailure
 from tools.system.files import write_private_file
 from tools.system.own_files import move_to_backup
 
-DAMAGED_RECORD_ERRORS = (
-    OSError,
-    ValueError,
-    LookupError,
-    TypeError,
-)  # the record is missing or damaged
+# The record is missing or damaged.
+DAMAGED_RECORD_ERRORS = (OSError, ValueError, LookupError, TypeError)
 
 
 @dataclass(frozen=True)

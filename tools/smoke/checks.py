@@ -92,7 +92,8 @@ class SmokeTest:
             )
             self._vhost = BrokerUrl(self._url).vhost
             self._connection = self._connections.pop(self._url)
-            self._close_connections()  # the connections to the other nodes would count against a limit
+            # The connections to the other nodes would count against a limit.
+            self._close_connections()
             self._connections[self._url] = self._connection
             yield from self._run_round_trip()
             yield from self._inspect_broker()

@@ -4,7 +4,7 @@ A message has one copy in each queue that it was routed to. The tracker follows 
 emits a log of steps and snapshots for the board's page. It does not guess: when the broker has not
 shown what happened to a copy, the step says that this is unknown.
 
-tracker.py      Tracker, the entry point: passes each event to one of the next four modules
+tracker.py      the entry point: passes each event to one of the next four modules
   clients.py      connections, and the processes that own them
   publishing.py   publishes, returns and publisher confirms
     republishing.py recognises a retry, a dead letter or a replay, and finds its original

@@ -8,9 +8,8 @@ import re
 
 from tools.wire import events
 
-CONTROL_NAME_PATTERN = re.compile(
-    r"celeryev(\..+)?|.+\.pidbox"
-)  # Celery's monitoring and remote control
+# Celery's monitoring and remote control.
+CONTROL_NAME_PATTERN = re.compile(r"celeryev(\..+)?|.+\.pidbox")
 
 
 def is_celery_control_name(queue_or_exchange: str) -> bool:

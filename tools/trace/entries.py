@@ -91,7 +91,7 @@ class Step:
     exchange: str = EXCHANGE  # The exchange that it was published to; "" is the default exchange.
     key: str = ""  # Its routing key.
     text: str = ""  # The beginning of the body, if another program's message is not an event.
-    publisher: str = ""  # Program.id, if the publish was seen.
+    publisher: str = ""  # ClientProgram.id, if the publish was seen.
     first_copy: str = ""  # Id of the first copy of the same publish, or "" if this is that one.
     via: tuple[RoutingLink, ...] = ()  # The links that have just brought the copy to its queue.
     comeback: str = field(init=False)  # Derived here, so that the page and the lessons agree.
@@ -145,7 +145,7 @@ class PublishedMessage:
 class PublisherSummary:
     """What one publisher has sent so far."""
 
-    publisher: str  # Program.id, or KIT_PUBLISHER.
+    publisher: str  # ClientProgram.id, or KIT_PUBLISHER.
     totals: dict[str, int]  # How many of its messages have each answer.
     latest: tuple[PublishedMessage, ...]  # Oldest first.
 
@@ -154,11 +154,11 @@ class PublisherSummary:
 class MessageLossRisk:
     """One way of losing events (see risks.py), with all the programs that have shown it."""
 
-    program: str  # Program.id of the first program that the text names.
+    program: str  # ClientProgram.id of the first program that the text names.
     text: str  # Spanish sentences. Code stands between backticks.
     lesson: str  # The file of the lesson that shows it.
     lesson_name: str
-    programs: tuple[str, ...] = ()  # Program.id of each of them.
+    programs: tuple[str, ...] = ()  # ClientProgram.id of each of them.
     lost: bool = False  # A message has really been lost in this way.
     ended: bool = False  # All of these programs have ended.
 

@@ -62,12 +62,10 @@ class ClientProcess:
     # Those that it has published to. Republishing a failed event does not count.
     exchanges: list[str] = field(default_factory=list)
     addressed: list[str] = field(default_factory=list)  # Its keys for the default exchange.
-    risks: dict[ReliabilityRule, str] = field(
-        default_factory=dict
-    )  # With the latest queue that showed each.
-    losses: set[ReliabilityRule] = field(
-        default_factory=set
-    )  # Those of `risks` that have lost a message.
+    # Each broken rule, with the latest queue that showed it.
+    risks: dict[ReliabilityRule, str] = field(default_factory=dict)
+    # Those of `risks` that have lost a message.
+    losses: set[ReliabilityRule] = field(default_factory=set)
     # Whether its first message was persistent, was mandatory, and asked for a confirm.
     precautions: tuple[bool, ...] = ()
 

@@ -114,9 +114,8 @@ class PublishHistory:
             self._resolve_pending_confirm(record, UNANSWERED)
 
     def _resolve_pending_confirm(self, record: _PublishRecord, answer: str) -> None:
-        if (
-            record.answer != AWAITING_CONFIRM
-        ):  # The broker also confirms a message that it has returned.
+        if record.answer != AWAITING_CONFIRM:
+            # The broker also confirms a message that it has returned.
             return
         record.set_confirm_status(answer)
         # A body that is not an event may have no id, so an equal body may be another message.

@@ -245,9 +245,8 @@ class PublishTracker:
         ready = self._state.ready[queue.name]
         if queue.rejects_when_full:  # The last count may be older than the tracked copies.
             ready = max(ready, len(self._state.copies.ready_in_queue(queue.name)))
-        if not queue.find_exceeded_length_limit(
-            ready + 1, self._largest_size
-        ):  # A cheap upper bound.
+        if not queue.find_exceeded_length_limit(ready + 1, self._largest_size):
+            # Even this cheap upper bound is within the limits.
             return ""
         sizes = [other.size for other in (*self._state.copies.ready_in_queue(queue.name), copy)]
         return queue.find_exceeded_length_limit(ready + 1, sum(sizes) / len(sizes))

@@ -17,9 +17,8 @@ from tools.trace.process import ClientProcess
 from tools.trace.state import TrackerState
 from tools.wire.events import Delivered, Message, Published
 
-RETRY_COUNT_HEADER_PATTERN = re.compile(
-    "retr|tries|attempt|intent", re.IGNORECASE
-)  # such as x-retry-count
+# Matches a header such as x-retry-count.
+RETRY_COUNT_HEADER_PATTERN = re.compile("retr|tries|attempt|intent", re.IGNORECASE)
 MAX_ACK_LEAD_S = 2.0  # Some programs ack first, and publish the retry at most this much later.
 
 
@@ -28,9 +27,8 @@ class RepublishDetector:
 
     def __init__(self, state: TrackerState) -> None:
         self._state = state
-        self._delivered = (
-            DuplicateDetector()
-        )  # The ids and the body hashes of what other programs got.
+        # The ids and the body hashes of what other programs got.
+        self._delivered = DuplicateDetector()
 
     # ------------------------------------------------------------ the kit's programs
 

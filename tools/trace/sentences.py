@@ -206,7 +206,8 @@ def describe_ack_of_duplicate(program: str) -> str:
 
 
 def describe_rejection(program: str, targets: DeadLetterTargets) -> str:
-    return f"{program} lo rechaza sin pedir que vuelva: el broker {_describe_dead_letter_outcome(targets)}."
+    outcome = _describe_dead_letter_outcome(targets)
+    return f"{program} lo rechaza sin pedir que vuelva: el broker {outcome}."
 
 
 def describe_rejection_without_dlx(program: str, queue: str) -> str:

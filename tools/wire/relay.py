@@ -56,8 +56,8 @@ class Relay:
         with socket.create_server(("127.0.0.1", 0)) as server:
             server.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, BUFFER_BYTES)
             server.settimeout(ACCEPT_TIMEOUT_S)
-            # This is not a system.child.ChildProcess: it must outlive the board and its terminal, and
-            # nobody reads its output.
+            # This is not a system.child.ChildProcess: it must outlive the board and its terminal,
+            # and nobody reads its output.
             self._process = subprocess.Popen(
                 [sys.executable, "-I", relay_process.__file__],
                 stdin=subprocess.PIPE,

@@ -33,11 +33,8 @@ RESERVED_FILES = 20  # File descriptors that the process needs besides those of 
 # A side that keeps sending after its peer has gone gets a reset. The delay lets it read what the
 # peer sent last.
 RESET_AFTER_S = 1
-CONNECT_OK_CODES = {
-    0,
-    errno.EINPROGRESS,
-    errno.EWOULDBLOCK,
-}  # Results of connect_ex() that are no error.
+# Results of connect_ex() that are no error.
+CONNECT_OK_CODES = {0, errno.EINPROGRESS, errno.EWOULDBLOCK}
 # The value of SO_LINGER with which close() sends a TCP reset.
 RESET_AT_CLOSE = struct.pack("hh" if os.name == "nt" else "ii", 1, 0)
 
