@@ -201,7 +201,9 @@ def test_what_others_started_can_be_cut_off_and_not_killed(desk):
 def test_a_cut_hits_no_program_of_another_student_with_the_same_pid():
     connections = Processes()
     for number, user in enumerate(("ana", "teo"), 1):
-        connections.on_opened(Opened(0, number, "email_consumer_simple.py", user, user, pid=1234))
+        connections.on_connection_opened(
+            Opened(0, number, "email_consumer_simple.py", user, user, pid=1234)
+        )
     assert connections.get("p1").connections == {1}
 
 

@@ -35,5 +35,5 @@ class Desk:
 
     def connect(self, number: int, pid: int, name: str = "x") -> str:
         """Report an open connection, and return the id that its program has on the page."""
-        self.connections.on_opened(Opened(0.0, number, name, "/", "guest", pid))
+        self.connections.on_connection_opened(Opened(0.0, number, name, "/", "guest", pid))
         return self.connections.get_by_connection(number).id

@@ -417,7 +417,7 @@ class Board:
         with self._events_lock:
             for event in self._retained_events.events():
                 if isinstance(event, Opened):
-                    processes.on_opened(event)
+                    processes.on_connection_opened(event)
         return processes.connected()
 
 

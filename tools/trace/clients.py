@@ -155,7 +155,7 @@ class Processes:
 
     # ------------------------------------------------------------ connections
 
-    def on_opened(self, event: Opened, is_ours: bool = False) -> None:
+    def on_connection_opened(self, event: Opened, is_ours: bool = False) -> None:
         """Add a connection to its process. A process that reconnects keeps its identity."""
         new = ClientProcess.from_connection(event.connection, event.name, event.library)
         new.pid = event.pid
@@ -211,7 +211,7 @@ class Processes:
         }
         self.cancelled_channels.discard(channel)
 
-    def on_closed(self, event: ConnectionClosed) -> None:
+    def on_connection_closed(self, event: ConnectionClosed) -> None:
         connection = event.connection
         self._consumers = {
             key: queue for key, queue in self._consumers.items() if key[0] != connection

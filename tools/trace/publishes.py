@@ -108,7 +108,7 @@ class PublishHistory:
         for record in self._unconfirmed.pop_confirmed(event):
             self._resolve_pending_confirm(record, CONFIRMED if event.confirmed else NACKED)
 
-    def on_closed(self, connection: int, channel: int | None) -> None:
+    def on_channels_closed(self, connection: int, channel: int | None) -> None:
         """Stop waiting for the confirms of one channel, or with None of the whole connection."""
         for record in self._unconfirmed.pop_for_closed_channels(connection, channel):
             self._resolve_pending_confirm(record, UNANSWERED)

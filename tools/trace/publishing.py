@@ -453,9 +453,9 @@ class PublishTracker:
         else:
             state.emit_log_step(copy, sentences.describe_nacked_publish(publisher), event.at)
 
-    def on_closed(self, at: float, connection: int, channel: int | None = None) -> None:
+    def on_channels_closed(self, at: float, connection: int, channel: int | None = None) -> None:
         """Stop waiting for the confirms of one channel, or by default of the whole connection."""
-        self._state.publishes.on_closed(connection, channel)
+        self._state.publishes.on_channels_closed(connection, channel)
         publisher = self._state.processes.get_by_connection(connection).name
         if channel is None:
             self._blocked_connections.discard(connection)

@@ -53,7 +53,7 @@ class MessageTracker:
         self._recent_counts = deque[TrafficCounted]()  # Those of the last BUSY_WINDOW_S.
         processes = self.state.processes
         self._immediate_handlers: dict[type, Callable[[Any], object]] = {
-            events.Opened: self._on_opened,
+            events.Opened: self._on_connection_opened,
             events.RequestRefused: self._on_refused,
             events.Delivered: self._republishing.record_delivery,
             events.ConnectionClosed: self._on_consumers_ended,
@@ -72,8 +72,8 @@ class MessageTracker:
             events.Returned: self._publishing.on_returned,
             events.Delivered: self._deliveries.on_delivered,
             events.Settled: self._deliveries.on_settled,
-            events.ChannelClosed: self._on_closed,
-            events.ConnectionClosed: self._on_closed,
+            events.ChannelClosed: self._on_channels_closed,
+            events.ConnectionClosed: self._on_channels_closed,
             events.Blocked: self._publishing.on_blocked,
         }
 
@@ -202,13 +202,13 @@ class MessageTracker:
                     copy, LOST, sentences.describe_unread_publish(publisher), at
                 )
             elif isinstance(event, events.ConnectionClosed):
-                self._on_closed(event)
+                self._on_channels_closed(event)
 
     # ------------------------------------------------------------ client events
 
-    def _on_opened(self, event: events.Opened) -> None:
+    def _on_connection_opened(self, event: events.Opened) -> None:
         if event.vhost == self._vhost:
-            self.state.processes.on_opened(event, is_ours=event.pid in self.state.ours)
+            self.state.processes.on_connection_opened(event, is_ours=event.pid in self.state.ours)
             if self.state.refusal and self.state.refusal.is_resolved_by_login(event):
                 self.state.refusal = None
         else:
@@ -228,7 +228,7 @@ class MessageTracker:
         removals = self.state.removals
         consumed = processes.consumer_counts().keys()
         if isinstance(event, events.ConnectionClosed):
-            processes.on_closed(event)
+            processes.on_connection_closed(event)
             removals.on_connection_closed(event.connection, event.at)
         elif isinstance(event, events.ChannelClosed):
             processes.on_channel_closed(event)
@@ -236,7 +236,7 @@ class MessageTracker:
             processes.on_cancelled(event)
         removals.on_last_consumer_left(consumed - processes.consumer_counts().keys(), event.at)
 
-    def _on_closed(self, event: events.ConnectionClosed | events.ChannelClosed) -> None:
+    def _on_channels_closed(self, event: events.ConnectionClosed | events.ChannelClosed) -> None:
         """Release the unacknowledged deliveries, and stop waiting for publisher confirms."""
         if isinstance(event, events.ChannelClosed):
             channel = event.channel
@@ -246,7 +246,7 @@ class MessageTracker:
             cause = self.state.processes.classify_disconnect(event)
         unacked = self.state.copies.unacked_on_connection(event.connection, channel)
         self.inference.release_unacked(unacked, cause, event.at)
-        self._publishing.on_closed(event.at, event.connection, channel)
+        self._publishing.on_channels_closed(event.at, event.connection, channel)
 
     def _on_topology_changed(self, event: events.TopologyChanged) -> None:
         self.state.topology_changed_at = max(self.state.topology_changed_at, event.at)

@@ -12,7 +12,7 @@ CONNECT_TIMEOUT_S = 5
 
 
 class Listener:
-    """Listens on a free port of 127.0.0.1, and calls `on_accept` in a thread for each client."""
+    """Listens on a free port of 127.0.0.1. Its one thread calls `on_accept` for each client."""
 
     def __init__(self, on_accept: Callable[[socket.socket], None]) -> None:
         self._on_accept = on_accept
