@@ -160,7 +160,7 @@ class OutboxSender:
     def stop(self, *_: object) -> None:
         """Ask the sender to end after the batch under way, and return at once.
 
-        The rows that are left are sent at the next start. Any thread may call this. It ignores its
+        A new sender sends the rows that are left. Any thread may call this. It ignores its
         arguments, so that it can be a signal handler.
         """
         self._stopped_at = min(self._stopped_at, time.monotonic())
