@@ -72,7 +72,8 @@ class DeadLetter:
         consumer: The name of the Subscriber that gave up on it.
         reason: Why the broker gave up on it, such as "rejected" or "delivery_limit".
         error_type, error_message: The handler's last exception, or else `reason` and no message.
-        error_location: Its line, such as "billing.py:12 (bill)". A PermanentError has none.
+        error_location: The line that raised it, such as "billing.py:12 (bill)". A PermanentError
+            has no location.
         failed_at: The time of the last failure, in RFC 3339 and UTC.
         attempts: How often it was tried.
         replays: How often it was replayed before.
@@ -175,7 +176,8 @@ class DeadLetters:
             wait: Whether to wait while another program reads the queue. If it is false, the
                 iteration yields nothing in that case.
             timeout_s: How long a replay waits for its confirm, as in ConfirmedChannel.
-            arguments: Those of a queue that this package did not declare. {} counts as None.
+            arguments: The arguments of the queue, if it was not declared by this package. An empty
+                dict counts as None, so give {"x-queue-type": "classic"} for a plain queue.
         """
         self.later = 0
         self.missing: int | None = None

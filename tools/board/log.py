@@ -13,7 +13,7 @@ from dataclasses import dataclass, replace
 from terminal.config import EXCHANGE
 from tools.trace.entries import LEAVING, LogEntry, Snapshot, Step
 
-MAX_BYTES = 16_000_000  # of JSON: half a minute at 100 events per second
+MAX_BYTES = 16_000_000  # of JSON: about 20 s at 100 events per second
 MAX_RETAINED_STEPS = 5_000  # live copies whose last step is retained after its eviction
 MAX_BATCH = 1_000  # entries that a page receives in one message
 
