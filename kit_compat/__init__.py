@@ -14,6 +14,7 @@ gone. The other modules hold earlier code, and are loaded only for a program tha
     6.0      c71c4c8
     7.0      8dec19e
     8.0      4b31e9c
+    9.0      7331dc3
 """
 
 import sys

@@ -14,20 +14,7 @@ from tools.commands.test import SHARED_NODE
 
 # Each test that does not run, and why. Nor do the folders outside CORE_FOLDERS: they test the
 # pages, the layout, or tools/, which is offered through its commands only.
-LEFT_OUT: dict[str, str] = {
-    "tests/common/test_run.py"
-    "::test_a_forked_child_that_returns_into_the_loop_is_told_and_harms_nothing": (
-        "it does not expect the warning about fork() of Python 3.12 and later; today's version does"
-    ),
-    "tests/common/test_confirmed_channel.py"
-    "::test_a_refusal_that_arrives_during_a_declaration_multiplies_no_message": (
-        "on a busy machine, it forbids a connection that is correct; today's test counts messages"
-    ),
-    "tests/common/test_own_errors.py"
-    "::test_delays_that_are_no_tuple_of_seconds_are_refused_at_once[None]": (
-        "a publisher of 7.0 passes None, which is accepted again"
-    ),
-}
+LEFT_OUT: dict[str, str] = {}
 
 
 @pytest.mark.slow

@@ -15,6 +15,7 @@ from tests.support.kit import succeeded
 from tests.support.paths import PACKAGES, ROOT, copy_packages
 from tests.support.releases import (
     EIGHTH,
+    ELEVENTH,
     FIFTH,
     FOURTH,
     NINTH,
@@ -45,6 +46,7 @@ ACCEPTED = {
     EIGHTH: ("NamedTuple(", "parseaddr("),
     NINTH: (),
     TENTH: (),
+    ELEVENTH: (),
 }
 
 

@@ -16,7 +16,7 @@ from tests.support.pages import read
 from tests.support.paths import PACKAGES, ROOT
 
 RELEASED = ROOT / "tests" / "released"
-VERSIONS = FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH, SEVENTH, EIGHTH, NINTH, TENTH = (
+VERSIONS = FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH, SEVENTH, EIGHTH, NINTH, TENTH, ELEVENTH = (
     "cb83851",
     "ba267de",
     "8c6b579",
@@ -27,6 +27,7 @@ VERSIONS = FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH, SEVENTH, EIGHTH, NINTH, T
     "c71c4c8",
     "8dec19e",
     "4b31e9c",
+    "7331dc3",
 )
 VERSION = re.search(r'^version = "(.+)"$', read(ROOT / "pyproject.toml"), re.MULTILINE)[
     1
