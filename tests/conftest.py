@@ -117,7 +117,6 @@ def pytest_collection():
 
 @pytest.hookimpl(wrapper=True)
 def pytest_collection_modifyitems(config, items):
-    choice.mark_whole_files(items)
     for item in items:
         selection.add_markers(item)
         selection.check_flaky(item)

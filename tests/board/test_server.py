@@ -14,7 +14,10 @@ from tools.board.log import Log
 from tools.board.server import MAX_BODY_BYTES, SOCKET_TIMEOUT_S, Server
 from tools.trace.entries import DONE, HELD, QUEUED, Snapshot, Step, as_json
 
-pytestmark = pytest.mark.any_broker
+pytestmark = [
+    pytest.mark.any_broker,
+    pytest.mark.windows(reason="Windows binds and resets sockets in its own way"),
+]
 
 
 def snapshot(n: int) -> Snapshot:

@@ -25,6 +25,7 @@ from tools.system import dotenv_file
 from tools.system.ports import free_port
 
 pytestmark = [
+    pytest.mark.windows(reason="students join a class from Windows, which writes their .env"),
     pytest.mark.any_broker,
     pytest.mark.skipif(sys.platform == "darwin", reason="macOS has no 127.0.0.2"),
 ]

@@ -23,6 +23,7 @@ from ecomarket.outbox import Outbox
 from terminal.listening import listen
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.windows(reason="Windows has coarser timers, and Ctrl-C ends fewer waits")
 Ack, Nack = pika.spec.Basic.Ack, pika.spec.Basic.Nack
 Blocked, Unblocked = pika.spec.Connection.Blocked, pika.spec.Connection.Unblocked
 

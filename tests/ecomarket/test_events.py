@@ -10,6 +10,7 @@ import pytest
 
 from ecomarket import events
 
+pytestmark = pytest.mark.windows(reason="Windows has another clock and other limits for dates")
 EVENT = events.user_created("Zoë Ñandú 🎉", "zoe@eco.com")
 
 

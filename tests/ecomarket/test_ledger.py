@@ -17,6 +17,7 @@ from ecomarket.database import Database, StateError, Stopped
 from ecomarket.ledger import Ledger
 from tests.support.paths import ROOT
 
+pytestmark = pytest.mark.windows(reason="Windows locks SQLite's files in its own way")
 TABLES = crash_loop.TABLE + "CREATE TABLE IF NOT EXISTS points (event_id TEXT, points INTEGER);"
 
 

@@ -8,6 +8,7 @@ import pytest
 from tools.judge import effects
 from tools.judge.effects import PointsDatabaseReader, SizeLimitExceeded
 
+pytestmark = pytest.mark.windows(reason="the judge reads files that another process has open")
 COMMITS = 1000
 WRITER = f"""
 import os, sqlite3

@@ -26,6 +26,8 @@ from tools.judge.history import JournalEntry, RunHistory, ScenarioEvent
 from tools.judge.program import ProgramUnderTest
 from tools.judge.rules import check_rules
 
+pytestmark = pytest.mark.windows(reason="the judge starts and kills programs without POSIX signals")
+
 
 def run_grade(*arguments: str, cwd: Path = ROOT, timeout: float = 120):
     return subprocess.run(

@@ -24,6 +24,7 @@ from ecomarket import events
 from tests.support.fault_proxy import Proxy
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.windows(reason="a class starts and stops the consumers on Windows")
 EMAIL, LOYALTY = "email_consumer_simple.py", "loyalty_consumer_simple.py"
 ANALYTICS = "analytics_consumer.py"
 SCRIPTS = {"email": EMAIL, "loyalty": LOYALTY, "analytics": ANALYTICS}

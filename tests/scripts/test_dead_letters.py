@@ -30,6 +30,7 @@ from tests.support.kit import failed_headers
 from tests.support.paths import ROOT
 from tests.support.waiting import WAIT_S, wait_until
 
+pytestmark = pytest.mark.windows(reason="exports have the paths and encodings of Windows")
 MAIN = ("email_queue", "loyalty_queue", "analytics_queue")
 ALWAYS_FAILS = simulation.SimulatedFailure(simulation.ALWAYS)
 

@@ -23,7 +23,10 @@ from tests.support.signups import (
 )
 from tests.support.waiting import WAIT_S, wait_until
 
-pytestmark = pytest.mark.any_broker
+pytestmark = [
+    pytest.mark.any_broker,
+    pytest.mark.windows(reason="Windows locks and replaces an open file in its own way"),
+]
 OPEN_FILE = pytest.mark.not_on_windows("an open file cannot be deleted or moved there")
 ADD_USER = "INSERT INTO users VALUES (hex(randomblob(16)), 'Eva', 'eva@eco.com')"
 

@@ -27,7 +27,10 @@ from tests.support.signups import (
 )
 from tests.support.waiting import WAIT_S
 
-pytestmark = pytest.mark.any_broker
+pytestmark = [
+    pytest.mark.any_broker,
+    pytest.mark.windows(reason="Windows binds and resets sockets in its own way"),
+]
 QUEUE = "loyalty_queue"
 ACCENTS = '{"nombre": "Íñigo Peña", "email": "ana@eco.com"}'
 POST = b"POST /users HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\n"

@@ -43,7 +43,6 @@ MACHINE = {
     "tools/system/packages.py": "has_apt = has_brew = lambda: False",
     "tools/system/dev_tools.py": "def install(*_): pass",
     "tools/commands/test.py": "WORKERS = QUICK_WORKERS = 1; COMPILED = ()",
-    "tests/windows/choice.py": "WHOLE_FILES = {}",
 }
 
 

@@ -15,6 +15,8 @@ from terminal.config import KitError
 from tests.support.paths import ROOT
 from tools.system import piped_input
 
+pytestmark = pytest.mark.windows(reason="Windows has its own consoles and code pages")
+
 
 class IdleShell(io.StringIO):
     """As IDLE's streams, it says that it is a terminal and has no file."""

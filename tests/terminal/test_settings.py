@@ -10,6 +10,7 @@ from terminal.management import default_address
 from terminal.urls import BrokerUrl
 from tools.system import dotenv_file
 
+pytestmark = pytest.mark.windows(reason="editors and shells of Windows write .env differently")
 SECRET = "s3cr3t0"
 
 
