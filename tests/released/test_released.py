@@ -12,6 +12,7 @@ import textwrap
 import time
 import tracemalloc
 import uuid
+from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from pathlib import Path
@@ -27,6 +28,7 @@ from tests.support.names import declare_as_a_student
 from tests.support.paths import ROOT
 from tests.support.releases import (
     EIGHTH,
+    ELEVENTH,
     FIFTH,
     FIRST,
     FOURTH,
@@ -110,10 +112,12 @@ def publish(kit, messages: list[dict], queue: str | None = None) -> None:
         kit.publish(message["body"].encode(), queue=queue, properties=properties)
 
 
-def test_the_reports_count_what_a_released_version_did(stored):
+def test_the_reports_count_what_a_released_version_did(stored, version):
     assert stored.report(EMAIL) == {"emails": 4}
     assert stored.report(LOYALTY) == {"accounts": 4, "points": 400}
-    assert stored.report(ANALYTICS)["by_domain"] == {"eco.com": 4, "mar.org": 1}
+    invented_at = "eco.com" if version in VERSIONS[: VERSIONS.index(ELEVENTH)] else "eco.example"
+    domains = ["eco.com", "eco.com", "mar.org", invented_at, invented_at]
+    assert stored.report(ANALYTICS)["by_domain"] == Counter(domains)
     newest = stored.call_ok(EMAIL, "--report").stdout.splitlines()
     assert newest[0] == "correos enviados: 4"
     assert "Prueba" in newest[2]  # the last event
