@@ -13,8 +13,9 @@ from terminal.greeting import speaks_tls
 from terminal.problems import sentence
 from tests.support.certificates import certificates
 from tests.support.kit import Kit
+from tests.support.waiting import wait_until
 from tools.brokers.node import Node
-from tools.system.ports import free_port
+from tools.system.ports import can_connect, free_port
 
 PUBLISHER, EMAIL = "events_publisher_levels.py", "email_consumer_simple.py"
 USER = ("--nombre", "Juan", "--email", "juan@eco.com")
@@ -40,6 +41,7 @@ ssl_options.verify = verify_peer
 ssl_options.fail_if_no_peer_cert = false
 """) as node:
         node.start()
+        wait_until(lambda: can_connect("127.0.0.1", port), "the TLS port, which opens last")
         yield port, node.port, made / "ca.pem", node
 
 
