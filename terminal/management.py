@@ -8,6 +8,7 @@ import json
 import ssl
 import urllib.request
 from dataclasses import dataclass, field
+from functools import cache
 from pathlib import Path
 from typing import Any
 from urllib.parse import quote
@@ -106,8 +107,15 @@ def segment(name: str) -> str:
 
 def direct_opener(address: str, ca_file: Path | None = None) -> urllib.request.OpenerDirector:
     """Return an opener that ignores the environment's proxy, which would see the password."""
-    # Loading the certificate authorities takes 40 ms, so it is done only for HTTPS.
-    context = ssl.create_default_context(cafile=ca_file) if address.startswith("https:") else None
+    if not address.startswith("https:"):
+        return _plain_opener()
+    context = ssl.create_default_context(cafile=ca_file)
     return urllib.request.build_opener(
         urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=context)
     )
+
+
+@cache
+def _plain_opener() -> urllib.request.OpenerDirector:
+    """Recent Pythons load the certificate authorities for each new opener, which takes 10 ms."""
+    return urllib.request.build_opener(urllib.request.ProxyHandler({}))
