@@ -1,7 +1,7 @@
 """List the public names of the kit in the current folder, or check that it has recorded ones.
 
   python names.py                 print the names of all its modules as JSON
-  python names.py MODULE FILE     print what the module lacks of the names in that JSON file
+  python names.py FILE MODULE…    print what each module lacks of the names in that JSON file
 
 A name is public if it has no leading underscore and is not taken from another library. Each has
 its parameters as `a, b=, *, c=`, where `=` marks a default, or null if it cannot be called.
@@ -14,6 +14,7 @@ import json
 import multiprocessing
 import sys
 from enum import Enum
+from functools import partial
 from pathlib import Path
 
 PACKAGES = ("common", "dead_letter_admin", "ecomarket", "kit_compat", "queue_admin", "terminal")
@@ -33,9 +34,19 @@ def all_names():
     files = sorted(file for package in PACKAGES for file in Path(package).rglob("*.py"))
     files += sorted(set(Path().glob("*.py")) - {Path("kit.py")})  # Programs import the scripts too.
     modules = [*map(module_of, files), *ALIASES]
-    # A new process for each: importing one module may change another.
-    with multiprocessing.get_context("spawn").Pool(2, maxtasksperchild=1) as pool:
-        return dict(zip(modules, pool.map(names_in, modules, chunksize=1)))
+    return in_new_processes(names_in, modules)
+
+
+def in_new_processes(function, modules):
+    """Return the result for each module. Each gets a process, because importing one module may
+    change another. Where Python can fork, pika and dotenv are imported only once."""
+    if "forkserver" in multiprocessing.get_all_start_methods():
+        context = multiprocessing.get_context("forkserver")
+        context.set_forkserver_preload(["__main__", "dotenv", "pika"])
+    else:
+        context = multiprocessing.get_context("spawn")
+    with context.Pool(2, maxtasksperchild=1) as pool:
+        return dict(zip(modules, pool.map(function, modules, chunksize=1)))
 
 
 def module_of(file):
@@ -93,6 +104,13 @@ def parameters(value):
 # ---------------------------------------------------------------- checking
 
 
+def list_problems(module_name, file):
+    try:
+        return list(problems(module_name, json.loads(Path(file).read_bytes())))
+    except SystemExit as end:  # The pool would wait for ever for a process that has ended.
+        return [f"the import exits with {end.code}"]
+
+
 def problems(module_name, release):
     """Yield what would fail in a program that imports this module before any other."""
     starred = {}
@@ -137,8 +155,9 @@ def accepts(function, before):
 if __name__ == "__main__":
     sys.path[0] = str(Path.cwd())
     if sys.argv[1:]:
-        module_name, file = sys.argv[1:]
-        for problem in problems(module_name, json.loads(Path(file).read_bytes())):
-            print(problem)
+        file, *modules = sys.argv[1:]
+        for module, found in in_new_processes(partial(list_problems, file=file), modules).items():
+            for problem in found:
+                print(f"{module}: {problem}")
     else:
         print(json.dumps(all_names(), indent=1, sort_keys=True))

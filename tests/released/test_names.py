@@ -3,7 +3,6 @@
 import json
 import shutil
 import sys
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -23,7 +22,6 @@ from tests.support.releases import (
     SEVENTH,
     SIXTH,
     TENTH,
-    VERSIONS,
 )
 
 # The modules by which a release served programs of its own earlier versions. No program names them.
@@ -54,13 +52,8 @@ def printed(*arguments, folder: Path = ROOT) -> str:
     return succeeded(run(sys.executable, *arguments, folder=folder)).stdout.strip()
 
 
-def version_parameter(version):
-    heavy = pytest.mark.heavy(reason="each release starts Python for each of its modules")
-    return pytest.param(version, marks=[] if version == VERSIONS[-1] else [heavy])
-
-
 @pytest.mark.slow
-@pytest.mark.parametrize("version", [version_parameter(version) for version in ACCEPTED])
+@pytest.mark.parametrize("version", ACCEPTED)
 def test_each_module_has_its_names_also_with_import_star_and_takes_the_same_calls(version):
     """A name that is missing goes into HAD, in kit_compat/names.py."""
     file = RELEASED / version / "names.json"
@@ -70,22 +63,17 @@ def test_each_module_has_its_names_also_with_import_star_and_takes_the_same_call
         for name in json.loads(file.read_bytes())
         if name not in left_out and not name.startswith(PRIVATE)
     ]
-    with ThreadPoolExecutor(2) as pool:  # a process each: one import may bring another's names
-        answers = pool.map(lambda module: printed(RELEASED / "names.py", module, file), modules)
-    assert [
-        f"{module}: {problem}"
-        for module, answer in zip(modules, answers)
-        for problem in answer.splitlines()
-        if not problem.startswith(ACCEPTED[version])
-    ] == []
+    lines = printed(RELEASED / "names.py", file, *modules).splitlines()
+    accepted = ACCEPTED[version]
+    assert [line for line in lines if not line.partition(": ")[2].startswith(accepted)] == []
 
 
 def test_the_comparison_reports_a_missing_name_and_a_changed_call(tmp_path):
     names = {"lost": None, "cut": "words, most=", "now": "", "ERROR_BYTES": None}
     (tmp_path / "names.json").write_text(json.dumps({"common.retry": names}))
-    assert printed(RELEASED / "names.py", "common.retry", tmp_path / "names.json").splitlines() == [
-        "lost is missing",
-        "cut(words, most=) is now cut(text, most=)",
+    assert printed(RELEASED / "names.py", tmp_path / "names.json", "common.retry").splitlines() == [
+        "common.retry: lost is missing",
+        "common.retry: cut(words, most=) is now cut(text, most=)",
     ]
 
 
