@@ -76,7 +76,7 @@ def shop(tmp_path):
 
 
 def trials_in(folder, broker_answers=lambda: True, **options):
-    return Trials(folder, {"PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}, broker_answers, **options)
+    return Trials(folder, {}, broker_answers, **options)
 
 
 @pytest.mark.slow

@@ -52,10 +52,10 @@ class Trials:
         self._timeout_s = timeout_s
         self._unbroken: dict[str, Verdict] = {}  # What each test does on the unbroken code.
         self._environment = os.environ | {"KIT_REQUIRE_BROKER": "1", "PYTHONUTF8": "1"} | variables
+        self._environment["PYTEST_DISABLE_PLUGIN_AUTOLOAD"] = "1"  # A quick test needs no plugin.
         # These would choose other tests, import the original kit, or slow down every run.
         for name in (
             "KIT_STAGE",
-            "KIT_SHARD",
             "PYTEST_ADDOPTS",
             "PYTHONPATH",
             "PYTHONPYCACHEPREFIX",
