@@ -4,11 +4,14 @@ import csv
 import sys
 from pathlib import Path
 
+from tests.support import repetitions
 from tools.commands import grade
 from tools.judge import grading
 from tools.judge.results import ChallengeResult, StageResult
 from tools.judge.stage_grading import StageJudge
 from tools.judge.submission import build_run_command
+
+MAX_REPETITIONS = 2
 
 
 def judged(node, text: str, number: int, folder: Path, seed: int = 1) -> ChallengeResult:
@@ -20,10 +23,13 @@ def judged(node, text: str, number: int, folder: Path, seed: int = 1) -> Challen
 
 def judged_file(node, file: Path, number: int, seed: int = 1) -> ChallengeResult:
     """Grade a file. After a timeout on a busy machine, try again, as the judge advises."""
-    for _ in range(3):
-        result = grading.grade(node, [sys.executable, str(file)], number, seed, file)
+    arguments = node, [sys.executable, str(file)], number, seed, file
+    result = grading.grade(*arguments)
+    for _ in range(MAX_REPETITIONS):
         if result.cause != "timeout":
             break
+        repetitions.note(f"the judge timed out on challenge {number}")
+        result = grading.grade(*arguments)
     return result
 
 
@@ -35,10 +41,14 @@ def judge_of(url: str, file: Path, text: str) -> StageJudge:
 
 def checked(judge: StageJudge, stage: int) -> StageResult:
     """Check a stage. If the machine is too busy, try again, as the judge advises."""
-    for _ in range(3):
-        if not (result := judge.check_stage(stage)).undecided:
-            return result
-    raise AssertionError(f"the machine is too busy to judge stage {stage}")
+    result = judge.check_stage(stage)
+    for _ in range(MAX_REPETITIONS):
+        if not result.undecided:
+            break
+        repetitions.note(f"the judge left stage {stage} undecided")
+        result = judge.check_stage(stage)
+    assert not result.undecided, f"the machine is too busy to judge stage {stage}"
+    return result
 
 
 def outcome(judge: StageJudge, stages=range(1, 9)) -> tuple[str | None, list[str]]:

@@ -3,6 +3,7 @@
 import re
 import shlex
 
+from tests.support import repetitions
 from tests.support.browser import PROJECTOR, SCREENS, check_layout, expect
 from tests.support.waiting import wait_until
 from tools.lessons import parser
@@ -144,6 +145,7 @@ class Reader:
                 and not self.has_left(before)
                 and "3.10." in self.kit.node.ctl("version")
             ):
+                repetitions.note("RabbitMQ 3.10 may have lost events without a confirm")
                 self.press_task_button(before["button"])
         wait_until(lambda: self.has_left(before), f"the end of {before}", self.text, timeout=WAIT_S)
         return True
