@@ -8,8 +8,7 @@ Docker too, the tests that need a broker are skipped, or fail if KIT_REQUIRE_BRO
 With KIT_THROUGH_RELAY=1, all that the tests publish and consume also passes through the relay of
 the board, which must not change what they find.
 
-.ci/run sets KIT_STAGE, which chooses the tests of a stage, and KIT_REPORT, the folder in which the
-stage lists them. KIT_SHARD=2/4 runs the second of four equally long parts.
+.ci/run sets KIT_STAGE, which chooses the tests of a stage: see tests/support/stages.py.
 """
 
 import gc
@@ -30,12 +29,11 @@ from terminal.config import ConfigError
 from terminal.greeting import require_quorum_queues
 from terminal.urls import BrokerUrl
 from terminal.windows import as_typed_here
-from tests.support import scheduling, selection, stages
+from tests.support import repetitions, scheduling, selection, stages
 from tests.support.docker import new_project_name
 from tests.support.kit import own_vhost
 from tests.support.nodes import NEEDS_NATIVE_NODE, broker_named_in, perhaps_relayed
 from tests.support.paths import WINDOWS
-from tests.support.stage_report import StageReport
 from tests.support.startup import sitecustomize
 from tests.windows import choice
 from tools.brokers.base import NoBroker
@@ -47,9 +45,7 @@ from tools.system.packages import has_apt
 
 SEED = os.environ.get("KIT_SEED") or uuid.uuid4().hex
 STAGE = os.environ.get("KIT_STAGE")
-IS_WINDOWS_STAGE = STAGE in stages.ON_WINDOWS
-SHARD = os.environ.get("KIT_SHARD")
-REPORT = os.environ.get("KIT_REPORT")
+IS_WINDOWS_STAGE = STAGE in ("windows", "heavy-windows")
 MAX_LOG_LINES = 10
 ONLY_QUICK = "Estas son solo las pruebas rápidas. Para todas: python3 kit.py test --yes --all"
 GAVE_UP = "reason: reached_max_restart_intensity"
@@ -75,9 +71,9 @@ def pytest_configure(config):
     if STAGE and STAGE not in stages.STAGES:
         names = ", ".join(sorted(stages.STAGES))
         raise pytest.UsageError(f"KIT_STAGE is {STAGE!r}: choose from {names}")
-    if STAGE and REPORT and not is_worker(config):
-        name = f"{STAGE}-{SHARD.replace('/', '-of-')}" if SHARD else STAGE
-        config.pluginmanager.register(StageReport(Path(REPORT), name))
+    if STAGE:  # A pytest that a test starts must not write the report of this stage.
+        os.environ.pop("PYTEST_ADDOPTS", None)
+    config.pluginmanager.register(repetitions)
     # With & or nohup a shell ignores these signals, and the scripts would inherit that.
     signal.signal(signal.SIGINT, signal.default_int_handler)
     if not WINDOWS:
@@ -131,14 +127,9 @@ def pytest_collection_modifyitems(config, items):
         choice.repeat_after_a_silent_start(items)
     else:
         choice.skip_what_needs_windows(items)
-    by_group = config.getoption("loadgroup", False)  # a worker of --dist=loadgroup has it
-    if by_group:
-        scheduling.mark_groups(items)
-    yield  # pytest applies -m and -k
-    if SHARD:
-        keep(config, items, scheduling.shard(items, SHARD))
+    yield  # pytest applies -m and -k, and pytest-split chooses its group
     if is_worker(config):
-        items[:] = scheduling.longest_first(items, by_file=not by_group)
+        items[:] = scheduling.longest_files_first(items)
 
 
 def pytest_terminal_summary(terminalreporter, config):

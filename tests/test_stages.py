@@ -5,14 +5,16 @@ import os
 import re
 import subprocess
 import sys
+from types import SimpleNamespace
+from xml.etree import ElementTree
 
 import pytest
 
-from tests.support import scheduling, stage_report
+from tests.support import scheduling
 from tests.support.kit import succeeded
 from tests.support.paths import ROOT
-from tests.support.stages import ON_WINDOWS, STAGES
-from tools.commands.test import parallel_options
+from tests.support.stages import IN_CI, STAGES
+from tools.commands.test import parallel_options, rerun_options
 from tools.system import dev_tools
 
 HEADER = "import os, pytest\nfrom pytest import mark\n"
@@ -54,32 +56,52 @@ def test_paths(): pass
 @mark.slow
 @mark.windows(reason="it has signals")
 def test_signals(): pass
+@mark.slow
+@mark.broker
+@mark.any_broker
+def test_slow_on_any(): pass
+@mark.slow
+@mark.broker
+@mark.any_broker
+@mark.own_node
+def test_node_on_any(): pass
+@mark.faults
+@mark.broker
+@mark.any_broker
+def test_fault_on_any(): pass
 """
+ON_ANY = "slow_on_any node_on_any fault_on_any"
 CHOSEN = {
     "quick": "plain quick any paths",
-    "rest": "fault differs partition signals",
+    "4.3": "fault differs partition signals node_on_any fault_on_any",
+    "3.13": "slow_on_any",
+    "3.10": "differs",
+    "3.9": "old",
     "windows": "paths",
     "docker": "docker",
-    "docker-alone": "plain quick any paths",
-    "versions-3.9": "old",
-    "versions-3.10": "differs",
-    "versions-3.13": "plain quick paths",
     "heavy-4.3": "heavy cluster",
     "heavy-3.10": "cluster partition",
     "heavy-4.2": "quick",
     "heavy-docker": "graded",
     "heavy-windows": "signals",
-    "long-4.3": "quick any fault differs signals heavy cluster partition",
-    "long-3.10": "quick any fault differs cluster partition",
+    "long-4.3": f"quick any fault differs signals heavy cluster partition {ON_ANY}",
+    "long-3.10": f"quick any fault differs cluster partition {ON_ANY}",
 }
 # CI runs these besides the tests with the marker `guarantee`.
 OTHER_PROMISES = (
+    "tests/board/test_classroom.py",
+    "tests/board/test_lessons_played.py"
+    "::test_a_lesson_is_played_to_its_end_and_can_be_read_on_every_screen",
+    "tests/board/test_losses.py",
     "tests/brokers/test_class_listener.py",
     "tests/brokers/test_course_login.py",
     "tests/classroom/test_on_compose.py",
     "tests/guards/test_caught.py",
-    "tests/released/test_last_release.py",
+    "tests/judge/test_grade_programs.py::test_a_wrong_program_is_caught_with_the_right_rule",
+    "tests/judge/test_stages.py::test_each_fault_of_a_stage_is_reported_by_its_name",
+    "tests/released",
 )
+CALL = re.compile(r"^[^#\n]*\b(?:choosing|test_on) ([\w.-]+)", re.MULTILINE)  # in .ci/run
 PRINT_STAGES = """
 import json, sys, pytest
 
@@ -99,10 +121,10 @@ sys.exit(code)
 def run_stage(tmp_path):
     """Return a function that runs a stage on one test file."""
 
-    def run(stage: str, text: str, *options: str, shard: str = "") -> subprocess.CompletedProcess:
+    def run(stage: str, text: str, *options: str) -> subprocess.CompletedProcess:
         (tmp_path / "test_one.py").write_text(HEADER + text, encoding="utf-8")
         settings = "-c", str(ROOT / "pyproject.toml"), "--rootdir=.", "-p", "tests.conftest"
-        variables = {"KIT_STAGE": stage, "KIT_SHARD": shard, "KIT_REPORT": str(tmp_path)}
+        variables = {"KIT_STAGE": stage, "PYTEST_ADDOPTS": "--junitxml=report.xml"}
         return subprocess.run(
             [sys.executable, "-m", "pytest", *settings, *options, "."],
             cwd=tmp_path,
@@ -115,13 +137,23 @@ def run_stage(tmp_path):
     return run
 
 
-def passed_in(report) -> set[str]:
-    return set(re.findall(r"::test_(\w+) passed$", report.read_text("utf-8"), re.MULTILINE))
+def cases_in(folder) -> list[ElementTree.Element]:
+    return ElementTree.parse(folder / "report.xml").findall(".//testcase")
+
+
+def passed_in(folder) -> set[str]:
+    """A case that has not passed has a child element, which says why."""
+    return {case.get("name").removeprefix("test_") for case in cases_in(folder) if not len(case)}
+
+
+def needs(packages: dict[str, str]):
+    missing = dev_tools.missing_python_packages(packages)
+    return pytest.mark.skipif(bool(missing), reason=f"no {', '.join(missing)}")
 
 
 def test_the_script_of_ci_runs_every_stage():
     script = (ROOT / ".ci/run").read_text("utf-8")
-    called = re.findall(r"(?:KIT_STAGE=|test_on [\d.]+ )([\w.-]+)", script)
+    called = CALL.findall(script)
     assert set(called) == set(STAGES)
 
 
@@ -158,8 +190,8 @@ def test_each_stage_has_the_tests_that_its_markers_choose(tmp_path):
 
 @pytest.mark.slow
 def test_a_stage_runs_and_lists_its_tests(run_stage, tmp_path):
-    succeeded(run_stage("rest", EXAMPLES))
-    assert passed_in(tmp_path / "rest.txt") == set(CHOSEN["rest"].split())
+    succeeded(run_stage("4.3", EXAMPLES))
+    assert passed_in(tmp_path) == set(CHOSEN["4.3"].split())
 
 
 @pytest.mark.slow
@@ -175,7 +207,10 @@ def default_stages() -> set[str]:
     """Return the stages on Linux that .ci/run calls when it is given no argument."""
     script = (ROOT / ".ci/run").read_text("utf-8")
     default = re.search(r"^DEFAULT_STAGES=\((.+)\)", script, re.MULTILINE)[1].split()
-    return {stage for stage in STAGES - ON_WINDOWS if stage.partition("-")[0] in default}
+    bodies = [re.search(rf"^stage_{name}\(\).*?^}}", script, re.M | re.S)[0] for name in default]
+    called = set(CALL.findall("\n".join(bodies)))
+    assert called == IN_CI
+    return called - {"windows"}
 
 
 @pytest.mark.slow
@@ -186,10 +221,19 @@ def default_stages() -> set[str]:
         ('only_on_windows(reason="x")\n@mark.not_on_windows("x")', "is in no stage"),
         ('only_on_rabbitmq("3.9", reason="x")\n@mark.heavy(reason="x")', "RabbitMQ 3.9 for it"),
         ('also_on_rabbitmq("3.13", reason="x")\n@mark.heavy(reason="x")', "RabbitMQ 3.13 for it"),
+        ('heavy("4,3", reason="x")', "no stage has RabbitMQ 4,3"),
         ("windows", "a reason"),
         ('also_on_rabbitmq(reason="x")', "a version"),
     ],
-    ids=["unknown version", "no system", "heavy only", "heavy also", "no reason", "no version"],
+    ids=[
+        "unknown version",
+        "no system",
+        "heavy only",
+        "heavy also",
+        "misspelt version",
+        "no reason",
+        "no version",
+    ],
 )
 def test_a_test_that_no_stage_would_run_as_it_asks_is_refused(run_stage, markers, words):
     result = run_stage("", f"@mark.{markers}\ndef test(): pass")
@@ -213,43 +257,80 @@ def test_a_skipped_test_fails_its_stage_but_no_other_run(run_stage, text):
 
 
 @pytest.mark.slow
+@needs({"pytest-split": "pytest_split"})
 def test_the_shards_have_each_test_once_and_take_equally_long(run_stage, tmp_path):
-    text = "@mark.faults\ndef test_long(): pass\n"
+    text = "def test_of_another_stage(): pass\n@mark.faults\ndef test_long(): pass\n"
     text += "".join(f"@mark.slow\ndef test_{name}(): pass\n" for name in "abcd")
-    assert [run_stage("rest", text, shard=shard).returncode for shard in ("1/2", "2/2")] == [0, 0]
-    assert passed_in(tmp_path / "rest-1-of-2.txt") == set("abcd")
-    assert passed_in(tmp_path / "rest-2-of-2.txt") == {"long"}
-    assert run_stage("rest", text, shard="3/2").returncode == pytest.ExitCode.USAGE_ERROR
+    seconds = {"of_another_stage": 90, "long": 32} | dict.fromkeys("abcd", 8)
+    durations = {f"test_one.py::test_{name}": value for name, value in seconds.items()}
+    (tmp_path / ".test_durations").write_text(json.dumps(durations))
+    for group, expected in (1, {"long"}), (2, set("abcd")):
+        succeeded(run_stage("4.3", text, "--splits=2", f"--group={group}"))
+        assert passed_in(tmp_path) == expected
+    beyond = run_stage("4.3", text, "--splits=2", "--group=3")
+    assert beyond.returncode == pytest.ExitCode.USAGE_ERROR
 
 
-@pytest.mark.extras
-@pytest.mark.skipif(
-    bool(dev_tools.missing_python_packages(dev_tools.XDIST)), reason="no pytest-xdist"
-)
-@pytest.mark.parametrize("scope, workers", [("function", 2), ("module", 1), ("session", 1)])
-def test_the_fault_tests_of_a_file_are_divided_unless_they_share_a_fixture(
-    run_stage, tmp_path, scope, workers
-):
+@pytest.mark.slow
+@pytest.mark.not_on_windows("it needs bash")
+def test_a_shard_without_the_number_of_shards_runs_nothing():
+    result = subprocess.run(
+        [ROOT / ".ci/run", "newest"], env=os.environ | {"KIT_SHARD": "2"}, capture_output=True
+    )
+    assert (result.returncode, result.stdout) == (2, b"") and b"write 2/4" in result.stderr
+
+
+@pytest.mark.slow
+@needs(dev_tools.XDIST)
+@pytest.mark.parametrize("scope", ["function", "module", "session"])
+def test_one_worker_runs_all_tests_of_a_file(run_stage, tmp_path, scope):
     text = f"""
 @pytest.fixture(scope="{scope}")
 def node(worker_id): open(worker_id + ".worker", "w").close()
 """
     text += "".join(f"@mark.faults\ndef test_{name}(node): pass\n" for name in "abcd")
-    run_stage("rest", text, *parallel_options(2, by_test=True))
-    assert passed_in(tmp_path / "rest.txt") == set("abcd")
-    assert len(list(tmp_path.glob("*.worker"))) == workers
+    run_stage("4.3", text, *parallel_options(2))
+    assert passed_in(tmp_path) == set("abcd")
+    assert len(list(tmp_path.glob("*.worker"))) == 1
 
 
-def test_the_durations_of_all_shards_are_recorded_for_each_function(tmp_path, monkeypatch):
+def test_the_longest_file_comes_first_and_keeps_the_order_of_its_tests(tmp_path, monkeypatch):
     monkeypatch.setattr(scheduling, "DURATIONS", tmp_path / "durations.json")
-    (tmp_path / "rest-1-of-2.json").write_text(json.dumps({"a.py::test[1]": 2, "b.py::test": 0}))
-    (tmp_path / "rest-2-of-2.json").write_text(json.dumps({"a.py::test[2]": 5}))
-    with pytest.raises(SystemExit, match="heavy"):  # its tests would lose their records
-        stage_report.record_durations(tmp_path)
-    (tmp_path / "heavy-4.3.json").write_text(json.dumps({"c.py::test": 90}))
-    stage_report.record_durations(tmp_path)
-    expected = {"a.py::test": 3.5, "b.py::test": 0.1, "c.py::test": 90}
-    assert scheduling.recorded_durations() == expected
+    scheduling.DURATIONS.write_text(json.dumps({"a1": 5, "b2": 2, "b1": 4}))
+    items = [SimpleNamespace(nodeid=name, path=name[0]) for name in ("new", "a1", "b2", "b1")]
+    ordered = scheduling.longest_files_first(items)
+    assert [item.nodeid for item in ordered] == ["b2", "b1", "a1", "new"]
+
+
+@pytest.mark.slow
+@needs(dev_tools.XDIST | dev_tools.RERUNS)
+def test_every_repetition_is_on_the_screen_and_in_the_report(run_stage, tmp_path):
+    text = """
+from types import SimpleNamespace as Result
+from tests.support import grading
+runs = []
+@mark.flaky(reason="a busy machine")
+def test_flaky():
+    runs.append(1)
+    assert len(runs) == 2
+def test_graded(monkeypatch):
+    results = iter([Result(cause="timeout"), Result(cause="timeout"), Result(cause="")])
+    monkeypatch.setattr(grading.grading, "grade", lambda *_: next(results))
+    assert grading.judged_file(None, "program.py", 4).cause == ""
+def test_built():
+    results = iter([Result(undecided=True), Result(undecided=False)])
+    grading.checked(Result(check_stage=lambda _: next(results)), 6)
+def test_once(): pass
+"""
+    result = succeeded(run_stage("quick", text, *parallel_options(2), *rerun_options()))
+    expected = ["test_built", "test_flaky", "test_graded", "test_graded"]
+    assert re.findall(r"^REPEATED test_one.py::(\w+)", result.stdout, re.MULTILINE) == expected
+    reported = [
+        case.get("name")
+        for case in cases_in(tmp_path)
+        for _ in case.findall(".//property[@name='repeated']")
+    ]
+    assert sorted(reported) == expected
 
 
 @pytest.mark.slow
@@ -269,5 +350,4 @@ def test(level):
 """
     result = run_stage("quick", text)
     assert result.returncode == 1 and re.search(r"wait\.py:\d+: old", result.stdout)
-    outcomes = (tmp_path / "quick.txt").read_text("utf-8").splitlines()
-    assert outcomes == ["test_one.py::test[kit] failed", "test_one.py::test[other] passed"]
+    assert len(cases_in(tmp_path)) == 2 and passed_in(tmp_path) == {"test[other]"}

@@ -21,9 +21,9 @@ jobs:
           - stage: lint
           - stage: windows
           - stage: docker
-          - {stage: rest, shard: 1/3}
-          - {stage: rest, shard: 2/3}
-          - {stage: rest, shard: 3/3}
+          - {stage: newest, shard: 1/3}
+          - {stage: newest, shard: 2/3}
+          - {stage: newest, shard: 3/3}
     runs-on: ubuntu-latest
     timeout-minutes: 60
     steps:
@@ -34,7 +34,7 @@ jobs:
         with:
           python-version: "3.14"
       - uses: mamba-org/setup-micromamba@v2
-        if: matrix.stage != 'lint' && matrix.stage != 'docker'
+        if: matrix.stage != 'lint'
       # The sudo of Ubuntu 26.04 ignores a bare --preserve-env.
       - run: sudo env "PATH=$PATH" CI=true KIT_SHARD=${{ matrix.shard }} .ci/run ${{ matrix.stage }}
 
@@ -55,7 +55,9 @@ jobs:
       - &trust-checkout
         run: git config --global --add safe.directory "$PWD"  # it belongs to the runner's user
       - uses: mamba-org/setup-micromamba@v2
-      - run: .ci/run quick versions
+      - &install-programs
+        run: apt-get update && apt-get install -y default-jdk-headless iproute2 npm
+      - run: .ci/run quick oldest
 
   heavy:
     strategy:
@@ -69,8 +71,7 @@ jobs:
       - *checkout
       - *trust-checkout
       - uses: mamba-org/setup-micromamba@v2
-      - &install-programs
-        run: apt-get update && apt-get install -y default-jdk-headless iproute2 npm
+      - *install-programs
       - run: KIT_SHARD=${{ matrix.shard }} .ci/run heavy
 
   long:

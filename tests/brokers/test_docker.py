@@ -21,6 +21,10 @@ from tools.system import processes
 from tools.system.files import read_or_empty
 from tools.system.ports import free_port
 
+# The stage `docker` divides a file among its workers, but each of these tests would take another's
+# container for one that it has left behind.
+pytestmark = pytest.mark.xdist_group("temporary_containers")
+
 
 @pytest.fixture(autouse=True)
 def without_rabbitmq(tmp_path, monkeypatch):
@@ -53,7 +57,7 @@ def docker():
 
 
 @pytest.mark.docker
-@pytest.mark.heavy(reason="the judge runs whole programs")
+@pytest.mark.heavy(reason="it repeats on a container what tests/judge checks on a node")
 @pytest.mark.parametrize("number", [1, 5], ids=["plain", "kills the broker"])
 def test_a_container_tells_a_solution_from_its_starter(number, docker, tmp_path, capsys):
     solved = tmp_path / f"reto{number}.py"
@@ -69,7 +73,7 @@ def test_a_container_tells_a_solution_from_its_starter(number, docker, tmp_path,
 
 
 @pytest.mark.docker
-@pytest.mark.heavy(reason="the judge runs whole programs")
+@pytest.mark.heavy(reason="it repeats on a container what tests/judge checks on a node")
 def test_the_solution_of_build_passes_every_stage_on_a_container(docker, tmp_path, capsys):
     file = tmp_path / "mi_consumidor.py"
     file.write_text(stage_solution(8), encoding="utf-8")

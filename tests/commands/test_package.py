@@ -19,7 +19,7 @@ from tests.support.pages import parts, read
 from tests.support.paths import ROOT
 from tests.support.releases import FIFTH, SIXTH, VERSION, assert_runs_only_todays_files, unpack
 
-pytestmark = pytest.mark.extras  # building a wheel needs the package index
+pytestmark = pytest.mark.slow  # building a wheel needs the package index
 COMMAND = "Scripts/rabbitmq-en-clase.exe" if os.name == "nt" else "bin/rabbitmq-en-clase"
 MAX_BYTES = 1_500_000
 CHANGED = "loyalty_consumer_simple.py"
@@ -388,7 +388,6 @@ def test_no_folder_is_made_for_a_command_that_needs_none(command, arguments, cod
 # ---------------------------------------------------------------- from a released version
 
 
-@pytest.mark.heavy(reason="it builds and installs the wheels of several releases")
 def test_pip_and_init_update_the_last_releases_and_leave_none_of_their_files(
     builder, wheel, command, tmp_path
 ):

@@ -54,7 +54,7 @@ def run(tmp_path, monkeypatch):
         result = pytest_in(
             tmp_path,
             *("-c", str(ROOT / "pyproject.toml"), "--rootdir=.", "-p", "tests.conftest", "."),
-            *command.parallel_options(workers=2, by_test=True),
+            *command.parallel_options(workers=2),
             *command.pytest_options(kit_py.parse(["test", *flags])),
         )
         totals = re.search(r"=+ (.+) in [\d.]+s.* =+\n\Z", result.stdout)
@@ -63,7 +63,7 @@ def run(tmp_path, monkeypatch):
     return run_files
 
 
-@pytest.mark.extras
+@pytest.mark.slow
 def test_a_flaky_test_that_fails_once_is_repeated_and_passes(run):
     accidents = r"""
 ODD = ["a::b c", "[x] y]", "año ñ", "-k x", "", "tab\tand\nline", "quote'\"", "a/b\\c", "€→"]
@@ -83,7 +83,7 @@ def test_that_does_not_begin(fixture): pass
     assert run({"test_accidents.py": accidents}) == (0, "10 passed, 10 rerun")
 
 
-@pytest.mark.extras
+@pytest.mark.slow
 def test_a_test_that_is_repeated_draws_the_same_random_numbers(run, tmp_path):
     draws = """
 @flaky
@@ -97,7 +97,7 @@ def test_draw():
     assert first == second
 
 
-@pytest.mark.extras
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "text, flags, totals",
     [
@@ -114,7 +114,7 @@ def test_no_repetition_hides_what_is_not_an_accident_of_a_flaky_test(run, text, 
     assert code != 0 and found == totals
 
 
-@pytest.mark.extras
+@pytest.mark.slow
 def test_two_files_with_one_name_both_run(run):
     files = {"a/test_same.py": "def test(): pass", "b/test_same.py": "def test(): assert 0"}
     assert run(files) == (1, "1 failed, 1 passed")

@@ -18,7 +18,7 @@ from tests.support.waiting import wait_until
 from tools.templates.service.ledger import Ledger as TakenLedger
 
 TABLES = "CREATE TABLE IF NOT EXISTS effects (n INTEGER NOT NULL);"
-POSTGRES = pytest.param("postgres", marks=pytest.mark.extras)
+POSTGRES = pytest.param("postgres", marks=pytest.mark.slow)
 every = pytest.mark.parametrize("kind", ["shop", "taken", POSTGRES])
 in_sqlite = pytest.mark.parametrize("kind", ["shop", "taken"])
 # In the shop, CloudEvents decides: the same source and id are the same event.

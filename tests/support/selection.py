@@ -10,24 +10,11 @@ from tests.support.paths import ROOT
 MARKER_FIXTURES = {
     "broker": {"server", "shared_node"},
     "own_node": {"server"},
-    "browser": {"browser"},
-    "extras": {"smtp_python", "class_path", "postgres"},
+    "slow": {"server", "browser", "smtp_python", "class_path", "postgres"},  # each starts a program
 }
 # The scripts and what they import. Their tests are quick ones also if they need a broker.
 CORE_FOLDERS = {"scripts", "common", "ecomarket", "terminal"}
-NOT_QUICK = {"slow", "faults", "heavy"}
-# Of these tests, CI has time only for the quick ones. The others are heavy.
-HEAVY_PATHS = "tests/board/", "tests/trace/", "tests/judge/", "tests/commands/test_bench.py"
-# These stay in CI. The first three prove promises, and with the others CI opens the page and judges
-# a program at least once.
-NEVER_HEAVY = (
-    "tests/board/test_classroom.py",
-    "tests/board/test_losses.py",
-    "tests/board/test_interception.py"
-    "::test_a_killed_broker_and_a_killed_relay_lose_nothing_confirmed",
-    "tests/board/test_lessons_played.py::test_two_clicks_lead_to_the_first_event",
-    "tests/judge/test_grade.py",
-)
+NOT_QUICK = {"slow", "faults", "heavy", "docker"}
 VERSION_MARKERS = {"only_on_rabbitmq", "also_on_rabbitmq"}
 CHOOSING_OPTIONS = "-k", "-m", "--last-failed", "--faults", "--only-broker", "--record"
 # These decide where a test runs, so each says why.
@@ -50,12 +37,7 @@ def add_markers(item) -> None:
     if folder_of(item) == "faults":
         item.add_marker("faults")
         item.add_marker("guarantee")
-    if markers_of(item) & {"own_node", "browser", "extras", "docker"}:  # each starts a program
-        item.add_marker("slow")
     markers = markers_of(item)
-    is_heavy = item.nodeid.startswith(HEAVY_PATHS) and not item.nodeid.startswith(NEVER_HEAVY)
-    if is_heavy and markers & {"slow", "broker"} and "quick" not in markers:
-        item.add_marker(pytest.mark.heavy(reason="it tests the board, the judge or a benchmark"))
     if not markers & NOT_QUICK and ("broker" not in markers or folder_of(item) in CORE_FOLDERS):
         item.add_marker("quick")
 

@@ -1,104 +1,94 @@
-"""Which tests each stage of .ci/run has. Only markers decide, so every machine runs the same.
+"""Where .ci/run runs each test. Only markers decide, so every machine runs the same.
 
-KIT_STAGE names the stage. A stage that uses several brokers has a part for each of them.
+A place is `quick`, `docker`, `windows` or a version of RabbitMQ. KIT_STAGE chooses the tests of one
+place: `4.3` those of CI, `heavy-4.3` those that stay outside it, and `long-4.3` all that can run on
+that version. docs/dev/testing.md has the table.
 """
 
 import pytest
 
-from tests.support.selection import markers_of
+from tests.support.selection import VERSION_MARKERS, markers_of
 
 NEWEST = "4.3"  # as in docker-compose.yml
-OLDER = ("3.10", "4.2")
 OF_THE_COURSE = "3.13"  # the image rabbitmq:3-management
+OF_DEBIAN = "3.10"  # the quick tests run on it
+BETWEEN = "4.2"  # CI has time only for the versions before and after it.
 WITHOUT_RETRIES = "3.9"  # the kit's quorum queues need 3.10, so only tests written for 3.9 run
-HEAVY_STAGE_OF = {version: f"heavy-{version}" for version in (NEWEST, *OLDER)}
-USUAL_STAGE_OF = {
-    NEWEST: "rest",
-    **{version: f"versions-{version}" for version in (WITHOUT_RETRIES, "3.10", OF_THE_COURSE)},
-    "4.2": HEAVY_STAGE_OF["4.2"],  # CI has time only for the versions before and after it.
-}
-LONG_STAGE_OF = {version: f"long-{version}" for version in (NEWEST, *OLDER)}
-ON_WINDOWS = {"windows", "heavy-windows"}
+LONG_VERSIONS = {NEWEST, BETWEEN, OF_DEBIAN}
+IN_CI = {"quick", "docker", "windows", NEWEST, OF_THE_COURSE, OF_DEBIAN, WITHOUT_RETRIES}
 STAGES = {
-    "quick",
-    *ON_WINDOWS,
-    "docker",
-    "docker-alone",
-    "heavy-docker",
-    *USUAL_STAGE_OF.values(),
-    *HEAVY_STAGE_OF.values(),
-    *LONG_STAGE_OF.values(),
-    "long-relay",
+    *IN_CI,
+    *(f"heavy-{place}" for place in ("docker", "windows", *LONG_VERSIONS)),
+    *(f"long-{version}" for version in LONG_VERSIONS),
 }
 
 
 def stages_of(item) -> set[str]:
+    stages = {f"heavy-{place}" if is_heavy(item, place) else place for place in places_of(item)}
+    return stages | {f"long-{version}" for version in long_versions_of(item)}
+
+
+def places_of(item) -> set[str]:
     markers = markers_of(item)
-    stages = set()
+    places = set() if "only_on_windows" in markers else places_on_linux(item)
     # Neither Wine nor the workflow's Windows has a RabbitMQ to start.
     if markers & {"windows", "only_on_windows"} and not markers & {"not_on_windows", "own_node"}:
-        # Under Wine, a script starts so slowly that a slow test becomes a heavy one.
-        is_heavy = markers & {"slow", "heavy"} and "only_on_windows" not in markers
-        stages.add("heavy-windows" if is_heavy else "windows")
-    if "only_on_windows" in markers:
-        return stages
+        places.add("windows")
+    return places
+
+
+def places_on_linux(item) -> set[str]:
+    markers = markers_of(item)
     if "docker" in markers:
-        return stages | {"heavy-docker" if "heavy" in markers else "docker"}
-    if "quick" in markers and "only_on_rabbitmq" not in markers:
-        stages |= {"quick", "docker-alone"}
-        if "broker" not in markers:
-            return stages | {USUAL_STAGE_OF[OF_THE_COURSE]}  # That stage has the oldest Python.
-    stages |= stages_for(versions_at_each_push(item), stage_of_each_version(item))
-    stages |= stages_for(versions_that_suit(item), LONG_STAGE_OF)
-    if LONG_STAGE_OF[NEWEST] in stages and "broker" in markers:
-        stages.add("long-relay")
-    return stages
+        return {"docker"}
+    if only := versions_in(item, "only_on_rabbitmq"):
+        return only
+    also = versions_in(item, "also_on_rabbitmq")
+    fits_any_version = "any_broker" in markers and not also
+    if "quick" in markers:
+        is_repeated = "broker" in markers and not fits_any_version
+        return {"quick", BETWEEN, *also} - {OF_DEBIAN} if is_repeated else {"quick"}
+    # A node of 3.13 needs more than twice the CPU of one of 4.3 to start.
+    if fits_any_version and not markers & {"own_node", "faults", "heavy"}:
+        return {OF_THE_COURSE}
+    return {NEWEST, *also}
 
 
-def stage_of_each_version(item) -> dict[str, str]:
-    """The marker `heavy` applies to the versions that it names, or else to all."""
-    if versions := versions_in(item, "heavy"):
-        return USUAL_STAGE_OF | {version: HEAVY_STAGE_OF[version] for version in versions}
-    return HEAVY_STAGE_OF if "heavy" in markers_of(item) else USUAL_STAGE_OF
+def is_heavy(item, place: str) -> bool:
+    markers = markers_of(item)
+    if any(not mark.args or place in mark.args for mark in item.iter_markers("heavy")):
+        return True
+    if place == "windows":  # Under Wine, a script starts several times more slowly.
+        return "slow" in markers and runs_on_linux(item)
+    return place == BETWEEN
 
 
-def stages_for(versions: set[str], stage_of: dict[str, str]) -> set[str]:
-    return {stage for version, stage in stage_of.items() if version in versions}
+def long_versions_of(item) -> set[str]:
+    markers = markers_of(item)
+    if markers & {"docker", "only_on_windows"} or ("quick" in markers and "broker" not in markers):
+        return set()
+    if only := versions_in(item, "only_on_rabbitmq"):
+        return only & LONG_VERSIONS
+    return LONG_VERSIONS if "broker" in markers else {NEWEST}
 
 
 def versions_in(item, marker_name: str) -> set[str]:
     return {version for marker in item.iter_markers(marker_name) for version in marker.args}
 
 
-def versions_at_each_push(item) -> set[str]:
-    if only := versions_in(item, "only_on_rabbitmq"):
-        return only
-    markers = markers_of(item)
-    also = versions_in(item, "also_on_rabbitmq")
-    if "quick" not in markers:
-        return {NEWEST} | also
-    # The stage `quick` runs it on 3.10, and `docker-alone` on the newest.
-    is_once_enough = "any_broker" in markers and not also
-    return set() if is_once_enough else {OF_THE_COURSE, "4.2"} | also
-
-
-def versions_that_suit(item) -> set[str]:
-    if only := versions_in(item, "only_on_rabbitmq"):
-        return only
-    return {NEWEST, *OLDER} if "broker" in markers_of(item) else {NEWEST}
-
-
 def check_has_stage(item) -> None:
-    """Refuse a test that CI would never run, or not on a version that it names."""
-    versions = versions_in(item, "only_on_rabbitmq") | versions_in(item, "also_on_rabbitmq")
-    if unknown := versions - set(stage_of_each_version(item)):
+    """Refuse a test that no stage would run, or not on a version that it names."""
+    stages = stages_of(item)
+    named = {version for name in (*VERSION_MARKERS, "heavy") for version in versions_in(item, name)}
+    without_stage = {stage.removeprefix("heavy-") for stage in stages - STAGES}
+    if unknown := without_stage | (named - IN_CI - LONG_VERSIONS):
         raise pytest.UsageError(f"{item.nodeid}: no stage has RabbitMQ {min(unknown)} for it")
-    if not stages_of(item):
+    if not stages:
         raise pytest.UsageError(f"{item.nodeid} is in no stage of CI: its markers exclude them all")
 
 
 def runs_on_linux(item) -> bool:
-    return stages_of(item) != {"windows"}
+    return "only_on_windows" not in markers_of(item)
 
 
 def fail_if_skipped(report, stage: str) -> None:

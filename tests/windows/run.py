@@ -38,8 +38,6 @@ def on_linux(*arguments: str) -> int:
             settings.pop("PYTHONDONTWRITEBYTECODE", None)  # each start would compile the library
             if not arguments:
                 settings.setdefault("KIT_STAGE", "windows")
-            if report := settings.get("KIT_REPORT"):
-                settings["KIT_REPORT"] = f"Z:{Path(report).resolve()}"
             return subprocess.call(
                 [WINDOWS_PYTHON, "tests/windows/run.py", *arguments], cwd=copy, env=settings
             )

@@ -194,18 +194,15 @@ def worker_options(arguments: Namespace) -> list[str]:
         return []
     if is_quick(arguments) and not arguments.faults:
         return parallel_options(QUICK_WORKERS)
-    return parallel_options(WORKERS, by_test=True)
+    return parallel_options(WORKERS)
 
 
-def parallel_options(workers: int, by_test: bool = False) -> list[str]:
-    """Give each worker one whole file after another, in the order of collection.
-
-    by_test: divide the long files, as far as tests/support/scheduling.py allows."""
+def parallel_options(workers: int) -> list[str]:
+    """Give each worker one whole file after another, in the order of collection."""
     if dev_tools.missing_python_packages(dev_tools.XDIST):
         console.print_line("Falta pytest-xdist: las pruebas van una tras otra, y tardan más.")
         return []
-    distribution = "--dist=loadgroup" if by_test else "--dist=loadfile"
-    return [f"-n{workers}", distribution, "--no-loadscope-reorder", "--max-worker-restart=0"]
+    return [f"-n{workers}", "--dist=loadfile", "--no-loadscope-reorder", "--max-worker-restart=0"]
 
 
 def run_pytest(options: list[str], variables: dict[str, str] | None = None) -> int:
