@@ -11,6 +11,7 @@ from pathlib import Path
 import pika
 import pytest
 
+import common
 from common import subscribing
 from common.connection import connect
 from common.errors import BrokerRefuses, ConfigError, FatalError, NotConfirmed
@@ -225,3 +226,7 @@ def test_a_body_that_was_encoded_twice_becomes_a_dead_letter_that_says_so(kit):
     Subscriber("billing", kit.settings, Ledger(":memory:"), limit=1).run("email_queue", print)
     [(properties, _)] = kit.messages("dead_letter_queue")
     assert "encoded it twice" in properties.headers["x-error-message"]
+
+
+def test_dir_lists_what_the_package_offers_and_none_of_its_modules():
+    assert {name for name in dir(common) if not name.startswith("__")} == set(common.__all__)

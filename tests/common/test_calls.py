@@ -259,3 +259,17 @@ def test_a_dead_letter_is_not_replayed_to_where_it_would_vanish(kit, settings, s
     with connect(settings) as connection, DeadLetters(connection, settings) as dead_letters:
         assert [dead_letters.replay(found) for found in dead_letters] == [False]
     kit.wait_for_depth(DEAD, 1)
+
+
+@pytest.mark.parametrize(
+    "queue, advice", [(DEAD, "with DeadLetters"), ("", "give the queue a name")]
+)
+def test_a_queue_to_which_no_retry_could_return_is_refused(kit, settings, queue, advice):
+    kit.declare()
+    kit.publish(b"{}", queue=DEAD)
+    with (
+        pytest.raises(ConfigError, match=advice),
+        Subscriber("billing", settings, idle_timeout=1) as consumer,
+    ):
+        next(consumer.basic_consume(queue))
+    assert kit.depth(DEAD) == 1

@@ -370,3 +370,11 @@ def test_a_message_of_70_mb_takes_no_other_event_to_the_dead_letters(own_kit):
     own_kit.call_ok("loyalty_consumer_simple.py", "--limit", "21")
     assert own_kit.report("loyalty_consumer_simple.py")["accounts"] == 20
     own_kit.wait_for_depth("dead_letter_queue", 1)
+
+
+@pytest.mark.any_broker
+def test_a_channel_to_a_healthy_broker_reports_no_alarm(settings):
+    with ConfirmedChannel(settings) as channel:
+        send(channel, ["1"])
+        assert [answer for _, answer in channel.answers(0)] == [ACK]
+        assert (channel.blocked, channel.alarm) == (False, "")

@@ -159,3 +159,11 @@ def test_a_rows_own_properties_add_to_the_senders_and_wrong_ones_hold_up_no_othe
         wait_until(lambda: rows == [wrong], "the good rows to go")
     sent = [(found.type, found.app_id) for found, _ in kit.messages(QUEUE)]
     assert sent == [("Paid", "shop"), ("Usual", "shop")] and records.codes == ["held_back"]
+
+
+@pytest.mark.any_broker
+def test_a_body_that_utf_8_cannot_encode_stays_and_the_next_row_leaves(kit, records):
+    table = Table(("a", "half of an emoji: \ud83d"), ("b", PAYLOAD))
+    with table.sender(queue_only(kit)):
+        table.wait_until_only("a")
+    assert arrived(kit) == ["b"] and "UTF-8" in records.text

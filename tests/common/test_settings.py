@@ -8,6 +8,7 @@ import pika
 import pytest
 
 from common import _urls as urls
+from common import exchange
 from common.connection import HEARTBEAT_S, connect, parameters
 from common.dead_letters import DeadLetters
 from common.errors import BrokerRefuses, ConfigError, FatalError, NotConfirmed
@@ -213,3 +214,22 @@ def test_a_failure_on_a_stream_is_a_dead_letter_and_reaches_no_other_reader(kit,
     [(properties, _)] = kit.messages("dead_letter_queue")
     assert "x-stream-offset" not in properties.headers and "stream" in records.codes
     assert kit.depth("log.retry.600s") == 0
+
+
+def test_the_ciphers_in_a_url_are_the_only_ones_for_tls_1_2():
+    cipher = "ECDHE-RSA-AES256-GCM-SHA384"
+    context, _ = urls.tls_of(f"amqps://rabbit.example?ssl_options={{'ciphers':'{cipher}'}}", None)
+    offered = [one["name"] for one in context.get_ciphers() if one["protocol"] != "TLSv1.3"]
+    assert offered == [cipher]
+
+
+@pytest.mark.any_broker
+def test_an_own_declare_gets_the_retry_queues_of_the_queues_that_are_named(kit):
+    def declare_orders(channel):
+        channel.queue_declare("orders", durable=True)
+
+    settings = Settings((kit.url,), retry_delays=(600,), declare=declare_orders)
+    with kit.channel() as channel:
+        exchange.declare(channel, settings, "orders")
+    queues = {queue["name"] for queue in kit.node.management.live_queues(kit.vhost)}
+    assert queues == {"orders", "orders.retry.600s", "dead_letter_queue"}

@@ -1036,3 +1036,28 @@ def test_a_dead_letter_with_an_invalid_body_is_replayed_unchanged(kit):
     assert shown["body_base64"] == "AP8="
     kit.call_ok(SCRIPT, "--replay", "--limit", "1")
     assert [body for _, body in kit.messages("loyalty_queue")] == [b"\x00\xff"]
+
+
+def test_a_reader_that_does_not_wait_for_its_turn_takes_nothing_from_the_other(kit):
+    kit.declare()
+    dead_letter(kit)
+    with (
+        connect(kit.settings) as one,
+        connect(kit.settings) as another,
+        dead_letters.DeadLetters(one, kit.settings) as first,
+    ):
+        with dead_letters.DeadLetters(another, kit.settings, wait=False) as second:
+            assert list(second) == []
+        assert len(list(first)) == 1
+    kit.wait_for_depth(DLQ, 1)
+
+
+def test_no_copy_is_published_of_a_dead_letter_whose_queue_is_unknown(kit):
+    kit.declare()
+    kit.publish(b"of somebody else", queue=DLQ)
+    with (
+        connect(kit.settings) as connection,
+        dead_letters.DeadLetters(connection, kit.settings) as there,
+    ):
+        assert [there.publish_copy(found) for found in there] == [False]
+    kit.wait_for_depth(DLQ, 1)

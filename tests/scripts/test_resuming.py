@@ -187,3 +187,12 @@ def test_an_outbox_of_ones_own_gets_pairs_and_then_their_ids(kit):
             channel.basic_publish(*message, mandatory=True)
         list(channel.answers(0))
     assert own == {kept[3].message_id: kept[2]}
+
+
+@pytest.mark.any_broker
+@pytest.mark.parametrize("flags", [(), ("--level=3", "--nombre=Ana")], ids=["no level", "a name"])
+def test_numbered_without_a_level_or_with_a_name_publishes_nothing(kit, flags):
+    kit.declare()
+    result = kit.call(PUBLISHER, "--numbered", *flags)
+    assert result.returncode == 2 and "--numbered va con --level" in result.stderr
+    assert kit.depth("email_queue") == 0
