@@ -343,6 +343,7 @@ def test_a_program_of_others_is_named_and_waited_for(up):
     wait_until(lambda: cut_off.is_closed, "the end of the connection")
 
 
+@pytest.mark.heavy(reason="it waits for its node to start again")
 def test_the_board_may_start_before_the_broker(up):
     """On a machine where it finds nothing to start one with."""
     up.node.stop()
@@ -356,6 +357,7 @@ def test_the_board_may_start_before_the_broker(up):
     board.step(name="Ana", state="queued", place="queue:email_queue")
 
 
+@pytest.mark.heavy(reason="its board starts a new node")
 def test_a_class_may_begin_with_nothing_and_leave_nothing_running(up):
     """The board starts a broker, which ends with it."""
     up.node.stop()

@@ -114,6 +114,7 @@ def test_the_demo_of_five_minutes(wall, screenshot):
     screenshot("tablero.png", "listo en analytics_queue")
 
 
+@pytest.mark.heavy(reason="it follows in a browser what lesson 6 shows too")
 def test_what_a_killed_consumer_had_is_in_its_queue_again_and_the_page_says_why(wall):
     press(wall, "Arrancar email")
     expect(box(wall, EMAIL).get_by_role("heading", name="email", exact=True)).to_be_visible()
@@ -133,6 +134,7 @@ def test_what_a_killed_consumer_had_is_in_its_queue_again_and_the_page_says_why(
     was_shown(wall, "email lo recibe otra vez .reentregado., porque el proceso anterior murió")
 
 
+@pytest.mark.heavy(reason="it follows in a browser what the lessons 5 and 8 show too")
 def test_a_message_that_fails_waits_dies_and_is_replayed(wall, screenshot):
     press(wall, "Arrancar email")
     expect(box(wall, EMAIL).get_by_role("heading", name="email", exact=True)).to_be_visible()
@@ -163,6 +165,7 @@ def test_names_stay_text(wall):
     assert wall.evaluate("document.body.scrollWidth") <= PROJECTOR["width"]
 
 
+@pytest.mark.heavy(reason="it keeps a browser and the board busy with a stream of events")
 def test_at_100_events_a_second_the_page_gets_every_copy_and_its_ack(wall, classroom):
     """benchmarks/board_latency.py measures how long they take to reach the screen."""
     kit, board = classroom

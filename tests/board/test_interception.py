@@ -181,6 +181,7 @@ def test_a_killed_broker_and_a_killed_relay_lose_nothing_confirmed(kit):
         assert kit.report("loyalty_consumer_simple.py")["points"] == 600 * 100
 
 
+@pytest.mark.heavy(reason="it starts its node again several times")
 def test_the_board_sees_what_happens_to_the_broker(kit, local):
     consumer = kit.start_consumer("email")
     with board() as (attached, events):
@@ -211,6 +212,7 @@ def test_the_board_sees_what_happens_to_the_broker(kit, local):
         assert PUBLISHER in names(events)
 
 
+@pytest.mark.heavy(reason="it waits for its node to stop and start again")
 def test_a_terminal_stops_and_starts_the_broker_behind_the_board(kit, local, capsys):
     with board() as (_, events):
         assert lifecycle.down()
@@ -232,6 +234,7 @@ def test_broker_up_thaws_what_a_killed_board_left_frozen(local, capsys):
     assert "Ya hay un broker en marcha" in capsys.readouterr().out
 
 
+@pytest.mark.heavy(reason="it waits for its node to start again")
 def test_a_node_that_was_killed_together_with_its_board_starts_on_its_port(local, capsys):
     local.release_port()
     local.kill()

@@ -62,7 +62,10 @@ def reader(page, classroom):
 def lesson_parameter(name):
     if name.startswith(ON_EVERY_VERSION):
         reason = "what it shows depends on the version"
-        marks = [pytest.mark.also_on_rabbitmq("3.10", reason=reason)]
+        marks = [
+            pytest.mark.also_on_rabbitmq("3.10", reason=reason),
+            pytest.mark.heavy("3.10", reason="it repeats a whole lesson"),
+        ]
     else:
         marks = [pytest.mark.any_broker]
     return pytest.param(LESSONS[name], id=name, marks=marks)
@@ -132,6 +135,7 @@ def test_a_lesson_is_played_to_its_end_and_can_be_read_on_every_screen(
         assert reader.press(re.compile("^Seguir con")) is None  # nor does the next one ask
 
 
+@pytest.mark.heavy(reason="it plays a lesson again, with a wrong turn")
 @pytest.mark.any_broker
 def test_who_fails_everybody_is_told_so_and_a_terminal_completes_the_step(reader):
     reader.open("05-reintento.ini")
@@ -145,6 +149,7 @@ def test_who_fails_everybody_is_told_so_and_a_terminal_completes_the_step(reader
     expect(hint).to_be_hidden()
 
 
+@pytest.mark.heavy(reason="it plays a lesson again, with a wrong turn")
 @pytest.mark.any_broker
 def test_who_stops_instead_of_killing_is_told_so_and_can_repeat(reader):
     reader.open("09-sin-ack.ini")
@@ -160,6 +165,7 @@ def test_who_stops_instead_of_killing_is_told_so_and_can_repeat(reader):
     assert reader.panel()["done"] == "✓ hecho"
 
 
+@pytest.mark.heavy(reason="it plays the lesson on mail again, without a server")
 @pytest.mark.any_broker
 def test_who_has_no_mail_server_is_told_so_and_then_to_stop_its_consumer(
     reader, smtp_python, tmp_path
@@ -191,6 +197,7 @@ def test_who_has_no_mail_server_is_told_so_and_then_to_stop_its_consumer(
     expect(page.locator("#go")).to_contain_text("Publicar 3 por segundo")
 
 
+@pytest.mark.heavy(reason="it plays a step of a lesson again, with a reload")
 @pytest.mark.any_broker
 def test_the_words_wait_for_the_picture_and_a_guess_outlives_a_reload(reader):
     page = reader.page
@@ -222,6 +229,7 @@ def test_a_command_is_copied_and_a_key_reaches_a_button_that_is_put_away(reader)
     expect(page.get_by_role("button", name="Arrancar loyalty")).to_be_focused()
 
 
+@pytest.mark.heavy(reason="it kills the broker in a lesson, and waits for its start")
 @pytest.mark.any_broker
 def test_after_the_broker_is_killed_the_next_button_starts_it(reader):
     reader.open("03-reinicio.ini", 1)
@@ -253,6 +261,7 @@ def test_preparing_the_class_says_what_it_deletes_and_does_nothing_without_a_yes
     )
 
 
+@pytest.mark.heavy(reason="it plays a lesson with 5000 events")
 @pytest.mark.any_broker
 def test_a_teachers_lesson_shows_its_warning_and_plays_with_5000_events(kit, page, tmp_path):
     (tmp_path / "mía.ini").write_text(
@@ -271,6 +280,7 @@ def test_a_teachers_lesson_shows_its_warning_and_plays_with_5000_events(kit, pag
     assert reader.panel()["done"] and kit.depth("email_queue") == 5000
 
 
+@pytest.mark.heavy(reason="it replaces all queues twice under a lesson")
 def test_who_leaves_among_classic_queues_gets_the_usual_ones_back(reader):
     reader.open("03-reinicio.ini")
     reader.page.get_by_role("button", name="Más controles").click()

@@ -34,7 +34,6 @@ from tests.support.running import Running
 from tests.support.waiting import WAIT_S, wait_until
 
 pytestmark = [
-    pytest.mark.heavy(reason="it follows whole programs in a browser"),
     pytest.mark.any_broker,
     pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated"),
 ]
@@ -200,6 +199,7 @@ def test_in_tutorial_6_the_reply_is_seen_although_its_client_has_already_gone(st
     check_layout(page, "tutorial-6", PROJECTOR)
 
 
+@pytest.mark.heavy(reason="it follows a whole project in a browser")
 def test_an_event_of_the_courses_project_is_followed_into_the_dead_letters(course, page, request):
     course.start("consume", "email_queue", "--fails", "always")
     course.start("consume", "loyalty_queue", "--fails", "2")
@@ -245,6 +245,7 @@ def test_after_the_demo_one_button_lets_the_courses_project_run(kit, page):
     expect(page.get_by_role("button", name="Arrancar email")).to_be_hidden()
 
 
+@pytest.mark.heavy(reason="it follows six consumers in a browser")
 def test_the_handouts_six_consumers_reject_the_kits_format_and_one_click_mends_it(own_kit, page):
     student = Student(own_kit, page)
     address = BrokerUrl(student.url)
@@ -381,6 +382,7 @@ def test_the_list_of_risks_leads_to_a_lesson_and_is_part_of_the_saved_page(stude
     expect(dot(page, "Hello World!")).to_be_visible()
 
 
+@pytest.mark.heavy(reason="it draws 500 queues in a browser")
 def test_a_refusal_is_explained_and_500_queues_leave_the_page_usable(kit, page):
     student = Student(kit, page, empty=False)
     with student.connect("mío.py") as connection:

@@ -29,6 +29,7 @@ from tools.brokers.node import new_node
 pytestmark = pytest.mark.any_broker
 
 BOARD = ROOT / "tools" / "board"
+SECOND_BROWSER = pytest.mark.heavy(reason="it repeats every question in a second browser")
 PREDICTION = "¿Qué pasará?"
 WAITING = "analytics_queue"  # it has no consumer
 # The same code asks all predictions, so only one of them is refused in every way.
@@ -353,7 +354,7 @@ def board(server, tmp_path_factory):
         kit.close()
 
 
-@pytest.fixture(scope="module", params=["chromium", "firefox"])
+@pytest.fixture(scope="module", params=["chromium", pytest.param("firefox", marks=SECOND_BROWSER)])
 def room(request, board, browser, tmp_path_factory):
     if request.param == "firefox":
         with firefox(tmp_path_factory.mktemp("firefox")) as page:
@@ -377,7 +378,12 @@ def hold_an_event(room):
     room.load()
 
 
-@pytest.mark.parametrize("name", QUESTIONS)
+def question_parameter(name):
+    heavy = pytest.mark.heavy(reason="it repeats the refusals in the dialog of «¿Descartar?»")
+    return pytest.param(name, marks=[] if name == "¿Descartar?" else [heavy])
+
+
+@pytest.mark.parametrize("name", [question_parameter(name) for name in QUESTIONS])
 def test_only_choosing_the_answer_changes_anything(room, name):
     question = QUESTIONS[name]
     every_way = os.environ.get("KIT_WAYS") == "all" or name.startswith(WITH_EVERY_WAY)

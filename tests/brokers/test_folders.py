@@ -72,6 +72,7 @@ def stored_in(folder: Path) -> dict:
     return {file: file.read_bytes() for file in (folder / ".state").rglob("*") if file.is_file()}
 
 
+@pytest.mark.heavy("3.10", "4.3", reason="it starts several nodes, so CI runs it on 3.13 alone")
 @pytest.mark.also_on_rabbitmq("3.10", "3.13", reason="old quorum queues store their own path")
 def test_a_copied_or_renamed_folder_has_its_messages_or_says_where_they_are(folder, node):
     run(folder, UP)

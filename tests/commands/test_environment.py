@@ -69,7 +69,6 @@ def test_a_folder_with_the_packages_is_enough(prepared):
     assert said_by(environment.ensure(venv, prepared / "requirements.txt", yes=False)) == "hola\n"
 
 
-@pytest.mark.heavy(reason="it builds a virtual environment with pip")
 def test_an_environment_is_made_also_in_a_folder_that_does_not_exist_yet(tmp_path, monkeypatch):
     """The benchmarks keep their environment in .state, which a fresh clone lacks."""
     without_internet(monkeypatch, tmp_path)
@@ -134,7 +133,6 @@ def ensured(folder, **more):
     return environment.ensure(folder / ".venv", folder / "requirements.txt", yes=False, **more)
 
 
-@pytest.mark.heavy(reason="it builds a virtual environment with pip")
 def test_settings_of_pip_say_where_packages_come_from_and_not_where_they_go(
     prepared, folder, monkeypatch
 ):

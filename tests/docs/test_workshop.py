@@ -113,6 +113,7 @@ def test_without_the_profile_only_the_broker_starts(compose):
     assert compose.run("docker compose config --services") == "rabbitmq"
 
 
+@pytest.mark.heavy(reason="it repeats the workshop with a container for each script")
 @pytest.mark.docker
 def test_the_workshop_works_in_containers(compose):
     [(_, block)] = blocks(CONTAINERS)

@@ -26,10 +26,7 @@ from tools.judge.harness import Harness
 from tools.judge.program import ProgramUnderTest
 from tools.judge.recorder import HistoryRecorder
 
-pytestmark = [
-    pytest.mark.faults,
-    pytest.mark.heavy(reason="the judge runs many programs to their end"),
-]
+pytestmark = pytest.mark.faults
 
 SEEDS = int(os.environ.get("KIT_SEEDS", "1"))
 by_seed = pytest.mark.parametrize("seed", range(1, SEEDS + 1))
@@ -57,6 +54,7 @@ def test_the_kits_own_consumer_passes_as_it_is_or_with_one_call(
     assert result.verdict == "valid", result
 
 
+@pytest.mark.heavy(reason="it repeats for more starters what test_grade.py checks of one")
 @pytest.mark.any_broker
 @by_seed
 @pytest.mark.parametrize("number", NUMBERS if SEEDS > 1 else (1, 3, 4, 5, 7))
@@ -113,6 +111,7 @@ def test_a_slow_machine_changes_no_verdict_on_a_publisher(
     assert next(iter(result.broken), None) == first, result
 
 
+@pytest.mark.heavy(reason="it repeats a verdict with a judge that is slowed down")
 @pytest.mark.any_broker
 @pytest.mark.parametrize("is_right", [False, True], ids=["wrong", "right"])
 def test_a_slow_machine_changes_no_verdict_on_a_retry_that_waits_in_memory(

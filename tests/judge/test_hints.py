@@ -34,6 +34,7 @@ def follow_the_hints(url, file):
     return judge
 
 
+@pytest.mark.heavy(reason="it takes a program through all stages, in each language")
 def test_the_hints_lead_to_a_program_that_obeys_simulated_failures_by_hand(kit, file):
     judge = follow_the_hints(kit.url, file)
     for stage in 4, 5, 6, 7:  # later hints have changed the code that passed these

@@ -299,6 +299,7 @@ def test_a_broker_that_stalls_gives_no_verdict(own_kit, tmp_path, monkeypatch):
         assert result.result().undecided
 
 
+@pytest.mark.heavy(reason="it repeats all stages with a program in Java")
 @pytest.mark.any_broker
 def test_the_solution_in_java_passes_all(kit, tmp_path, class_path):
     if not shutil.which("javac"):

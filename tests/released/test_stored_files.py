@@ -88,7 +88,6 @@ def last_record(printed: str) -> dict:
     return json.loads(printed.splitlines()[-1])
 
 
-@pytest.mark.heavy(reason="each case starts a node and opens a class")
 @pytest.mark.slow
 @pytest.mark.skipif(
     sys.platform != "linux", reason="it needs 127.0.0.2, and hides Docker by a link"
@@ -108,7 +107,6 @@ def test_broker_up_opens_a_kept_class_to_its_students_who_keep_their_passwords(u
     assert not can_connect(ROOM, port)
 
 
-@pytest.mark.heavy(reason="each case starts a node and the judge")
 @pytest.mark.slow
 def test_build_remembers_the_stages_passed_and_the_hints_shown(updated):
     build = "build", "mi_consumidor.py", "--hint", "--json", "--yes"
@@ -123,7 +121,6 @@ def test_build_remembers_the_stages_passed_and_the_hints_shown(updated):
     assert (result["stage"], result["passed_before"]) == (1, True)
 
 
-@pytest.mark.heavy(reason="each case starts a node and the board")
 @pytest.mark.slow
 def test_the_board_shows_the_step_of_a_lesson_that_was_done(own_kit, recorded):
     own_kit.state.mkdir(parents=True, exist_ok=True)
