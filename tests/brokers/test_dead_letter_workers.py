@@ -60,6 +60,10 @@ def test_the_nodes_of_the_tests_start_without_code_of_the_kit(shared_node, own_k
         command = ["ps", "-ww", "-o", "args=", "-p", str(node.pid)]
         return "-eval" in subprocess.check_output(command, text=True)
 
+    if evaluates_code(own_kit.node):  # An earlier test may have started it behind the board.
+        own_kit.node.stop()
+        own_kit.node.cancel_release()
+        own_kit.node.start()
     assert evaluates_code(protected_node)
     assert not evaluates_code(shared_node) and not evaluates_code(own_kit.node)
 
