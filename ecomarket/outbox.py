@@ -14,7 +14,7 @@ from typing import Any
 import pika
 
 from common._message import Message, OutboxEntry
-from ecomarket import EXCHANGE, EXCHANGE_TYPE, routing_key
+from ecomarket import EXCHANGE, routing_key
 from ecomarket.database import StateFile, state_errors
 from ecomarket.events import Event, id_of, properties, stored
 
@@ -47,6 +47,9 @@ class Outbox(StateFile):
         super().__init__(state_dir / "publisher.db", TABLE)
         # The rows that left() has read and that no new message has taken over, by their event's id
         self._rows_read: dict[str, list[str]] = {}
+        # The ids of the rows that a second message has replaced. Each may get two confirms, and the
+        # later one must not remove another message.
+        self._replaced_ids: set[str] = set()
         with state_errors(self.path):
             self.db.execute("PRAGMA busy_timeout = 10000")  # other publishers write in turn
 
@@ -73,26 +76,27 @@ class Outbox(StateFile):
         if self._rows_read:
             for message in messages:
                 self._take_over_row(message)
-        try:
-            rows = [(message.outbox_id, message.body) for message in messages]
-            self._insert("unconfirmed", rows)
-        except sqlite3.IntegrityError:  # An id is taken, and SQLite has added none of the rows.
-            for message in messages:
-                self._add_under_free_id(message)
-        else:
-            self._insert("envelopes", [_envelope_of(message) for message in messages])
+        rows = [(message.outbox_id, message.body) for message in messages]
+        if self._replaced_ids.isdisjoint(row_id for row_id, _ in rows):
+            try:
+                self._insert("unconfirmed", rows)
+            except sqlite3.IntegrityError:
+                pass  # An id is taken, and SQLite has added none of the rows.
+            else:
+                self._insert("envelopes", [_envelope_of(message) for message in messages])
+                return
+        for message in messages:
+            self._add_under_free_id(message)
 
     def _add_under_free_id(self, message: Message) -> None:
-        query = f"{_ROWS} WHERE event_id = ?"
-        if row := self.db.execute(query, [message.outbox_id]).fetchone():
-            kept = _message_of(row)
-            if kept.body == message.body and _destination_of(kept) == _destination_of(message):
-                # It is published again, perhaps with a later timestamp, and replaces its row.
-                self.db.execute("DELETE FROM envelopes WHERE event_id = ?", [message.outbox_id])
-                self._insert("envelopes", [_envelope_of(message)])
-                return
-            message.outbox_id = str(uuid.uuid4())
-        self._insert("unconfirmed", [(message.outbox_id, message.body)])
+        row = self.db.execute(f"{_ROWS} WHERE event_id = ?", [message.outbox_id]).fetchone()
+        if row and _is_same_message(row, message):
+            self._replaced_ids.add(message.outbox_id)
+            self.db.execute("DELETE FROM envelopes WHERE event_id = ?", [message.outbox_id])
+        else:
+            if row or message.outbox_id in self._replaced_ids:
+                message.outbox_id = str(uuid.uuid4())
+            self._insert("unconfirmed", [(message.outbox_id, message.body)])
         self._insert("envelopes", [_envelope_of(message)])
 
     def _insert(self, table: str, rows: list[tuple[Any, ...]]) -> None:
@@ -157,15 +161,23 @@ def _message_of(row: tuple[Any, ...]) -> Message:
     return message
 
 
-def _destination_of(message: Message) -> tuple[Any, ...]:
-    """Return all that may decide which queues get a message.
+def _is_same_message(row: tuple[Any, ...], message: Message) -> bool:
+    """Return whether the message differs from that of the row in nothing but its timestamp."""
+    _, body, exchange, key, encoded, mandatory = row
+    if body != message.body:
+        return False
+    if encoded is None:  # The row has no envelope, so its id and its body are all there is.
+        return True
+    _, new_exchange, new_key, new_encoded, new_mandatory = _envelope_of(message)
+    is_same_route = (exchange, key, mandatory) == (new_exchange, new_key, new_mandatory)
+    return is_same_route and _without_timestamp(encoded) == _without_timestamp(new_encoded)
 
-    An exchange of an unknown type may route by any header. The others read only CC and BCC."""
-    headers = message.properties.headers or {}
-    is_kits = message.exchange == EXCHANGE
-    if not message.exchange or (is_kits and EXCHANGE_TYPE in ("fanout", "direct", "topic")):
-        headers = {name: headers[name] for name in ("CC", "BCC") if name in headers}
-    return message.exchange, message.routing_key, headers
+
+def _without_timestamp(encoded: bytes) -> list[bytes]:
+    decoded = pika.BasicProperties()
+    decoded.decode(bytes(encoded))
+    decoded.timestamp = None
+    return decoded.encode()
 
 
 def _envelope_of(message: Message) -> tuple[Any, ...]:

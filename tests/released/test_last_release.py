@@ -17,7 +17,12 @@ from tools.commands.test import SHARED_NODE
 
 # Each test that does not run, and why. Nor do the folders outside CORE_FOLDERS: they test the
 # pages, the layout, or tools/, which is offered through its commands only.
-LEFT_OUT: dict[str, str] = {}
+LEFT_OUT: dict[str, str] = {
+    "tests/scripts/test_resuming.py::"
+    "test_a_confirm_removes_an_earlier_row_of_its_id_only_with_the_same_body_and_destination": (
+        "it expects the loss of a stored message with another header"
+    ),
+}
 
 
 @pytest.mark.slow

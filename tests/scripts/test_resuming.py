@@ -78,21 +78,49 @@ def test_the_confirm_for_one_key_leaves_the_same_event_for_another_key_in_the_ou
 @pytest.mark.parametrize(
     "exchange, body, changes, rows_left",
     [
-        ("user_events", b"first", {"timestamp": 2, "headers": {"attempt": 2}}, 0),
+        ("user_events", b"first", {"timestamp": 2}, 0),
+        ("user_events", b"first", {"timestamp": 2, "headers": {"attempt": 2}}, 1),
+        ("user_events", b"first", {"type": "Otro"}, 1),
         ("user_events", b"second", {}, 1),
         ("user_events", b"first", {"headers": {"CC": ["other"]}}, 1),
         ("amq.headers", b"first", {"headers": {"country": "es"}}, 1),
     ],
 )
-def test_a_confirm_removes_an_earlier_row_of_its_id_only_with_the_same_body_and_destination(
+def test_a_confirm_removes_an_earlier_row_of_its_id_only_if_no_more_than_the_time_differs(
     kit, outbox, exchange, body, changes, rows_left
 ):
     keep(kit, outbox, (exchange, "", b"first", pika.BasicProperties(message_id="7", timestamp=1)))
+    kit.declare()
+    with kit.channel() as channel:
+        channel.queue_bind(QUEUE, "amq.headers")
     with ConfirmedChannel(kit.settings, outbox=outbox) as channel:
         again = pika.BasicProperties(message_id="7", **changes)
-        channel.basic_publish(exchange, "", body, again, mandatory=False)
+        channel.basic_publish(exchange, "", body, again, mandatory=True)
         assert [answer for _, answer in channel.answers(0)] == ["ack"]
     assert [message.properties.timestamp for message in outbox.messages()] == [1] * rows_left
+
+
+def test_a_row_without_an_envelope_goes_when_its_id_and_body_are_confirmed(kit, outbox):
+    kit.declare()
+    outbox.write([("7", b"first"), ("8", b"first")])
+    with ConfirmedChannel(kit.settings, outbox=outbox) as channel:
+        channel.publish(b"first", "7", routing_key="any", headers={"medium": "sms"})
+        channel.publish(b"second", "8")
+    assert [(message.outbox_id, message.body) for message in outbox.messages()] == [("8", b"first")]
+
+
+def test_the_second_confirm_of_a_shared_row_does_not_remove_a_later_message(kit, outbox):
+    kit.declare()
+    same_id = pika.BasicProperties(message_id="7")
+    with ConfirmedChannel(kit.settings, outbox=outbox) as channel:
+        for _ in range(2):
+            channel.basic_publish("", QUEUE, b"twice", same_id, mandatory=True)
+        channel.publish(b"{}", "sends both")
+        next(channel.answers(0))
+        channel.basic_publish("", "nowhere", b"later", same_id, mandatory=True)
+        channel.publish(b"{}", "stores the later one")
+        assert [answer for _, answer in channel.answers(0)] == ["ack", "return"]
+    assert [message.body for message in outbox.messages()] == [b"later"]
 
 
 def test_a_message_that_is_written_twice_has_one_row(kit, outbox):

@@ -300,6 +300,21 @@ GUARDS = [
         + "test_the_confirm_for_one_key_leaves_the_same_event_for_another_key_in_the_outbox",
     ),
     Guard(
+        promise="A message with another header does not replace a row.",
+        file="ecomarket/outbox.py",
+        text=" and _without_timestamp(encoded) == _without_timestamp(new_encoded)",
+        broken="",
+        test="tests/ecomarket/test_outbox_model.py::"
+        "test_each_distinct_message_arrives_and_no_confirmed_one_stays_stored",
+    ),
+    Guard(
+        promise="The second confirm of a row does not remove a later message with its id.",
+        file="ecomarket/outbox.py",
+        text="self._replaced_ids.add(message.outbox_id)",
+        broken="pass",
+        test=RESUME + "test_the_second_confirm_of_a_shared_row_does_not_remove_a_later_message",
+    ),
+    Guard(
         promise="A row that the broker refuses does not end --resume.",
         file="common/publishing.py",
         text="message.owns_error = True",
