@@ -46,6 +46,10 @@ class StateError(KitError):
     exit_code = 78
 
 
+class _LockedError(StateError, sqlite3.OperationalError):
+    """A file is locked, and it may be the kit's or the program's own. So it is both errors."""
+
+
 class StateFile(SharedFile):
     """A SharedFile whose errors are explained in Spanish. Raises StateError or Stopped."""
 
@@ -149,11 +153,13 @@ class Database:
                         raise
                 # After its first write, a transaction has the lock of its own file.
                 if is_lock_error(error) and self._db.total_changes == changes_before:
-                    raise StateError(
+                    locked = _LockedError(
                         f"No se puede usar {self._path}, u otro archivo de SQLite que abra el"
-                        " script: otro programa lo tiene bloqueado: ciérralo, o espera a que"
-                        f" termine. {NO_DATA_LOST}"
-                    ) from error
+                        " script: otro programa lo tiene bloqueado (database is locked): ciérralo,"
+                        f" o espera a que termine. {NO_DATA_LOST}"
+                    )
+                    vars(locked).update(vars(error))  # such as sqlite_errorcode
+                    raise locked from error
                 raise
             with state_errors(self._path), self._db:  # It commits, or rolls back if that fails.
                 pass

@@ -417,6 +417,19 @@ def test_a_weekly_class_forgets_after_ninety_days_also_after_a_wrong_clock(tmp_p
     ]
 
 
+@pytest.mark.parametrize("caught", [sqlite3.OperationalError, StateError])
+def test_the_lock_of_a_programs_own_file_is_caught_as_either_error(tmp_path, caught):
+    with (
+        closing(Database(tmp_path, "users.db", "CREATE TABLE IF NOT EXISTS t (n);")) as users,
+        closing(sqlite3.connect(tmp_path / "audit.db")) as holder,
+        closing(sqlite3.connect(tmp_path / "audit.db", timeout=0)) as audit,
+    ):
+        holder.execute("BEGIN IMMEDIATE")
+        with pytest.raises(caught, match="database is locked") as raised, users.transaction():
+            audit.execute("CREATE TABLE lines (line)")
+    assert vars(raised.value).items() >= vars(raised.value.__cause__).items()
+
+
 def test_a_lock_that_ends_just_after_the_wait_for_it_is_still_reported_as_one(
     tmp_path, monkeypatch
 ):
