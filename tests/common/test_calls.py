@@ -194,6 +194,23 @@ def test_sys_exit_acks_the_event_only_if_its_work_has_ended(kit, settings, work,
     assert ids_in(kit, QUEUE) == left
 
 
+@pytest.mark.parametrize("ending", [KeyboardInterrupt, SystemExit])
+def test_a_program_may_consume_while_it_handles_its_own_end(kit, settings, ending):
+    publish_orders(settings, range(3))
+    try:
+        raise ending
+    except ending:
+        Subscriber("billing", settings, limit=1).run(QUEUE, bill)
+        with suppress(ending), Subscriber("billing", settings, limit=1) as consumer:
+            for delivery in consumer.basic_consume(QUEUE):
+                try:
+                    raise ending  # This one interrupts the work.
+                finally:
+                    consumer.basic_ack(delivery)
+    kit.wait_for_depth(QUEUE, 2)
+    assert sorted(ids_in(kit, QUEUE)) == ["1", "2"]
+
+
 def test_events_that_wait_behind_slow_failures_return_and_none_is_copied_twice(
     kit, settings, ledger, monkeypatch
 ):

@@ -111,7 +111,7 @@ GUARDS = [
     Guard(
         promise="Work that was interrupted is not acked by a `finally` block.",
         file="common/subscribing.py",
-        text="if not state.outcome and _is_interrupted():",
+        text="if not state.outcome and _is_interrupted(self._earlier_error):",
         broken="if False:",
         test=(
             "tests/common/test_calls.py::test_sys_exit_acks_the_event_only_if_its_work_has_ended"
