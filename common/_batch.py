@@ -23,12 +23,12 @@ class AckBatch:
     """Commits and acks the settled deliveries. A Subscriber sends every ack from here.
 
     A delivery that is done is acked after the commit of the ledger. One that has failed
-    is republished, to a retry queue or to the dead letter queue. It is acked after the
+    is copied, to a retry queue or to the dead letter queue. It is acked after the
     broker has confirmed that copy, which may be several batches later.
 
     Args:
         broker: The consumer's connection, on which the acks are sent.
-        copies: Republishes the failed events.
+        copies: Publishes the copies of the failed events.
         on_acked: Is called with the deliveries whose acks were sent, or lost with their
             channel.
     """
@@ -61,8 +61,8 @@ class AckBatch:
             raise self.fatal_error
         try:
             if self.deliveries:
-                self._commit_ack_and_republish(ledger)
-            self.ack_republished()
+                self._commit_ack_and_copy(ledger)
+            self.ack_copied()
         except (FatalError, MessageRefused) as error:
             self.abort(error)
         except BaseException as error:
@@ -71,7 +71,7 @@ class AckBatch:
                 raise self.fatal_error from error
             raise  # Ctrl-C or sys.exit()
 
-    def _commit_ack_and_republish(self, ledger: Ledger | None) -> None:
+    def _commit_ack_and_copy(self, ledger: Ledger | None) -> None:
         deliveries = self.deliveries
         self.deliveries = []
         done = [delivery for delivery in deliveries if not delivery.copy]
@@ -84,8 +84,8 @@ class AckBatch:
         for delivery in failed:
             self._copies.publish(delivery)
 
-    def ack_republished(self, timeout_s: float = 0) -> None:
-        """Ack the failed deliveries whose republished copies the broker has confirmed.
+    def ack_copied(self, timeout_s: float = 0) -> None:
+        """Ack the failed deliveries whose copies the broker has confirmed.
 
         It waits up to timeout_s for the confirms.
         """

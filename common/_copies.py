@@ -68,7 +68,7 @@ class Copies:
         self.channel.give_all_up()
 
     def _record_returned_message(self, copy: Message) -> None:
-        """Record that the broker has returned a republished message.
+        """Record that the broker has returned a copy.
 
         A second return means that its queue is still missing after declare(). That is logged
         with the handler's error, which would otherwise stay hidden.

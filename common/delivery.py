@@ -55,10 +55,11 @@ class State(Enum):
     RETRIED = "A copy of it goes to a retry queue.", "retry", True
     DEAD = "A copy of it goes to the dead letter queue.", "dead", True
 
-    def __init__(self, meaning: str, outcome: str, has_verb: bool) -> None:
+    def __init__(self, meaning: str, outcome: str, is_settled: bool) -> None:
         self.__doc__ = meaning
         self.outcome = outcome
-        self.has_verb = has_verb
+        self.is_settled = is_settled
+        self.has_verb = is_settled  # Programs of earlier versions use this name.
 
     @property
     def on_once(self) -> str:
@@ -68,7 +69,7 @@ class State(Enum):
     @property
     def on_ack(self) -> str:
         """What basic_ack() does with a delivery in this state."""
-        usual = "ignore" if self.has_verb else "ack"
+        usual = "ignore" if self.is_settled else "ack"
         return {"RECEIVED": "trust", "FAILED": "dead letter"}.get(self.name, usual)
 
     @property
@@ -76,7 +77,7 @@ class State(Enum):
         """What retry() and dead_letter() do with a delivery in this state."""
         if self.name in ("WORKING", "TRUSTED"):
             return "refuse"
-        if self.has_verb:
+        if self.is_settled:
             return "ignore"
         return "undo and copy" if self.name == "WORKED" else "copy"
 
@@ -170,11 +171,11 @@ class Delivery:
     @property
     def has_verb(self) -> bool:
         """Whether it is settled: basic_ack(), retry() or dead_letter() has been called for it."""
-        return self.state.has_verb
+        return self.state.is_settled
 
     @has_verb.setter
     def has_verb(self, has_verb: bool) -> None:
-        if has_verb != self.state.has_verb:
+        if has_verb != self.state.is_settled:
             self.state = State.ENDED if has_verb else State.RECEIVED
 
     @property

@@ -91,7 +91,7 @@ GUARDS = [
     Guard(
         promise="An event without a verb ends the loop before an ack can cover it.",
         file="common/subscribing.py",
-        text="if not delivery.state.has_verb:\n            self._batch.abort",
+        text="if not delivery.state.is_settled:\n            self._batch.abort",
         broken="if False:\n            self._batch.abort",
         test=(
             "tests/common/test_acks.py::"
@@ -120,7 +120,7 @@ GUARDS = [
     Guard(
         promise="A second verb makes no second copy.",
         file="common/subscribing.py",
-        text="        if delivery.has_verb:\n            return\n",
+        text="        if delivery.state.is_settled:\n            return\n",
         broken="",
         test=("tests/common/test_calls.py::test_the_first_verb_holds"),
     ),
