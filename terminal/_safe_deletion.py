@@ -3,6 +3,10 @@
 If a queue is deleted while its messages expire, RabbitMQ may stop all retries on that node until it
 restarts (docs/facts.md, broker 38). Such a queue is therefore purged right before it is deleted.
 
+A purge does not protect a queue that is still being fed, but a policy does. The policy lets a queue
+lose messages, and a killed program would leave it behind. So only a virtual host gets it, whose
+deletion takes the policy with it.
+
 Standard library only: the callers bring the connection.
 """
 
@@ -20,6 +24,14 @@ PURGE_REFUSALS = (403, 404)
 PURGE_PAUSE_S = 0.05
 MAX_PURGES = 10  # A program may never stop publishing to the queue.
 PURGE_AND_DELETE_PERMISSIONS = {"configure": ".*", "write": "", "read": ".*"}
+POLICY_NAME = "kit-deleting-this-vhost"
+# With this overflow, a queue leaves at-least-once, and the broker ends its dead-letter worker.
+POLICY = {
+    "pattern": ".*",
+    "apply-to": "queues",
+    "priority": 1_000_000,
+    "definition": {"overflow": "drop-head"},
+}
 
 
 def delete_queues(connection: Any, queues: Iterable[str], expiring: Collection[str] = ()) -> None:
@@ -55,14 +67,36 @@ def delete_vhost(request: Callable[..., Any], user: str, name: str) -> None:
     at_risk = [
         queue["name"] for queue in listed if dead_letters_at_least_once(queue.get("arguments"))
     ]
-    if at_risk:  # Even an administrator needs a permission to purge.
-        request("PUT", f"permissions/{vhost}/{quote(user, safe='')}", PURGE_AND_DELETE_PERMISSIONS)
-    for queue in at_risk:
+    policy = f"policies/{vhost}/{POLICY_NAME}"
+    try:
+        if at_risk and not _put_policy(request, policy):
+            _purge_and_delete(request, user, vhost, at_risk)
+        request("DELETE", f"vhosts/{vhost}")
+    except BaseException:  # The virtual host may live on.
+        with suppress(Exception):
+            request("DELETE", policy)
+        raise
+
+
+def _put_policy(request: Callable[..., Any], path: str) -> bool:
+    """Return whether the broker has accepted POLICY."""
+    try:
+        request("PUT", path, POLICY)
+    except HTTPError:
+        return False
+    return True
+
+
+def _purge_and_delete(
+    request: Callable[..., Any], user: str, vhost: str, queues: list[str]
+) -> None:
+    # Even an administrator needs a permission to purge.
+    request("PUT", f"permissions/{vhost}/{quote(user, safe='')}", PURGE_AND_DELETE_PERMISSIONS)
+    for queue in queues:
         path = f"queues/{vhost}/{quote(queue, safe='')}"
         with suppress(HTTPError):  # A queue that has stopped is deleted with the virtual host.
             request("DELETE", f"{path}/contents")
             request("DELETE", path)
-    request("DELETE", f"vhosts/{vhost}")
 
 
 def dead_letters_at_least_once(arguments: dict[str, Any] | None) -> bool:

@@ -1,10 +1,14 @@
 """Deleting a queue can stop the dead-letter workers of a node (docs/facts.md, broker 38)."""
 
 import subprocess
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 
 import pytest
 
-from benchmarks import deletions
+from common import exchange
+from common.connection import LOST, open_connection
 from terminal._safe_deletion import delete_queues, delete_vhost
 from terminal.urls import BrokerUrl
 from tests.support.kit import Kit, own_vhost
@@ -20,6 +24,10 @@ START_WORKER_WITHOUT_QUEUE = """
     {ok, Pid} = supervisor:start_child(rabbit_fifo_dlx_sup, [{resource, <<"/">>, queue, <<"x">>}]),
     Ref = monitor(process, Pid),
     receive {'DOWN', Ref, _, _, _} -> ok end."""
+# Each write of the node takes 0.1 s.
+SLOW_DISK = """
+    spawn(fun Again() -> sys:suspend(ra_log_wal), timer:sleep(100),
+        sys:resume(ra_log_wal), timer:sleep(1), Again() end), ok."""
 KILL_WORKERS = """
     [exit(Pid, kill) || {_, Pid, _, _} <- supervisor:which_children(rabbit_fifo_dlx_sup)]."""
 
@@ -79,12 +87,13 @@ def test_queues_can_be_declared_after_a_vhost_was_deleted_during_its_elections(o
     assert_that_a_retry_returns(own_kit)
 
 
-def test_a_vhost_is_deleted_after_its_retry_queues_were_purged(kit):
+def test_a_vhost_whose_policy_is_refused_is_deleted_after_its_retry_queues_were_purged(kit):
     """Its administrator has no permission in it, as in the vhost of a student."""
     api, deleted = kit.node.management, []
 
     def request(method, path, *body):
-        answer = api.request(method, path, *body)
+        is_policy = path.startswith("policies/")  # The broker refuses one without a definition.
+        answer = api.request(method, path, *(() if is_policy else body))
         if method == "DELETE":
             deleted.append(path)
         return answer
@@ -111,11 +120,49 @@ def test_a_command_purges_the_retry_queues_that_it_deletes(kit, command):
         )
 
 
-@pytest.mark.heavy(reason="it runs a benchmark")
-@pytest.mark.flaky(reason="a message can still expire between the last purge and the deletion")
-def test_retry_queues_that_are_deleted_while_their_messages_expire_do_not_stop_the_node(server):
-    """This is a short run of the benchmark, which needs thousands to tell the two orders apart."""
-    assert deletions.count_faults(delete_queues, 30) == 0
+@pytest.mark.parametrize("error", [KeyboardInterrupt, TimeoutError])
+def test_a_vhost_whose_deletion_fails_keeps_its_queues_without_the_policy(kit, error):
+    api = kit.node.management
+
+    def request(method, path, *body):
+        if (method, path) == ("DELETE", f"vhosts/{kit.vhost}"):
+            assert api.request("GET", f"policies/{kit.vhost}")
+            raise error
+        return api.request(method, path, *body)
+
+    kit.declare()
+    with pytest.raises(error):
+        delete_vhost(request, "guest", kit.vhost)
+    kit.with_api().call_ok("setup_queues.py", "--check")
+    assert_that_a_retry_returns(kit)
+
+
+def test_a_vhost_that_is_fed_on_a_slow_disk_is_deleted_without_a_crash(server, tmp_path):
+    """With a purge alone, the dead-letter worker of RabbitMQ 4.3.6 crashes each time."""
+    queue = exchange.retry_queue("work", 0.02)
+
+    def feed(channel):
+        with suppress(*LOST):
+            while not deleted.wait(0.01):
+                channel.basic_publish("", queue, b"{}")
+
+    deleted = threading.Event()
+    with new_node(tmp_path / "node", stock=True) as node, ThreadPoolExecutor(1) as pool:
+        node.management.create_vhost("fed")
+        kit = Kit(BrokerUrl(node.url).with_vhost("fed"), tmp_path / "state", delays="0.02")
+        connection = open_connection(kit.url, None)
+        try:
+            exchange.declare(connection.channel(), kit.settings, "work")
+            node.ctl("eval", SLOW_DISK)
+            pool.submit(feed, connection.channel())
+            wait_until(lambda: kit.depth("work") > 20, "retries that return")
+            node.management.delete_vhost("fed")
+        finally:
+            deleted.set()
+            connection.close()
+        workers = "length(supervisor:which_children(rabbit_fifo_dlx_sup))."
+        wait_until(lambda: node.ctl("eval", workers).strip() == "0", "the end of the workers")
+        assert "rabbit_fifo_dlx_client,handle_delivery" not in node.log()
 
 
 def test_queues_that_cannot_be_purged_are_deleted_all_the_same(kit):
@@ -147,6 +194,7 @@ def test_a_node_without_its_workers_is_said_to_need_a_restart_which_mends_it(ser
             shown = result.stdout + result.stderr
             assert result.returncode == code and "Reinícialo" in shown, shown
             assert "el broker responde" in shown and "crear la cola" in shown
+            assert "se paran también sus reintentos" in shown
             assert "No hay broker" not in shown and "Arráncalo" not in shown
         node.stop()
         node.start()

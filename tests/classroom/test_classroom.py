@@ -14,6 +14,7 @@ import pytest
 from pika.exceptions import AMQPChannelError, AMQPError
 
 from terminal import config
+from terminal._safe_deletion import POLICY, POLICY_NAME
 from terminal.class_vhost import is_given_by_a_class
 from terminal.management import ALL_PERMISSIONS
 from terminal.urls import BrokerUrl
@@ -260,6 +261,13 @@ def test_the_same_list_again_changes_nothing_and_a_new_name_is_added(teacher, st
     assert "4 estudiantes, 1 de ellos nuevo." in made.stdout
     assert "siguen en la clase: Ana Gil." in made.stdout
     assert up(teacher).items() > students.items()
+
+
+def test_a_class_that_lives_on_loses_the_policy_of_a_killed_deletion(teacher, students):
+    api = teacher.node.management
+    api.request("PUT", f"policies/ana-gil/{POLICY_NAME}", POLICY)
+    up(teacher)
+    assert api.request("GET", "policies/ana-gil") == []
 
 
 @pytest.mark.also_on_rabbitmq("3.10", reason="only an older version has known faults")

@@ -1,6 +1,7 @@
 """The scripts of a fault test: publishers, consumers, and the account at the end."""
 
 import json
+import re
 import signal
 import sys
 import time
@@ -8,6 +9,7 @@ from pathlib import Path
 
 from common.exchange import DEAD_LETTER_QUEUE, topology
 from ecomarket import CONSUMERS
+from terminal.urls import BrokerUrl
 from tests.faults import account
 from tests.faults.account import Account
 from tests.support.kit import Kit
@@ -160,7 +162,9 @@ class Scene:
         assert {name: len(ids) for name, ids in final.dead.items() if ids} == dead, final
         assert all(ids.total() == len(ids) for ids in final.dead.values()), "a double dead letter"
         assert not any(final.queued.values()), final
-        assert "Falling back" not in self.node.log()
+        # The deletion of an earlier test's vhost logs the same warning.
+        assert not re.search(f"Falling back.* in vhost '{BrokerUrl(self.kit.url).vhost}'",
+                             self.node.log())
         return final
 
 

@@ -1,5 +1,6 @@
 """Nodes of a cluster crash or freeze. The others continue if they are the majority."""
 
+import re
 import time
 import uuid
 
@@ -43,7 +44,7 @@ def scene(cluster, tmp_path):
     yield own
     own.kit.close()
     cluster.start()
-    assert not any("Falling back" in node.log() for node in cluster.nodes)
+    assert not any(re.search(f"Falling back.*{vhost}", node.log()) for node in cluster.nodes)
     first.management.delete_vhost(vhost)
 
 

@@ -5,6 +5,7 @@ from dataclasses import dataclass, replace
 
 from common.exchange import DEAD_LETTER_QUEUE
 from ecomarket import CONSUMERS
+from terminal._safe_deletion import POLICY_NAME
 from terminal.config import CLASS_VHOST, KitError, endpoints
 from terminal.management import segment
 from tools.brokers.management import AdminClient
@@ -76,6 +77,9 @@ def create_classroom(
         classroom, _find_vhosts_near_queue_limit(administrator)
     )
     administrator.request("POST", "definitions", definitions)
+    for policy in administrator.request("GET", "policies"):  # left by a deletion that was killed
+        if policy["name"] == POLICY_NAME and policy["vhost"] in classroom.vhosts:
+            administrator.request("DELETE", f"policies/{segment(policy['vhost'])}/{POLICY_NAME}")
     target.open_to_students(administrator)
     store.save_credentials_sheet(render_credentials_sheet(classroom, listed))
     store.save(classroom)
