@@ -18,7 +18,7 @@ from pika.exceptions import ChannelClosedByBroker
 
 from ._waiting import Inbox
 from .connection import Channel, check, check_connection, open_channel
-from .errors import FatalError
+from .errors import ChannelLost, FatalError
 from .exchange import DEAD_LETTER_QUEUE, Arguments, dead_letter_arguments, retry_delay_s
 from .publishing import ACK, ConfirmedChannel
 from .retry import EDITED, attempt_of, copied_properties, cut, now, replay_headers, replays_of
@@ -212,8 +212,8 @@ class DeadLetters:
 
         Raises:
             KeyboardInterrupt: stop_wanted was set.
-            ConnectionError, pika.exceptions.AMQPError: The connection or the channel was lost.
-                connect() turns these into BrokerUnavailable.
+            ConnectionError, pika.exceptions.AMQPError: The connection or the channel was lost, or
+                the queue was deleted. connect() turns these into BrokerUnavailable.
         """
         if not self._reader.has_lock:
             return
@@ -424,6 +424,7 @@ class _QueueReader:
             self.channel = open_channel(self._connection)  # Each refusal closes the channel.
             try:
                 self.channel.queue_declare(self._lock_queue, exclusive=True)
+                self.channel.add_on_cancel_callback(self._on_cancel)
                 return True
             except ChannelClosedByBroker as refusal:
                 if refusal.reply_code != _RESOURCE_LOCKED:
@@ -452,6 +453,8 @@ class _QueueReader:
         check(self._connection, self.channel)
         if delivery is None:
             return None
+        if isinstance(delivery, ChannelLost):
+            raise delivery
         method, properties, body = delivery
         self._received += 1
         self.unacked.add(method.delivery_tag)
@@ -521,6 +524,11 @@ class _QueueReader:
         self, _channel: object, method: object, properties: object, body: bytes
     ) -> None:
         self._inbox.put((method, properties, body))
+
+    def _on_cancel(self, _frame: object) -> None:
+        """The error waits behind the messages that have arrived, which can still be replayed."""
+        reason = "the broker ended the consumer: perhaps somebody deleted its queue"
+        self._inbox.put(ChannelLost(reason, "cancelled", self._queue))
 
     def _fetch_queue_counts(self) -> pika.spec.Queue.DeclareOk:
         """Ask how many messages are ready, and how many consumers there are."""
