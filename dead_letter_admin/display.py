@@ -2,13 +2,14 @@
 
 import itertools
 import json
-from datetime import datetime, timezone
+from datetime import date, datetime, timezone
 
 from terminal import console
 from common.retry import EDITED, journey_of, kept_headers
 from ecomarket.dead_letters import DeadLetter
 
 SHOWN = 2000  # characters of a body or of headers, with --full
+UNKNOWN_TIME = datetime.fromtimestamp(0, timezone.utc)
 HEADING = (
     " Con su historial: --full.\n"
     "hora     id       usuario         consumidor ×  error (×: intentos)"
@@ -24,7 +25,10 @@ def show(found: DeadLetter, number: int, full: bool) -> None:
 
 def one_line(found: DeadLetter) -> str:
     """Return a dead letter as one line, cut at the width of the terminal."""
-    failed_at = f"{_to_local_time(found.failed_at):%H:%M:%S}" if found.failed_at else "--:--:--"
+    time = _to_local_time(found.failed_at)
+    failed_at = f"{time:%d/%m/%y}" if _is_of_another_day(time) else f"{time:%H:%M:%S}"
+    if time == UNKNOWN_TIME:
+        failed_at = "--:--:--"
     user = found.event.label
     replays = f"reenvíos {found.replays} · " if found.replays else ""
     text = console.clean(
@@ -44,9 +48,11 @@ def lines(found: DeadLetter, number: int) -> list[str]:
     replays = f", reenvíos {found.replays}" if found.replays else ""
     edited_at = found.text(EDITED)
     replays += f", corregido {_to_local_time(edited_at):%d/%m %H:%M:%S}" if edited_at else ""
+    failed_at = _to_local_time(found.failed_at)
     return [
         f"{console.paint(title, 'bold')} · id {console.short(found.id)}",
         *([f"  usuario   {user}"] if event.email else []),
+        *([f"  fecha     {failed_at:%d/%m/%Y %H:%M:%S}"] if _is_of_another_day(failed_at) else []),
         f"  error     {error}",
         *_format_labelled_lines("lugar", _truncate(found.error_location)),
         f"  intentos  {found.attempts}{replays}",
@@ -116,9 +122,13 @@ def _format_retry_timeline(journey: list[dict]) -> list[str]:
     return timeline
 
 
+def _is_of_another_day(time: datetime) -> bool:
+    return time != UNKNOWN_TIME and time.date() != date.today()
+
+
 def _to_local_time(text: str) -> datetime:
-    """Convert a time that now() wrote to local time. Return the epoch if the text is not a time."""
+    """Convert a time that now() wrote to local time. Return UNKNOWN_TIME for any other text."""
     try:
         return datetime.fromisoformat(text.replace("Z", "+00:00")).astimezone()
     except (ValueError, OverflowError, OSError):  # Windows raises OSError for a time before 1970.
-        return datetime.fromtimestamp(0, timezone.utc)
+        return UNKNOWN_TIME
