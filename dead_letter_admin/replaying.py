@@ -8,12 +8,14 @@ from pathlib import Path
 from typing import Any
 
 from terminal import console
-from common import ACK, TIMEOUT
+from common import ACK, TIMEOUT, connect
 from dead_letter_admin import export
 from dead_letter_admin.filters import chosen
 from dead_letter_admin.outcomes import Outcomes
 from ecomarket.dead_letters import DeadLetter, DeadLetters
 from ecomarket.simulation import selector_of
+from queue_admin.status import depth
+from terminal.config import KitError
 
 ANSWERS = {ACK: "replayed", TIMEOUT: "unconfirmed"}  # Any other answer means "refused".
 
@@ -30,6 +32,7 @@ class Replay:
         self._why_not = why_not
         self._edited = export.read(Path(options.file)) if options.file else None
         self._outcomes = Outcomes()
+        self._other_queues: set[str] = set()  # those outside CONSUMERS that have got a copy
         self._always_failing = Counter[str]()  # simulated failures, by their text for --error
 
     def choose(self, dead_letters: DeadLetters) -> Iterator[tuple[DeadLetter, bytes]]:
@@ -63,6 +66,8 @@ class Replay:
 
     def show(self, found: DeadLetter, answer: str) -> None:
         """Print the broker's answer to a copy. Raises OutputError."""
+        if answer == ACK and not found.is_of_kit:
+            self._other_queues.add(found.source_queue)
         self._outcomes.add(found, ANSWERS.get(answer, "refused"))
 
     def show_if_possible(self, found: DeadLetter, answer: str) -> None:
@@ -81,4 +86,17 @@ class Replay:
                 f" {selector}, o reenvía uno con --id.",
                 "warn",
             )
+        if self._other_queues:
+            self._warn_of_queues_without_consumer()
         return code
+
+    def _warn_of_queues_without_consumer(self) -> None:
+        """Such a queue may have left CONSUMERS, and then its messages wait for ever."""
+        with suppress(KitError), connect(self._options.settings) as connection:
+            for queue in sorted(self._other_queues):
+                ready, consumers = depth(connection, queue) or (0, 0)
+                if ready and not consumers:
+                    console.print_error(
+                        f"Aviso: nadie lee ahora de {queue} (listos: {ready}), que no está en"
+                        " CONSUMERS. Lo reenviado espera ahí hasta que arranque su consumidor."
+                    )

@@ -1,5 +1,7 @@
 """Draw the topology as a tree, as JSON or as a Mermaid diagram."""
 
+import textwrap
+
 from terminal import console
 from common.exchange import DEAD_LETTER_QUEUE, topology
 from ecomarket import CONSUMERS
@@ -8,42 +10,72 @@ from queue_admin.status import Found
 from terminal.config import EXCHANGE, EXCHANGE_TYPE, Settings
 from terminal.ownership import main_queue
 
+COLUMNS = 80  # of a tree that goes to a file
+
 
 def tree(states: list[Found]) -> list[str]:
     """Return the lines of a tree: the exchange, its queues and their retry queues, then the DLQ."""
     has_idle_keys = EXCHANGE_TYPE == "fanout" and any(any(state.keys) for state in states)
     kind = "fanout: no mira las claves" if has_idle_keys else EXCHANGE_TYPE
-    rows = [(f"{EXCHANGE} ({kind})", "", "", "")]
+    branches = []  # each state, with what is drawn before its name and before the line below it
     names = list(dict.fromkeys(CONSUMERS.values()))
     for name in names:
         branch, below = ("└─ ", "   ") if name == names[-1] else ("├─ ", "│  ")
         main, *others, last = (state for state in states if main_queue(state.queue.name) == name)
-        rows += [
-            row(main, branch),
-            *(row(state, f"{below}├─ ") for state in others),
-            row(last, f"{below}└─ "),
+        branches += [
+            (main, branch, f"{below}│  "),
+            *((state, f"{below}├─ ", f"{below}│  ") for state in others),
+            (last, f"{below}└─ ", f"{below}   "),
         ]
-    return console.table([*rows, row(states[0])])  # topology() begins with the dead letters
+    branches.append((states[0], "", "   "))  # topology() begins with the dead letters
+    return [f"{EXCHANGE} ({kind})", *_lay_out(branches)]
+
+
+def _lay_out(branches: list[tuple[Found, str, str]]) -> list[str]:
+    """Return a line for each queue. Its bindings go below that line if they do not fit into it."""
+    columns = console.width(console.out()) or COLUMNS
+    counts = console.table([row(state)[1:] for state, _, _ in branches])
+    room = columns - max(map(len, counts)) - len("  ")
+    rows = []
+    notes: list[list[str]] = []
+    for state, branch, below in branches:
+        name, *cells = row(state, branch)
+        if len(name) <= room:
+            notes.append([])
+        else:
+            name = f"{branch}{state.queue.name}"
+            text = _describe_bindings(state).lstrip(" ·")
+            notes.append([below + line for line in textwrap.wrap(text, columns - len(below))])
+        rows.append((name, *cells))
+    return [line for first, more in zip(console.table(rows), notes) for line in (first, *more)]
 
 
 def row(state: Found, branch: str = "") -> tuple[str, str, str, str]:
     """Return the cells for a queue: its name and its counts. A count that is not known is ""."""
-    name = f"{branch}{state.queue.name}"
+    name = f"{branch}{state.queue.name}{_describe_bindings(state)}"
     if state.ready is None:
         return name, "no está", "", ""
+    last = "de otro RETRY_DELAYS" if state.other else f"consumidores: {state.consumers}"
+    if state.in_transit:
+        in_transit = f"en tránsito: {state.in_transit}"
+        last = f"{last}, {in_transit}" if state.consumers else in_transit
+    unacked = "" if state.unacked is None else f"sin ack: {state.unacked}"
+    return name, f"listos: {state.ready}", unacked, last
+
+
+def _describe_bindings(state: Found) -> str:
+    """Return what follows the name of a queue: its keys, and how its bindings differ."""
+    if state.ready is None:
+        return ""
+    text = ""
     has_one_key = len(state.keys) == 1
     if state.queue.bound and (any(state.keys) or EXCHANGE_TYPE in TYPES_WITH_KEYS):
-        name += f" · {'clave' if has_one_key else 'claves'} {quoted_keys(state.keys)}"
+        text += f" · {'clave' if has_one_key else 'claves'} {quoted_keys(state.keys)}"
     if state.queue.bound and state.is_bound is False:
-        name += " (sin enlace)" if has_one_key else " (falta algún enlace)"
+        text += " (sin enlace)" if has_one_key else " (falta algún enlace)"
     if state.other_keys:
-        name += f" (enlazada también con {quoted_keys(state.other_keys)})"
-    return (
-        name,
-        f"listos: {state.ready}",
-        "" if state.unacked is None else f"sin ack: {state.unacked}",
-        "de otro RETRY_DELAYS" if state.other else f"consumidores: {state.consumers}",
-    )
+        text += f" (enlazada también con {quoted_keys(state.other_keys)})"
+    return text
 
 
 def as_json(states) -> dict:
@@ -55,6 +87,7 @@ def as_json(states) -> dict:
                 "name": state.queue.name,
                 "ready": state.ready,
                 "unacked": state.unacked,
+                "in_transit": state.in_transit,
                 "consumers": state.consumers,
                 "bound": state.is_bound,
                 "key": state.key,

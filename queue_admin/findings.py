@@ -37,11 +37,11 @@ def report(findings: list[Finding]) -> int:
             console.print_json({"difference": finding.detail, "code": finding.code})
         else:
             print_finding(replace(finding, advice=""))
-    for advice in dict.fromkeys(finding.advice for finding in findings):
+    for advice in dict.fromkeys(finding.advice for finding in findings if finding.advice):
         console.print_error(advice)
     if any(finding.status == FAILED for finding in findings):
         return cli.EXIT_CHECK_FAILED
-    if findings:
+    if any(finding.status == NOT_CHECKED for finding in findings):
         console.print_line("En lo que se ha podido comprobar no hay diferencias.")
         return cli.EXIT_PARTLY
     console.print_line("✔ El exchange y las colas están como deben.", "ok")

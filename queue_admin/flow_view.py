@@ -45,6 +45,7 @@ class Flow:
             for state in states
             if state.is_retry
         }
+        others = self._management.other_queues
         if console.json_mode:
             console.print_json(
                 {
@@ -55,28 +56,34 @@ class Flow:
                             "name": state.queue.name,
                             "ready": state.ready,
                             "unacked": state.unacked,
+                            "in_transit": state.in_transit,
                             "consumers": state.consumers,
                             "next_return_s": returns.get(state.queue.name),
                         }
                         for state in states
                     ],
+                    "other_queues": [queue._asdict() for queue in others],
                 }
             )
         elif self._redraws:
             size = shutil.get_terminal_size()
             room = size.lines - 2  # print_line() ends with a line feed, which must not scroll
-            states = [state for state in states if state.ready or not state.other]
+            states = [state for state in states if state.messages or not state.other]
             if len(states) + 3 > room:  # The picture also has two lines above, and one below.
                 states = [state for state in states if not state.is_retry]
-            frame = picture(states, returns, size.columns, self._management.problem)[: max(room, 1)]
+            frame = picture(states, returns, size.columns, self._management.problem)
+            frame += [queue.describe()[: size.columns] for queue in others]
+            frame = frame[: max(room, 1)]
             console.print_line("\x1b[H" + "".join(f"{line}\x1b[K\n" for line in frame) + "\x1b[J")
         else:
             depths = [
                 f"{state.queue.name} {state.ready}"
                 + (f" ({state.unacked} sin ack)" if state.unacked else "")
+                + (f" ({state.in_transit} en tránsito)" if state.in_transit else "")
                 for state in states
                 if state.messages
             ]
+            depths += [queue.describe() for queue in others if queue.messages]
             missing = all(state.ready is None for state in states)
             line = " · ".join(depths) or ("no hay colas" if missing else "todo vacío")
             if line != self._last_line:
@@ -156,6 +163,8 @@ def _status_text_and_colour(state: Found, return_s: float | None) -> tuple[str, 
 
     The colour applies only if the queue has messages.
     """
+    if state.in_transit:
+        return f"en tránsito: {state.in_transit}", "warn"
     if state.is_retry:
         other = "otro RETRY_DELAYS" if state.other else ""
         return other if return_s is None else f"vuelve en {math.ceil(return_s)} s", "warn"

@@ -16,12 +16,12 @@ from pika.exceptions import ChannelClosedByBroker
 from terminal import console
 from common import exchange
 from common.connection import Channel, Connection
-from queue_admin import policies
+from queue_admin import other_queues, policies, transit
 from queue_admin.findings import FAILED, NOT_CHECKED, WARNING, Finding
 from queue_admin.policies import policy_settings
 from terminal.config import Settings
 from terminal.management import ManagementClient, segment
-from terminal.ownership import Declaration, Probe
+from terminal.ownership import Declaration, Probe, main_queue
 from terminal.problems import ALTERNATE_ADVICE, difference, differences, is_about_alternate_exchange
 from terminal.urls import BrokerUrl
 
@@ -168,7 +168,8 @@ class Inspection:
             self._listed = {}
             raise LookupError("this API belongs to another broker")
         settings = policy_settings(client, vhost, self._queues)
-        findings = self._check_bindings(client, vhost)
+        bindings = _ExchangeBindings(client, vhost, self._settings)
+        findings = self._check_bindings(bindings)
         running = running_queues(client, vhost)
         findings += [
             _build_stopped_queue_finding(name) for name in self.counts if name not in running
@@ -179,10 +180,13 @@ class Inspection:
             if answer := self.counts.get(queue.name):  # AMQP's count is newer than the API's
                 counts = self._listed[queue.name] | {"messages_ready": answer.message_count}
                 findings += policies.full(queue, settings[queue.name], counts)
-        return findings
+        listed = list(self._listed.values())
+        own = [queue for queue in listed if main_queue(queue["name"]) in self._settings.queues]
+        findings += transit.check(client, vhost, own)
+        others = other_queues.find(self._settings, bindings.queues, listed)
+        return findings + [queue.as_finding() for queue in others]
 
-    def _check_bindings(self, client: ManagementClient, vhost: str) -> list[Finding]:
-        bindings = _ExchangeBindings(client, vhost, self._settings)
+    def _check_bindings(self, bindings: "_ExchangeBindings") -> list[Finding]:
         findings = []
         for name in [name for name in self._settings.queues if name in self.counts]:
             if keys := bindings.missing_keys(name):
@@ -322,7 +326,10 @@ def named_keys(keys: Sequence[str]) -> str:
 
 def without_api(client: ManagementClient, error: BaseException) -> Finding:
     why, advice = why_no_api(client, error)
-    detail = f"no se han comprobado los enlaces, las políticas ni las colas llenas o paradas: {why}"
+    detail = (
+        "no se han comprobado los enlaces, las políticas ni las colas llenas, paradas o con"
+        f" reintentos atascados: {why}"
+    )
     return Finding(NOT_CHECKED, "no_api", detail, advice)
 
 

@@ -5,8 +5,10 @@ Source: https://www.rabbitmq.com/docs/management#http-api
 
 import time
 from contextlib import suppress
+from typing import Any
 from urllib.error import HTTPError
 
+from queue_admin import other_queues, transit
 from queue_admin.inspection import API_ERRORS, bindings_of
 from terminal.config import Settings
 from terminal.management import ManagementClient, segment
@@ -28,6 +30,9 @@ class Management:
         self._ask_at = 0.0
         self.policies: dict[str, dict] = {}
         self.other_keys: dict[str, list[str]] = {}
+        self.other_queues: list[other_queues.OtherQueue] = []
+        self._listed: list[dict[str, Any]] = []
+        self._in_transit: dict[str, int] = {}
         self._answering = ""  # the URL whose API answered the last queues()
 
     def queues(self) -> dict[str, int | None]:
@@ -38,12 +43,17 @@ class Management:
             return {}
         for url in self._settings.urls:
             client = ManagementClient.for_settings(self._settings, url)
+            vhost = segment(BrokerUrl(url).vhost)
             try:
                 answer = client.request(
                     "GET",
-                    f"queues/{segment(BrokerUrl(url).vhost)}?columns=name,"
+                    f"queues/{vhost}?columns=name,messages,consumers,"
                     "messages_unacknowledged,effective_policy_definition",
                 )
+                self._listed = answer
+                self._in_transit = {
+                    queue["name"]: transit.count(queue) for queue in client.live_queues(vhost)
+                }
                 self.problem = ""
                 self._answering = url
                 self.policies = {
@@ -63,15 +73,22 @@ class Management:
         self._answering = ""
         return {}
 
+    def in_transit(self, queue: str) -> int | None:
+        """After queues(), return the queue's messages in transit, or None if no API answered."""
+        return self._in_transit.get(queue, 0) if self._answering else None
+
     def bound_queues(self) -> set[str] | None:
         """After queues(), return the queues that the exchange routes to, or None if unknown.
 
-        It also sets `other_keys`: the keys with which each queue is bound besides its own."""
+        It also sets `other_keys`: the keys with which each queue is bound besides its own, and
+        `other_queues`: the bound queues that are not the kit's."""
         self.other_keys = {}
+        self.other_queues = []
         if self._answering:
             client = ManagementClient.for_settings(self._settings, self._answering)
             vhost = segment(BrokerUrl(self._answering).vhost)
             with suppress(*API_ERRORS):
                 bound, self.other_keys = bindings_of(client, vhost, self._settings)
+                self.other_queues = other_queues.find(self._settings, self.other_keys, self._listed)
                 return bound
         return None

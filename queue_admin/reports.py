@@ -4,7 +4,7 @@ from argparse import Namespace
 
 from terminal import console
 from common.connection import Connection, connect
-from queue_admin import diagrams, findings, status
+from queue_admin import diagrams, findings, status, transit
 from queue_admin.flow_view import Flow
 from queue_admin.queue_statistics import Management
 from terminal.config import Settings
@@ -16,7 +16,8 @@ def print_queues(connection: Connection, options: Namespace) -> None:
     management = Management(options.settings)
     states = status.look(connection, options.settings, management)
     if options.json or options.show == "json":
-        return console.print_json(diagrams.as_json(states))
+        others = [queue._asdict() for queue in management.other_queues]
+        return console.print_json(diagrams.as_json(states) | {"other_queues": others})
     if options.dry_run:
         lines = [
             ("crearía  " if state.ready is None else "ya está  ") + state.queue.name
@@ -24,6 +25,11 @@ def print_queues(connection: Connection, options: Namespace) -> None:
         ]
     else:
         lines = [*diagrams.tree(states), management.problem]
+        if management.problem and options.settings.queue_type == "quorum":
+            lines.append(transit.UNKNOWN)
+        if any(state.in_transit for state in states):
+            lines.append(transit.MEANING)
+    lines += [f"{queue.describe()}." for queue in management.other_queues]
     lines.append(status.of_others(connection, options.settings, states))
     for line in filter(None, lines):
         console.print_line(line)

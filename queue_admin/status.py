@@ -10,21 +10,21 @@ from common import exchange
 from ecomarket import CONSUMERS
 from ecomarket._sqlite_uri import sqlite_uri
 from queue_admin.findings import FAILED, Finding
-from queue_admin.inspection import RESET, Inspection, ask
+from queue_admin.inspection import Inspection, ask
 from queue_admin.queue_statistics import Management
 from terminal.config import EXCHANGE, Settings
-from terminal.ownership import Probe, main_queue
+from terminal.ownership import Probe
 
 
 @dataclass(frozen=True)
 class Found:
     """The state of one queue on the broker.
 
-    `ready` and `consumers` are None if the queue does not exist, and `unacked` is None if the
-    management API did not tell. `other` marks a retry queue of other RETRY_DELAYS. `is_bound` says
-    whether the exchange routes to the queue, and is None if that is not known. `keys` are those
-    that its bindings should have, `key` is the first of them, and `other_keys` are those of its
-    other bindings."""
+    `ready` and `consumers` are None if the queue does not exist. `unacked` and `in_transit` are
+    None if the management API did not tell. `other` marks a retry queue of other RETRY_DELAYS.
+    `is_bound` says whether the exchange routes to the queue, and is None if that is not known.
+    `keys` are those that its bindings should have, `key` is the first of them, and `other_keys` are
+    those of its other bindings."""
 
     queue: exchange.Queue
     ready: int | None
@@ -35,6 +35,7 @@ class Found:
     key: str = ""
     other_keys: tuple[str, ...] = ()
     keys: tuple[str, ...] = ("",)
+    in_transit: int | None = None
 
     @property
     def is_retry(self) -> bool:
@@ -42,7 +43,7 @@ class Found:
 
     @property
     def messages(self) -> int:
-        return (self.ready or 0) + (self.unacked or 0)
+        return (self.ready or 0) + (self.unacked or 0) + (self.in_transit or 0)
 
 
 def look(
@@ -80,6 +81,7 @@ def look(
                 key=settings.keys_of(queue.name)[0],
                 keys=settings.keys_of(queue.name),
                 other_keys=tuple(management.other_keys.get(queue.name, ())),
+                in_transit=management.in_transit(queue.name),
             )
         )
     return [state for state in states if state.ready is not None or not state.other]
@@ -139,20 +141,11 @@ def has_exchange(connection) -> bool:
 
 
 def findings(connection, settings: Settings, management: Management) -> list[Finding]:
-    """Return what is missing, different or harmful, and what could not be checked."""
+    """Return what is missing, different or harmful, and what could not be checked.
+
+    `management` is not used. Programs of earlier versions pass it."""
     inspection = Inspection(connection, settings)
-    others = [
-        Finding(
-            FAILED,
-            "other_delays",
-            f"{state.queue.name} (listos: {state.ready}) es de otro RETRY_DELAYS",
-            RESET,
-        )
-        for state in look(connection, settings, management)
-        # A consumer that got its own delays leaves its earlier retry queues, which do no harm.
-        if state.other and main_queue(state.queue.name) not in settings.own_delays
-    ]
-    return [*inspection.declarations(), *others, *inspection.bindings_and_policies()]
+    return [*inspection.declarations(), *inspection.bindings_and_policies()]
 
 
 def differences(connection, settings: Settings, management: Management) -> list[str]:

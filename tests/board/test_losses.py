@@ -11,6 +11,7 @@ import pytest
 from common.exchange import DEAD_LETTER_QUEUE, EXCHANGE
 from terminal.config import KitError
 from tests.support.board_process import Board
+from tests.support.dead_letters import dead_letter
 from tests.support.kit import Kit, own_vhost
 from tests.support.waiting import wait_until
 from tests.support.watched_broker import watched
@@ -72,6 +73,13 @@ def replace_all(kit, queue):
 
 def yes(board, request, question):
     return board.page.reply(**request, sure=True, asked=question["asked"])
+
+
+def test_the_question_says_whose_the_dead_letters_are(beside):
+    kit, board = beside
+    dead_letter(kit, "loyalty")
+    assert "1 de loyalty." in board.page.reply(**PREPARE)["question"]
+    kit.wait_for_depth(DEAD_LETTER_QUEUE, 1)
 
 
 # ---------------------------------------------------------------- a yes covers what was named

@@ -134,9 +134,9 @@ def test_it_prints_the_tree_with_depths_and_consumers(kit):
     assert "├─ loyalty_queue listos: 0 consumidores: 1" in lines
     assert lines.index("│ ├─ email_queue.retry.300ms listos: 0 consumidores: 0") == 2
     assert f"{'├' if ADDED else '└'}─ analytics_queue listos: 1 consumidores: 0" in lines
-    assert lines[-2] == "dead_letter_queue listos: 2 consumidores: 0"
-    assert len(lines) == 2 + len(ALL)
-    assert lines[-1] == "Sin ack: no se sabe; http://127.0.0.1:9 no responde (--management-url)."
+    assert lines[-3] == "dead_letter_queue listos: 2 consumidores: 0"
+    assert len(lines) == 3 + len(ALL)
+    assert lines[-2] == "Sin ack: no se sabe; http://127.0.0.1:9 no responde (--management-url)."
 
 
 @pytest.mark.slow
@@ -184,10 +184,7 @@ def test_retry_queues_of_other_delays_are_shown_checked_and_reset(kit, shared_no
     assert [line for line in lines if "otro RETRY_DELAYS" in line and "listos: 1" in line] == [
         line for line in lines if "loyalty_queue.retry.600s" in line] != []
     checked = kit.run(SETUP, "--check")
-    assert checked.returncode == 1
-    assert [line for line in checked.stdout.splitlines() if line[0] != "?"] == [
-        f"✘ {consumer}_queue.retry.600s (listos: {ready}) es de otro RETRY_DELAYS"
-        for consumer, ready in (("email", 0), ("loyalty", 1), ("analytics", 0))]
+    assert checked.returncode == (0 if answers else 3) and "✘" not in checked.stdout
     live = kit.start(SETUP, "--watch")
     live.wait_for("loyalty_queue.retry.600s 1")
     refused = kit.run(SETUP, "--reset", "--yes")

@@ -12,6 +12,7 @@ from typing import Any, NamedTuple
 from common.connection import connect
 from common.exchange import DEAD_LETTER_QUEUE
 from dead_letter_admin import safe_reading
+from queue_admin import dead_letter_owners
 from queue_admin.agreement import Agreement
 from queue_admin.status import Found
 from terminal.config import ConfigError, Settings
@@ -47,11 +48,13 @@ class DeletionImpact:
     # Each AffectedItem that the board did not make.
     of_others: Agreement = field(default_factory=Counter)
     seen_arriving: set[str] = field(default_factory=set)  # ids whose publish is in the trace
-    held_unseen: Counter[str] = field(default_factory=Counter)  # by programs outside the trace
+    # What programs outside the trace hold, and what is in transit. Neither can be read.
+    held_unseen: Counter[str] = field(default_factory=Counter)
     taken: Counter[str] = field(default_factory=Counter)  # by the board, to read their ids
     # AffectedItem.generation, by main queue
     generations: Counter[str] = field(default_factory=Counter)
     was_moving: bool = False  # messages moved while they were counted, so some count twice
+    dead_letter_owners: str = ""  # a sentence, if some dead letters are not the board's
 
     def make_message_item(self, queue: str, message_id: str = UNKNOWN_ID) -> AffectedItem:
         queue = main_queue(queue)
@@ -89,6 +92,8 @@ class DeletionImpact:
         text = f"Mensajes que se borran: {counts or 'ninguno'}."
         if unproven := sum(n for item, n in self.of_others.items() if item.kind == "message"):
             text += f" Mensajes que no constan como publicados por este tablero: {unproven}."
+        if self.dead_letter_owners:
+            text += f" {self.dead_letter_owners}"
         if foreign := self.affected_queue_names("queue"):
             text += f" Se borran también colas que el kit no creó: {', '.join(foreign)}."
         if consumed := self.affected_queue_names("consumer"):
@@ -199,6 +204,10 @@ class MessageInventory:
                 channel = connection.channel()
                 losses = self._recount_by_reading_queues(channel, losses, readable)
                 channel.close()
+        needs_question = not losses.is_covered_by_consent(agreed)
+        if needs_question and DEAD_LETTER_QUEUE in readable and losses.taken[DEAD_LETTER_QUEUE]:
+            count = losses.counts[DEAD_LETTER_QUEUE]
+            losses.dead_letter_owners = dead_letter_owners.describe(settings, count)
         return losses
 
     def _estimate_from_queue_counts(
@@ -225,6 +234,7 @@ class MessageInventory:
             if is_shared or not self._had_consumer_recently(main_queue(name)):
                 # The management API's count is some seconds old, but includes unseen programs.
                 losses.held_unseen[name] = max(0, (state.unacked or 0) - held[name])
+            losses.held_unseen[name] += state.in_transit or 0
             losses.counts[name] = (state.ready or 0) + held[name] + losses.held_unseen[name]
             totals[main_queue(name)] += losses.counts[name]
             if is_shared:

@@ -90,7 +90,13 @@ def is_used_by_others(connection: Connection, settings: Settings) -> bool:
     def has_no_consumer() -> bool:
         return not any((status.depth(connection, name) or (0, 0))[1] for name in names)
 
-    if not wait_until(has_no_consumer, EXIT_TIMEOUT_S):
+    def has_none_in_transit() -> bool:
+        management = Management(settings)
+        management.queues()
+        return not any(map(management.in_transit, names))
+
+    # A message in transit cannot be read, so it may be somebody else's.
+    if not wait_until(lambda: has_no_consumer() and has_none_in_transit(), EXIT_TIMEOUT_S):
         return True
     # The consumers of these states prove nothing: a quorum queue counts a look at it as one.
     states = existing_queues(connection, settings)

@@ -80,8 +80,10 @@ def check_queues(settings: Settings) -> list[Finding]:
     except KitError as problem:
         return [Finding(NOT_CHECKED, "lost", "no se han comprobado las colas", sentence(problem))]
     findings = [finding for finding in findings if finding.code not in CODES_FIXED_BY_CONSUMERS]
+    if any(finding.status in (FAILED, NOT_CHECKED) for finding in findings):
+        return findings
     advice = HOW_TO_DECLARE.format(exchange=settings.exchange, kind=settings.exchange_type)
-    return findings or [Finding(OK, "", NO_CONFLICT, advice)]
+    return [Finding(OK, "", NO_CONFLICT, advice), *findings]
 
 
 def check_queue_creation(settings: Settings) -> Finding:

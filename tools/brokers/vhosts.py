@@ -170,7 +170,10 @@ def _refuse_if_anything_exists(connection: Connection, settings: Settings) -> No
 def _make_room(connection: Connection, settings: Settings, undo: ExitStack) -> None:
     """Delete a student's unused queues until `undo` ends, or they would collect events."""
     existing = demo_queues.existing_queues(connection, settings)
-    if used := [state.queue.name for state in existing if state.ready or state.consumers]:
+    used = [
+        state.queue.name for state in existing if state.ready or state.in_transit or state.consumers
+    ]
+    if used:
         raise IsolationError(
             f"En tu vhost, {used[0]} tiene eventos o un consumidor: para la demo, detén tus"
             " consumidores y vacíalo con python setup_queues.py --reset --force."

@@ -5,13 +5,14 @@ from contextlib import suppress
 
 from terminal import config
 from common.connection import connect
+from queue_admin import transit
 from queue_admin.status import sure_depth
 from terminal.config import KitError
 from terminal.urls import BrokerUrl
 from tools.brokers.management import AdminClient
 from tools.classroom.store import Classroom
 
-QUEUES_API_PATH = "queues?columns=vhost,name,messages_ready,messages_unacknowledged"
+QUEUES_API_PATH = "queues?columns=vhost,name,messages,messages_ready,messages_unacknowledged"
 
 
 def count_messages(
@@ -26,7 +27,8 @@ def count_messages(
     for queue in administrator.request("GET", QUEUES_API_PATH):
         if (vhost := queue["vhost"]) in vhosts:
             ready[vhost][queue["name"]] = queue.get("messages_ready") or 0
-            messages[vhost, queue["name"]] = queue.get("messages_unacknowledged") or 0
+            unacked = queue.get("messages_unacknowledged") or 0
+            messages[vhost, queue["name"]] = unacked + transit.count(queue)
     students = {student.user: student for student in classroom.students}
     for vhost, counts in ready.items():
         owner = students.get(vhost, classroom.teacher)

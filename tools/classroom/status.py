@@ -6,11 +6,14 @@ from dataclasses import dataclass
 from typing import Any
 
 from common import exchange
+from queue_admin import transit
 from tools.brokers.management import AdminClient
 from tools.classroom.accounts import Student
 
 MANY_UNACKED = 200  # the default prefetch of the kit's consumers
-QUEUES_API_PATH = "queues?columns=vhost,name,messages_ready,messages_unacknowledged,consumers"
+QUEUES_API_PATH = (
+    "queues?columns=vhost,name,messages,messages_ready,messages_unacknowledged,consumers"
+)
 CONNECTIONS_API_PATH = "connections?columns=user,client_properties"
 
 
@@ -78,6 +81,7 @@ def _build_student_status(
             dead = ready + delivered
             continue
         unacked += delivered
+        waiting += transit.count(queue)
         if exchange.retry_delay_s(queue["name"]):
             continue  # a retry queue needs no consumer
         waiting += ready

@@ -22,6 +22,7 @@ class BrokerQueue:
     # Without those from a policy. By default, the same as `arguments`.
     declared_arguments: Mapping[str, Any] = field(default_factory=lambda: _SAME_ARGUMENTS)
     has_unknown_policy: bool = False  # A policy applies, but the user may not read it.
+    overdue: int = 0  # Messages that expired a while ago, and that the broker has not moved.
 
     def __post_init__(self) -> None:
         if self.declared_arguments is _SAME_ARGUMENTS:

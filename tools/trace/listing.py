@@ -1,6 +1,7 @@
 """Read the topology of a vhost: from the management API, or else by probing for queues."""
 
 from collections.abc import Callable, Collection
+from contextlib import suppress
 from http import HTTPStatus
 from typing import Any
 from urllib.error import HTTPError
@@ -8,6 +9,7 @@ from urllib.error import HTTPError
 from common.dead_letters import LOCK_QUEUE
 from common.exchange import DEAD_LETTER_QUEUE, retry_queue
 from ecomarket import CONSUMERS
+from queue_admin import transit
 from terminal.config import Settings
 from terminal.management import ManagementClient, segment
 from terminal.urls import BrokerUrl
@@ -40,7 +42,7 @@ def fetch_topology(settings: Settings, asked_at: float, hidden: Collection[str] 
     vhost = segment(BrokerUrl(settings.urls[0]).vhost)
     policies = _list_policies(client, vhost)
     queues = {
-        queue["name"]: _parse_queue(queue, policies)
+        queue["name"]: _parse_queue(queue, policies, _count_overdue(client, vhost, queue))
         for queue in _list_queues(client, vhost)
         if is_shown(queue["name"])
     }
@@ -152,7 +154,14 @@ def _list_policies(client: ManagementClient, vhost: str) -> Policies:
     return {policy["name"]: policy["definition"] for policy in policies}
 
 
-def _parse_queue(queue: dict[str, Any], policies: Policies) -> BrokerQueue:
+def _count_overdue(client: ManagementClient, vhost: str, queue: dict[str, Any]) -> int:
+    if "x-message-ttl" in queue["arguments"]:
+        with suppress(HTTPError):  # The queue has just been deleted.
+            return transit.count_overdue(client, vhost, queue)
+    return 0
+
+
+def _parse_queue(queue: dict[str, Any], policies: Policies, overdue: int = 0) -> BrokerQueue:
     """Return a queue whose arguments include the settings of its policy.
 
     A policy key is the name of an argument without "x-". If both set a number, the lower one
@@ -182,6 +191,7 @@ def _parse_queue(queue: dict[str, Any], policies: Policies) -> BrokerQueue:
         durable=queue.get("durable") is not False,
         declared_arguments=queue["arguments"],
         has_unknown_policy=bool(queue.get("policy")) and not (named or effective),
+        overdue=overdue,
     )
 
 

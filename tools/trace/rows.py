@@ -54,7 +54,7 @@ class QueueRowBuilder:
             name = definition.name
             queue = Queue(
                 name=name,
-                ready=max(0, ready[name]),
+                ready=max(0, ready[name]) + definition.overdue,
                 unacked=unacked[name],
                 delay_s=definition.ttl_s if topology.is_retry_queue(name) else 0.0,
                 kind=definition.kind,

@@ -1,0 +1,47 @@
+"""The queues that get the events of the exchange without being in CONSUMERS.
+
+One may be a student's own subscriber. Or it has left CONSUMERS, and now fills up for ever.
+"""
+
+from collections.abc import Collection
+from typing import Any, NamedTuple
+
+from terminal import console
+from queue_admin.findings import OK, WARNING, Finding
+from terminal.config import Settings
+from terminal.ownership import main_queue
+
+
+class OtherQueue(NamedTuple):
+    """Its counts are the management API's, or None if the broker has not counted yet.
+
+    AMQP would be more exact, but asking it keeps a queue with x-expires alive."""
+
+    name: str
+    messages: int | None
+    consumers: int | None
+
+    def describe(self) -> str:
+        count = "aún sin contar" if self.messages is None else self.messages
+        return f"{console.clean(self.name)} está enlazada, fuera de CONSUMERS (mensajes: {count})"
+
+    def as_finding(self) -> Finding:
+        if self.consumers != 0:
+            return Finding(OK, "other_queue", self.describe())
+        advice = (
+            "Nadie la lee ahora. Si ya no hace falta, bórrala con python setup_queues.py --remove"
+            f" {console.clean(self.name)}"
+        )
+        return Finding(WARNING, "other_queue", self.describe(), advice)
+
+
+def find(
+    settings: Settings, bound: Collection[str], listed: list[dict[str, Any]]
+) -> list[OtherQueue]:
+    """Return those of the `bound` queues that are not the kit's. `listed` is the API's list."""
+    own = {*settings.queues, settings.dead_letter_queue}
+    return sorted(
+        OtherQueue(queue["name"], queue.get("messages"), queue.get("consumers"))
+        for queue in listed
+        if queue["name"] in bound and main_queue(queue["name"]) not in own
+    )

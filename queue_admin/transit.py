@@ -1,0 +1,56 @@
+"""Messages in transit: they have expired or were rejected, and have not reached the next queue.
+
+A quorum queue keeps such a message until that queue has it (docs/facts.md, broker 51). It is
+neither ready nor unacked, so only the total of the management API includes it.
+"""
+
+from typing import Any
+
+from common.exchange import retry_delay_s
+from queue_admin.findings import FAILED, Finding
+from terminal.management import ManagementClient, segment
+
+OVERDUE_S = 10  # A move normally takes milliseconds.
+SAMPLE_S = 5  # The broker records the counts of a queue this often.
+COUNTS = "messages", "messages_ready", "messages_unacknowledged"
+MEANING = "En tránsito: mensajes que el broker ya debía pasar a otra cola, y aún guarda."
+UNKNOWN = "Sin la API de gestión no se ha comprobado si hay reintentos atascados."
+ADVICE = (
+    "Si faltaba la cola a la que vuelven, el broker lo intenta de nuevo cada 3 minutos. Si después"
+    " siguen ahí, sus reintentos se han parado: reinicia el broker, que los conserva."
+)
+
+
+def count(queue: dict[str, Any]) -> int:
+    """Return how many messages are in transit in a queue, as the management API has listed it."""
+    total, ready, unacked = (queue.get(name) or 0 for name in COUNTS)
+    return max(0, total - ready - unacked)
+
+
+def count_overdue(client: ManagementClient, vhost: str, queue: dict[str, Any]) -> int:
+    """Return how many have been in transit for all of OVERDUE_S. Raises the client's errors."""
+    if not count(queue):
+        return 0
+    period = f"lengths_age={OVERDUE_S}&lengths_incr={SAMPLE_S}"
+    history = client.request("GET", f"queues/{vhost}/{segment(queue['name'])}?{period}")
+    series = [history.get(f"{name}_details", {}).get("samples", []) for name in COUNTS]
+    earlier = [
+        total["sample"] - ready["sample"] - unacked["sample"]
+        for total, ready, unacked in zip(*series)
+    ]
+    return max(0, min([count(queue), *earlier]))
+
+
+def check(client: ManagementClient, vhost: str, queues: list[dict[str, Any]]) -> list[Finding]:
+    """Return a finding for each retry queue among these that has overdue messages."""
+    return [
+        Finding(
+            FAILED,
+            "stalled",
+            f"{queue['name']} tiene reintentos atascados ({overdue}): han cumplido su espera, y el"
+            " broker no los devuelve a su cola",
+            ADVICE,
+        )
+        for queue in queues
+        if retry_delay_s(queue["name"]) and (overdue := count_overdue(client, vhost, queue))
+    ]

@@ -1,0 +1,239 @@
+"""On a broker that is kept for weeks, the kit shows every message, and deletes none unseen."""
+
+import json
+from datetime import datetime, timedelta
+
+import pika
+import pytest
+
+from terminal import cli
+from common import ConfirmedChannel, PermanentError, Settings, Subscriber, connect, exchange
+from common.dead_letters import DeadLetters
+from common.errors import BrokerUnavailable
+from tests.support.dead_letters import DLQ, SCRIPT, dead_letter
+from tests.support.edited_kit import EditedKit
+from tests.support.kit import failed_headers
+from tests.support.refusals import SETUP
+from tests.support.smoke import smoke
+from tests.support.waiting import wait_until
+from tools.brokers import demo_queues
+from tools.classroom.accounts import Student
+from tools.classroom.status import fetch_student_statuses
+from tools.trace.listing import fetch_topology
+
+RETRY = "loyalty_queue.retry.300ms"
+OLD = "points_queue"  # It has left CONSUMERS.
+
+
+@pytest.fixture
+def shop(kit):
+    kit.declare()
+    return kit.with_api()
+
+
+def shown(kit) -> dict:
+    return json.loads(kit.call_ok(SETUP, "--show", "json").stdout)
+
+
+def in_transit(kit) -> int | None:
+    return next(queue["in_transit"] for queue in shown(kit)["queues"] if queue["name"] == RETRY)
+
+
+# ---------------------------------------------------------------- a retry that has not moved
+
+
+@pytest.mark.slow
+@pytest.mark.also_on_rabbitmq("3.10", reason="each version counts in its own way")
+def test_an_expired_retry_that_has_not_moved_is_counted_everywhere(shop, monkeypatch):
+    """Its target is missing at first, and the broker tries again only after three minutes."""
+    with shop.channel() as channel:
+        channel.queue_delete("loyalty_queue")
+    shop.publish_event(queue=RETRY)
+    wait_until(lambda: in_transit(shop) == 1, "the count of the expired retry")
+
+    [row] = [line for line in shop.call_ok(SETUP).stdout.splitlines() if RETRY in line]
+    assert "listos: 0" in row and row.endswith("en tránsito: 1") and len(row) <= 80
+    shop.start(SETUP, "--watch").wait_for(f"{RETRY} 0 (1 en tránsito)")
+    for flags in ("--reset", "--yes"), ("--free",):
+        refused = shop.call(SETUP, *flags)
+        assert refused.returncode == 1 and "en tránsito: 1" in refused.stdout
+
+    wait_until(lambda: shop.call(SETUP, "--check").returncode == 1, "a failed check")
+    checked = shop.call(SETUP, "--check")
+    assert f"✘ {RETRY} tiene reintentos atascados (1)" in checked.stdout
+    assert "✔" not in checked.stdout and "--reset" not in checked.stderr
+
+    monkeypatch.setenv("RABBITMQ_MANAGEMENT_URL", shop.management)
+    monkeypatch.setattr(demo_queues, "EXIT_TIMEOUT_S", 0)
+    with connect(shop.settings) as connection:
+        assert demo_queues.is_used_by_others(connection, shop.settings)
+    assert fetch_topology(shop.settings, 0).queues[RETRY].overdue == 1
+    [student] = fetch_student_statuses(shop.node.management, [Student("Ana", shop.vhost, "")])
+    assert student.waiting == 1
+
+    assert in_transit(shop) == 1
+    assert "mensajes: 1." in shop.call_ok(SETUP, "--reset", "--yes", "--force").stdout
+
+
+def test_without_the_management_api_stalled_retries_are_said_to_be_unchecked(kit):
+    kit.declare()
+    assert in_transit(kit) is None
+    for flags in ("--show", "text"), ("--free",):
+        assert "no se ha comprobado si hay reintentos" in kit.call_ok(SETUP, *flags).stdout
+    assert "reintentos" not in kit.with_api().call_ok(SETUP).stdout
+
+
+def test_the_retry_queues_of_earlier_delays_pass_the_check(shop):
+    shop.using(delays="1,2,4").declare()
+    assert shop.call_ok(SETUP, "--check").stdout.startswith("✔")
+
+
+# ---------------------------------------------------------------- a queue outside CONSUMERS
+
+
+@pytest.fixture
+def with_old_queue(shop):
+    with shop.channel() as channel:
+        exchange.declare(channel, shop.settings, OLD)
+    return shop
+
+
+@pytest.mark.slow
+def test_a_bound_queue_outside_consumers_is_named_with_its_count(with_old_queue):
+    shop = with_old_queue
+    shop.publish_event()
+    counted = [{"name": OLD, "messages": 1, "consumers": 0}]
+    wait_until(lambda: shown(shop)["other_queues"] == counted, "the broker's statistics")
+    sentence = f"{OLD} está enlazada, fuera de CONSUMERS (mensajes: 1)"
+    for flags in (), ("--dry-run",), ("--check",):
+        assert sentence in shop.call_ok(SETUP, *flags).stdout
+    shop.start(SETUP, "--watch").wait_for(sentence)
+    assert f"! {sentence}" in shop.run_ok("kit.py", "doctor").stdout
+    report = smoke(shop)
+    assert report.code == 0 and sentence in [step["detail"] for step in report.having("warning")]
+
+    shop.call_ok(SETUP, "--reset", "--yes", "--force")
+    assert shop.depth(OLD) == 1
+    assert f"--remove {OLD}" in shop.call_ok(SETUP, "--check").stderr
+    shop.call_ok(SETUP, "--remove", OLD, "--yes", "--force")
+    assert OLD not in shop.call_ok(SETUP, "--check").stdout
+
+
+def test_a_replay_says_that_nobody_reads_a_queue_outside_consumers(with_old_queue):
+    shop = with_old_queue
+    headers = failed_headers(None, OSError("sin red"), None) | {"x-source-queue": OLD}
+    shop.publish_event(queue=DLQ, headers=headers)
+    dead_letter(shop)
+    warnings = shop.call_ok(SCRIPT, "--replay").stderr
+    assert f"nadie lee ahora de {OLD} (listos: 1)" in warnings and "email_queue" not in warnings
+    assert (shop.depth(OLD), shop.depth(DLQ)) == (1, 0)
+
+
+@pytest.mark.slow
+@pytest.mark.any_broker
+def test_the_keys_of_a_queue_go_below_it_if_the_tree_would_pass_80_columns(kit, tmp_path):
+    edited = EditedKit(kit.with_api(), tmp_path)
+    keys = [f"UsuarioCreado.{country}" for country in ("mx", "ar", "es", "co", "cl")]
+    edited.edit(
+        "ecomarket/__init__.py",
+        *('TYPE = "fanout"', 'TYPE = "topic"'),
+        *('"loyalty": "loyalty_queue"', f'"loyalty": QueueName("loyalty_queue", key={keys})'),
+    )
+    tree = edited.run(SETUP)
+    assert max(map(len, tree.splitlines())) <= 80
+    assert all(f'"{key}"' in tree for key in keys) and 'email_queue · clave ""' in tree
+
+
+# ---------------------------------------------------------------- dead letters
+
+
+def fail_in_another_service(kit) -> None:
+    def fail(_):
+        raise PermanentError("a bug")
+
+    settings = Settings((kit.url,), exchange="invoices", queues=("invoices_queue",))
+    with ConfirmedChannel(settings) as channel:
+        channel.publish(b"{}", "1")
+    Subscriber("invoices", settings, limit=1).run("invoices_queue", fail)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("queue_type", ["quorum", "classic"])
+def test_before_a_deletion_the_kit_says_whose_the_dead_letters_are(shop, queue_type):
+    fail_in_another_service(shop)
+    dead_letter(shop)
+    dead_letter(shop)
+    shop = shop.using(queue_type=queue_type)
+    owners = f"Mensajes fallidos en {DLQ}: 2 de email, 1 de invoices (fuera de CONSUMERS).\n"
+    assert "--summary" in shop.call(SETUP, "--reset").stdout
+    declined = shop.call(SETUP, "--reset", "--force", typed="n\n")
+    assert declined.returncode == 1 and owners in declined.stdout.partition("¿Borrarlo")[0]
+    assert shop.depth(DLQ) == 3
+    deleted = shop.call_ok(SETUP, "--reset", "--force", "--yes").stdout
+    assert "2 de email, 1 de invoices" in deleted.partition("Colas borradas")[0]
+
+
+@pytest.mark.parametrize("has_api", [True, False], ids=["a delivery limit", "unknown policies"])
+def test_a_question_reads_no_dead_letter_that_a_look_could_delete(shop, has_api, monkeypatch):
+    policy = {"pattern": f"^{DLQ}$", "definition": {"delivery-limit": 1}}
+    shop.node.management.request("PUT", f"policies/{shop.vhost}/limit", policy)
+    dead_letter(shop)
+    monkeypatch.setattr(cli, "confirm", lambda _: False)
+    asking = shop if has_api else shop.using(management="http://127.0.0.1:9")
+    declined = asking.call(SETUP, "--reset", "--force")
+    assert declined.returncode == 1 and "No se ha podido comprobar de quién" in declined.stdout
+    with shop.channel() as channel:
+        assert channel.basic_get(DLQ)[0].redelivered is False
+
+
+def test_a_dead_letter_of_another_day_has_its_date(kit):
+    kit.declare()
+    earlier = (datetime.now() - timedelta(days=3)).astimezone()
+    for failed_at in earlier.isoformat(), "not a time":
+        headers = failed_headers(None, OSError("sin red"), None, failed_at=failed_at)
+        kit.publish_event(queue=DLQ, headers=headers)
+    listed = kit.call_ok(SCRIPT, "--limit", "2").stdout.splitlines()
+    assert {line.split()[0] for line in listed[2:4]} == {f"{earlier:%d/%m/%y}", "--:--:--"}
+    whole = kit.call_ok(SCRIPT, "--limit", "2", "--full").stdout.splitlines()
+    assert [line for line in whole if "fecha" in line] == [
+        f"  fecha     {earlier:%d/%m/%Y %H:%M:%S}"
+    ]
+
+
+@pytest.mark.parametrize("queue_type", ["quorum", "classic"])
+def test_a_reader_ends_and_frees_its_lock_when_its_queue_is_deleted(kit, queue_type):
+    kit = kit.using(queue_type=queue_type)
+    kit.declare()
+    dead_letter(kit)
+
+    def delete_and_replay():
+        with (
+            connect(kit.settings) as connection,
+            DeadLetters(connection, kit.settings) as reader,
+            kit.channel() as channel,
+        ):
+            for found in reader:
+                channel.queue_delete(DLQ)
+                assert reader.replay(found)
+
+    with pytest.raises(BrokerUnavailable) as raised:
+        delete_and_replay()
+    assert raised.value.__cause__.code == "cancelled" and kit.depth("email_queue") == 1
+    with kit.channel() as channel:
+        channel.queue_declare(f"{DLQ}.turn", exclusive=True)
+        with pytest.raises(pika.exceptions.ChannelClosedByBroker):
+            channel.queue_declare(DLQ, passive=True)
+
+
+@pytest.mark.slow
+@pytest.mark.also_on_rabbitmq("3.10", reason="each version cancels in its own way")
+def test_a_replay_whose_queue_is_deleted_says_why_it_ends(kit):
+    kit.declare()
+    for _ in range(3):
+        dead_letter(kit)
+    replay = kit.start(SCRIPT, "--replay", "--rate", "0.5")
+    replay.wait_for("reenviado")
+    with kit.channel() as channel:
+        channel.queue_delete(DLQ)
+    assert replay.end() == 69 and "quizá se borró la cola" in replay.text()
+    assert "broker status" not in replay.text()
