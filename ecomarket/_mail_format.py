@@ -12,6 +12,7 @@ from email.utils import format_datetime
 
 from terminal import console
 from common.retry import PermanentError, cut
+from ecomarket import _mail_origin
 from ecomarket.events import Event
 from ecomarket.formats.fields import USER_CREATED, UUID, shown
 from ecomarket.formats.times import clock_seconds
@@ -43,19 +44,26 @@ def message_for(event: Event, compose: Compose, sender: str) -> bytes:
                 raise TypeError("la función del correo debe devolver dos textos: asunto, texto")
         if not _PLAIN_SUBJECT.fullmatch(subject):
             subject = encoded_words(subject)
-        messages[compose, sender] = build_mime_message(event, sender, subject, text)
+        # Each function writes another e-mail. A lambda that is made again has the same code.
+        writers = [getattr(each, "__code__", None) for each, _ in [*messages, (compose, sender)]]
+        number = writers.index(writers[-1])
+        messages[compose, sender] = build_mime_message(event, sender, subject, text, number)
     return messages[compose, sender]
 
 
-def build_mime_message(event: Event, sender: str, encoded_subject: str, text: str) -> bytes:
-    """Return a complete message. The same arguments always give the same bytes."""
+def build_mime_message(
+    event: Event, sender: str, encoded_subject: str, text: str, number: int = 0
+) -> bytes:
+    """Return a complete message. In one consumer, the same arguments always give the same bytes.
+
+    `number` tells apart the e-mails that this consumer writes for the event."""
     date = format_datetime(_EPOCH + timedelta(seconds=clock_seconds(event.time)))
     zone = "-0000" if event.time[-1] in "zZ" else event.time[-6:].replace(":", "")
     head = (
         f"From: Ecomarket <{sender}>\n"
         f"To: {encoded_words(_replace_line_breaks(event.nombre))}\n <{event.email}>\n"
         f"Subject: {encoded_subject}\nDate: {date[:-5]}{zone}\n"
-        f"Message-ID: <{id_of(event)}@ecomarket.example>\nMIME-Version: 1.0\n"
+        f"Message-ID: <{_message_id(event, number)}@ecomarket.example>\nMIME-Version: 1.0\n"
         'Content-Type: text/plain; charset="utf-8"\n'
         "Content-Transfer-Encoding: quoted-printable\n\n"
     )
@@ -66,6 +74,16 @@ def build_mime_message(event: Event, sender: str, encoded_subject: str, text: st
 def _replace_line_breaks(text: str) -> str:
     """Replace each line break with a space. Some readers refuse one in a header, even encoded."""
     return " ".join(text.splitlines())
+
+
+def _message_id(event: Event, number: int) -> str:
+    """Return an id that is the same at each retry. The text is no part of it, as it may change."""
+    parts = [id_of(event)]
+    if consumer := _mail_origin.CONSUMER.get():
+        parts.append(hashlib.sha256(consumer.encode(errors="replace")).hexdigest()[:8])
+    if number:
+        parts.append(str(number))
+    return ".".join(parts)
 
 
 def id_of(event: Event) -> str:

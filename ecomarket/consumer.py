@@ -19,7 +19,16 @@ from common.dead_letters import DeadLetter
 from common.delivery import State
 from common.errors import FatalError, PermanentError
 from common.subscribing import Delivery, Subscriber
-from ecomarket import _copied_scripts, _follow_ups, _pace, _tables, crash_loop, maildir, simulation
+from ecomarket import (
+    _copied_scripts,
+    _follow_ups,
+    _mail_origin,
+    _pace,
+    _tables,
+    crash_loop,
+    maildir,
+    simulation,
+)
 from ecomarket.database import problem
 from ecomarket.events import USER_CREATED, InvalidUser, completed, decode, id_of, prepare_copy
 from ecomarket.formats.fields import shown
@@ -135,11 +144,14 @@ class Consumer(Subscriber):
         if self._outbox and not self._has_begun:
             sending = _follow_ups.run_outbox_sender(self.settings, self.ledger.path, self._outbox)
             self._sender = self._sending.enter_context(sending)
+        origin = f"{self.name}/{self.ledger.scope}"  # A copy that has kept its name has a scope.
+        _mail_origin.CONSUMER.set("" if origin == "email/" else origin)
         self._queue = queue
         self._has_begun = True
         return super().basic_consume(queue, prefetch_count)
 
     def __exit__(self, kind: Any, error: Any, traceback: Any) -> bool:
+        _mail_origin.CONSUMER.set("")
         with self._signals:
             try:
                 super().__exit__(kind, error, traceback)

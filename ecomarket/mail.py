@@ -5,14 +5,17 @@ consumer.
 Source: https://www.rfc-editor.org/rfc/rfc5321#section-4.2.1 (4yz, 5yz), RFC 4954
 """
 
+import math
 import re
 import smtplib
 import socket
 import ssl
 import threading
+import time
 from contextlib import suppress
 from enum import Enum
-from functools import partial
+from functools import cache, partial
+from pathlib import Path
 from urllib.parse import unquote, urlsplit
 
 from terminal import console
@@ -25,7 +28,7 @@ from ecomarket._mail_format import id_of as id_of
 from ecomarket.database import NO_DATA_LOST
 from ecomarket.events import EMAIL, Event
 from ecomarket.smtplib_host import keep_host
-from terminal.config import SMTP_PORTS, ConfigError, masked
+from terminal.config import ROOT, SMTP_PORTS, ConfigError, dotenv, masked
 from terminal.problems import describe
 from terminal.urls import LOCAL_HOSTS
 
@@ -41,8 +44,17 @@ QUOTA = "5.4.5 "  # the account's daily limit (https://support.google.com/a/answ
 # Only welcome() uses this. To change the e-mail, edit compose() in email_consumer_simple.py.
 TEXT = "Hola, {nombre}:\n\nTu cuenta de Ecomarket está lista. ¡Te damos la bienvenida!\n"
 TIMEOUT_S = 10  # for each answer of the server
-DEADLINE_S = 30  # for the whole conversation, because a server may answer one byte at a time
-HELLO = "[127.0.0.1]"  # Looking up this machine's own name may take seconds for each message.
+DEADLINE_S = 30  # for the rest of the conversation, as a server may answer one byte at a time
+# The answer to the message itself may take this long (RFC 5321, 4.5.3.2.6). By then the server may
+# have delivered it, so a client that gives up sooner causes a duplicate.
+_ACCEPT_TIMEOUT_S = 600
+_ANNOUNCE_WAIT_S = 3
+_WATCH_S = 0.2
+_START_MAIL_INPUT = 354
+# Without a name, smtplib would look this machine's up, which may take seconds for each message.
+HELLO = "[127.0.0.1]"  # _connect() replaces it.
+# The reasons of OpenSSL for an answer that is not TLS. An old Python has no name for the newest.
+_NOT_TLS = "WRONG_VERSION_NUMBER", "UNKNOWN_PROTOCOL", "RECORD_LAYER_FAILURE", None
 _REPLY_PREFIX = "el servidor de correo contesta"
 _PORT_ADVICE = "smtps:// suele ir con el puerto 465, y smtp:// con el 587"
 
@@ -99,6 +111,31 @@ def send(smtp_url: str, event: Event, smtp_from: str = "", compose: Compose | No
     breakable(partial(_SmtpSession(smtp_url, smtp_from).send, event.email, message))
 
 
+class _Smtp(smtplib.SMTP):
+    """A client that waits long for the answer to its message, and briefly for any other."""
+
+    def __init__(self) -> None:
+        super().__init__(local_hostname=HELLO, timeout=TIMEOUT_S)
+        self.ends_at = time.monotonic() + DEADLINE_S
+        self.message_sent_at = math.inf  # while the server's answer to it is due
+
+    def getreply(self) -> tuple[int, bytes]:
+        code, text = super().getreply()
+        now = time.monotonic()
+        if code == _START_MAIL_INPUT:
+            self.message_sent_at = now
+            self._wait_up_to(_ACCEPT_TIMEOUT_S, now)
+        elif self.message_sent_at != math.inf:
+            self.message_sent_at = math.inf
+            self._wait_up_to(TIMEOUT_S, now)
+        return code, text
+
+    def _wait_up_to(self, seconds: float, now: float) -> None:
+        self.ends_at = now + seconds
+        if self.sock:
+            self.sock.settimeout(seconds)
+
+
 class _SmtpStep(Enum):
     """A step of an SMTP session. Its value names the step in an error message."""
 
@@ -120,21 +157,19 @@ class _SmtpSession:
         self._name = f"El servidor de correo ({masked(smtp_url)})"
         self._sender = smtp_from
         self._account = SmtpCredentials(self._url)
-        self._server = smtplib.SMTP(local_hostname=HELLO, timeout=TIMEOUT_S)
+        self._server = _Smtp()
         self._step = _SmtpStep.CONNECTION
         keep_host(self._server, self._host)
 
     def send(self, recipient: str, message: bytes) -> None:
         finished = threading.Event()
-        threading.Thread(
-            target=_shut_down_socket_at_deadline, args=(self._server, finished), daemon=True
-        ).start()
+        threading.Thread(target=_watch, args=(self._server, finished), daemon=True).start()
         try:
             self._connect()
             self._send_ehlo_or_helo()
             if self._url.scheme == "smtp" and self._server.has_extn("starttls"):
                 self._step = _SmtpStep.STARTTLS
-                self._server.starttls(context=ssl.create_default_context())
+                self._server.starttls(context=_tls_context())
                 self._send_ehlo_or_helo()  # The server forgets the first one.
             if self._url.username:
                 self._log_in()
@@ -154,9 +189,10 @@ class _SmtpSession:
         """Connect and read the greeting. SMTP.connect() would not tell which of them has failed."""
         port = self._url.port or SMTP_PORTS[self._url.scheme]
         self._server.sock = socket.create_connection((self._host, port), TIMEOUT_S)
+        self._server.local_hostname = _address_literal(self._server.sock)
         if self._url.scheme == "smtps":
             self._step = _SmtpStep.TLS
-            context = ssl.create_default_context()
+            context = _tls_context()
             self._server.sock = context.wrap_socket(self._server.sock, server_hostname=self._host)
         self._step = _SmtpStep.GREETING
         code, reply = self._server.getreply()
@@ -228,7 +264,8 @@ class _SmtpSession:
         if isinstance(error, ssl.SSLCertVerificationError):
             return ConfigError(
                 f"{self._name} tiene un certificado que no vale ({error.verify_message}): usa en"
-                " SMTP_URL el nombre para el que se hizo, o pon en SSL_CERT_FILE quién lo firmó."
+                " SMTP_URL el nombre para el que se hizo, o pon en SSL_CERT_FILE, en .env, la ruta"
+                " de un archivo PEM con el certificado de quien lo firmó."
             )
         # smtplib raises an error of its own for a timeout.
         cause = error.__context__ if isinstance(error.__context__, TimeoutError) else error
@@ -237,11 +274,12 @@ class _SmtpSession:
         problem = f"la conversación con el servidor de correo se cortó {self._step.value}"
         if isinstance(cause, TimeoutError):
             problem += ", porque no responde a tiempo"
-        # A server that only hangs up raises a subclass, SSLEOFError.
-        if self._step is _SmtpStep.TLS and type(error) is ssl.SSLError:
-            return WrongPort(
-                f"la conexión con el servidor de correo no se pudo cifrar; {_PORT_ADVICE}"
-            )
+        if type(error) is ssl.SSLError:  # A server that only hangs up raises a subclass.
+            if self._step is _SmtpStep.TLS and error.reason in _NOT_TLS:
+                return WrongPort(
+                    f"la conexión con el servidor de correo no se pudo cifrar; {_PORT_ADVICE}"
+                )
+            problem += f" ({describe(error)})"
         if self._step is _SmtpStep.GREETING and self._url.scheme == "smtp":
             # A server that expects TLS from the start does not greet.
             error_class = WrongPort if self._url.port == SMTP_PORTS["smtps"] else MailNotSent
@@ -305,13 +343,40 @@ class _SmtpSession:
         return f"{code} {console.clean(self._account.mask_password(_reply_as_single_line(text)))}"
 
 
-def _shut_down_socket_at_deadline(server: smtplib.SMTP, finished: threading.Event) -> None:
-    """Shut the socket down after DEADLINE_S. Keep trying: there is none until it has connected."""
-    ended = finished.wait(DEADLINE_S)
-    while not ended:
-        with suppress(OSError, AttributeError):
-            server.sock.shutdown(socket.SHUT_RDWR)  # type: ignore[union-attr]
-        ended = finished.wait(0.5)
+def _watch(server: _Smtp, finished: threading.Event) -> None:
+    """Announce a long wait for the server's answer, and shut the socket down at the deadline."""
+    has_announced = False
+    while not finished.wait(_WATCH_S):
+        if not has_announced and time.monotonic() > server.message_sent_at + _ANNOUNCE_WAIT_S:
+            has_announced = True
+            console.print_notice(
+                f"{console.clock()} El servidor de correo tarda en aceptar el correo. Se espera"
+                f" hasta {_ACCEPT_TIMEOUT_S // 60} minutos, para no enviarlo dos veces."
+            )
+        if time.monotonic() > server.ends_at:
+            with suppress(OSError, AttributeError):  # There is no socket until it has connected.
+                server.sock.shutdown(socket.SHUT_RDWR)  # type: ignore[union-attr]
+
+
+def _address_literal(connected: socket.socket) -> str:
+    """Return the address of this end of a connection, as EHLO takes it (RFC 5321, 4.1.3)."""
+    address = connected.getsockname()[0].partition("%")[0]
+    return f"[IPv6:{address}]" if connected.family == socket.AF_INET6 else f"[{address}]"
+
+
+def _tls_context() -> ssl.SSLContext:
+    """Trust the system's authorities, and those of SSL_CERT_FILE in the environment and in .env."""
+    context = ssl.create_default_context()
+    if file := _authority_in_dotenv():
+        # With a file that cannot be read, a server that needs it fails, with the advice to set it.
+        with suppress(OSError, ValueError, RuntimeError):
+            context.load_verify_locations(ROOT / Path(file).expanduser())
+    return context
+
+
+@cache
+def _authority_in_dotenv() -> str:
+    return dotenv().get("SSL_CERT_FILE", "")
 
 
 def _reply_as_single_line(text: bytes | str) -> str:

@@ -26,7 +26,7 @@ DEFAULTS = {
     "SMTP_FROM": "",
     "EVENT_FORMAT": "cloudevents",
 }
-NAMES = (*DEFAULTS, *url_parts.NAMES)  # every setting that the kit reads
+NAMES = (*DEFAULTS, *url_parts.NAMES, "SSL_CERT_FILE")  # every setting that the kit reads
 EVENT_FORMATS = "cloudevents", "flat", "course"
 SMTP_PORTS = {"smtp": 587, "smtps": 465}
 MAX_DELAY_S = 24 * 3600

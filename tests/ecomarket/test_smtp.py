@@ -5,14 +5,17 @@ import email
 import email.policy
 import itertools
 import json
+import shutil
 import socket
 import sqlite3
 import threading
 import time
 from contextlib import closing, suppress
+from functools import partial
 
 import pytest
 
+from common import exchange
 from common.retry import PermanentError
 from ecomarket import events, mail, mailer
 from ecomarket.crash_loop import MAX_STARTS
@@ -452,6 +455,88 @@ def test_a_slow_server_has_a_deadline(monkeypatch):
             mail.send(f"smtp://127.0.0.1:{server.getsockname()[1]}", EVENT)
 
 
+def answers_when(is_ready):
+    """Yield the replies of a server that accepts each message once is_ready() is true."""
+    while True:
+        wait_until(is_ready, "the moment to accept the message")
+        yield "250 bien"
+
+
+@pytest.mark.guarantee(number=10)
+def test_a_server_that_is_slow_to_accept_gets_the_mail_once(
+    kit, server_replying, accepted, monkeypatch
+):
+    """It answers only after the limits for other answers have passed, and the wait is announced."""
+    monkeypatch.setattr(mail, "TIMEOUT_S", 2)
+    monkeypatch.setattr(mail, "DEADLINE_S", 2)
+    notices = []
+    monkeypatch.setattr(mail.console, "print_notice", notices.append)
+    publish_to(kit, "zoe")
+    url = server_replying(
+        DOT=answers_when(lambda: "Se espera hasta 10 minutos" in "".join(notices))
+    )
+    said = kit.call_ok(EMAIL, "--limit", "1", "--smtp-url", url).stdout
+    assert "correo enviado" in said and recipients(accepted) == ["zoe@eco.com"]
+
+
+def test_ctrl_c_during_the_wait_for_the_servers_answer_leaves_the_event(kit, server_replying):
+    publish_to(kit, "zoe")
+    has_ended = threading.Event()
+    url = server_replying(DOT=answers_when(has_ended.is_set))
+    waiting = kit.start(EMAIL, "--smtp-url", url)
+    waiting.wait_for("tarda en aceptar el correo")
+    waiting.ctrl_c()
+    waiting.wait_for("Otro Ctrl-C lo corta")
+    assert waiting.interrupt() == 130
+    has_ended.set()
+    kit.wait_for_depth("email_queue", 1)
+
+
+def test_the_wait_for_the_answer_to_a_message_has_an_end(server_replying, monkeypatch):
+    monkeypatch.setattr(mail, "_ACCEPT_TIMEOUT_S", 0.3)
+    has_failed = threading.Event()
+    with pytest.raises(mail.MailNotSent, match="se cortó al enviar el correo"):
+        mail.send(server_replying(DOT=answers_when(has_failed.is_set)), EVENT)
+    has_failed.set()
+
+
+def test_the_kit_greets_with_the_address_of_its_own_end(monkeypatch):
+    """Linux would connect from 127.0.0.1 to any address of the loopback, so this end is bound."""
+    greetings = []
+
+    def read_greeting():
+        with server.accept()[0] as connection, connection.makefile("rb") as lines:
+            connection.sendall(b"220 hola\r\n")
+            greetings.append(lines.readline().split()[1])
+
+    connect = partial(socket.create_connection, source_address=("127.0.0.2", 0))
+    monkeypatch.setattr(socket, "create_connection", connect)
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        threading.Thread(target=read_greeting, daemon=True).start()
+        with pytest.raises(mail.MailNotSent):
+            mail.send(f"smtp://127.0.0.1:{server.getsockname()[1]}", EVENT)
+    assert greetings == [b"[127.0.0.2]"]
+
+
+@pytest.mark.parametrize(
+    "answer, error",
+    [(bytes.fromhex("15030300020250"), mail.MailNotSent), (b"220 hola\r\n", ConfigError)],
+    ids=["the alert internal_error", "plain SMTP"],
+)
+def test_a_failed_handshake_stops_the_consumer_only_if_the_answer_is_not_tls(answer, error):
+    def answer_the_handshake():
+        with server.accept()[0] as connection:
+            connection.recv(65536)
+            connection.sendall(answer)
+            with suppress(OSError):
+                connection.recv(1)
+
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        threading.Thread(target=answer_the_handshake, daemon=True).start()
+        with pytest.raises(error):
+            mailer.Mailer(f"smtps://127.0.0.1:{server.getsockname()[1]}", mail.SENDER).send(EVENT)
+
+
 def test_a_rejected_password_does_not_count_as_a_crash(kit, server_replying):
     publish_to(kit, "zoe")
     for _ in range(MAX_STARTS + 2):  # more runs than the crashes that make a dead letter
@@ -517,6 +602,19 @@ def test_an_untrusted_certificate_receives_no_password(kit, tls_server, monkeypa
     kit.wait_for_depth("email_queue", 1)
 
 
+def test_the_advice_about_a_private_authority_works(
+    kit, tls_server, certificate_files, tmp_path, monkeypatch
+):
+    monkeypatch.delenv("SSL_CERT_FILE")
+    edited = EditedKit(kit, tmp_path)
+    publish_to(kit, "zoe")
+    flags = "--limit=1", "--smtp-url", tls_server.url_for("ana:secreta@")
+    (edited.folder / ".env").write_text("SSL_CERT_FILE=ca.pem\n", encoding="utf-8")
+    assert "SSL_CERT_FILE, en .env" in edited.run(EMAIL, *flags, code=78)  # The file is missing.
+    shutil.copy(certificate_files[0], edited.folder / "ca.pem")
+    assert "Aviso" not in edited.run(EMAIL, *flags) and len(tls_server.messages()) == 1
+
+
 def test_an_error_in_composing_the_mail_is_not_taken_for_a_missing_server(monkeypatch, tmp_path):
     monkeypatch.setattr(mail, "welcome", lambda *_: (tmp_path / "plantilla.html").read_bytes())
     with pytest.raises(FileNotFoundError):
@@ -540,6 +638,41 @@ def test_an_edited_mail_of_another_type_is_stored_as_it_arrived(kit, tls_server,
     assert sent["Message-ID"] == f"<{event.id}@ecomarket.example>"
     coupon = sent.get_content().splitlines()[0]
     assert coupon.startswith("Cupón") and coupon in kit.call_ok(EMAIL, "--report").stdout
+
+
+@pytest.mark.guarantee(number=10)
+@pytest.mark.parametrize("name", ["coupon", "email"], ids=["its own name", "the original's name"])
+def test_a_second_consumers_mail_has_its_own_id_at_every_attempt(
+    kit, server_replying, accepted, tmp_path, name
+):
+    edited = EditedKit(kit, tmp_path)
+    changes = '"email_queue"', '"coupon_queue"', 'Consumer("email"', f'Consumer("{name}"'
+    changes += "Hola, {event.nombre}", "Cupón {__import__('uuid').uuid4()}"
+    fails_once = '    db.execute("INSERT', '    assert event.tried\n    db.execute("INSERT'
+    edited.edit(EMAIL, *changes, *fails_once, save_as="broken.py")
+    edited.edit(EMAIL, *changes, save_as="coupon.py")
+    [event] = publish_to(kit, "zoe")
+    with kit.channel() as channel:
+        exchange.declare(channel, kit.settings, "coupon_queue")
+    kit.publish_event(event, queue="coupon_queue")
+    flags = "--limit=1", "--smtp-url", server_replying()
+    for script in EMAIL, "broken.py", "coupon.py":
+        edited.run(script, *flags)
+    welcome, coupon, again = (sent["Message-ID"] for sent in accepted)
+    assert welcome == f"<{event.id}@ecomarket.example>" and welcome != coupon == again
+
+
+def test_two_mails_of_one_consumer_for_one_event_have_two_ids():
+    def ids_of_an_attempt():
+        event = EVENT._replace()
+        writers = [lambda _: ("Hola", str(time.time())) for _ in range(2)]
+        writers.append(lambda _: ("Cupón", "ECO-10"))
+        messages = [mail.message_for(event, compose, mail.SENDER) for compose in writers]
+        return [email.message_from_bytes(message)["Message-ID"] for message in messages]
+
+    welcome, the_same, coupon = ids = ids_of_an_attempt()
+    assert f"<{EVENT.id}@ecomarket.example>" == welcome == the_same != coupon
+    assert ids_of_an_attempt() == ids
 
 
 @pytest.mark.parametrize(
