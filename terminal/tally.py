@@ -14,6 +14,7 @@ from terminal._numbers import format_number
 from terminal.class_vhost import in_class
 from terminal.cli import EXIT_BAD_DATA, EXIT_NO_BROKER, EXIT_OK, EXIT_PARTLY, SETTINGS, paced
 from terminal.config import CLASS_VHOST, EXCHANGE, EXCHANGE_TYPE, TOPOLOGY_FILE
+from terminal.listening import advice_on_last_problem
 from terminal.problems import NO_BROKER_ADVICE, sentence
 
 LINES_AT_MOST = 20  # With more events, one progress line replaces their lines.
@@ -82,9 +83,10 @@ class Tally:
         event = self._under_way.pop(event_id, None)
         many = self.options.count > LINES_AT_MOST
         label = WORDS[outcome][0]
-        if outcome == "unconfirmed" and self._was_never_sent(event_id):
+        if outcome == "unconfirmed" and event_id in getattr(self.channel, "never_sent", ()):
             self._never_sent += 1
-            label = _NEVER_SENT
+            if not getattr(self.options, "resume", False):  # An earlier process may have sent it.
+                label = _NEVER_SENT
         colour = "ok" if outcome == self.wanted else WORDS[outcome][1]
         shows_error = colour == "error" and self.counts[outcome] <= LINES_AT_MOST
         if console.json_mode:
@@ -106,11 +108,6 @@ class Tally:
             self._progress = len(progress)
             # The next line overwrites this one, because any other line is longer.
             print(progress, end="\r", file=sys.stderr, flush=True)
-
-    def _was_never_sent(self, event_id: str) -> bool:
-        if getattr(self.options, "resume", False):  # An earlier process may have sent it.
-            return False
-        return event_id in getattr(self.channel, "never_sent", ())
 
     def __enter__(self):
         return self
@@ -157,13 +154,15 @@ class Tally:
             if ended:  # --resume found nothing
                 console.print_line("No queda nada por enviar.")
             return
-        sent = total - self._never_sent
+        unseen = getattr(self.channel, "unanswered", ())  # the messages that `left` counts
+        never_sent = self._never_sent + sum(not message.was_sent for message in unseen)
+        sent = total - never_sent
         rate = sent / max(time.monotonic() - self._started_at, 1e-6)
         answers = (
             f"confirmados {confirmed}, devueltos {returned}, "
             + f"rechazados {refused}, " * bool(refused)
-            + f"sin respuesta {unanswered - self._never_sent}"
-            + f", sin enviar {self._never_sent}" * bool(self._never_sent)
+            + f"sin respuesta {unanswered - never_sent}"
+            + f", sin enviar {never_sent}" * bool(never_sent)
             if self.channel
             else "sin confirmación"
         )
@@ -190,9 +189,11 @@ class Tally:
         if self._broke_off:
             return EXIT_PARTLY
         if self.counts["unconfirmed"]:
+            advice = advice_on_last_problem() or NO_BROKER_ADVICE
+            if advice == NO_BROKER_ADVICE:
+                advice += " Si está en marcha, mira si hay colas llenas."
             console.print_error(
-                f"El broker no confirmó nada durante {self.options.timeout:g} s."
-                f" {NO_BROKER_ADVICE} Si está en marcha, mira si hay colas llenas."
+                f"El broker no confirmó nada durante {self.options.timeout:g} s. {advice}"
             )
         if self.wanted != "returned":
             self._print_undelivered_reasons()

@@ -1,4 +1,4 @@
-"""Levels 1 and 2 get no answer from the broker, but they hear of its alarms."""
+"""During an alarm no level gets an answer from the broker, but each hears of the alarm."""
 
 import pytest
 
@@ -37,3 +37,9 @@ def test_levels_1_and_2_name_an_alarm_while_they_wait_and_when_they_give_up(alar
     monkeypatch.setattr(connection, "BLOCKED_TIMEOUT_S", 1)
     ended = alarmed.call(PUBLISHER, "--level", "1", *USER, "--count", "999", *SLOWLY)
     assert ended.returncode == EXIT_PARTLY and "Se perdió la conexión con el broker" in ended.stderr
+
+
+def test_the_last_advice_of_level_3_is_about_the_alarm_that_it_has_named(alarmed):
+    ended = alarmed.call(PUBLISHER, "--level", "3", *USER, "--timeout", "5")
+    assert "alarma de memoria o de disco. Se espera" in ended.stdout
+    assert "Libera memoria o disco" in ended.stderr and "broker up" not in ended.stderr

@@ -76,6 +76,16 @@ def test_an_event_that_never_left_is_called_unsent_but_not_when_it_is_resumed(tm
     assert kit.call(PUBLISHER, "--resume", "--timeout", "1").stdout.count("no se sabe si") == 2
 
 
+def test_what_a_refused_login_has_kept_from_leaving_is_not_counted_as_sent(kit):
+    offline = kit.using(url="amqp://127.0.0.1:9")
+    offline.call(*LEVEL_3, "--count", "2", "--timeout", "1")
+    stranger = kit.using(url=kit.url.replace("guest:guest", "guest:wrong"))
+    for command in (PUBLISHER, "--resume"), (*LEVEL_3, "--count", "5"):
+        said = stranger.call(*command).stdout
+        assert "enviados 0, confirmados 0, devueltos 0, sin respuesta 0, sin enviar " in said
+        assert "eventos/s" not in said
+
+
 @pytest.mark.slow
 def test_an_event_that_left_without_an_answer_is_not_called_unsent(kit, proxy):
     kit.declare()
