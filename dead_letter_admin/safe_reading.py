@@ -55,8 +55,9 @@ def refuse_under_delivery_limit(settings: Settings) -> bool:
                         f"La {console.clean(setting.source)} pone delivery-limit ="
                         f" {setting.value} en {queue.name}, y en este RabbitMQ cada lectura cuenta"
                         f" como una entrega: mirar acabaría borrando mensajes. {setting.advice}"
-                        " Mientras tanto, python setup_queues.py --show text los cuenta, --replay"
-                        " --force los reenvía todos y --discard --yes los borra todos."
+                        " Mientras tanto, python setup_queues.py --show text los cuenta, python"
+                        " dead_letter_consumer.py --replay --force los reenvía todos y, con"
+                        " --discard --yes, los borra todos."
                     )
             return True
     return False

@@ -336,7 +336,7 @@ def without_api(client: ManagementClient, error: BaseException) -> Finding:
 def why_no_api(client: ManagementClient, error: BaseException) -> tuple[str, str]:
     """Return why the management API did not tell something, as a clause, and what to do."""
     api = f"la API de gestión de {client.address}"
-    advice = "Di dónde está con --management-url o con RABBITMQ_MANAGEMENT_URL."
+    advice = "Di dónde está con RABBITMQ_MANAGEMENT_URL."
     if isinstance(error, HTTPError) and error.code == 401:
         return (
             f"{api} no admite al usuario {client.user}",

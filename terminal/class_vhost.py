@@ -33,7 +33,7 @@ def refuse_in_class(settings: Settings) -> None:
         own_vhost = quote(BrokerUrl(settings.urls[0]).user, safe="")
         raise ConfigError(
             f"El vhost {CLASS_VHOST} es de todos y no se toca: usa el tuyo, con"
-            f" --url o RABBITMQ_URL terminada en /{own_vhost}."
+            f" RABBITMQ_URL terminada en /{own_vhost}."
         )
 
 
