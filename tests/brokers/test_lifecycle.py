@@ -1,7 +1,9 @@
 """`kit.py broker up`, `status` and `down`."""
 
 import io
+import os
 import random
+import signal
 import sys
 
 import pytest
@@ -10,6 +12,7 @@ from terminal import config
 from tests.support.docker import WITHOUT_COMPOSE, fake_docker
 from tests.support.kit import Kit
 from tests.support.nodes import port_for_broker_up
+from tests.support.waiting import wait_until
 from tools.brokers import compose, node
 from tools.brokers.base import NoBroker
 from tools.brokers.compose import DockerProblem
@@ -61,6 +64,20 @@ def test_broker_up_without_compose_starts_a_node_that_the_scripts_find(
         assert "quita la variable RABBITMQ_URL" in shown
     finally:
         assert broker.run_down() == 0
+
+
+def test_a_node_that_another_program_stops_leaves_no_zombie(
+    server, own_state, docker_without_compose, monkeypatch
+):
+    """On macOS, `broker down` would wait for the zombie of an open board."""
+    monkeypatch.setenv("RABBITMQ_URL", f"amqp://guest:guest@127.0.0.1:{port_for_broker_up()}/%2F")
+    try:
+        assert broker.run_up(yes=False) == 0
+        pid = node.local_node().pid
+        os.kill(pid, signal.SIGTERM)
+        wait_until(lambda: not os.path.exists(f"/proc/{pid}"), "the end of its process")
+    finally:
+        broker.run_down()
 
 
 @pytest.mark.parametrize(

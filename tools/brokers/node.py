@@ -18,6 +18,7 @@ import socket
 import subprocess
 import sys
 import tempfile
+import threading
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -410,6 +411,8 @@ class Node:
             runtime.mkdir(mode=0o700, exist_ok=True)
             for name in "ports.json", "pid":
                 shutil.copyfile(self.folder / name, runtime / name)
+            # `broker down` may stop it from outside, and takes a zombie for alive without /proc.
+            threading.Thread(target=process.wait, daemon=True).start()
         return process
 
     def _write_configuration(self) -> None:
