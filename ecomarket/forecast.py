@@ -14,6 +14,8 @@ from ecomarket.events import USER_CREATED, Event
 
 # How each type of exchange compares the key of a binding with a routing key
 _KEY_MATCHERS = {"direct": operator.eq, "topic": topic_matches}
+# The broker tells neither the delays of a consumer nor whose an ephemeral queue is.
+_ASSUMPTION = "Esto supone consumidores del kit con estos mismos ajustes, y sin --ephemeral."
 
 
 class Forecast:
@@ -76,9 +78,13 @@ class Forecast:
             )
         for name in reached:
             by_delays.setdefault(self._settings.delays_of(CONSUMERS[name]), []).append(name)
-        for delays, names in by_delays.items():
-            for sentence in self._describe_failures(events, names, delays):
-                console.print_notice(sentence)
+        sentences = [
+            sentence
+            for delays, names in by_delays.items()
+            for sentence in self._describe_failures(events, names, delays)
+        ]
+        if sentences:
+            console.print_notice("\n".join([*sentences, _ASSUMPTION]))
         for name in filter(self._count_routed_events, self._absent):
             console.print_notice(
                 f"Nadie escucha {CONSUMERS[name]}, así que ahí no pasará nada hasta que ejecutes:"

@@ -10,6 +10,7 @@ import time
 import pytest
 
 from tests.support.paths import ROOT
+from tools.commands.demo_runner import DemoRunner
 from tools.system.ports import free_port
 
 pytestmark = pytest.mark.any_broker  # CI plays the demo on docker compose, too
@@ -119,3 +120,21 @@ def test_a_demo_that_does_not_show_what_it_promised_exits_with_1(demo):
     assert code == 1
     assert sum(line.startswith("  ✘ ") for line in lines) == 1
     assert lines[-1].startswith("La demo no salió como se esperaba.")
+
+
+@pytest.mark.parametrize(
+    "expected, actual, ending",
+    [
+        (True, False, "»"),
+        (9, 6, "»: hay 6, en lugar de 9"),
+        ((1, 2), (1, 1), "»: hay 1 y 1, en lugar de 1 y 2"),
+        (1, None, "»: la cola no existe"),
+    ],
+)
+def test_a_failed_check_says_in_words_what_has_not_happened(
+    tmp_path, capsys, expected, actual, ending
+):
+    with DemoRunner("", tmp_path, "1", "quorum", full=False, pauses=False) as runner:
+        runner.check_equal("loyalty lo recibió", expected, actual)
+    assert runner.has_failed
+    assert capsys.readouterr().out == f"  ✘ no se ha cumplido «loyalty lo recibió{ending}\n"

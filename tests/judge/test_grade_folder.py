@@ -265,3 +265,11 @@ def test_a_correct_program_with_its_url_in_it_is_told_so_at_once(tmp_path, monke
     [verdict] = (line for line in capsys.readouterr().out.splitlines() if "Veredicto" in line)
     assert "SIN CALIFICAR: la línea 12 lleva escrita la dirección de un broker, y" in verdict
     assert 'os.environ["RABBITMQ_URL"]' in verdict and "luna" not in verdict
+
+
+def test_with_a_folder_the_command_is_said_not_to_be_used(tmp_path, monkeypatch, capsys):
+    monkeypatch.setattr(brokers, "open_broker", lambda *_: nullcontext(""))
+    (tmp_path / "consumer.js").write_text("", encoding="utf-8")
+    (tmp_path / "reto1_ana.py").write_text("def (", encoding="utf-8")
+    assert grade.main(tmp_path, "node consumer.js", None, 1, yes=True) == 0
+    assert "--command no se usa" in capsys.readouterr().err

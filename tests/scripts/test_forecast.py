@@ -14,6 +14,7 @@ def test_the_retry_demo_is_told_how_many_dead_letters_come_and_when(kit):
     said = kit.using(delays="5,30,120").call_ok(SIMULATOR, "--count", "3").stdout
     assert "fallará 4 veces en email, loyalty" in said and "esperará 5, 30 y 120 s" in said
     assert ADDED or "155 s habrá 9 mensajes fallidos" in said
+    assert "Esto supone consumidores del kit con estos mismos ajustes, y sin --ephemeral." in said
     assert said.count("Nadie escucha") == len(CONSUMERS)
     assert "python analytics_consumer.py" in said
 

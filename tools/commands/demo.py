@@ -44,6 +44,10 @@ def main(yes: bool, full: bool) -> int:
     console.print_line("")
     if runner.has_failed:
         console.print_line(
+            "La demo espera los scripts y la topología originales. Si has editado alguno, o"
+            f" {config.TOPOLOGY_FILE}, ejecútala en una copia nueva del kit."
+        )
+        console.print_line(
             "La demo no salió como se esperaba. Se ha parado en la línea con ✘.", "error"
         )
         return cli.EXIT_CHECK_FAILED

@@ -178,7 +178,7 @@ class DemoRunner:
         return done.stdout
 
     def check_equal(self, what: str, expected: object, actual: object, shown: bool = True) -> None:
-        """Fail the step, and print both values, unless `actual` equals `expected`.
+        """Fail the step, and say what has not happened, unless `actual` equals `expected`.
 
         A check that passes is printed only with `shown`, or in the full output.
         """
@@ -187,7 +187,7 @@ class DemoRunner:
                 console.print_line(f"  ✔ {what}", "ok")
             return
         running = [script for script in self._scripts if script.is_service]
-        self._fail_step(f"{what}: se esperaba {expected!r} y hubo {actual!r}", *running)
+        self._fail_step(f"no se ha cumplido «{what}»{_describe_counts(expected, actual)}", *running)
 
     def check_eventually_equal(
         self, what: str, expected: object, look: Callable[[], object], shown: bool = True
@@ -219,6 +219,19 @@ class DemoRunner:
         for script in scripts:
             script.print_last_lines()
         raise StepFailed
+
+
+def _describe_counts(expected: object, actual: object) -> str:
+    """Return a clause with the numbers that differ, or "" for a check that has no numbers."""
+    if isinstance(expected, bool):
+        return ""
+    if actual is None:
+        return ": la cola no existe"
+    wanted, found = (
+        " y ".join(map(str, counts)) if isinstance(counts, tuple) else counts
+        for counts in (expected, actual)
+    )
+    return f": hay {found}, en lugar de {wanted}"
 
 
 def _discard_pending_input() -> None:

@@ -53,6 +53,10 @@ def main(
         cli.wrong_usage("--course va con un archivo: con un comando, usa build --course --program")
     seed = random.randrange(10_000) if seed is None else seed
     if file and file.is_dir():
+        if command is not None:
+            console.print_error(
+                "Aviso: con una carpeta, --command no se usa. Se califica cada archivo .py de ella."
+            )
         return _grade_folder(file, challenges, seed, yes, csv_file, course)
     if csv_file:
         cli.wrong_usage("--csv va con una carpeta de programas")
