@@ -55,6 +55,15 @@ _START_MAIL_INPUT = 354
 HELLO = "[127.0.0.1]"  # _connect() replaces it.
 # The reasons of OpenSSL for an answer that is not TLS. An old Python has no name for the newest.
 _NOT_TLS = "WRONG_VERSION_NUMBER", "UNKNOWN_PROTOCOL", "RECORD_LAYER_FAILURE", None
+# Those for a server whose versions or ciphers of TLS this Python does not accept, or the reverse
+_OTHER_TLS = (
+    "TLSV1_ALERT_PROTOCOL_VERSION",
+    "TLSV1_ALERT_INSUFFICIENT_SECURITY",
+    "SSLV3_ALERT_HANDSHAKE_FAILURE",
+    "UNSUPPORTED_PROTOCOL",
+    "UNSAFE_LEGACY_RENEGOTIATION_DISABLED",
+    "DH_KEY_TOO_SMALL",
+)
 _REPLY_PREFIX = "el servidor de correo contesta"
 _PORT_ADVICE = "smtps:// suele ir con el puerto 465, y smtp:// con el 587"
 
@@ -265,7 +274,8 @@ class _SmtpSession:
             return ConfigError(
                 f"{self._name} tiene un certificado que no vale ({error.verify_message}): usa en"
                 " SMTP_URL el nombre para el que se hizo, o pon en SSL_CERT_FILE, en .env, la ruta"
-                " de un archivo PEM con el certificado de quien lo firmó."
+                " de un archivo PEM con el certificado de quien lo firmó. Si ya está puesta, comprueba"
+                " que ese archivo existe y se puede leer."
             )
         # smtplib raises an error of its own for a timeout.
         cause = error.__context__ if isinstance(error.__context__, TimeoutError) else error
@@ -275,7 +285,7 @@ class _SmtpSession:
         if isinstance(cause, TimeoutError):
             problem += ", porque no responde a tiempo"
         if type(error) is ssl.SSLError:  # A server that only hangs up raises a subclass.
-            if self._step is _SmtpStep.TLS and error.reason in _NOT_TLS:
+            if self._step is _SmtpStep.TLS and error.reason in (*_NOT_TLS, *_OTHER_TLS):
                 return WrongPort(
                     f"la conexión con el servidor de correo no se pudo cifrar; {_PORT_ADVICE}"
                 )

@@ -520,10 +520,15 @@ def test_the_kit_greets_with_the_address_of_its_own_end(monkeypatch):
 
 @pytest.mark.parametrize(
     "answer, error",
-    [(bytes.fromhex("15030300020250"), mail.MailNotSent), (b"220 hola\r\n", ConfigError)],
-    ids=["the alert internal_error", "plain SMTP"],
+    [
+        (bytes.fromhex("15030300020250"), mail.MailNotSent),
+        (bytes.fromhex("15030300020246"), ConfigError),
+        (bytes.fromhex("15030300020228"), ConfigError),
+        (b"220 hola\r\n", ConfigError),
+    ],
+    ids=["internal_error", "protocol_version", "handshake_failure", "plain SMTP"],
 )
-def test_a_failed_handshake_stops_the_consumer_only_if_the_answer_is_not_tls(answer, error):
+def test_a_failed_handshake_stops_the_consumer_only_if_no_retry_can_help(answer, error):
     def answer_the_handshake():
         with server.accept()[0] as connection:
             connection.recv(65536)
