@@ -157,12 +157,15 @@ class Tally:
         unseen = getattr(self.channel, "unanswered", ())  # the messages that `left` counts
         never_sent = self._never_sent + sum(not message.was_sent for message in unseen)
         sent = total - never_sent
+        is_resuming = getattr(
+            self.options, "resume", False
+        )  # An earlier process may have sent any.
         rate = sent / max(time.monotonic() - self._started_at, 1e-6)
         answers = (
             f"confirmados {confirmed}, devueltos {returned}, "
             + f"rechazados {refused}, " * bool(refused)
             + f"sin respuesta {unanswered - never_sent}"
-            + f", sin enviar {never_sent}" * bool(never_sent)
+            + f", sin {'reenviar' if is_resuming else 'enviar'} {never_sent}" * bool(never_sent)
             if self.channel
             else "sin confirmación"
         )
@@ -177,6 +180,8 @@ class Tally:
         elif self.outbox and unconfirmed:
             flags = [flag for flag, name, *_ in SETTINGS if vars(self.options).get(name)]
             same = f" y los mismos ajustes ({', '.join(flags)})" * bool(flags)
+            if is_resuming and hasattr(self.outbox, "count"):  # It may not have read every row.
+                unconfirmed = self.outbox.count()
             console.print_error(
                 f"Eventos sin confirmar: {unconfirmed}. Están en"
                 f" {self.outbox.path} y se envían con python"
