@@ -61,6 +61,7 @@ def _read_owners(settings: Settings, count: int) -> Counter[str]:
 
 def _count_owners(dead_letters: Iterable[DeadLetter]) -> Counter[str]:
     return Counter(
-        console.clean(found.consumer) + ("" if found.is_of_kit else " (fuera de CONSUMERS)")
+        console.clean(found.consumer)
+        + (" (fuera de CONSUMERS)" if found.source_queue and not found.is_of_kit else "")
         for found in dead_letters
     )

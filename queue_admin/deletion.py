@@ -109,7 +109,8 @@ def _count_dead_letters(settings: Settings, states: list[Found]) -> int:
 
 def _print_unseen_losses(settings: Settings, states: list[Found], is_agreed: bool) -> None:
     """Print what the counts do not tell about the messages that the deletion loses."""
-    if any(state.is_retry and state.in_transit is None for state in states):
+    is_unchecked = any(state.is_retry and state.in_transit is None for state in states)
+    if is_unchecked and settings.queue_type == "quorum":
         console.print_notice(transit.UNKNOWN)
     if count := _count_dead_letters(settings, states):
         console.print_notice(dead_letter_owners.describe(settings, count, is_agreed))

@@ -3,6 +3,7 @@
 One may be a student's own subscriber. Or it has left CONSUMERS, and now fills up for ever.
 """
 
+import re
 from collections.abc import Collection
 from typing import Any, NamedTuple
 
@@ -20,17 +21,23 @@ class OtherQueue(NamedTuple):
     name: str
     messages: int | None
     consumers: int | None
+    is_exclusive: bool = False
 
     def describe(self) -> str:
         count = "aún sin contar" if self.messages is None else self.messages
         return f"{console.clean(self.name)} está enlazada, fuera de CONSUMERS (mensajes: {count})"
 
+    def as_json(self) -> dict[str, Any]:
+        return {"name": self.name, "messages": self.messages, "consumers": self.consumers}
+
     def as_finding(self) -> Finding:
-        if self.consumers != 0:
+        if self.consumers != 0 or self.is_exclusive:  # An exclusive queue goes with its program.
             return Finding(OK, "other_queue", self.describe())
+        name = console.clean(self.name)
+        argument = name if re.fullmatch(r"[\w.-]+", name) else f'"{name}"'
         advice = (
             "Nadie la lee ahora. Si ya no hace falta, bórrala con python setup_queues.py --remove"
-            f" {console.clean(self.name)}"
+            f" {argument}"
         )
         return Finding(WARNING, "other_queue", self.describe(), advice)
 
@@ -41,7 +48,12 @@ def find(
     """Return those of the `bound` queues that are not the kit's. `listed` is the API's list."""
     own = {*settings.queues, settings.dead_letter_queue}
     return sorted(
-        OtherQueue(queue["name"], queue.get("messages"), queue.get("consumers"))
+        OtherQueue(
+            queue["name"],
+            queue.get("messages"),
+            queue.get("consumers"),
+            bool(queue.get("exclusive")),
+        )
         for queue in listed
         if queue["name"] in bound and main_queue(queue["name"]) not in own
     )

@@ -47,7 +47,7 @@ class Management:
             try:
                 answer = client.request(
                     "GET",
-                    f"queues/{vhost}?columns=name,messages,consumers,"
+                    f"queues/{vhost}?columns=name,messages,consumers,exclusive,"
                     "messages_unacknowledged,effective_policy_definition",
                 )
                 self._listed = answer
@@ -72,6 +72,10 @@ class Management:
         self._ask_at = time.monotonic() + ASK_AGAIN_S
         self._answering = ""
         return {}
+
+    def total(self, queue: str) -> int:
+        """After queues(), return all messages of the queue, counted together with its unacked."""
+        return sum(each.get("messages") or 0 for each in self._listed if each["name"] == queue)
 
     def in_transit(self, queue: str) -> int | None:
         """After queues(), return the queue's messages in transit, or None if no API answered."""

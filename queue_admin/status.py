@@ -66,6 +66,11 @@ def look(
     for queue in exchange.topology(wider, *queues):
         counts = (sure_depth if surely else depth)(connection, queue.name)
         ready, consumers = counts or (None, None)
+        held = unacked.get(queue.name)
+        if held and ready and not consumers and queue.name == settings.dead_letter_queue:
+            # A look at the dead letters holds them for a moment. The API still counts them as
+            # unacked when they are ready again.
+            held = min(held, max(0, management.total(queue.name) - ready))
         if bound is not None:
             is_bound: bool | None = queue.name in bound
         else:  # AMQP cannot show a binding
@@ -75,7 +80,7 @@ def look(
                 queue,
                 ready,
                 consumers,
-                unacked.get(queue.name),
+                held,
                 other=queue.name not in names,
                 is_bound=is_bound,
                 key=settings.keys_of(queue.name)[0],

@@ -34,11 +34,16 @@ def count_overdue(client: ManagementClient, vhost: str, queue: dict[str, Any]) -
     period = f"lengths_age={OVERDUE_S}&lengths_incr={SAMPLE_S}"
     history = client.request("GET", f"queues/{vhost}/{segment(queue['name'])}?{period}")
     series = [history.get(f"{name}_details", {}).get("samples", []) for name in COUNTS]
-    earlier = [
-        total["sample"] - ready["sample"] - unacked["sample"]
-        for total, ready, unacked in zip(*series)
+    newest_first = [
+        queue,
+        *({name: each["sample"] for name, each in zip(COUNTS, row)} for row in zip(*series)),
     ]
-    return max(0, min([count(queue), *earlier]))
+    in_transit = [count(sample) for sample in newest_first]
+    # A busy queue always has some messages in transit, but not the same ones. There the count also
+    # falls, and more messages wait for their turn.
+    has_fallen = in_transit != sorted(in_transit, reverse=True)
+    is_busy = any(count(sample) <= (sample.get("messages_ready") or 0) for sample in newest_first)
+    return 0 if has_fallen or is_busy else in_transit[-1]
 
 
 def check(client: ManagementClient, vhost: str, queues: list[dict[str, Any]]) -> list[Finding]:

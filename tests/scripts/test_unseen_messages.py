@@ -2,6 +2,7 @@
 
 import json
 from datetime import datetime, timedelta
+from types import SimpleNamespace
 
 import pika
 import pytest
@@ -10,6 +11,8 @@ from terminal import cli
 from common import ConfirmedChannel, PermanentError, Settings, Subscriber, connect, exchange
 from common.dead_letters import DeadLetters
 from common.errors import BrokerUnavailable
+from queue_admin import status, transit
+from queue_admin.queue_statistics import Management
 from tests.support.dead_letters import DLQ, SCRIPT, dead_letter
 from tests.support.edited_kit import EditedKit
 from tests.support.kit import failed_headers
@@ -75,6 +78,29 @@ def test_an_expired_retry_that_has_not_moved_is_counted_everywhere(shop, monkeyp
     assert "mensajes: 1." in shop.call_ok(SETUP, "--reset", "--yes", "--force").stdout
 
 
+@pytest.mark.parametrize(
+    "oldest_first, overdue",
+    [
+        ([(0, 2), (0, 2), (0, 2)], 2),
+        ([(200, 300), (200, 1300), (200, 2300)], 300),
+        ([(0, 0), (0, 2), (0, 2)], 0),
+        ([(400, 2), (398, 2), (401, 3)], 0),
+        ([(0, 900), (0, 500), (0, 100)], 0),
+    ],
+    ids=["stalled", "stalled under load", "just expired", "busy", "draining"],
+)
+def test_only_messages_that_stay_in_transit_are_overdue(oldest_first, overdue):
+    """Each sample has the ready messages and those in transit."""
+    rows = [(ready + moving, ready, 0) for ready, moving in reversed(oldest_first)]
+    history = {
+        f"{name}_details": {"samples": [{"sample": count} for count in counts]}
+        for name, counts in zip(transit.COUNTS, zip(*rows))
+    }
+    client = SimpleNamespace(request=lambda *_: history)
+    queue = {"name": RETRY, **dict(zip(transit.COUNTS, rows[0]))}
+    assert transit.count_overdue(client, "shop", queue) == overdue
+
+
 def test_without_the_management_api_stalled_retries_are_said_to_be_unchecked(kit):
     kit.declare()
     assert in_transit(kit) is None
@@ -117,6 +143,22 @@ def test_a_bound_queue_outside_consumers_is_named_with_its_count(with_old_queue)
     assert f"--remove {OLD}" in shop.call_ok(SETUP, "--check").stderr
     shop.call_ok(SETUP, "--remove", OLD, "--yes", "--force")
     assert OLD not in shop.call_ok(SETUP, "--check").stdout
+
+
+@pytest.mark.slow
+def test_the_advice_to_remove_a_queue_is_a_command_that_works(shop):
+    with shop.channel() as channel:
+        channel.queue_declare("mi cola", durable=True)
+        for queue in "mi cola", channel.queue_declare("", exclusive=True).method.queue:
+            channel.queue_bind(queue, shop.settings.exchange)
+        wait_until(
+            lambda: [queue["consumers"] for queue in shown(shop)["other_queues"]] == [0, 0],
+            "the broker's statistics",
+        )
+        advice = shop.call_ok(SETUP, "--check").stderr
+    assert advice.count("--remove") == 1 and '--remove "mi cola"' in " ".join(advice.split())
+    shop.call_ok(SETUP, "--remove", "mi cola", "--yes")
+    assert "mi cola" not in shop.call_ok(SETUP, "--check").stdout
 
 
 def test_a_replay_says_that_nobody_reads_a_queue_outside_consumers(with_old_queue):
@@ -171,6 +213,21 @@ def test_before_a_deletion_the_kit_says_whose_the_dead_letters_are(shop, queue_t
     assert shop.depth(DLQ) == 3
     deleted = shop.call_ok(SETUP, "--reset", "--force", "--yes").stdout
     assert "2 de email, 1 de invoices" in deleted.partition("Colas borradas")[0]
+
+
+@pytest.mark.slow
+def test_dead_letters_that_were_looked_at_a_moment_ago_are_counted_once(shop, monkeypatch):
+    monkeypatch.setenv("RABBITMQ_MANAGEMENT_URL", shop.management)
+    dead_letter(shop)
+    management = Management(shop.settings)
+    with shop.channel() as channel:
+        channel.basic_get(DLQ)
+        wait_until(lambda: management.queues().get(DLQ) == 1, "the count of the unacked")
+        with connect(shop.settings) as connection:
+            assert status.look(connection, shop.settings, management)[0].messages == 1
+    shop.wait_for_depth(DLQ, 1)
+    with connect(shop.settings) as connection:
+        assert status.look(connection, shop.settings, management)[0].messages == 1
 
 
 @pytest.mark.parametrize("has_api", [True, False], ids=["a delivery limit", "unknown policies"])

@@ -17,7 +17,7 @@ from tools.judge.results import ChallengeResult, FailureEvidence, Verdict, ungra
 from tools.judge.sandbox import DisposableBroker
 from tools.judge.stage_grading import StageJudge, is_judged_as_course_consumer
 
-NOT_PYTHON_REASON = "no es un programa .py: si es de otro lenguaje, califícalo con --command"
+NOT_PYTHON_REASON = "no es un programa .py: si es de otro lenguaje, califícalo solo, con --command"
 # Files that accompany a program, and the table of an earlier run. They get no row.
 SUPPORT_FILES = (
     ".csv",
