@@ -314,14 +314,21 @@ class Consumer(Subscriber):
         """Return the consumer's queue, or declare one that is deleted with this connection."""
         self._connection = channel.connection
         if self._ephemeral:
-            name = class_vhost.ephemeral_queue(self.settings, self._queue)
-            self._source = channel.queue_declare(name, exclusive=True).method.queue
-            self._bind_ephemeral_queue(channel)
+            self._declare_ephemeral_queue(channel)
         else:
             self._source = self._queue
         if self.name == "email" and not self._has_connected:
             self._warn_of_remote_smtp_server(channel)
         return self._source
+
+    def _declare_ephemeral_queue(self, channel: Any) -> None:
+        name = class_vhost.ephemeral_queue(self.settings, self._queue)
+        self._source = channel.queue_declare(name, exclusive=True).method.queue
+        self._bind_ephemeral_queue(channel)
+
+    def _bind_ephemeral_queue(self, channel: Any) -> None:
+        for key in self.settings.keys_of(self._queue):
+            channel.queue_bind(self._source, self._exchange, key)
 
     def _warn_of_remote_smtp_server(self, channel: Any) -> None:
         server = urlsplit(self.settings.smtp_url).hostname
@@ -331,10 +338,6 @@ class Consumer(Subscriber):
                 f"Aviso: los correos salen de verdad, por {server}, hacia la dirección de cada"
                 f" evento. Eventos que ya esperan en la cola: {waiting}."
             )
-
-    def _bind_ephemeral_queue(self, channel: Any) -> None:
-        for key in self.settings.keys_of(self._queue):
-            channel.queue_bind(self._source, self._exchange, key)
 
     def _warn_of_other_consumers(self, channel: Any) -> None:
         """Warn when the queue has gained another consumer.

@@ -1,0 +1,28 @@
+"""The code that the kit's lessons show is recorded, so that somebody reads each change to it.
+
+A step finds its lines by markers, and new code between two markers would appear on the wall.
+"""
+
+from pathlib import Path
+
+from tools.lessons import parser
+
+RECORDING = Path(__file__).with_name("lesson_excerpts.txt")
+
+
+def render_excerpts() -> str:
+    lines = []
+    for lesson in map(parser.read, parser.files()):
+        for step in lesson.steps:
+            for excerpt in step.code:
+                lines.append(f"# {lesson.name}, {step.title}: {excerpt.file}")
+                lines += [line["text"] for line in excerpt.read()["lines"]]
+                lines.append("")
+    return "\n".join(lines)
+
+
+def test_each_step_shows_the_code_that_was_recorded(request):
+    if request.config.getoption("--record"):
+        RECORDING.write_text(render_excerpts(), encoding="utf-8")
+    advice = f"read the change, and run: python3 kit.py test -- {request.node.nodeid} --record"
+    assert render_excerpts() == RECORDING.read_text(encoding="utf-8"), advice
