@@ -81,6 +81,15 @@ def test_a_retry_is_not_a_message_of_a_publisher(wire):
     assert wire.snapshot().sent == ()
 
 
+def test_a_follow_up_belongs_to_the_consumer_that_has_sent_it(wire):
+    wire.publish(wire.connect("publisher"), event_message())
+    wire.publish(wire.consume("loyalty"), event_message("Eva"))
+    snapshot = wire.snapshot()
+    [loyalty] = [program.id for program in snapshot.programs if program.name == "loyalty"]
+    counts = {sent.publisher: sum(sent.totals.values()) for sent in snapshot.sent}
+    assert counts == {KIT_PUBLISHER: 1, loyalty: 1}
+
+
 def test_another_program_has_its_own_totals_and_only_its_latest_messages_are_kept(wire):
     wire.publish(wire.connect("publisher"), event_message())
     other = wire.connect("tienda.py")

@@ -588,6 +588,18 @@ def test_the_counts_of_a_restart_include_messages_that_waited_before_the_board(w
     assert restart_counts(wire.snapshot()) == ()
 
 
+@pytest.mark.parametrize("ready", [2, 52])
+def test_a_restart_has_no_counts_if_something_was_published_between_them(wire, ready):
+    wire.publish(wire.connect("publisher"), event_message())
+    wire.count(email_queue=51)
+    wire.handle(BrokerGone, 0)
+    wire.handle(BrokerBack, 0)
+    wire.publish(wire.connect("publisher"), event_message("Eva"))
+    wire.count(email_queue=ready)
+    assert restart_counts(wire.snapshot()) == ()
+    assert any(step.reason == SURVIVED for step in wire.steps)
+
+
 @pytest.mark.slow
 def test_a_hundred_thousand_waiting_messages_are_a_number(wire):
     publisher, message = wire.connect("publisher"), event_message()
@@ -931,4 +943,5 @@ def test_a_restarted_broker_has_what_was_on_its_disk(own_board, kind, lost):
         assert step.why.startswith("El broker ha vuelto: el mensaje estaba en disco")
     assert [step.name for step in board.steps(state=LOST)] == ["Nivel 1"] * lost
     wait_until(board.agrees, "the counts to agree", board.text)
-    assert restart_counts(board.snapshot()) == (2, 1 if lost else 2)
+    counts = 2, 1 if lost else 2
+    wait_until(lambda: restart_counts(board.snapshot()) == counts, "both counts", board.text)

@@ -172,12 +172,7 @@ class DeliveryTracker:
                 copy, DONE, sentences.describe_ack_of_duplicate(process.name), at, DUPLICATE
             )
         else:
-            describe = (
-                sentences.describe_ack
-                if process.is_foreign
-                else sentences.describe_ack_after_processing
-            )
-            self._finish_as_processed(copy, describe(process.name, copy.queue), at)
+            self._finish_as_processed(copy, sentences.describe_ack(process.name, copy.queue), at)
 
     def _record_and_check_duplicate(self, copy: MessageCopy) -> bool:
         """Record the copy as processed, and return whether its event was processed before.

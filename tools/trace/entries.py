@@ -47,9 +47,8 @@ RETURNED = "returned"  # No queue has taken the message.
 NACKED = "nacked"
 UNANSWERED = "unanswered"  # The channel was closed before the confirm.
 RESENT = "resent"  # It was nacked or unanswered, and the same event has been published again.
-KIT_PUBLISHER = (
-    "kit"  # The value of PublisherSummary.publisher for all of the kit's programs together.
-)
+# The value of PublisherSummary.publisher for the kit's programs together, except its consumers.
+KIT_PUBLISHER = "kit"
 
 # Values of RoutingLink.kind. An ordinary binding has none.
 ALTERNATE = "alternate"  # From an exchange to its alternate exchange.

@@ -335,8 +335,12 @@ class BrokerReconciler:
         if queue not in self._recovering:
             return
         self._recovering.discard(queue)
-        self._state.restart_counts[queue] = self._ready_at_stop[queue], ready
-        for copy in self._copies.ready_in_queue(queue):
+        copies = self._copies.ready_in_queue(queue)
+        before = self._ready_at_stop[queue]
+        # Two counts tell what has survived only if nothing has been published between them.
+        if ready <= before and all(copy.since < self._restarted_at for copy in copies):
+            self._state.restart_counts[queue] = before, ready
+        for copy in copies:
             if copy.since < self._restarted_at:
                 self._state.emit_log_step(
                     copy, sentences.describe_restart_survival(queue), at, SURVIVED

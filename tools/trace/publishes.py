@@ -24,7 +24,7 @@ from tools.trace.entries import (
 )
 from tools.trace.messages import MAX_NAME, EventSummary, clean_for_display, format_body_preview
 from tools.trace.pending_confirms import ChannelKey, PendingConfirms
-from tools.trace.process import ClientProcess
+from tools.trace.process import SCRIPT_NAMES, ClientProcess
 from tools.wire.events import Confirmed, Published, Returned
 
 MAX_LATEST_PUBLISHES = 8  # Of each publisher. The page has no room for more.
@@ -76,7 +76,8 @@ class PublishHistory:
         self._undelivered: dict[str, _PublishRecord] = {}  # By message id. They may be sent again.
 
     def on_published(self, event: Published, process: ClientProcess, subject: EventSummary) -> None:
-        publisher_id = process.id if process.is_foreign else KIT_PUBLISHER
+        has_own_box = process.is_foreign or process.label in SCRIPT_NAMES  # The kit's consumers.
+        publisher_id = process.id if has_own_box else KIT_PUBLISHER
         publisher = self._publishers.pop(publisher_id, None) or _PublisherStats()
         _put_and_evict_oldest(self._publishers, publisher_id, publisher, MAX_PUBLISHERS)
         message = event.message

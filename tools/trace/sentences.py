@@ -180,12 +180,8 @@ def describe_auto_ack(program: str) -> str:
     return f"{program} lo recibe sin usar acks: el broker lo borra al entregarlo, pase lo que pase."
 
 
-def describe_ack_after_processing(program: str, queue: str) -> str:
-    return f"{program} da el ack: trabajo hecho, y el broker lo borra de {queue}."
-
-
 def describe_ack(program: str, queue: str) -> str:
-    """Describe a plain ack. Only the kit's consumers are known to have done the work by then."""
+    """Describe a plain ack. It does not tell whether the consumer has done any work."""
     return f"{program} da el ack, y el broker lo borra de {queue}."
 
 
