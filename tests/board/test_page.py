@@ -6,7 +6,7 @@ import time
 
 import pytest
 
-from ecomarket import CONSUMERS
+from ecomarket import CONSUMERS, EXCHANGE
 from tests.support.browser import (
     EMAIL,
     HOSTILE,
@@ -27,7 +27,10 @@ from tests.support.waiting import wait_until
 from tests.support.written_board import WrittenBoard, WrittenLog
 from tools.board.export import render_standalone_page
 from tools.trace.entries import (
+    DEAD_LETTERS,
     DUPLICATE,
+    KIT_PUBLISHER,
+    REJECTED,
     REJECTED_WITH_REQUEUE,
     SURVIVED,
     UNKNOWN,
@@ -35,6 +38,7 @@ from tools.trace.entries import (
     PublishedMessage,
     PublisherSummary,
     Queue,
+    RoutingLink,
     as_json,
 )
 
@@ -177,7 +181,7 @@ def test_a_consumer_keeps_what_it_has_settled_also_when_it_has_left(page, shown)
         log.deliver(copy, email)
         log.ack(copy)
     board.flush()
-    both = [re.compile(rf"{name} (\w+ )?procesado") for name in ("Eva", "Ana")]
+    both = [re.compile(rf"{name} (\w+ )?ack") for name in ("Eva", "Ana")]
     expect(outcomes(page, EMAIL)).to_have_text(both)
     log.end(email)
     board.flush()
@@ -187,7 +191,23 @@ def test_a_consumer_keeps_what_it_has_settled_also_when_it_has_left(page, shown)
     expect(outcomes(page, EMAIL)).to_have_count(0)
 
 
-def test_only_an_ack_is_called_processed_and_each_outcome_has_its_own_words(page, shown):
+@pytest.mark.parametrize("ours, words", [(True, "1 procesado"), (False, "1 ack")])
+def test_an_ack_is_called_processed_only_while_the_board_sees_the_work(page, shown, ours, words):
+    log = WrittenLog(time.time() - 300)
+    email, copy = log.start("email", ours=ours), log.publish("Ana")["email"]
+    log.deliver(copy, email)
+    log.ack(copy)
+    board = shown(log)
+    has_totals(box(page, EMAIL), "1 ack")
+    for line, working, totals in ("enviado", ["email_queue"], words), ("otro tipo", [], "1 ack"):
+        lines = {"email_queue": {log.copies[copy].short: line}}
+        work = {"lines": lines, "points": None, "working": working}
+        board.status = {"chosen": True, "work": work}
+        expect(box(page, EMAIL)).to_contain_text(line)
+        has_totals(box(page, EMAIL), totals)
+
+
+def test_each_outcome_has_its_own_words(page, shown):
     page.set_viewport_size({"width": 1280, "height": 1400})
     log = WrittenLog(time.time() - 300)
     email, copy = log.start("email"), log.publish("Ana")["email"]
@@ -215,7 +235,7 @@ def test_the_outcomes_of_one_consumer_do_not_pass_to_another_that_shares_its_que
     log.deliver(copy, second)
     log.ack(copy)
     board = shown(log)
-    has_totals(page.locator(f'[data-program="{second.id}"]'), "1 procesado")
+    has_totals(page.locator(f'[data-program="{second.id}"]'), "1 ack")
     log.end(second)
     board.flush()
     expect(page.locator(".program")).to_have_count(1)
@@ -233,7 +253,7 @@ def test_many_outcomes_fold_into_a_count_and_the_last_few_and_no_box_moves(page,
         log.deliver(copy, email)
         log.ack(copy)
     board.flush()
-    expect(outcomes(page, EMAIL).first).to_have_text("40 procesados")
+    expect(outcomes(page, EMAIL).first).to_have_text("40 acks")
     expect(outcomes(page, EMAIL).last).to_have_text("Eva 39")
     assert page.locator(".program").bounding_box() == before
     check_layout(page, "folded", PROJECTOR)
@@ -713,6 +733,15 @@ def test_after_a_restart_a_queue_says_what_was_counted_before_and_after(page, sh
     expect(note).to_have_text("51 antes del reinicio, 1 después")
 
 
+def dead_letter_arrow_starts(page) -> list[str]:
+    """Return the side of the broker's border on which each arrow to the dead letters begins."""
+    border = page.locator("#consumers-title").bounding_box()["x"] - 2
+    ends = page.locator("#arrows .line.to-dead-letters").evaluate_all(
+        "lines => lines.map((line) => line.getBoundingClientRect().right)"
+    )
+    return ["consumer" if end >= border else "queue" for end in ends]
+
+
 @pytest.mark.parametrize("feeds_it", [True, False])
 def test_only_a_queue_that_feeds_the_kits_dead_letter_queue_has_an_arrow_to_it(
     page, shown, feeds_it
@@ -720,13 +749,60 @@ def test_only_a_queue_that_feeds_the_kits_dead_letter_queue_has_an_arrow_to_it(
     log = WrittenLog()
     email, copy = log.start("email"), log.publish("Noa")["email"]
     log.deliver(copy, email)
-    log.fail(copy)
+    via = (RoutingLink("queue:email_queue", "exchange:", "", DEAD_LETTERS),)
+    log.step(copy, "dead", "queue:dead_letter_queue", "", reason=REJECTED, via=via)
     retries = tuple(Queue(f"email_queue.retry.{delay}s", delay_s=delay) for delay in (5, 30))
     own = Queue("email_queue", retries=retries, feeds_kit_dead_letters=feeds_it)
     shown(log, queues=(own, Queue("dead_letter_queue", ready=1, kit=True, dead_letters=True)))
     has_totals(box(page, EMAIL), "1 fallo")
     for kind, count in ("to-retry", 2), ("from-retry", 2), ("to-dead-letters", int(feeds_it)):
         expect(page.locator(f"#arrows .head.{kind}")).to_have_count(count)
+    assert dead_letter_arrow_starts(page) == ["queue"] * feeds_it
+
+
+def test_a_dead_letter_that_a_consumer_publishes_has_an_arrow_from_that_consumer(page, shown):
+    log = WrittenLog(delays=())
+    email, copy = log.start("email"), log.publish("Noa")["email"]
+    log.deliver(copy, email)
+    log.fail(copy)
+    shown(log)
+    expect(page.locator("#arrows .head.to-dead-letters")).to_have_count(1)
+    assert dead_letter_arrow_starts(page) == ["consumer"]
+
+
+def test_two_workers_of_a_chain_can_be_read_and_each_has_its_own_follow_ups(page, shown):
+    log = WrittenLog(time.time() - 300)
+    workers = [log.start("loyalty", exchanges=(EXCHANGE,)) for _ in range(2)]
+    log.start("email")
+    log.start("analytics", slow=True)
+    log.deliver(log.publish("Leo")["analytics"], log.start("analytics", slow=True))
+    for name, worker in zip(("Ana", "Eva", "Noa", "Guillermo"), workers * 2):
+        copy = log.publish(name)["loyalty"]
+        log.deliver(copy, worker)
+        log.ack(copy)
+    log.deliver(log.publish("Leo")["loyalty"], workers[0])
+    totals = {KIT_PUBLISHER: 5, **{worker.id: 2 for worker in workers}}
+    sent = tuple(PublisherSummary(who, {"confirmed": count}, ()) for who, count in totals.items())
+    board = shown(log, sent=sent)
+    lines = {"loyalty_queue": {step.short: "lealtad activada" for step in log.copies.values()}}
+    work = {"lines": lines, "points": 400, "working": ["loyalty_queue"]}
+    board.status = {"chosen": True, "work": work}
+    expect(page.get_by_text("400 puntos")).to_be_visible()
+    has_totals(page.locator("#publishers"), "5 confirmados")
+    expect(page.get_by_text("publica: 2 confirmados")).to_have_count(2)
+    expect(page.locator("#arrows .head.follow-up")).to_have_count(1)
+    check_layout(page, "chain", PROJECTOR)
+
+
+def test_the_events_that_wait_for_a_stopped_broker_are_named(page, shown):
+    board = shown(WrittenLog(), broker="down")
+    board.status = {
+        "chosen": True,
+        "work": {"lines": {}, "points": None, "working": []},
+        "unconfirmed": {"count": 5, "names": ["Ana 19", "Eva 20", "Noa 21"]},
+    }
+    expect(page.locator("#outbox")).to_have_text(re.compile(r"5 eventos esperan.*Ana 19.*\+2"))
+    check_layout(page, "waiting", PROJECTOR)
 
 
 def test_a_message_that_is_done_before_the_class_answers_is_not_waited_for(page, shown):

@@ -37,7 +37,7 @@ PICTURES = {
         "10 enviados, sin confirmación",
     ),
     "03-01": ("cola quorum", "10 listos", "10 antes del reinicio, 10 después"),
-    "04-00": (r"\d+ confirmados", r"\d+ antes del reinicio, \d+ después"),
+    "04-00": (r"\d+ confirmados",),
     "06-00": ("volvió sin ack", "1 mensaje fallido"),
     "07-00": (r"(\w+) procesado[\s\S]*\1 duplicado", "100 puntos"),
     "07-02": (r"(\w+) procesado[\s\S]*\1 duplicado", "100 puntos"),
@@ -151,10 +151,14 @@ class Reader:
         return True
 
     def press_task_button(self, label):
+        instruction = self.page.inner_text("#lesson")
         self.page.locator("#go").click()
         if label == "Reiniciar el broker":
             expect(self.page.locator("#go")).to_contain_text(re.compile(r"broker arranque… \d+ s"))
             expect(self.page.locator("#line")).to_contain_text(re.compile(r"… \d+ s"))
+            if "sigue enviando eventos" in instruction:
+                expect(self.page.locator("#outbox")).to_contain_text("al broker")
+                self.look("04-outage")
         elif "Descartar" in label:
             expect(self.page.get_by_role("dialog")).to_contain_text("¿Descartar?")
             self.press("Sí, borrarlos")

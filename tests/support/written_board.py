@@ -138,7 +138,7 @@ class WrittenLog:
             copy,
             "done",
             self.copies[copy].place,
-            "Da el ack: trabajo hecho, y el broker lo borra de su cola.",
+            "Da el ack, y el broker lo borra de su cola.",
         )
 
     def fail(self, copy: str) -> str:
@@ -218,7 +218,8 @@ class WrittenBoard(Server):
         self.requests: list[dict[str, Any]] = []
         self.answer = "Hecho."
         self.error = ""
-        super().__init__(0, _Log(), self._record)
+        self.status: dict[str, Any] | None = None  # the response to GET /lesson
+        super().__init__(0, _Log(), self._record, lessons=lambda with_list: self.status)
         self.flush()
         threading.Thread(target=self.serve_forever, args=(0.02,), daemon=True).start()
 

@@ -25,7 +25,7 @@ from tools.board.log import Log
 from tools.board.losses import MessageInventory
 from tools.board.scripts import ScriptRun, Scripts
 from tools.board.validation import InvalidRequest, Request, RequestHandler
-from tools.board.work import ScriptActivityStatus, ScriptActivityTracker
+from tools.board.work import ScriptActivityStatus, ScriptActivityTracker, UnconfirmedEvents
 from tools.lessons import parser
 from tools.lessons.actions import BUTTON_LABELS
 from tools.lessons.conditions import queue_alias
@@ -62,6 +62,7 @@ class LessonsStatus(TypedDict, total=False):
     changing: bool  # a step is being set up
     preparing: str  # the title of its lesson, while its consumers start
     outbox: OutboxStatus  # only during a step that registers users
+    unconfirmed: UnconfirmedEvents  # only while the board's publisher waits for the broker
     management: str  # the URL of the management UI
     position: int  # the number of the log's latest entry
     since: int  # the number of its latest entry when the step began
@@ -167,6 +168,8 @@ class LessonController:
             "management": self._management_url,
             "work": self._work.status(),
         }
+        if self._is_publisher_waiting:
+            result["unconfirmed"] = self._work.read_unconfirmed_events()
         if (player := self._player) and player.has_outbox:
             result["outbox"] = self._examples.read_outbox()  # an HTTP request, so it holds no lock
             with self._player_lock:
@@ -269,6 +272,12 @@ class LessonController:
     def _latest_snapshot(self) -> Snapshot:
         assert self._log.snapshot
         return self._log.snapshot
+
+    @property
+    def _is_publisher_waiting(self) -> bool:
+        snapshot = self._log.snapshot
+        scripts = {run.command[0] for run in self._scripts.list_running()}
+        return bool(snapshot and snapshot.broker != "up" and "events_publisher_levels" in scripts)
 
     @property
     def _has_changed_queue_type(self) -> bool:

@@ -8,12 +8,14 @@ const LANE = 0.3; // between the vertical lines of different exchanges
 const LANES = 3;
 const INSET = 0.6; // an arrow keeps this far from the corner of a box
 const RETRY_GAP = 0.7; // below a retry queue, as in diagram.css
+const FOLLOW_UP_GAP = 0.2; // above a row
 
 export function drawArrows(diagram, places, links, work) {
   const pen = new Pen(diagram, places);
   drawPublishers(pen, diagram);
   drawBindings(pen, diagram);
   drawConsumers(pen, diagram);
+  drawFollowUps(pen, diagram);
   for (const link of links.filter(({target}) => target.startsWith("exchange:"))) {
     const draw = link.kind === "dead-letters" ? drawDeadLettering : drawExchangeBinding;
     draw(pen, link, `${link.kind ? "fails" : "flow"}${work.isLit(link) ? " lit" : ""}`);
@@ -54,7 +56,7 @@ function drawBindings(pen, diagram) {
   }
 }
 
-// From each queue to its consumers, and from these to its retry queues and to the dead letter queue.
+// From each queue to its consumers, and the ways of what has failed there.
 function drawConsumers(pen, diagram) {
   const {x} = pen.boxOf(byId("consumers-title"));
   const deadLetters = diagram.querySelector(".dead-letters:not(.missing, [hidden])");
@@ -66,9 +68,30 @@ function drawConsumers(pen, diagram) {
     const exit = [x, pen.boxOf(queue).bottom - INSET * pen.rem]; // failures leave the consumer here
     const retries = [...queue.querySelectorAll(".retries:not([hidden]) .retry")].map(pen.boxOf);
     drawRetries(pen, exit, retries, line);
-    if (deadLetters && queue.matches(".sends-dead-letters")) {
+    if (deadLetters && queue.matches(".has-copied-dead-letter")) {
       const to = pen.boxOf(deadLetters);
       pen.sideways("fails to-dead-letters", exit, x - pen.rem / 2, [to.right, to.middle]);
+    }
+    if (deadLetters && queue.matches(".has-dead-lettered")) { // the broker's way has no consumer
+      const to = pen.boxOf(deadLetters);
+      pen.sideways("fails to-dead-letters", [line.x, line.bottom - INSET * pen.rem / 2],
+        line.x - 0.8 * pen.rem, [to.x, to.middle]);
+    }
+  }
+}
+
+// What a consumer of the kit publishes returns to its exchange above the consumer's queue.
+function drawFollowUps(pen, diagram) {
+  const {x} = pen.boxOf(byId("consumers-title"));
+  for (const consumers of diagram.querySelectorAll(".consumers:not([hidden])")) {
+    const {y} = pen.boxOf(consumers);
+    const above = y - FOLLOW_UP_GAP * pen.rem;
+    const lane = x - pen.rem / 2;
+    for (const to of JSON.parse(consumers.dataset.targets).filter(pen.nodeAt).map(pen.boxAt)) {
+      const turn = to.right + (LANES + 1) * LANE * pen.rem;
+      pen.arrow("flow follow-up", [x, y + INSET * pen.rem], [lane, y + INSET * pen.rem],
+        [lane, above], [turn, above], [turn, pen.within(to, above)],
+        [to.right, pen.within(to, above)]);
     }
   }
 }

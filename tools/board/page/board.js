@@ -27,6 +27,9 @@ import {Time} from "./time.js";
 import {Work} from "./work.js";
 
 const MAX_ANIMATED_AGE_S = 3; // older entries skip the animation
+// A page that is behind draws once no old entry has arrived for this long.
+const CATCH_UP_DELAY_MS = 100;
+const MAX_CATCH_UP_DELAY_MS = 1000; // to a browser whose clock is ahead, every entry looks old
 const NO_QUESTIONS = "Las preguntas están desactivadas: «Preguntar antes» las activa.";
 
 const BROKER_NEWS = {
@@ -41,7 +44,7 @@ if (saved) {
 }
 export const log = new Log(!saved);
 const places = new Places(byId("diagram"));
-const work = new Work();
+const work = new Work(log);
 const diagram = new Diagram(byId("diagram"), places, work, () => dots.placesMoved());
 const time = new Time(log, showMoment, saved !== null);
 export const dots = new Dots(byId("dots"), places, time, onStepShown);
@@ -56,6 +59,9 @@ const buttons = saved ? null : new Buttons(run, (whyNot) => line.answer(whyNot, 
 const risks = new Risks(byId("risks"), saved ? null : (lesson) => panel.open(lesson, 0));
 let panel = null;
 let chosen = null; // a step of the message whose history is shown
+let shownUntil = 0; // the number of the last entry that has been drawn, or given to the dots
+const uncounted = new Set(); // the steps up to that entry whose dots have not arrived yet
+let catchUp = null; // {timer, deadline} while a redraw is due
 
 // The board shows another vhost now.
 log.onReset = () => {
@@ -71,36 +77,63 @@ export function receive(rawEntries) {
   if (!added.length) {
     return;
   }
-  for (const {scene} of added.filter((entry) => entry.scene)) {
-    news.noteConsumers(scene);
-    work.noteScene(scene);
-  }
+  const scenes = added.map(({scene}) => scene).filter(Boolean);
   const steps = added.map(({step}) => step).filter(Boolean);
-  const hasScene = steps.length < added.length;
-  if (time.isLive && !document.hidden && !saved
-      && added[0].at > Date.now() / 1000 - MAX_ANIMATED_AGE_S) {
-    if (hasScene) {
-      showScene(log.latest);
-    }
-    steps.forEach((step) => dots.go(step));
+  const isFollowing = time.isLive && !document.hidden && !saved;
+  const isOld = added[0].at <= Date.now() / 1000 - MAX_ANIMATED_AGE_S;
+  scenes.forEach((scene) => news.noteConsumers(scene));
+  if (isFollowing && !isOld && !catchUp) {
+    animate(scenes, steps);
   } else {
     steps.forEach((step) => prediction.handleStep(step));
-    if (time.isLive && !document.hidden) {
-      time.goLive();
+    if (isFollowing && isOld) {
+      catchUpSoon();
     }
   }
-  if (hasScene) {
+  if (scenes.length && !catchUp) {
     buttons?.show(log.latest.scene);
     diagram.updateSoon(); // new buttons move the rows
   }
   time.showSoon();
 }
 
+function animate(scenes, steps) {
+  shownUntil = log.last;
+  scenes.forEach((scene) => work.noteScene(scene));
+  if (scenes.length) {
+    showScene(log.latest);
+  }
+  for (const step of steps) {
+    uncounted.add(step);
+    dots.go(step);
+  }
+}
+
+// A redraw for each batch of old entries would put the page further behind.
+function catchUpSoon() {
+  clearTimeout(catchUp?.timer);
+  const deadline = catchUp?.deadline ?? performance.now() + MAX_CATCH_UP_DELAY_MS;
+  const timer = setTimeout(() => {
+    catchUp = null;
+    buttons?.show(log.latest.scene);
+    showPresent();
+  }, Math.min(CATCH_UP_DELAY_MS, deadline - performance.now()));
+  catchUp = {timer, deadline};
+}
+
+function showPresent() {
+  if (time.isLive && !document.hidden) {
+    time.goLive();
+  }
+}
+
 // The counts and the sentence of a step wait until its dot has arrived.
 function onStepShown(step, isRemark) {
   prediction.handleStep(step, isRemark);
-  if (time.isLive) {
+  if (uncounted.delete(step)) {
     work.add(step);
+  }
+  if (time.isLive) {
     diagram.updateSoon();
     if (!isRemark && diagram.isShown(work.queueOf(step))) {
       code?.follow(step, work.queueOf(step));
@@ -160,36 +193,42 @@ function ratesIn({rates}) {
 // how: "jump", or one step "forward" or "back".
 function showMoment(n, how) {
   const picture = log.pictureAt(n);
-  const steps = log.entries.slice(0, log.countUntil(n)).map(({step}) => step).filter(Boolean);
-  const step = steps.at(-1);
-  showScene(picture);
-  buttons?.show();
-  if (how === "forward" && step?.n === n) {
+  const [{step} = {}] = log.between(n - 1, n);
+  if (how === "forward" && step) {
     dots.go(step);
   } else {
     dots.show(picture, how !== "back");
   }
-  countWork();
-  news.show(steps.findLast((each) => !diagram.isFolded(work.queueOf(each))));
+  const before = shownUntil;
+  shownUntil = n;
+  if (n < before) {
+    recountWork();
+  } else {
+    work.count(log.between(before, n));
+  }
+  showScene(picture);
+  buttons?.show();
+  diagram.update();
+  news.show(log.findLastStep(n, (each) => !diagram.isFolded(work.queueOf(each))));
   showLife();
 }
 
-// Count again, up to the moment that is shown.
-function countWork() {
-  const entries = log.entries.slice(0, log.countUntil(time.n ?? log.last));
-  work.recount(entries.filter(({step}) => !(time.isLive && dots.isPending(step))));
-  diagram.update();
+// Count the whole log again, up to the moment that is shown.
+function recountWork() {
+  work.reset();
+  work.count(log.between(-Infinity, shownUntil).filter(({step}) => !uncounted.has(step)));
 }
 
 // Show the board's reply to GET /lesson. `playing` is the step that the panel shows, if any.
-function showStatus({since = 0, work: printed, outbox}, playing) {
-  if (since !== work.since) {
-    work.since = since;
-    countWork();
+function showStatus({since = 0, work: printed, outbox, unconfirmed}, playing) {
+  const working = printed?.working ?? [];
+  if (since !== work.since || working.join() !== work.working.join()) {
+    Object.assign(work, {since, working});
+    recountWork();
   }
   work.notePrinted(printed, time.isLive && !dots.isBehind(log.last), time.isLive);
   diagram.focusOn(playing?.queues);
-  showOutbox(outbox);
+  showOutbox(outbox, unconfirmed);
   diagram.update();
   code.show(playing);
   flowchart.show(playing?.flowchart);
@@ -203,7 +242,7 @@ function showMore(showsMore) {
 
 // Return whether the dots have caught up with entry n.
 function hasShown(n) {
-  return (time.n ?? log.last) >= n && !dots.isBehind(n);
+  return (time.n ?? log.last) >= n && !dots.isBehind(n) && !catchUp;
 }
 
 function choose(step) {
@@ -262,11 +301,7 @@ function openSaved({title, message, entries}) {
 }
 
 listenToChoice(byId("dots"), (copy) => choose(dots.stepOf(copy)));
-document.addEventListener("visibilitychange", () => {
-  if (time.isLive && !document.hidden) {
-    time.goLive();
-  }
-});
+document.addEventListener("visibilitychange", showPresent);
 listenToKeys((text) => line.answer(text));
 if (saved) {
   openSaved(saved);

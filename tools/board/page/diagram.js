@@ -130,7 +130,7 @@ export class Diagram {
     const hasMoved = this._places.measure() || hasNewBoxes;
     this._element.querySelectorAll(".outcomes").forEach(fitOutcomes);
     const arrows = JSON.stringify([layout.links.map((link) => [link.id, this._work.isLit(link)]),
-      [...this._rows.values()].map((row) => row.queue.className)]);
+      [...this._rows.values()].map((row) => [row.queue.className, row.consumers.dataset.targets])]);
     if (hasMoved || arrows !== this._drawnArrows) {
       this._drawnArrows = arrows;
       drawArrows(this._element, this._places, layout.links, this._work);

@@ -93,10 +93,6 @@ export class Dots {
     return [...this._pending].some((step) => step.n <= n);
   }
 
-  isPending(step) {
-    return this._pending.has(step);
-  }
-
   stepOf(copy) {
     return this._dots.get(copy)?.step;
   }

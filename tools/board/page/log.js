@@ -18,7 +18,8 @@ export class Log {
     this.entries = [];
     this._before = new Picture(); // the first entry
     this.latest = new Picture();
-    this._origins = new Map(); // copy -> the copy that it was made from
+    this._steps = new Map(); // copy -> its steps
+    this._recent = null; // {n, picture} of the last call of pictureAt()
   }
 
   get last() {
@@ -39,8 +40,10 @@ export class Log {
       }
       this.latest.take(entry);
       this.entries.push(entry);
-      if (entry.step?.origin) {
-        this._origins.set(entry.step.copy, entry.step.origin);
+      if (entry.step) {
+        const steps = this._steps.get(entry.step.copy) ?? [];
+        steps.push(entry.step);
+        this._steps.set(entry.step.copy, steps);
       }
     }
     if (this.entries.length > MAX_ENTRIES) {
@@ -52,13 +55,13 @@ export class Log {
   _forget() {
     for (const entry of this.entries.splice(0, EVICTED_AT_ONCE)) {
       this._before.take(entry);
-    }
-    const known = new Set(this.entries.map(({step}) => step?.copy));
-    for (const copy of this._origins.keys()) {
-      if (!known.has(copy) && !this._before.copies.has(copy)) {
-        this._origins.delete(copy);
+      const steps = this._steps.get(entry.step?.copy);
+      steps?.shift();
+      if (steps?.length === 0) {
+        this._steps.delete(entry.step.copy);
       }
     }
+    this._recent = null;
   }
 
   // How many entries have a number up to this one.
@@ -76,12 +79,29 @@ export class Log {
     return low;
   }
 
-  // After the entry with this number.
-  pictureAt(n) {
-    const picture = new Picture(this._before);
-    for (const entry of this.entries.slice(0, this.countUntil(n))) {
-      picture.take(entry);
+  // Return the entries that follow the one with the number `after`, up to the one with the number n.
+  between(after, n) {
+    return this.entries.slice(this.countUntil(after), this.countUntil(n));
+  }
+
+  // Return the latest step up to entry n that passes this test.
+  findLastStep(n, isWanted) {
+    for (let index = this.countUntil(n) - 1; index >= 0; index -= 1) {
+      const {step} = this.entries[index];
+      if (step && isWanted(step)) {
+        return step;
+      }
     }
+    return undefined;
+  }
+
+  // Return the picture after the entry with this number. It goes on from the nearest known one.
+  pictureAt(n) {
+    const start = [{n: this.last, picture: this.latest}, this._recent]
+      .find((known) => known && known.n <= n) ?? {n: -Infinity, picture: this._before};
+    const picture = new Picture(start.picture);
+    this.between(start.n, n).forEach((entry) => picture.take(entry));
+    this._recent = {n: Math.min(n, this.last), picture};
     return picture;
   }
 
@@ -89,11 +109,10 @@ export class Log {
   // number.
   lifeOf(copy, n) {
     const life = new Map();
-    for (let each = copy; each && !life.has(each); each = this._origins.get(each)) {
-      life.set(each, []);
-    }
-    for (const {step} of this.entries.slice(0, this.countUntil(n))) {
-      life.get(step?.copy)?.push(step);
+    for (let each = copy; each && !life.has(each);) {
+      const steps = this._steps.get(each) ?? [];
+      life.set(each, steps.filter((step) => step.n <= n));
+      each = steps.findLast(({origin}) => origin)?.origin;
     }
     return [...life.values()].reverse().flat();
   }

@@ -1,4 +1,4 @@
-// The outbox of users_service.py, in the lesson that runs it. The broker knows nothing of it.
+// The events that wait in a publisher's outbox. The broker knows nothing of them.
 
 import {byId, make} from "./dom.js";
 import {sign} from "./dot.js";
@@ -7,19 +7,34 @@ import {plural} from "./format.js";
 const MAX_NAMES = 3;
 let drawn = "";
 
-// outbox: {users, waiting}, where `waiting` has the name in each event; or undefined to hide it.
-export function showOutbox(outbox) {
-  byId("outbox").hidden = !outbox;
-  if (!outbox || JSON.stringify(outbox) === drawn) {
+// Both are fields of LessonsStatus in tools/board/lessons.py. `outbox` is that of users_service.py,
+// and `unconfirmed` that of level 3.
+export function showOutbox(outbox, unconfirmed) {
+  const shown = outbox ?? (unconfirmed?.count ? unconfirmed : null);
+  byId("outbox").hidden = !shown;
+  if (!shown || JSON.stringify(shown) === drawn) {
     return;
   }
-  drawn = JSON.stringify(outbox);
-  const {users, waiting} = outbox;
-  const events = make("p", "", waiting.length ? "Bandeja de salida: " : "Bandeja de salida vacía");
-  for (const name of waiting.slice(0, MAX_NAMES)) {
-    events.append(sign("published"), make("bdi", "name", name));
-  }
-  events.append(waiting.length > MAX_NAMES ? `+${waiting.length - MAX_NAMES}` : "");
+  drawn = JSON.stringify(shown);
+  byId("outbox").replaceChildren(...outbox ? serviceLines(outbox) : publisherLines(unconfirmed));
+}
+
+function serviceLines({users, waiting}) {
   const stored = plural(users, "usuario guardado", "usuarios guardados");
-  byId("outbox").replaceChildren(make("p", "", `users_service.py: ${stored}`), events);
+  const label = waiting.length ? "Bandeja de salida: " : "Bandeja de salida vacía";
+  return [make("p", "", `users_service.py: ${stored}`), eventLine(label, waiting, waiting.length)];
+}
+
+function publisherLines({count, names}) {
+  const label = `${plural(count, "evento espera", "eventos esperan")} al broker: `;
+  return [eventLine(label, names, count)];
+}
+
+function eventLine(label, names, count) {
+  const line = make("p", "", label);
+  for (const name of names.slice(0, MAX_NAMES)) {
+    line.append(sign("published"), make("bdi", "name", name));
+  }
+  line.append(count > MAX_NAMES ? `+${count - MAX_NAMES}` : "");
+  return line;
 }

@@ -43,6 +43,10 @@ export function showOutcomes(list, outcomes, isPartial) {
   list.parentElement.classList.toggle("has-outcomes", outcomes.totals.size > 0);
 }
 
+export function describeTotals(outcomes, isPartial) {
+  return totalsOf(outcomes, isPartial).map(({text}) => text).join(", ");
+}
+
 export function fitOutcomes(list) {
   const state = lists.get(list);
   const size = [list.clientWidth, list.clientHeight].join();
@@ -50,7 +54,7 @@ export function fitOutcomes(list) {
     return;
   }
   const {outcomes, isPartial} = state;
-  const totals = totalsOf(outcomes, isPartial).map(({text}) => text).join(", ");
+  const totals = describeTotals(outcomes, isPartial);
   const content = JSON.stringify([totals, outcomes.latest.map(({n, kind}) => [n, kind])]);
   if (content !== state.content || size !== state.size) {
     list.title = totals;

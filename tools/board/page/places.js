@@ -79,7 +79,8 @@ export class Places {
 
   // Return where a new dot appears: at its publisher, or null if it was not seen there.
   start({state, publisher}) {
-    const box = this._publishers.get(publisher) ?? this._publishers.get(KIT_PUBLISHER);
+    const box = this._publishers.get(publisher) ?? this._boxes.get(`program:${publisher}`)
+      ?? this._publishers.get(KIT_PUBLISHER);
     return state === "published" && box ? box : null;
   }
 

@@ -4,7 +4,7 @@ import {breakable, make, setText} from "./dom.js";
 import {duration, plural} from "./format.js";
 import {consumerOf, isKitDeadLetterQueue} from "./kit.js";
 import {bindingElements} from "./links.js";
-import {outcomeList, showOutcomes} from "./outcome_list.js";
+import {describeTotals, outcomeList, showOutcomes} from "./outcome_list.js";
 import {hasRisks} from "./risks.js";
 
 const NOTABLE_LENGTH = 3; // a queue that reached this length shows its maximum afterwards
@@ -97,9 +97,9 @@ export class Row {
     const tally = work.at(`queue:${this._name}`);
     this._showNotes(this._notes(queue, tally, work));
     setText(this.queue.querySelector(".pauses"), describePauses(tally.deliveries));
-    const {totals} = work.settledBy(this._name);
-    this.queue.classList.toggle("sends-dead-letters",
-      (queue.kit || tally.feedsKitDeadLetters) && (totals.has("failed") || totals.has("rejected")));
+    this.queue.classList.toggle("has-dead-lettered",
+      tally.feedsKitDeadLetters && tally.hasDeadLettered);
+    this.queue.classList.toggle("has-copied-dead-letter", tally.hasCopiedDeadLetter);
     // A program that reads the dead letters leaves their queue empty.
     setText(this.queue.querySelector(".arrivals"),
       tally.dead && !queue.kit ? `recibió ${plural(tally.dead, "fallido", "fallidos")}` : "");
@@ -109,6 +109,19 @@ export class Row {
       setText(cause, tally.last?.kind === "dead" && queue.ready ? tally.last.step.why : "");
     }
     this._showConsumers(work, queue, scene);
+    this._showFollowUps(work, scene);
+  }
+
+  // Another program's consumer has a box among the publishers for what it sends.
+  _showFollowUps(work, scene) {
+    const targets = new Set();
+    for (const box of this._programs.querySelectorAll(".program")) {
+      const {id, foreign, exchanges} = scene.programs.find(({id}) => id === box.dataset.program);
+      const sent = foreign ? "" : describeTotals(work.sentBy(scene, id), work.isPartial);
+      setText(box.querySelector(".follow-ups"), sent && `publica: ${sent}`);
+      (sent ? exchanges : []).forEach((exchange) => targets.add(exchange));
+    }
+    this.consumers.dataset.targets = JSON.stringify([...targets]);
   }
 
   _showConsumers(work, queue, scene) {
@@ -119,7 +132,7 @@ export class Row {
       const key = box.matches(".nobody") ? [this._name] : [this._name, hasSuccessor ? "" : name];
       const outcomes = work.settledBy(...key);
       const hasPoints = queue.kit && this._name === "loyalty_queue" && index === 0
-        && work.points !== null && outcomes.totals.has("processed");
+        && work.points !== null && ["processed", "acked"].some((kind) => outcomes.totals.has(kind));
       showOutcomes(box.querySelector(".outcomes"), outcomes, work.isPartial);
       setText(box.querySelector(".points"), hasPoints ? plural(work.points, "punto", "puntos") : "");
       setText(box.querySelector(".last-line"), work.lastLine(outcomes, this._name));
@@ -247,7 +260,7 @@ function programBox(program, isOneOfSeveral) {
     head.append(make("small", "", program.gone ? `✕ ${program.gone}` : "frenado"));
   }
   box.append(head, make("strong", "points"), make("span", "count"), slots(`program:${program.id}`),
-    outcomeList(), make("bdi", "last-line"));
+    outcomeList(), make("bdi", "last-line"), make("small", "follow-ups"));
   return box;
 }
 

@@ -9,17 +9,20 @@ const COUNTED_REASONS = new Set(["unroutable", "survived", "unknown"]); // field
 const ACK_KINDS = {"auto-acked": "received", duplicate: "duplicate"}; // by the reason of the step
 
 export class Work {
-  constructor() {
+  constructor(log) {
+    this._log = log;
     this.since = 0; // the number of the last entry that does not count
+    this.working = []; // see ScriptActivityStatus in tools/board/work.py
     this.points = null;
     this._printed = {lines: {}, points: null};
     this._queues = new Map(); // the place of a program or of a retry queue -> its queue
     this._names = new Map(); // the place of a program -> its name
     this._foreign = new Set(); // the ids of the programs that are not the kit's
-    this.recount([]);
+    this._ours = new Set(); // the places of the programs that the board has started
+    this.reset();
   }
 
-  recount(entries) {
+  reset() {
     this._tallies = new Map(); // place -> what has happened there
     this._settled = new Map(); // see settledBy()
     this._sentBefore = []; // the field `sent` of the last scene that does not count
@@ -32,18 +35,25 @@ export class Work {
     this.kitTargets = new Set(); // the exchanges that the kit has published to
     this._foreign.clear();
     this._routes = new Map(); // place -> {step, links} of the latest route that began there
+  }
+
+  count(entries) {
     entries.forEach(({step, scene}) => (step ? this.add(step) : this.noteScene(scene)));
   }
 
   forgetPrograms() {
     this._queues.clear();
     this._names.clear();
+    this._ours.clear();
   }
 
   noteScene({n, queues, programs, busy, sent}) {
-    for (const {id, queue, name} of programs) {
+    for (const {id, queue, name, ours} of programs) {
       this._queues.set(`program:${id}`, queue);
       this._names.set(`program:${id}`, name);
+      if (ours) {
+        this._ours.add(`program:${id}`);
+      }
     }
     if (n <= this.since) {
       this._sentBefore = sent;
@@ -90,6 +100,9 @@ export class Work {
     if (step.state === "held") {
       this._noteDelivery(step, this._tally(`queue:${queue}`));
     }
+    if (step.state === "dead" && queue === DEAD_LETTERS) {
+      this._noteDeadLetter(step);
+    }
     this._noteOutcome(step);
     const kind = this._kindOf(step);
     if (kind) {
@@ -104,6 +117,16 @@ export class Work {
     }
     if (step.state === "done" && queue === "loyalty_queue") {
       this.points = this._printed.points;
+    }
+  }
+
+  // Either the broker has moved it from a queue, or a consumer has published it as a copy.
+  _noteDeadLetter({via: [first], copy, origin, n}) {
+    const delivery = this._log.lifeOf(copy, n).findLast(({state}) => state === "held");
+    if (first?.kind === "dead-letters") {
+      this._tally(first.source).hasDeadLettered = true;
+    } else if (delivery?.copy === origin) {
+      this._tally(`queue:${this.queueOf(delivery)}`).hasCopiedDeadLetter = true;
     }
   }
 
@@ -127,9 +150,10 @@ export class Work {
 
   _outcomeOf({state, reason, comeback}, consumer) {
     if (state === "done") {
-      // Only the kit's own consumers are known to have done the work when they ack.
-      const isForeign = this._foreign.has(consumer.replace("program:", ""));
-      return ACK_KINDS[reason] ?? (isForeign ? "acked" : "processed");
+      // An ack says nothing about the work. Only the output of the board's own scripts does.
+      const hasWorked = this._ours.has(consumer)
+        && this.working.includes(this.queueOf({place: consumer}));
+      return ACK_KINDS[reason] ?? (hasWorked ? "processed" : "acked");
     }
     if (state === "failed" || reason === "rejected") {
       return "failed";
@@ -146,9 +170,10 @@ export class Work {
     return this._settled.get(JSON.stringify(queueAndName)) ?? new Outcomes();
   }
 
-  // Return the Outcomes of one publisher up to this scene, or by default of all of them.
+  // Return the Outcomes of one publisher up to this scene, or by default of all of them but the
+  // kit's consumers.
   sentBy(scene, id = "") {
-    const isWanted = ({publisher}) => !id || publisher === id;
+    const isWanted = ({publisher}) => (id ? publisher === id : !this._isKitConsumer(publisher));
     return Outcomes.between(this._sentBefore, scene.sent.filter(isWanted));
   }
 
@@ -169,9 +194,13 @@ export class Work {
   }
 
   _noteTarget({publisher, place}) {
-    if (!this._foreign.has(publisher)) {
+    if (!this._foreign.has(publisher) && !this._isKitConsumer(publisher)) {
       this.kitTargets.add(place);
     }
+  }
+
+  _isKitConsumer(id) {
+    return !this._foreign.has(id) && Boolean(this._queues.get(`program:${id}`));
   }
 
   // Return the first step of the latest message in an exchange, if there was one.
@@ -208,7 +237,7 @@ export class Work {
   // Return what a consumer that the board has started printed for the last of these outcomes.
   lastLine(outcomes, queue) {
     const {kind, short} = outcomes.latest.at(-1) ?? {};
-    const isAcked = kind === "processed" || kind === "duplicate";
+    const isAcked = ["processed", "acked", "duplicate"].includes(kind);
     return isAcked ? this._printed.lines[queue]?.[short] ?? "" : "";
   }
 
@@ -241,6 +270,6 @@ export class Work {
 
 function emptyTally() {
   return {waiting: 0, dead: 0, lost: 0, gone: 0, taken: 0, again: 0, replayed: 0, survived: 0,
-    unroutable: 0, unknown: 0, longest: 0, feedsKitDeadLetters: false, last: null,
-    deliveries: {last: null, returns: 0, pauses: []}};
+    unroutable: 0, unknown: 0, longest: 0, feedsKitDeadLetters: false, hasDeadLettered: false,
+    hasCopiedDeadLetter: false, last: null, deliveries: {last: null, returns: 0, pauses: []}};
 }
