@@ -3,9 +3,10 @@
   python benchmarks/board_latency.py
 
 Mide dos tramos: desde que una entrada llega al registro del tablero hasta que un cliente la recibe,
-y desde que un programa publica un evento hasta que Chromium dibuja cada copia. Usa un broker
-privado, y necesita lo que instala python kit.py test --all. Sale con código 1 si una mediana supera
-su objetivo.
+y desde que un programa publica un evento hasta que Chromium dibuja cada copia. También mide cuánto
+tarda la página en contestar a un clic después de un atasco de cinco segundos. Usa un broker privado,
+y necesita lo que instala python kit.py test --all. Sale con código 1 si una medida supera su
+objetivo.
 """
 
 import argparse
@@ -15,7 +16,9 @@ import sys
 import tempfile
 import threading
 import time
+from collections.abc import Iterator
 from contextlib import closing
+from itertools import product
 from pathlib import Path
 from typing import Any
 
@@ -26,8 +29,9 @@ from ecomarket import CONSUMERS
 from terminal.config import KitError
 from tests.support.board_client import Page
 from tests.support.board_process import Board
-from tests.support.browser import PROJECTOR, chromium
+from tests.support.browser import PROJECTOR, chromium, on_board
 from tests.support.kit import Kit
+from tests.support.written_board import WrittenBoard, WrittenLog
 from tools.board.log import Log
 from tools.board.server import Server
 from tools.brokers.node import new_node
@@ -42,7 +46,16 @@ ROUNDS = 3
 DRAW_TIMEOUT_S = 10  # for the last copies of a round
 STREAM_TARGET_MS = 50
 SCREEN_TARGET_MS = 100
+CLASS_EVENTS = 200  # in the log of a usual class
+LOAD_TIMEOUT_S = 60
+HOLD_UP_MS = 5000
+HOLD_UP_RATE = 10  # events per second, as in lesson 12
+CLICKING_S = 10
+CLICK_TARGET_MS = 2000
 EXIT_TARGET_MISSED = 1
+
+HOLD_UP = "(ms) => { for (const end = Date.now() + ms; Date.now() < end;); }"
+NEXT_FRAME = "() => new Promise((done) => requestAnimationFrame(() => setTimeout(done)))"
 
 # For each copy, record the time from its publication to the end of the frame that first shows it.
 RECORD_DELAYS = """async () => {
@@ -69,13 +82,22 @@ def main(argv: list[str] | None = None) -> int:
         results.append(
             (f"del publicador a la pantalla, ronda {number}", median_ms, SCREEN_TARGET_MS)
         )
-    console.print_line(f"Medianas; cada ronda tiene {EVENTS} eventos, {RATE} por segundo:")
-    for label, median_ms, target_ms in results:
-        verdict = "cumple" if median_ms <= target_ms else "no cumple"
-        console.print_line(f"  {label:<38}{median_ms:5.0f} ms   {verdict} ({target_ms} ms)")
-    if any(median_ms > target_ms for _, median_ms, target_ms in results):
+    print_results(f"Medianas; cada ronda tiene {EVENTS} eventos, {RATE} por segundo:", results)
+    clicks = [
+        (f"{events} eventos, CPU {slowdown}× más lenta", answer_ms, CLICK_TARGET_MS)
+        for events, slowdown, answer_ms in click_answers_ms()
+    ]
+    print_results("La respuesta más lenta a un clic, después de un atasco:", clicks)
+    if any(measured_ms > target_ms for _, measured_ms, target_ms in results + clicks):
         return EXIT_TARGET_MISSED
     return cli.EXIT_OK
+
+
+def print_results(title: str, results: list[tuple[str, float, int]]) -> None:
+    console.print_line(title)
+    for label, measured_ms, target_ms in results:
+        verdict = "cumple" if measured_ms <= target_ms else "no cumple"
+        console.print_line(f"  {label:<38}{measured_ms:5.0f} ms   {verdict} ({target_ms} ms)")
 
 
 def stream_latency_ms() -> float:
@@ -133,6 +155,53 @@ def measure_round(kit: Kit, page: Any) -> float:
     # The page does not animate a copy that arrives seconds late. Count it as infinitely late.
     missing = copies - len(delays_ms)
     return statistics.median(delays_ms + [math.inf] * missing)
+
+
+def click_answers_ms() -> Iterator[tuple[int, int, float]]:
+    """Yield the events in the log, the CPU's slowdown and the slowest answer to a click."""
+    with chromium() as browser:
+        for events, slowdown in product((CLASS_EVENTS, 10 * CLASS_EVENTS), (1, 4)):
+            with closing(browser.new_page(viewport=PROJECTOR)) as page:
+                yield events, slowdown, measure_hold_up(page, events, slowdown)
+
+
+def measure_hold_up(page: Any, events: int, slowdown: int) -> float:
+    """Hold the page up once while events arrive, and return its slowest answer afterwards."""
+    log = WrittenLog(time.time() - 3600)
+    consumers = {name: log.start(name) for name in CONSUMERS}
+    has_ended = threading.Event()
+
+    def write_event() -> None:
+        for name, copy in log.publish().items():
+            log.deliver(copy, consumers[name])
+            log.ack(copy)
+            del log.copies[copy]
+        log.snapshot()
+
+    def keep_writing() -> None:
+        while not has_ended.wait(1 / HOLD_UP_RATE):
+            log.at = time.time()
+            write_event()
+            board.flush()
+
+    for _ in range(events):
+        write_event()
+    with WrittenBoard(log) as board:
+        page.goto(board.url)
+        wait_until(lambda: on_board(page, "log.last") == len(log.entries), LOAD_TIMEOUT_S)
+        throttling = {"rate": slowdown}
+        page.context.new_cdp_session(page).send("Emulation.setCPUThrottlingRate", throttling)
+        threading.Thread(target=keep_writing, daemon=True).start()
+        page.evaluate(HOLD_UP, HOLD_UP_MS)
+        answers_s = []
+        clicks_until = time.monotonic() + CLICKING_S
+        while (clicked_at := time.monotonic()) < clicks_until:
+            page.mouse.click(0, 0)
+            page.evaluate(NEXT_FRAME)
+            answers_s.append(time.monotonic() - clicked_at)
+        has_ended.set()
+        board.shutdown()
+    return 1000 * max(answers_s)
 
 
 if __name__ == "__main__":
