@@ -4,9 +4,9 @@
 
 Mide dos tramos: desde que una entrada llega al registro del tablero hasta que un cliente la recibe,
 y desde que un programa publica un evento hasta que Chromium dibuja cada copia. También mide cuánto
-tarda la página en contestar a un clic después de un atasco de cinco segundos. Usa un broker privado,
-y necesita lo que instala python kit.py test --all. Sale con código 1 si una medida supera su
-objetivo.
+tarda la página en contestar a un clic después de un atasco de cinco segundos. Usa un broker
+privado, y necesita lo que instala python kit.py test --all. Sale con código 1 si una medida supera
+su objetivo.
 """
 
 import argparse

@@ -274,8 +274,8 @@ class _SmtpSession:
             return ConfigError(
                 f"{self._name} tiene un certificado que no vale ({error.verify_message}): usa en"
                 " SMTP_URL el nombre para el que se hizo, o pon en SSL_CERT_FILE, en .env, la ruta"
-                " de un archivo PEM con el certificado de quien lo firmó. Si ya está puesta, comprueba"
-                " que ese archivo existe y se puede leer."
+                " de un archivo PEM con el certificado de quien lo firmó. Si ya está puesta,"
+                " comprueba que ese archivo existe y se puede leer."
             )
         # smtplib raises an error of its own for a timeout.
         cause = error.__context__ if isinstance(error.__context__, TimeoutError) else error
