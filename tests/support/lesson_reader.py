@@ -50,7 +50,7 @@ PICTURES = {
     ),
     "10-02": (r"Pausas entre las entregas:\s[\d,]+ s · [\d,]+ s · [\d,]+ s",),
     "10-03": (r"retry\.1s\s+1 vez\s+…retry\.2s\s+1 vez\s+…retry\.4s\s+1 vez",),
-    "11-00": (r"falló (4 veces|en el intento 4)[\s\S]*reenviado, procesado",),
+    "11-00": (r"falló (4 veces|en el intento 4)[\s\S]*reenviado, ack",),
     "13-01": (r"cupones_queue\s+vacía",),
     "14-03": ("última clave: pago.tarjeta.fallido", "1 sin cola"),
     "15-01": ("2 usuarios guardados", "Bandeja de salida vacía"),
@@ -61,7 +61,7 @@ SETTLED = {
     "06-00": ["1 fallo, 6 volvieron sin ack"],
     "10-01": ["4 rechazos"],
     "13-01": ["1 procesado"] * 3,
-    "13-02": ["2 procesados"] * 3 + ["1 procesado"],
+    "13-02": ["2 procesados"] * 3 + ["1 ack"],
     "15-01": ["2 procesados"],
 }
 
