@@ -307,28 +307,23 @@ class Consumer(Subscriber):
             exchange.declare_queue(channel, dead_letter_queue)
         if channel.connection is self._connection:  # it is already consuming there
             if self._ephemeral:
-                self._bind_ephemeral_queue(channel)
+                for key in self.settings.keys_of(self._queue):
+                    channel.queue_bind(self._source, self._exchange, key)
             self._warn_of_other_consumers(channel)
 
     def source(self, channel: Any) -> str:
         """Return the consumer's queue, or declare one that is deleted with this connection."""
         self._connection = channel.connection
         if self._ephemeral:
-            self._declare_ephemeral_queue(channel)
+            name = class_vhost.ephemeral_queue(self.settings, self._queue)
+            self._source = channel.queue_declare(name, exclusive=True).method.queue
+            for key in self.settings.keys_of(self._queue):
+                channel.queue_bind(self._source, self._exchange, key)
         else:
             self._source = self._queue
         if self.name == "email" and not self._has_connected:
             self._warn_of_remote_smtp_server(channel)
         return self._source
-
-    def _declare_ephemeral_queue(self, channel: Any) -> None:
-        name = class_vhost.ephemeral_queue(self.settings, self._queue)
-        self._source = channel.queue_declare(name, exclusive=True).method.queue
-        self._bind_ephemeral_queue(channel)
-
-    def _bind_ephemeral_queue(self, channel: Any) -> None:
-        for key in self.settings.keys_of(self._queue):
-            channel.queue_bind(self._source, self._exchange, key)
 
     def _warn_of_remote_smtp_server(self, channel: Any) -> None:
         server = urlsplit(self.settings.smtp_url).hostname
