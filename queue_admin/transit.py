@@ -40,9 +40,12 @@ def count_overdue(client: ManagementClient, vhost: str, queue: dict[str, Any]) -
     ]
     in_transit = [count(sample) for sample in newest_first]
     # A busy queue always has some messages in transit, but not the same ones. There the count also
-    # falls, and more messages wait for their turn.
+    # falls, and it stays below the number of messages that expire in a second.
     has_fallen = in_transit != sorted(in_transit, reverse=True)
-    is_busy = any(count(sample) <= (sample.get("messages_ready") or 0) for sample in newest_first)
+    delay_s = max(1, retry_delay_s(queue["name"]) or 0)
+    is_busy = any(
+        count(sample) <= (sample.get("messages_ready") or 0) / delay_s for sample in newest_first
+    )
     return 0 if has_fallen or is_busy else in_transit[-1]
 
 

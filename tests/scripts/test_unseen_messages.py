@@ -83,11 +83,12 @@ def test_an_expired_retry_that_has_not_moved_is_counted_everywhere(shop, monkeyp
     [
         ([(0, 2), (0, 2), (0, 2)], 2),
         ([(200, 300), (200, 1300), (200, 2300)], 300),
+        ([(2, 2), (2, 2), (5, 2)], 2),
         ([(0, 0), (0, 2), (0, 2)], 0),
         ([(400, 2), (398, 2), (401, 3)], 0),
         ([(0, 900), (0, 500), (0, 100)], 0),
     ],
-    ids=["stalled", "stalled under load", "just expired", "busy", "draining"],
+    ids=["stalled", "stalled under load", "others wait", "just expired", "busy", "draining"],
 )
 def test_only_messages_that_stay_in_transit_are_overdue(oldest_first, overdue):
     """Each sample has the ready messages and those in transit."""
@@ -97,7 +98,7 @@ def test_only_messages_that_stay_in_transit_are_overdue(oldest_first, overdue):
         for name, counts in zip(transit.COUNTS, zip(*rows))
     }
     client = SimpleNamespace(request=lambda *_: history)
-    queue = {"name": RETRY, **dict(zip(transit.COUNTS, rows[0]))}
+    queue = {"name": "loyalty_queue.retry.30s", **dict(zip(transit.COUNTS, rows[0]))}
     assert transit.count_overdue(client, "shop", queue) == overdue
 
 
