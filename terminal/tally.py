@@ -137,6 +137,10 @@ class Tally:
         is_in_place = getattr(self.outbox, "is_in_place", None)  # A program's own may lack it.
         return is_in_place is not None and not is_in_place()
 
+    def _count_stored(self) -> int:
+        count = getattr(self.outbox, "count", None)  # A program's own outbox may lack it.
+        return count() if count and not self._is_outbox_file_missing() else 0
+
     def _print_totals(self, ended: bool) -> None:
         """Print the summary. "enviados" is the sum of the other counts, except "sin enviar".
 
@@ -157,9 +161,11 @@ class Tally:
         unseen = getattr(self.channel, "unanswered", ())  # the messages that `left` counts
         never_sent = self._never_sent + sum(not message.was_sent for message in unseen)
         sent = total - never_sent
-        is_resuming = getattr(
-            self.options, "resume", False
-        )  # An earlier process may have sent any.
+        is_resuming = getattr(self.options, "resume", False)
+        if is_resuming and unconfirmed and (unread := self._count_stored() - unconfirmed) > 0:
+            never_sent += unread
+            unanswered += unread
+            unconfirmed += unread
         rate = sent / max(time.monotonic() - self._started_at, 1e-6)
         answers = (
             f"confirmados {confirmed}, devueltos {returned}, "
@@ -180,8 +186,6 @@ class Tally:
         elif self.outbox and unconfirmed:
             flags = [flag for flag, name, *_ in SETTINGS if vars(self.options).get(name)]
             same = f" y los mismos ajustes ({', '.join(flags)})" * bool(flags)
-            if is_resuming and hasattr(self.outbox, "count"):  # It may not have read every row.
-                unconfirmed = self.outbox.count()
             console.print_error(
                 f"Eventos sin confirmar: {unconfirmed}. Están en"
                 f" {self.outbox.path} y se envían con python"
