@@ -792,6 +792,14 @@ def test_two_workers_of_a_chain_can_be_read_and_each_has_its_own_follow_ups(page
     expect(page.get_by_text("publica: 2 confirmados")).to_have_count(2)
     expect(page.locator("#arrows .head.follow-up")).to_have_count(1)
     check_layout(page, "chain", PROJECTOR)
+    for worker in workers:
+        log.end(worker)
+    board.flush()
+    expect(page.locator(".nobody")).to_contain_text("publica: 4 confirmados")
+    log.start("loyalty")
+    board.flush()
+    expect(page.locator(".program").get_by_text("publica: 2 confirmados")).to_have_count(1)
+    expect(page.locator("#arrows .head.follow-up")).to_have_count(1)
 
 
 def test_the_events_that_wait_for_a_stopped_broker_are_named(page, shown):

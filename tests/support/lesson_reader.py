@@ -37,7 +37,7 @@ PICTURES = {
         "10 enviados, sin confirmación",
     ),
     "03-01": ("cola quorum", "10 listos", "10 antes del reinicio, 10 después"),
-    "04-00": (r"\d+ confirmados",),
+    "04-00": (r"\d+ confirmados", r"^(?![\s\S]*antes del reinicio)"),
     "06-00": ("volvió sin ack", "1 mensaje fallido"),
     "07-00": (r"(\w+) procesado[\s\S]*\1 duplicado", "100 puntos"),
     "07-02": (r"(\w+) procesado[\s\S]*\1 duplicado", "100 puntos"),

@@ -588,6 +588,16 @@ def test_the_counts_of_a_restart_include_messages_that_waited_before_the_board(w
     assert restart_counts(wire.snapshot()) == ()
 
 
+def test_the_counts_of_a_restart_go_with_the_next_message(wire):
+    wire.publish(wire.connect("publisher"), event_message())
+    wire.handle(BrokerGone, 0)
+    wire.handle(BrokerBack, 0)
+    wire.count(email_queue=1)
+    assert restart_counts(wire.snapshot()) == (1, 1)
+    wire.publish(wire.connect("publisher"), event_message("Eva"))
+    assert restart_counts(wire.snapshot()) == ()
+
+
 @pytest.mark.parametrize("ready", [2, 52])
 def test_a_restart_has_no_counts_if_something_was_published_between_them(wire, ready):
     wire.publish(wire.connect("publisher"), event_message())

@@ -108,6 +108,7 @@ class LessonController:
         self._configured_queue_type = settings.queue_type
         self._player: StepPlayer | None = None
         self._has_chosen = False
+        self._has_lost_broker = False  # see _is_publisher_waiting()
         self._preparing = ""
         self._management_url = ""
         self._player_lock = threading.Lock()
@@ -168,7 +169,7 @@ class LessonController:
             "management": self._management_url,
             "work": self._work.status(),
         }
-        if self._is_publisher_waiting:
+        if self._is_publisher_waiting():
             result["unconfirmed"] = self._work.read_unconfirmed_events()
         if (player := self._player) and player.has_outbox:
             result["outbox"] = self._examples.read_outbox()  # an HTTP request, so it holds no lock
@@ -273,11 +274,17 @@ class LessonController:
         assert self._log.snapshot
         return self._log.snapshot
 
-    @property
     def _is_publisher_waiting(self) -> bool:
+        """Return whether the board's publisher has lost the broker, and is not connected again."""
         snapshot = self._log.snapshot
         scripts = {run.command[0] for run in self._scripts.list_running()}
-        return bool(snapshot and snapshot.broker != "up" and "events_publisher_levels" in scripts)
+        if not snapshot or "events_publisher_levels" not in scripts:
+            self._has_lost_broker = False
+        elif snapshot.broker != "up":
+            self._has_lost_broker = True
+        elif any(each.role == "publisher" and not each.gone for each in snapshot.programs):
+            self._has_lost_broker = False
+        return self._has_lost_broker
 
     @property
     def _has_changed_queue_type(self) -> bool:

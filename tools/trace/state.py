@@ -160,6 +160,7 @@ class TrackerState:
         via, copy.via = copy.via, ()
         self.copies.enqueue(copy, queue)
         self.ready[queue] += 1
+        self.restart_counts.pop(queue, None)  # They no longer explain what the queue holds.
         copy.location = f"queue:{queue}"
         copy.since = at
         copy.release_cause = ""

@@ -109,23 +109,11 @@ export class Row {
       setText(cause, tally.last?.kind === "dead" && queue.ready ? tally.last.step.why : "");
     }
     this._showConsumers(work, queue, scene);
-    this._showFollowUps(work, scene);
-  }
-
-  // Another program's consumer has a box among the publishers for what it sends.
-  _showFollowUps(work, scene) {
-    const targets = new Set();
-    for (const box of this._programs.querySelectorAll(".program")) {
-      const {id, foreign, exchanges} = scene.programs.find(({id}) => id === box.dataset.program);
-      const sent = foreign ? "" : describeTotals(work.sentBy(scene, id), work.isPartial);
-      setText(box.querySelector(".follow-ups"), sent && `publica: ${sent}`);
-      (sent ? exchanges : []).forEach((exchange) => targets.add(exchange));
-    }
-    this.consumers.dataset.targets = JSON.stringify([...targets]);
   }
 
   _showConsumers(work, queue, scene) {
     const boxes = [...this._programs.querySelectorAll(".program, .nobody")];
+    const targets = new Set(); // the exchanges of their follow-ups
     boxes.forEach((box, index) => {
       const {name, program} = box.dataset;
       const hasSuccessor = boxes.slice(index + 1).some(({dataset}) => dataset.name === name);
@@ -137,7 +125,12 @@ export class Row {
       setText(box.querySelector(".points"), hasPoints ? plural(work.points, "punto", "puntos") : "");
       setText(box.querySelector(".last-line"), work.lastLine(outcomes, this._name));
       box.querySelector("h3")?.classList.toggle("has-risks", hasRisks(scene, program));
+      const followUps = work.followUpsOf(...key);
+      const sent = describeTotals(followUps.outcomes, work.isPartial);
+      setText(box.querySelector(".follow-ups"), sent && `publica: ${sent}`);
+      (sent ? followUps.exchanges : []).forEach((exchange) => targets.add(exchange));
     });
+    this.consumers.dataset.targets = JSON.stringify([...targets]);
   }
 
   // Students look for the retry queues that they have declared. The kit's appear when they are used.
@@ -268,7 +261,8 @@ function programBox(program, isOneOfSeveral) {
 function absentBox({name, kit}, isElsewhere) {
   const box = make("div", "nobody");
   box.append(make("p", "", kit && !isElsewhere ? `${consumerOf(name)} no está en marcha`
-    : "nadie escucha esta cola"), make("strong", "points"), outcomeList(), make("bdi", "last-line"));
+    : "nadie escucha esta cola"), make("strong", "points"), outcomeList(), make("bdi", "last-line"),
+  make("small", "follow-ups"));
   return box;
 }
 

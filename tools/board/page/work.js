@@ -26,6 +26,7 @@ export class Work {
     this._tallies = new Map(); // place -> what has happened there
     this._settled = new Map(); // see settledBy()
     this._sentBefore = []; // the field `sent` of the last scene that does not count
+    this._followUps = new Map(); // the id of a kit's consumer -> {sent, exchanges} of its last scene
     this._holders = new Map(); // copy -> the place of the program that has it without an ack
     this.points = null;
     this.replayed = 0; // to any queue
@@ -59,6 +60,12 @@ export class Work {
       this._sentBefore = sent;
     }
     this._notePrograms(programs, n > this.since);
+    for (const {id, exchanges} of n > this.since ? programs : []) {
+      const own = sent.find(({publisher}) => publisher === id);
+      if (own && this._isKitConsumer(id)) {
+        this._followUps.set(id, {sent: own, exchanges});
+      }
+    }
     for (const queue of queues) {
       queue.retries.forEach(({name}) => this._queues.set(`queue:${name}`, queue.name));
       for (const {name, ready} of n > this.since ? [queue, ...queue.retries] : []) {
@@ -175,6 +182,14 @@ export class Work {
   sentBy(scene, id = "") {
     const isWanted = ({publisher}) => (id ? publisher === id : !this._isKitConsumer(publisher));
     return Outcomes.between(this._sentBefore, scene.sent.filter(isWanted));
+  }
+
+  // Return {outcomes, exchanges} of what the same consumers as in settledBy() have published.
+  followUpsOf(queue, name = null) {
+    const own = [...this._followUps].filter(([id]) => this._queues.get(`program:${id}`) === queue
+      && (name === null || this._names.get(`program:${id}`) === name)).map(([, each]) => each);
+    return {outcomes: Outcomes.between(this._sentBefore, own.map(({sent}) => sent)),
+      exchanges: own.flatMap(({exchanges}) => exchanges)};
   }
 
   // A route begins when a message is published, or when a queue dead-letters one.
