@@ -469,7 +469,8 @@ def test_the_example_env_file_lists_the_settings_and_defaults():
     lines = re.findall(
         r"^(#?)([A-Z_]+)=(.*)$", (ROOT / ".env.example").read_text(encoding="utf-8"), re.MULTILINE
     )
-    assert {name: value for _, name, value in lines} == config.DEFAULTS | url_parts.DEFAULTS
+    defaults = config.DEFAULTS | url_parts.DEFAULTS | {"SSL_CERT_FILE": ""}
+    assert {name: value for _, name, value in lines} == defaults
 
 
 @pytest.mark.parametrize("page", TOPOLOGY.values(), ids=TOPOLOGY.keys())
