@@ -24,9 +24,10 @@ def print_queues(connection: Connection, options: Namespace) -> None:
             for state in states
         ]
     else:
-        lines = [*diagrams.tree(states), management.problem]
+        lines = [*diagrams.tree(states)]
         if management.problem and options.settings.queue_type == "quorum":
             lines.append(transit.UNKNOWN)
+        lines.append(management.problem)
         if any(state.in_transit for state in states):
             lines.append(transit.MEANING)
     lines += [f"{queue.describe()}." for queue in management.other_queues]
