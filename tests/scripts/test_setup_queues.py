@@ -136,7 +136,7 @@ def test_it_prints_the_tree_with_depths_and_consumers(kit):
     assert f"{'├' if ADDED else '└'}─ analytics_queue listos: 1 consumidores: 0" in lines
     assert lines[-3] == "dead_letter_queue listos: 2 consumidores: 0"
     assert len(lines) == 3 + len(ALL)
-    assert lines[-2] == "Sin ack: no se sabe; http://127.0.0.1:9 no responde (--management-url)."
+    assert lines[-1] == "Sin ack: no se sabe; http://127.0.0.1:9 no responde (--management-url)."
 
 
 @pytest.mark.slow
