@@ -235,7 +235,11 @@ HAD = {
         "common.sqlite_ledger": "LOCK_POLL_S",
         "ecomarket.database": "open_database problem wait_longer",
     },
-    "ecomarket.outbox": {"ecomarket.database": "open_database", "ecomarket.events": "decode"},
+    "ecomarket.outbox": {
+        "ecomarket": "EXCHANGE_TYPE",
+        "ecomarket.database": "open_database",
+        "ecomarket.events": "decode",
+    },
     "ecomarket.released": {"kit_compat": "is_early_program"},
     "ecomarket.mail": {
         "common.retry": "cut",
@@ -276,7 +280,9 @@ HAD = {
     "queue_admin.agreement": {"dead_letter_admin.discarding": "only_agreed"},
     "queue_admin.status": {
         "kit_compat.constants": "LOSE_MESSAGES",
+        "queue_admin.inspection": "RESET",
         "queue_admin.policies": "RISKY_KEYS",
+        "terminal.ownership": "main_queue",
         "terminal.problems": "difference",
     },
     "terminal.refresh_loop": {
