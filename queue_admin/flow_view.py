@@ -62,7 +62,7 @@ class Flow:
                         }
                         for state in states
                     ],
-                    "other_queues": [queue._asdict() for queue in others],
+                    "other_queues": [queue.as_json() for queue in others],
                 }
             )
         elif self._redraws:
