@@ -228,8 +228,8 @@ def test_nobody_changes_the_vhost_of_the_class_by_mistake(user, school, tmp_path
         refused = kit.call(*command)
         assert (refused.returncode, refused.stdout) == (78, "")
         assert refused.stderr == (
-            "El vhost clase es de todos y no se toca: usa el tuyo, con --url"
-            f" o RABBITMQ_URL terminada en /{user}. Ahora, RABBITMQ_URL viene del entorno de esta"
+            "El vhost clase es de todos y no se toca: usa el tuyo, con"
+            f" RABBITMQ_URL terminada en /{user}. Ahora, RABBITMQ_URL viene del entorno de esta"
             " terminal.\n"
         )
 

@@ -253,8 +253,9 @@ def test_after_ctrl_c_the_account_adds_up_and_names_what_the_outbox_has(kit, out
     )
     left = told["rechazados"] + told["respuesta"]  # none is refused just after it was sent again
     assert told["confirmados"] > 0 and left > 0 and told["devueltos"] == 0
-    assert told["enviados"] == told["confirmados"] + left == told["confirmados"] + outbox.count()
-    running.wait_for(f"Eventos sin confirmar: {left}. ")
+    assert told["enviados"] == told["confirmados"] + left
+    assert outbox.count() == left + told["enviar"]  # «sin enviar»: the last batch had not left
+    running.wait_for(f"Eventos sin confirmar: {outbox.count()}. ")
 
 
 def test_resume_sends_the_stored_bytes(kit, outbox):

@@ -31,15 +31,20 @@ STEPS = [
 PAUSE_AT_RETRY = "import time; round_trip.RoundTrip.retry = lambda self: time.sleep(100)"
 
 
+def own_steps(report, status: str) -> list[dict]:
+    """Leave out billing_queue's line. It is a warning once the broker has counted that queue."""
+    return [step for step in report.having(status) if step["code"] != "other_queue"]
+
+
 def passed(report) -> list[str]:
-    return [step["step"] for step in report.having("ok")]
+    return [step["step"] for step in own_steps(report, "ok")]
 
 
 @pytest.mark.windows(reason="teams check their broker from Windows")
 def test_a_healthy_broker_passes_each_step_and_keeps_nothing(team):
     report = smoke(team)
     assert (report.code, passed(report)) == (0, [*STEPS, "nodes", "permissions"]), report.printed
-    assert [step["code"] for step in report.having("warning")] == ["no_consumer"]
+    assert [step["code"] for step in own_steps(report, "warning")] == ["no_consumer"]
     assert all(isinstance(step["ms"], int) for step in report.steps)
     version = team.node.management.request("GET", "overview")["rabbitmq_version"]
     connect = report.steps[0]
@@ -267,7 +272,10 @@ def test_a_stuck_consumer_is_a_warning(kit):
         )
         report = smoke(kit.with_api())
     assert report.code == 0
-    assert [step["code"] for step in report.having("warning")] == ["no_consumer", "stuck_consumer"]
+    assert [step["code"] for step in own_steps(report, "warning")] == [
+        "no_consumer",
+        "stuck_consumer",
+    ]
 
 
 @pytest.mark.parametrize("prefix", ["", "amq", "amq.x", "año", "a b", "x" * 101])
