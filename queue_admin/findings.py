@@ -35,6 +35,8 @@ def report(findings: list[Finding]) -> int:
     for finding in findings:
         if console.json_mode and finding.status == FAILED:
             console.print_json({"difference": finding.detail, "code": finding.code})
+        elif finding.status == OK:  # The only ✔ is that of the whole check.
+            console.print_line(console.clean(finding.detail))
         else:
             print_finding(replace(finding, advice=""))
     for advice in dict.fromkeys(finding.advice for finding in findings if finding.advice):
