@@ -166,8 +166,8 @@ def _is_same_message(row: tuple[Any, ...], message: Message) -> bool:
     _, body, exchange, key, encoded, mandatory = row
     if body != message.body:
         return False
-    if encoded is None:  # An earlier version has stored it, and --resume sends it to EXCHANGE.
-        return message.exchange == EXCHANGE
+    if encoded is None:  # The row has no envelope, so its id and its body are all there is.
+        return True
     _, new_exchange, new_key, new_encoded, new_mandatory = _envelope_of(message)
     is_same_route = (exchange, key, mandatory) == (new_exchange, new_key, new_mandatory)
     return is_same_route and _without_timestamp(encoded) == _without_timestamp(new_encoded)

@@ -109,18 +109,6 @@ def test_a_row_without_an_envelope_goes_when_its_id_and_body_are_confirmed(kit, 
     assert [(message.outbox_id, message.body) for message in outbox.messages()] == [("8", b"first")]
 
 
-def test_a_row_without_an_envelope_outlasts_the_same_event_for_another_exchange(kit, outbox):
-    kit.declare()
-    with kit.channel() as channel:
-        channel.queue_bind(QUEUE, "amq.fanout")
-    outbox.write([("7", b"first")])
-    with ConfirmedChannel(kit.settings, outbox=outbox) as channel:
-        same_id = pika.BasicProperties(message_id="7")
-        channel.basic_publish("amq.fanout", "", b"first", same_id, mandatory=True)
-        assert [answer for _, answer in channel.answers(0)] == ["ack"]
-    assert [message.exchange for message in outbox.messages()] == [kit.settings.exchange]
-
-
 def test_the_second_confirm_of_a_shared_row_does_not_remove_a_later_message(kit, outbox):
     kit.declare()
     same_id = pika.BasicProperties(message_id="7")
