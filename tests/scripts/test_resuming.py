@@ -109,6 +109,17 @@ def test_a_row_without_an_envelope_goes_when_its_id_and_body_are_confirmed(kit, 
     assert [(message.outbox_id, message.body) for message in outbox.messages()] == [("8", b"first")]
 
 
+def test_a_row_without_an_envelope_goes_also_if_its_publisher_uses_another_exchange(kit, outbox):
+    """A publisher of 7.0 stores its events first, and the row does not say where they go."""
+    kit.declare()
+    outbox.write([("7", b"first")])
+    with ConfirmedChannel(kit.settings, outbox=outbox) as channel:
+        channel.basic_publish("", QUEUE, b"first", pika.BasicProperties(message_id="7"), True)
+        assert [answer for _, answer in channel.answers(0)] == ["ack"]
+    kit.wait_for_depth(QUEUE, 1)
+    assert outbox.count() == 0
+
+
 def test_the_second_confirm_of_a_shared_row_does_not_remove_a_later_message(kit, outbox):
     kit.declare()
     same_id = pika.BasicProperties(message_id="7")
