@@ -33,13 +33,18 @@ class OtherQueue(NamedTuple):
     def as_finding(self) -> Finding:
         if self.consumers != 0 or self.is_exclusive:  # An exclusive queue goes with its program.
             return Finding(OK, "other_queue", self.describe())
-        name = console.clean(self.name)
-        argument = name if re.fullmatch(r"[\w.-]+", name) else f'"{name}"'
         advice = (
             "Nadie la lee ahora. Si ya no hace falta, bórrala con python setup_queues.py --remove"
-            f" {argument}"
+            f" {_as_argument(self.name)}"
         )
         return Finding(WARNING, "other_queue", self.describe(), advice)
+
+
+def _as_argument(name: str) -> str:
+    """Return the name as it is typed in any shell, or a placeholder if a shell could change it."""
+    if re.fullmatch(r"\w[\w.-]*", name):
+        return name
+    return f'"{name}"' if re.fullmatch(r"\w[\w.:/@#,+ -]*", name) else "NOMBRE"
 
 
 def find(

@@ -12,6 +12,7 @@ from common import ConfirmedChannel, PermanentError, Settings, Subscriber, conne
 from common.dead_letters import DeadLetters
 from common.errors import BrokerUnavailable
 from queue_admin import status, transit
+from queue_admin.other_queues import OtherQueue
 from queue_admin.queue_statistics import Management
 from tests.support.dead_letters import DLQ, SCRIPT, dead_letter
 from tests.support.edited_kit import EditedKit
@@ -160,6 +161,11 @@ def test_the_advice_to_remove_a_queue_is_a_command_that_works(shop):
     assert advice.count("--remove") == 1 and '--remove "mi cola"' in " ".join(advice.split())
     shop.call_ok(SETUP, "--remove", "mi cola", "--yes")
     assert "mi cola" not in shop.call_ok(SETUP, "--check").stdout
+
+
+@pytest.mark.parametrize("name", ["pago$HOME", 'la "otra"', "a`b`", "%PATH%", "-cola", "a\nb"])
+def test_the_advice_to_remove_a_queue_leaves_out_a_name_that_a_shell_would_change(name):
+    assert OtherQueue(name, 0, 0).as_finding().advice.endswith("--remove NOMBRE")
 
 
 def test_a_replay_says_that_nobody_reads_a_queue_outside_consumers(with_old_queue):
