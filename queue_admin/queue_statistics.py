@@ -32,7 +32,7 @@ class Management:
         self.other_keys: dict[str, list[str]] = {}
         self.other_queues: list[other_queues.OtherQueue] = []
         self._listed: list[dict[str, Any]] = []
-        self._in_transit: dict[str, int] = {}
+        self._live: dict[str, dict[str, Any]] = {}
         self._answering = ""  # the URL whose API answered the last queues()
 
     def queues(self) -> dict[str, int | None]:
@@ -51,9 +51,7 @@ class Management:
                     "messages_unacknowledged,effective_policy_definition",
                 )
                 self._listed = answer
-                self._in_transit = {
-                    queue["name"]: transit.count(queue) for queue in client.live_queues(vhost)
-                }
+                self._live = {queue["name"]: queue for queue in client.live_queues(vhost)}
                 self.problem = ""
                 self._answering = url
                 self.policies = {
@@ -79,7 +77,16 @@ class Management:
 
     def in_transit(self, queue: str) -> int | None:
         """After queues(), return the queue's messages in transit, or None if no API answered."""
-        return self._in_transit.get(queue, 0) if self._answering else None
+        return transit.count(self._live.get(queue, {})) if self._answering else None
+
+    def overdue(self, queue: str) -> int | None:
+        """Like in_transit(), but count only the messages that have stayed so for some seconds."""
+        if self._answering:
+            client = ManagementClient.for_settings(self._settings, self._answering)
+            vhost = segment(BrokerUrl(self._answering).vhost)
+            with suppress(*API_ERRORS):
+                return transit.count_overdue(client, vhost, self._live.get(queue, {}))
+        return None
 
     def bound_queues(self) -> set[str] | None:
         """After queues(), return the queues that the exchange routes to, or None if unknown.

@@ -4,11 +4,14 @@ These tests send the page's requests. test_questions.py has the ways of answerin
 """
 
 import uuid
+from collections import Counter
+from dataclasses import replace
 from functools import partial
 
 import pytest
 
 from common.exchange import DEAD_LETTER_QUEUE, EXCHANGE
+from queue_admin import freeing
 from terminal.config import KitError
 from tests.support.board_process import Board
 from tests.support.dead_letters import dead_letter
@@ -22,8 +25,11 @@ from tools.board.scripts import Scripts
 from tools.board.validation import ConfirmationRequired
 from tools.brokers.node import new_node
 from tools.trace.copies import MAX_COPIES_PER_QUEUE
+from tools.trace.entries import ClientProgram, Snapshot
 
 QUEUE = "analytics_queue"  # no consumer reads it in these tests
+RETRY = "loyalty_queue.retry.300ms"
+LOYALTY = ClientProgram("1", "loyalty", "consumer", "loyalty_queue", ours=True)
 PREPARE = {"do": "prepare"}
 DISCARD = {"do": "discard"}
 FIRST = {"do": "lesson", "lesson": "01-dos-consumidores.ini"}
@@ -80,6 +86,42 @@ def test_the_question_says_whose_the_dead_letters_are(beside):
     dead_letter(kit, "loyalty")
     assert "1 de loyalty." in board.page.reply(**PREPARE)["question"]
     kit.wait_for_depth(DEAD_LETTER_QUEUE, 1)
+
+
+# ---------------------------------------------------------------- retries in transit
+
+
+def estimate(kit, find, *programs):
+    """Return what a deletion would affect, for a board that knows these programs."""
+    snapshot = Snapshot(0, 0, "up", EXCHANGE, (), programs)
+    settings = replace(kit.settings, management_url=kit.node.management_url)
+    inventory = MessageInventory(set(), lambda: snapshot)
+    return inventory.estimate_deletion_impact(settings, find, Counter(), settings.queue_type)
+
+
+def test_retries_of_the_boards_consumer_that_have_returned_are_not_asked_about(kit):
+    def find_with_old_counts(connection, settings):
+        """The broker has counted at a moment when 19 retries were on their way."""
+        states = freeing.with_kit_names(connection, settings)
+        return [replace(state, in_transit=19) for state in states if state.queue.name == RETRY]
+
+    kit.declare()
+    assert estimate(kit, find_with_old_counts, LOYALTY).is_covered_by_consent(Counter())
+    assert f"19 en {RETRY}" in estimate(kit, find_with_old_counts).describe()
+
+
+@pytest.mark.slow
+@pytest.mark.any_broker
+def test_a_stalled_retry_is_asked_about_although_the_board_has_a_consumer_of_its_queue(kit):
+    """Its queue is missing, and the broker tries again only after three minutes."""
+    kit.declare()
+    with kit.channel() as channel:
+        channel.queue_delete(LOYALTY.queue)
+    kit.publish_event(queue=RETRY)
+    sentence = f"1 en {RETRY}. Mensajes que no constan como publicados por este tablero: 1."
+    wait_until(
+        lambda: sentence in estimate(kit, freeing.with_kit_names, LOYALTY).describe(), "a question"
+    )
 
 
 # ---------------------------------------------------------------- a yes covers what was named

@@ -14,6 +14,7 @@ from common.exchange import DEAD_LETTER_QUEUE
 from dead_letter_admin import safe_reading
 from queue_admin import dead_letter_owners
 from queue_admin.agreement import Agreement
+from queue_admin.queue_statistics import Management
 from queue_admin.status import Found
 from terminal.config import ConfigError, Settings
 from terminal.ownership import Probe, main_queue
@@ -232,9 +233,11 @@ class MessageInventory:
             name = state.queue.name
             is_shared = (state.consumers or 0) > own_consumers[name]
             if is_shared or not self._had_consumer_recently(main_queue(name)):
-                # The management API's count is some seconds old, but includes unseen programs.
+                # The management API's counts are some seconds old, but include unseen programs.
                 losses.held_unseen[name] = max(0, (state.unacked or 0) - held[name])
-            losses.held_unseen[name] += state.in_transit or 0
+                losses.held_unseen[name] += state.in_transit or 0
+            elif state.in_transit:  # They may be retries of a known consumer that have returned.
+                losses.held_unseen[name] = _count_still_in_transit(settings, state)
             losses.counts[name] = (state.ready or 0) + held[name] + losses.held_unseen[name]
             totals[main_queue(name)] += losses.counts[name]
             if is_shared:
@@ -349,6 +352,14 @@ class MessageInventory:
         for message_id, count in ids.items():
             if message_id not in self._own_ids:
                 losses.of_others[losses.make_message_item(queue, message_id)] += count
+
+
+def _count_still_in_transit(settings: Settings, state: Found) -> int:
+    """Return the queue's overdue messages, or all that were in transit if the API does not tell."""
+    management = Management(settings)
+    management.queues()
+    overdue = management.overdue(state.queue.name)
+    return (state.in_transit or 0) if overdue is None else overdue
 
 
 def _is_kit_consumer(program: ClientProgram) -> bool:
