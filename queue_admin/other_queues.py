@@ -33,18 +33,16 @@ class OtherQueue(NamedTuple):
     def as_finding(self) -> Finding:
         if self.consumers != 0 or self.is_exclusive:  # An exclusive queue goes with its program.
             return Finding(OK, "other_queue", self.describe())
-        advice = (
-            "Nadie la lee ahora. Si ya no hace falta, bórrala con python setup_queues.py --remove"
-            f" {_as_argument(self.name)}"
-        )
+        advice = f"Nadie la lee ahora. Si ya no hace falta, bórrala {_how_to_remove(self.name)}"
         return Finding(WARNING, "other_queue", self.describe(), advice)
 
 
-def _as_argument(name: str) -> str:
-    """Return the name as it is typed in any shell, or a placeholder if a shell could change it."""
-    if re.fullmatch(r"\w[\w.-]*", name):
-        return name
-    return f'"{name}"' if re.fullmatch(r"\w[\w.:/@#,+ -]*", name) else "NOMBRE"
+def _how_to_remove(name: str) -> str:
+    """Return the command, unless a shell could change the name or --remove would refuse it."""
+    if not re.fullmatch(r"\w[\w.:/@#,+ -]*", name) or main_queue(name) != name:
+        return "en la página de gestión."
+    argument = name if re.fullmatch(r"[\w.-]+", name) else f'"{name}"'
+    return f"con python setup_queues.py --remove {argument}"
 
 
 def find(

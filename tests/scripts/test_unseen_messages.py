@@ -163,9 +163,11 @@ def test_the_advice_to_remove_a_queue_is_a_command_that_works(shop):
     assert "mi cola" not in shop.call_ok(SETUP, "--check").stdout
 
 
-@pytest.mark.parametrize("name", ["pago$HOME", 'la "otra"', "a`b`", "%PATH%", "-cola", "a\nb"])
-def test_the_advice_to_remove_a_queue_leaves_out_a_name_that_a_shell_would_change(name):
-    assert OtherQueue(name, 0, 0).as_finding().advice.endswith("--remove NOMBRE")
+@pytest.mark.parametrize(
+    "name", ["pago$HOME", 'la "otra"', "a`b`", "%PATH%", "-cola", "a\nb", "vieja.retry.5s"]
+)
+def test_no_command_is_advised_that_would_not_remove_that_queue(name):
+    assert OtherQueue(name, 0, 0).as_finding().advice.endswith("en la página de gestión.")
 
 
 def test_a_replay_says_that_nobody_reads_a_queue_outside_consumers(with_old_queue):
