@@ -343,6 +343,7 @@ def test_when_the_board_is_killed_its_relay_serves_what_is_open_and_ends(name):
             assert is_running(pid)
         program.close()
         broker.close()
+        server.close()  # The relay may have passed on a connection of can_connect() too.
         if os.name != "nt":
             wait_until(lambda: not is_running(pid), "the relay to end")
 
