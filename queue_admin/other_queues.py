@@ -33,7 +33,10 @@ class OtherQueue(NamedTuple):
     def as_finding(self) -> Finding:
         if self.consumers != 0 or self.is_exclusive:  # An exclusive queue goes with its program.
             return Finding(OK, "other_queue", self.describe())
-        advice = f"Nadie la lee ahora. Si ya no hace falta, bórrala {_how_to_remove(self.name)}"
+        advice = (
+            f"Nadie lee ahora de {console.clean(self.name)}. Si ya no hace falta, bórrala"
+            f" {_how_to_remove(self.name)}"
+        )
         return Finding(WARNING, "other_queue", self.describe(), advice)
 
 

@@ -158,6 +158,7 @@ def test_the_advice_to_remove_a_queue_is_a_command_that_works(shop):
             "the broker's statistics",
         )
         advice = shop.call_ok(SETUP, "--check").stderr
+    assert "Nadie lee ahora de mi cola." in advice
     assert advice.count("--remove") == 1 and '--remove "mi cola"' in " ".join(advice.split())
     shop.call_ok(SETUP, "--remove", "mi cola", "--yes")
     assert "mi cola" not in shop.call_ok(SETUP, "--check").stdout
