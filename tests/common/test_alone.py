@@ -230,3 +230,11 @@ def test_a_body_that_was_encoded_twice_becomes_a_dead_letter_that_says_so(kit):
 
 def test_dir_lists_what_the_package_offers_and_none_of_its_modules():
     assert {name for name in dir(common) if not name.startswith("__")} == set(common.__all__)
+
+
+def test_the_package_names_a_pika_that_is_too_old():
+    program = "import pika; pika.__version__ = '1.3.2'; from common import connect"
+    result = subprocess.run(
+        [sys.executable, "-c", program], cwd=ROOT, capture_output=True, text=True
+    )
+    assert "ImportError: pika>=1.5.2,<1.6 is needed, not 1.3.2" in result.stderr

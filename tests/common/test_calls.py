@@ -1,7 +1,9 @@
 """Ordinary mistakes in a consumer: a call does what was meant, or raises and the event stays."""
 
 import sys
+import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -13,10 +15,13 @@ import loyalty_consumer_simple
 from common import subscribing
 from common.connection import connect
 from common.dead_letters import DeadLetters
-from common.errors import ConfigError, FatalError
+from common.delivery import Delivery
+from common.errors import BrokerRefuses, ConfigError, FatalError
 from common.settings import Settings
 from common.subscribing import Subscriber
 from tests.support.orders import MemoryLedger, ids_in, publish_orders
+from tests.support.users import ordinary_user
+from tests.support.waiting import wait_until
 from tools.templates.service.ledger import Ledger
 
 pytestmark = pytest.mark.any_broker
@@ -290,3 +295,89 @@ def test_a_queue_to_which_no_retry_could_return_is_refused(kit, settings, queue,
     ):
         next(consumer.basic_consume(queue))
     assert kit.depth(DEAD) == 1
+
+
+def test_ctrl_c_during_a_commit_acks_nothing_also_if_the_program_goes_on(kit, settings, ledger):
+    def interrupt():
+        raise KeyboardInterrupt
+
+    publish_orders(settings, [1])
+    ledger.commit = interrupt
+    with Subscriber("billing", settings, ledger, limit=1) as consumer:
+        with pytest.raises(KeyboardInterrupt):
+            usual_loop(consumer, lambda c, d: c.once(d, bill))
+        del ledger.commit
+        with pytest.raises(FatalError, match="could not be finished"):
+            consumer.finish()
+    kit.wait_for_depth(QUEUE, 1)
+    assert ledger.committed == []
+
+
+def test_no_handler_runs_after_a_fatal_error(kit, settings, ledger):
+    def lose_the_transaction(*_):
+        raise FatalError("the ledger is gone")
+
+    publish_orders(settings, [1])
+    with Subscriber("billing", settings, ledger) as consumer:
+        delivery = next(consumer.basic_consume(QUEUE))
+        for handler in lose_the_transaction, bill:
+            with pytest.raises(FatalError, match="the ledger is gone"):
+                consumer.once(delivery, handler)
+    kit.wait_for_depth(QUEUE, 1)
+    assert ledger.pending == ledger.committed == []
+
+
+def test_an_event_that_cannot_be_copied_is_handled_after_before(kit, settings, ledger):
+    def decode(_body, properties):
+        return {"id": properties.message_id, "lock": threading.Lock()}
+
+    publish_orders(settings, [1])
+    Subscriber("billing", settings, ledger, decode=decode, limit=1).run(QUEUE, bill, before=bill)
+    assert (ledger.committed, ids_in(kit, QUEUE), ids_in(kit, RETRIES)) == (["1"], [], [])
+
+
+@pytest.mark.slow
+def test_a_declare_without_the_retry_queues_is_named_with_the_handlers_error(kit, records):
+    def declare(channel, _settings):
+        channel.queue_declare(QUEUE, durable=True)
+
+    settings = Settings((kit.url,), retry_delays=(600,))
+    with kit.channel() as channel:
+        declare(channel, settings)
+    kit.publish(b"{}", queue=QUEUE)
+    consumer = Subscriber("billing", settings, declare=declare)
+    with ThreadPoolExecutor(1) as pool:
+        running = pool.submit(consumer.run, QUEUE, fail)
+        try:
+            wait_until(lambda: "not_declared" in records.codes, "the warning")
+        finally:
+            consumer.stop()
+    running.result()
+    assert f"{RETRIES} is still missing" in records.text and "the bank does not" in records.text
+    kit.wait_for_depth(QUEUE, 1)
+
+
+def test_has_verb_says_whether_a_delivery_is_settled(kit, settings):
+    publish_orders(settings, [1])
+    with Subscriber("billing", settings, limit=1) as consumer:
+        for delivery in consumer.basic_consume(QUEUE):
+            assert not delivery.has_verb and repr(delivery) == "<Delivery 1 of '1': RECEIVED>"
+            consumer.basic_ack(delivery)
+            assert delivery.has_verb
+    assert ids_in(kit, QUEUE) == []
+    made = Delivery(None, 1, False, pika.BasicProperties(), b"{}", "1", 1, has_verb=True)
+    assert made.state.is_settled
+    made.has_verb = False
+    assert not made.state.is_settled
+
+
+def test_a_reader_that_may_not_declare_its_lock_is_refused_and_does_not_wait(kit, settings):
+    bury(settings, 1)
+    with (
+        ordinary_user(kit, configure="^$") as user,
+        pytest.raises(BrokerRefuses) as raised,
+        connect(Settings((user.url,))) as connection,
+        DeadLetters(connection, settings) as dead_letters,
+    ):
+        list(dead_letters)
+    assert (raised.value.code, kit.depth(DEAD)) == ("permission", 1)

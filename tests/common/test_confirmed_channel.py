@@ -2,6 +2,7 @@
 
 import gc
 import sys
+import threading
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, suppress
@@ -13,12 +14,12 @@ import pytest
 
 from common.connection import connect
 from common.errors import BrokerRefuses, BrokerUnavailable, MessageRefused, NotConfirmed
-from common.publishing import ACK, RETURN, TIMEOUT, ConfirmedChannel, Message
+from common.publishing import ACK, NACK, RETURN, TIMEOUT, ConfirmedChannel, Message
 from common.settings import Settings
 from tests.support.fault_proxy import Proxy
 from tests.support.orders import ids_in, start, through
 from tests.support.paths import ROOT
-from tests.support.waiting import wait_until
+from tests.support.waiting import WAIT_S, wait_until
 from tools.wire.events import Published
 from tools.wire.proxy import AmqpProxy
 
@@ -378,3 +379,45 @@ def test_a_channel_to_a_healthy_broker_reports_no_alarm(settings):
         send(channel, ["1"])
         assert [answer for _, answer in channel.answers(0)] == [ACK]
         assert (channel.blocked, channel.alarm) == (False, "")
+
+
+@pytest.mark.any_broker
+def test_close_sends_a_nacked_message_again_until_its_queue_has_room(kit):
+    def declare(channel):
+        one_message = {"x-max-length": 1, "x-overflow": "reject-publish"}
+        channel.queue_declare(QUEUE, durable=True, arguments=one_message)
+
+    channel = ConfirmedChannel(Settings((kit.url,), declare=declare), timeout_s=60)
+    send(channel, ["first"])
+    assert [answer for _, answer in channel.answers(0)] == [ACK]
+    message = channel.basic_publish("", QUEUE, b"second", pika.BasicProperties(), mandatory=True)
+    wait_until(lambda: message.answer == NACK, "the nack")
+    with ThreadPoolExecutor(1) as pool, kit.channel() as other:
+        closed = pool.submit(channel.close)
+        wait_until(lambda: message.times_sent > 2, "a nack during close()")
+        other.basic_get(QUEUE, auto_ack=True)
+    closed.result()
+    assert [body for _, body in kit.messages(QUEUE)] == [b"second"]
+
+
+@pytest.mark.any_broker
+def test_a_message_that_has_timed_out_can_be_published_again(kit, settings):
+    may_connect = threading.Event()
+
+    def declare(channel):
+        may_connect.wait(WAIT_S)
+        channel.queue_declare(QUEUE, durable=True)
+
+    with ConfirmedChannel(settings, timeout_s=1, declare=declare) as channel:
+        send(channel, ["1"])
+        [(message, answer)] = channel.answers(0)
+        assert answer == TIMEOUT
+        assert repr(message).endswith(f"routing_key='{QUEUE}', state=TIMED_OUT)")
+        may_connect.set()
+
+        def is_confirmed():
+            channel.publish_again(message)
+            return list(channel.answers(0)) == [(message, ACK)]
+
+        wait_until(is_confirmed, "the ack")
+    assert set(ids_in(kit, QUEUE)) == {"1"}

@@ -235,3 +235,27 @@ def test_a_row_that_never_fits_into_a_queue_holds_up_no_row_that_does(kit, setti
         table.wait_until_only("large", "b")
         assert kit.messages("small")[0][0].message_id == "a"
         table.wait_until_only("large")
+
+
+@pytest.mark.any_broker
+def test_a_held_back_row_whose_key_is_corrected_goes_without_its_pause(
+    kit, settings, records, pauses
+):
+    pauses(first_s=600)
+    table = Table().add(["a"], key="misspelt")
+    with table.sender(settings):
+        wait_until(lambda: "held_back" in records.codes, "the warning")
+        table.add(["a"])
+        table.wait_until_only()
+    assert arrived(kit) == ["a"]
+
+
+@pytest.mark.any_broker
+def test_a_row_with_a_property_that_the_broker_refuses_stays_and_the_next_one_goes(
+    kit, settings, records
+):
+    table = Table(("wrong", "{}", "user", {"expiration": "soon"})).add(["good"])
+    with table.sender(settings):
+        table.wait_until_only("wrong")
+        wait_until(lambda: "wrong stays in the outbox" in records.text, "the warning")
+    assert set(arrived(kit)) == {"good"}

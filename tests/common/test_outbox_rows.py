@@ -167,3 +167,12 @@ def test_a_body_that_utf_8_cannot_encode_stays_and_the_next_row_leaves(kit, reco
     with table.sender(queue_only(kit)):
         table.wait_until_only("a")
     assert arrived(kit) == ["b"] and "UTF-8" in records.text
+
+
+@pytest.mark.any_broker
+def test_a_row_whose_key_could_not_be_made_stays_and_the_next_row_leaves(kit, records):
+    table = Table(("a", PAYLOAD, KeyError("private")), ("b", PAYLOAD))
+    with table.sender(queue_only(kit)):
+        table.wait_until_only("a")
+    assert arrived(kit) == ["b"]
+    assert "its routing key raised KeyError" in records.text and "private" not in records.text

@@ -3,13 +3,15 @@
 import gc
 import socket
 import threading
+from bdb import BdbQuit
 from collections import Counter
 from contextlib import closing
 from dataclasses import replace
+from unittest.mock import Mock
 
 import pytest
 
-from common import BrokerRefuses, OutboxSender, Settings, _message, _outbox
+from common import BrokerRefuses, FatalError, OutboxSender, Settings, _message, _outbox
 from tests.support.fault_proxy import Proxy
 from tests.support.orders import through
 from tests.support.outbox_table import IDS, QUEUE, Table, arrived, declare
@@ -145,3 +147,9 @@ def test_the_end_of_the_block_ends_the_thread():
     with Table().sender(Settings(("amqp://127.0.0.1:9",))):
         [thread] = set(threading.enumerate()) - before
     assert not thread.is_alive()
+
+
+def test_leaving_the_debugger_in_read_ends_run_without_an_error(records):
+    read = Mock(side_effect=[BdbQuit, FatalError("read() was called again")])
+    OutboxSender(Settings(("amqp://127.0.0.1:9",)), read, print).run()
+    assert (read.call_count, records.codes) == (1, [])

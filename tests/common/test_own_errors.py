@@ -19,8 +19,13 @@ from common import (
     Subscriber,
     _traffic,
     connect,
+    sqlite_ledger,
 )
+from common._locations import is_application_error
 from common._pika_patches import socket_of
+from common._sqlite_errors import reproduce_file_error
+from common.connection import refusal
+from common.errors import is_debugger_quit
 from common.exchange import declare
 from tests.support.paths import ROOT
 
@@ -201,3 +206,62 @@ def test_a_publisher_needs_no_retry_delays(kit):
     with ConfirmedChannel(Settings((kit.url,), retry_delays=None, queues=(QUEUE,))) as channel:
         channel.publish(b"{}", "1")
     assert kit.depth(QUEUE) == 1
+
+
+@pytest.mark.any_broker
+def test_an_oserror_of_an_own_declare_ends_the_loop_unchanged(kit, settings):
+    error = ConnectionRefusedError("the database does not answer")
+
+    def fail(*_):
+        raise error
+
+    with pytest.raises(ConnectionRefusedError) as raised:
+        Subscriber("billing", settings, declare=fail, idle_timeout=30).run(QUEUE, print)
+    assert raised.value is error and kit.depth(QUEUE) == 1
+
+
+def test_an_error_about_a_file_is_not_taken_for_a_lost_connection():
+    with pytest.raises(FileNotFoundError):
+        refusal(FileNotFoundError(2, "No such file", "prices.csv"), "amqp://rabbit.example")
+
+
+def test_an_error_that_nobody_has_raised_is_not_the_applications():
+    assert not is_application_error(TimeoutError())
+
+
+@pytest.mark.parametrize("module, is_quit", [("pdb", True), ("billing", False)])
+def test_only_an_exit_from_within_pdb_means_that_the_debugger_was_left(module, is_quit):
+    with pytest.raises(SystemExit) as raised:
+        exec("raise SystemExit(1)", {"__name__": module})
+    assert is_debugger_quit(raised.value) is is_quit
+
+
+@pytest.mark.parametrize("is_damaged", [False, True])
+def test_a_program_that_ends_blames_its_file_only_if_that_is_damaged(tmp_path, is_damaged):
+    path = tmp_path / "ledger.db"
+    Ledger(path, f"{TABLES} CREATE TABLE bills (total);").db.close()
+    if is_damaged:
+        with path.open("r+b") as file:
+            file.seek(2 * 4096)  # the page of the second table
+            file.write(b"x" * 4096)
+    error = sqlite3.DatabaseError("database disk image is malformed")
+    with closing(sqlite3.connect(path)) as db:
+        assert reproduce_file_error(db, error, writes=False) is (error if is_damaged else None)
+
+
+def test_a_long_wait_for_another_process_is_logged_and_the_event_is_done(
+    ledger, records, monkeypatch
+):
+    def release_after_the_warning():
+        if records.codes:
+            other.rollback()
+        return False
+
+    monkeypatch.setattr(sqlite_ledger, "WARN_AFTER_POLLS", 2)
+    ledger.stop_wanted = release_after_the_warning
+    with closing(sqlite3.connect(ledger.path)) as other:
+        other.execute("BEGIN IMMEDIATE")
+        ledger.once(1, lambda *_: None)
+        ledger.commit()
+        assert other.execute("SELECT * FROM effects").fetchall() == [(1,)]
+    assert records.codes == ["locked"]

@@ -2,6 +2,7 @@
 
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
+from unittest.mock import Mock
 from urllib.parse import urlsplit
 
 import pika
@@ -9,7 +10,7 @@ import pytest
 
 from common import _urls as urls
 from common import exchange
-from common.connection import HEARTBEAT_S, connect, parameters
+from common.connection import HEARTBEAT_S, connect, open_connection, parameters, refusal
 from common.dead_letters import DeadLetters
 from common.errors import BrokerRefuses, ConfigError, FatalError, NotConfirmed
 from common.publishing import ConfirmedChannel
@@ -233,3 +234,23 @@ def test_an_own_declare_gets_the_retry_queues_of_the_queues_that_are_named(kit):
         exchange.declare(channel, settings, "orders")
     queues = {queue["name"] for queue in kit.node.management.live_queues(kit.vhost)}
     assert queues == {"orders", "orders.retry.600s", "dead_letter_queue"}
+
+
+def test_an_option_that_only_pika_refuses_is_refused_without_the_password():
+    with pytest.raises(ConfigError) as raised:
+        parameters(f"{URL}?frame_max=1", None)
+    assert "s3cret" not in str(raised.value) and raised.value.__suppress_context__
+
+
+def test_a_broker_that_offers_no_login_of_pika_is_a_refusal():
+    assert refusal(pika.exceptions.AuthenticationError("PLAIN"), URL).code == "login"
+
+
+@pytest.mark.parametrize(
+    "text, kind", [("getpeername() failed", ConnectionResetError), ("another fault", ValueError)]
+)
+def test_only_pikas_error_for_a_reset_socket_counts_as_a_lost_connection(monkeypatch, text, kind):
+    """The reset has to come between two calls of pika (docs/facts.md, pika 17)."""
+    monkeypatch.setattr("common.connection.Connection", Mock(side_effect=ValueError(text)))
+    with pytest.raises(kind):
+        open_connection(URL, None)
