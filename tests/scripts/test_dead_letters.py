@@ -10,6 +10,7 @@ import sys
 import time
 from collections import Counter
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
 import pika
@@ -1061,3 +1062,46 @@ def test_no_copy_is_published_of_a_dead_letter_whose_queue_is_unknown(kit):
     ):
         assert [there.publish_copy(found) for found in there] == [False]
     kit.wait_for_depth(DLQ, 1)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_there_at_start", [True, False])
+def test_a_dead_letter_that_another_consumer_takes_is_not_called_missing(kit, is_there_at_start):
+    """That consumer has room for one more message only when the reader has received it."""
+    for _ in range(2):
+        dead_letter(kit)
+    with connect(kit.settings) as connection:
+        other, taken = connection.channel(), []
+        other.basic_qos(prefetch_count=1)
+        consume = partial(other.basic_consume, DLQ, lambda _, method, *__: taken.append(method))
+        if is_there_at_start:
+            consume()
+            wait_until(lambda: taken, "the other consumer's message")
+        with dead_letters.DeadLetters(connection, kit.settings) as there:
+            assert len(list(there)) == 2 - len(taken)
+            if is_there_at_start:
+                other.basic_ack(taken[0].delivery_tag)
+            else:
+                consume()
+        assert there.missing is None
+
+
+@pytest.mark.slow
+@pytest.mark.not_on_windows("it needs rabbitmqctl")
+def test_no_dead_letter_is_called_missing_while_the_queue_is_too_busy_to_count(kit, monkeypatch):
+    count = dead_letters._QueueReader.count_lost_messages
+
+    def count_while_busy(reader):
+        kit.keep_busy(DLQ, dead_letters.RETURN_TIMEOUT_S + 2)
+        return count(reader)
+
+    monkeypatch.setattr(dead_letters._QueueReader, "count_lost_messages", count_while_busy)
+    for _ in range(2):
+        dead_letter(kit)
+    with (
+        connect(kit.settings) as connection,
+        dead_letters.DeadLetters(connection, kit.settings) as there,
+    ):
+        assert len(list(there)) == 2
+    assert there.missing == 0
+    kit.wait_for_depth(DLQ, 2)
