@@ -114,7 +114,6 @@ def test_a_class_on_docker_compose_leaves_guest_on_this_computer(docker):
     assert course_login_at("127.0.0.1") == EVERYWHERE
 
 
-@pytest.mark.heavy(reason="it repeats a class on a container that it creates several times")
 def test_a_container_started_by_hand_gets_the_class_and_show_says_when_it_is_closed(docker):
     type_in_terminal("docker compose up -d --wait")
     students = up(docker, "--students", "1", timeout=TIMEOUT_S)
@@ -147,7 +146,6 @@ def test_an_administrator_with_the_courses_login_keeps_the_class_closed_until_it
     assert "change_password ecomarket_user" in said and CLOSED in said and not is_open()
 
 
-@pytest.mark.heavy(reason="it creates a container and its volume several times")
 def test_a_new_volume_is_not_published_to_a_class_that_was_left_open(docker, tmp_path, monkeypatch):
     students = up(docker, "--students", "1", timeout=TIMEOUT_S)
     type_in_terminal("docker compose down -v")
@@ -183,7 +181,6 @@ def test_a_container_whose_ports_a_person_has_opened_keeps_them_and_loses_the_kn
     assert not can_connect(ROOM, compose.MANAGEMENT_PORT)
 
 
-@pytest.mark.heavy(reason="it starts several containers on one volume, one after the other")
 def test_one_volume_has_the_courses_login_only_without_the_file_of_the_class(docker, tmp_path):
     """No class is created here: the file alone must be enough, even if rabbitmqctl fails."""
     (tmp_path / "failing.sh").write_text(FAILING_ONCE)
