@@ -40,11 +40,17 @@ def offline_kit(tmp_path):
 
 
 def test_a_working_setup_exits_with_0(kit):
-    with beside_a_team(kit) as team:
-        shown = run_doctor(team, 0)
+    kit.declare()
+    shown = run_doctor(kit.with_api(), 0)
     assert "✘" not in shown
     assert "admite el usuario y la contraseña" in shown and "Todo listo" in shown
     assert f"RabbitMQ {kit.node.management.request('GET', 'overview')['rabbitmq_version']}" in shown
+
+
+def test_a_teams_queues_fail_no_check_and_stay_as_they_are(kit):
+    """Its billing_queue gets a warning once the broker has counted that it has no consumer."""
+    with beside_a_team(kit) as team:
+        assert "billing_queue está enlazada" in run_doctor(team, 0)
 
 
 def test_what_could_not_be_checked_is_said_and_nothing_is_created(kit):
